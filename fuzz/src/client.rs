@@ -93,7 +93,7 @@ pub fn run(input: &[u8]) -> usize {
     connections.into_iter().flatten().for_each(|connection| connection.close(&mut server, &rules));
     server.sync();
     assert_eq!(server.halted, None);
-    assert!(server.frontend.take_confused().is_empty(), "a response did not match its request");
+    assert!(server.frontend.take_mismatched().is_empty(), "a response did not match its request");
     server.sent.values().map(|output| count_frames(output)).sum()
 }
 
@@ -112,7 +112,7 @@ fn start(options: u8) -> Server {
     let default = FrontendConfig::default();
     let frontend = FrontendConfig {
         sasl: sasl.map(Arc::new),
-        keeper: default.keeper.clone().filter(|_| !has(WITHOUT_CLICKHOUSE)),
+        clickhouse: default.clickhouse.clone().filter(|_| !has(WITHOUT_CLICKHOUSE)),
         upgrade_sessions: true,
         ensemble_names: Some(vec!["ensemble".to_owned()]),
         audit: has(AUDIT),

@@ -13,6 +13,7 @@ pub mod defect;
 mod distinguished_name;
 pub mod exchange;
 pub mod frontend;
+pub mod invariant;
 pub mod listing;
 pub mod membership;
 pub mod memory;

@@ -120,7 +120,7 @@ fn opening_a_session_is_an_update_that_takes_its_time() {
     server.connect(conn, 0, &[0; 16]);
     server.iterate();
     server.now = Instant(server.now.0 + 5_000_000);
-    server.frontend.begin_turn(server.now);
+    server.frontend.begin_iteration(server.now);
     server.sync();
     let measures = server.frontend.measures();
     assert_eq!((measures.reads.count(), measures.updates.count()), (0, 1));

@@ -2,7 +2,7 @@
 
 use crate::support::*;
 use ringkeeper_core::error_code::ErrorCode;
-use ringkeeper_core::frontend::{FrontendConfig, KeeperConfig};
+use ringkeeper_core::frontend::{ClickHouseConfig, FrontendConfig};
 use ringkeeper_core::ids::{ConnId, Stat};
 use ringkeeper_core::jute::clickhouse::{
     ANY_STAT, CheckStat, FEATURE_FLAGS, Feature, Features, ListChildren, ListFields, Part, SERVED,
@@ -73,8 +73,9 @@ fn create_closed(server: &mut Server, owner: ConnId, path: &str, perms: i32) {
 
 #[test]
 fn clients_learn_what_the_server_can_do() {
-    let config = KeeperConfig { max_request: 77, extended_types: false, availability_zone: Some("north".to_owned()) };
-    let frontend = FrontendConfig { keeper: Some(config), ..FrontendConfig::default() };
+    let config =
+        ClickHouseConfig { max_request: 77, extended_types: false, availability_zone: Some("north".to_owned()) };
+    let frontend = FrontendConfig { clickhouse: Some(config), ..FrontendConfig::default() };
     let mut server = Server::start_with(ReplicaConfig::default(), frontend);
     let client = server.client();
     let mut read = |path| server.call(client, &get(path, false)).map(|body| data_of(&body));
@@ -87,7 +88,7 @@ fn clients_learn_what_the_server_can_do() {
     assert_eq!(read("/keeper/other"), Err(NO_NODE));
     let exists = server.call(client, &exists(FEATURE_FLAGS, true)).unwrap();
     assert!(matches!(Response::decode(OpCode::Exists, &exists), Ok(Response::Stat(Stat { data_length: 2, .. }))));
-    server.frontend.set_leader_knows_keeper(false);
+    server.frontend.set_leader_knows_clickhouse(false);
     let fewer = Features::read(&data_of(&server.call(client, &get(FEATURE_FLAGS, false)).unwrap()));
     assert!(fewer.has(Feature::FilteredList) && !fewer.has(Feature::CreateIfNotExists));
 }
@@ -109,7 +110,7 @@ fn a_program_may_have_a_node_keeper_of_its_own() {
 
 #[test]
 fn without_the_extensions_the_server_is_as_zookeeper() {
-    let frontend = FrontendConfig { keeper: None, ..FrontendConfig::default() };
+    let frontend = FrontendConfig { clickhouse: None, ..FrontendConfig::default() };
     let mut server = Server::start_with(ReplicaConfig::default(), frontend);
     let client = server.client();
     assert_eq!(server.call(client, &get(FEATURE_FLAGS, false)), Err(NO_NODE));

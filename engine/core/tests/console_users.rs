@@ -49,7 +49,7 @@ fn a_visitor_sees_what_a_client_would() {
     assert_eq!((name(somebody()), name(anna())), ("anna:x".to_owned(), digest_id(b"anna:secret")));
     let node = seen("/closed", anna()).unwrap();
     assert_eq!((node.data, node.stat.data_length), (Some(&b"1"[..]), 1));
-    assert_eq!((server.frontend.watchers("/anna").len(), server.frontend.watchers("/closed").len()), (1, 0));
+    assert_eq!(["/anna", "/closed"].map(|path| server.frontend.some_watchers(path, 9).len()), [1, 0]);
 }
 
 #[test]

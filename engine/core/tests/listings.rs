@@ -40,7 +40,7 @@ fn slices_add_up_to_the_whole_state() {
     let Server { frontend, tree, replica, .. } = &server;
 
     let connections = listed(0, |from, budget| frontend.list_connections(from, budget));
-    assert_eq!(connections, frontend.connections().collect::<Vec<_>>());
+    assert_eq!(connections.iter().map(|info| info.id.slot).collect::<Vec<_>>(), (0..12).collect::<Vec<_>>());
     for (watched, info) in connections.iter().enumerate() {
         assert_eq!((frontend.watched_count(info.id), frontend.watched_by(info.id).count()), (watched, watched));
     }
@@ -49,7 +49,10 @@ fn slices_add_up_to_the_whole_state() {
     let pairs =
         |path: &str, sessions: &[SessionId]| sessions.iter().map(|id| (path.to_owned(), *id)).collect::<Vec<_>>();
     let mut watches: Vec<_> = watches.iter().flat_map(|(path, sessions)| pairs(path, sessions)).collect();
-    let mut whole: Vec<_> = frontend.watches_by_path().iter().flat_map(|(path, all)| pairs(path, all)).collect();
+    let mut whole: Vec<_> = (0..12)
+        .flat_map(|client| (0..client).map(move |n| (client, n)))
+        .map(|(client, n)| (format!("/w{n}"), connections[client].session))
+        .collect();
     watches.sort_unstable();
     whole.sort_unstable();
     assert_eq!(watches, whole);
@@ -65,9 +68,9 @@ fn slices_add_up_to_the_whole_state() {
     assert_eq!(listed(EphemeralCursor::of(sessions[9].id), |from, budget| tree.list_ephemerals(from, budget)).len(), 9);
 
     let deadlines = listed(DeadlineCursor::START, |from, budget| replica.list_deadlines(from, budget));
-    let whole = replica.session_buckets().flat_map(|(at, all)| all.into_iter().map(move |id| (at, id, false)));
-    let deadlines = deadlines.iter().map(|deadline| (deadline.expires, deadline.session, deadline.local));
-    assert_eq!(deadlines.collect::<Vec<_>>(), whole.collect::<Vec<_>>());
+    assert!(deadlines.iter().all(|deadline| deadline.expires > server.now && !deadline.local));
+    let ids: Vec<SessionId> = sessions.iter().map(|session| session.id).collect();
+    assert_eq!(deadlines.iter().map(|deadline| deadline.session).collect::<Vec<_>>(), ids);
 }
 
 #[test]
@@ -105,7 +108,8 @@ fn watchers_that_stay_are_listed_while_others_leave() {
         server.frontend.list_watches(from, usize::MAX, budget)
     });
     let seen: BTreeSet<SessionId> = watches.into_iter().flat_map(|(_, sessions)| sessions).collect();
-    assert!(server.frontend.connections().all(|info| seen.contains(&info.session)));
+    let connections = listed(0, |from, budget| server.frontend.list_connections(from, budget));
+    assert!(connections.iter().all(|info| seen.contains(&info.session)));
 }
 
 #[test]

@@ -151,9 +151,12 @@ fn requests_around_an_upgrade_are_executed_and_answered_in_order() {
         server.sync();
         let (conn, ..) = connect(&mut server, 0, &NONE);
         server.send(conn, 1, &create("/a", b"", 0));
-        server.send(conn, 2, &exists("/e", false));
+        // This server has no outbox to capture the znode of a short read.
+        let read =
+            if with_replica { exists("/e", false) } else { Request::GetChildren { path: "/e".into(), watch: false } };
+        server.send(conn, 2, &read);
         server.send(conn, 3, &create("/e", b"", 1));
-        server.send(conn, 4, &exists("/e", false));
+        server.send(conn, 4, &read);
         server.send(conn, 5, &create("/e", b"", 1));
         server.send(conn, 6, &set("/a", b"", -1));
         server.send(conn, 7, &Request::CloseSession);
@@ -388,7 +391,7 @@ fn a_session_waits_while_its_server_is_read_only() {
 #[test]
 fn sessions_are_the_ensembles_while_an_older_release_leads() {
     let (mut pair, leader, follower) = two();
-    assert!(pair.iter().all(|server| server.replica.leader_knows_keeper()));
+    assert!(pair.iter().all(|server| server.replica.leader_knows_clickhouse()));
     let (local, ..) = connect(&mut pair[follower], 0, &NONE);
     part(&mut pair);
     for at in [leader, follower] {
@@ -406,7 +409,7 @@ fn sessions_are_the_ensembles_while_an_older_release_leads() {
     }
     assert!(matches!(pair[leader].replica.role(), RoleChange::Leading { .. }));
     assert_eq!((pair[follower].closed.clone(), local_and_global(&pair[follower])), (vec![local], (0, 0)));
-    assert!(pair[leader].replica.leader_knows_keeper() && !pair[follower].replica.leader_knows_keeper());
+    assert!(pair[leader].replica.leader_knows_clickhouse() && !pair[follower].replica.leader_knows_clickhouse());
     let conn = pair[follower].open();
     pair[follower].connect(conn, 0, &NONE);
     settle(&mut pair);

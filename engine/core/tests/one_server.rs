@@ -351,7 +351,7 @@ fn a_snapshot_is_asked_for_when_it_is_due_and_one_at_a_time() {
         server.call(client, &create(&format!("/n{n}"), b"", 0)).unwrap();
     }
     assert_eq!(server.snapshots_asked, 1);
-    server.input(Input::SnapshotEnded { done: true });
+    server.input(Input::SnapshotEnded);
     assert_eq!(server.snapshots_asked, 2);
 }
 
@@ -382,7 +382,7 @@ fn a_large_tree_is_not_written_out_for_little() {
     };
     server.call(client, &create("/small", b"", 0)).unwrap();
     assert_eq!(write(&mut server, 10), 1, "the log has all of the tree");
-    server.input(Input::SnapshotEnded { done: true });
+    server.input(Input::SnapshotEnded);
     assert_eq!([write(&mut server, 15), write(&mut server, 10)], [1, 2], "a quarter of it was written");
 }
 
@@ -575,7 +575,7 @@ fn a_connection_with_many_watches_leaves_in_parts_and_nobody_inherits_them() {
     server.iteration();
     let left = server.frontend.watch_summary().watches;
     assert!((1..5_000).contains(&left), "{left} are left");
-    assert_eq!(server.frontend.watches_by_path(), [], "nobody has them");
+    assert_eq!(paths.iter().flat_map(|path| server.frontend.some_watchers(path, 1)).count(), 0, "nobody has them");
     let next = server.open();
     server.connect(next, 0, &[0; 16]);
     for path in &paths[..2_500] {

@@ -30,7 +30,7 @@ impl Spread {
         let tree = Tree::new();
         let replica = Replica::new(ReplicaConfig::default(), Epochs::default(), &tree, Vec::new(), Default::default());
         let config = |index| FrontendConfig { index, with_replica: false, ..FrontendConfig::default() };
-        let frontends = (0..2).map(|index| Frontend::new(config(index)).with_outbox()).collect();
+        let frontends = (0..2).map(|index| Frontend::new(config(index))).collect();
         Spread {
             replica,
             tree,

@@ -112,6 +112,7 @@ impl Server {
         }
         let work = self.frontend.budget().spent();
         self.frontend.end_iteration();
+        assert_eq!(self.frontend.invariants().and(self.replica.invariants()), Ok(()));
         work
     }
 

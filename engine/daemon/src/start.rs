@@ -482,7 +482,7 @@ fn replica(config: &Config, seed: u64) -> ReplicaConfig {
     });
     ReplicaConfig {
         reconfig_enabled: config.settings.is_on(&keys::RECONFIG),
-        keeper_compatibility: config.settings.is_on(&keys::CLICKHOUSE_COMPATIBILITY),
+        clickhouse_compatibility: config.settings.is_on(&keys::CLICKHOUSE_COMPATIBILITY),
         tick: sessions.tick.min(EXPIRY_GRANULARITY),
         min_session_timeout_ms: millis(sessions.min_timeout),
         max_session_timeout_ms: millis(sessions.max_timeout),
@@ -550,8 +550,8 @@ fn frontend(config: &Config) -> FrontendConfig {
         members: config.ensemble.as_ref().map(|ensemble| Members { text: ensemble.zookeeper_text().into(), since }),
         slow_threshold: config.slow_request,
         audit: config.audit.is_some(),
-        keeper: config.clients.clickhouse.clone(),
-        keeper_compatibility: config.settings.is_on(&keys::CLICKHOUSE_COMPATIBILITY),
+        clickhouse: config.clients.clickhouse.clone(),
+        clickhouse_compatibility: config.settings.is_on(&keys::CLICKHOUSE_COMPATIBILITY),
         upgrade_sessions: config.ensemble.as_ref().is_some_and(|ensemble| ensemble.upgrade_sessions),
         ..FrontendConfig::default()
     }

@@ -53,7 +53,7 @@ impl ClientLoop {
     pub fn new(replica: &ReplicaLoop, index: u8, config: FrontendConfig) -> ClientLoop {
         let (queues, published_tree) = replica.for_client_loops();
         let frontend = Frontend::new(FrontendConfig { index, with_replica: false, ..config });
-        let frontend = frontend.with_outbox().with_watch_filter(queues.watch_filter(index));
+        let frontend = frontend.with_watch_filter(queues.watch_filter(index));
         ClientLoop {
             frontend,
             index,
@@ -74,7 +74,7 @@ impl ClientLoop {
     /// Runs its part of an iteration: delivers the replica's batches, and submits the requests that only the replica
     /// can decide.
     pub(crate) fn iterate(&mut self, now: Instant) {
-        self.frontend.begin_turn(now);
+        self.frontend.begin_iteration(now);
         // Read before the tree, which then shows their effects.
         let processed = self.queues.commits.processed();
         let released = if self.stall.is_overdue(processed) { u64::MAX } else { processed };

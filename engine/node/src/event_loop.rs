@@ -42,7 +42,7 @@ impl EventLoop {
         let now = clock.now();
         match self {
             EventLoop::Whole(replica, frontend) => {
-                frontend.begin_turn(now);
+                frontend.begin_iteration(now);
                 frontend.settle(&replica.tree());
                 replica.iterate(now, clock, Some(frontend))
             }

@@ -33,7 +33,7 @@ impl ReplicaIo {
     pub(crate) fn begin_snapshot(&mut self, tree: &mut Tree, copy: usize, clock: &impl Clock) {
         if tree.snapshot_running().is_some() || self.walked_copy().is_some() {
             // One that was requested is running; the log can wait for the next until as much again is logged.
-            self.inputs.push(Input::SnapshotEnded { done: false });
+            self.inputs.push(Input::SnapshotEnded);
             return;
         }
         let head = tree.snapshot_begin();
@@ -49,7 +49,7 @@ impl ReplicaIo {
             self.snapshot_failures += 1;
             self.snapshot_failed_for_learners();
             tree.snapshot_abort();
-            self.inputs.push(Input::SnapshotEnded { done: false });
+            self.inputs.push(Input::SnapshotEnded);
             return;
         }
         tracing::debug!(zxid = %head.zxid, nodes = head.nodes, "snapshot started");

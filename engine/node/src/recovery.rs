@@ -281,8 +281,7 @@ pub(crate) fn input(event: LogEvent) -> Result<Input, String> {
         LogEvent::Durable { through, generation } => Input::LogDurable { through, generation },
         LogEvent::Room(room) => Input::LogRoom(room),
         LogEvent::EpochsSaved(epochs) => Input::EpochsSaved(epochs),
-        LogEvent::SnapshotDone { .. } => Input::SnapshotEnded { done: true },
-        LogEvent::SnapshotFailed { .. } => Input::SnapshotEnded { done: false },
+        LogEvent::SnapshotDone { .. } | LogEvent::SnapshotFailed { .. } => Input::SnapshotEnded,
         LogEvent::Read { .. } | LogEvent::SnapshotNeeded => unreachable!("these are for whoever owns the log"),
         LogEvent::Failed(failure) => return Err(failure.to_string()),
     })

@@ -25,15 +25,16 @@
 use crate::trace::Time;
 use ringkeeper_core::frame::{Frame, FrameBatch, FrameBuf};
 use ringkeeper_core::ids::{Epoch, SessionId, Stat, Tag, Zxid};
+use ringkeeper_core::invariant::Violation;
 use ringkeeper_core::tree::{Applied, OpResult, Restored, Tree, path};
 use ringkeeper_core::txn::TxnType;
 use ringkeeper_core::voters::VoterSet;
 use ringkeeper_core::watch::EventType;
-use ringkeeper_core::zab::{Defects, Violation};
+use ringkeeper_core::zab::Defects;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// Checks the consensus invariants of one server after a step. Runs with an injected bug leave them out: those must show
+/// Checks the invariants of one server after a step. Runs with an injected bug leave them out: those must show
 /// that the rules about several servers and their clients find the bug.
 pub fn check_invariants(defects: Defects, server: usize, invariants: impl FnOnce() -> Result<(), Violation>) {
     if defects == Defects::default()

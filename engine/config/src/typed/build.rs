@@ -11,7 +11,7 @@ use crate::settings::key_type::{self, list};
 use crate::settings::problem::{Problem, Problems};
 use crate::settings::{Settings, Source, keys, zookeeper};
 use ringkeeper_core::acl::DigestAlgorithm;
-use ringkeeper_core::frontend::KeeperConfig;
+use ringkeeper_core::frontend::ClickHouseConfig;
 use ringkeeper_txnlog::config::{DriverKind, Durability};
 use std::path::PathBuf;
 use std::time::Duration;
@@ -111,7 +111,7 @@ fn clients(settings: &Settings) -> Clients {
     let secure = secure.map(|_| settings.address(&keys::SECURE_CLIENT_PORT_ADDRESS, &keys::SECURE_CLIENT_PORT));
     let unified = settings.is_on(&keys::CLIENT_PORT_UNIFICATION);
     let plain = secure.is_none() || unified || settings.given(&keys::CLIENT_PORT).is_some();
-    let clickhouse = settings.is_on(&keys::CLICKHOUSE_EXTENSIONS).then(|| KeeperConfig {
+    let clickhouse = settings.is_on(&keys::CLICKHOUSE_EXTENSIONS).then(|| ClickHouseConfig {
         max_request: settings.count(&keys::MAX_BUFFER),
         extended_types: settings.is_on(&keys::EXTENDED_TYPES),
         availability_zone: settings.text(&keys::CLICKHOUSE_ZONE).map(str::to_owned),

@@ -25,7 +25,7 @@ use admin::Admin;
 use ensemble::Ensemble;
 use limits::Limits;
 use ringkeeper_core::acl::DigestAlgorithm;
-use ringkeeper_core::frontend::KeeperConfig;
+use ringkeeper_core::frontend::ClickHouseConfig;
 use ringkeeper_core::sasl::names::NameRules;
 use ringkeeper_txnlog::config::{DriverKind, Durability};
 use sasl::Sasl;
@@ -95,7 +95,7 @@ pub struct Clients {
     /// A client that leaves more bytes unread is disconnected.
     pub max_unsent: usize,
     /// ClickHouse Keeper's dialect, if it is served.
-    pub clickhouse: Option<KeeperConfig>,
+    pub clickhouse: Option<ClickHouseConfig>,
 }
 
 impl Clients {

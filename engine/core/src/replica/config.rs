@@ -1,7 +1,7 @@
 //! Settings of the replica.
 
-use super::ReconfigConfig;
 use crate::ids::ServerId;
+use crate::membership::Membership;
 use crate::prepare::{PrepareConfig, TXN_ZNODES};
 use crate::session::PasswordKey;
 use crate::settings;
@@ -18,13 +18,15 @@ settings! {
         pub timing: Timing = Timing::default(),
         /// Bytes of recent transactions that are kept in memory for followers that must catch up.
         pub history_bytes: u64 = 64 << 20,
-        /// Random: tags, and the identity of an ensemble that this server founds, are made from it.
+        /// Random: tags, and the identity of an ensemble that this server bootstraps, are made from it.
         pub seed: u64 = 1,
         /// Makes session passwords unpredictable; without it they are ZooKeeper's. `seed` is no secret.
         pub password_key: Option<PasswordKey> = None,
-        /// The ensemble is founded with this server's data, if the server has been standalone until now or is the last one with data.
+        /// The ensemble is bootstrapped with this server's data, if the server has been standalone until now or is the
+        /// last one with data.
         pub bootstrap: bool = false,
-        /// ID of an ensemble. If the data belongs to it, this server leaves it, and bootstraps a new one (`ensemble.leave`).
+        /// ID of an ensemble. If the data belongs to it, this server leaves it, and bootstraps a new one
+        /// (`ensemble.leave`).
         pub leave: Option<u64> = None,
         /// A server without an ensemble copies that of a ZooKeeper ensemble, until it takes over (`takeover.from`).
         pub copies: bool = false,
@@ -34,7 +36,8 @@ settings! {
         pub leader_serves: bool = true,
         /// Time for which the clients of a server without a leader keep their connections.
         pub hold_clients: Duration = Duration::from_secs(5),
-        /// Time without a leader after which the server accepts read-only clients (`readonlymode.enabled`); `None`: never.
+        /// Time without a leader after which the server accepts read-only clients (`readonlymode.enabled`); `None`:
+        /// never.
         pub read_only_after: Option<Duration> = None,
         /// New sessions are known to this server alone, until they create an ephemeral node (`localSessionsEnabled`).
         pub local_sessions: bool = false,
@@ -44,7 +47,7 @@ settings! {
         /// Clients may change the members of the ensemble (`reconfigEnabled`).
         pub reconfig_enabled: bool = false,
         /// `reconfig` also accepts ClickHouse Keeper's form of a request (`keeper.compatibility`).
-        pub keeper_compatibility: bool = false,
+        pub clickhouse_compatibility: bool = false,
         /// `None` for a standalone server.
         pub reconfig: Option<ReconfigConfig> = None,
         /// Granularity of session expiry.
@@ -56,15 +59,16 @@ settings! {
         /// The zxid counter at which an epoch ends and the next begins; `u32::MAX` but in tests.
         pub last_counter: u32 = u32::MAX,
         pub prepare: PrepareConfig = PrepareConfig::default(),
-        /// Work of one step for applying, and again for preparing ordinary writes. Expensive writes get half of it, and as
-        /// much of them may be proposed and not yet applied. It is larger than a frontend's, so that batches stay large.
+        /// Work of one step for applying, and again for preparing ordinary writes. Expensive writes get half of it, and
+        /// as much of them may be proposed and not yet applied. It is larger than a frontend's, so that batches stay
+        /// large.
         pub work_budget: Work = 4 * work::ITERATION,
         /// Number of znodes above which the end of a session, or a recursive delete, takes several transactions.
         pub txn_znodes: usize = TXN_ZNODES,
         /// Number of transactions after which a snapshot is taken.
         pub snap_count: u64 = 100_000,
-        /// `snap_count` applies only if the log since the last snapshot has at least one part in so many of the size of the
-        /// tree's data; 0: any length. So the cost of snapshots grows with the writes, not with the tree.
+        /// `snap_count` applies only if the log since the last snapshot has at least one part in so many of the size of
+        /// the tree's data; 0: any length. So the cost of snapshots grows with the writes, not with the tree.
         pub snap_part: u64 = 0,
         /// Bytes of log after which a snapshot is taken.
         pub snap_bytes: u64 = 4 << 30,
@@ -75,4 +79,13 @@ settings! {
         /// Milliseconds after which a container that never had a child is removed; 0: never.
         pub reap_never_used_ms: i64 = 0,
     }
+}
+
+/// Settings of an ensemble whose members can change.
+#[derive(Clone, Debug)]
+pub struct ReconfigConfig {
+    /// An ensemble has at least two voters (`standaloneEnabled`).
+    pub standalone: bool,
+    /// Members in this server's configuration. They are those of the ensemble until the tree has a membership.
+    pub members: Membership,
 }

@@ -2,16 +2,7 @@
 //! concern several servers are in docs/consensus.md, and are checked by the simulators themselves.
 
 use super::{Role, Zab};
-use thiserror::Error;
-
-/// An invariant that does not hold.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Error)]
-#[error("a consensus invariant is violated: {0}")]
-pub struct Violation(pub &'static str);
-
-pub(super) fn require(holds: bool, invariant: &'static str) -> Result<(), Violation> {
-    if holds { Ok(()) } else { Err(Violation(invariant)) }
-}
+use crate::invariant::{Violation, require};
 
 impl Zab {
     /// Checks the invariants of this server's storage and of its role.

@@ -59,7 +59,6 @@ pub use config::{Timing, ZabConfig};
 pub use election::VotingRights;
 pub use history::{History, Position};
 pub use identity::LinkTraits;
-pub use invariants::Violation;
 pub use leader::{Broadcast, LearnerStatus, NoSuccessor};
 pub use leader_change::{LeaderChange, LeaveLeader, Notice, RoleEnded, StepDown};
 pub use learner_sync::{LogOutcome, LogRead, Synchronised};

@@ -3,11 +3,11 @@
 //! Every change has two steps. Consensus requests it with an [`Effect`], and the driver reports later that it is
 //! durable. Only what has been reported may be acknowledged to another server.
 
-use super::invariants::{Violation, require};
 use super::{Effect, History, Output, Shared, ZabConfig};
 use crate::defect::inject_bug;
 use crate::frame::FrameBatch;
 use crate::ids::{Epoch, Epochs, Instant, Standing, StateHead, Zxid};
+use crate::invariant::{Violation, require};
 use crate::voters::VoterSets;
 use std::collections::VecDeque;
 use std::sync::Arc;

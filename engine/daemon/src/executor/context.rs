@@ -132,7 +132,7 @@ impl ServerContext {
             (facts.tree.node_count, facts.clients.global_sessions) = (head.nodes, head.sessions);
         }
         if needs.sessions {
-            facts.listings.own_sessions = io.replica.local_session_buckets().map(|_| Deadlines::default());
+            facts.listings.own_sessions = io.replica.has_local_sessions().then(Deadlines::default);
         }
         if needs.root_acl {
             facts.tree.root_acl = tree.get("/").and_then(|root| root.acl().clone());

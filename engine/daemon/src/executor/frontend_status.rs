@@ -27,7 +27,7 @@ impl FrontendStatus {
     pub(crate) fn of(frontend: &Frontend, needs: Needs, now: Instant) -> FrontendStatus {
         let mut facts = FrontendStatus {
             stats: frontend.stats(),
-            features: frontend.keeper_features(),
+            features: frontend.clickhouse_features(),
             limits: frontend.limit_counts(),
             watches: frontend.watch_summary().watches,
             ..FrontendStatus::default()

@@ -101,7 +101,7 @@ impl World {
             while let Some(output) = frontend.next_output() {
                 outputs.push((output.conn, std::mem::take(output.bytes), output.close));
             }
-            assert!(frontend.take_confused().is_empty(), "server {at}: a response does not match its request");
+            assert!(frontend.take_mismatched().is_empty(), "server {at}: a response does not match its request");
         }
         for (conn, bytes, close) in outputs {
             let Some(wire) = self.wires.of(at, life, conn) else { continue };

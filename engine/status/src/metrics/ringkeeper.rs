@@ -139,7 +139,7 @@ fn clients(measures: &Measures) -> Vec<Family> {
     let (frontend, sockets, replica) = (&measures.frontend, &measures.sockets, &measures.io.replica);
     let limits = &measures.limits;
     let requests = OpCode::ALL.into_iter().filter(|op| is_asked_for(*op));
-    let events = ["created", "deleted", "changed", "children"].into_iter().zip(&frontend.told);
+    let events = ["created", "deleted", "changed", "children"].into_iter().zip(&frontend.notified);
     vec![
         Family::counters(
             "ringkeeper_requests_total",

@@ -249,7 +249,7 @@ pub(super) fn quotas(server: &ServerStatus) -> [Family; 5] {
 pub(super) fn summaries(server: &ServerStatus) -> Vec<Family> {
     let (backend, frontend) = (&server.measures.io, &server.measures.frontend);
     let (log, stages) = (&backend.log, &backend.stages);
-    let [created, deleted, changed, children] = &frontend.told;
+    let [created, deleted, changed, children] = &frontend.notified;
     let leads = server.mode == Mode::Leader || server.mode == Mode::Standalone;
     let observes = server.mode == Mode::Observer;
     let nothing = Histogram::default();

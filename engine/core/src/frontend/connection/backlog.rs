@@ -7,27 +7,27 @@ const HEADER: usize = 8 + 4;
 
 /// Frames end to end in one buffer, so that queueing one costs no allocation.
 #[derive(Debug, Default)]
-pub(super) struct Backlog {
+pub struct Backlog {
     buffer: Vec<u8>,
     start: usize,
     frames: usize,
 }
 
 impl Backlog {
-    pub(super) fn len(&self) -> usize {
+    pub fn len(&self) -> usize {
         self.frames
     }
 
-    pub(super) fn is_empty(&self) -> bool {
+    pub fn is_empty(&self) -> bool {
         self.frames == 0
     }
 
     /// Returns the bytes of all frames.
-    pub(super) fn bytes(&self) -> usize {
+    pub fn bytes(&self) -> usize {
         self.buffer.len() - self.start - self.frames * HEADER
     }
 
-    pub(super) fn push(&mut self, frame: &[u8], since: Instant) {
+    pub fn push(&mut self, frame: &[u8], since: Instant) {
         if self.start > self.buffer.len() / 2 {
             self.buffer.drain(..self.start);
             self.start = 0;
@@ -39,12 +39,12 @@ impl Backlog {
     }
 
     /// Returns the oldest frame, and when it arrived.
-    pub(super) fn front(&self) -> Option<(&[u8], Instant)> {
+    pub fn front(&self) -> Option<(&[u8], Instant)> {
         self.frame_at(self.start)
     }
 
     /// Returns the length of each frame.
-    pub(super) fn lengths(&self) -> impl Iterator<Item = usize> {
+    pub fn lengths(&self) -> impl Iterator<Item = usize> {
         let mut at = self.start;
         core::iter::from_fn(move || self.frame_at(at).map(|(frame, _)| frame.len()).inspect(|len| at += HEADER + len))
     }
@@ -56,7 +56,7 @@ impl Backlog {
     }
 
     /// Removes the oldest frame. An empty backlog holds no memory.
-    pub(super) fn pop(&mut self) {
+    pub fn pop(&mut self) {
         let Some((frame, _)) = self.front() else { return };
         self.start += HEADER + frame.len();
         self.frames -= 1;

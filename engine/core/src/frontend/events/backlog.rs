@@ -1,7 +1,7 @@
 //! Watch events of connections that are behind, stored once for all of them.
 //!
-//! In a burst of writes, many watchers wait for the same transactions. A queue entry for each pair would fill the memory, so
-//! the transactions are listed here, in segments, and a connection only holds a range of each segment.
+//! In a burst of writes, many watchers wait for the same transactions. A queue entry for each pair would fill the
+//! memory, so the transactions are listed here, in segments, and a connection only holds a range of each segment.
 
 use crate::watch::{Cursor, Delivery, Notifications};
 use core::ops::Range;
@@ -21,7 +21,7 @@ const RANGE_BYTES: usize = 128;
 type Recipients = Arc<[(u32, Cursor)]>;
 
 #[derive(Debug, Default)]
-pub(super) struct EventBacklog {
+pub struct EventBacklog {
     /// By number; the last one may be appended to.
     segments: BTreeMap<u64, Segment>,
     begun: u64,
@@ -41,7 +41,7 @@ struct Segment {
 
 /// Transactions of one segment. The first and the last have events for the connection that holds this.
 #[derive(Debug)]
-pub(super) struct EventRange {
+pub struct EventRange {
     segment: u64,
     transactions: Range<usize>,
     /// Length of the connection's events once they are encoded.
@@ -49,37 +49,37 @@ pub(super) struct EventRange {
 }
 
 impl EventRange {
-    pub(super) fn bytes(&self) -> usize {
+    pub fn bytes(&self) -> usize {
         self.bytes
     }
 
-    pub(super) fn is_empty(&self) -> bool {
+    pub fn is_empty(&self) -> bool {
         self.transactions.is_empty()
     }
 }
 
 /// The transaction that was appended last.
 #[derive(Clone, Copy)]
-pub(super) struct Position {
+pub struct Position {
     segment: u64,
     index: usize,
 }
 
 impl EventBacklog {
-    pub(super) fn memory(&self) -> usize {
+    pub fn memory(&self) -> usize {
         self.memory
     }
 
     /// Returns the length of all connections' events once they are encoded.
-    pub(super) fn bytes(&self) -> usize {
+    pub fn bytes(&self) -> usize {
         self.bytes
     }
 
     /// Appends a transaction. [`EventBacklog::extend`] must follow for each connection among its sorted `recipients`.
-    pub(super) fn append(&mut self, all: &Arc<Notifications>, recipients: &[(u32, Cursor)]) -> Position {
-        let has_room =
+    pub fn append(&mut self, all: &Arc<Notifications>, recipients: &[(u32, Cursor)]) -> Position {
+        let has_capacity =
             |last: &Segment| last.transactions.len() < SEGMENT_TRANSACTIONS && last.notification_memory < SEGMENT_BYTES;
-        self.begun += u64::from(!self.segments.get(&self.begun).is_some_and(has_room));
+        self.begun += u64::from(!self.segments.get(&self.begun).is_some_and(has_capacity));
         let segment = self.segments.entry(self.begun).or_default();
         let mut recent = segment.transactions.iter().rev().take(COMPARED).map(|(_, recipients)| recipients);
         let shared = recent.find(|earlier| ***earlier == *recipients).cloned();
@@ -92,14 +92,9 @@ impl EventBacklog {
         Position { segment: self.begun, index: segment.transactions.len() - 1 }
     }
 
-    /// Gives a connection the transaction at `position`, which has `bytes` of events for it. Extends `last`, the end of its
-    /// queue, if that is possible; otherwise returns a new range.
-    pub(super) fn extend(
-        &mut self,
-        last: Option<&mut EventRange>,
-        position: Position,
-        bytes: usize,
-    ) -> Option<EventRange> {
+    /// Gives a connection the transaction at `position`, which has `bytes` of events for it. Extends `last`, the end of
+    /// its queue, if that is possible; otherwise returns a new range.
+    pub fn extend(&mut self, last: Option<&mut EventRange>, position: Position, bytes: usize) -> Option<EventRange> {
         let Position { segment, index } = position;
         self.bytes += bytes;
         if let Some(last) = last.filter(|last| last.segment == segment) {
@@ -112,13 +107,13 @@ impl EventBacklog {
     }
 
     /// Returns the first transaction of a range that is not empty.
-    pub(super) fn first(&self, range: &EventRange) -> &Notifications {
+    pub fn first(&self, range: &EventRange) -> &Notifications {
         &self.segments[&range.segment].transactions[range.transactions.start].0
     }
 
     /// Takes the first transaction from a range of the connection in this slot. Returns its events, and the number of
     /// transactions that were looked at.
-    pub(super) fn pop(&mut self, range: &mut EventRange, slot: u32) -> (Delivery, usize) {
+    pub fn pop(&mut self, range: &mut EventRange, slot: u32) -> (Delivery, usize) {
         let (transactions, start) = (&self.segments[&range.segment].transactions, range.transactions.start);
         let cursors_in = |index: usize| {
             let recipients = &transactions[index].1;
@@ -139,7 +134,7 @@ impl EventBacklog {
     }
 
     /// Releases a range. Returns the transactions of its segment if that is no longer needed.
-    pub(super) fn release(&mut self, range: EventRange) -> impl Iterator<Item = Arc<Notifications>> + use<> {
+    pub fn release(&mut self, range: EventRange) -> impl Iterator<Item = Arc<Notifications>> + use<> {
         (self.bytes, self.memory) = (self.bytes - range.bytes, self.memory - RANGE_BYTES);
         let segment = self.segments.get_mut(&range.segment).expect("a range keeps its segment");
         segment.ranges -= 1;

@@ -3,11 +3,11 @@
 //!
 //! Source: `AuditHelper`, `DataTree.killSession`.
 
-use super::{Expected, Frontend};
 use crate::acl::{Id, host_address, perms, user_name};
 use crate::exchange::{Committed, END_SERVICE, RESTORE};
+use crate::frontend::protocol::Expected;
 use crate::ids::{ConnId, Instant, SessionId, Tag};
-use crate::jute::{AclItem, Create, MultiOp, OpCode, Request};
+use crate::jute::{AclItem, Create, MultiOp, OpCode, Request, RequestHeader};
 use crate::tree::{Applied, OpResult};
 use crate::txn::TxnType;
 use crate::watch::EventType;
@@ -66,9 +66,9 @@ impl AuditRecord {
 
 /// Requests whose outcome must be recorded, and records that the driver has not taken yet.
 #[derive(Default, Debug)]
-pub(super) struct Audit {
+pub struct Audit {
     waiting: BTreeMap<ConnId, VecDeque<AuditedRequest>>,
-    checked: Instant,
+    checked_at: Instant,
     records: Vec<AuditRecord>,
 }
 
@@ -78,7 +78,7 @@ struct AuditedRequest {
     since: Instant,
     session: SessionId,
     client: Option<(Arc<[Id]>, SocketAddr)>,
-    what: AuditedSteps,
+    steps: AuditedSteps,
 }
 
 #[derive(Debug)]
@@ -99,7 +99,7 @@ struct Step {
 
 impl Step {
     fn new(operation: &'static str, path: Option<&str>) -> Step {
-        let (operation, path, expected) = (Some(operation), path.map(Into::into), Expected::ZooKeepers);
+        let (operation, path, expected) = (Some(operation), path.map(Into::into), Expected::Standard);
         Step { operation, path, node_type: None, acl: None, expected }
     }
 
@@ -127,17 +127,17 @@ impl AuditedSteps {
             Request::Reconfig(change) if change.next_leader().is_some() => Step::new("moveLeadership", None),
             Request::Reconfig(change) if change.clients_to_move().is_some() => Step::new("sendClientsAway", None),
             Request::Reconfig(_) => Step::new("reconfig", None),
-            Request::TryRemove { path, version } => one_of_many(&MultiOp::TryRemove { path, version }),
-            Request::RemoveRecursive { path, limit } => one_of_many(&MultiOp::RemoveRecursive { path, limit }),
+            Request::TryRemove { path, version } => multi_step(&MultiOp::TryRemove { path, version }),
+            Request::RemoveRecursive { path, limit } => multi_step(&MultiOp::RemoveRecursive { path, limit }),
             Request::Multi(steps) => {
-                return Some(AuditedSteps::Multi(steps.iter().map(|step| one_of_many(&step)).collect()));
+                return Some(AuditedSteps::Multi(steps.iter().map(|step| multi_step(&step)).collect()));
             }
             _ => return None,
         }))
     }
 }
 
-fn one_of_many(step: &MultiOp<'_>) -> Step {
+fn multi_step(step: &MultiOp<'_>) -> Step {
     let expected = Expected::of(step);
     match step {
         MultiOp::Create(create) => Step { expected, ..Step::create(create) },
@@ -181,53 +181,46 @@ fn shown(entry: &AclItem<'_>) -> String {
     format!("{scheme}:{id}:{granted}")
 }
 
-impl Frontend {
-    /// Notes a request that is submitted to the replica.
-    pub(super) fn note_asked(&mut self, id: ConnId, cxid: i32, op: i32, body: &[u8]) {
-        if !self.config.audit {
-            return;
-        }
-        let (Some(what), Some(conn)) = (AuditedSteps::of(op, body), self.peek(id)) else { return };
-        let (session, client) = (conn.session, (!conn.own).then(|| (Arc::clone(&conn.auth), conn.peer)));
-        let asked = AuditedRequest { cxid, since: self.now, session, client, what };
-        self.audit.waiting.entry(id).or_default().push_back(asked);
-    }
-
-    /// Records the outcome of a request that the replica has decided. `applied`: its changes; `None`: it was refused.
-    pub(super) fn note_decided(&mut self, id: ConnId, cxid: i32, applied: Option<&Applied>) {
-        let results = applied.map(|applied| (applied, &applied.results[..]));
-        self.note_outcome(id, cxid, results, AuditOutcome::Failure);
-    }
-
-    /// Records a change of the ensemble's members, which is answered after its transaction, or a move of the leadership.
-    pub(super) fn note_fulfilled(&mut self, id: ConnId, cxid: i32) {
-        self.note_outcome(id, cxid, None, AuditOutcome::Success);
-    }
-
-    /// Records a request. `otherwise` is its outcome if no results say more.
-    fn note_outcome(
+impl Audit {
+    /// Notes a request that is submitted to the replica. `client`: see [`AuditRecord::client`].
+    pub fn submitted(
         &mut self,
-        id: ConnId,
-        cxid: i32,
-        results: Option<(&Applied, &[OpResult])>,
-        otherwise: AuditOutcome,
+        now: Instant,
+        (id, session): (ConnId, SessionId),
+        client: Option<(Arc<[Id]>, SocketAddr)>,
+        header: RequestHeader,
+        body: &[u8],
     ) {
-        let Some(waiting) = self.audit.waiting.get_mut(&id) else { return };
-        // Requests that need no record are decided in between.
-        let Some(asked) = waiting.pop_front_if(|asked| asked.cxid == cxid) else { return };
-        if waiting.is_empty() {
-            self.audit.waiting.remove(&id);
-        }
-        self.audit.records.extend(asked.records(results, otherwise));
+        let Some(steps) = AuditedSteps::of(header.op, body) else { return };
+        let request = AuditedRequest { cxid: header.xid, since: now, session, client, steps };
+        self.waiting.entry(id).or_default().push_back(request);
     }
 
-    /// Records the ephemeral nodes that were deleted at the end of a session, whichever server its client was connected
-    /// to. One frontend of each server does that.
-    pub(super) fn note_ended(&mut self, committed: &Committed<'_>) {
-        let applied = committed.applied;
-        if !self.config.audit || self.config.index != 0 {
-            return;
+    /// Records a request that the replica has decided. `applied`: its changes; `None`: it was rejected.
+    pub fn decided(&mut self, id: ConnId, cxid: i32, applied: Option<&Applied>) {
+        self.record(id, cxid, applied, AuditOutcome::Failure);
+    }
+
+    /// Records a change of the members, which is answered after its transaction, or a move of the leadership.
+    pub fn fulfilled(&mut self, id: ConnId, cxid: i32) {
+        self.record(id, cxid, None, AuditOutcome::Success);
+    }
+
+    /// Records a request. `otherwise` is its outcome if it has no transaction.
+    fn record(&mut self, id: ConnId, cxid: i32, applied: Option<&Applied>, otherwise: AuditOutcome) {
+        let Some(waiting) = self.waiting.get_mut(&id) else { return };
+        // Requests that need no record are decided in between.
+        let Some(request) = waiting.pop_front_if(|request| request.cxid == cxid) else { return };
+        if waiting.is_empty() {
+            self.waiting.remove(&id);
         }
+        self.records.extend(request.records(applied, otherwise));
+    }
+
+    /// Records the ephemeral znodes that a transaction has deleted at the end of a session, whichever server its client
+    /// was connected to.
+    pub fn record_session_end(&mut self, committed: &Committed<'_>) {
+        let applied = committed.applied;
         let (frame, session) = (&committed.frame, committed.frame.session());
         // A large close begins with multis that no request has asked for.
         let is_part = frame.txn_type() == TxnType::Multi as i32 && frame.tag() == Tag::NONE && frame.cxid() == 0;
@@ -235,7 +228,7 @@ impl Frontend {
             return;
         }
         let deleted = applied.changes.iter().filter(|change| change.kind == EventType::NodeDeleted);
-        self.audit.records.extend(deleted.map(|change| AuditRecord {
+        self.records.extend(deleted.map(|change| AuditRecord {
             session,
             client: None,
             operation: "ephemeralZNodeDeletionOnSessionCloseOrExpire",
@@ -248,35 +241,28 @@ impl Frontend {
 
     /// Records old requests of disconnected clients as `Invoked`. They may never be decided here, as another leader may
     /// not have received them.
-    pub(super) fn give_up_undecided(&mut self, now: Instant) {
-        if self.audit.waiting.is_empty() || now.since(self.audit.checked) < UNDECIDED {
+    pub fn tick(&mut self, now: Instant, is_connected: impl Fn(ConnId) -> bool) {
+        if self.waiting.is_empty() || now.since(self.checked_at) < UNDECIDED {
             return;
         }
-        self.audit.checked = now;
-        let waiting = core::mem::take(&mut self.audit.waiting);
-        for (id, requests) in waiting {
-            if self.peek(id).is_some() {
-                self.audit.waiting.insert(id, requests);
-                continue;
+        self.checked_at = now;
+        self.waiting.retain(|id, requests| {
+            let is_abandoned = |old: &mut AuditedRequest| !is_connected(*id) && now.since(old.since) >= UNDECIDED;
+            while let Some(request) = requests.pop_front_if(is_abandoned) {
+                self.records.extend(request.records(None, AuditOutcome::Invoked));
             }
-            let (recent, old): (VecDeque<_>, VecDeque<_>) =
-                requests.into_iter().partition(|asked| now.since(asked.since) < UNDECIDED);
-            self.audit.records.extend(old.into_iter().flat_map(|asked| asked.records(None, AuditOutcome::Invoked)));
-            if !recent.is_empty() {
-                self.audit.waiting.insert(id, recent);
-            }
-        }
+            !requests.is_empty()
+        });
     }
 
-    /// Takes the records made since the last call.
-    pub fn take_audit(&mut self) -> Vec<AuditRecord> {
-        core::mem::take(&mut self.audit.records)
+    pub fn take_records(&mut self) -> Vec<AuditRecord> {
+        core::mem::take(&mut self.records)
     }
 }
 
 impl AuditedRequest {
-    fn records(self, results: Option<(&Applied, &[OpResult])>, otherwise: AuditOutcome) -> Vec<AuditRecord> {
-        let AuditedRequest { session, client, what, .. } = self;
+    fn records(self, applied: Option<&Applied>, otherwise: AuditOutcome) -> Vec<AuditRecord> {
+        let AuditedRequest { session, client, steps, .. } = self;
         let record = |step: Step, result: Option<(&Applied, &OpResult)>, outcome| {
             let made = match result {
                 Some((applied, OpResult::Created { path, .. })) => Some(applied.path(path).into()),
@@ -292,7 +278,7 @@ impl AuditedRequest {
                 outcome,
             })
         };
-        match (what, results) {
+        match (steps, applied.map(|applied| (applied, &applied.results[..]))) {
             // Nothing had to be changed.
             (AuditedSteps::One(_), Some((_, [OpResult::Checked]))) => Vec::new(),
             (AuditedSteps::One(step), results) => {

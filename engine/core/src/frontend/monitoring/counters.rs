@@ -1,12 +1,47 @@
 //! Counters of a frontend for monitoring: plain numbers, owned by the executor that counts them.
 
-use super::Frontend;
+use super::hot_paths::Sampler;
+use super::statistics::{Answered, Latency, ResponseSize, Traffic};
+use crate::frontend::protocol::is_update;
 use crate::histogram::Histogram;
-use crate::ids::{ConnId, Instant, SessionId, Zxid};
-use crate::jute::OpCode;
+use crate::ids::{Instant, Zxid};
+use crate::jute::{OpCode, PREFIX_LEN};
 use crate::watch::EventType;
 use core::net::SocketAddr;
 use std::collections::BTreeMap;
+
+/// All counters of a frontend. No decision depends on them.
+#[derive(Debug, Default)]
+pub struct Counters {
+    pub stats: FrontendStats,
+    pub measures: FrontendMeasures,
+    pub limits: LimitCounts,
+    pub sampler: Sampler,
+}
+
+impl Counters {
+    pub fn count_request(&mut self, op: OpCode, body: &[u8]) {
+        self.measures.requests.count(op);
+        self.sampler.request(op, body);
+    }
+
+    /// Counts replies or events that were added to a connection's output.
+    pub fn count_sent(&mut self, traffic: &mut Traffic, frames: u64) {
+        traffic.sent += frames;
+        self.stats.packets_sent += frames;
+    }
+
+    pub fn count_answer(&mut self, now: Instant, traffic: &mut Traffic, answered: Answered) {
+        let Answered { op, xid, zxid, since, bytes } = answered;
+        let latency = now.since(since);
+        self.stats.latency.record(latency);
+        self.stats.response_size.record(bytes.saturating_sub(PREFIX_LEN));
+        (if is_update(op) { &mut self.measures.updates } else { &mut self.measures.reads }).record_time(latency);
+        (traffic.last_op, traffic.last_cxid, traffic.last_zxid, traffic.last_response) = (op, xid, zxid, now);
+        traffic.last_latency_ns = u64::try_from(latency.as_nanos()).unwrap_or(u64::MAX);
+        traffic.latency.record(latency);
+    }
+}
 
 /// Declares a struct of counters, which can be added to those of another frontend.
 macro_rules! counters {
@@ -15,7 +50,7 @@ macro_rules! counters {
         pub struct $name { $($(#[$about])* pub $field: $type,)* }
 
         impl $name {
-            #[allow(unstable_name_collisions, reason = "a map's own would be none for references")]
+            #[allow(unstable_name_collisions, reason = "the trait's method is meant, not that of BTreeMap")]
             pub fn merge(&mut self, other: &$name) {
                 $(self.$field.merge(&other.$field);)*
             }
@@ -23,9 +58,7 @@ macro_rules! counters {
     };
 }
 
-pub(super) use counters;
-
-pub(super) trait Merge {
+trait Merge {
     fn merge(&mut self, other: &Self);
 }
 
@@ -55,7 +88,13 @@ impl Merge for BTreeMap<Box<str>, u64> {
     }
 }
 
-/// Least divisor that leaves a different rest of every opcode.
+impl Merge for Option<ClientAhead> {
+    fn merge(&mut self, other: &Option<ClientAhead>) {
+        *self = self.or(*other);
+    }
+}
+
+/// Smallest modulus under which all opcodes differ.
 const SLOTS: usize = 68;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -72,7 +111,7 @@ impl Requests {
         op.wire().cast_unsigned() as usize % SLOTS
     }
 
-    pub(super) fn count(&mut self, op: OpCode) {
+    pub(in crate::frontend) fn count(&mut self, op: OpCode) {
         self.0[Requests::slot(op)] += 1;
     }
 
@@ -110,89 +149,85 @@ counters! {
         pub slow: u64,
         /// Number of connections notified of each change, by kind of event in the order of [`EventType`]. Changes that
         /// no connection watched are not counted.
-        pub told: [Histogram; 4],
+        pub notified: [Histogram; 4],
         /// Writes refused because of a quota, by the child of the root below which they would have written.
         pub quota_exceeded: BTreeMap<Box<str>, u64>,
     }
 }
 
 impl FrontendMeasures {
-    pub(super) fn note_told(&mut self, event: EventType, connections: usize) {
+    pub(in crate::frontend) fn count_notified(&mut self, event: EventType, connections: usize) {
         if connections > 0 {
-            self.told[event as usize - EventType::NodeCreated as usize].record(connections as u64);
+            self.notified[event as usize - EventType::NodeCreated as usize].record(connections as u64);
         }
     }
 }
 
-/// Returns true if an answer counts as an update: the replica decides it, not this server's copy of the tree.
-pub(super) const fn is_update(op: i32) -> bool {
-    match OpCode::from_wire(op) {
-        Some(op) => op.is_write() || matches!(op, OpCode::Sync | OpCode::CreateSession | OpCode::CloseSession),
-        None => false,
+counters! {
+    #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+    pub struct FrontendStats {
+        pub connections: usize,
+        pub packets_received: u64,
+        pub packets_sent: u64,
+        pub outstanding: usize,
+        pub auth_failed: u64,
+        pub latency: Latency,
+        pub response_size: ResponseSize,
     }
 }
 
-// Slow requests are kept for the log, so that operators find out which ones were slow, and why.
+counters! {
+    /// Number of times that each limit has acted since the start.
+    #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+    pub struct LimitCounts {
+        /// Connections closed because clients asked for sessions too fast.
+        pub connects_throttled: u64,
+        /// Connections closed because the limit of sessions was reached.
+        pub sessions_refused: u64,
+        /// Connections closed because of memory pressure.
+        pub sessions_refused_for_memory: u64,
+        /// Connections closed because they did not ask for a session in time.
+        pub sessionless_expired: u64,
+        pub large_requests_rejected: u64,
+        /// Requests answered with an error because they would have exceeded a limit of watches, or memory is exhausted.
+        pub watches_refused: u64,
+        pub writes_refused_for_memory: u64,
+        /// Reads answered with an error because their replies would have been too long.
+        pub replies_refused: u64,
+        pub writes_too_long: u64,
+        /// Connections closed because their clients were too far behind with events, or their replies took too much
+        /// memory.
+        pub slow_readers_closed: u64,
+        /// Connections closed because their clients had seen a newer state than this server has.
+        pub clients_ahead: u64,
+        pub last_ahead: Option<ClientAhead>,
+    }
+}
 
-/// Maximum number of slow requests kept for the driver. It takes them with every turn; more from one turn would tell
-/// nothing new.
-const KEPT: usize = 64;
-
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct SlowRequest {
+/// A client that had seen a newer state than the server that it came to.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct ClientAhead {
     pub peer: SocketAddr,
-    pub session: SessionId,
-    pub op: i32,
-    /// Path of the request; `None` if it has none, or is a refused write.
-    pub path: Option<String>,
-    /// Transaction that the request became, if any.
-    pub zxid: Option<Zxid>,
-    pub received: Instant,
-    pub answered: Instant,
-}
-
-impl Frontend {
-    /// Notes an answered request if it reached the threshold of slow ones.
-    pub(super) fn note_slow<'a>(
-        &mut self,
-        id: ConnId,
-        op: i32,
-        since: Instant,
-        zxid: Option<Zxid>,
-        path: impl FnOnce() -> Option<&'a str>,
-    ) {
-        let Some(threshold) = self.config.slow_threshold else { return };
-        if self.now.since(since) < threshold {
-            return;
-        }
-        self.measures.slow += 1;
-        let Some((peer, session)) = self.peek(id).map(|conn| (conn.peer, conn.session)) else { return };
-        if self.slow.len() < KEPT {
-            let path = path().map(str::to_owned);
-            self.slow.push(SlowRequest { peer, session, op, path, zxid, received: since, answered: self.now });
-        }
-    }
-
-    pub fn take_slow(&mut self) -> Vec<SlowRequest> {
-        core::mem::take(&mut self.slow)
-    }
+    pub seen: Zxid,
+    pub applied: Zxid,
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use core::time::Duration;
     use std::collections::BTreeSet;
 
     #[test]
     fn counters_of_all_frontends_are_added() {
         let mut one = FrontendMeasures { slow: 7, ..FrontendMeasures::default() };
-        one.note_told(EventType::NodeDeleted, 10);
+        one.count_notified(EventType::NodeDeleted, 10);
         one.quota_exceeded.insert("a".into(), 11);
         let mut all = FrontendMeasures::default();
         all.merge(&one);
         assert_eq!(all, one);
         all.merge(&one);
-        assert_eq!((all.slow, all.told[1].sum(), all.quota_exceeded["a"]), (14, 20, 22));
+        assert_eq!((all.slow, all.notified[1].sum(), all.quota_exceeded["a"]), (14, 20, 22));
     }
 
     #[test]
@@ -205,5 +240,33 @@ mod tests {
         other.count(OpCode::Ping);
         one.merge(&other);
         assert_eq!((one.of(OpCode::CloseSession), one.of(OpCode::Ping), one.of(OpCode::Create)), (2, 1, 0));
+    }
+
+    #[test]
+    fn totals_of_all_frontends() {
+        let of = |ms: &[u64], connections| {
+            let mut stats = FrontendStats { connections, auth_failed: 1, outstanding: 2, ..FrontendStats::default() };
+            for ms in ms {
+                stats.latency.record(Duration::from_millis(*ms));
+                stats.response_size.record(*ms as usize);
+            }
+            stats
+        };
+        let mut all = FrontendStats::default();
+        [of(&[5, 9], 1), of(&[], 2), of(&[3, 4], 4)].iter().for_each(|one| all.merge(one));
+        let Latency { count, total_ns, min_ns, max_ns } = all.latency;
+        assert_eq!([count, total_ns, min_ns, max_ns], [4, 21_000_000, 3_000_000, 9_000_000]);
+        assert_eq!(all.response_size, ResponseSize { last: 4, min: 3, max: 9 });
+        assert_eq!((all.connections, all.outstanding, all.auth_failed), (7, 6, 3));
+    }
+
+    #[test]
+    fn of_clients_that_had_seen_more_any_is_shown() {
+        let peer = SocketAddr::from(([127, 0, 0, 1], 4711));
+        let last_ahead = Some(ClientAhead { peer, seen: Zxid(9), applied: Zxid(8) });
+        let mut all = LimitCounts::default();
+        all.merge(&LimitCounts { last_ahead, clients_ahead: 2, ..LimitCounts::default() });
+        all.merge(&LimitCounts { clients_ahead: 1, ..LimitCounts::default() });
+        assert_eq!((all.last_ahead, all.clients_ahead), (last_ahead, 3));
     }
 }

@@ -1,165 +1,13 @@
-//! Statistics of connections for operators, in the terms of the four-letter words.
+//! Finds the most requested paths by sampling.
+//!
+//! Frequent paths are kept in a table of fixed size. When it is full, a new path replaces the rarest and inherits its
+//! rank, since it may have been as frequent before (the space-saving algorithm of Metwally, Agrawal and El Abbadi, ICDT
+//! 2005).
 
-use super::counters::{Merge, counters, is_update};
-use super::{Frontend, FrontendMeasures, LENGTH_PREFIX};
-use crate::ids::{ConnId, Instant, SessionId};
+use crate::frontend::protocol::{is_update, path_of};
+use crate::ids::Instant;
 use crate::jute::OpCode;
-use crate::work::Work;
-use core::net::SocketAddr;
 use core::time::Duration;
-
-/// Latencies of answered requests, from the turn that read the request to the one that wrote its reply.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct Latency {
-    pub count: u64,
-    pub total_ns: u64,
-    pub min_ns: u64,
-    pub max_ns: u64,
-}
-
-impl Latency {
-    pub fn record(&mut self, latency: Duration) {
-        let ns = u64::try_from(latency.as_nanos()).unwrap_or(u64::MAX);
-        self.min_ns = if self.count == 0 { ns } else { self.min_ns.min(ns) };
-        self.max_ns = self.max_ns.max(ns);
-        self.total_ns = self.total_ns.saturating_add(ns);
-        self.count += 1;
-    }
-
-    pub fn merge(&mut self, other: &Latency) {
-        if other.count > 0 {
-            self.min_ns = if self.count == 0 { other.min_ns } else { self.min_ns.min(other.min_ns) };
-            self.max_ns = self.max_ns.max(other.max_ns);
-            self.total_ns = self.total_ns.saturating_add(other.total_ns);
-            self.count += other.count;
-        }
-    }
-}
-
-counters! {
-    #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-    pub struct FrontendStats {
-        pub connections: usize,
-        pub packets_received: u64,
-        pub packets_sent: u64,
-        pub outstanding: usize,
-        pub auth_failed: u64,
-        pub latency: Latency,
-        pub response_size: ResponseSize,
-    }
-}
-
-/// Sizes of replies to requests, in bytes without the length before them; -1 before the first one.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct ResponseSize {
-    pub last: i64,
-    pub min: i64,
-    pub max: i64,
-}
-
-impl Default for ResponseSize {
-    fn default() -> ResponseSize {
-        ResponseSize { last: -1, min: -1, max: -1 }
-    }
-}
-
-impl ResponseSize {
-    pub fn record(&mut self, bytes: usize) {
-        let bytes = i64::try_from(bytes).unwrap_or(i64::MAX);
-        self.merge(&ResponseSize { last: bytes, min: bytes, max: bytes });
-    }
-
-    /// Merges the sizes of two sets of replies; the last one is `other`'s, if it has one.
-    pub fn merge(&mut self, other: &ResponseSize) {
-        if other.last >= 0 {
-            self.min = if self.last < 0 { other.min } else { self.min.min(other.min) };
-            (self.last, self.max) = (other.last, self.max.max(other.max));
-        }
-    }
-}
-
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub(super) struct Traffic {
-    pub(super) received: u64,
-    pub(super) sent: u64,
-    pub(super) last_op: i32,
-    pub(super) last_cxid: i32,
-    pub(super) last_zxid: i64,
-    pub(super) last_response: Instant,
-    pub(super) last_latency_ns: u64,
-    pub(super) latency: Latency,
-}
-
-/// One connection, as `cons` shows it. Instants are the driver's.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct ConnInfo {
-    pub id: ConnId,
-    pub peer: SocketAddr,
-    pub secure: bool,
-    /// Its session; [`SessionId::NONE`] while it has none.
-    pub session: SessionId,
-    pub timeout_ms: i32,
-    pub established: Instant,
-    pub outstanding: usize,
-    pub received: u64,
-    pub sent: u64,
-    pub last_op: i32,
-    pub last_cxid: i32,
-    pub last_zxid: i64,
-    pub last_response: Instant,
-    pub last_latency_ns: u64,
-    pub latency: Latency,
-    /// Work that the connection has caused since it was opened.
-    pub work: Work,
-}
-
-impl Frontend {
-    pub fn stats(&self) -> FrontendStats {
-        FrontendStats { outstanding: self.pending, ..self.stats }
-    }
-
-    /// Resets the counters (`srst`).
-    pub fn reset_stats(&mut self) {
-        self.stats = FrontendStats { connections: self.stats.connections, ..FrontendStats::default() };
-        self.measures = FrontendMeasures::default();
-    }
-
-    pub fn sessionless_timeout(&self) -> Duration {
-        self.config.limits.sessionless_timeout
-    }
-
-    pub fn measures(&self) -> &FrontendMeasures {
-        &self.measures
-    }
-
-    pub fn hot_paths(&self, now: Instant) -> HotPaths {
-        self.sampler.seen(now)
-    }
-
-    pub fn connections(&self) -> impl Iterator<Item = ConnInfo> + '_ {
-        self.ids().filter_map(|id| Some(ConnInfo::of(id, self.peek(id)?)))
-    }
-
-    /// Notes the answer to a request; `bytes` is the length of its frame.
-    pub(super) fn note_answer(&mut self, id: ConnId, (op, xid): (i32, i32), zxid: i64, since: Instant, bytes: usize) {
-        let now = self.now;
-        let latency = now.since(since);
-        self.stats.latency.record(latency);
-        let measured = if is_update(op) { &mut self.measures.updates } else { &mut self.measures.reads };
-        measured.record_time(latency);
-        let Some(conn) = self.conn(id) else { return };
-        let traffic = &mut conn.traffic;
-        (traffic.last_op, traffic.last_cxid, traffic.last_zxid) = (op, xid, zxid);
-        traffic.last_response = now;
-        traffic.last_latency_ns = u64::try_from(latency.as_nanos()).unwrap_or(u64::MAX);
-        traffic.latency.record(latency);
-        self.stats.response_size.record(bytes.saturating_sub(LENGTH_PREFIX));
-    }
-}
-
-// The most requested paths are found by sampling. Frequent ones are kept in a table of fixed size. When it is full, a
-// new path replaces the rarest and inherits its rank, since it may have been as frequent before (the space-saving
-// algorithm of Metwally, Agrawal and El Abbadi, ICDT 2005).
 
 /// One request in this many is sampled.
 pub const SAMPLE: u32 = 32;
@@ -268,7 +116,7 @@ impl HotPaths {
 
 /// Samples of the current period and of the last one.
 #[derive(Debug, Default)]
-pub(super) struct Sampler {
+pub struct Sampler {
     /// Requests until the next sample.
     skip: u32,
     since: Instant,
@@ -277,18 +125,18 @@ pub(super) struct Sampler {
 }
 
 impl Sampler {
-    pub(super) fn request(&mut self, op: OpCode, body: &[u8]) {
+    pub fn request(&mut self, op: OpCode, body: &[u8]) {
         if self.skip > 0 {
             self.skip -= 1;
             return;
         }
         self.skip = SAMPLE - 1;
         if let Some(path) = path_of(op, body) {
-            self.current.offer(path, super::counters::is_update(op.wire()));
+            self.current.offer(path, is_update(op.wire()));
         }
     }
 
-    pub(super) fn tick(&mut self, now: Instant) {
+    pub fn tick(&mut self, now: Instant) {
         let period = now.since(self.since);
         if period >= PERIOD {
             self.current.period = period;
@@ -298,7 +146,7 @@ impl Sampler {
     }
 
     /// Returns the paths of the last whole period, or of the current one if there is none yet.
-    pub(super) fn seen(&self, now: Instant) -> HotPaths {
+    pub fn seen(&self, now: Instant) -> HotPaths {
         if self.last.period.is_zero() {
             return HotPaths { period: now.since(self.since), ..self.current.clone() };
         }
@@ -306,78 +154,15 @@ impl Sampler {
     }
 }
 
-pub(super) fn path_of(op: OpCode, body: &[u8]) -> Option<&str> {
-    let has_path = matches!(
-        op,
-        OpCode::Create
-            | OpCode::Create2
-            | OpCode::CreateContainer
-            | OpCode::CreateTtl
-            | OpCode::Delete
-            | OpCode::SetData
-            | OpCode::SetAcl
-            | OpCode::Sync
-            | OpCode::Exists
-            | OpCode::GetData
-            | OpCode::GetAcl
-            | OpCode::GetChildren
-            | OpCode::GetChildren2
-            | OpCode::GetAllChildrenNumber
-            | OpCode::GetEphemerals
-            | OpCode::AddWatch
-            | OpCode::RemoveWatches
-            | OpCode::CheckWatches
-            | OpCode::FilteredList
-            | OpCode::CheckNotExists
-            | OpCode::CreateIfNotExists
-            | OpCode::RemoveRecursive
-            | OpCode::CheckStat
-            | OpCode::TryRemove
-            | OpCode::ListWithStatsAndData
-            | OpCode::ListRecursive
-    );
-    // The body of each of these begins with the path.
-    let (len, rest) = body.split_first_chunk::<4>().filter(|_| has_path)?;
-    let bytes = rest.get(..usize::try_from(i32::from_be_bytes(*len)).ok()?)?;
-    core::str::from_utf8(bytes).ok()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn totals_of_all_frontends() {
-        let of = |ms: &[u64], connections| {
-            let mut stats = FrontendStats { connections, auth_failed: 1, outstanding: 2, ..FrontendStats::default() };
-            for ms in ms {
-                stats.latency.record(Duration::from_millis(*ms));
-                stats.response_size.record(*ms as usize);
-            }
-            stats
-        };
-        let mut all = FrontendStats::default();
-        [of(&[5, 9], 1), of(&[], 2), of(&[3, 4], 4)].iter().for_each(|one| all.merge(one));
-        let Latency { count, total_ns, min_ns, max_ns } = all.latency;
-        assert_eq!([count, total_ns, min_ns, max_ns], [4, 21_000_000, 3_000_000, 9_000_000]);
-        assert_eq!(all.response_size, ResponseSize { last: 4, min: 3, max: 9 });
-        assert_eq!((all.connections, all.outstanding, all.auth_failed), (7, 6, 3));
-    }
 
     fn body(path: &str) -> Vec<u8> {
         let mut body = (path.len() as i32).to_be_bytes().to_vec();
         body.extend_from_slice(path.as_bytes());
         body.push(0);
         body
-    }
-
-    #[test]
-    fn a_path_is_found_in_requests_that_have_one() {
-        assert_eq!(path_of(OpCode::GetData, &body("/a/b")), Some("/a/b"));
-        assert_eq!(path_of(OpCode::Multi, &body("/a/b")), None);
-        for nonsense in [&[][..], &[0, 0, 0], &[0, 0, 0, 9, b'/'], &[0xff; 8], &[0, 0, 0, 1, 0xff]] {
-            assert_eq!(path_of(OpCode::GetData, nonsense), None);
-        }
     }
 
     #[test]
@@ -414,8 +199,8 @@ mod tests {
         for n in 0..64 * SAMPLE {
             sampler.request(if n < 60 * SAMPLE { OpCode::GetData } else { OpCode::SetData }, &body("/a"));
         }
-        let told = sampler.seen(Instant(1)).hottest();
-        assert_eq!((told[0].reads, told[0].writes), (60, 4));
+        let seen = sampler.seen(Instant(1)).hottest();
+        assert_eq!((seen[0].reads, seen[0].writes), (60, 4));
     }
 
     #[test]
@@ -427,7 +212,7 @@ mod tests {
         assert_eq!((early.period, early.hottest().len()), (Duration::from_secs(1), 1));
         sampler.tick(Instant(10_000_000_000));
         sampler.request(OpCode::GetData, &body("/b"));
-        let told = sampler.seen(Instant(11_000_000_000));
-        assert_eq!((told.period, &*told.hottest()[0].path), (PERIOD, "/a"));
+        let seen = sampler.seen(Instant(11_000_000_000));
+        assert_eq!((seen.period, &*seen.hottest()[0].path), (PERIOD, "/a"));
     }
 }

@@ -1,8 +1,7 @@
-//! Accounts for the work that each connection and each client address has caused.
+//! Accounts for the work that each client address has caused.
 
-use super::Frontend;
-use crate::ids::{ConnId, Instant};
-use crate::work::{Budget, Cause, Work};
+use crate::ids::Instant;
+use crate::work::Work;
 use core::net::IpAddr;
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -23,7 +22,7 @@ pub struct AddressUsage {
 
 /// The work of closed connections, by address. Open connections carry their own.
 #[derive(Debug, Default)]
-pub(super) struct Addresses {
+pub struct Addresses {
     entries: BTreeMap<IpAddr, Entry>,
     swept: Instant,
 }
@@ -36,62 +35,31 @@ struct Entry {
 }
 
 impl Addresses {
-    pub(super) fn opened(&mut self, address: IpAddr) {
+    pub fn opened(&mut self, address: IpAddr) {
         self.entries.entry(address).or_default().connections += 1;
     }
 
-    pub(super) fn closed(&mut self, now: Instant, address: IpAddr, work: Work) {
+    pub fn closed(&mut self, now: Instant, address: IpAddr, work: Work) {
         let entry = self.entries.get_mut(&address).expect("an address is listed while it has connections");
         (entry.connections, entry.work, entry.last_closed) = (entry.connections - 1, entry.work + work, now);
     }
 
-    pub(super) fn tick(&mut self, now: Instant) {
+    pub fn tick(&mut self, now: Instant) {
         if now.since(self.swept) >= RETAINED / 4 {
             self.swept = now;
             self.entries.retain(|_, entry| entry.connections > 0 || now.since(entry.last_closed) < RETAINED);
         }
     }
-}
 
-impl Frontend {
-    /// Returns the usage of every address with a connection now or within the last minute, in the order of addresses.
-    pub fn usage(&self) -> Vec<AddressUsage> {
-        let closed = |(address, entry): (&IpAddr, &Entry)| AddressUsage {
-            address: *address,
-            connections: entry.connections,
-            work: entry.work,
-        };
-        let mut all: Vec<AddressUsage> = self.addresses.entries.iter().map(closed).collect();
-        for conn in self.conns.iter().filter_map(|slot| slot.conn.as_ref()) {
-            if let Ok(at) = all.binary_search_by_key(&conn.address, |usage| usage.address) {
-                all[at].work += conn.work;
+    /// Returns the usage in the order of addresses. `open` has the address and the work of each open connection.
+    pub fn usage(&self, open: impl Iterator<Item = (IpAddr, Work)>) -> Vec<AddressUsage> {
+        let closed = |(&address, &Entry { connections, work, .. })| AddressUsage { address, connections, work };
+        let mut all: Vec<AddressUsage> = self.entries.iter().map(closed).collect();
+        for (address, work) in open {
+            if let Ok(at) = all.binary_search_by_key(&address, |usage| usage.address) {
+                all[at].work += work;
             }
         }
         all
-    }
-
-    /// Returns the work of the current iteration.
-    pub fn budget(&self) -> &Budget {
-        &self.budget
-    }
-
-    /// Counts work that the replica has done for a connection: it uses none of the frontend's budget, but some of the
-    /// connection's share.
-    pub(super) fn bill(&mut self, id: ConnId, work: Work) {
-        let Some(conn) = self.conn(id) else { return };
-        conn.work += work;
-        let address = conn.address;
-        if !self.queue.is_empty() {
-            self.queue.charge(address, id.slot, work);
-        }
-    }
-
-    /// Charges work to this iteration, and to the connection that caused it.
-    pub(super) fn charge(&mut self, id: ConnId, what: &'static str, work: Work) {
-        self.budget.charge(work);
-        let Some(conn) = self.conn(id) else { return };
-        conn.work += work;
-        let (peer, session) = (Some(conn.peer), conn.session);
-        self.budget.blame(work, || Cause { what, peer, session, work });
     }
 }

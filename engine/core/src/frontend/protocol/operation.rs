@@ -1,93 +1,70 @@
-//! ClickHouse Keeper's dialect: the features and limits that the server announces, and the requests that ZooKeeper does not have.
+//! What the frontend remembers of a submitted request, and the reply that it makes of that and the transaction.
 
-use super::dialect::Dialect;
-use super::reads::Reader;
-use super::{Frontend, Operation};
-use crate::error_code::ErrorCode;
-use crate::frame::MAX_LEN;
-use crate::ids::Stat;
-use crate::jute::clickhouse::{ANY_STAT, CheckStat, Feature, Features};
-use crate::jute::{self, MultiOp, MultiResult, OpCode, PREFIX_LEN, ReplyFrame, Request, RequestHeader};
-use crate::membership::has_clickhouse_form;
-use crate::tree::{Applied, OpResult};
+use crate::jute::{MultiOp, MultiResult, OpCode, ReplyFrame, Request};
+use crate::membership::{Membership, has_clickhouse_form};
+use crate::tree::{self, Applied, OpResult};
 use std::borrow::Cow;
 
-/// Largest request size that is announced. The transaction of a multi is up to 3.6 times as long as its request: a check takes
-/// 18 bytes there, and 64 in the transaction.
-const ANNOUNCED_MAX: usize = MAX_LEN / 4;
-
-/// The server's limits and features, as clients of the dialect read them.
-#[derive(Clone, PartialEq, Eq, Default, Debug)]
-pub struct KeeperConfig {
-    /// Longest request that the server takes, in bytes.
-    pub max_request: u32,
-    /// TTL nodes are allowed.
-    pub extended_types: bool,
-    pub availability_zone: Option<String>,
+/// Kind of a submitted request, with the fields that its reply needs.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Operation {
+    /// A write; the number is its opcode.
+    Write(i32),
+    /// A write whose reply has ClickHouse Keeper's form: its opcode, and what the result of each operation needs.
+    ClickHouseWrite(i32, Box<[Expected]>),
+    /// A sync; its path is echoed.
+    Sync(Option<Box<str>>),
+    CloseSession,
 }
 
-impl Frontend {
-    /// Sets whether the leader knows the dialect. During an upgrade it may belong to an earlier release.
-    pub fn set_leader_knows_keeper(&mut self, knows: bool) {
-        self.leader_lacks_keeper = !knows;
-    }
-
-    /// Returns the extensions that clients may use now.
-    pub fn keeper_features(&self) -> Features {
-        let Some(config) = &self.config.keeper else { return Features::default() };
-        let may_use = |feature: &Feature| match feature {
-            Feature::CreateTtl => config.extended_types,
-            feature => !(feature.takes_the_leader() && self.leader_lacks_keeper),
-        };
-        Feature::ALL.into_iter().filter(may_use).collect()
-    }
-
-    /// Sets the longest request that memory allows while the server is not nearly full. No longer one is announced.
-    pub fn set_usual_input(&mut self, bytes: usize) {
-        self.usual_input = Some(bytes);
-    }
-
-    /// Returns the request size to announce: no limit of the server rejects a request for being that long.
-    pub(super) fn announced_request_size(&self, config: &KeeperConfig) -> usize {
-        let limits = &self.config.limits;
-        let memory = self.usual_input.map_or(usize::MAX, |bytes| bytes.saturating_sub(PREFIX_LEN));
-        (config.max_request as usize).min(ANNOUNCED_MAX).min(memory).min(limits.large_request.max(limits.large_bytes))
-    }
-
-    /// Returns the kind of a write, with what its answer needs.
-    pub(super) fn operation(&self, dialect: Dialect, op: i32, body: &[u8]) -> Operation {
-        let is_keeper = dialect == Dialect::Keeper;
-        let needs = op == OpCode::Multi.wire()
+impl Operation {
+    /// Classifies a write. `is_clickhouse`: the client uses that dialect. `compatibility`: `keeper.compatibility`.
+    pub fn of_write(op: i32, body: &[u8], is_clickhouse: bool, compatibility: bool) -> Operation {
+        let may_differ = op == OpCode::Multi.wire()
             || op == OpCode::CreateIfNotExists.wire()
-            || op == OpCode::Reconfig.wire() && self.config.keeper_compatibility;
-        match needs.then(|| Request::decode(op, body)) {
-            Some(Ok(Request::Create(create))) => {
-                Operation::Keepers(op, [Expected::of(&MultiOp::Create(create))].into())
-            }
+            || op == OpCode::Reconfig.wire() && compatibility;
+        let expected = match may_differ.then(|| Request::decode(op, body)) {
+            Some(Ok(Request::Create(create))) => [Expected::of(&MultiOp::Create(create))].into(),
             // In the dialect even the rejection of a whole multi lists its steps.
-            Some(Ok(Request::Multi(ops))) if is_keeper || ops.iter().any(|op| op.op().is_clickhouse_only()) => {
-                Operation::Keepers(op, ops.iter().map(|op| Expected::of(&op)).collect())
+            Some(Ok(Request::Multi(ops))) if is_clickhouse || ops.iter().any(|op| op.op().is_clickhouse_only()) => {
+                ops.iter().map(|op| Expected::of(&op)).collect()
             }
-            Some(Ok(Request::Reconfig(change))) if is_keeper || has_clickhouse_form(&change) => {
-                Operation::Keepers(op, Box::default())
-            }
-            _ => Operation::Write(op),
+            Some(Ok(Request::Reconfig(change))) if is_clickhouse || has_clickhouse_form(&change) => Box::default(),
+            _ => return Operation::Write(op),
+        };
+        Operation::ClickHouseWrite(op, expected)
+    }
+
+    pub fn opcode(&self) -> i32 {
+        match self {
+            Operation::Write(op) | Operation::ClickHouseWrite(op, _) => *op,
+            Operation::Sync(_) => OpCode::Sync.wire(),
+            Operation::CloseSession => OpCode::CloseSession.wire(),
         }
     }
 
-    pub(super) fn check_not_exists(&self, reader: &Reader<'_>, path: &str, version: i32) -> Result<(), ErrorCode> {
-        match self.readable(reader, path) {
-            Err(ErrorCode::NoNode) => Ok(()),
-            Ok(node) if version != -1 && version != self.shown_stat(path, &node).version => Ok(()),
-            Ok(_) => Err(ErrorCode::NodeExists),
-            Err(error) => Err(error),
+    /// Writes the body of the reply to a request that has become this transaction.
+    pub fn write_results(&self, reply: &mut ReplyFrame<'_>, applied: &Applied) {
+        match self {
+            Operation::Write(op) if *op == OpCode::Multi.wire() => {
+                reply.reserve_results(applied.results.len());
+                applied.results.iter().for_each(|result| reply.multi_result(&multi_result(result, applied)));
+                reply.multi_end();
+            }
+            Operation::Write(op) => match applied.results.first() {
+                Some(OpResult::Created { path, stat, .. }) => {
+                    reply.string(applied.path(path));
+                    if *op != OpCode::Create.wire() {
+                        reply.stat(stat);
+                    }
+                }
+                Some(OpResult::SetData(stat) | OpResult::SetAcl(stat)) => reply.stat(stat),
+                Some(OpResult::Restored(restored)) => reply.string(&restored.to_string()),
+                _ => {}
+            },
+            Operation::ClickHouseWrite(op, expected) => write_clickhouse_results(reply, *op, expected, applied),
+            Operation::CloseSession | Operation::Sync(_) => {}
         }
-    }
-
-    pub(super) fn check_stat(&self, reader: &Reader<'_>, check: &CheckStat<'_>) -> Result<(), ErrorCode> {
-        let node = self.readable(reader, &check.path)?;
-        let stat: Stat = self.shown_stat(&check.path, &node);
-        if check.holds_for(&stat) { Ok(()) } else { Err(ErrorCode::BadVersion) }
     }
 }
 
@@ -95,7 +72,7 @@ impl Frontend {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Expected {
     /// One of ZooKeeper's operations: its result says all.
-    ZooKeepers,
+    Standard,
     /// A node that must exist afterwards.
     Existing(Box<str>),
     /// A condition, or a node that may be deleted.
@@ -105,19 +82,19 @@ pub enum Expected {
 }
 
 impl Expected {
-    pub(super) fn of(op: &MultiOp<'_>) -> Expected {
+    pub fn of(op: &MultiOp<'_>) -> Expected {
         match op {
             MultiOp::Create(create) if create.op == OpCode::CreateIfNotExists => {
                 Expected::Existing(create.path.as_deref().unwrap_or_default().into())
             }
             MultiOp::RemoveRecursive { .. } => Expected::Gone,
             _ if op.op().is_clickhouse_only() => Expected::Done(op.op()),
-            _ => Expected::ZooKeepers,
+            _ => Expected::Standard,
         }
     }
 
     /// Takes this operation's results from those of a transaction.
-    pub(super) fn take<'r>(&self, results: &mut &'r [OpResult]) -> &'r [OpResult] {
+    pub fn take<'r>(&self, results: &mut &'r [OpResult]) -> &'r [OpResult] {
         let is_end = |result: &OpResult| *self != Expected::Gone || *result == OpResult::Checked;
         let count = results.iter().position(is_end).map_or(results.len(), |last| last + 1);
         let (own, rest) = results.split_at(count);
@@ -126,21 +103,7 @@ impl Expected {
     }
 }
 
-/// Rewrites a check outside a multi, which only Keeper accepts, as the checkStat with the same meaning. Returns `None` for
-/// other frames.
-pub(super) fn check_as_check_stat(frame: &[u8]) -> Option<Vec<u8>> {
-    let (header, body) = RequestHeader::decode(frame).ok().filter(|(header, _)| header.op == OpCode::Check.wire())?;
-    let mut fields = jute::Reader::new(body);
-    let (path, version) = (fields.required_string().ok()?, fields.i32().ok()?);
-    let mut rewritten = Vec::new();
-    let mut writer = jute::Writer::new(&mut rewritten);
-    RequestHeader { xid: header.xid, op: OpCode::CheckStat.wire() }.encode(&mut writer);
-    Request::CheckStat(CheckStat { path, version, stat: ANY_STAT }).encode(&mut writer);
-    Some(rewritten)
-}
-
-/// Writes the body of the answer to a write of the dialect that has succeeded.
-pub(super) fn write_results(reply: &mut ReplyFrame<'_>, op: i32, expected: &[Expected], applied: &Applied) {
+fn write_clickhouse_results(reply: &mut ReplyFrame<'_>, op: i32, expected: &[Expected], applied: &Applied) {
     if let ([Expected::Existing(path)], true) = (expected, op != OpCode::Multi.wire()) {
         return reply.string(path);
     }
@@ -148,13 +111,50 @@ pub(super) fn write_results(reply: &mut ReplyFrame<'_>, op: i32, expected: &[Exp
     for expected in expected {
         let own = expected.take(&mut results);
         match expected {
-            Expected::ZooKeepers => {
-                own.iter().for_each(|one| reply.multi_result(&super::replies::multi_result(one, applied)))
-            }
+            Expected::Standard => own.iter().for_each(|one| reply.multi_result(&multi_result(one, applied))),
             Expected::Existing(path) => reply.multi_result(&MultiResult::There { path: Cow::Borrowed(path) }),
             Expected::Done(op) => reply.multi_result(&MultiResult::Done(*op)),
             Expected::Gone => reply.multi_result(&MultiResult::Done(OpCode::RemoveRecursive)),
         }
     }
     reply.multi_end();
+}
+
+fn multi_result<'a>(result: &OpResult, applied: &'a Applied) -> MultiResult<'a> {
+    match result {
+        OpResult::Created { path, stat, create2 } => {
+            let path = Cow::Borrowed(applied.path(path));
+            if *create2 { MultiResult::Created2 { path, stat: *stat } } else { MultiResult::Created { path } }
+        }
+        OpResult::Deleted => MultiResult::Deleted,
+        OpResult::SetData(stat) | OpResult::SetAcl(stat) => MultiResult::SetData(*stat),
+        OpResult::Checked => MultiResult::Checked,
+        OpResult::SessionCreated { .. }
+        | OpResult::SessionMoved { .. }
+        | OpResult::SessionClosed
+        | OpResult::Restored(_) => unreachable!("only nodes are changed within a multi"),
+    }
+}
+
+/// Converts the text of `/zookeeper/config` to ClickHouse Keeper's form.
+pub fn clickhouse_members(text: &str) -> String {
+    Membership::read(text).map(|(members, _)| members.clickhouse_text()).unwrap_or_default()
+}
+
+/// Returns the namespace in which each step of a write may exceed a quota.
+pub fn namespaces(op: i32, body: &[u8]) -> Box<[Box<str>]> {
+    let of = |path: Option<&str>| path.and_then(tree::namespace).unwrap_or_default().into();
+    match Request::decode(op, body) {
+        Ok(Request::Create(create)) => [of(create.path.as_deref())].into(),
+        Ok(Request::SetData(set)) => [of(Some(&set.path))].into(),
+        Ok(Request::Multi(ops)) => ops
+            .iter()
+            .map(|op| match op {
+                MultiOp::Create(create) => of(create.path.as_deref()),
+                MultiOp::SetData(set) => of(Some(&set.path)),
+                _ => of(None),
+            })
+            .collect(),
+        _ => Box::default(),
+    }
 }

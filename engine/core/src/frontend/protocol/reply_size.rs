@@ -5,14 +5,14 @@ use crate::jute::{OpCode, Request, RequestHeader};
 use crate::tree::Tree;
 
 /// Length up to which a response never waits for memory. During congestion, a connection with more output gets no more.
-pub(super) const SMALL_OUTPUT: usize = 16 << 10;
+pub const SMALL_OUTPUT: usize = 16 << 10;
 /// Usual length of a child's name, of an ACL entry, or of a stat.
 const ENTRY_BYTES: usize = 64;
 /// Estimate for a response whose length only a walk would show.
 const UNKNOWN: usize = SMALL_OUTPUT + 1;
 
 /// Returns true if the response to a whole frame may be longer than [`SMALL_OUTPUT`] now.
-pub(super) fn may_have_large_reply(frame: &[u8], tree: &Tree) -> bool {
+pub fn may_have_large_reply(frame: &[u8], tree: &Tree) -> bool {
     let Ok((header, body)) = RequestHeader::decode(frame) else { return false };
     let bytes = match OpCode::from_wire(header.op) {
         // A result is at most four times as long as its operation.

@@ -1,5 +1,5 @@
-//! Connections whose requests have numbers of 64 bits (ClickHouse's `use_xid_64`). The rest of the frontend sees ordinary frames:
-//! numbers are shortened on arrival, and the original ones put back into the replies.
+//! Connections whose requests have xids of 64 bits (ClickHouse's `use_xid_64`). The rest of the frontend sees ordinary
+//! frames: xids are shortened on arrival, and the original ones put back into the replies.
 
 use crate::jute::{OpCode, PREFIX_LEN, ReplyHeader};
 use std::collections::VecDeque;
@@ -8,36 +8,34 @@ use std::collections::VecDeque;
 const MORE: usize = size_of::<i64>() - size_of::<i32>();
 
 #[derive(Debug, Default)]
-pub(super) struct WideXids {
+pub struct WideXids {
     /// Numbers of the requests without a reply yet: short and original, in their order.
     waiting: VecDeque<(i32, i64)>,
-    /// The answer to the handshake, which has no number, is sent.
-    greeted: bool,
+    /// The response to the handshake has no xid.
+    has_sent_handshake: bool,
 }
 
 impl WideXids {
-    /// Writes the request into `out` as a client with short numbers would send it. One that is too short stays so.
-    pub(super) fn narrow(&mut self, frame: &[u8], out: &mut Vec<u8>) {
-        out.clear();
-        let Some((xid, rest)) = frame.split_first_chunk() else { return };
+    /// Returns the request as a client with short numbers would send it. One that is too short stays so.
+    pub fn narrow(&mut self, frame: &[u8]) -> Vec<u8> {
+        let Some((xid, rest)) = frame.split_first_chunk() else { return Vec::new() };
         let wide = i64::from_be_bytes(*xid);
         let is_ping = rest.first_chunk().is_some_and(|op| i32::from_be_bytes(*op) == OpCode::Ping.wire());
         // Replies to pings always have the same number.
         let short = if is_ping { ReplyHeader::PING } else { i32::try_from(wide).unwrap_or(wide as i32 & i32::MAX) };
         self.waiting.push_back((short, wide));
-        out.extend_from_slice(&short.to_be_bytes());
-        out.extend_from_slice(rest);
+        [&short.to_be_bytes(), rest].concat()
     }
 
     /// Gives the whole frames in `out` their long numbers.
-    pub(super) fn widen(&mut self, out: &mut Vec<u8>) {
+    pub fn widen(&mut self, out: &mut Vec<u8>) {
         let mut wide = Vec::with_capacity(out.len() + 16 * MORE);
         let mut rest = &out[..];
         while let Some((prefix, behind)) = rest.split_first_chunk::<PREFIX_LEN>() {
             let len = i32::from_be_bytes(*prefix) as usize;
             let (payload, next) = behind.split_at(len);
             rest = next;
-            if !std::mem::replace(&mut self.greeted, true) {
+            if !std::mem::replace(&mut self.has_sent_handshake, true) {
                 wide.extend_from_slice(prefix);
                 wide.extend_from_slice(payload);
                 continue;
@@ -73,14 +71,13 @@ mod tests {
 
     #[test]
     fn replies_have_the_numbers_of_their_requests() {
-        let mut xids = WideXids { greeted: true, ..WideXids::default() };
+        let mut xids = WideXids { has_sent_handshake: true, ..WideXids::default() };
         let sent = [3, i64::from(i32::MAX) + 7, -2, i64::MAX];
         let mut short = Vec::new();
         for xid in sent {
             let op = if xid == -2 { OpCode::Ping } else { OpCode::GetData };
             let frame = [&xid.to_be_bytes()[..], &op.wire().to_be_bytes(), b"body"].concat();
-            let mut narrow = Vec::new();
-            xids.narrow(&frame, &mut narrow);
+            let narrow = xids.narrow(&frame);
             assert_eq!(narrow[4..], frame[8..]);
             short.push(i32::from_be_bytes(*narrow.first_chunk().unwrap()));
         }
@@ -103,8 +100,6 @@ mod tests {
 
     #[test]
     fn a_frame_that_is_too_short_stays_so() {
-        let mut out = vec![1];
-        WideXids::default().narrow(&[0; 7], &mut out);
-        assert!(out.is_empty());
+        assert!(WideXids::default().narrow(&[0; 7]).is_empty());
     }
 }

@@ -1,31 +1,37 @@
-//! The znodes under `/keeper`, from which ClickHouse learns what the server can do. They are not in the tree.
+//! The reads of ClickHouse Keeper's dialect: its checks, and the znodes under `/keeper`, from which ClickHouse learns
+//! what the server can do.
 //!
-//! Every client can read them by name, but only those of the dialect can list them.
+//! Those znodes are not in the tree. Every client can read them by name, but only those of the dialect can list them.
 
-use super::Frontend;
-use super::dialect::Dialect;
-use super::reads::Reader;
-use crate::ids::{ConnId, Stat};
+use super::reader::Reader;
+use crate::error_code::ErrorCode;
+use crate::frame::MAX_LEN;
+use crate::frontend::config::{ClickHouseConfig, FrontendConfig};
+use crate::frontend::protocol::{Dialect, asks_for_extensions, clickhouse_members, is_clickhouse_path};
+use crate::ids::Stat;
 use crate::jute::clickhouse::{
-    API_VERSION, AVAILABILITY_ZONE, FEATURE_FLAGS, ListChildren, MAX_REQUEST_SIZE, MEMBERS, ROOT, SERVED,
+    API_VERSION, AVAILABILITY_ZONE, CheckStat, FEATURE_FLAGS, Feature, Features, ListChildren, MAX_REQUEST_SIZE,
+    MEMBERS, ROOT, SERVED,
 };
-use crate::jute::{ReplyFrame, Request};
-use crate::membership::Membership;
-use crate::tree::{CONFIG_PATH, View};
+use crate::jute::{PREFIX_LEN, ReplyFrame, Request};
+use crate::tree::CONFIG_PATH;
 
+/// Largest request size that is announced. The transaction of a multi is up to 3.6 times as long as its request: a
+/// check takes 18 bytes there, and 64 in the transaction.
+const ANNOUNCED_MAX: usize = MAX_LEN / 4;
 /// Version of the dialect that ClickHouse Keeper states.
 const VERSION: &str = "2";
 /// Value of [`ListChildren::filter`] that selects ephemeral znodes.
 const ONLY_EPHEMERAL: u8 = 2;
 
-/// A znode that the server makes up.
-struct KeeperNode {
+/// A znode that is not in the tree.
+struct VirtualNode {
     path: &'static str,
     data: Vec<u8>,
-    children: Vec<KeeperNode>,
+    children: Vec<VirtualNode>,
 }
 
-impl KeeperNode {
+impl VirtualNode {
     fn name(&self) -> &'static str {
         self.path.rsplit('/').next().unwrap_or_default()
     }
@@ -36,95 +42,88 @@ impl KeeperNode {
 
     fn write_listing(&self, list: &ListChildren<'_>, reply: &mut ReplyFrame<'_>) {
         let children = if list.filter == ONLY_EPHEMERAL { &[] } else { &self.children[..] };
-        reply.strings(children.iter().map(KeeperNode::name));
+        reply.strings(children.iter().map(VirtualNode::name));
         reply.stat(&self.stat());
         if let Some(wanted) = list.with {
-            reply.vector(children.iter().filter(|_| wanted.stats).map(KeeperNode::stat));
+            reply.vector(children.iter().filter(|_| wanted.stats).map(VirtualNode::stat));
             reply.vector(children.iter().filter(|_| wanted.data).map(|child| Some(&child.data[..])));
         }
     }
 }
 
-/// Returns true for `/keeper` and the paths below it.
-pub(super) fn is_keeper_path(path: &str) -> bool {
-    path.strip_prefix(ROOT).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+/// Returns the extensions that clients may use now. During an upgrade the leader may not know the dialect.
+pub fn clickhouse_features(config: &FrontendConfig, leader_knows_dialect: bool) -> Features {
+    let Some(config) = &config.clickhouse else { return Features::default() };
+    let may_use = |feature: &Feature| match feature {
+        Feature::CreateTtl => config.extended_types,
+        feature => leader_knows_dialect || !feature.takes_the_leader(),
+    };
+    Feature::ALL.into_iter().filter(may_use).collect()
 }
 
-/// Converts the text of `/zookeeper/config` to Keeper's form.
-pub(super) fn keeper_members(text: &str) -> String {
-    Membership::read(text).map(|(members, _)| members.clickhouse_text()).unwrap_or_default()
-}
+impl Reader<'_> {
+    pub(super) fn check_not_exists(&self, path: &str, version: i32) -> Result<(), ErrorCode> {
+        match self.viewer.readable(path) {
+            Err(ErrorCode::NoNode) => Ok(()),
+            Ok(node) if version != -1 && version != self.viewer.shown_stat(path, &node).version => Ok(()),
+            Ok(_) => Err(ErrorCode::NodeExists),
+            Err(error) => Err(error),
+        }
+    }
 
-impl Frontend {
-    /// Answers a read of one of the znodes. Returns false, and writes nothing, for all other requests.
+    pub(super) fn check_stat(&self, check: &CheckStat<'_>) -> Result<(), ErrorCode> {
+        let node = self.viewer.readable(&check.path)?;
+        if check.holds_for(&self.viewer.shown_stat(&check.path, &node)) { Ok(()) } else { Err(ErrorCode::BadVersion) }
+    }
+
+    /// Answers a read of a znode under `/keeper`. Returns false, and writes nothing, for all other requests.
     #[inline]
-    pub(super) fn answer_keeper_node(
-        &mut self,
-        reader: &Reader<'_>,
-        request: &Request<'_>,
-        reply: &mut ReplyFrame<'_>,
-    ) -> bool {
+    pub(super) fn answer_virtual_node(&mut self, request: &Request<'_>, reply: &mut ReplyFrame<'_>) -> bool {
         let path = match request {
             Request::GetData { path, .. } | Request::Exists { path, .. } => path,
-            _ if reader.dialect != Dialect::Keeper => return false,
+            _ if self.requester.dialect != Dialect::ClickHouse => return false,
             Request::GetChildren { path, .. }
             | Request::GetChildren2 { path, .. }
             | Request::ListChildren(ListChildren { path, .. })
             | Request::ListRecursive { path, .. } => path,
             _ => return false,
         };
-        if !is_keeper_path(path) {
+        if !is_clickhouse_path(path) {
             return false;
         }
-        let Some(node) = self.keeper_node(reader, path) else { return false };
+        let Some(node) = self.virtual_node(path) else { return false };
         write_answer(&node, request, reply);
-        self.detect_dialect(reader.conn, request);
+        self.effects.switches_dialect |= asks_for_extensions(request);
         true
     }
 
-    /// Switches a connection to Keeper's dialect if the request is one with which ClickHouse asks for the extensions. ClickHouse
-    /// sets no watch with it, so other clients use the watch flag to read the extensions and keep ZooKeeper's error codes.
-    pub(super) fn detect_dialect(&mut self, id: ConnId, request: &Request<'_>) {
-        if let Request::GetData { path, watch: false } = request
-            && [FEATURE_FLAGS, API_VERSION].contains(&&**path)
-            && self.config.keeper.is_some()
-            && let Some(conn) = self.conn(id)
-        {
-            conn.has_just_read_flags = true;
-            if conn.dialect == Dialect::ZooKeeper {
-                conn.dialect = Dialect::Keeper;
-            }
-        }
-    }
-
-    fn keeper_node(&self, reader: &Reader<'_>, path: &str) -> Option<KeeperNode> {
-        let leaf = |path: &'static str| {
-            Some(KeeperNode { path, data: self.keeper_data(path, &reader.view)?, children: Vec::new() })
-        };
+    fn virtual_node(&self, path: &str) -> Option<VirtualNode> {
+        let leaf =
+            |path: &'static str| Some(VirtualNode { path, data: self.virtual_data(path)?, children: Vec::new() });
         if path != ROOT {
             return SERVED.into_iter().find(|served| *served == path).and_then(leaf);
         }
         // An application may have a real znode of that name.
-        let is_shown = reader.dialect == Dialect::Keeper && reader.view.get(ROOT).is_none();
-        is_shown.then(|| KeeperNode {
-            path: ROOT,
-            data: Vec::new(),
-            children: SERVED.into_iter().filter_map(leaf).collect(),
-        })
+        let is_shown = self.requester.dialect == Dialect::ClickHouse && self.viewer.view.get(ROOT).is_none();
+        let children = || SERVED.into_iter().filter_map(leaf).collect();
+        is_shown.then(|| VirtualNode { path: ROOT, data: Vec::new(), children: children() })
     }
 
-    fn keeper_data(&self, path: &str, view: &View<'_>) -> Option<Vec<u8>> {
-        let config = self.config.keeper.as_ref()?;
+    fn virtual_data(&self, path: &str) -> Option<Vec<u8>> {
+        let config = self.viewer.config;
+        let clickhouse = config.clickhouse.as_ref()?;
         let text = match path {
-            FEATURE_FLAGS => return Some(self.keeper_features().bytes().to_vec()),
+            FEATURE_FLAGS => {
+                return Some(clickhouse_features(config, self.shared.leader_knows_clickhouse).bytes().into());
+            }
             API_VERSION => VERSION.to_owned(),
-            MAX_REQUEST_SIZE => self.announced_request_size(config).to_string(),
-            AVAILABILITY_ZONE => config.availability_zone.clone()?,
+            MAX_REQUEST_SIZE => self.announced_request_size(clickhouse).to_string(),
+            AVAILABILITY_ZONE => clickhouse.availability_zone.clone()?,
             MEMBERS => {
-                let node = view.get(CONFIG_PATH)?;
-                let text = String::from_utf8_lossy(self.shown_data(CONFIG_PATH, &node)?);
-                if self.config.keeper_compatibility {
-                    keeper_members(&text)
+                let node = self.viewer.view.get(CONFIG_PATH)?;
+                let text = String::from_utf8_lossy(self.viewer.shown_data(CONFIG_PATH, &node)?);
+                if config.clickhouse_compatibility {
+                    clickhouse_members(&text)
                 } else {
                     text.lines().filter(|line| line.starts_with("server.")).collect::<Vec<_>>().join("\n")
                 }
@@ -133,10 +132,17 @@ impl Frontend {
         };
         Some(text.into_bytes())
     }
+
+    /// Returns the request size to announce: no limit of the server rejects a request for being that long.
+    fn announced_request_size(&self, config: &ClickHouseConfig) -> usize {
+        let limits = &self.viewer.config.limits;
+        let memory = self.shared.memory.usual_input().saturating_sub(PREFIX_LEN);
+        (config.max_request as usize).min(ANNOUNCED_MAX).min(memory).min(limits.large_request.max(limits.large_bytes))
+    }
 }
 
-fn write_answer(node: &KeeperNode, request: &Request<'_>, reply: &mut ReplyFrame<'_>) {
-    let names = node.children.iter().map(KeeperNode::name);
+fn write_answer(node: &VirtualNode, request: &Request<'_>, reply: &mut ReplyFrame<'_>) {
+    let names = node.children.iter().map(VirtualNode::name);
     match request {
         Request::GetData { .. } => reply.data(Some(&node.data), &node.stat()),
         Request::GetChildren { .. } => reply.strings(names),

@@ -1,6 +1,8 @@
-//! Encoded child names of large parents, so that a herd of clients that list the same unchanged parent costs one encoding.
+//! Encoded child names of large parents, so that a herd of clients that list the same unchanged parent costs one
+//! encoding.
 //!
-//! A listing is cached in chunks, each as soon as some read has produced it: reads that run side by side share the work, too.
+//! A listing is cached in chunks, each as soon as some read has produced it: reads that run side by side share the
+//! work, too.
 
 use crate::ids::{Instant, Stat};
 use crate::tree::{Layout, NodeId, View};
@@ -8,7 +10,7 @@ use core::time::Duration;
 use std::collections::BTreeMap;
 
 /// Fewest children of a cached parent. Fewer are encoded as fast as they are looked up.
-pub(super) const MIN_CHILDREN: i32 = 64;
+pub const MIN_CHILDREN: i32 = 64;
 const MAX_BYTES: usize = 64 << 20;
 const MAX_PARENTS: usize = 1_024;
 /// A listing that was not used for one to two such periods is dropped.
@@ -17,23 +19,23 @@ const UNUSED: Duration = Duration::from_secs(10);
 /// Identifies a parent's set of children: every create and delete below it changes the zxid or, at the maximum of the
 /// sequence number, the count.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(super) struct ChildVersion {
+pub struct ChildVersion {
     pzxid: i64,
     children: i32,
     czxid: i64,
 }
 
 impl ChildVersion {
-    pub(super) fn of(stat: &Stat) -> ChildVersion {
+    pub fn of(stat: &Stat) -> ChildVersion {
         ChildVersion { pzxid: stat.pzxid, children: stat.num_children, czxid: stat.czxid }
     }
 }
 
 #[derive(Debug)]
-pub(super) struct Chunk {
-    pub(super) bytes: Box<[u8]>,
+pub struct Chunk {
+    pub bytes: Box<[u8]>,
     /// The first child of the next chunk.
-    pub(super) next: Option<NodeId>,
+    pub next: Option<NodeId>,
 }
 
 #[derive(Debug)]
@@ -45,15 +47,15 @@ struct Listing {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct ListingCache {
+pub struct ListingCache {
     listings: BTreeMap<Box<str>, Listing>,
     bytes: usize,
-    swept: Instant,
+    swept_at: Instant,
     layout: Layout,
 }
 
 impl ListingCache {
-    pub(super) fn get(&mut self, view: &View<'_>, path: &str, version: ChildVersion, index: usize) -> Option<&Chunk> {
+    pub fn get(&mut self, view: &View<'_>, path: &str, version: ChildVersion, index: usize) -> Option<&Chunk> {
         if self.layout.update(view) {
             self.clear();
         }
@@ -63,7 +65,7 @@ impl ListingCache {
     }
 
     /// Adds a chunk if it continues the cached ones, or begins a newer listing. `bytes` are copied only then.
-    pub(super) fn offer(
+    pub fn offer(
         &mut self,
         (path, version, index): (&str, ChildVersion, usize),
         bytes: &[u8],
@@ -98,9 +100,9 @@ impl ListingCache {
         self.bytes = 0;
     }
 
-    pub(super) fn tick(&mut self, now: Instant) {
-        if now.since(self.swept) >= UNUSED {
-            self.swept = now;
+    pub fn tick(&mut self, now: Instant) {
+        if now.since(self.swept_at) >= UNUSED {
+            self.swept_at = now;
             self.listings.retain(|_, listing| core::mem::take(&mut listing.was_used));
             self.bytes = self.listings.values().map(|listing| listing.bytes).sum();
         }

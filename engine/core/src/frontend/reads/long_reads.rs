@@ -1,36 +1,34 @@
-//! Reads that take more than one turn of their connection.
+//! Reads that take more than one slice.
 //!
-//! Such a read shows the state in which it began, however many writes are applied meanwhile. Its connection starts no further
-//! request, and newer events queue behind its reply. If that state is lost (the tree was replaced, or its history has outgrown
-//! the memory limit) the read starts again behind those events.
+//! Such a read shows the state in which it began, however many writes are applied meanwhile. Its connection starts no
+//! further request, and newer events queue behind its reply. If that state is lost (the tree was replaced, or its
+//! history has outgrown the memory limit) the read starts again behind those events.
 
-use super::Frontend;
-use super::connection::Outgoing;
-use super::reads::{Progress, Read, Step};
-use crate::error_code::ErrorCode;
-use crate::ids::{ConnId, Instant, Zxid};
+use super::progress::{Progress, Read, Step};
+use crate::ids::{Instant, Zxid};
+use crate::invariant::{Violation, require};
 use crate::jute::OpCode;
 use crate::tree::{Applied, History, Pin, Tree, View};
+use crate::watch::{FiredWatches, WatchTable};
 use crate::work::{self, Work};
 use core::cmp::Reverse;
 use std::collections::BTreeSet;
 
 /// Lost states after which a read is answered with an error: writes outpace it for as much memory as there is.
 const MAX_RESTARTS: u8 = 8;
-/// Length up to which the reply of a connection that has had no larger one lately does not wait for those of heavy clients.
-const SMALL_REPLY: usize = 2 << 20;
-/// Reads that leave the wait for memory in one iteration.
-const ADMITTED_AT_ONCE: usize = 8;
+/// Length up to which a reply does not wait for those of heavy clients, unless its connection's last one was longer.
+pub const SMALL_REPLY: usize = 2 << 20;
 /// Slots of the history that are freed in one iteration.
 const SWEPT_AT_ONCE: usize = 1_000;
 
 #[derive(Debug)]
-pub(super) struct LongRead {
+pub struct LongRead {
+    slot: u32,
     xid: i32,
     op: OpCode,
     body: Box<[u8]>,
-    pub(super) since: Instant,
-    /// The state that is read; `None` until the read has begun.
+    since: Instant,
+    /// The state that is read; `None` while the read has yet to begin again.
     state: Option<Zxid>,
     progress: Progress,
     reply: Vec<u8>,
@@ -40,22 +38,49 @@ pub(super) struct LongRead {
 }
 
 impl LongRead {
-    /// Returns the bytes of the request.
-    pub(super) fn bytes(&self) -> usize {
-        self.body.len()
+    pub fn request(&self) -> Read<'_> {
+        Read { xid: self.xid, op: self.op, body: &self.body, since: self.since }
     }
 
-    fn place(&self, slot: u32) -> QueueKey {
-        (self.reply.len(), Reverse(self.number), slot)
+    /// Counts a restart. Returns false if the read must continue instead.
+    pub fn count_restart(&mut self) -> bool {
+        // The events that a setWatches has produced so far must not be lost, and it ends soon.
+        let may_restart = !restores_watches(self.op) && (self.restarts < MAX_RESTARTS || self.state.is_none());
+        self.restarts += u8::from(may_restart && self.state.is_some());
+        may_restart
+    }
+
+    fn queue_key(&self) -> QueueKey {
+        (self.reply.len(), Reverse(self.number), self.slot)
     }
 }
 
-/// Place of a read that waits: the length of its reply so far, its number, and the slot of its connection. The greatest is next.
+/// The length of a waiting read's reply so far, its number, and the slot of its connection. The greatest is next.
 type QueueKey = (usize, Reverse<u64>, u32);
+
+/// What becomes of a long read when its connection is served.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Continuation {
+    Run,
+    /// It waits for memory, until [`LongReads::admit`] returns it.
+    Wait,
+    /// It begins again, behind the events that have queued up.
+    Restart,
+    /// It has lost its state too often.
+    Fail,
+}
+
+/// A long read that has ended.
+pub struct Finished {
+    pub zxid: Zxid,
+    pub reply: Vec<u8>,
+    /// Events that follow the reply.
+    pub late_events: Vec<u8>,
+}
 
 /// What the long reads of a frontend share.
 #[derive(Debug, Default)]
-pub(super) struct LongReads {
+pub struct LongReads {
     history: History,
     /// Held from the first long read until a tick without any.
     pin: Option<Pin>,
@@ -74,47 +99,81 @@ pub(super) struct LongReads {
 }
 
 impl LongReads {
-    /// Keeps what the running reads need of the state before a transaction. Returns the work.
-    pub(super) fn record(&mut self, applied: &Applied, buffer_limit: usize) -> Work {
-        self.history.record(applied, buffer_limit / 4, self.showing_data > 0) as Work * 3 * work::EVENT
+    /// Makes a long read of one whose first slice has produced `reply` and `progress`.
+    pub fn begin(&mut self, slot: u32, read: &Read<'_>, progress: Progress, reply: Vec<u8>, tree: &Tree) -> LongRead {
+        let Read { xid, op, body, since } = *read;
+        (self.pin, self.was_used) = (Some(tree.pin()), true);
+        self.running += 1;
+        self.begun += 1;
+        self.bytes += reply.len();
+        self.showing_data += usize::from(shows_data(op));
+        let (state, number) = (Some(self.history.open(tree)), self.begun);
+        LongRead { slot, xid, op, body: body.into(), since, state, progress, reply, restarts: 0, number }
     }
 
-    pub(super) fn are_running(&self) -> bool {
-        self.running > 0
+    /// Returns true if a read whose reply has this length so far must wait for memory, unless it is the favoured one.
+    pub fn lacks_memory(&self, op: OpCode, length: usize, pressure: MemoryPressure) -> bool {
+        let is_light = length < SMALL_REPLY && !pressure.had_large_reply;
+        let is_full = self.is_full(pressure.buffers.saturating_mul(if is_light { 2 } else { 1 }));
+        (is_full || pressure.is_congested) && op != OpCode::GetAllChildrenNumber && !restores_watches(op)
     }
 
-    pub(super) fn tick(&mut self) {
-        if !core::mem::take(&mut self.was_used) && self.running == 0 {
-            self.pin = None;
+    /// Decides how a read at the front of its connection's output continues. `has_events`: some are queued behind it.
+    pub fn next(&mut self, read: &LongRead, tree: &Tree, pressure: MemoryPressure, has_events: bool) -> Continuation {
+        self.stop_waiting(read);
+        // Events need not wait with a read that has not begun.
+        if read.state.is_none() && has_events {
+            return Continuation::Restart;
+        }
+        // Reads that keep losing their state run one at a time, each so much faster.
+        let runs_alone = read.restarts > 1 && read.state.is_none();
+        if (runs_alone || self.lacks_memory(read.op, read.reply.len(), pressure)) && !self.is_favoured(read.slot) {
+            (if runs_alone { &mut self.waiting_alone } else { &mut self.waiting }).insert(read.queue_key());
+            return Continuation::Wait;
+        }
+        // A setWatches compares each path with the present state.
+        match read.state.filter(|state| !restores_watches(read.op) && !self.history.has(tree, *state)) {
+            None => Continuation::Run,
+            Some(_) if read.restarts < MAX_RESTARTS => Continuation::Restart,
+            Some(_) => Continuation::Fail,
         }
     }
 
-    pub(super) fn collect_garbage(&mut self) {
-        if self.history.has_garbage() || self.running > 0 {
-            self.history.sweep(if self.running > 0 { SWEPT_AT_ONCE / 100 } else { SWEPT_AT_ONCE });
-        }
+    /// Runs the next slice by `run`, which gets the view of the read's state and the zxid of that.
+    pub fn run_slice(
+        &mut self,
+        long: &mut LongRead,
+        tree: &Tree,
+        run: impl FnOnce(&Read<'_>, (View<'_>, Zxid), &mut Progress, &mut Vec<u8>) -> Step,
+    ) -> Step {
+        self.pin = Some(tree.pin());
+        let state = *long.state.get_or_insert_with(|| self.history.open(tree));
+        let view = if restores_watches(long.op) { None } else { View::at(tree, &self.history, state) };
+        let read = Read { xid: long.xid, op: long.op, body: &long.body, since: long.since };
+        let before = long.reply.len();
+        let step = run(&read, (view.unwrap_or(View::current(tree)), state), &mut long.progress, &mut long.reply);
+        self.bytes = self.bytes - before + long.reply.len();
+        step
     }
 
-    fn is_full(&self, buffer_limit: usize) -> bool {
-        self.bytes > buffer_limit / 4
+    /// Drops what a read has done so far: its reply and its watches. Returns those that have fired.
+    pub fn abandon_attempt(&mut self, read: &mut LongRead, watches: &mut WatchTable) -> FiredWatches {
+        let fired = read.progress.withdraw_watches(read.op, &read.body, watches, read.slot);
+        self.reset(read);
+        fired
     }
 
-    pub(super) fn is_favoured(&self, slot: u32) -> bool {
-        self.favoured == Some(slot)
+    /// Releases what a read holds that is complete, or whose connection closes.
+    pub fn end(&mut self, read: &mut LongRead) -> Finished {
+        self.running -= 1;
+        self.showing_data -= usize::from(shows_data(read.op));
+        self.stop_favouring(read.slot);
+        let (zxid, late_events) = (read.state.unwrap_or_default(), core::mem::take(&mut read.progress.late_events));
+        Finished { zxid, reply: self.reset(read), late_events }
     }
 
-    pub(super) fn give_up_favour(&mut self, slot: u32) {
-        self.favoured.take_if(|favoured| *favoured == slot);
-    }
-
-    fn stop_waiting(&mut self, place: QueueKey) {
-        self.waiting.remove(&place);
-        self.waiting_alone.remove(&place);
-    }
-
-    /// Drops what a read has produced so far.
-    fn reset(&mut self, slot: u32, read: &mut LongRead) -> Vec<u8> {
-        self.stop_waiting(read.place(slot));
+    fn reset(&mut self, read: &mut LongRead) -> Vec<u8> {
+        self.stop_waiting(read);
         self.bytes -= read.reply.len();
         if let Some(state) = read.state.take() {
             self.history.close(state);
@@ -122,167 +181,83 @@ impl LongReads {
         read.progress = Progress::default();
         core::mem::take(&mut read.reply)
     }
+
+    fn stop_waiting(&mut self, read: &LongRead) {
+        self.waiting.remove(&read.queue_key());
+        self.waiting_alone.remove(&read.queue_key());
+    }
+
+    /// Returns true if a waiting read may continue: because there is memory for all, or as the favoured one, if
+    /// `may_start_response`.
+    pub fn can_admit(&self, buffers: usize, is_congested: bool, may_start_response: impl FnOnce() -> bool) -> bool {
+        if self.favoured.is_some() {
+            return !self.waiting.is_empty() && !self.is_full(buffers) && !is_congested;
+        }
+        !(self.waiting.is_empty() && self.waiting_alone.is_empty()) && may_start_response()
+    }
+
+    /// Takes the waiting read that has got furthest, and returns its slot. It is favoured unless another one is.
+    pub fn admit(&mut self) -> u32 {
+        let next = if self.favoured.is_none() { self.waiting_alone.pop_last() } else { None };
+        let (.., slot) = next.or_else(|| self.waiting.pop_last()).expect("a read waits");
+        self.favoured.get_or_insert(slot);
+        slot
+    }
+
+    pub fn is_favoured(&self, slot: u32) -> bool {
+        self.favoured == Some(slot)
+    }
+
+    pub fn stop_favouring(&mut self, slot: u32) {
+        self.favoured.take_if(|favoured| *favoured == slot);
+    }
+
+    fn is_full(&self, buffers: usize) -> bool {
+        self.bytes > buffers / 4
+    }
+
+    /// Keeps what the running reads need of the state before a transaction. Returns the work.
+    pub fn record(&mut self, applied: &Applied, buffers: usize) -> Work {
+        self.history.record(applied, buffers / 4, self.showing_data > 0) as Work * 3 * work::EVENT
+    }
+
+    pub fn are_running(&self) -> bool {
+        self.running > 0
+    }
+
+    pub fn tick(&mut self) {
+        if !core::mem::take(&mut self.was_used) && self.running == 0 {
+            self.pin = None;
+        }
+    }
+
+    pub fn has_garbage(&self) -> bool {
+        self.history.has_garbage()
+    }
+
+    pub fn collect_garbage(&mut self) {
+        if self.has_garbage() || self.running > 0 {
+            self.history.sweep(if self.running > 0 { SWEPT_AT_ONCE / 100 } else { SWEPT_AT_ONCE });
+        }
+    }
+
+    /// `all` has the long read of every connection that has one.
+    pub fn invariants(&self, all: &[&LongRead]) -> Result<(), Violation> {
+        require(self.running == all.len(), "each running long read belongs to a connection")?;
+        require(self.bytes == all.iter().map(|read| read.reply.len()).sum(), "unfinished replies are counted")?;
+        let is_running = |key: &QueueKey| all.iter().any(|read| read.queue_key() == *key);
+        require(self.waiting.iter().chain(&self.waiting_alone).all(is_running), "only running long reads wait")
+    }
 }
 
-impl Frontend {
-    /// Makes a long read of one whose first slice has produced `reply` and `progress`.
-    pub(super) fn pause_read(&mut self, id: ConnId, read: &Read<'_>, progress: Progress, reply: Vec<u8>, tree: &Tree) {
-        let Read { xid, op, body, since } = *read;
-        let is_full = self.lacks_memory(id, op, reply.len());
-        let reads = &mut self.long_reads;
-        reads.pin = Some(tree.pin());
-        (reads.running, reads.was_used, reads.bytes) = (reads.running + 1, true, reads.bytes + reply.len());
-        let state = Some(reads.history.open(tree));
-        (reads.showing_data, reads.begun) = (reads.showing_data + usize::from(shows_data(op)), reads.begun + 1);
-        let number = reads.begun;
-        let mut read = LongRead { xid, op, body: body.into(), since, state, progress, reply, restarts: 0, number };
-        if is_full {
-            self.abandon_attempt(id, &mut read);
-        }
-        self.pending += 1;
-        self.pending_bytes += read.bytes();
-        let conn = self.conn(id).expect("the connection has just been read for");
-        conn.long_read = Some(Box::new(read));
-        conn.enqueue(Outgoing::LongRead);
-        self.schedule(id);
-    }
-
-    /// Runs one slice of the long read at the front of the connection's queue. Returns false if it must wait for memory.
-    pub(super) fn continue_long_read(&mut self, id: ConnId, tree: &Tree) -> bool {
-        let mut read = self.conn(id).and_then(|conn| conn.long_read.take()).expect("a queued read exists");
-        let is_full = self.lacks_memory(id, read.op, read.reply.len());
-        let reads = &mut self.long_reads;
-        reads.stop_waiting(read.place(id.slot));
-        // Reads that keep losing their state run one at a time, each so much faster.
-        let runs_alone = read.restarts > 1 && read.state.is_none();
-        let must_wait = (is_full || runs_alone) && reads.favoured != Some(id.slot);
-        // A setWatches compares each path with the present state.
-        let is_lost = !restores_watches(read.op) && read.state.is_some_and(|state| !reads.history.has(tree, state));
-        let is_early = read.state.is_none() && self.peek(id).is_some_and(|conn| conn.queued.len() > 1);
-        // Events need not wait with a read that has not begun.
-        let must_wait = must_wait && !is_early;
-        if must_wait || is_early || is_lost && read.restarts < MAX_RESTARTS {
-            if must_wait {
-                let reads = &mut self.long_reads;
-                (if runs_alone { &mut reads.waiting_alone } else { &mut reads.waiting }).insert(read.place(id.slot));
-            }
-            self.conn(id).expect("it has the read").long_read = Some(read);
-            if !must_wait {
-                self.restart_long_read(id);
-            }
-            return !must_wait;
-        }
-        let step = if is_lost { self.fail_long_read(id, &mut read) } else { self.run_slice(id, &mut read, tree) };
-        self.heard(id);
-        match step {
-            Step::Paused => self.conn(id).expect("it has the read").long_read = Some(read),
-            Step::Done => self.finish_long_read(id, &mut read),
-        }
-        true
-    }
-
-    /// Returns true if a read whose reply has this length so far must wait for memory, unless it is the favoured one.
-    fn lacks_memory(&self, id: ConnId, op: OpCode, length: usize) -> bool {
-        let is_light = length < SMALL_REPLY && self.peek(id).is_some_and(|conn| !conn.had_large_reply);
-        let limit = self.buffer_limit().saturating_mul(if is_light { 2 } else { 1 });
-        let is_full = self.long_reads.is_full(limit) || self.is_congested();
-        is_full && op != OpCode::GetAllChildrenNumber && !restores_watches(op)
-    }
-
-    fn run_slice(&mut self, id: ConnId, long: &mut LongRead, tree: &Tree) -> Step {
-        self.long_reads.pin = Some(tree.pin());
-        let mut history = core::mem::take(&mut self.long_reads.history);
-        let state = *long.state.get_or_insert_with(|| history.open(tree));
-        let view = if restores_watches(long.op) { None } else { View::at(tree, &history, state) };
-        let view = view.unwrap_or(View::current(tree));
-        let read = Read { xid: long.xid, op: long.op, body: &long.body, since: long.since };
-        self.long_reads.bytes -= long.reply.len();
-        let step = self.read_slice(id, &read, (view, state), &mut long.progress, &mut long.reply);
-        self.long_reads.bytes += long.reply.len();
-        self.long_reads.history = history;
-        step
-    }
-
-    /// Drops what a read has done so far: its reply and its watches.
-    fn abandon_attempt(&mut self, id: ConnId, read: &mut LongRead) {
-        self.withdraw_watches(id, (read.op, &read.body), &mut read.progress);
-        self.long_reads.reset(id.slot, read);
-    }
-
-    fn fail_long_read(&mut self, id: ConnId, read: &mut LongRead) -> Step {
-        self.limit_counts.replies_refused += 1;
-        self.abandon_attempt(id, read);
-        self.dialect(id).reject(&mut read.reply, read.xid, 0, ErrorCode::SystemError);
-        self.long_reads.bytes += read.reply.len();
-        Step::Done
-    }
-
-    fn finish_long_read(&mut self, id: ConnId, long: &mut LongRead) {
-        let (zxid, events) = (long.state.unwrap_or_default().wire(), core::mem::take(&mut long.progress.late_events));
-        let mut reply = self.end_long_read(id.slot, long);
-        let read = Read { xid: long.xid, op: long.op, body: &long.body, since: long.since };
-        self.note_read(id, &read, zxid, reply.len());
-        reply.extend_from_slice(&events);
-        let conn = self.conn(id).expect("it had the read");
-        conn.had_large_reply = reply.len() >= SMALL_REPLY;
-        conn.queued_bytes += reply.len();
-        conn.queued[0] = Outgoing::Bytes(reply);
-    }
-
-    /// Releases what a read holds that has left its connection, and returns its reply.
-    pub(super) fn end_long_read(&mut self, slot: u32, read: &mut LongRead) -> Vec<u8> {
-        self.popped_pending(read.bytes());
-        self.long_reads.running -= 1;
-        self.long_reads.showing_data -= usize::from(shows_data(read.op));
-        self.long_reads.give_up_favour(slot);
-        self.long_reads.reset(slot, read)
-    }
-
-    /// Lets the connection's long read begin again, behind the events that have queued up.
-    pub(super) fn restart_long_read(&mut self, id: ConnId) {
-        let Some(conn) = self.conn(id) else { return };
-        // The events that a setWatches has produced so far must not be lost, and it ends soon.
-        let may_restart =
-            |read: &LongRead| !restores_watches(read.op) && (read.restarts < MAX_RESTARTS || read.state.is_none());
-        let Some(mut read) = conn.long_read.take_if(|read| may_restart(read)) else { return };
-        read.restarts = read.restarts.saturating_add(u8::from(read.state.is_some()));
-        self.abandon_attempt(id, &mut read);
-        let conn = self.conn(id).expect("it had the read");
-        conn.long_read = Some(read);
-        conn.queued.retain(|output| !matches!(output, Outgoing::LongRead));
-        conn.queued.push_back(Outgoing::LongRead);
-        self.schedule(id);
-    }
-
-    /// Returns true if a read that waits may continue: as the favoured one, or because there is memory for all.
-    fn can_admit_long_read(&self) -> bool {
-        let reads = &self.long_reads;
-        if reads.favoured.is_some() {
-            return !reads.waiting.is_empty() && !reads.is_full(self.buffer_limit()) && !self.is_congested();
-        }
-        !(reads.waiting.is_empty() && reads.waiting_alone.is_empty()) && self.has_memory_for_next_response()
-    }
-
-    pub(super) fn has_due_long_reads(&self) -> bool {
-        self.can_admit_long_read() || self.long_reads.history.has_garbage()
-    }
-
-    /// Schedules reads that wait for memory: a few if there is some, otherwise the one that has got furthest.
-    pub(super) fn admit_long_reads(&mut self) {
-        for _ in 0..ADMITTED_AT_ONCE {
-            if !self.can_admit_long_read() {
-                return;
-            }
-            let reads = &mut self.long_reads;
-            let next = if reads.favoured.is_none() { reads.waiting_alone.pop_last() } else { None };
-            let (.., slot) = next.or_else(|| reads.waiting.pop_last()).expect("a read waits");
-            let id = self.id_of(slot);
-            if *self.long_reads.favoured.get_or_insert(slot) == slot {
-                self.congestion.started(id, self.now);
-            }
-            self.schedule(id);
-        }
-    }
+/// What decides whether a connection's long read gets memory.
+#[derive(Clone, Copy)]
+pub struct MemoryPressure {
+    /// The frontend's memory for responses.
+    pub buffers: usize,
+    pub is_congested: bool,
+    /// The connection's last long read had a large reply, so this one may have, too.
+    pub had_large_reply: bool,
 }
 
 fn shows_data(op: OpCode) -> bool {
@@ -291,4 +266,25 @@ fn shows_data(op: OpCode) -> bool {
 
 fn restores_watches(op: OpCode) -> bool {
     matches!(op, OpCode::SetWatches | OpCode::SetWatches2)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn without_memory_only_the_read_that_has_got_furthest_continues() {
+        let (mut reads, tree) = (LongReads::default(), Tree::new());
+        let read = Read { xid: 1, op: OpCode::GetChildren, body: &[], since: Instant(0) };
+        let [short, mut long] = [(0, 10), (1, 20)]
+            .map(|(slot, length)| reads.begin(slot, &read, Progress::default(), vec![0; length], &tree));
+        let full = MemoryPressure { buffers: 8, is_congested: false, had_large_reply: false };
+        assert_eq!([&short, &long].map(|read| reads.next(read, &tree, full, false)), [Continuation::Wait; 2]);
+        assert_eq!(reads.admit(), 1);
+        assert!(!reads.can_admit(full.buffers, false, || true), "one read is favoured at a time");
+        assert_eq!(reads.next(&long, &tree, full, false), Continuation::Run);
+        assert_eq!(reads.end(&mut long).reply.len(), 20);
+        assert!(reads.can_admit(full.buffers, false, || true));
+        assert_eq!(reads.invariants(&[&short]), Ok(()));
+    }
 }

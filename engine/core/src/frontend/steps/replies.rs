@@ -1,59 +1,57 @@
 //! Turns the replica's decisions into replies, in the order of each connection's requests and after the watch events of
 //! the same transaction.
 
-use super::connection::{Operation, Pending, Phase};
-use super::dialect::{Dialect, FailedStep};
-use super::{Frontend, keeper, keeper_nodes};
+use super::Frontend;
 use crate::defect::inject_bug;
 use crate::error_code::ErrorCode;
 use crate::exchange::{Answer, ClientSink, Committed, Origin, Outcome};
-use crate::ids::{ConnId, Instant, SessionId, Stat, Tag, Zxid};
-use crate::jute::{ConnectResponse, MultiResult, OpCode, ReplyFrame, append_connect_response};
-use crate::tree::{Applied, OpResult, Tree};
+use crate::frontend::connection::{Pending, Phase, ReadyReply, Session, Submission};
+use crate::frontend::monitoring::{Answered, SlowRequest};
+use crate::frontend::protocol::{Dialect, FailedStep, Operation, clickhouse_members};
+use crate::ids::{ConnId, Stat, Zxid};
+use crate::jute::{ReplyFrame, Response};
+use crate::tree::Tree;
 use crate::work::{self, Cause, Work};
 use std::borrow::Cow;
 
-/// A request that the replica has decided.
-struct DecidedRequest {
-    xid: i32,
-    operation: Operation,
-    since: Instant,
-    dialect: Dialect,
-}
-
 impl ClientSink for Frontend {
     fn committed(&mut self, tree: &Tree, committed: &Committed<'_>) {
-        let spent = self.budget.spent();
-        let mut work = self.long_reads.record(committed.applied, self.buffer_limit());
-        let mut late = false;
-        inject_bug!(self.config.defects, WatchAfterData => late = true);
-        if !late {
+        let (spent, applied) = (self.scheduler.spent(), committed.applied);
+        let mut work = self.long_reads.record(applied, self.memory.buffers());
+        let mut fires_late = false;
+        inject_bug!(self.config.defects, WatchAfterData => fires_late = true);
+        if !fires_late {
             work += self.fire(committed);
         }
-        if let Some(Origin { conn, cxid }) = committed.origin {
-            let zxid = committed.zxid.wire();
-            let applied = committed.applied;
-            // The replica has validated and applied each change, and copied the bytes to its log and its peers.
-            let changes = applied.changes.len().max(1) as Work;
-            self.bill(conn, work + 2 * changes * work::CHANGE + 4 * work::bytes(committed.frame.as_bytes().len()));
-            self.reply(tree, conn, cxid, zxid, Some(committed), |out, decided| {
-                write_success(out, decided, zxid, applied);
-            });
+        if let Some(origin @ Origin { conn: id, cxid }) = committed.origin {
+            self.audit.decided(id, cxid, Some(applied));
+            if let Some(conn) = self.conns.get_mut(id) {
+                // The replica has validated and applied each change, and copied the bytes to its log and its peers.
+                let (changes, bytes) = (applied.changes.len().max(1) as Work, committed.frame.as_bytes().len());
+                self.scheduler.charge_for_replica(conn, work + 2 * changes * work::CHANGE + 4 * work::bytes(bytes));
+                let zxid = committed.zxid.wire();
+                self.reply(origin, zxid, Some(committed), tree, |out, operation, _| {
+                    let mut reply = ReplyFrame::begin(out, cxid);
+                    operation.write_results(&mut reply, applied);
+                    reply.finish(zxid, ErrorCode::Ok);
+                });
+            }
         }
-        if late {
+        if fires_late {
             work += self.fire(committed);
         }
-        self.note_ended(committed);
+        if self.audits_session_ends() {
+            self.audit.record_session_end(committed);
+        }
         if work > 0 {
-            self.budget.charge(work);
-            let cause = || Cause { what: "watch matching", peer: None, session: committed.frame.session(), work };
-            self.budget.blame(work, cause);
+            let session = committed.frame.session();
+            self.scheduler.spend_on(work, || Cause { what: "watch matching", peer: None, session, work });
         }
-        self.commit_work += self.budget.spent() - spent;
+        self.scheduler.add_commit_work(self.scheduler.spent() - spent);
     }
 
     fn is_saturated(&self) -> bool {
-        self.commit_work / 2 >= self.config.iteration_work
+        self.scheduler.is_saturated_by_commits()
     }
 
     fn is_behind_with_events(&self) -> bool {
@@ -61,15 +59,18 @@ impl ClientSink for Frontend {
     }
 
     fn answer(&mut self, tree: &Tree, zxid: Zxid, answer: Answer) {
+        self.record_answer(&answer);
+        if !self.conns.contains(answer.conn()) {
+            return;
+        }
         let zxid = zxid.wire();
         match answer {
-            Answer::Decided { conn, cxid, outcome } => self.decided(tree, zxid, conn, cxid, outcome),
+            Answer::Decided { conn, cxid, outcome } => self.decided(Origin { conn, cxid }, outcome, zxid, tree),
             Answer::Reconfigured { conn, cxid, text, stat } => {
-                self.note_fulfilled(conn, cxid);
-                self.reply(tree, conn, cxid, zxid, None, |out, decided| {
-                    let mut reply = ReplyFrame::begin(out, decided.xid);
-                    if matches!(decided.operation, Operation::Keepers(..)) {
-                        let text = keeper_nodes::keeper_members(&text);
+                self.reply(Origin { conn, cxid }, zxid, None, tree, |out, operation, _| {
+                    let mut reply = ReplyFrame::begin(out, cxid);
+                    if matches!(operation, Operation::ClickHouseWrite(..)) {
+                        let text = clickhouse_members(&text);
                         reply.data(Some(text.as_bytes()), &Stat { data_length: text.len() as i32, ..stat });
                     } else {
                         reply.data(Some(text.as_bytes()), &stat);
@@ -78,13 +79,10 @@ impl ClientSink for Frontend {
                 });
             }
             Answer::Connected { conn, session, timeout_ms, passwd, attached, read_only } => {
-                if let Some(conn) = self.conn(conn) {
-                    (conn.attached, conn.read_only, conn.local) = (attached, read_only, attached == Tag::NONE);
-                }
-                self.connected(tree, zxid, conn, session, timeout_ms, &passwd);
+                self.connected(conn, Session::new(session, timeout_ms, attached, read_only), &passwd, zxid, tree);
             }
-            Answer::ConnectRefusedReadOnly { conn } => self.connect_refused(conn, true),
-            Answer::Moved { conn } => self.moved(conn),
+            Answer::ConnectRefusedReadOnly { conn } => self.reject_connect(conn, true),
+            Answer::Moved { conn } => self.liveness.session_moved(self.now, conn),
             Answer::Leave { conn } => self.leave_if_idle(conn),
             Answer::Close { conn } => self.close(conn),
         }
@@ -92,204 +90,188 @@ impl ClientSink for Frontend {
 }
 
 impl Frontend {
+    /// Returns true if this frontend needs to see the transactions of other frontends' connections: for its watches,
+    /// its long reads or the audit log.
+    pub fn follows_all_transactions(&self) -> bool {
+        self.watches.summary().watches > 0 || self.is_woken_by_all_transactions()
+    }
+
+    /// Returns true if every transaction gives this frontend work, not only those that fire its watches.
+    pub fn is_woken_by_all_transactions(&self) -> bool {
+        self.long_reads.are_running() || self.audits_session_ends()
+    }
+
+    /// One frontend of each server records the ephemeral znodes of all sessions that end.
+    fn audits_session_ends(&self) -> bool {
+        self.config.audit && self.config.index == 0
+    }
+
+    /// Records an answer for the audit log and the counters, even if its connection is closed.
+    fn record_answer(&mut self, answer: &Answer) {
+        let (id, cxid, error, step) = match *answer {
+            Answer::Reconfigured { conn, cxid, .. } | Answer::Decided { conn, cxid, outcome: Outcome::Fulfilled } => {
+                return self.audit.fulfilled(conn, cxid);
+            }
+            Answer::Decided { conn, cxid, outcome } => match outcome {
+                Outcome::Refused(error) => (conn, cxid, error, 0),
+                Outcome::MultiRefused { failed, error, .. } => (conn, cxid, error, failed as usize),
+                Outcome::Malformed(_) | Outcome::Synced => return self.audit.decided(conn, cxid, None),
+                Outcome::Fulfilled | Outcome::ConnectRefused | Outcome::Moved => return,
+            },
+            _ => return,
+        };
+        self.audit.decided(id, cxid, None);
+        // Memory pressure is the leader's only reason to throttle. Every frontend gets the answer; one counts it.
+        let is_throttled = error == ErrorCode::ThrottledOp && id.frontend == self.config.index;
+        self.counters.limits.writes_refused_for_memory += u64::from(is_throttled);
+        if error == ErrorCode::QuotaExceeded
+            && let Some(submission) = self.conns.get(id).and_then(|conn| conn.requests.submissions().next())
+            && let Some(namespace) = submission.namespaces.get(step)
+        {
+            *self.counters.measures.quota_exceeded.entry(namespace.clone()).or_default() += 1;
+        }
+    }
+
     /// Answers a request that did not become a transaction.
-    fn decided(&mut self, tree: &Tree, zxid: i64, conn: ConnId, cxid: i32, outcome: Outcome) {
+    fn decided(&mut self, origin: Origin, outcome: Outcome, zxid: i64, tree: &Tree) {
+        let xid = origin.cxid;
         match outcome {
-            Outcome::Refused(error) => {
-                self.count_refusal(conn, error, 0);
-                self.reply(tree, conn, cxid, zxid, None, |out, decided| {
-                    decided.dialect.reject_write(out, decided.xid, zxid, error, &decided.operation);
-                });
-            }
-            Outcome::Malformed(refusal) => {
-                self.reply(tree, conn, cxid, zxid, None, |out, decided| {
-                    decided.dialect.reject_malformed(out, decided.xid, zxid, refusal);
-                });
-            }
-            Outcome::MultiRefused { steps, failed, error } => {
-                self.count_refusal(conn, error, failed as usize);
-                self.reply(tree, conn, cxid, zxid, None, |out, decided| {
+            Outcome::ConnectRefused => self.reject_connect(origin.conn, false),
+            Outcome::Moved => self.close(origin.conn),
+            _ => self.reply(origin, zxid, None, tree, |out, operation, dialect| match (outcome, operation) {
+                (Outcome::Refused(error), _) => dialect.reject_write(out, xid, zxid, error, operation),
+                (Outcome::Malformed(refusal), _) => dialect.reject_malformed(out, xid, zxid, refusal),
+                (Outcome::MultiRefused { steps, failed, error }, _) => {
                     let step = FailedStep { index: failed as usize, of: steps as usize };
-                    decided.dialect.reject_step(out, decided.xid, zxid, error, step);
-                });
-            }
-            Outcome::Synced => self.reply(tree, conn, cxid, zxid, None, |out, decided| {
-                let Operation::Sync(path) = &decided.operation else { unreachable!("only a sync is synced") };
-                let mut reply = ReplyFrame::begin(out, decided.xid);
-                reply.body(&crate::jute::Response::Path(path.as_deref().map(Cow::Borrowed)));
-                reply.finish(zxid, ErrorCode::Ok);
-            }),
-            Outcome::Fulfilled => {
-                self.note_fulfilled(conn, cxid);
-                self.reply(tree, conn, cxid, zxid, None, |out, decided| {
-                    let mut reply = ReplyFrame::begin(out, decided.xid);
+                    dialect.reject_step(out, xid, zxid, error, step);
+                }
+                (Outcome::Synced, Operation::Sync(path)) => {
+                    let mut reply = ReplyFrame::begin(out, xid);
+                    reply.body(&Response::Path(path.as_deref().map(Cow::Borrowed)));
+                    reply.finish(zxid, ErrorCode::Ok);
+                }
+                (Outcome::Fulfilled, _) => {
+                    let mut reply = ReplyFrame::begin(out, xid);
                     reply.data(None, &Stat::default());
                     reply.finish(zxid, ErrorCode::Ok);
-                });
-            }
-            Outcome::ConnectRefused => self.connect_refused(conn, false),
-            Outcome::Moved => self.close(conn),
+                }
+                _ => unreachable!("only a sync is synced"),
+            }),
         }
     }
 
-    /// Answers the request at the head of the connection's queue, then the requests that waited only for it.
-    /// `committed`: the transaction that the request became, if any.
+    /// Answers a connection's oldest submitted request, then the requests that waited only for it. `committed`: the
+    /// transaction that the request became, if any.
     fn reply(
         &mut self,
-        tree: &Tree,
-        id: ConnId,
-        cxid: i32,
+        Origin { conn: id, cxid }: Origin,
         zxid: i64,
         committed: Option<&Committed<'_>>,
-        write: impl FnOnce(&mut Vec<u8>, &DecidedRequest),
-    ) {
-        self.note_decided(id, cxid, committed.map(|committed| committed.applied));
-        let Some(conn) = self.conn(id) else { return };
-        if conn.phase == Phase::Closing {
-            return;
-        }
-        // If the replica runs on another executor, one batch can answer writes before and behind such a reply.
-        while self.peek(id).is_some_and(|conn| matches!(conn.pending.front(), Some(Pending::Ready { .. }))) {
-            self.send_ready(id);
-        }
-        let Some(conn) = self.conn(id) else { return };
-        let is_asked = |front: &mut Pending| matches!(front, Pending::Submitted { xid, .. } if *xid == cxid);
-        let Some(Pending::Submitted { xid, operation, since, sent, bytes, .. }) = conn.pending.pop_front_if(is_asked)
-        else {
-            debug_assert!(false, "the replica answers what was submitted, in order");
-            // No further answer can be matched with a request of this client. The server goes on for the other clients.
-            let client = conn.peer;
-            self.confused.push(client);
-            return self.close(id);
-        };
-        let dialect = conn.dialect;
-        self.popped_pending(bytes);
-        self.writes.answered(bytes, self.now.since(sent));
-        let decided = DecidedRequest { xid, operation, since, dialect };
-        let bytes = self.write_reply(id, |out| write(out, &decided));
-        let op = match decided.operation {
-            Operation::Write(op) | Operation::Keepers(op, _) => op,
-            Operation::Sync(_) => OpCode::Sync.wire(),
-            Operation::CloseSession => OpCode::CloseSession.wire(),
-        };
-        self.note_answer(id, (op, xid), zxid, decided.since, bytes);
-        self.note_slow(id, op, decided.since, committed.map(|committed| committed.zxid), || {
-            if let Operation::Sync(path) = &decided.operation { path.as_deref() } else { first_path(committed?) }
-        });
-        if decided.operation == Operation::CloseSession {
-            self.close(id);
-        } else {
-            self.follow_up(id, tree);
-        }
-    }
-
-    /// Counts writes refused because of memory pressure, the leader's only reason to throttle, or because this step has
-    /// exceeded a quota. Every frontend gets the answer; the one that had sent the request counts it.
-    fn count_refusal(&mut self, asked: ConnId, error: ErrorCode, step: usize) {
-        let is_ours = asked.frontend == self.config.index;
-        self.limit_counts.writes_refused_for_memory += u64::from(is_ours && error == ErrorCode::ThrottledOp);
-        if error == ErrorCode::QuotaExceeded
-            && let Some(namespaces) = self.peek(asked).and_then(|conn| {
-                conn.pending.iter().find_map(|pending| match pending {
-                    Pending::Submitted { namespaces, .. } => Some(namespaces),
-                    _ => None,
-                })
-            })
-            && let Some(namespace) = namespaces.get(step).cloned()
-        {
-            *self.measures.quota_exceeded.entry(namespace).or_default() += 1;
-        }
-    }
-
-    /// Handles the requests that waited only for the one just answered. A replica on another executor reports a whole
-    /// batch while the tree already shows its end: no read may be answered from that tree before the events of the
-    /// whole batch are sent.
-    pub(super) fn follow_up(&mut self, id: ConnId, tree: &Tree) {
-        if self.config.with_replica {
-            self.advance(id, tree);
-        } else {
-            self.unsettled.push(id);
-        }
-    }
-
-    fn connected(
-        &mut self,
         tree: &Tree,
-        zxid: i64,
-        id: ConnId,
-        session: SessionId,
-        timeout_ms: i32,
-        passwd: &[u8; 16],
+        write: impl FnOnce(&mut Vec<u8>, &Operation, Dialect),
     ) {
-        let Some(conn) = self.conn(id) else { return };
-        if conn.phase == Phase::Closing {
+        if self.conns[id].phase() == Phase::Closing {
             return;
         }
-        assert_eq!(conn.phase, Phase::Connecting, "a connection gets one session");
-        let since = conn.asked;
-        (conn.phase, conn.session, conn.timeout_ms) = (Phase::Open, session, timeout_ms);
-        let (read_only, protocol_version) = (conn.knows_read_only.then_some(conn.read_only), conn.version);
-        let response = ConnectResponse { protocol_version, timeout_ms, session_id: session.0, passwd, read_only };
-        let bytes = self.write_reply(id, |out| append_connect_response(out, &response));
-        self.note_answer(id, (OpCode::CreateSession.wire(), 0), zxid, since, bytes);
-        self.follow_up(id, tree);
+        // If the replica runs on another executor, one batch can answer writes before and behind a ready reply.
+        while self.send_ready_reply(id) {}
+        let is_answered = |front: &Pending| matches!(front, Pending::Submitted(submission) if submission.xid == cxid);
+        let Some(Pending::Submitted(submission)) = self.conns[id].requests.pop_if(&mut self.pending, is_answered)
+        else {
+            return self.close_mismatched(id);
+        };
+        let Submission { xid, operation, arrived_at, submitted_at, bytes, .. } = submission;
+        self.write_window.answered(bytes, self.now.since(submitted_at));
+        let bytes = self.write_reply(id, |out, dialect| write(out, &operation, dialect));
+        let answered = Answered { op: operation.opcode(), xid, zxid, since: arrived_at, bytes };
+        self.count_answer(id, answered, committed.map(|committed| committed.zxid), || match (&operation, committed) {
+            (Operation::Sync(path), _) => path.as_deref(),
+            (_, Some(Committed { applied, .. })) => applied.changes.first().map(|change| applied.path(&change.path)),
+            (_, None) => None,
+        });
+        if operation == Operation::CloseSession { self.close(id) } else { self.after_answer(id, tree) }
     }
 
-    pub(super) fn connect_refused(&mut self, id: ConnId, read_only: bool) {
-        let Some(conn) = self.conn(id) else { return };
-        let read_only = conn.knows_read_only.then_some(read_only);
-        if let Some(out) = self.out(id) {
-            append_connect_response(out, &ConnectResponse::expired(read_only));
+    /// Counts a reply, and notes its request if that was slow. `zxid`: the transaction that the request became.
+    pub(super) fn count_answer<'a>(
+        &mut self,
+        id: ConnId,
+        answered: Answered,
+        zxid: Option<Zxid>,
+        path: impl FnOnce() -> Option<&'a str>,
+    ) {
+        let (conn, now) = (&mut self.conns[id], self.now);
+        self.counters.count_answer(now, &mut conn.traffic, answered);
+        if self.config.slow_threshold.is_some_and(|threshold| now.since(answered.since) >= threshold) {
+            self.counters.measures.slow += 1;
+            let (peer, session, op, received) = (conn.client.peer(), conn.session.id(), answered.op, answered.since);
+            let path = || path().map(str::to_owned);
+            self.notices.add_slow(|| SlowRequest { peer, session, op, path: path(), zxid, received, answered: now });
         }
-        self.close(id);
     }
-}
 
-/// Returns the first path that a transaction has changed.
-fn first_path<'a>(committed: &Committed<'a>) -> Option<&'a str> {
-    let applied = committed.applied;
-    applied.changes.first().map(|change| applied.path(&change.path))
-}
-
-fn write_success(out: &mut Vec<u8>, decided: &DecidedRequest, zxid: i64, applied: &Applied) {
-    let mut reply = ReplyFrame::begin(out, decided.xid);
-    match &decided.operation {
-        Operation::Write(op) if *op == OpCode::Multi.wire() => {
-            reply.reserve_results(applied.results.len());
-            for result in &applied.results {
-                reply.multi_result(&multi_result(result, applied));
+    /// Answers without the replica: the reply is sent now, or after the replies to earlier requests. If it `closes` the
+    /// connection, frames received later are ignored, however long the reply has to wait.
+    pub(super) fn reply_in_order(&mut self, id: ConnId, closes: bool, write: impl FnOnce(&mut Vec<u8>, Dialect)) {
+        let conn = &mut self.conns[id];
+        if conn.requests.started() == 0 {
+            self.write_reply(id, write);
+            if closes {
+                self.close(id);
             }
-            reply.multi_end();
+            return;
         }
-        Operation::Write(op) => match applied.results.first() {
-            Some(OpResult::Created { path, stat, .. }) => {
-                reply.string(applied.path(path));
-                if *op != OpCode::Create.wire() {
-                    reply.stat(stat);
-                }
-            }
-            Some(OpResult::SetData(stat) | OpResult::SetAcl(stat)) => reply.stat(stat),
-            Some(OpResult::Restored(restored)) => reply.string(&restored.to_string()),
-            _ => {}
-        },
-        Operation::Keepers(op, expected) => keeper::write_results(&mut reply, *op, expected, applied),
-        Operation::CloseSession | Operation::Sync(_) => {}
+        if closes {
+            conn.enter(Phase::Ending);
+        }
+        let mut reply = Vec::new();
+        write(&mut reply, conn.handshake.dialect());
+        conn.requests.push(Pending::Ready(ReadyReply { reply, closes }), &mut self.pending);
     }
-    reply.finish(zxid, ErrorCode::Ok);
-}
 
-pub(super) fn multi_result<'a>(result: &OpResult, applied: &'a Applied) -> MultiResult<'a> {
-    match result {
-        OpResult::Created { path, stat, create2 } => {
-            let path = Cow::Borrowed(applied.path(path));
-            if *create2 { MultiResult::Created2 { path, stat: *stat } } else { MultiResult::Created { path } }
+    /// Sends the reply of the connection's oldest request, if that is ready. Returns true if it was.
+    #[inline]
+    pub(super) fn send_ready_reply(&mut self, id: ConnId) -> bool {
+        let oldest = self.conns[id].requests.pop_if(&mut self.pending, |front| matches!(front, Pending::Ready(_)));
+        let Some(Pending::Ready(ReadyReply { reply, closes })) = oldest else { return false };
+        self.write_reply(id, |out, _| out.extend_from_slice(&reply));
+        if closes {
+            self.close(id);
         }
-        OpResult::Deleted => MultiResult::Deleted,
-        OpResult::SetData(stat) | OpResult::SetAcl(stat) => MultiResult::SetData(*stat),
-        OpResult::Checked => MultiResult::Checked,
-        OpResult::SessionCreated { .. }
-        | OpResult::SessionMoved { .. }
-        | OpResult::SessionClosed
-        | OpResult::Restored(_) => unreachable!("only nodes are changed within a multi"),
+        true
+    }
+
+    /// Continues a connection whose oldest request was answered. A replica on another executor reports a whole batch
+    /// while the tree already shows its end, so no read may run before the events of the whole batch are queued.
+    pub(super) fn after_answer(&mut self, id: ConnId, tree: &Tree) {
+        if self.config.with_replica { self.advance(id, tree) } else { self.answered.push(id) }
+    }
+
+    /// Continues the connections for which the replica on another executor has answered. The driver calls it after it
+    /// has reported every transaction that `tree` shows.
+    pub fn catch_up(&mut self, tree: &Tree) {
+        for id in core::mem::take(&mut self.answered) {
+            if self.conns.contains(id) {
+                self.advance(id, tree);
+            }
+        }
+    }
+
+    /// Sends the ready replies and runs the deferred reads up to the next submitted request, then resumes the backlog.
+    fn advance(&mut self, id: ConnId, tree: &Tree) {
+        let (limit, overtaken_limit) = (self.congestion.output_limit(), self.congestion.overtaken_output_limit());
+        while matches!(self.conns[id].phase(), Phase::Open | Phase::Ending) {
+            let conn = &mut self.conns[id];
+            if conn.requests.started_reads() > 0 && conn.output.bytes() > limit {
+                conn.requests.return_reads_to_backlog();
+            }
+            match conn.requests.front() {
+                Some(Pending::Ready(_)) => drop(self.send_ready_reply(id)),
+                // This read cannot wait for its client: the next write would change what it shows.
+                Some(Pending::Deferred(_)) if conn.output.untaken() > overtaken_limit => self.close_slow_reader(id),
+                Some(Pending::Deferred(_)) => self.read_deferred(id, tree),
+                Some(Pending::Submitted(_) | Pending::Overtaken(_)) | None => return self.resume(id, tree),
+            }
+        }
     }
 }

@@ -1,209 +1,254 @@
-//! Decides whose work is done next.
+//! Decides when a received request starts.
 //!
-//! While an iteration has budget left and no connection waits, a request is executed as it arrives. Otherwise it joins its
-//! connection's backlog, and the connections take turns: addresses get equal shares of the work, and the connections of an
-//! address equal shares of that. Handshakes and pings do not wait.
+//! Usually it starts as it arrives. Otherwise it joins its connection's backlog, and all later requests of that
+//! connection wait behind it. It waits for:
 //!
-//! A connection with work that is not in the queue waits for something that calls [`Frontend::resume`] or
-//! [`Frontend::schedule`]: an answer of the replica, its client reading, or memory for a long read. Or it waits
-//! for the write window, for memory for its response, or for [`Frontend::release_reads`].
+//! | Reason | Decided in | Continued by |
+//! |---|---|---|
+//! | commits that arrived before a read, with client executors | [`Frontend::admit`] | [`Frontend::release_reads`] |
+//! | its share: the budget is spent, or others wait | [`Frontend::admit`] | [`Frontend::settle`] |
+//! | the session, a long read, a SASL step, or earlier requests | [`Frontend::must_wait`] | their end |
+//! | the write window, unless it is a read | [`Frontend::try_start`] | [`Frontend::serve_writers`] |
+//! | memory for a large response | [`Frontend::try_start`] | [`Frontend::serve_large_responses`] |
+//! | its client, which has too much unread output | [`Frontend::serve_backlog`] | the output being taken |
+//!
+//! A read is never answered before an earlier write of its connection. A few short reads may *start* behind one, so
+//! that later writes need not wait for them: they are deferred, and run right after that write (`replies.rs`). A long
+//! read may wait for memory between its slices (`long_reads.rs`). Handshakes never wait, and pings hardly.
 
 use super::Frontend;
-use super::connection::{Conn, Phase};
-use super::reply_size::SMALL_OUTPUT;
-use super::requests::{is_ping, is_read, may_be_long};
 use crate::error_code::ErrorCode;
+use crate::frontend::connection::{Backlog, Conn, Phase};
+use crate::frontend::protocol::{
+    Dialect, SMALL_OUTPUT, check_as_check_stat, is_local_read, is_ping, is_read, is_short_read, may_be_long,
+    may_have_large_reply, path_to_capture,
+};
 use crate::ids::{ConnId, Instant};
-use crate::jute::{OpCode, ReplyFrame, ReplyHeader};
+use crate::jute::{OpCode, PREFIX_LEN, ReplyFrame, ReplyHeader, Request, RequestHeader};
 use crate::tree::Tree;
 use crate::work::{self, Work};
 use core::time::Duration;
 
-/// Wait for its share after which a connection's pings overtake its requests. Clients drop a connection on which nothing
-/// arrives for two thirds of the session timeout.
+/// Bytes of a connection's backlog above which its socket is not read.
+const BACKLOG_BYTES: usize = 256 << 10;
+/// Pending requests that a connection may have while those of all connections exceed their memory.
+const SHORT_PIPELINE: usize = 64;
+/// Most deferred reads of a connection. Each is answered right after the write before it, even if the client has not
+/// taken its earlier replies.
+const DEFERRED_READS: usize = 16;
+/// Wait after which a connection's pings overtake its requests. Clients drop a connection on which nothing arrives for
+/// two thirds of the session timeout.
 const PING_OVERTAKES_AFTER: Duration = Duration::from_millis(250);
 
 impl Frontend {
-    /// Returns true if work may be done at once, without delaying another connection.
-    pub(super) fn is_uncontended(&self) -> bool {
-        self.queue.is_empty() && !self.budget.is_exhausted()
+    /// Returns true if the connection's socket should be read. While false, the client is throttled (backpressure).
+    pub fn accepts_input(&self, id: ConnId) -> bool {
+        self.conns.get(id).is_some_and(|conn| {
+            let (limits, all, own) = (&self.config.limits, self.pending, &conn.requests);
+            let is_full = own.outstanding() >= limits.connection_pending
+                || own.backlog().bytes() > BACKLOG_BYTES
+                || conn.output.bytes() > self.config.max_unsent
+                // A connection without pending requests may always send one: busy connections cannot starve it.
+                || (all.count() >= limits.pending || all.bytes() > limits.pending_bytes) && own.outstanding() > 0
+                // Under memory pressure, a short pipeline that makes progress is not the cause.
+                || all.bytes() > self.memory.pending_requests()
+                    && (!own.backlog().is_empty() || own.started() >= SHORT_PIPELINE);
+            !is_full && conn.phase() < Phase::Ending
+        })
     }
 
-    /// Returns the work that a connection may do before the next one has its turn.
-    pub(super) fn quantum(&self) -> Work {
-        self.config.iteration_work / 8
+    /// Handles a whole frame, given without its length prefix.
+    pub fn receive(&mut self, now: Instant, id: ConnId, frame: &[u8], tree: &Tree) {
+        self.now = now;
+        self.counters.stats.packets_received += 1;
+        self.counters.measures.bytes_received += (frame.len() + PREFIX_LEN) as u64;
+        let Some(conn) = self.conns.get_mut(id) else { return };
+        conn.traffic.received += 1;
+        let is_large = frame.len() > self.config.limits.large_request && !conn.client.is_internal();
+        if is_large && !self.admits_large(id, frame.len()) {
+            self.counters.limits.large_requests_rejected += 1;
+            return self.close(id);
+        }
+        let narrow = self.conns[id].handshake.wide_xids().map(|xids| xids.narrow(frame));
+        let frame = narrow.as_deref().unwrap_or(frame);
+        match self.conns[id].phase() {
+            Phase::New => self.connect_request(id, frame, tree),
+            Phase::Connecting | Phase::Open => self.admit(id, frame, tree),
+            Phase::Ending | Phase::Closing => {}
+        }
     }
 
-    /// Executes a frame of a connection that has asked for its session, or adds it to the backlog.
-    pub(super) fn admit(&mut self, id: ConnId, frame: &[u8], tree: &Tree) {
-        self.heard(id);
-        let (now, is_uncontended, is_congested) = (self.now, self.is_uncontended(), self.is_congested());
-        let Some(conn) = self.peek(id) else { return };
-        let is_next = conn.phase == Phase::Open && conn.backlog.is_empty() && conn.long_read.is_none();
-        let awaited = self.held_reads.awaited_by(conn, frame).filter(|_| is_next);
+    fn admits_large(&mut self, id: ConnId, bytes: usize) -> bool {
+        let limits = &self.config.limits;
+        self.large_requests.admits(bytes, limits.large_bytes, self.pending.bytes(), || {
+            let work = (self.conns.slot_count() + self.pending.count()) as Work * work::NODE;
+            self.scheduler.charge(&mut self.conns[id], "large request", work);
+            let lengths = self.conns.iter().flat_map(|conn| conn.requests.lengths());
+            lengths.filter(|length| *length > limits.large_request).sum()
+        })
+    }
+
+    /// Starts a request that has just arrived, or adds it to the backlog.
+    fn admit(&mut self, id: ConnId, frame: &[u8], tree: &Tree) {
+        self.liveness.hear(id);
+        let conn = &self.conns[id];
+        let is_next = conn.starts_requests() && conn.requests.backlog().is_empty();
+        // A read behind a write waits for that anyway.
+        let is_held =
+            is_next && self.held_reads.is_holding() && conn.requests.started() == 0 && Frontend::may_hold(frame);
+        let has_memory = !self.congestion.is_congested() || conn.output.bytes() <= SMALL_OUTPUT;
         // One ping in an iteration goes first; a pipeline of them is work like any other.
-        let has_room = !is_congested || conn.output() <= SMALL_OUTPUT;
-        let runs_now = is_next && awaited.is_none() && (is_uncontended && has_room || !conn.dirty && is_ping(frame));
-        if runs_now && self.request(id, frame, now, tree) {
+        let has_share = self.scheduler.is_uncontended() && has_memory || !conn.output.is_listed() && is_ping(frame);
+        if is_next && !is_held && has_share && self.try_start(id, frame, self.now, tree) {
             return;
         }
         if !is_next && is_ping(frame) && self.overtake_with_ping(id) {
             return;
         }
-        let Some(conn) = self.conn(id) else { return };
-        conn.backlog.push(frame, now);
-        self.pending += 1;
-        self.pending_bytes += frame.len();
-        if let Some(arrival) = awaited {
-            self.held_reads.push(arrival, id);
-        } else if is_next && !runs_now {
+        let conn = &mut self.conns[id];
+        conn.requests.push_to_backlog(frame, self.now, &mut self.pending);
+        if is_held {
+            self.held_reads.hold(id);
+        } else if is_next && !has_share {
             // A herd of new connections has no history yet that would put it behind light clients.
-            if may_be_long(frame) { self.schedule_bulk(id) } else { self.schedule(id) }
+            if may_be_long(frame) { self.scheduler.schedule_bulk(conn) } else { self.scheduler.schedule(conn) }
         }
     }
 
-    /// Answers a ping ahead of requests that have waited long for their share. Returns false if none has.
+    /// Answers a ping ahead of requests that have waited long for this server. Returns false if none has.
     fn overtake_with_ping(&mut self, id: ConnId) -> bool {
-        let now = self.now;
-        let waits =
-            |conn: &&mut Conn| conn.scheduled || conn.awaits_window || conn.awaits_memory || conn.long_read.is_some();
-        let Some(conn) = self.conn(id).filter(waits) else { return false };
-        let oldest = conn.long_read.as_ref().map(|read| read.since).or(conn.backlog.front().map(|(_, since)| since));
-        if conn.dirty || oldest.is_none_or(|since: Instant| now.since(since) < PING_OVERTAKES_AFTER) {
+        let conn = &mut self.conns[id];
+        let is_queued =
+            self.scheduler.is_scheduled(id) || self.write_window.is_waiting(id) || self.congestion.is_waiting(id);
+        let is_late = conn.requests.waiting_since().is_some_and(|since| self.now.since(since) >= PING_OVERTAKES_AFTER);
+        if !(is_queued || conn.requests.long_read().is_some()) || !is_late || conn.output.is_listed() {
             return false;
         }
         // A client must not learn of a zxid whose events it has not received: it would miss them after a reconnect.
-        let zxid = if conn.has_queued() { 0 } else { conn.traffic.last_zxid };
-        ReplyFrame::bare(&mut conn.out, ReplyHeader::PING, zxid, ErrorCode::Ok);
-        conn.traffic.sent += 1;
-        self.stats.packets_sent += 1;
-        self.measures.requests.count(OpCode::Ping);
-        self.mark_dirty(id);
+        let zxid = if conn.output.has_queued() { 0 } else { conn.traffic.last_zxid };
+        ReplyFrame::bare(conn.output.overtake(), ReplyHeader::PING, zxid, ErrorCode::Ok);
+        self.counters.count_sent(&mut conn.traffic, 1);
+        self.counters.measures.requests.count(OpCode::Ping);
+        self.list_output(id);
         true
     }
 
-    /// Puts the connection into the queue, unless it is there already.
-    pub(super) fn schedule(&mut self, id: ConnId) {
-        if let Some(conn) = self.conn(id).filter(|conn| !conn.scheduled) {
-            conn.scheduled = true;
-            let address = conn.address;
-            self.queue.push(address, id.slot);
+    /// Starts a connection's oldest waiting request. Returns false if it must wait.
+    fn try_start(&mut self, id: ConnId, frame: &[u8], arrived_at: Instant, tree: &Tree) -> bool {
+        let conn = &self.conns[id];
+        let rewritten = if conn.handshake.dialect() == Dialect::ClickHouse { check_as_check_stat(frame) } else { None };
+        let frame = rewritten.as_deref().unwrap_or(frame);
+        let starts = !self.must_wait(conn, frame, tree)
+            && (self.congestion.take_permit(id)
+                || (is_read(frame) || self.write_window.admits(conn, frame.len()))
+                    && self.congestion.admits(conn, || may_have_large_reply(frame, tree)));
+        if starts {
+            self.dispatch(id, frame, arrived_at, tree);
         }
+        starts
     }
 
-    /// As [`Frontend::schedule`], for one of many connections that have got work at the same moment.
-    pub(super) fn schedule_bulk(&mut self, id: ConnId) {
-        if let Some(conn) = self.conn(id).filter(|conn| !conn.scheduled) {
-            conn.scheduled = true;
-            let address = conn.address;
-            self.queue.push_bulk(address, id.slot);
+    /// Returns true if a request must wait for something earlier on its own connection.
+    fn must_wait(&self, conn: &Conn, frame: &[u8], tree: &Tree) -> bool {
+        if !conn.starts_requests() || conn.sasl.is_busy() {
+            return true;
         }
-    }
-
-    /// Continues the backlog of a connection, if what its first request waited for has happened.
-    pub(super) fn resume(&mut self, id: ConnId, tree: &Tree) {
-        let Some(conn) = self.peek(id).filter(|conn| !conn.scheduled) else { return };
-        if conn.awaits_window && !conn.pending.is_empty() {
-            return;
+        if conn.requests.started() == 0 {
+            return false;
         }
-        if conn.backlog.front().is_none_or(|(frame, _)| self.must_wait(conn, frame, tree)) {
-            return;
-        }
-        if !self.is_uncontended() || self.serve_backlog(id, self.budget.spent() + self.quantum(), tree) {
-            self.schedule(id);
-        }
-    }
-
-    /// Continues the connections for which the replica on another executor has answered. The driver calls it after it has
-    /// reported every transaction that `tree` shows.
-    pub fn catch_up(&mut self, tree: &Tree) {
-        for id in core::mem::take(&mut self.unsettled) {
-            self.advance(id, tree);
-        }
-    }
-
-    /// Does waiting work until the budget of the iteration is used up. The driver calls it in every iteration, after it has
-    /// reported every transaction that `tree` shows.
-    pub fn settle(&mut self, tree: &Tree) {
-        self.catch_up(tree);
-        self.admit_long_reads();
-        self.forget_watches();
-        self.serve_writers(tree);
-        self.serve_waiting_responses(tree);
-        while !self.budget.is_exhausted() {
-            let Some((address, slot)) = self.queue.pop() else { break };
-            let id = self.id_of(slot);
-            self.conn(id).expect("a closed connection has left the queue").scheduled = false;
-            let before = self.budget.spent();
-            let has_more = self.serve(id, tree);
-            // Even a turn that finds nothing to do costs something.
-            self.budget.charge(work::EVENT);
-            self.queue.charge(address, slot, self.budget.spent() - before);
-            if has_more {
-                self.schedule(id);
+        let Ok((header, body)) = RequestHeader::decode(frame) else { return false };
+        match OpCode::from_wire(header.op) {
+            // The state between two writes exists only for a moment, so a deferred read must take one slice, and
+            // cannot wait for memory. With client executors it runs on a copy of one znode.
+            Some(op) if is_local_read(op) => {
+                let may_defer = is_short_read(op)
+                    && conn.requests.started_reads() < DEFERRED_READS
+                    && (self.config.with_replica || path_to_capture(op, body).is_some());
+                !may_defer || may_have_large_reply(frame, tree)
             }
+            // A malformed sync is rejected like a read.
+            Some(OpCode::Sync) => Request::decode(header.op, body).is_err(),
+            // The replica does not order the end of a local session behind its writes.
+            Some(OpCode::CloseSession) => conn.session.is_local(),
+            Some(OpCode::Auth | OpCode::Sasl) => conn.client.has_many_identities(),
+            _ => false,
         }
-    }
-
-    /// Gives a connection one turn. Returns true if it has more work that it can do.
-    fn serve(&mut self, id: ConnId, tree: &Tree) -> bool {
-        let until = self.budget.spent() + self.quantum();
-        let has_output = self.serve_output(id, until, Some(tree));
-        // A stream of events must not starve the connection's requests: at least one of them is started.
-        self.serve_backlog(id, until, tree) || has_output
     }
 
     /// Starts requests of the backlog until the iteration's work reaches `until`. Returns true if more can be started.
     pub(super) fn serve_backlog(&mut self, id: ConnId, until: Work, tree: &Tree) -> bool {
-        let Some(conn) = self.conn(id).filter(|conn| !conn.backlog.is_empty()) else { return false };
-        let mut backlog = core::mem::take(&mut conn.backlog);
-        let mut has_more = false;
-        while let Some((frame, since)) = backlog.front() {
-            let limit = self.output_limit();
-            let Some(conn) = self.conn(id).filter(|conn| conn.phase == Phase::Open && conn.long_read.is_none()) else {
-                break;
-            };
-            let is_full = !conn.is_gone && conn.output() > limit;
-            conn.stalled |= is_full;
-            let is_skipped = conn.is_gone && is_read(frame);
-            self.congestion.has_stopped_pipelines |= is_full && limit < self.config.max_unsent;
-            if is_full || !(is_skipped || self.request(id, frame, since, tree)) {
+        if self.conns[id].requests.backlog().is_empty() {
+            return false;
+        }
+        let (mut backlog, mut has_more) = (self.conns[id].requests.replace_backlog(Backlog::default()), false);
+        while let Some((frame, arrived_at)) = backlog.front() {
+            let conn = &mut self.conns[id];
+            if !conn.starts_requests() || self.congestion.stops_pipeline(conn) {
                 break;
             }
-            self.popped_pending(frame.len());
+            let is_skipped = conn.is_gone() && is_read(frame);
+            if !is_skipped && !self.try_start(id, frame, arrived_at, tree) {
+                break;
+            }
+            self.pending.remove(frame.len());
             backlog.pop();
-            if self.budget.spent() >= until {
+            if self.scheduler.spent() >= until {
                 has_more = !backlog.is_empty();
                 break;
             }
         }
         // Its client may be unable to send a ping while the socket is not read.
-        self.heard(id);
-        let Some(conn) = self.conn(id) else { return false };
-        conn.backlog = backlog;
-        if conn.is_gone && !has_more {
+        self.liveness.hear(id);
+        self.conns[id].requests.replace_backlog(backlog);
+        if self.conns[id].is_gone() && !has_more {
             self.close(id);
         }
         has_more
     }
 
-    /// Ends an iteration, after its output was taken: the next one has a new budget.
-    pub fn end_iteration(&mut self) {
-        self.budget.renew();
-        (self.commit_work, self.event_work, self.outputs) = (0, 0, 0);
-        self.recount_output();
-        self.resume_after_congestion();
-        self.queue.reset_if_idle();
-        self.long_reads.collect_garbage();
+    pub(super) fn schedule(&mut self, id: ConnId) {
+        self.scheduler.schedule(&self.conns[id]);
     }
 
-    /// Returns true if work or output is left for another iteration.
-    pub fn is_due(&self) -> bool {
-        let has_work = !(self.queue.is_empty() && self.unsettled.is_empty() && self.leaving.is_empty());
-        has_work
-            || self.has_due_writers()
-            || !self.dirty.is_empty()
-            || self.has_due_long_reads()
-            || self.has_due_responses()
+    /// Continues the backlog of a connection, if what its first request waited for has happened.
+    pub(super) fn resume(&mut self, id: ConnId, tree: &Tree) {
+        let conn = &self.conns[id];
+        let Some((frame, _)) = conn.requests.backlog().front() else { return };
+        let is_queued =
+            self.scheduler.is_scheduled(id) || self.write_window.is_waiting(id) && conn.requests.started() > 0;
+        if is_queued || self.must_wait(conn, frame, tree) {
+            return;
+        }
+        if !self.scheduler.is_uncontended() || self.serve_backlog(id, self.scheduler.end_of_quantum(), tree) {
+            self.schedule(id);
+        }
+    }
+
+    /// Returns true if a whole frame is a read that [`Frontend::hold_reads`] applies to.
+    pub fn may_hold(frame: &[u8]) -> bool {
+        is_read(frame) && !is_ping(frame)
+    }
+
+    /// Makes reads that are received from now on wait until [`Frontend::release_reads`] is called with this number, or
+    /// a higher one. Numbers must not fall.
+    pub fn hold_reads(&mut self, arrival: Option<u64>) {
+        self.held_reads.set_awaited(arrival);
+    }
+
+    pub fn has_held_reads(&self) -> bool {
+        !self.held_reads.is_empty()
+    }
+
+    /// Continues the reads that wait for an arrival up to `processed`.
+    pub fn release_reads(&mut self, processed: u64, tree: &Tree) {
+        while let Some(id) = self.held_reads.release(processed) {
+            let Some(conn) = self.conns.get(id) else { continue };
+            let is_long = conn.requests.backlog().front().is_some_and(|(read, _)| may_be_long(read));
+            if is_long && !self.scheduler.is_uncontended() {
+                self.scheduler.schedule_bulk(conn);
+            } else {
+                self.resume(id, tree);
+            }
+        }
     }
 }

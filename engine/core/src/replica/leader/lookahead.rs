@@ -1,6 +1,7 @@
-//! Looks at the next few transactions before they are applied, so that each path is hashed once and its znode is in the cache.
+//! Looks at the next few transactions before they are applied, so that each path is hashed once and its znode is in the
+//! cache.
 
-use super::leader::LeaderState;
+use super::state::LeaderState;
 use crate::frame::{Frame, Frames};
 use crate::ids::Zxid;
 use crate::tree::path::plain_hash;
@@ -9,14 +10,14 @@ use crate::txn::{self, TxnType};
 use smallvec::SmallVec;
 
 #[derive(Default)]
-pub(super) struct Lookahead {
+pub(crate) struct Lookahead {
     places: SmallVec<[(Zxid, Option<NodeLocation>); GROUP]>,
     next: usize,
 }
 
 impl Lookahead {
     /// Returns the place of the znode if the first of `frames` is a setData. They are committed through `committed`.
-    pub(super) fn next(
+    pub fn next(
         &mut self,
         tree: &Tree,
         leader: Option<&LeaderState>,

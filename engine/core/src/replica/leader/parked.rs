@@ -1,28 +1,56 @@
-//! Expensive work that waits at the leader, in one queue per session. The queues are served fairly, first by client address and
-//! then by session. Ordinary requests are here only to keep their session's order, and continue as soon as they are first.
+//! Expensive work that waits at the leader, in one queue per session. The queues are served fairly, first by client
+//! address and then by session. Ordinary requests are here only to keep their session's order, and continue as soon as
+//! they are first.
 
-use super::deletions::{Closing, Removing};
-use super::submitted::RequestKind;
 use crate::acl::Id;
 use crate::fair_queue::FairQueue;
 use crate::ids::{ServerId, SessionId, Tag, Zxid};
+use crate::invariant::{Violation, require};
+use crate::prepare::Removal;
+use crate::replica::state::RequestKind;
 use crate::work::Work;
 use core::net::IpAddr;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
 
 /// Number of sessions without tasks whose past work is remembered while others wait.
 const REMEMBERED: usize = 10_000;
 
 /// A client's address; `None` for the server's own work, such as expiry.
-pub(super) type Address = Option<IpAddr>;
+pub type Address = Option<IpAddr>;
 
 /// Returns the address among a client's identities.
-pub(super) fn address_of(auth: &[Id]) -> Address {
+pub fn address_of(auth: &[Id]) -> Address {
     auth.iter().find(|held| &*held.scheme == "ip")?.id.split('%').next()?.parse().ok()
 }
 
+/// The end of a session that the session table has as closing.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Closing {
+    /// The client's request; [`Tag::NONE`] if none waits for the result.
+    pub tag: Tag,
+    pub cxid: i32,
+    pub address: Address,
+    /// True once the mark is proposed.
+    pub is_marked: bool,
+}
+
+impl Closing {
+    pub const EXPIRY: Closing = Closing { tag: Tag::NONE, cxid: 0, address: None, is_marked: false };
+}
+
+/// A recursive delete, with its request.
 #[derive(Debug)]
-pub(super) enum Task {
+pub(crate) struct Removing {
+    pub tag: Tag,
+    pub cxid: i32,
+    pub attached: Tag,
+    pub auth: Arc<[Id]>,
+    pub removal: Removal,
+}
+
+#[derive(Debug)]
+pub(crate) enum Task {
     /// A request of this server's clients; its bytes stay among the submitted requests.
     Own(Tag),
     Forwarded(Tag, RequestKind<Box<[u8]>>),
@@ -32,7 +60,7 @@ pub(super) enum Task {
 
 /// What a task may cost, as far as that is known before it is decoded.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Weight {
+pub(crate) enum Weight {
     Ordinary,
     /// Short, but it may change many znodes.
     Unknown,
@@ -42,14 +70,14 @@ pub(super) enum Weight {
 
 /// Condition on which an unfinished task continues.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Wait {
+pub(crate) enum Wait {
     Applied(Zxid),
     /// Enough disks have space for proposals.
     DiskSpace,
 }
 
 impl Wait {
-    pub(super) const NOTHING: Wait = Wait::Applied(Zxid::ZERO);
+    pub const NOTHING: Wait = Wait::Applied(Zxid::ZERO);
 }
 
 /// Tasks of one session. A queue is either in the fair queue, or unblocked, or paused, or being served.
@@ -61,7 +89,7 @@ struct Queue {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Parked {
+pub(crate) struct Parked {
     queues: BTreeMap<SessionId, Queue>,
     fair: FairQueue<Address, SessionId>,
     /// Queues whose first task is ordinary.
@@ -78,36 +106,36 @@ pub(super) struct Parked {
 impl Parked {
     /// Creates the queues for a leader that may have `window` of expensive work in flight. A window can take a whole
     /// fsync, so the credit of a new session is a part of it: it delays the others by a part of one commit.
-    pub(super) fn new(window: Work) -> Parked {
+    pub fn new(window: Work) -> Parked {
         Parked { fair: FairQueue::with_credit(window / 8), ..Parked::default() }
     }
 
-    pub(super) fn is_empty(&self) -> bool {
+    pub fn is_empty(&self) -> bool {
         self.queues.is_empty()
     }
 
     /// Returns true if an ordinary task can be served now.
-    pub(super) fn has_unblocked(&self) -> bool {
+    pub fn has_unblocked(&self) -> bool {
         !self.unblocked.is_empty()
     }
 
     /// Returns true if an expensive task can be served now.
-    pub(super) fn is_ready(&self) -> bool {
+    pub fn is_ready(&self) -> bool {
         !self.fair.is_empty()
     }
 
     /// Returns true if later requests of the session must wait.
-    pub(super) fn holds(&self, session: SessionId) -> bool {
+    pub fn holds(&self, session: SessionId) -> bool {
         self.queues.contains_key(&session)
     }
 
     /// Returns the number of sessions whose end is waiting or under way.
-    pub(super) fn closes(&self) -> usize {
+    pub fn closes(&self) -> usize {
         self.closes
     }
 
     /// Adds a task behind those of its session.
-    pub(super) fn push(&mut self, session: SessionId, address: impl FnOnce() -> Address, task: Task, weight: Weight) {
+    pub fn push(&mut self, session: SessionId, address: impl FnOnce() -> Address, task: Task, weight: Weight) {
         self.closes += usize::from(matches!(task, Task::Close(_)));
         let queue = self.queues.entry(session).or_insert_with(|| {
             let address = address();
@@ -122,7 +150,7 @@ impl Parked {
     }
 
     /// Puts an unfinished task in front of those of its session, which is being served or has none.
-    pub(super) fn pause(&mut self, session: SessionId, address: Address, task: Task, wait: Wait) {
+    pub fn pause(&mut self, session: SessionId, address: Address, task: Task, wait: Wait) {
         self.closes += usize::from(matches!(task, Task::Close(_)));
         let queue = self.queues.entry(session).or_insert_with(|| Queue { address, ..Queue::default() });
         queue.tasks.push_front((task, Weight::Large));
@@ -134,7 +162,7 @@ impl Parked {
     }
 
     /// Makes the session's close answer this request, if the close is under way for none and no other request waits.
-    pub(super) fn claim_close(&mut self, session: SessionId, tag: Tag, cxid: i32) -> bool {
+    pub fn claim_close(&mut self, session: SessionId, tag: Tag, cxid: i32) -> bool {
         let tasks = self.queues.get_mut(&session).map(|queue| &mut queue.tasks).filter(|tasks| tasks.len() == 1);
         match tasks.and_then(VecDeque::front_mut) {
             Some((Task::Close(closing), _)) if closing.is_marked && closing.tag == Tag::NONE => {
@@ -146,7 +174,7 @@ impl Parked {
     }
 
     /// Continues the paused queues whose conditions hold.
-    pub(super) fn wake(&mut self, applied: Zxid, can_write: bool) {
+    pub fn wake(&mut self, applied: Zxid, can_write: bool) {
         while let Some(session) = self.next_woken(applied, can_write) {
             let queue = self.queues.get_mut(&session).expect("a paused queue is kept");
             queue.is_paused = false;
@@ -162,7 +190,7 @@ impl Parked {
     }
 
     /// Takes the next expensive task. The caller runs it, and then calls [`Parked::served`].
-    pub(super) fn pop(&mut self) -> Option<(SessionId, Task)> {
+    pub fn pop(&mut self) -> Option<(SessionId, Task)> {
         loop {
             let (_, session) = self.fair.pop()?;
             match self.queues.get_mut(&session).and_then(|queue| queue.tasks.pop_front()) {
@@ -176,7 +204,7 @@ impl Parked {
     }
 
     /// As [`Parked::pop`], for ordinary tasks.
-    pub(super) fn pop_unblocked(&mut self) -> Option<(SessionId, Task)> {
+    pub fn pop_unblocked(&mut self) -> Option<(SessionId, Task)> {
         loop {
             let session = self.unblocked.pop_front()?;
             let tasks = &mut self.queues.get_mut(&session).expect("an unblocked queue is kept").tasks;
@@ -189,7 +217,7 @@ impl Parked {
     }
 
     /// Charges the session for the task that it was served.
-    pub(super) fn served(&mut self, session: SessionId, work: Work) {
+    pub fn served(&mut self, session: SessionId, work: Work) {
         let Queue { address, tasks, is_paused } =
             self.queues.get(&session).expect("a queue is kept while it is served");
         let address = *address;
@@ -217,7 +245,7 @@ impl Parked {
     }
 
     /// Drops the requests of a server that will submit them again. A session that has begun to close still does.
-    pub(super) fn forget(&mut self, peer: ServerId) {
+    pub fn forget(&mut self, peer: ServerId) {
         for queue in self.queues.values_mut() {
             queue.tasks.retain_mut(|(task, _)| match task {
                 Task::Own(_) => true,
@@ -231,5 +259,12 @@ impl Parked {
                 }
             });
         }
+    }
+
+    pub fn invariants(&self) -> Result<(), Violation> {
+        let tasks = self.queues.values().flat_map(|queue| &queue.tasks);
+        require(self.closes == tasks.filter(|(task, _)| matches!(task, Task::Close(_))).count(), "closes are counted")?;
+        let paused = self.queues.values().filter(|queue| queue.is_paused).count();
+        require(paused == self.until_applied.len() + self.until_disk_space.len(), "each paused queue will be woken")
     }
 }

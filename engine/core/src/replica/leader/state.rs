@@ -1,161 +1,138 @@
-//! State that only the leader has: live sessions, proposals that are not applied yet, and the servers that wait for a
-//! confirmation that it still leads.
+//! What the leader knows beyond the tree: live sessions, proposals that are not applied yet, and decisions for other
+//! servers. It ends with the leadership.
 
-use super::leadership::Move;
-use super::messages::{ForwardedDecision, ReplicaMessage};
-use super::parked::Parked;
-use super::passwords::RequestedPassword;
-use super::scheduling::Window;
-use super::submitted::{Decision, RequestKind};
-use super::ticks::TICKS_PER_MINUTE;
-use super::tree_replacement::TreeReplacement;
-use super::{Replica, Turn};
-use crate::exchange::{Answer, Outcome};
+use super::parked::{Closing, Parked, Task, Weight};
+use super::reaper::Reaper;
+use super::window::Window;
 use crate::frame::FrameBuf;
-use crate::ids::{ConnId, Instant, ServerId, SessionId, Tag, Zxid};
+use crate::ids::{Instant, ServerId, SessionId, Tag, Zxid};
+use crate::invariant::{Violation, require};
 use crate::prepare::Overlay;
-use crate::session::{SessionIds, SessionTable};
-use crate::tree::{ENDED_PATH, Tree};
-use std::collections::{BTreeMap, VecDeque};
+use crate::replica::config::ReplicaConfig;
+use crate::replica::iteration::millis;
+use crate::replica::state::{Decision, ForwardedDecision, ReplicaMessage};
+use crate::session::SessionTable;
+use crate::tree::{ENDED_PATH, SessionEntry, Tree};
+use std::collections::BTreeMap;
+
+/// Steps of a replacement, for which requests wait.
+#[derive(Debug)]
+pub(crate) enum TreeReplacement {
+    /// No replacement: requests do not wait.
+    None,
+    /// All proposals must be applied before the tree can be replaced.
+    Wanted(ReplacementRequest),
+    /// The replacement is proposed, and must be applied.
+    Proposed(Zxid),
+}
+
+/// Request to replace the tree.
+#[derive(Debug)]
+pub(crate) struct ReplacementRequest {
+    pub tag: Tag,
+    pub session: SessionId,
+    pub cxid: i32,
+    /// Path of the node that holds the snapshot.
+    pub path: Box<str>,
+}
+
+/// A request to move the leadership that is under way.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Move {
+    pub tag: Tag,
+    pub to: ServerId,
+}
+
+/// Returns true if the session is marked as closing; see `steps/deletions.rs`.
+pub fn is_marked(session: &SessionEntry) -> bool {
+    session.timeout_ms == 0 && session.owner == Tag::NONE
+}
 
 #[derive(Debug)]
-pub(super) struct LeaderState {
-    pub(super) sessions: SessionTable,
-    pub(super) overlay: Overlay,
-    pub(super) parked: Parked,
-    pub(super) window: Window,
+pub(crate) struct LeaderState {
+    pub sessions: SessionTable,
     /// True from a tick until all sessions that had expired by then are closing.
-    pub(super) is_expiring: bool,
-    pub(super) replacement: TreeReplacement,
-    pub(super) leadership: Option<Move>,
+    pub is_expiring: bool,
+    pub overlay: Overlay,
+    /// Frames proposed in this iteration.
+    pub batch: FrameBuf,
+    pub parked: Parked,
+    pub window: Window,
+    pub reaper: Reaper,
+    pub replacement: TreeReplacement,
+    pub leadership: Option<Move>,
     /// True once the end of the service is proposed: nothing may follow.
-    pub(super) has_ended: bool,
-    /// Frames proposed in this turn.
-    pub(super) batch: FrameBuf,
+    pub has_ended: bool,
     /// Decisions on their way to other servers.
-    forwarded: BTreeMap<ServerId, ReplicaMessage>,
-    pub(super) next_reap: Instant,
-    pub(super) reap: VecDeque<String>,
-    /// Set if the last search for `reap` was cut short: it continues when this transaction is applied.
-    pub(super) reap_more: Option<Zxid>,
-    /// Number of nodes from `reap` that may be removed now, in units of 1 / [`TICKS_PER_MINUTE`].
-    pub(super) reap_budget: u64,
+    decisions: BTreeMap<ServerId, ReplicaMessage>,
     /// Servers that hold decisions, each with the newest round of confirmation that one of these needs.
     unconfirmed: BTreeMap<ServerId, u64>,
 }
 
 impl LeaderState {
-    /// Creates the state over a tree to which everything committed has been applied. Every session gets its full timeout again.
-    pub(super) fn new(now: Instant, config: &super::ReplicaConfig, tree: &Tree) -> LeaderState {
+    /// Creates the state over a tree to which everything committed has been applied. Every session gets its full
+    /// timeout again.
+    pub fn new(now: Instant, config: &ReplicaConfig, tree: &Tree) -> LeaderState {
         let mut leader = LeaderState {
             sessions: SessionTable::new(config.tick),
+            is_expiring: false,
+            overlay: Overlay::default(),
+            batch: FrameBuf::new(),
             parked: Parked::new(config.work_budget),
             window: Window::default(),
-            is_expiring: false,
-            reap_more: None,
-            overlay: Overlay::default(),
+            reaper: Reaper::new(now, config),
             replacement: TreeReplacement::None,
             leadership: None,
             has_ended: tree.get(ENDED_PATH).is_some(),
-            batch: FrameBuf::new(),
-            forwarded: BTreeMap::new(),
-            next_reap: now.plus(config.reap_interval),
-            reap: VecDeque::new(),
-            // The first node may go at once.
-            reap_budget: TICKS_PER_MINUTE,
+            decisions: BTreeMap::new(),
             unconfirmed: BTreeMap::new(),
         };
-        for (id, session) in tree.sessions() {
-            leader.adopt(now, id, session);
-        }
+        tree.sessions().for_each(|(id, session)| leader.adopt(now, id, session));
         leader
     }
 
+    /// Tracks a session that is found in the tree with its full timeout, or continues its close.
+    pub fn adopt(&mut self, now: Instant, id: SessionId, session: &SessionEntry) {
+        self.sessions.track(now, id, millis(session.timeout_ms), session.owner);
+        if is_marked(session) {
+            self.sessions.begin_close(id);
+            self.parked.push(id, || None, Task::Close(Closing { is_marked: true, ..Closing::EXPIRY }), Weight::Large);
+        }
+    }
+
+    /// Forgets what was only kept until this transaction is applied.
+    pub fn applied(&mut self, zxid: Zxid) {
+        self.overlay.applied(zxid);
+        self.window.applied(zxid);
+        if matches!(self.replacement, TreeReplacement::Proposed(at) if at <= zxid) {
+            self.replacement = TreeReplacement::None;
+        }
+    }
+
     /// Queues the decision on a request for the server that sent the request.
-    pub(super) fn write_decision(&mut self, to: ServerId, tag: Tag, decision: &Decision) {
-        self.forwarded.entry(to).or_default().decisions.push(ForwardedDecision::new(tag.0, decision));
+    pub fn write_decision(&mut self, to: ServerId, tag: Tag, decision: &Decision) {
+        self.decisions.entry(to).or_default().decisions.push(ForwardedDecision::new(tag.0, decision));
         if decision.round > 0 {
             self.unconfirmed.insert(to, decision.round);
         }
     }
 
-    /// Tells the servers that wait for it that a quorum has answered the rounds through `round`.
-    fn write_confirmed(&mut self, round: u64) {
-        let forwarded = &mut self.forwarded;
+    /// Notifies the servers that wait for it that a quorum has answered the rounds through `round`.
+    pub fn write_confirmed(&mut self, round: u64) {
+        let decisions = &mut self.decisions;
         self.unconfirmed.retain(|to, newest| {
-            forwarded.entry(*to).or_default().confirmed = round;
+            decisions.entry(*to).or_default().confirmed = round;
             *newest > round
         });
     }
-}
 
-impl Replica {
-    pub(super) fn leader(&mut self) -> &mut LeaderState {
-        self.leader.as_mut().expect("only a leader prepares")
+    /// Takes the message for each server that has decisions or a confirmation to get.
+    pub fn take_decisions(&mut self) -> BTreeMap<ServerId, ReplicaMessage> {
+        core::mem::take(&mut self.decisions)
     }
 
-    /// Makes the decision on a request that does not become a transaction. Its answer is sent when a quorum has confirmed, after
-    /// the request arrived, that this server still leads, and when everything that the decision was based on is applied. The
-    /// decision itself is sent to the client's server before that: if this leader dies, that server can answer should a later
-    /// proposal turn out to be committed.
-    pub(super) fn decision(&mut self, outcome: Outcome) -> Decision {
-        Decision { outcome, released_by: self.proposed(), round: self.zab.confirm().unwrap_or(0) }
-    }
-
-    /// Notes that a quorum has confirmed the rounds through `round`.
-    pub(super) fn confirmed(&mut self, round: u64) {
-        if let Some(leader) = &mut self.leader {
-            self.submitted.confirm(round);
-            leader.write_confirmed(round);
-        }
-    }
-
-    pub(super) fn send_decisions(&mut self) {
-        let Some(leader) = &mut self.leader else { return };
-        for (to, message) in core::mem::take(&mut leader.forwarded) {
-            self.zab.send_parts(to, message.encode());
-        }
-    }
-}
-
-// Requests for a session: a new one, or the one that the client has.
-
-/// Request of a client for a session.
-pub(super) struct SessionRequest<'a> {
-    pub(super) conn: ConnId,
-    /// The client's session, or [`SessionId::NONE`] for a new one.
-    pub(super) session: SessionId,
-    pub(super) passwd: &'a [u8],
-    pub(super) timeout_ms: i32,
-    /// True if a server that takes no writes is enough.
-    pub(super) read_only: bool,
-}
-
-impl Replica {
-    /// Gives a client its session: at once if only this server knows it, otherwise in the order of all requests.
-    pub(super) fn connect(&mut self, turn: &mut Turn<'_>, who: &SessionRequest<'_>) {
-        if self.connect_read_only(turn, who) {
-            return;
-        }
-        if self.turns_clients_away() || self.is_loading {
-            turn.answer(Answer::Close { conn: who.conn });
-            return;
-        }
-        if self.connect_local(turn, who) {
-            return;
-        }
-        let (conn, timeout_ms) = (who.conn, who.timeout_ms);
-        if who.session != SessionId::NONE {
-            self.submitted.push(conn, who.session, RequestKind::Resume { passwd: who.passwd.into(), timeout_ms });
-            return;
-        }
-        let id = self.new_session_id(turn);
-        self.submitted.push(conn, id, RequestKind::Open { timeout_ms, password: RequestedPassword::Any });
-    }
-
-    pub(super) fn new_session_id(&mut self, turn: &Turn<'_>) -> SessionId {
-        let server = self.config.id;
-        let ids = self.session_ids.get_or_insert_with(|| SessionIds::new(server, turn.wall));
-        ids.next(|id| turn.tree.session(id).is_some())
+    pub fn invariants(&self) -> Result<(), Violation> {
+        require(self.batch.is_empty(), "the leader proposes its batch in the iteration that prepares it")?;
+        self.parked.invariants()
     }
 }

@@ -1,14 +1,15 @@
-//! Transactions that are logged and not applied yet. Committed ones are applied within a budget per iteration, so that the tree
-//! may be behind what is known to be committed.
+//! Transactions that are logged and not applied yet. Committed ones are applied within a budget per iteration, so that
+//! the tree may be behind what is known to be committed.
 
-use crate::frame::FrameBatch;
+use crate::frame::{Frame, FrameBatch};
 use crate::ids::{Instant, Zxid};
+use crate::invariant::{Violation, require};
 use core::time::Duration;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-/// Bytes above which committed transactions are applied whatever the budget. Nothing else slows the leader down for a follower
-/// that applies more slowly than it logs, so this bounds the follower's memory.
+/// Bytes above which committed transactions are applied whatever the budget. Nothing else slows the leader down for a
+/// follower that applies more slowly than it logs, so this bounds the follower's memory.
 const BYTES_MAX: usize = 16 << 20;
 /// Time for which a leader may be behind before it stops preparing until it has caught up.
 const LEADER_LAG_MAX: Duration = Duration::from_millis(100);
@@ -16,7 +17,7 @@ const LEADER_LAG_MAX: Duration = Duration::from_millis(100);
 const FOLLOWER_LAG_MAX: Duration = Duration::from_secs(5);
 
 #[derive(Debug)]
-pub(super) struct Backlog {
+pub struct Backlog {
     batches: VecDeque<Arc<FrameBatch>>,
     /// Position of the next frame in the first batch.
     at: usize,
@@ -24,29 +25,41 @@ pub(super) struct Backlog {
     committed: Zxid,
     /// A time at which a step left committed transactions unapplied, and the newest of them.
     behind: Option<(Instant, Zxid)>,
+    /// Rises whenever the log is truncated or restarted.
+    generation: u32,
 }
 
 impl Backlog {
-    pub(super) fn new(tail: Vec<Arc<FrameBatch>>) -> Backlog {
+    pub fn new(tail: Vec<Arc<FrameBatch>>) -> Backlog {
         let bytes = tail.iter().map(|batch| batch.as_bytes().len()).sum();
-        Backlog { batches: tail.into(), at: 0, bytes, committed: Zxid::ZERO, behind: None }
+        Backlog { batches: tail.into(), at: 0, bytes, committed: Zxid::ZERO, behind: None, generation: 0 }
     }
 
-    pub(super) fn is_empty(&self) -> bool {
+    /// Drops everything, because the log begins again behind an installed snapshot.
+    pub fn restart(&mut self) {
+        *self = Backlog { generation: self.generation + 1, ..Backlog::new(Vec::new()) };
+    }
+
+    pub fn generation(&self) -> u32 {
+        self.generation
+    }
+
+    pub fn is_empty(&self) -> bool {
         self.batches.is_empty()
     }
 
-    pub(super) fn is_overfull(&self) -> bool {
+    pub fn is_overfull(&self) -> bool {
         self.bytes > BYTES_MAX
     }
 
-    pub(super) fn append(&mut self, batch: Arc<FrameBatch>) {
+    pub fn append(&mut self, batch: Arc<FrameBatch>) {
         self.bytes += batch.as_bytes().len();
         self.batches.push_back(batch);
     }
 
     /// Drops everything after `to`.
-    pub(super) fn truncate(&mut self, to: Zxid) {
+    pub fn truncate(&mut self, to: Zxid) {
+        self.generation += 1;
         while self.batches.back().is_some_and(|batch| batch.prev() >= to) {
             self.batches.pop_back();
         }
@@ -59,26 +72,26 @@ impl Backlog {
         self.advance(0);
     }
 
-    pub(super) fn commit(&mut self, through: Zxid) {
+    pub fn commit(&mut self, through: Zxid) {
         self.committed = through;
     }
 
-    pub(super) fn committed(&self) -> Zxid {
+    pub fn committed(&self) -> Zxid {
         self.committed
     }
 
     /// Returns the first batch, and the position of its next frame.
-    pub(super) fn front(&self) -> Option<(&Arc<FrameBatch>, usize)> {
+    pub fn front(&self) -> Option<(&Arc<FrameBatch>, usize)> {
         self.batches.front().map(|batch| (batch, self.at))
     }
 
     /// Returns all frames. Those of the first batch may be applied already.
-    pub(super) fn frames(&self) -> impl Iterator<Item = crate::frame::Frame<'_>> {
+    pub fn frames(&self) -> impl Iterator<Item = Frame<'_>> {
         self.batches.iter().flat_map(|batch| batch.frames())
     }
 
     /// Moves past a frame of `bytes` bytes.
-    pub(super) fn advance(&mut self, bytes: usize) {
+    pub fn advance(&mut self, bytes: usize) {
         self.at += bytes;
         if let Some(batch) = self.batches.pop_front_if(|batch| self.at == batch.as_bytes().len()) {
             (self.at, self.bytes) = (0, self.bytes - batch.as_bytes().len());
@@ -86,25 +99,30 @@ impl Backlog {
     }
 
     /// Returns true if the next frame is committed.
-    pub(super) fn has_committed(&self) -> bool {
-        let is_committed = |(batch, at): (&Arc<FrameBatch>, usize)| {
-            crate::frame::Frame::trusted(&batch.as_bytes()[at..]).zxid() <= self.committed
-        };
+    pub fn has_committed(&self) -> bool {
+        let is_committed =
+            |(batch, at): (&Arc<FrameBatch>, usize)| Frame::trusted(&batch.as_bytes()[at..]).zxid() <= self.committed;
         self.front().is_some_and(is_committed)
     }
 
-    /// Notes how far a step has got. A leader counts as behind until it has applied everything committed; a follower, whose
-    /// leader does not wait, only until it has applied what was committed when it fell behind.
-    pub(super) fn note_lag(&mut self, now: Instant, applied: Zxid, leads: bool) {
+    /// Notes how far a step has got. A leader counts as behind until it has applied everything committed; a follower,
+    /// whose leader does not wait, only until it has applied what was committed when it fell behind.
+    pub fn note_lag(&mut self, now: Instant, applied: Zxid, leads: bool) {
         let earlier = self.behind.filter(|(_, through)| leads || applied < *through);
         self.behind = self.has_committed().then(|| earlier.unwrap_or((now, self.committed)));
     }
 
-    pub(super) fn holds_back_proposals(&self, now: Instant) -> bool {
+    pub fn holds_back_proposals(&self, now: Instant) -> bool {
         self.behind.is_some_and(|(since, _)| now.since(since) > LEADER_LAG_MAX)
     }
 
-    pub(super) fn is_stale(&self, now: Instant) -> bool {
+    pub fn is_stale(&self, now: Instant) -> bool {
         self.behind.is_some_and(|(since, _)| now.since(since) > FOLLOWER_LAG_MAX)
+    }
+
+    pub fn invariants(&self) -> Result<(), Violation> {
+        let lengths = || self.batches.iter().map(|batch| batch.as_bytes().len());
+        require(self.bytes == lengths().sum(), "the bytes of the backlog are counted")?;
+        require(self.at < lengths().next().unwrap_or(1), "a batch leaves the backlog with its last frame")
     }
 }

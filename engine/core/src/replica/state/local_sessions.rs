@@ -1,231 +1,213 @@
-//! Sessions that only this server knows (`localSessionsEnabled`). They cost the ensemble no transaction, and end with the server.
-//! The first ephemeral node turns such a session into one of the ensemble: the leader gets a request for a session with the same
-//! id, in front of the create. Until then the requests that go to the leader have no tag of an owner ([`Tag::NONE`]).
-//!
-//! Source of the rules: ZooKeeper's `UpgradeableSessionTracker`.
+//! Sessions that only this server knows. They cost the ensemble no transaction, and end with the server.
 
-use super::leader::SessionRequest;
-use super::passwords::RequestedPassword;
-use super::submitted::RequestKind;
-use super::{Replica, Turn, millis};
-use crate::exchange::{Answer, Outcome};
+use crate::exchange::Answer;
 use crate::ids::{ConnId, Instant, SessionId, Tag};
+use crate::invariant::{Violation, require};
+use crate::replica::iteration::{Iteration, millis};
 use crate::session::{Password, SessionTable};
 use crate::work::{self, Budget};
-use crate::zab::RoleChange;
 use core::time::Duration;
 use std::collections::BTreeMap;
 
-/// Sessions that only this server knows, and the connections that speak for them.
+/// Request of a client for a session.
 #[derive(Debug)]
-pub(super) struct LocalSessions {
-    pub(super) sessions: SessionTable,
-    pub(super) attached: BTreeMap<SessionId, ConnId>,
-    /// True from a tick until all sessions that had expired by then have ended.
-    pub(super) is_expiring: bool,
+pub struct SessionRequest {
+    pub conn: ConnId,
+    /// The client's session, or [`SessionId::NONE`] for a new one.
+    pub session: SessionId,
+    pub passwd: Box<[u8]>,
+    pub timeout_ms: i32,
+    /// True if a server that takes no writes is enough.
+    pub read_only: bool,
 }
 
-impl LocalSessions {
-    pub(super) fn new(tick: Duration) -> LocalSessions {
-        LocalSessions { sessions: SessionTable::new(tick), attached: BTreeMap::new(), is_expiring: false }
+/// Sessions of one kind, and the connections that speak for them.
+#[derive(Debug)]
+pub struct Table {
+    sessions: SessionTable,
+    attached: BTreeMap<SessionId, ConnId>,
+    /// True from a tick until all sessions that had expired by then have ended.
+    is_expiring: bool,
+    is_read_only: bool,
+}
+
+impl Table {
+    fn new(tick: Duration, is_read_only: bool) -> Table {
+        Table { sessions: SessionTable::new(tick), attached: BTreeMap::new(), is_expiring: false, is_read_only }
     }
 
-    /// Makes the connection speak for the session. Returns the connection that did before.
-    pub(super) fn attach(
+    pub fn sessions(&self) -> &SessionTable {
+        &self.sessions
+    }
+
+    /// Tracks a session with its full timeout.
+    pub fn track(&mut self, now: Instant, session: SessionId, timeout_ms: i32, password: Password) {
+        self.sessions.track_with(now, session, millis(timeout_ms), Tag::NONE, Some(password));
+    }
+
+    /// Gives a client the session, and closes the connection that spoke for it before.
+    pub fn grant(
         &mut self,
-        now: Instant,
+        iteration: &mut Iteration<'_>,
+        who: &SessionRequest,
         session: SessionId,
-        conn: ConnId,
-        timeout: Duration,
         password: Password,
-    ) -> Option<ConnId> {
-        self.sessions.track_with(now, session, timeout, Tag::NONE, Some(password));
-        self.attached.insert(session, conn).filter(|old| *old != conn)
+    ) {
+        let (conn, timeout_ms, read_only) = (who.conn, who.timeout_ms, self.is_read_only);
+        self.track(iteration.now, session, timeout_ms, password);
+        iteration.close(self.attached.insert(session, conn).filter(|former| *former != conn));
+        let (passwd, attached) = (password.0, Tag::NONE);
+        iteration.answer(Answer::Connected { conn, session, timeout_ms, passwd, attached, read_only });
     }
 
-    pub(super) fn speaks_for(&self, conn: ConnId, session: SessionId) -> bool {
+    pub fn speaks_for(&self, conn: ConnId, session: SessionId) -> bool {
         self.attached.get(&session) == Some(&conn)
     }
 
-    /// Returns true if the session is one of these, and extends its deadline.
-    pub(super) fn touch(&mut self, now: Instant, session: SessionId) -> bool {
-        self.sessions.touch(now, session);
-        self.sessions.knows(session)
-    }
-
-    pub(super) fn gone(&mut self, conn: ConnId, session: SessionId) {
+    pub fn detach(&mut self, conn: ConnId, session: SessionId) {
         if self.speaks_for(conn, session) {
             self.attached.remove(&session);
         }
     }
 
-    /// Ends a session at its client's request, unless another connection speaks for it now.
-    pub(super) fn ended_by(&mut self, conn: ConnId, session: SessionId) {
-        if self.speaks_for(conn, session) {
-            self.end(session);
-        }
-    }
-
     /// Ends a session, and returns the connection that spoke for it.
-    fn end(&mut self, session: SessionId) -> Option<ConnId> {
+    pub fn end(&mut self, session: SessionId) -> Option<ConnId> {
         self.sessions.forget(session);
         self.attached.remove(&session)
     }
 
-    /// Ends the sessions whose clients were silent for too long, within the budget, and closes their connections.
-    pub(super) fn expire(&mut self, turn: &mut Turn<'_>, budget: &mut Budget) {
-        if !turn.ticked && !self.is_expiring {
-            return;
-        }
-        let most = 1 + (budget.left() / work::CHANGE) as usize;
-        let expired = self.sessions.expired(turn.now, most);
-        self.is_expiring = expired.len() == most;
-        for session in expired {
-            budget.charge(work::CHANGE);
-            if let Some(conn) = self.end(session) {
-                turn.answer(Answer::Close { conn });
-            }
-        }
-    }
-
     /// Closes all connections. Their clients may come back to their sessions.
-    pub(super) fn disconnect(&mut self, turn: &mut Turn<'_>) {
-        for conn in core::mem::take(&mut self.attached).into_values() {
-            turn.answer(Answer::Close { conn });
+    pub fn disconnect(&mut self, iteration: &mut Iteration<'_>) {
+        iteration.close(core::mem::take(&mut self.attached).into_values());
+    }
+}
+
+#[derive(Debug)]
+pub struct LocalSessions {
+    tick: Duration,
+    /// `Some` while this server accepts read-only clients, without a leader.
+    read_only: Option<Table>,
+    /// `Some` with `localSessionsEnabled`.
+    writable: Option<Table>,
+    /// Tags of the requests that turned connections' sessions into global ones.
+    upgrades: BTreeMap<ConnId, Tag>,
+    /// Clients that ask for a writable session while there is no leader.
+    waiting: BTreeMap<ConnId, SessionRequest>,
+}
+
+impl LocalSessions {
+    pub fn new(tick: Duration, is_enabled: bool) -> LocalSessions {
+        let writable = is_enabled.then(|| Table::new(tick, false));
+        LocalSessions { tick, read_only: None, writable, upgrades: BTreeMap::new(), waiting: BTreeMap::new() }
+    }
+
+    pub fn writable(&self) -> Option<&Table> {
+        self.writable.as_ref()
+    }
+
+    pub fn writable_mut(&mut self) -> Option<&mut Table> {
+        self.writable.as_mut()
+    }
+
+    pub fn read_only(&self) -> Option<&Table> {
+        self.read_only.as_ref()
+    }
+
+    pub fn read_only_mut(&mut self) -> Option<&mut Table> {
+        self.read_only.as_mut()
+    }
+
+    pub fn tables(&self) -> impl Iterator<Item = &SessionTable> {
+        self.read_only.iter().chain(&self.writable).map(Table::sessions)
+    }
+
+    fn tables_mut(&mut self) -> impl Iterator<Item = &mut Table> {
+        self.read_only.iter_mut().chain(&mut self.writable)
+    }
+
+    pub fn begin_read_only(&mut self) {
+        self.read_only = Some(Table::new(self.tick, true));
+    }
+
+    /// Ends the read-only sessions, and closes their connections.
+    pub fn end_read_only(&mut self, iteration: &mut Iteration<'_>) {
+        self.read_only.take().iter_mut().for_each(|table| table.disconnect(iteration));
+    }
+
+    /// Ends the writable sessions, and closes their connections.
+    pub fn end_writable(&mut self, iteration: &mut Iteration<'_>) {
+        if let Some(table) = &mut self.writable {
+            core::mem::replace(table, Table::new(self.tick, false)).disconnect(iteration);
         }
     }
-}
 
-/// State of a server that opens sessions without the ensemble.
-#[derive(Debug)]
-pub(super) struct Local {
-    pub(super) known: LocalSessions,
-    /// Tags of the requests that turned connections' sessions into sessions of the ensemble.
-    upgrades: BTreeMap<ConnId, Tag>,
-    /// Clients that ask for such a session while there is no leader.
-    waiting: BTreeMap<ConnId, Waiting>,
-}
-
-/// A [`SessionRequest`] that waits for a leader.
-#[derive(Debug)]
-struct Waiting {
-    conn: ConnId,
-    session: SessionId,
-    passwd: Box<[u8]>,
-    timeout_ms: i32,
-    read_only: bool,
-}
-
-impl Local {
-    pub(super) fn new(tick: Duration) -> Local {
-        Local { known: LocalSessions::new(tick), upgrades: BTreeMap::new(), waiting: BTreeMap::new() }
+    /// Returns true if the session is one of these, and extends its deadline.
+    pub fn touch(&mut self, now: Instant, session: SessionId) -> bool {
+        self.tables_mut().any(|table| {
+            table.sessions.touch(now, session);
+            table.sessions.knows(session)
+        })
     }
 
-    pub(super) fn gone(&mut self, conn: ConnId, session: SessionId) {
-        self.known.gone(conn, session);
+    /// Extends the deadlines of the writable sessions by a time for which this server was paused.
+    pub fn excuse(&mut self, pause: Duration) {
+        self.writable.iter_mut().for_each(|table| table.sessions.excuse(pause));
+    }
+
+    /// Ends a session at its client's request, unless another connection speaks for it now.
+    pub fn ended_by(&mut self, conn: ConnId, session: SessionId) {
+        for table in self.tables_mut().filter(|table| table.speaks_for(conn, session)) {
+            table.end(session);
+        }
+    }
+
+    pub fn gone(&mut self, conn: ConnId, session: SessionId) {
+        self.tables_mut().for_each(|table| table.detach(conn, session));
         self.upgrades.remove(&conn);
         self.waiting.remove(&conn);
     }
 
-    /// Returns the tag of the owner for a request that came without one; `None` if the connection speaks for no session any more,
-    /// and is being closed.
-    pub(super) fn owner(&self, conn: ConnId, session: SessionId) -> Option<Tag> {
+    /// Ends the sessions whose clients were silent for too long, within the budget, and closes their connections.
+    pub fn expire(&mut self, iteration: &mut Iteration<'_>, budget: &mut Budget) {
+        let has_tick = iteration.has_tick;
+        for table in self.tables_mut().filter(|table| has_tick || table.is_expiring) {
+            let most = 1 + (budget.left() / work::CHANGE) as usize;
+            let expired = table.sessions.expired(iteration.now, most);
+            table.is_expiring = expired.len() == most;
+            for session in expired {
+                budget.charge(work::CHANGE);
+                iteration.close(table.end(session));
+            }
+        }
+    }
+
+    /// Returns true if [`LocalSessions::expire`] can continue without a tick.
+    pub fn is_expiring(&self) -> bool {
+        self.read_only.iter().chain(&self.writable).any(|table| table.is_expiring)
+    }
+
+    pub fn upgraded(&mut self, conn: ConnId, tag: Tag) {
+        self.upgrades.insert(conn, tag);
+    }
+
+    /// Returns the tag of the owner for a request that came without one; `None` if the connection speaks for no session
+    /// any more, and is being closed.
+    pub fn owner(&self, conn: ConnId, session: SessionId) -> Option<Tag> {
         let upgrade = self.upgrades.get(&conn).copied();
-        upgrade.or_else(|| self.known.speaks_for(conn, session).then_some(Tag::NONE))
-    }
-}
-
-impl Replica {
-    /// Handles a request for a session that only this server knows or will know. Returns false if the ensemble must decide.
-    pub(super) fn connect_local(&mut self, turn: &mut Turn<'_>, who: &SessionRequest<'_>) -> bool {
-        let has_leader = self.role() != RoleChange::Looking;
-        let may_open = !has_leader || self.zab.leader_takes_local_sessions();
-        let Some(local) = &mut self.local else { return false };
-        let SessionRequest { conn, session, passwd, timeout_ms, read_only } = *who;
-        let is_new = session == SessionId::NONE;
-        if !(is_new && may_open || local.known.sessions.knows(session)) {
-            return false;
-        }
-        if !has_leader {
-            local.waiting.insert(conn, Waiting { conn, session, passwd: passwd.into(), timeout_ms, read_only });
-            return true;
-        }
-        let current = local.known.sessions.password(session);
-        if !is_new && !current.is_some_and(|current| current.matches(passwd)) {
-            turn.answer(Answer::Decided { conn, cxid: 0, outcome: Outcome::ConnectRefused });
-            return true;
-        }
-        let session = if is_new { self.new_session_id(turn) } else { session };
-        let (password, timeout) = (self.local_password(&turn.tree, session, current), millis(timeout_ms));
-        let former =
-            self.local.as_mut().and_then(|local| local.known.attach(turn.now, session, conn, timeout, password));
-        if let Some(conn) = former {
-            turn.answer(Answer::Close { conn });
-        }
-        let (passwd, attached) = (password.0, Tag::NONE);
-        turn.answer(Answer::Connected { conn, session, timeout_ms, passwd, attached, read_only: false });
-        true
+        upgrade.or_else(|| self.writable()?.speaks_for(conn, session).then_some(Tag::NONE))
     }
 
-    /// Asks the leader for a session of the ensemble with the id of a local one. From now on the ensemble decides about this
-    /// session: if the request is lost with the leader, the session is over.
-    pub(super) fn upgrade(&mut self, turn: &mut Turn<'_>, conn: ConnId, session: SessionId) {
-        let may_have_old_leader = self.may_have_old_leader(&turn.tree);
-        let Some(local) = self.local.as_mut().filter(|local| local.known.speaks_for(conn, session)) else { return };
-        let password = local.known.sessions.password(session).expect("a local session has a password");
-        if may_have_old_leader && !password.matches(&Password::derived(session).0) {
-            // That leader would store another password than the client has. The client gets that one when it resumes.
-            local.known.gone(conn, session);
-            turn.answer(Answer::Close { conn });
-            return;
-        }
-        let timeout = local.known.sessions.timeout(session).unwrap_or_default();
-        local.known.end(session);
-        let timeout_ms = i32::try_from(timeout.as_millis()).unwrap_or(i32::MAX);
-        let password = RequestedPassword::Given(password);
-        let tag = self.submitted.push(conn, session, RequestKind::Open { timeout_ms, password });
-        local.upgrades.insert(conn, tag);
+    pub fn wait_for_leader(&mut self, request: SessionRequest) {
+        self.waiting.insert(request.conn, request);
     }
 
-    /// Takes a session back that the leader could not create, as all disks are full, or must not be asked to create. Its
-    /// connection is closed, since the create behind the upgrade is refused for the wrong reason; the client may come back.
-    pub(super) fn upgrade_refused(&mut self, turn: &Turn<'_>, session: SessionId, timeout_ms: i32, password: Password) {
-        if let Some(local) = self.local.as_mut().filter(|_| turn.tree.session(session).is_none()) {
-            local.known.sessions.track_with(turn.now, session, millis(timeout_ms), Tag::NONE, Some(password));
-        }
+    pub fn take_waiting(&mut self) -> BTreeMap<ConnId, SessionRequest> {
+        core::mem::take(&mut self.waiting)
     }
 
-    /// Adapts to a new leader: opens the sessions that clients have waited for. A leader of an older release refuses writes of
-    /// local sessions, so these end. Their clients get sessions of the ensemble.
-    pub(super) fn begin_local_sessions(&mut self, turn: &mut Turn<'_>) {
-        let takes_them = self.zab.leader_takes_local_sessions();
-        let Some(local) = &mut self.local else { return };
-        if !takes_them {
-            local.known.disconnect(turn);
-            local.known = LocalSessions::new(self.config.tick);
-        }
-        for waiting in core::mem::take(&mut local.waiting).into_values() {
-            let Waiting { conn, session, ref passwd, timeout_ms, read_only } = waiting;
-            self.connect(turn, &SessionRequest { conn, session, passwd, timeout_ms, read_only });
-        }
-    }
-
-    /// Disconnects clients that wait for a session: they may find a server with a leader, or learn that this one is read-only.
-    pub(super) fn stop_waiting(&mut self, turn: &mut Turn<'_>) {
-        let waiting = self.local.as_mut().map(|local| core::mem::take(&mut local.waiting));
-        for conn in waiting.into_iter().flat_map(BTreeMap::into_keys) {
-            turn.answer(Answer::Close { conn });
-        }
-    }
-
-    /// Returns all tables of sessions that only this server knows.
-    pub(super) fn local_tables(&self) -> impl Iterator<Item = &LocalSessions> {
-        self.read_only.iter().chain(self.local.as_ref().map(|local| &local.known))
-    }
-
-    /// Returns the sessions that only this server knows, by the time at which they would expire; `None` if it opens none while
-    /// there is a leader.
-    pub fn local_session_buckets(&self) -> Option<impl Iterator<Item = (Instant, Vec<SessionId>)> + '_> {
-        self.local.as_ref().map(|_| self.local_tables().flat_map(|known| known.sessions.buckets()))
+    pub fn invariants(&self, has_leader: bool) -> Result<(), Violation> {
+        let is_tracked = |table: &Table| table.attached.keys().all(|session| table.sessions.knows(*session));
+        require(self.read_only.iter().chain(&self.writable).all(is_tracked), "each attached local session can expire")?;
+        require(!has_leader || self.read_only.is_none(), "only a server without a leader is read-only")
     }
 }

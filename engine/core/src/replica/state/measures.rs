@@ -1,14 +1,12 @@
 //! Counters of a replica, for monitoring.
 
-use super::Replica;
 use crate::frontend::ResponseSize;
 use crate::histogram::Histogram;
-use crate::work::Budget;
 
 /// Counters since start or the last reset. Times are in nanoseconds.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct ReplicaMeasures {
-    /// Time from the arrival of a request to the turn in which it is decided here, or sent to the leader.
+    /// Time from the arrival of a request to the iteration in which it is decided here, or sent to the leader.
     pub queue: Histogram,
     /// Bytes of transactions that were applied while this server led.
     pub proposal_size: ResponseSize,
@@ -17,26 +15,11 @@ pub struct ReplicaMeasures {
     pub refused: u64,
     /// Sessions that were opened in the whole ensemble.
     pub sessions_opened: u64,
-    /// Sessions that a client has taken up again over another connection.
+    /// Sessions that a client has resumed over another connection.
     pub sessions_moved: u64,
-    /// Sessions of `sessions_moved` that were taken up at another server while this one led.
+    /// Sessions of `sessions_moved` that were resumed at another server while this one led.
     pub sessions_moved_elsewhere: u64,
     pub sessions_closed: u64,
     /// Sessions of `sessions_closed` that had expired while this server led.
     pub sessions_expired: u64,
-}
-
-impl Replica {
-    pub fn measures(&self) -> &ReplicaMeasures {
-        &self.measures
-    }
-
-    /// Returns the work of the last step.
-    pub fn budget(&self) -> &Budget {
-        &self.budget
-    }
-
-    pub fn reset_measures(&mut self) {
-        self.measures = ReplicaMeasures::default();
-    }
 }

@@ -1,8 +1,7 @@
-//! Messages between replicas, in addition to those of ZAB: requests for the leader, its decisions, and the sessions that were
-//! heard from.
+//! Messages between replicas, in addition to those of ZAB: requests for the leader, its decisions, and the sessions
+//! that were heard from.
 
-use super::passwords::RequestedPassword;
-use super::submitted::{Decision, Entry, RequestKind, Submitted, SubmittedRequest};
+use super::submitted::{Decision, Entry, RequestKind, RequestedPassword, Submitted, SubmittedRequest};
 use crate::acl::Id;
 use crate::error_code::ErrorCode;
 use crate::exchange::{Outcome, Request, hash_of_path};
@@ -23,37 +22,39 @@ const MESSAGE_BYTES: usize = 1 << 20;
 const COPIED_BYTES: usize = 512;
 
 #[derive(Archive, Serialize, Default, Debug)]
-pub(super) struct ReplicaMessage {
+pub(crate) struct ReplicaMessage {
     /// Identities that connections had proved; requests refer to them by index.
-    pub(super) identities: Vec<Vec<(String, String)>>,
+    pub identities: Vec<Vec<(String, String)>>,
     /// Requests in the order in which clients sent them.
-    pub(super) requests: Vec<ForwardedRequest>,
-    /// Bodies and passwords of the requests, one after the other, where the follower's clients or its link have left them.
-    pub(super) bodies: Payload,
-    pub(super) decisions: Vec<ForwardedDecision>,
+    pub requests: Vec<ForwardedRequest>,
+    /// Bodies and passwords of the requests, one after the other, where the follower's clients or its link have left
+    /// them.
+    pub bodies: Payload,
+    pub decisions: Vec<ForwardedDecision>,
     /// Newest round of the leader that a quorum has confirmed.
-    pub(super) confirmed: u64,
-    pub(super) touched: Vec<i64>,
+    pub confirmed: u64,
+    pub touched: Vec<i64>,
 }
 
 #[derive(Archive, Serialize, Deserialize, Debug)]
-pub(super) struct ForwardedRequest {
-    pub(super) tag: u64,
-    pub(super) session: i64,
-    pub(super) kind: ForwardedKind,
+pub(crate) struct ForwardedRequest {
+    pub tag: u64,
+    pub session: i64,
+    pub kind: ForwardedKind,
 }
 
 /// Kind of a forwarded request. Password and body are lengths within the message's `bodies`.
 #[derive(Archive, Serialize, Deserialize, Debug)]
-pub(super) enum ForwardedKind {
+pub(crate) enum ForwardedKind {
     Open { timeout_ms: i32, password: ForwardedPassword },
     Resume { passwd: u32, timeout_ms: i32 },
     Request { attached: u64, cxid: i32, op: i32, identity: u32, body: u32 },
 }
 
-/// A [`RequestedPassword`]. It occupies bytes that are padding in release 0.1, which ignores them and sends zeros: the first variant.
+/// A [`RequestedPassword`]. It occupies bytes that are padding in release 0.1, which ignores them and sends zeros: the
+/// first variant.
 #[derive(Archive, Serialize, Deserialize, Clone, Copy)]
-pub(super) enum ForwardedPassword {
+pub(crate) enum ForwardedPassword {
     Derived,
     Any,
     Given([u8; 16]),
@@ -87,15 +88,15 @@ impl core::fmt::Debug for ForwardedPassword {
 
 /// A decision on one of the receiver's requests.
 #[derive(Archive, Serialize, Deserialize, Debug)]
-pub(super) struct ForwardedDecision {
-    pub(super) tag: u64,
-    pub(super) released_by: u64,
-    pub(super) round: u64,
-    pub(super) kind: OutcomeKind,
+pub(crate) struct ForwardedDecision {
+    pub tag: u64,
+    pub released_by: u64,
+    pub round: u64,
+    pub kind: OutcomeKind,
 }
 
 #[derive(Archive, Serialize, Deserialize, Debug)]
-pub(super) enum OutcomeKind {
+pub(crate) enum OutcomeKind {
     Refused(i32),
     Malformed { error: Option<i32>, multi_end: bool, close: bool },
     MultiRefused { steps: u32, failed: u32, error: i32 },
@@ -105,12 +106,12 @@ pub(super) enum OutcomeKind {
 }
 
 impl ReplicaMessage {
-    pub(super) fn is_empty(&self) -> bool {
+    pub fn is_empty(&self) -> bool {
         self.requests.is_empty() && self.decisions.is_empty() && self.confirmed == 0 && self.touched.is_empty()
     }
 
     /// Hands requests over to the leader, until the message is full.
-    pub(super) fn add_requests(&mut self, submitted: &mut Submitted) {
+    pub fn add_requests(&mut self, submitted: &mut Submitted) {
         let (mut last_auth, mut bytes): (Option<Arc<[Id]>>, usize) = (None, 0);
         while bytes < MESSAGE_BYTES
             && let Some(Entry { tag, session, kind, .. }) = submitted.hand_over_entry()
@@ -140,7 +141,7 @@ impl ReplicaMessage {
     }
 
     /// Archives the message. The bodies are not copied: they become parts of the result.
-    pub(super) fn encode(&self) -> Payload {
+    pub fn encode(&self) -> Payload {
         let own = FrameBuf::with_capacity(64 * (4 + self.requests.len() + self.decisions.len()));
         let writer = Splicer { own, bodies: self.bodies.parts(), spliced: Vec::new(), spliced_bytes: 0 };
         let writer = to_bytes_in::<_, RkyvError>(self, writer).expect("archiving into memory cannot fail");
@@ -155,7 +156,7 @@ impl ReplicaMessage {
     }
 
     /// Reads a message, and leaves its bodies in place. Returns `None` if the bytes are no message.
-    pub(super) fn decode(bytes: &SharedBytes) -> Option<ReplicaMessage> {
+    pub fn decode(bytes: &SharedBytes) -> Option<ReplicaMessage> {
         let archived = rkyv::access::<ArchivedReplicaMessage, RkyvError>(bytes).ok()?;
         let start = archived.bodies.as_ptr().addr() - bytes.as_ptr().addr();
         Some(ReplicaMessage {
@@ -204,7 +205,7 @@ impl<E> Writer<E> for Splicer<'_> {
 
 impl ForwardedRequest {
     /// Returns the number of the request's bytes in the message's `bodies`.
-    pub(super) fn byte_count(&self) -> usize {
+    pub fn byte_count(&self) -> usize {
         match self.kind {
             ForwardedKind::Open { .. } => 0,
             ForwardedKind::Resume { passwd: len, .. } | ForwardedKind::Request { body: len, .. } => len as usize,
@@ -212,12 +213,12 @@ impl ForwardedRequest {
     }
 
     /// Returns the [`hash_of_path`] of the request with these bytes.
-    pub(super) fn path_hash(&self, bytes: &[u8]) -> Option<u64> {
+    pub fn path_hash(&self, bytes: &[u8]) -> Option<u64> {
         if let ForwardedKind::Request { op, .. } = self.kind { hash_of_path(op, bytes) } else { None }
     }
 
     /// Returns the request with its bytes; `None` if the message lacks its identities.
-    pub(super) fn request<'a>(
+    pub fn request<'a>(
         &self,
         bytes: &'a [u8],
         auth: &[Arc<[Id]>],
@@ -236,7 +237,7 @@ impl ForwardedRequest {
 }
 
 impl ForwardedDecision {
-    pub(super) fn new(tag: u64, decision: &Decision) -> ForwardedDecision {
+    pub fn new(tag: u64, decision: &Decision) -> ForwardedDecision {
         let kind = match decision.outcome {
             Outcome::Refused(error) => OutcomeKind::Refused(error.wire()),
             // Releases that do not know this outcome send the client the code alone.
@@ -255,7 +256,7 @@ impl ForwardedDecision {
     }
 
     /// Returns `None` if the decision has an unknown error code.
-    pub(super) fn decision(&self) -> Option<Decision> {
+    pub fn decision(&self) -> Option<Decision> {
         let outcome = match self.kind {
             OutcomeKind::Refused(error) => match ErrorCode::from_wire(error)? {
                 ErrorCode::Ok => Outcome::Fulfilled,
@@ -307,7 +308,11 @@ mod tests {
         let bytes = message.encode().joined();
         let hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
         // Servers of the previous release read the same bytes.
-        assert_eq!(hex, include_str!("../../../tests/golden_forwarded.txt").trim_end(), "the bytes have changed:\n{hex}");
+        assert_eq!(
+            hex,
+            include_str!("../../../tests/golden_forwarded.txt").trim_end(),
+            "the bytes have changed:\n{hex}"
+        );
         let read = ReplicaMessage::decode(&bytes).unwrap();
         assert_eq!(format!("{read:?}"), format!("{message:?}"));
         assert_eq!(read.bodies, message.bodies);

@@ -1,10 +1,7 @@
-//! Sends clients to other servers when an operator spreads them: a few at a time, and each at most once. A client that comes back
-//! may know no other server.
+//! Sends clients to other servers when an operator spreads them: a few at a time, and each at most once. A client that
+//! comes back may know no other server.
 
-use super::{Replica, Turn};
-use crate::exchange::Answer;
-use crate::ids::{SessionId, Tag};
-use crate::jute::{OpCode, Request};
+use crate::ids::SessionId;
 use std::collections::BTreeSet;
 
 /// Sessions whose clients were asked to go to another server.
@@ -30,7 +27,7 @@ impl Rebalance {
     }
 
     /// Chooses up to `count` of these sessions. Those that were asked before come last.
-    fn choose(&mut self, count: usize, sessions: impl Iterator<Item = SessionId> + Clone) -> Vec<SessionId> {
+    pub(super) fn choose(&mut self, count: usize, sessions: impl Iterator<Item = SessionId> + Clone) -> Vec<SessionId> {
         let may_go = sessions.filter(|session| !self.gone.contains(session));
         let (new, asked): (Vec<SessionId>, Vec<SessionId>) = may_go.partition(|session| !self.asked.contains(session));
         if new.len() < count {
@@ -39,23 +36,6 @@ impl Rebalance {
         let chosen: Vec<SessionId> = new.into_iter().chain(asked).take(count).collect();
         self.asked.extend(&chosen);
         chosen
-    }
-}
-
-impl Replica {
-    /// Returns the number of clients that this request of an operator asks to leave this server, if it does.
-    pub(super) fn requested_rebalance(&self, tag: Tag) -> Option<usize> {
-        let (op, body) = self.submitted.request(tag).filter(|(op, _)| *op == OpCode::Reconfig.wire())?;
-        let Ok(Request::Reconfig(change)) = Request::decode(op, body) else { return None };
-        change.clients_to_move().map(usize::from)
-    }
-
-    /// Asks clients of this server to go to another one.
-    pub(super) fn send_away(&mut self, turn: &mut Turn<'_>, count: usize) {
-        for session in self.rebalance.choose(count, self.attached.keys().copied()) {
-            let conn = self.attached[&session].conn;
-            turn.answer(Answer::Leave { conn });
-        }
     }
 }
 

@@ -1,19 +1,20 @@
 //! Requests of this server's clients that are not answered yet, in the order of their arrival.
 //!
-//! A request stays here, with its bytes, until its answer is certain. So it can be submitted again to a new leader if it was lost
-//! with the old one. The transaction carries the request's tag, so a request that was executed after all is found in the history,
-//! and not submitted twice.
+//! A request stays here, with its bytes, until its answer is certain. So it can be submitted again to a new leader if
+//! it was lost with the old one. The transaction carries the request's tag, so a request that was executed after all is
+//! found in the history, and not submitted twice.
 
-use super::passwords::RequestedPassword;
 use crate::exchange::{Outcome, Request};
 use crate::frame::FrameBuf;
 use crate::ids::{ConnId, SessionId, Tag, Zxid};
+use crate::invariant::{Violation, require};
 use crate::session::Password;
 use crate::shared_bytes::SharedBytes;
 use hashbrown::HashMap;
 use std::collections::{BTreeMap, VecDeque};
 
-/// Number of failed leaders at which a request may have been in flight before it is given up: it may be what makes them fail.
+/// Number of failed leaders at which a request may have been in flight before it is withdrawn: it may be what makes
+/// them fail.
 const FAILURES_MAX: u8 = 2;
 /// Number of answered entries that may always stay behind an unanswered one.
 const SLACK_ENTRIES: usize = 4096;
@@ -22,24 +23,36 @@ const SLACK_BYTES: usize = 2 << 20;
 
 /// A decision, and the conditions for sending its answer.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) struct Decision {
-    pub(super) outcome: Outcome,
+pub(crate) struct Decision {
+    pub outcome: Outcome,
     /// Newest transaction that the decision was based on; everything through it must be applied.
-    pub(super) released_by: Zxid,
-    /// Leadership round that a quorum must confirm before the answer is sent, unless a later proposal is committed first; 0 if
-    /// none. Without this, a leader that was replaced without knowing it could answer from an outdated state.
-    pub(super) round: u64,
+    pub released_by: Zxid,
+    /// Leadership round that a quorum must confirm before the answer is sent, unless a later proposal is committed
+    /// first; 0 if none. Without this, a leader that was replaced without knowing it could answer from an outdated
+    /// state.
+    pub round: u64,
+}
+
+/// The password that the client's server wants for a new global session.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum RequestedPassword {
+    /// The server runs release 0.1, and may have given the client the derived password already.
+    Derived,
+    /// The leader chooses, and the client gets the password from the transaction.
+    Any,
+    /// The client has this one, from its local session.
+    Given(Password),
 }
 
 /// A request on its way to the leader. `B` holds its bytes.
-pub(super) struct SubmittedRequest<B> {
-    pub(super) tag: Tag,
-    pub(super) session: SessionId,
-    pub(super) kind: RequestKind<B>,
+pub(crate) struct SubmittedRequest<B> {
+    pub tag: Tag,
+    pub session: SessionId,
+    pub kind: RequestKind<B>,
 }
 
 #[derive(Clone, Debug)]
-pub(super) enum RequestKind<B> {
+pub(crate) enum RequestKind<B> {
     /// Asks for a new session, whose id is chosen. With a given password, the client has it already as a local session.
     Open { timeout_ms: i32, password: RequestedPassword },
     /// Asks for the client's own session back.
@@ -50,7 +63,7 @@ pub(super) enum RequestKind<B> {
 
 impl<B> RequestKind<B> {
     /// Converts the password or body.
-    pub(super) fn map<C>(self, bytes: impl FnOnce(B) -> C) -> RequestKind<C> {
+    pub fn map<C>(self, bytes: impl FnOnce(B) -> C) -> RequestKind<C> {
         match self {
             RequestKind::Open { timeout_ms, password } => RequestKind::Open { timeout_ms, password },
             RequestKind::Resume { passwd, timeout_ms } => RequestKind::Resume { passwd: bytes(passwd), timeout_ms },
@@ -59,7 +72,7 @@ impl<B> RequestKind<B> {
     }
 
     /// Returns a copy with `bytes` as its password or body.
-    pub(super) fn with<C>(&self, bytes: C) -> RequestKind<C> {
+    pub fn with<C>(&self, bytes: C) -> RequestKind<C> {
         match *self {
             RequestKind::Open { timeout_ms, password } => RequestKind::Open { timeout_ms, password },
             RequestKind::Resume { timeout_ms, .. } => RequestKind::Resume { passwd: bytes, timeout_ms },
@@ -70,7 +83,7 @@ impl<B> RequestKind<B> {
     }
 
     /// Returns the password or body.
-    pub(super) fn bytes(&self) -> Option<&B> {
+    pub fn bytes(&self) -> Option<&B> {
         match self {
             RequestKind::Open { .. } => None,
             RequestKind::Resume { passwd: bytes, .. } | RequestKind::Request(Request { body: bytes, .. }) => {
@@ -80,7 +93,7 @@ impl<B> RequestKind<B> {
     }
 
     /// Returns true if the connection waits for a session, and not for a reply.
-    pub(super) fn wants_session(&self) -> bool {
+    pub fn wants_session(&self) -> bool {
         !matches!(self, RequestKind::Request(_))
     }
 }
@@ -97,27 +110,28 @@ enum State {
 }
 
 #[derive(Debug)]
-pub(super) struct Entry {
-    pub(super) tag: Tag,
+pub(crate) struct Entry {
+    pub tag: Tag,
     /// An earlier request of the same session, with no unanswered one in between; [`Tag::NONE`] if there is none.
     previous: Tag,
     /// True if no later request of the session has come.
     is_newest: bool,
     /// Number of leaders that failed while they had the request.
     failures: u8,
-    pub(super) conn: ConnId,
-    pub(super) session: SessionId,
-    pub(super) kind: RequestKind<SharedBytes>,
+    pub conn: ConnId,
+    pub session: SessionId,
+    pub kind: RequestKind<SharedBytes>,
     state: State,
 }
 
 impl Entry {
-    pub(super) fn cxid(&self) -> i32 {
+    pub fn cxid(&self) -> i32 {
         if let RequestKind::Request(request) = &self.kind { request.cxid } else { 0 }
     }
 
-    /// Returns session, timeout and password if this asks for a session that the client has already, and expects no answer to.
-    pub(super) fn upgraded(&self) -> Option<(SessionId, i32, Password)> {
+    /// Returns session, timeout and password if this asks for a session that the client has already, and expects no
+    /// answer to.
+    pub fn upgraded(&self) -> Option<(SessionId, i32, Password)> {
         if let RequestKind::Open { timeout_ms, password: RequestedPassword::Given(password) } = self.kind {
             Some((self.session, timeout_ms, password))
         } else {
@@ -149,7 +163,7 @@ impl Entry {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Submitted {
+pub(crate) struct Submitted {
     /// In the order of their tags. Answered ones leave at the front, or by [`Submitted::compact`].
     entries: VecDeque<Entry>,
     /// Tag of the next request.
@@ -170,11 +184,11 @@ pub(super) struct Submitted {
 }
 
 impl Submitted {
-    pub(super) fn new(first: Tag) -> Submitted {
+    pub fn new(first: Tag) -> Submitted {
         Submitted { next: first, ..Submitted::default() }
     }
 
-    pub(super) fn push(&mut self, conn: ConnId, session: SessionId, kind: RequestKind<SharedBytes>) -> Tag {
+    pub fn push(&mut self, conn: ConnId, session: SessionId, kind: RequestKind<SharedBytes>) -> Tag {
         let tag = self.next;
         self.next = tag.next();
         let (previous, state) = (Tag::NONE, State::Waiting);
@@ -196,32 +210,32 @@ impl Submitted {
     }
 
     /// Hands the next request over to the leader, and returns it.
-    pub(super) fn hand_over(&mut self) -> Option<SubmittedRequest<&[u8]>> {
+    pub fn hand_over(&mut self) -> Option<SubmittedRequest<&[u8]>> {
         self.hand_over_entry().map(Entry::lend)
     }
 
     /// Returns the requests that are handed over next, and perhaps some that are answered.
-    pub(super) fn upcoming(&mut self) -> impl Iterator<Item = &mut Request<SharedBytes>> {
+    pub fn upcoming(&mut self) -> impl Iterator<Item = &mut Request<SharedBytes>> {
         let entries = self.entries.range_mut(self.handed_over.min(self.entries.len())..).take(crate::tree::GROUP);
         entries
             .filter_map(|entry| if let RequestKind::Request(request) = &mut entry.kind { Some(request) } else { None })
     }
 
     /// As [`Submitted::hand_over`], for a leader on another server.
-    pub(super) fn hand_over_entry(&mut self) -> Option<&Entry> {
+    pub fn hand_over_entry(&mut self) -> Option<&Entry> {
         self.skip_done();
         let entry = self.entries.get(self.handed_over)?;
         self.handed_over += 1;
         Some(entry)
     }
 
-    /// Returns a request once more that was handed over, unless it was given up meanwhile.
-    pub(super) fn handed(&self, tag: Tag) -> Option<SubmittedRequest<&[u8]>> {
+    /// Returns a request once more that was handed over, unless it was withdrawn meanwhile.
+    pub fn handed(&self, tag: Tag) -> Option<SubmittedRequest<&[u8]>> {
         self.get(tag).map(Entry::lend)
     }
 
     /// Returns true if there may be requests that are not with the leader.
-    pub(super) fn has_more(&self) -> bool {
+    pub fn has_more(&self) -> bool {
         self.handed_over < self.entries.len()
     }
 
@@ -234,14 +248,15 @@ impl Submitted {
     }
 
     /// Notes that the leader has failed with the requests that were handed over.
-    pub(super) fn leader_failed(&mut self) {
+    pub fn leader_failed(&mut self) {
         for entry in self.entries.iter_mut().take(self.handed_over) {
             entry.failures = entry.failures.saturating_add(1);
         }
     }
 
-    /// Makes [`Submitted::start_over`] withdraw the upgrades of local sessions that have random passwords, and returns them.
-    pub(super) fn cancel_random_upgrades(&mut self) -> Vec<(SessionId, i32, Password)> {
+    /// Makes [`Submitted::start_over`] withdraw the upgrades of local sessions that have random passwords, and returns
+    /// them.
+    pub fn cancel_random_upgrades(&mut self) -> Vec<(SessionId, i32, Password)> {
         let mut cancelled = Vec::new();
         for entry in self.entries.iter_mut().filter(|entry| !entry.is_done()) {
             if let Some((session, timeout_ms, password)) = entry.upgraded()
@@ -254,12 +269,12 @@ impl Submitted {
         cancelled
     }
 
-    /// Prepares for a new leader: undecided requests must be handed over again. Decisions of the old leader count only if
-    /// everything that they were based on is applied; those have been answered by now.
+    /// Prepares for a new leader: undecided requests must be handed over again. Decisions of the old leader count only
+    /// if everything that they were based on is applied; those have been answered by now.
     ///
-    /// Returns the connections that must be closed, because a request of theirs has been with too many failed leaders. Their
-    /// requests are withdrawn.
-    pub(super) fn start_over(&mut self) -> Vec<(ConnId, SessionId)> {
+    /// Returns the connections that must be closed, because a request of theirs has been with too many failed leaders.
+    /// Their requests are withdrawn.
+    pub fn start_over(&mut self) -> Vec<(ConnId, SessionId)> {
         self.handed_over = 0;
         self.confirmed = 0;
         self.decided.clear();
@@ -294,24 +309,24 @@ impl Submitted {
     }
 
     /// Returns true if no earlier request is kept, which is the usual case for one that is applied.
-    pub(super) fn is_oldest(&self, tag: Tag) -> bool {
+    pub fn is_oldest(&self, tag: Tag) -> bool {
         self.entries.front().is_some_and(|entry| entry.tag == tag)
     }
 
     /// Returns the request, unless it is answered already.
-    pub(super) fn get(&self, tag: Tag) -> Option<&Entry> {
+    pub fn get(&self, tag: Tag) -> Option<&Entry> {
         self.at(tag).map(|at| &self.entries[at]).filter(|entry| !matches!(entry.state, State::Done))
     }
 
     /// Returns the opcode and the body of a request, also right after its answer.
-    pub(super) fn request(&self, tag: Tag) -> Option<(i32, &[u8])> {
+    pub fn request(&self, tag: Tag) -> Option<(i32, &[u8])> {
         let RequestKind::Request(request) = &self.entries[self.at(tag)?].kind else { return None };
         Some((request.op, &request.body))
     }
 
-    /// Returns the earlier requests of the same connection that are not answered, in order. Those of a local session count whatever
-    /// their connection was: the leader cannot refuse them later as requests of a former owner.
-    pub(super) fn unanswered_before(&mut self, tag: Tag) -> Vec<Tag> {
+    /// Returns the earlier requests of the same connection that are not answered, in order. Those of a local session
+    /// count whatever their connection was: the leader cannot refuse them later as requests of a former owner.
+    pub fn unanswered_before(&mut self, tag: Tag) -> Vec<Tag> {
         let mut earlier: Vec<Tag> = self.earlier(tag).collect();
         earlier.reverse();
         earlier
@@ -338,9 +353,9 @@ impl Submitted {
         })
     }
 
-    /// Takes the decision on a request, if there is one, and marks the request as answered. The caller knows that the decision
-    /// holds.
-    pub(super) fn take_outcome(&mut self, tag: Tag) -> Option<Outcome> {
+    /// Takes the decision on a request, if there is one, and marks the request as answered. The caller knows that the
+    /// decision holds.
+    pub fn take_outcome(&mut self, tag: Tag) -> Option<Outcome> {
         let at = self.at(tag)?;
         let State::Decided(Decision { outcome, .. }) = self.entries[at].state else { return None };
         self.finish(at);
@@ -357,7 +372,7 @@ impl Submitted {
         }
     }
 
-    pub(super) fn decide(&mut self, tag: Tag, decision: Decision) {
+    pub fn decide(&mut self, tag: Tag, decision: Decision) {
         if let Some(at) = self.at(tag)
             && self.entries[at].is_waiting()
         {
@@ -367,39 +382,40 @@ impl Submitted {
     }
 
     /// Notes that a quorum has confirmed the leader's rounds through this one.
-    pub(super) fn confirm(&mut self, round: u64) {
+    pub fn confirm(&mut self, round: u64) {
         self.confirmed = self.confirmed.max(round);
     }
 
     /// Returns true if this change of the members has been applied and is not answered yet.
-    pub(super) fn is_applied(&self, tag: Tag) -> bool {
+    pub fn is_applied(&self, tag: Tag) -> bool {
         self.get(tag).is_some_and(|entry| matches!(entry.state, State::Applied))
     }
 
     /// Notes that a change of the members has been applied.
-    pub(super) fn applied(&mut self, tag: Tag) {
+    pub fn applied(&mut self, tag: Tag) {
         if let Some(at) = self.at(tag).filter(|at| !self.entries[*at].is_done()) {
             self.entries[at].state = State::Applied;
         }
     }
 
-    pub(super) fn done(&mut self, tag: Tag) {
+    pub fn done(&mut self, tag: Tag) {
         if let Some(at) = self.at(tag) {
             self.finish(at);
         }
     }
 
-    /// Returns the next request whose answer can be sent: its decision is confirmed, everything through its `released_by` is
-    /// applied, and no earlier request of the same connection is unanswered. The caller answers it by [`Submitted::take_outcome`]
-    /// before the next call.
+    /// Returns the next request whose answer can be sent: its decision is confirmed, everything through its
+    /// `released_by` is applied, and no earlier request of the same connection is unanswered. The caller answers it by
+    /// [`Submitted::take_outcome`] before the next call.
     ///
-    /// `next` is committed and about to be applied. It confirms decisions that were made before it was proposed. So every answer
-    /// is sent in the state that its decision was based on, and the reads that wait for it see no newer state than the writes
-    /// after them.
+    /// `next` is committed and about to be applied. It confirms decisions that were made before it was proposed. So
+    /// every answer is sent in the state that its decision was based on, and the reads that wait for it see no newer
+    /// state than the writes after them.
     ///
-    /// `without_leader`: the leader that decided no longer leads. Then the transactions that a decision was based on need not
-    /// have become part of the history. They have if a transaction of the same epoch, as late or later, was applied.
-    pub(super) fn next_decision(&mut self, applied: Zxid, next: Option<Zxid>, without_leader: bool) -> Option<Tag> {
+    /// `without_leader`: the leader that decided no longer leads. Then the transactions that a decision was based on
+    /// need not have become part of the history. They have if a transaction of the same epoch, as late or later, was
+    /// applied.
+    pub fn next_decision(&mut self, applied: Zxid, next: Option<Zxid>, without_leader: bool) -> Option<Tag> {
         self.drop_done();
         let mut at = 0;
         while let Some(tag) = self.decided.get(at).copied() {
@@ -426,7 +442,7 @@ impl Submitted {
     }
 
     /// Takes out all unanswered requests, in order.
-    pub(super) fn take_all(&mut self) -> Vec<Entry> {
+    pub fn take_all(&mut self) -> Vec<Entry> {
         let mut all = Vec::new();
         self.decided.clear();
         (self.unanswered, self.unanswered_bytes) = (0, 0);
@@ -440,7 +456,7 @@ impl Submitted {
     }
 
     /// Takes out the requests for a session, and returns their connections, in order.
-    pub(super) fn take_session_requests(&mut self) -> Vec<ConnId> {
+    pub fn take_session_requests(&mut self) -> Vec<ConnId> {
         let mut taken = Vec::new();
         for at in 0..self.entries.len() {
             let entry = &self.entries[at];
@@ -466,7 +482,8 @@ impl Submitted {
         }
     }
 
-    /// Frees the answered entries behind unanswered ones. An expensive request may wait while any number of others pass it.
+    /// Frees the answered entries behind unanswered ones. An expensive request may wait while any number of others pass
+    /// it.
     fn compact(&mut self) {
         self.handed_over = self.entries.iter().take(self.handed_over).filter(|entry| !entry.is_done()).count();
         let mut entries = core::mem::take(&mut self.entries);
@@ -495,13 +512,21 @@ impl Submitted {
     }
 
     /// Returns the number of requests that are not answered.
-    pub(super) fn len(&self) -> usize {
+    pub fn len(&self) -> usize {
         self.unanswered
     }
 
     /// Returns true if all requests are answered.
-    pub(super) fn is_empty(&self) -> bool {
+    pub fn is_empty(&self) -> bool {
         self.len() == 0
+    }
+
+    pub fn invariants(&self) -> Result<(), Violation> {
+        let unanswered = || self.entries.iter().filter(|entry| !entry.is_done());
+        let counted = (unanswered().count(), unanswered().map(Entry::body_len).sum());
+        require((self.unanswered, self.unanswered_bytes) == counted, "unanswered requests are counted")?;
+        require(self.entries.iter().is_sorted_by_key(|entry| entry.tag), "requests are in the order of their tags")?;
+        require(self.handed_over <= self.entries.len(), "only queued requests are with the leader")
     }
 }
 

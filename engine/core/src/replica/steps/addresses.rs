@@ -1,18 +1,21 @@
-//! Addresses that the operator has changed in the configuration: which ones the links use, and how they get into the replicated
-//! members. [`crate::relocation`] has the rules.
+//! Addresses that the operator has changed in the configuration: which ones the links use, and how they get into the
+//! replicated members. [`crate::relocation`] has the rules.
 
-use super::{CurrentMembership, Replica, Turn};
+use super::Replica;
+use super::proposals::NO_REQUEST;
 use crate::defect::inject_bug;
-use crate::ids::{ServerId, SessionId, Tag};
-use crate::membership::{Member, Membership};
+use crate::ids::ServerId;
+use crate::membership::Membership;
 use crate::relocation::{AddressEdits, Entries};
+use crate::replica::iteration::Iteration;
+use crate::replica::state::CurrentMembership;
 use crate::txn::{self, TxnType};
 use crate::voters::ServerSet;
 use crate::zab::RoleChange;
 
 impl Replica {
-    /// Compares the entries of the configuration with those with which the data last ran. `is_renamed` returns true if the new own
-    /// entry is only another name of the former address. Call it before the first step.
+    /// Compares the entries of the configuration with those with which the data last ran. `is_renamed` returns true if
+    /// the new own entry is only another name of the former address. Call it before the first step.
     pub fn check_addresses(
         &mut self,
         configured: &Membership,
@@ -29,17 +32,18 @@ impl Replica {
         let proposed = changes.last().filter(|_| self.config.reconfig_enabled);
         let proposed =
             proposed.and_then(|frame| Some(Membership::read(&txn::read_reconfig(frame.body()).ok()?.text)?.0));
-        let replicated = self.membership.as_ref().map(|current| &*current.members).or(proposed.as_ref());
+        let replicated = self.members.replicated().or(proposed.as_ref());
         let entries = Entries { own: self.config.id, configured, recorded, replicated };
         let has_moved = entries.has_moved() && !is_renamed(&entries);
-        self.address_edits = entries.edits(has_moved);
+        let mut edits = entries.edits(has_moved);
         if has_moved {
             self.zab.await_peers(entries.peers_to_await());
-        } else if let (Some(logged), Some(current)) = (&proposed, &self.membership)
-            && !self.has_edited_addresses()
+        } else if let (Some(logged), Some(current)) = (&proposed, self.members.replicated())
+            && !edits.differ_from(current)
         {
-            self.address_edits = AddressEdits::logged(configured, logged, &current.members);
+            edits = AddressEdits::logged(configured, logged, current);
         }
+        self.members.set_edits(edits);
     }
 
     /// Returns the servers that this one must not dial now, because it has moved or is a copy.
@@ -52,21 +56,22 @@ impl Replica {
         self.zab.awaited_peers().is_empty()
     }
 
-    /// Returns true while the configuration has addresses that the replicated members lack. The next start must find them, too.
+    /// Returns true while the configuration has addresses that the replicated members lack. The next start must find
+    /// them, too.
     pub fn has_edited_addresses(&self) -> bool {
-        self.membership.as_ref().is_some_and(|current| self.address_edits.differ_from(&current.members))
+        self.members.has_edited_addresses()
     }
 
     /// Returns true if this server could start with the replicated members in place of its configured entries.
     pub fn is_at_replicated_address(&self) -> bool {
         let own = self.config.id;
-        let is_listed = self.membership.as_ref().is_some_and(|current| current.members.get(own).is_some());
-        self.is_at_home() && !(is_listed && self.address_edits.get(own).is_some())
+        let is_listed = self.members.replicated().is_some_and(|members| members.get(own).is_some());
+        self.is_at_home() && !(is_listed && self.members.edits().get(own).is_some())
     }
 
     /// Returns the replicated members, with the addresses that the links are to use.
     pub fn members_to_link(&self) -> Option<Membership> {
-        Some(self.address_edits.applied_to(self.config.id, &self.membership.as_ref()?.members))
+        Some(self.members.edits().applied_to(self.config.id, self.members.replicated()?))
     }
 
     /// Returns a warning for a server that serves although it has moved or is a copy.
@@ -76,15 +81,9 @@ impl Replica {
 
     /// Compares the edits with the members that have just replaced `former`.
     pub(super) fn follow_addresses(&mut self, former: Option<&CurrentMembership>) {
-        let Some(CurrentMembership { members, .. }) = &self.membership else { return };
         // A change that this server applies while it catches up may be older than its configuration.
         let former = former.filter(|_| self.role() != RoleChange::Looking);
-        let is_changed = |id: &ServerId, member: &Member| {
-            former.is_some_and(|former| !former.members.get(*id).is_some_and(|old| old.shares_address_with(member)))
-        };
-        let changed: ServerSet =
-            members.members().filter(|(id, member)| is_changed(id, member)).map(|(id, _)| id).collect();
-        self.address_edits.retain_newer(self.config.id, members, changed);
+        let Some(changed) = self.members.follow_addresses(self.config.id, former) else { return };
         changed.iter().for_each(|id| self.zab.stop_awaiting(id));
         if !self.has_edited_addresses() && !self.awaits_a_member() {
             self.zab.stop_awaiting_peers();
@@ -93,29 +92,29 @@ impl Replica {
 
     fn awaits_a_member(&self) -> bool {
         let awaited = self.zab.awaited_peers();
-        self.membership.as_ref().is_some_and(|current| current.members.members().any(|(id, _)| awaited.contains(id)))
+        self.members.replicated().is_some_and(|members| members.members().any(|(id, _)| awaited.contains(id)))
     }
 
-    /// Proposes the edited addresses. Not while this server awaits a member: its next start would find itself at the replicated
-    /// address, and dial that member.
-    pub(super) fn replicate_addresses(&mut self, turn: &Turn<'_>) {
-        if !self.has_edited_addresses() || self.awaits_a_member() || !self.can_propose() || !turn.can_write {
+    /// Proposes the edited addresses. Not while this server awaits a member: its next start would find itself at the
+    /// replicated address, and dial that member.
+    pub(super) fn replicate_addresses(&mut self, iteration: &Iteration<'_>) {
+        if !self.has_edited_addresses() || self.awaits_a_member() || !self.can_propose() || !iteration.can_write {
             return;
         }
-        let members = self.membership.as_ref().map(|current| &*current.members);
-        let next = members.and_then(|members| self.address_edits.to_replicate(self.config.id, members));
+        let next =
+            self.members.replicated().and_then(|members| self.members.edits().to_replicate(self.config.id, members));
         if let Some(next) = next.filter(|_| self.zab.without_membership().is_empty()) {
-            self.propose_membership(turn, Some(&next), (Tag::NONE, SessionId::NONE, 0));
+            self.propose_membership(iteration, Some(&next), NO_REQUEST);
         }
     }
 
-    /// Sends a new leader the configured addresses of both servers, unless they are the replicated ones. The leader's own entry may
-    /// have the host 0.0.0.0.
-    pub(super) fn tell_leader_addresses(&mut self, role: RoleChange) {
+    /// Sends a new leader the configured addresses of both servers, unless they are the replicated ones. The leader's
+    /// own entry may have the host 0.0.0.0.
+    pub(super) fn send_addresses_to_leader(&mut self, role: RoleChange) {
         let RoleChange::Following { leader, .. } = role else { return };
-        let configured = self.config.reconfig.as_ref().filter(|_| self.membership.is_none());
-        let of_leader = configured.map_or(self.address_edits.get(leader), |config| config.members.get(leader));
-        let entries = [(leader, of_leader), (self.config.id, self.address_edits.get(self.config.id))];
+        let configured = self.config.reconfig.as_ref().filter(|_| self.members.current().is_none());
+        let of_leader = configured.map_or(self.members.edits().get(leader), |config| config.members.get(leader));
+        let entries = [(leader, of_leader), (self.config.id, self.members.edits().get(self.config.id))];
         let lines = entries.into_iter().filter_map(|(id, entry)| Some(format!("server.{}={}", id.0, entry?)));
         let text = lines.collect::<Vec<_>>().join("\n");
         if !text.is_empty() && self.zab.can_finalize(leader) {
@@ -123,12 +122,9 @@ impl Replica {
         }
     }
 
-    /// Takes the message of [`Replica::tell_leader_addresses`].
-    pub(super) fn hear_addresses(&mut self, from: ServerId, bytes: &[u8]) {
+    /// Takes the message of [`Replica::send_addresses_to_leader`].
+    pub(super) fn receive_addresses(&mut self, from: ServerId, bytes: &[u8]) {
         let Some((theirs, _)) = core::str::from_utf8(bytes).ok().and_then(Membership::read) else { return };
-        self.address_edits.compare_with(self.config.id, from, &theirs);
-        if self.known_as.as_ref().is_none_or(Member::is_wildcard) {
-            self.known_as = theirs.get(self.config.id).cloned();
-        }
+        self.members.compare_addresses(self.config.id, from, &theirs);
     }
 }

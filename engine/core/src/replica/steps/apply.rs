@@ -1,14 +1,15 @@
-//! Applies committed transactions in order, and passes them on. A refusal is sent when everything that it was based on has been
-//! applied.
+//! Applies committed transactions in order, and passes them on. A refusal is sent when everything that it was based on
+//! has been applied.
 
-use super::deletions::is_marked;
-use super::lookahead::Lookahead;
-use super::submitted::RequestKind;
-use super::{Replica, Turn};
+use super::Replica;
 use crate::exchange::{Answer, Committed, Origin, Outcome};
 use crate::frame::Frame;
 use crate::ids::{ConnId, Epoch, SessionId, Tag, Zxid};
-use crate::jute::OpCode;
+use crate::jute::{OpCode, Request};
+use crate::replica::iteration::Iteration;
+use crate::replica::leader::{Lookahead, is_marked};
+use crate::replica::role::Role;
+use crate::replica::state::RequestKind;
 use crate::tree::{Applied, ENDED_PATH, NodeLocation, OpResult, Restored, SessionEntry, Tree};
 use crate::txn::TxnType;
 use crate::work::{self, Cause, Work};
@@ -36,49 +37,57 @@ impl Replica {
 
     /// Returns true if this server orders the writes.
     pub fn leads(&self) -> bool {
-        self.leader.is_some()
+        self.role.leads()
     }
 
-    /// Applies committed transactions: `all` of them, or as many as this step can afford, which is at least one. Takes on a new
-    /// role as soon as everything before it is applied.
-    pub(super) fn apply_committed(&mut self, turn: &mut Turn<'_>, all: bool) -> Result<(), String> {
+    /// Applies committed transactions: `all` of them, or as many as this step can afford, which is at least one. Takes
+    /// on a new role as soon as everything before it is applied.
+    pub(super) fn apply_committed(&mut self, iteration: &mut Iteration<'_>, all: bool) -> Result<(), String> {
         let (mut current, mut lookahead): (Option<Arc<_>>, _) = (None, Lookahead::default());
         loop {
-            if let Some((role, _)) = self.next_role.take_if(|(_, after)| *after <= turn.tree.last_zxid()) {
-                self.begin_role(turn, role);
+            if let Role::Pending { role, after } = self.role
+                && after <= iteration.tree.last_zxid()
+            {
+                self.begin_role(iteration, role);
             }
             let Some((batch, at)) = self.backlog.front() else { return Ok(()) };
-            let budget = &self.stages.apply;
-            let is_saturated = turn.clients.is_saturated() || self.leads() && turn.clients.is_behind_with_events();
+            let budget = &self.budgets.apply;
+            let is_saturated =
+                iteration.clients.is_saturated() || self.leads() && iteration.clients.is_behind_with_events();
             let is_spent = budget.is_exhausted() || budget.spent() > 0 && is_saturated;
             let is_committed = Frame::trusted(&batch.as_bytes()[at..]).zxid() <= self.backlog.committed();
-            if !is_committed || !turn.tree.is_writable() || is_spent && !all && !self.backlog.is_overfull() {
+            if !is_committed || !iteration.tree.is_writable() || is_spent && !all && !self.backlog.is_overfull() {
                 return Ok(());
             }
             current.take_if(|current| !Arc::ptr_eq(current, batch));
             let batch = current.get_or_insert_with(|| {
-                turn.clients.next_frames(batch, at);
+                iteration.clients.next_frames(batch, at);
                 Arc::clone(batch)
             });
             let frame = Frame::trusted(&batch.as_bytes()[at..]);
             let place =
-                lookahead.next(&turn.tree, self.leader.as_ref(), &batch.as_bytes()[at..], self.backlog.committed());
+                lookahead.next(&iteration.tree, self.role.leader(), &batch.as_bytes()[at..], self.backlog.committed());
             self.backlog.advance(frame.as_bytes().len());
-            self.release(turn, Some(frame.zxid()));
-            self.apply(turn, &frame, place)?;
+            self.send_answers(iteration, Some(frame.zxid()), self.role.has_leader());
+            self.apply(iteration, &frame, place)?;
         }
     }
 
-    fn apply(&mut self, turn: &mut Turn<'_>, frame: &Frame<'_>, place: Option<NodeLocation>) -> Result<(), String> {
+    fn apply(
+        &mut self,
+        iteration: &mut Iteration<'_>,
+        frame: &Frame<'_>,
+        place: Option<NodeLocation>,
+    ) -> Result<(), String> {
         let tag = frame.tag();
         if tag.server() == self.config.id && tag != Tag::NONE && !self.submitted.is_oldest(tag) {
-            // Decisions on earlier requests are sent before the tree shows the transaction: reads between those and this one must
-            // not see it.
-            self.settle_before(turn, tag, frame.zxid().epoch());
+            // Decisions on earlier requests are sent before the tree shows the transaction: reads between those and
+            // this one must not see it.
+            self.answer_earlier(iteration, tag, frame.zxid().epoch());
         }
-        let (mut applied, visited) = (core::mem::take(&mut self.applied), turn.tree.visited_for_quotas());
+        let (mut applied, visited) = (core::mem::take(&mut self.applied), iteration.tree.visited_for_quotas());
         let mut apply = |tree: &mut Tree| tree.apply_at(frame, place, &mut applied);
-        let tree = turn.tree.writable().expect("nothing is applied to a read-only tree");
+        let tree = iteration.tree.writable().expect("nothing is applied to a read-only tree");
         let outcome = match self.zab.copy_status() {
             Some(_) => self.comparison.watch(frame, tree, apply),
             None => apply(tree),
@@ -86,76 +95,73 @@ impl Replica {
         outcome.map_err(|error| format!("transaction {} cannot be applied: {error}", frame.zxid()))?;
         let work = work::CHANGE * applied.results.len().max(applied.changes.len()).max(1) as Work
             + work::bytes(frame.as_bytes().len() + applied.text.len())
-            + work::NODE * turn.tree.visited_for_quotas().saturating_sub(visited);
-        self.stages.apply.charge(work);
-        self.budget.blame(work, || Cause {
+            + work::NODE * iteration.tree.visited_for_quotas().saturating_sub(visited);
+        self.budgets.apply.charge(work);
+        self.budgets.total.blame(work, || Cause {
             what: "applying a transaction",
             peer: None,
             session: frame.session(),
             work,
         });
-        self.since_snapshot.add(frame, &applied);
+        self.snapshots.applied(frame, &applied);
         self.measures.applied += 1;
-        if let Some(leader) = &mut self.leader {
-            leader.overlay.applied(frame.zxid());
-            leader.window.applied(frame.zxid());
-            leader.replacement.applied(frame.zxid());
+        if let Some(leader) = self.role.leader_mut() {
+            leader.applied(frame.zxid());
             self.measures.proposal_size.record(frame.as_bytes().len());
         }
         let entry = self.submitted.get(tag);
         let is_upgrade = entry.is_some_and(|entry| entry.upgraded().is_some());
-        let asker = entry.map(|entry| (entry.conn, entry.cxid(), entry.kind.wants_session()));
-        let origin = match asker {
+        let requester = entry.map(|entry| (entry.conn, entry.cxid(), entry.kind.wants_session()));
+        let origin = match requester {
             Some((conn, cxid, false)) => Some(Origin { conn, cxid }),
             _ => None,
         };
         // The client that has changed the members is answered later.
         let changes_members = frame.txn_type() == TxnType::Reconfig as i32;
         let origin = origin.filter(|_| !changes_members);
-        turn.clients.committed(&turn.tree, &Committed { zxid: frame.zxid(), origin, frame: *frame, applied: &applied });
-        let conn = asker.map(|(conn, ..)| conn);
+        iteration
+            .clients
+            .committed(&iteration.tree, &Committed { zxid: frame.zxid(), origin, frame: *frame, applied: &applied });
+        let conn = requester.map(|(conn, ..)| conn);
         match applied.results.first() {
             Some(OpResult::SessionCreated { timeout_ms }) => {
                 self.measures.sessions_opened += 1;
                 if let Some(conn) = conn.filter(|_| is_upgrade) {
-                    // The client has its session, and has been told so.
-                    self.attach(frame.session(), conn, tag);
+                    // The client has its session already, and expects no answer.
+                    self.clients.attach(frame.session(), conn);
                 } else {
-                    self.session_is_mine(turn, frame, *timeout_ms, conn);
+                    self.session_attached(iteration, frame, *timeout_ms, conn);
                 }
             }
-            Some(OpResult::SessionMoved { .. }) if turn.tree.session(frame.session()).is_some_and(is_marked) => {
+            Some(OpResult::SessionMoved { .. }) if iteration.tree.session(frame.session()).is_some_and(is_marked) => {
                 // The client must not see its ephemeral znodes disappear while its session seems alive.
-                if self.attached.get(&frame.session()).is_some_and(|attached| !attached.is_closing)
-                    && let Some(attached) = self.attached.remove(&frame.session())
-                {
-                    turn.answer(Answer::Close { conn: attached.conn });
-                }
+                iteration.close(self.clients.session_closing(frame.session()));
             }
             Some(OpResult::SessionMoved { timeout_ms }) => {
                 self.measures.sessions_moved += 1;
-                let elsewhere = self.leader.is_some() && tag.server() != self.config.id;
+                let elsewhere = self.role.leads() && tag.server() != self.config.id;
                 self.measures.sessions_moved_elsewhere += u64::from(elsewhere);
-                self.session_is_mine(turn, frame, *timeout_ms, conn);
+                self.session_attached(iteration, frame, *timeout_ms, conn);
             }
             Some(OpResult::SessionClosed) => {
                 self.measures.sessions_closed += 1;
-                self.session_closed(turn, frame.session(), origin);
+                self.session_closed(iteration, frame.session(), origin);
             }
-            Some(OpResult::Restored(restored)) => self.tree_replaced(turn, restored),
-            Some(OpResult::Created { path, .. }) if applied.path(path) == ENDED_PATH => self.has_ended = true,
+            Some(OpResult::Restored(restored)) => self.tree_replaced(iteration, restored),
+            Some(OpResult::Created { path, .. }) if applied.path(path) == ENDED_PATH => self.is_handed_back = true,
             _ => {}
         }
         if changes_members {
-            self.take_membership(turn);
+            self.take_membership(iteration);
         }
         // A leader has noted its own proposals, of which some may not be in the backlog yet.
         let concerns_servers = changes_members || frame.txn_type() == TxnType::Admit as i32;
-        if concerns_servers && self.leader.is_none() && self.role() != RoleChange::Looking {
-            self.summarize_history(&turn.tree);
+        if concerns_servers && !self.role.leads() && self.role() != RoleChange::Looking {
+            self.summarize_history(&iteration.tree);
         }
-        if changes_members && asker.is_some() {
-            self.answer_when_decided(tag);
+        if changes_members && requester.is_some() {
+            self.submitted.applied(tag);
+            self.reconfigurations.push(tag);
         } else {
             self.submitted.done(tag);
         }
@@ -164,107 +170,123 @@ impl Replica {
         Ok(())
     }
 
-    /// Notes that a session was opened or taken up. If a connection of this server did that, it gets the answer, and the
-    /// connection that spoke for the session here until now is closed. If a connection of another server did, the old one stays,
-    /// as in ZooKeeper: closed at once, two programs that share a session would take it from each other for ever. The leader
-    /// refuses its writes, since they name the wrong owner.
-    fn session_is_mine(&mut self, turn: &mut Turn<'_>, frame: &Frame<'_>, timeout_ms: i32, conn: Option<ConnId>) {
+    /// Notes that a session was opened or resumed. If a connection of this server did that, it gets the answer, and the
+    /// connection that spoke for the session here until now is closed. If a connection of another server did, the old
+    /// one stays, as in ZooKeeper: closed at once, two programs that share a session would take it from each other for
+    /// ever. The leader refuses its writes, since they name the wrong owner.
+    fn session_attached(
+        &mut self,
+        iteration: &mut Iteration<'_>,
+        frame: &Frame<'_>,
+        timeout_ms: i32,
+        conn: Option<ConnId>,
+    ) {
         let (session, tag) = (frame.session(), frame.tag());
         let former = match conn {
-            Some(conn) => self.attach(session, conn, tag).map(|conn| Answer::Close { conn }),
-            None => self.attached.get(&session).map(|attached| Answer::Moved { conn: attached.conn }),
+            Some(conn) => self.clients.attach(session, conn).map(|conn| Answer::Close { conn }),
+            None => self.clients.conn_of(session).map(|conn| Answer::Moved { conn }),
         };
         if let Some(answer) = former {
-            turn.answer(answer);
+            iteration.answer(answer);
         }
-        if let (Some(conn), Some(entry)) = (conn, turn.tree.session(session)) {
+        if let (Some(conn), Some(entry)) = (conn, iteration.tree.session(session)) {
             let passwd = entry.passwd;
             let connected = Answer::Connected { conn, session, timeout_ms, passwd, attached: tag, read_only: false };
-            turn.answer(connected);
+            iteration.answer(connected);
         }
     }
 
     /// Adapts to a tree that was replaced: its sessions are others, and notes about nodes are void.
-    fn tree_replaced(&mut self, turn: &mut Turn<'_>, restored: &Restored) {
+    fn tree_replaced(&mut self, iteration: &mut Iteration<'_>, restored: &Restored) {
         for session in &restored.ended {
             self.measures.sessions_closed += 1;
-            self.session_closed(turn, *session, None);
+            self.session_closed(iteration, *session, None);
         }
-        if let Some(leader) = &mut self.leader {
+        if let Some(leader) = self.role.leader_mut() {
             for (session, timeout_ms) in &restored.back {
-                let Some(entry) = turn.tree.session(*session) else { continue };
-                leader.adopt(turn.now, *session, &SessionEntry { timeout_ms: *timeout_ms, owner: Tag::NONE, ..*entry });
+                let Some(entry) = iteration.tree.session(*session) else { continue };
+                leader.adopt(
+                    iteration.now,
+                    *session,
+                    &SessionEntry { timeout_ms: *timeout_ms, owner: Tag::NONE, ..*entry },
+                );
             }
-            leader.reap.clear();
+            leader.reaper.clear();
         }
         // A snapshot spares the next start from doing all this again.
-        self.snapshot_overdue = true;
+        self.snapshots.set_overdue();
     }
 
-    /// Notes the end of a session, and closes the connection that speaks for it here, unless that connection asked for the end
-    /// itself and gets an answer.
-    fn session_closed(&mut self, turn: &mut Turn<'_>, session: SessionId, origin: Option<Origin>) {
-        if let Some(leader) = &mut self.leader {
+    /// Notes the end of a session, and closes the connection that speaks for it here, unless that connection asked for
+    /// the end itself and gets an answer.
+    fn session_closed(&mut self, iteration: &mut Iteration<'_>, session: SessionId, origin: Option<Origin>) {
+        if let Some(leader) = self.role.leader_mut() {
             leader.sessions.forget(session);
         }
-        self.rebalance.ended(session);
-        if let Some(attached) = self.attached.remove(&session)
-            && origin.is_none_or(|origin| origin.conn != attached.conn)
-        {
-            turn.answer(Answer::Close { conn: attached.conn });
-        }
+        iteration.close(
+            self.clients.session_closed(session).filter(|conn| origin.is_none_or(|origin| origin.conn != *conn)),
+        );
     }
 
-    /// Answers earlier requests of a connection before one of its requests, which was committed, is applied. They were decided
-    /// before it, so their decisions need no confirmation any more. If a decision was lost with a leader, a sync is fulfilled;
-    /// any other request was refused for a reason that is not known any more, so its connection is closed, as if it had failed.
-    fn settle_before(&mut self, turn: &mut Turn<'_>, tag: Tag, epoch: Epoch) {
+    /// Answers earlier requests of a connection before one of its requests, which was committed, is applied. They were
+    /// decided before it, so their decisions need no confirmation any more. If a decision was lost with a leader, a
+    /// sync is fulfilled; any other request was refused for a reason that is not known any more, so its connection is
+    /// closed, as if it had failed.
+    fn answer_earlier(&mut self, iteration: &mut Iteration<'_>, tag: Tag, epoch: Epoch) {
         for earlier in self.submitted.unanswered_before(tag) {
             // After a change of the members the former ones may decide once more.
             let is_early = self.submitted.is_applied(earlier) && !self.members_decide(epoch);
-            if !is_early && self.answer(turn, earlier) {
+            if !is_early && self.answer(iteration, earlier) {
                 continue;
             }
             let Some(entry) = self.submitted.get(earlier) else { continue };
             let (conn, cxid) = (entry.conn, entry.cxid());
             let sync = matches!(&entry.kind, RequestKind::Request(request) if request.op == OpCode::Sync.wire());
             let synced = Answer::Decided { conn, cxid, outcome: Outcome::Synced };
-            turn.answer(if sync { synced } else { Answer::Close { conn } });
+            iteration.answer(if sync { synced } else { Answer::Close { conn } });
             self.submitted.done(earlier);
         }
     }
 
-    /// Sends all answers that need nothing more to be applied, before `next` is.
-    pub(super) fn release(&mut self, turn: &mut Turn<'_>, next: Option<Zxid>) {
-        while let Some(tag) = self.submitted.next_decision(turn.tree.last_zxid(), next, self.without_leader) {
-            let answered = self.answer(turn, tag);
-            assert!(answered, "what may be told is decided");
+    /// Sends all answers that need nothing more to be applied, before `next` is. `has_leader`: the leader that has
+    /// decided them still leads.
+    pub(super) fn send_answers(&mut self, iteration: &mut Iteration<'_>, next: Option<Zxid>, has_leader: bool) {
+        while let Some(tag) = self.submitted.next_decision(iteration.tree.last_zxid(), next, !has_leader) {
+            let answered = self.answer(iteration, tag);
+            assert!(answered, "a request that may be answered is decided");
         }
     }
 
     /// Sends the decision on a request. Returns false if there is none.
-    pub(super) fn answer(&mut self, turn: &mut Turn<'_>, tag: Tag) -> bool {
+    pub(super) fn answer(&mut self, iteration: &mut Iteration<'_>, tag: Tag) -> bool {
         let Some((conn, cxid)) = self.submitted.get(tag).map(|entry| (entry.conn, entry.cxid())) else { return false };
         if self.submitted.is_applied(tag)
-            && let Some((text, stat)) = turn.tree.config()
+            && let Some((text, stat)) = iteration.tree.config()
         {
             self.submitted.done(tag);
-            turn.answer(Answer::Reconfigured { conn, cxid, text: text.into(), stat });
+            iteration.answer(Answer::Reconfigured { conn, cxid, text: text.into(), stat });
             return true;
         }
         let upgrade = self.submitted.get(tag).and_then(|entry| entry.upgraded());
         let Some(outcome) = self.submitted.take_outcome(tag) else { return false };
         if let Some((session, timeout_ms, password)) = upgrade {
-            self.upgrade_refused(turn, session, timeout_ms, password);
+            self.upgrade_refused(iteration, session, timeout_ms, password);
         }
         self.measures.refused += u64::from(!matches!(outcome, Outcome::Synced | Outcome::Fulfilled));
         // The operator's own connection is not among those that leave: its answer is not sent yet.
         if outcome == Outcome::Fulfilled
             && let Some(count) = self.requested_rebalance(tag)
         {
-            self.send_away(turn, count);
+            self.clients.choose_to_leave(count).into_iter().for_each(|conn| iteration.answer(Answer::Leave { conn }));
         }
-        turn.answer(Answer::Decided { conn, cxid, outcome });
+        iteration.answer(Answer::Decided { conn, cxid, outcome });
         true
+    }
+
+    /// Returns the number of clients that this request of an operator asks to leave this server, if it does.
+    fn requested_rebalance(&self, tag: Tag) -> Option<usize> {
+        let (op, body) = self.submitted.request(tag).filter(|(op, _)| *op == OpCode::Reconfig.wire())?;
+        let Ok(Request::Reconfig(change)) = Request::decode(op, body) else { return None };
+        change.clients_to_move().map(usize::from)
     }
 }

@@ -1,73 +1,29 @@
-//! Drives the deletions that may take several transactions (`prepare/removal.rs`). An unfinished one is parked in front of the
-//! later requests of its session.
+//! Drives the deletions that may take several transactions (`prepare/removal.rs`). An unfinished one is parked in front
+//! of the later requests of its session.
 //!
-//! A session must not be resumed once it has lost a part of its ephemeral znodes, not even under another leader. So the first of
-//! its transactions marks it as closing in the replicated state: it moves the session to no owner, with a timeout of zero. A new
-//! leader continues the close; one of an older release lets the session expire at its next tick.
+//! A session must not be resumed once it has lost a part of its ephemeral znodes, not even under another leader. So the
+//! first of its transactions marks it as closing in the replicated state: it moves the session to no owner, with a
+//! timeout of zero. A new leader continues the close; one of an older release lets the session expire at its next tick.
 
-use super::leader::LeaderState;
-use super::parked::{Address, Task, Wait, Weight, address_of};
-use super::submitted::Decision;
-use super::{Replica, Turn};
-use crate::acl::Id;
+use super::Replica;
 use crate::error_code::ErrorCode;
 use crate::exchange::Outcome;
 use crate::frame::{FrameHeader, encode};
-use crate::ids::{Instant, SessionId, Tag};
+use crate::ids::{SessionId, Tag};
 use crate::jute::OpCode;
-use crate::prepare::{Prepare, Progress, Removal};
-use crate::tree::SessionEntry;
+use crate::prepare::{Prepare, Progress};
+use crate::replica::iteration::Iteration;
+use crate::replica::leader::{Closing, LeaderState, Removing, Task, Wait, address_of};
+use crate::replica::state::Decision;
 use crate::txn::{self, TxnType, v1};
-use std::sync::Arc;
-
-/// The end of a session that the session table has as closing.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Closing {
-    /// The client's request; [`Tag::NONE`] if none waits for the result.
-    pub(super) tag: Tag,
-    pub(super) cxid: i32,
-    pub(super) address: Address,
-    /// True once the mark is proposed.
-    pub(super) is_marked: bool,
-}
-
-impl Closing {
-    pub(super) const EXPIRY: Closing = Closing { tag: Tag::NONE, cxid: 0, address: None, is_marked: false };
-}
-
-/// A recursive delete, with its request.
-#[derive(Debug)]
-pub(super) struct Removing {
-    pub(super) tag: Tag,
-    pub(super) cxid: i32,
-    pub(super) attached: Tag,
-    pub(super) auth: Arc<[Id]>,
-    pub(super) removal: Removal,
-}
-
-/// Returns true if the session is marked as closing.
-pub(super) fn is_marked(session: &SessionEntry) -> bool {
-    session.timeout_ms == 0 && session.owner == Tag::NONE
-}
-
-impl LeaderState {
-    /// Tracks a session that is found in the tree with its full timeout, or continues its close.
-    pub(super) fn adopt(&mut self, now: Instant, id: SessionId, session: &SessionEntry) {
-        self.sessions.track(now, id, super::millis(session.timeout_ms), session.owner);
-        if is_marked(session) {
-            self.sessions.begin_close(id);
-            self.parked.push(id, || None, Task::Close(Closing { is_marked: true, ..Closing::EXPIRY }), Weight::Large);
-        }
-    }
-}
 
 impl Replica {
     /// Proposes the end of a session or, if it owns too many znodes, the next transaction towards it.
-    pub(super) fn propose_close(&mut self, turn: &Turn<'_>, id: SessionId, closing: Closing) {
-        let header = self.header(turn.wall, id, closing.cxid, closing.tag);
+    pub(super) fn propose_close(&mut self, iteration: &Iteration<'_>, id: SessionId, closing: Closing) {
+        let header = self.header(iteration.wall, id, closing.cxid, closing.tag);
         let (config, znodes) = (self.config.prepare, self.config.txn_znodes);
         let LeaderState { overlay, batch, parked, .. } = self.leader();
-        let prepare = Prepare::new(&config, &turn.tree, overlay, header).splitting_above(znodes);
+        let prepare = Prepare::new(&config, &iteration.tree, overlay, header).splitting_above(znodes);
         let progress = prepare.close_step(closing.is_marked, batch);
         if progress == Progress::Pending {
             let mark = FrameHeader { txn_type: TxnType::MoveSession as i32, cxid: 0, tag: Tag::NONE, ..header };
@@ -80,14 +36,19 @@ impl Replica {
     }
 
     /// Continues a parked close. Returns the decision on its request if it will not become a transaction.
-    pub(super) fn continue_close(&mut self, turn: &Turn<'_>, id: SessionId, closing: Closing) -> Option<Decision> {
+    pub(super) fn continue_close(
+        &mut self,
+        iteration: &Iteration<'_>,
+        id: SessionId,
+        closing: Closing,
+    ) -> Option<Decision> {
         let leader = self.leader();
         // A restore may have ended the session meanwhile.
         if leader.has_ended || !leader.sessions.is_closing(id) {
             return (closing.tag != Tag::NONE).then(|| self.decision(Outcome::Moved));
         }
-        if turn.can_write {
-            self.propose_close(turn, id, closing);
+        if iteration.can_write {
+            self.propose_close(iteration, id, closing);
         } else {
             leader.parked.pause(id, closing.address, Task::Close(closing), Wait::DiskSpace);
         }
@@ -97,14 +58,14 @@ impl Replica {
     /// Does the next step of a recursive delete, and parks it if more are needed.
     pub(super) fn propose_removal(
         &mut self,
-        turn: &Turn<'_>,
+        iteration: &Iteration<'_>,
         session: SessionId,
         mut removing: Box<Removing>,
     ) -> Result<(), Outcome> {
-        let header = self.header(turn.wall, session, removing.cxid, removing.tag);
+        let header = self.header(iteration.wall, session, removing.cxid, removing.tag);
         let (config, znodes) = (self.config.prepare, self.config.txn_znodes);
         let LeaderState { overlay, batch, .. } = self.leader();
-        let prepare = Prepare::new(&config, &turn.tree, overlay, header).splitting_above(znodes);
+        let prepare = Prepare::new(&config, &iteration.tree, overlay, header).splitting_above(znodes);
         let progress = prepare.remove(&mut removing.removal, &removing.auth, batch)?;
         if progress != Progress::Pending {
             self.zab.proposed_next(header.zxid);
@@ -119,15 +80,15 @@ impl Replica {
     /// Continues a parked recursive delete. Returns the decision if it is rejected.
     pub(super) fn continue_removal(
         &mut self,
-        turn: &Turn<'_>,
+        iteration: &Iteration<'_>,
         session: SessionId,
         removing: Box<Removing>,
     ) -> Option<Decision> {
-        let result = match self.check_session(turn, session, removing.attached, OpCode::RemoveRecursive.wire()) {
+        let result = match self.check_session(iteration, session, removing.attached, OpCode::RemoveRecursive.wire()) {
             _ if self.leader().has_ended => Err(Outcome::Moved),
             Err(outcome) => Err(outcome),
-            Ok(_) if !turn.can_write => Err(ErrorCode::SystemError.into()),
-            Ok(_) => self.propose_removal(turn, session, removing),
+            Ok(_) if !iteration.can_write => Err(ErrorCode::SystemError.into()),
+            Ok(_) => self.propose_removal(iteration, session, removing),
         };
         result.err().map(|outcome| self.decision(outcome))
     }

@@ -1,64 +1,153 @@
-//! Changes of the server's role. A role ends at once, but the next one begins only when everything committed before it is
-//! applied: a leader checks requests against the tree, and a follower must know which of its requests were executed.
+//! Changes of the server's role, and what becomes of its clients and their requests meanwhile.
+//!
+//! A request stays in `Submitted` on its client's server until it is answered. When the leader is lost:
+//!
+//! 1. The role ends at once ([`Replica::role_changed`]). A former leader drops all that it had not proposed. Clients
+//!    keep their connections and can read, and their new writes queue up.
+//! 2. The next role begins only when all that the new leader has committed is applied. A write that has survived in the
+//!    history is recognized there by its tag, and answered as usual (`apply.rs`). So it is not executed twice.
+//! 3. Every write that is still unanswered was lost, and is submitted to the new leader, in its old order
+//!    ([`Replica::begin_role`]). The client notices only the delay.
+//!
+//! A connection is closed instead, and its client must find out the outcome itself, if:
+//!
+//! - its request was in flight at two leaders that failed, and may be the cause ([`Replica::role_ended`]);
+//! - no leader is found in time, or its session could expire elsewhere first ([`Replica::hold_clients`]);
+//! - the new leader sends a snapshot, which has no tags;
+//! - a later write of it was committed, but the reason for rejecting this one was lost (`apply.rs`).
 
-use super::leader::LeaderState;
-use super::{Replica, Turn};
-use crate::exchange::Answer;
+use super::Replica;
+use crate::ids::{ServerId, SessionId, Zxid};
+use crate::replica::iteration::{Iteration, millis};
+use crate::replica::leader::{LeaderState, TreeReplacement, is_marked};
+use crate::replica::role::Role;
+use crate::tree::SessionEntry;
 use crate::zab::{LeaveLeader, RoleChange, RoleEnded, StepDown};
 
 impl Replica {
     /// Returns the role in which this server handles its clients.
     pub fn role(&self) -> RoleChange {
-        if self.next_role.is_some() { RoleChange::Looking } else { self.zab.role() }
+        if self.role.is_pending() { RoleChange::Looking } else { self.zab.role() }
     }
 
-    /// Counts a failure against the requests in flight, if the leader has crashed or hung. One that steps down by itself, for a
-    /// planned change or because of a disk, was not stopped by a request.
+    /// Counts a failure against the requests in flight, if the leader has crashed or hung. One that steps down by
+    /// itself, for a planned change or because of a disk, was not stopped by a request.
     pub(super) fn role_ended(&mut self, ended: &RoleEnded) {
         let failed = match ended {
             RoleEnded::Leading(why) => matches!(why, StepDown::QuorumLost | StepDown::Paused),
             RoleEnded::Following { why, .. } => matches!(why, LeaveLeader::LinkLost | LeaveLeader::Silent),
         };
-        if failed && !self.without_leader {
+        if failed && self.role.has_leader() {
             self.submitted.leader_failed();
         }
     }
 
+    /// Ends the present role, and notes the one that consensus has now.
     pub(super) fn role_changed(&mut self, role: RoleChange) {
         self.forwarded.clear();
-        (self.leader, self.without_leader) = (None, true);
-        self.next_role = (role != RoleChange::Looking).then_some((role, self.backlog.committed()));
+        let after = self.backlog.committed();
+        self.role = if role == RoleChange::Looking { Role::Leaderless } else { Role::Pending { role, after } };
     }
 
-    pub(super) fn begin_role(&mut self, turn: &mut Turn<'_>, role: RoleChange) {
+    pub(super) fn begin_role(&mut self, iteration: &mut Iteration<'_>, role: RoleChange) {
+        self.role = Role::Following;
         if matches!(role, RoleChange::Leading { .. }) {
             assert!(self.backlog.is_empty(), "a new leader has applied everything that it brings");
-            self.leader = Some(LeaderState::new(turn.now, &self.config, &turn.tree));
+            self.role = Role::Leading(Box::new(LeaderState::new(iteration.now, &self.config, &iteration.tree)));
         }
         // A server that was restarted while it received its first snapshot has passed over the members in that.
-        if self.membership.is_none() && role != RoleChange::Looking {
-            self.take_membership(turn);
+        if self.members.current().is_none() {
+            self.take_membership(iteration);
         }
-        if let Some(current) = &self.membership {
-            self.zab.set_voters(current.voters());
+        if let Some(voters) = self.members.voters() {
+            self.zab.set_voters(voters);
         }
-        self.tell_leader_addresses(role);
-        self.end_read_only(turn);
-        self.release(turn, None);
-        if self.may_have_old_leader(&turn.tree) {
-            // That leader would store other passwords than the clients have. They resume their local sessions, and try again.
+        self.send_addresses_to_leader(role);
+        self.local.end_read_only(iteration);
+        self.send_answers(iteration, None, false);
+        self.resubmit(iteration);
+        self.begin_local_sessions(iteration);
+    }
+
+    /// Makes the unanswered requests go to the new leader, or closes their connections.
+    fn resubmit(&mut self, iteration: &mut Iteration<'_>) {
+        if self.may_have_old_leader(&iteration.tree) {
+            // That leader would store other passwords than the clients have. They resume their local sessions, and try
+            // again.
             for (session, timeout_ms, password) in self.submitted.cancel_random_upgrades() {
-                self.upgrade_refused(turn, session, timeout_ms, password);
+                self.upgrade_refused(iteration, session, timeout_ms, password);
             }
         }
         for (conn, session) in self.submitted.start_over() {
-            let is_attached = self.attached.get(&session).is_some_and(|attached| attached.conn == conn);
-            if is_attached || self.local.as_ref().is_some_and(|local| local.owner(conn, session).is_some()) {
-                self.withdrawn.insert(conn);
+            if self.clients.conn_of(session) == Some(conn) || self.local.owner(conn, session).is_some() {
+                self.clients.withdraw(conn);
             }
-            turn.answer(Answer::Close { conn });
+            iteration.close([conn]);
         }
-        self.without_leader = false;
-        self.begin_local_sessions(turn);
+    }
+
+    /// Drops the requests of `peer` that this leader has not proposed, also one to replace the tree or to move the
+    /// leadership. That server submits them again, and none may be executed twice.
+    pub(super) fn forget_requests(&mut self, peer: ServerId) {
+        self.forwarded.retain(|(from, _)| *from != peer);
+        let Some(leader) = self.role.leader_mut() else { return };
+        if leader.leadership.take_if(|asked| asked.tag.server() == peer).is_some() {
+            self.zab.cancel_transfer();
+        }
+        leader.parked.forget(peer);
+        if matches!(&leader.replacement, TreeReplacement::Wanted(wanted) if wanted.tag.server() == peer) {
+            leader.replacement = TreeReplacement::None;
+        }
+    }
+
+    /// Keeps the clients of a server that has lost its leader, since a new one is found soon. If that takes too long,
+    /// it closes their connections: another server may have a leader. Clients that only want to read may be served all
+    /// the same.
+    ///
+    /// A server that does not keep up with its leader closes its clients' connections at once: they would read old
+    /// data. So does a leader that is to serve none.
+    pub(super) fn hold_clients(&mut self, iteration: &mut Iteration<'_>) {
+        let Some(waited) = self.leaderless.tick(iteration.now, self.role() != RoleChange::Looking) else {
+            if self.role.leads() {
+                self.leaderless.leader_seen(iteration.now);
+            }
+            if self.turns_clients_away() {
+                self.forget_clients(iteration);
+            }
+            return;
+        };
+        if waited >= self.config.hold_clients {
+            self.forget_clients(iteration);
+        }
+        self.release_short_sessions(iteration);
+        let has_copy = self.is_copying() && iteration.tree.last_zxid() != Zxid::ZERO;
+        let is_due = has_copy || self.config.read_only_after.is_some_and(|after| waited >= after);
+        // A server that is about to follow or to lead does not become read-only.
+        if is_due && !self.is_read_only() && self.zab.is_looking() && !self.snapshots.is_loading() {
+            self.begin_read_only(iteration);
+        }
+    }
+
+    /// Closes connections whose sessions the other servers may end soon: they may have a leader that hears nothing of
+    /// these sessions, and gives their locks to others. Clients ping after a third of their timeout, so the last ping
+    /// that reached the leader may be that much older than the last contact.
+    fn release_short_sessions(&mut self, iteration: &mut Iteration<'_>) {
+        let Some(silence) = self.leaderless.check_sessions(iteration.now) else { return };
+        // The connection of a marked session only waits for the reply to its close.
+        let is_short = |entry: &SessionEntry| !is_marked(entry) && silence >= millis(entry.timeout_ms) * 2 / 3;
+        let conns = self.clients.detach_if(|session: SessionId| iteration.tree.session(session).is_none_or(is_short));
+        iteration.close(conns);
+    }
+
+    /// Closes all connections that have a session or wait for one. Their clients must find out the outcome of their
+    /// last requests themselves.
+    pub(super) fn forget_clients(&mut self, iteration: &mut Iteration<'_>) {
+        let unanswered = self.submitted.take_all().into_iter();
+        iteration.close(unanswered.filter(|entry| entry.kind.wants_session()).map(|entry| entry.conn));
+        iteration.close(self.clients.detach_if(|_| true));
+        if let Some(table) = self.local.writable_mut() {
+            table.disconnect(iteration);
+        }
+        iteration.close(self.local.take_waiting().into_keys());
     }
 }

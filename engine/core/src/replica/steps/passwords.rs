@@ -1,28 +1,20 @@
-//! Chooses the passwords of new sessions. They are random, unless the session may reach a server that derives passwords from IDs:
+//! Chooses the passwords of new sessions. They are random, unless the session may reach a server that derives passwords
+//! from IDs:
 //!
 //! - ZooKeeper, after the rollback of a takeover. It stores no passwords.
-//! - A server of release 0.1 that opens or upgrades a local session, or that leads while one is upgraded. It accepts any stored
-//!   password, but knows no way to pass one to the leader.
+//! - A server of release 0.1 that opens or upgrades a local session, or that leads while one is upgraded. It accepts
+//!   any stored password, but knows no way to pass one to the leader.
 
 use super::Replica;
 use crate::ids::SessionId;
+use crate::replica::state::RequestedPassword;
 use crate::session::Password;
 use crate::takeover::is_successor_id;
 use crate::tree::Tree;
 
-/// The password that the client's server wants for a new global session.
-#[derive(Clone, Copy, Debug)]
-pub(super) enum RequestedPassword {
-    /// The server runs release 0.1, and may have given the client the derived password already.
-    Derived,
-    /// The leader chooses, and the client gets the password from the transaction.
-    Any,
-    /// The client has this one, from its local session.
-    Given(Password),
-}
-
 impl Replica {
-    /// Returns true if new sessions get ZooKeeper's passwords, because the ensemble comes from a takeover that is not finalized.
+    /// Returns true if new sessions get ZooKeeper's passwords, because the ensemble comes from a takeover that is not
+    /// finalized.
     pub fn derives_passwords(&self, tree: &Tree) -> bool {
         let took_over = is_successor_id(self.ensemble_id()) || self.config.took_over || self.config.copies;
         took_over && !tree.admissions().is_finalized()
@@ -30,7 +22,7 @@ impl Replica {
 
     /// Returns the password of a global session, or of one that only this server knows.
     pub fn session_password(&self, tree: &Tree, id: SessionId) -> Option<[u8; 16]> {
-        let local = || self.local_tables().find_map(|known| known.sessions.password(id));
+        let local = || self.local.tables().find_map(|table| table.password(id));
         tree.session(id).map(|entry| entry.passwd).or_else(|| local().map(|password| password.0))
     }
 
@@ -47,8 +39,8 @@ impl Replica {
         }
     }
 
-    /// Returns the password for the client of a local session, which it keeps when the session becomes global. A client that
-    /// resumes has a `current` one; clients adopt the password of every connect response.
+    /// Returns the password for the client of a local session, which it keeps when the session becomes global. A client
+    /// that resumes has a `current` one; clients adopt the password of every connect response.
     pub(super) fn local_password(&self, tree: &Tree, id: SessionId, current: Option<Password>) -> Password {
         if self.derives_passwords(tree) || self.may_have_old_leader(tree) {
             return Password::derived(id);

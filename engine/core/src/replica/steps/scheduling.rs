@@ -1,63 +1,25 @@
 //! Decides which requests the leader prepares in an iteration.
 //!
-//! Ordinary requests are prepared in the order of their arrival. Expensive ones have a budget of their own, and a window: only so
-//! much of their work may be proposed and not yet applied, because every later transaction waits for it. What exceeds either is
-//! parked, with the later requests of its session.
+//! Ordinary requests are prepared in the order of their arrival. Expensive ones have a budget of their own, and a
+//! window: only so much of their work may be proposed and not yet applied, because every later transaction waits for
+//! it. What exceeds either is parked, with the later requests of its session.
 
-use super::messages::ReplicaMessage;
-use super::parked::{Task, Weight, address_of};
-use super::submitted::{Decision, RequestKind, SubmittedRequest};
-use super::{Replica, Turn};
+use super::Replica;
 use crate::acl::Id;
 use crate::exchange::hash_of_path;
 use crate::ids::{ServerId, SessionId, Zxid};
 use crate::jute::OpCode;
+use crate::replica::iteration::Iteration;
+use crate::replica::leader::{Task, Weight, address_of};
+use crate::replica::state::{Decision, ReplicaMessage, RequestKind, SubmittedRequest};
 use crate::tree::{GROUP, NodeLocation};
-use crate::work::{self, Budget, Cause, Work};
-use std::collections::VecDeque;
+use crate::work::{self, Cause, Work};
 use std::sync::Arc;
 
 /// Longest body of an ordinary request, in bytes.
 const ORDINARY_BYTES: usize = 4096;
 /// Most ephemeral znodes of a session whose close is an ordinary request, and most identities of its client.
 const ORDINARY_COUNT: usize = 16;
-
-/// Budgets of the stages of one step. Each stage has its own, so that none can starve another.
-#[derive(Debug)]
-pub(super) struct Stages {
-    pub(super) apply: Budget,
-    /// Preparing ordinary requests, and parking others.
-    pub(super) ordinary: Budget,
-    pub(super) expensive: Budget,
-    /// Finding expired sessions, and reaping.
-    pub(super) timers: Budget,
-}
-
-impl Stages {
-    pub(super) fn new(budget: Work) -> Stages {
-        let part = |divisor: Work| Budget::new(budget.div_ceil(divisor).max(1));
-        Stages { apply: part(1), ordinary: part(1), expensive: part(2), timers: part(4) }
-    }
-
-    pub(super) fn spent(&self) -> Work {
-        self.apply.spent() + self.ordinary.spent() + self.expensive.spent() + self.timers.spent()
-    }
-}
-
-/// Expensive transactions that are proposed and not applied yet.
-#[derive(Debug, Default)]
-pub(super) struct Window {
-    transactions: VecDeque<(Zxid, Work)>,
-    work: Work,
-}
-
-impl Window {
-    pub(super) fn applied(&mut self, zxid: Zxid) {
-        while let Some((_, work)) = self.transactions.pop_front_if(|(proposed, _)| *proposed <= zxid) {
-            self.work -= work;
-        }
-    }
-}
 
 /// Returns true if a request that begins with a path may set a quota, which counts a subtree.
 fn sets_quota(body: &[u8]) -> bool {
@@ -78,10 +40,10 @@ fn name_of(kind: &RequestKind<&[u8]>) -> &'static str {
 impl Replica {
     /// Returns true if another step has work to do at once, without new input.
     pub fn is_due(&self) -> bool {
-        if self.halted {
+        if self.is_halted {
             return false;
         }
-        let prepares = self.leader.as_ref().is_some_and(|leader| {
+        let prepares = self.role.leader().is_some_and(|leader| {
             let waits = !self.forwarded.is_empty() || self.submitted.has_more() || leader.parked.has_unblocked();
             (waits || leader.parked.is_ready() && self.window_is_open()) && self.can_prepare()
         });
@@ -90,36 +52,36 @@ impl Replica {
 
     /// Returns false while nothing can be proposed, or while applying must catch up.
     pub(super) fn can_prepare(&self) -> bool {
-        self.can_propose() && !self.backlog.holds_back_proposals(self.turned)
+        self.can_propose() && !self.backlog.holds_back_proposals(self.last_iteration_at)
     }
 
     /// Prepares new requests. This server's clients get half of the budget if they need it.
-    pub(super) fn prepare_new(&mut self, turn: &Turn<'_>) {
-        if self.leader.is_some() && self.can_prepare() {
-            self.prepare_unblocked(turn);
-            self.prepare_forwarded(turn, self.stages.ordinary.left().div_ceil(2));
-            self.prepare_own(turn);
-            self.prepare_forwarded(turn, 0);
+    pub(super) fn prepare_new(&mut self, iteration: &Iteration<'_>) {
+        if self.role.leads() && self.can_prepare() {
+            self.prepare_unblocked(iteration);
+            self.prepare_forwarded(iteration, self.budgets.ordinary.left().div_ceil(2));
+            self.prepare_own(iteration);
+            self.prepare_forwarded(iteration, 0);
         }
     }
 
-    /// Prepares the ordinary requests that have waited behind an expensive one. In the window, each of them could wait for a
-    /// commit, and a client that pipelines would never leave its queue. They go before new requests, or an abandoned attempt to
-    /// resume a session could take it away from a later one.
-    fn prepare_unblocked(&mut self, turn: &Turn<'_>) {
-        while !self.stages.ordinary.is_exhausted() && self.can_propose() {
+    /// Prepares the ordinary requests that have waited behind an expensive one. In the window, each of them could wait
+    /// for a commit, and a client that pipelines would never leave its queue. They go before new requests, or an
+    /// abandoned attempt to resume a session could take it away from a later one.
+    fn prepare_unblocked(&mut self, iteration: &Iteration<'_>) {
+        while !self.budgets.ordinary.is_exhausted() && self.can_propose() {
             let Some((session, task)) = self.leader().parked.pop_unblocked() else { return };
-            let work = self.serve(turn, session, task);
-            self.stages.ordinary.charge(work);
+            let work = self.serve(iteration, session, task);
+            self.budgets.ordinary.charge(work);
             self.leader().parked.served(session, 0);
         }
     }
 
-    fn prepare_own(&mut self, turn: &Turn<'_>) {
+    fn prepare_own(&mut self, iteration: &Iteration<'_>) {
         // The queue lends the requests while they are prepared.
         let mut submitted = core::mem::take(&mut self.submitted);
         for number in 0.. {
-            if self.stages.ordinary.is_exhausted() || !self.can_propose() {
+            if self.budgets.ordinary.is_exhausted() || !self.can_propose() {
                 break;
             }
             if number % GROUP == 0 {
@@ -127,11 +89,11 @@ impl Replica {
                     request.path_hash = request.path_hash.or_else(|| hash_of_path(request.op, &request.body));
                     request.path_hash
                 });
-                turn.tree.prefetch(hashes.map(NodeLocation::of), false);
+                iteration.tree.prefetch(hashes.map(NodeLocation::of), false);
             }
             let Some(request) = submitted.hand_over() else { break };
             let tag = request.tag;
-            if let Some(decision) = self.admit(turn, request) {
+            if let Some(decision) = self.admit(iteration, request) {
                 submitted.decide(tag, decision);
             }
         }
@@ -139,20 +101,21 @@ impl Replica {
     }
 
     /// Prepares the requests of other servers' clients, until only `reserve` is left of the budget.
-    fn prepare_forwarded(&mut self, turn: &Turn<'_>, reserve: Work) {
-        while self.stages.ordinary.left() > reserve && self.can_propose() {
+    fn prepare_forwarded(&mut self, iteration: &Iteration<'_>, reserve: Work) {
+        while self.budgets.ordinary.left() > reserve && self.can_propose() {
             let Some((from, message)) = self.forwarded.pop_front() else { break };
-            if let Some(rest) = self.prepare_message(turn, from, message, reserve) {
+            if let Some(rest) = self.prepare_message(iteration, from, message, reserve) {
                 self.forwarded.push_front((from, rest));
             }
         }
     }
 
-    /// Prepares the requests of one message. Returns the rest of the message if the budget is used up or nothing more can be
-    /// proposed: either the epoch has no zxid left, and the rest will be submitted again, or the tree must be replaced first.
+    /// Prepares the requests of one message. Returns the rest of the message if the budget is used up or nothing more
+    /// can be proposed: either the epoch has no zxid left, and the rest will be submitted again, or the tree must be
+    /// replaced first.
     fn prepare_message(
         &mut self,
-        turn: &Turn<'_>,
+        iteration: &Iteration<'_>,
         from: ServerId,
         mut message: ReplicaMessage,
         reserve: Work,
@@ -162,7 +125,7 @@ impl Replica {
         let (bodies, mut done, mut begin) = (message.bodies.joined(), 0, 0);
         let mut hashes = [None; GROUP];
         for forwarded in &message.requests {
-            if self.stages.ordinary.left() <= reserve || !self.can_propose() {
+            if self.budgets.ordinary.left() <= reserve || !self.can_propose() {
                 message.requests.drain(..done);
                 message.bodies = bodies.slice(begin..bodies.len()).into();
                 return Some(message);
@@ -173,7 +136,7 @@ impl Replica {
                     let request = message.requests.get(done + ahead)?;
                     request.path_hash(rest.split_off(..request.byte_count())?)
                 });
-                turn.tree.prefetch(hashes.into_iter().flatten().map(NodeLocation::of), false);
+                iteration.tree.prefetch(hashes.into_iter().flatten().map(NodeLocation::of), false);
             }
             let path_hash = hashes[done % GROUP];
             let bytes = bodies[begin..].get(..forwarded.byte_count())?;
@@ -183,7 +146,7 @@ impl Replica {
                 forwarded.request(bytes, &identities, path_hash).filter(|request| request.tag.server() == from);
             let Some(request) = request else { continue };
             let tag = request.tag;
-            if let Some(decision) = self.admit(turn, request) {
+            if let Some(decision) = self.admit(iteration, request) {
                 self.leader().write_decision(from, tag, &decision);
             }
         }
@@ -191,8 +154,8 @@ impl Replica {
     }
 
     /// Prepares a new request, or parks it. Returns the decision if it is rejected now.
-    fn admit(&mut self, turn: &Turn<'_>, request: SubmittedRequest<&[u8]>) -> Option<Decision> {
-        let (session, weight) = (request.session, self.weight(turn, &request));
+    fn admit(&mut self, iteration: &Iteration<'_>, request: SubmittedRequest<&[u8]>) -> Option<Decision> {
+        let (session, weight) = (request.session, self.weight(iteration, &request));
         let leader = self.leader();
         // The former leader had begun this close.
         if let RequestKind::Request(write) = &request.kind
@@ -201,8 +164,8 @@ impl Replica {
         {
             return None;
         }
-        // A client that reconnects does not wait for the requests of its former connection, which are rejected after that. It
-        // does wait for the end of its session, so that it finds the ephemeral znodes gone.
+        // A client that reconnects does not wait for the requests of its former connection, which are rejected after
+        // that. It does wait for the end of its session, so that it finds the ephemeral znodes gone.
         let reconnects = || {
             matches!(request.kind, RequestKind::Resume { .. })
                 && leader.sessions.knows(session)
@@ -210,21 +173,21 @@ impl Replica {
         };
         let is_next = !leader.parked.holds(session) || reconnects();
         if is_next && weight == Weight::Ordinary {
-            let (decision, work) = self.run(turn, request);
-            self.stages.ordinary.charge(work);
+            let (decision, work) = self.run(iteration, request);
+            self.budgets.ordinary.charge(work);
             return decision;
         }
-        if leader.parked.is_empty() && self.has_room() {
+        if leader.parked.is_empty() && self.may_run_expensive() {
             let before = self.proposed();
-            let (decision, work) = self.run(turn, request);
+            let (decision, work) = self.run(iteration, request);
             self.charge_expensive(before, work);
             return decision;
         }
-        self.park(turn, request, weight);
+        self.park(iteration, request, weight);
         None
     }
 
-    fn weight(&mut self, turn: &Turn<'_>, request: &SubmittedRequest<&[u8]>) -> Weight {
+    fn weight(&mut self, iteration: &Iteration<'_>, request: &SubmittedRequest<&[u8]>) -> Weight {
         let RequestKind::Request(write) = &request.kind else { return Weight::Ordinary };
         if write.body.len() > ORDINARY_BYTES || write.auth.len() > ORDINARY_COUNT {
             Weight::Large
@@ -233,7 +196,7 @@ impl Replica {
             || sets_quota(write.body)
         {
             Weight::Unknown
-        } else if write.op == OpCode::CloseSession.wire() && self.owns_many(turn, request.session) {
+        } else if write.op == OpCode::CloseSession.wire() && self.owns_many(iteration, request.session) {
             Weight::Large
         } else {
             Weight::Ordinary
@@ -241,11 +204,11 @@ impl Replica {
     }
 
     /// Returns true if closing the session is expensive.
-    pub(super) fn owns_many(&mut self, turn: &Turn<'_>, session: SessionId) -> bool {
-        turn.tree.count_owned(session) + self.leader().overlay.owned_by(session).len() > ORDINARY_COUNT
+    pub(super) fn owns_many(&mut self, iteration: &Iteration<'_>, session: SessionId) -> bool {
+        iteration.tree.count_owned(session) + self.leader().overlay.owned_by(session).len() > ORDINARY_COUNT
     }
 
-    fn park(&mut self, turn: &Turn<'_>, request: SubmittedRequest<&[u8]>, mut weight: Weight) {
+    fn park(&mut self, iteration: &Iteration<'_>, request: SubmittedRequest<&[u8]>, mut weight: Weight) {
         let SubmittedRequest { tag, session, kind } = request;
         // The requests before a close may give the session many ephemeral znodes.
         if weight == Weight::Ordinary
@@ -255,66 +218,71 @@ impl Replica {
         }
         let is_own = tag.server() == self.config.id;
         let copied = kind.bytes().filter(|_| !is_own).map_or(0, |bytes| bytes.len());
-        self.stages.ordinary.charge(work::EVENT + work::bytes(copied));
+        self.budgets.ordinary.charge(work::EVENT + work::bytes(copied));
         let task = if is_own { Task::Own(tag) } else { Task::Forwarded(tag, kind.clone().map(Box::from)) };
         let address = || if let RequestKind::Request(request) = &kind { address_of(&request.auth) } else { None };
         let leader = self.leader();
-        leader.sessions.touch(turn.now, session);
+        leader.sessions.touch(iteration.now, session);
         leader.parked.push(session, address, task, weight);
     }
 
     /// Runs parked tasks, as far as the budget and the window permit.
-    pub(super) fn serve_parked(&mut self, turn: &Turn<'_>) {
-        while self.wake_parked(turn) && self.has_room() && self.can_prepare() {
+    pub(super) fn serve_parked(&mut self, iteration: &Iteration<'_>) {
+        while self.wake_parked(iteration) && self.may_run_expensive() && self.can_prepare() {
             let Some((session, task)) = self.leader().parked.pop() else { return };
             let before = self.proposed();
-            let work = self.serve(turn, session, task);
+            let work = self.serve(iteration, session, task);
             self.charge_expensive(before, work);
             self.leader().parked.served(session, work);
         }
     }
 
     /// Continues paused tasks whose conditions hold. Returns true if a task can be served.
-    pub(super) fn wake_parked(&mut self, turn: &Turn<'_>) -> bool {
-        let Some(leader) = self.leader.as_mut().filter(|leader| !leader.parked.is_empty()) else { return false };
-        leader.parked.wake(turn.tree.last_zxid(), turn.can_write);
+    pub(super) fn wake_parked(&mut self, iteration: &Iteration<'_>) -> bool {
+        let Some(leader) = self.role.leader_mut().filter(|leader| !leader.parked.is_empty()) else { return false };
+        leader.parked.wake(iteration.tree.last_zxid(), iteration.can_write);
         leader.parked.is_ready()
     }
 
-    fn serve(&mut self, turn: &Turn<'_>, session: SessionId, task: Task) -> Work {
+    fn serve(&mut self, iteration: &Iteration<'_>, session: SessionId, task: Task) -> Work {
         let (tag, (decision, work)) = match task {
             Task::Own(tag) => {
                 let submitted = core::mem::take(&mut self.submitted);
-                let result = submitted.handed(tag).map(|request| self.run(turn, request));
+                let result = submitted.handed(tag).map(|request| self.run(iteration, request));
                 self.submitted = submitted;
                 (tag, result.unwrap_or((None, work::EVENT)))
             }
             Task::Forwarded(tag, kind) => {
                 let bytes = kind.bytes().map_or(&[][..], |bytes| bytes);
-                (tag, self.run(turn, SubmittedRequest { tag, session, kind: kind.with(bytes) }))
+                (tag, self.run(iteration, SubmittedRequest { tag, session, kind: kind.with(bytes) }))
             }
             Task::Close(closing) => {
                 let tag = closing.tag;
-                (tag, self.measure(session, "session close", 0, |this| this.continue_close(turn, session, closing)))
+                (
+                    tag,
+                    self.measure(session, "session close", 0, |this| this.continue_close(iteration, session, closing)),
+                )
             }
             Task::Remove(removing) => {
                 let tag = removing.tag;
                 (
                     tag,
-                    self.measure(session, "recursive delete", 0, |this| this.continue_removal(turn, session, removing)),
+                    self.measure(session, "recursive delete", 0, |this| {
+                        this.continue_removal(iteration, session, removing)
+                    }),
                 )
             }
         };
         if let Some(decision) = decision {
-            self.tell(tag, decision);
+            self.pass_on_decision(tag, decision);
         }
         work
     }
 
     /// Prepares a request. Returns the decision if it is rejected, and the work.
-    fn run(&mut self, turn: &Turn<'_>, request: SubmittedRequest<&[u8]>) -> (Option<Decision>, Work) {
+    fn run(&mut self, iteration: &Iteration<'_>, request: SubmittedRequest<&[u8]>) -> (Option<Decision>, Work) {
         let bytes = request.kind.bytes().map_or(0, |bytes| bytes.len());
-        self.measure(request.session, name_of(&request.kind), bytes, |this| this.prepare(turn, request))
+        self.measure(request.session, name_of(&request.kind), bytes, |this| this.prepare(iteration, request))
     }
 
     /// Runs `prepare`, which reads `bytes` of a request, and returns its result and its work.
@@ -327,27 +295,25 @@ impl Replica {
     ) -> (T, Work) {
         let result = prepare(self);
         let work = work::CHANGE / 2 + work::bytes(bytes) + self.leader().overlay.take_work();
-        self.budget.blame(work, || Cause { what, peer: None, session, work });
+        self.budgets.total.blame(work, || Cause { what, peer: None, session, work });
         self.seal_if_large();
         (result, work)
     }
 
     /// Charges expensive work. If it has led to a proposal after `before`, applying that will cost about as much.
     fn charge_expensive(&mut self, before: Zxid, work: Work) {
-        self.stages.expensive.charge(work);
+        self.budgets.expensive.charge(work);
         let proposed = self.proposed();
         if proposed != before {
-            let window = &mut self.leader().window;
-            window.transactions.push_back((proposed, work));
-            window.work += work;
+            self.leader().window.proposed(proposed, work);
         }
     }
 
-    fn has_room(&self) -> bool {
-        !self.stages.expensive.is_exhausted() && self.window_is_open()
+    fn may_run_expensive(&self) -> bool {
+        !self.budgets.expensive.is_exhausted() && self.window_is_open()
     }
 
     fn window_is_open(&self) -> bool {
-        self.leader.as_ref().is_some_and(|leader| leader.window.work <= self.config.work_budget)
+        self.role.leader().is_some_and(|leader| leader.window.work() <= self.config.work_budget)
     }
 }

@@ -1,10 +1,16 @@
-//! The state of a replica, as the driver and operators see it.
+//! What the driver and operators ask a replica, and what it passes on to consensus for the transfer of snapshots.
 
 use super::Replica;
 use crate::ids::{Epoch, Instant, ServerId, SessionId, Zxid};
+use crate::listing::Slice;
+use crate::replica::state::{CopyReport, ReplicaMeasures};
+use crate::session::SessionTable;
 use crate::tree::Tree;
 use crate::voters::VoterSet;
-use crate::zab::{LeaderChange, LearnerStatus, RoleChange};
+use crate::work::Budget;
+#[cfg(doc)]
+use crate::zab::Zab;
+use crate::zab::{LeaderChange, LearnerStatus, RoleChange, SnapshotChunk, StateHead};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ReplicaStatus {
@@ -31,6 +37,26 @@ pub struct ReplicaStatus {
     pub has_ended: bool,
 }
 
+/// A session with the time at which it expires unless its client is heard from.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct ListedDeadline {
+    pub session: SessionId,
+    pub expires: Instant,
+    /// True if only this server knows the session.
+    pub local: bool,
+}
+
+/// Position in a listing of deadlines.
+#[derive(Clone, Copy, Debug)]
+pub struct DeadlineCursor {
+    table: usize,
+    next: (u64, SessionId),
+}
+
+impl DeadlineCursor {
+    pub const START: DeadlineCursor = DeadlineCursor { table: 0, next: (0, SessionId(i64::MIN)) };
+}
+
 impl Replica {
     /// Explains to operators why this server does not serve.
     pub fn why_no_leader(&self) -> String {
@@ -39,10 +65,10 @@ impl Replica {
 
     /// As [`Replica::why_no_leader`]; `contradictions` are known obstacles to links between the servers.
     pub fn explain_no_leader(&self, contradictions: &[String]) -> String {
-        if self.has_ended {
+        if self.is_handed_back {
             return "this data was handed back to a ZooKeeper ensemble (takeover back): stop this server".to_owned();
         }
-        if self.leader.is_some() && !self.config.leader_serves {
+        if self.role.leads() && !self.config.leader_serves {
             return "this server leads, and leaderServes=no sends clients to the other servers".to_owned();
         }
         if self.is_copying() {
@@ -57,27 +83,22 @@ impl Replica {
     /// clients until that is over.
     pub fn is_lagging(&self) -> bool {
         let follows = || matches!(self.role(), RoleChange::Following { .. });
-        self.zab.is_lagging() || self.backlog.is_stale(self.turned) && follows()
+        self.zab.is_lagging() || self.backlog.is_stale(self.last_iteration_at) && follows()
     }
 
     /// Returns true if clients must go to other servers although there is a leader.
     pub(super) fn turns_clients_away(&self) -> bool {
-        self.has_ended || self.is_lagging() || self.leader.is_some() && !self.config.leader_serves
+        self.is_handed_back || self.is_lagging() || self.role.leads() && !self.config.leader_serves
     }
 
     /// Returns true if the leader can order the requests of ClickHouse Keeper's dialect.
-    pub fn leader_knows_keeper(&self) -> bool {
+    pub fn leader_knows_clickhouse(&self) -> bool {
         self.zab.leader_knows_clickhouse()
-    }
-
-    /// Checks the [invariants of consensus](crate::zab::Zab::invariants).
-    pub fn invariants(&self) -> Result<(), crate::zab::Violation> {
-        self.zab.invariants()
     }
 
     /// Returns true if this server accepts read-only clients, since it has found no leader.
     pub fn is_read_only(&self) -> bool {
-        self.read_only.is_some()
+        self.local.read_only().is_some()
     }
 
     /// Returns the voters by whose quorum this server leads or looks for a leader.
@@ -87,7 +108,7 @@ impl Replica {
 
     /// Returns the server that sends this one the transactions, if it follows.
     pub fn source(&self) -> Option<ServerId> {
-        self.zab.source().filter(|_| self.next_role.is_none())
+        self.zab.source().filter(|_| !self.role.is_pending())
     }
 
     pub fn leader_change(&self) -> Option<LeaderChange> {
@@ -109,9 +130,9 @@ impl Replica {
             proposed: self.zab.last(),
             outstanding: self.submitted.len(),
             sessions: tree.session_count(),
-            local_sessions: self.local_tables().map(|known| known.sessions.len()).sum(),
-            log_room: self.log_room,
-            has_ended: self.has_ended,
+            local_sessions: self.local.tables().map(SessionTable::len).sum(),
+            log_room: self.has_log_space,
+            has_ended: self.is_handed_back,
         }
     }
 
@@ -120,13 +141,109 @@ impl Replica {
         self.submitted.is_empty() && self.backlog.is_empty()
     }
 
-    /// Returns the sessions by the time at which they would expire, for the `dump` command; only the leader knows them.
-    pub fn session_buckets(&self) -> impl Iterator<Item = (Instant, Vec<SessionId>)> + '_ {
-        self.leader.iter().flat_map(|leader| leader.sessions.buckets())
-    }
-
     /// Returns the servers that follow this one, while it leads.
     pub fn learners(&self) -> Vec<LearnerStatus> {
         self.zab.learners()
+    }
+
+    pub fn measures(&self) -> &ReplicaMeasures {
+        &self.measures
+    }
+
+    /// Returns the work of the last step.
+    pub fn budget(&self) -> &Budget {
+        &self.budgets.total
+    }
+
+    pub fn reset_measures(&mut self) {
+        self.measures = ReplicaMeasures::default();
+    }
+
+    /// Returns true if this server opens local sessions while it has a leader.
+    pub fn has_local_sessions(&self) -> bool {
+        self.config.local_sessions
+    }
+
+    /// Lists the deadlines of global sessions, which only the leader knows, and of local ones. A session whose deadline
+    /// is extended during the listing can appear again.
+    pub fn list_deadlines(&self, from: DeadlineCursor, budget: &mut Budget) -> Slice<ListedDeadline, DeadlineCursor> {
+        let global = self.role.leader().into_iter().map(|leader| (0, &leader.sessions));
+        let local = (1..).zip(self.local.tables());
+        let tables = global.chain(local).filter(|(table, _)| *table >= from.table);
+        let deadlines = tables.flat_map(|(table, sessions): (usize, &SessionTable)| {
+            let first = if table == from.table { from.next } else { DeadlineCursor::START.next };
+            sessions.deadlines_from(first).map(move |deadline| (table, deadline))
+        });
+        Slice::take(
+            deadlines,
+            budget,
+            |(table, (bucket, _, session))| DeadlineCursor { table, next: (bucket, session) },
+            |(table, (_, expires, session))| (Some(ListedDeadline { session, expires, local: table > 0 }), 0),
+        )
+    }
+
+    /// Returns true if this server copies a ZooKeeper ensemble, and takes no part in its own yet.
+    pub fn is_copying(&self) -> bool {
+        self.zab.copy_status().is_some()
+    }
+
+    /// Returns ZooKeeper's digest of the copy.
+    pub fn copy_digest(&self) -> Option<u64> {
+        self.comparison.digest()
+    }
+
+    /// Returns the ID of the ensemble that this server's data belongs to; 0 for none.
+    pub fn ensemble_id(&self) -> u64 {
+        self.zab.epochs().ensemble
+    }
+
+    /// Returns true once the data was handed back to ZooKeeper.
+    pub fn has_ended(&self) -> bool {
+        self.is_handed_back
+    }
+
+    /// Returns the progress of the copy; `None` if this server copies nothing, or no longer.
+    pub fn copy_report(&self, tree: &Tree) -> Option<CopyReport> {
+        Some(self.comparison.report(self.zab.copy_status()?, tree.last_zxid()))
+    }
+
+    /// Begins to send a snapshot to `learner`. Returns false if the learner does not wait for one.
+    pub fn begin_snapshot_transfer(&mut self, learner: ServerId, head: StateHead) -> bool {
+        self.zab.begin_snapshot_transfer(learner, head)
+    }
+
+    /// Returns the number of bytes of the state that may be sent to `learner` now; `None` if it takes none any more.
+    pub fn snapshot_window(&self, learner: ServerId) -> Option<u64> {
+        self.zab.snapshot_window(learner)
+    }
+
+    /// Sends the next chunk of the state with the next step.
+    pub fn send_snapshot_chunk(&mut self, learner: ServerId, chunk: SnapshotChunk) {
+        self.zab.send_snapshot_chunk(learner, chunk);
+    }
+
+    /// See [`Zab::takes_files`].
+    pub fn takes_files(&self, learner: ServerId) -> bool {
+        self.zab.takes_files(learner)
+    }
+
+    /// See [`Zab::log_needed_after`].
+    pub fn log_needed_after(&self) -> impl Iterator<Item = Zxid> {
+        self.zab.log_needed_after()
+    }
+
+    /// See [`Zab::is_installing`].
+    pub fn is_installing(&self) -> bool {
+        self.zab.is_installing()
+    }
+
+    /// See [`Zab::is_catching_up`].
+    pub fn is_catching_up(&self) -> bool {
+        self.zab.is_catching_up()
+    }
+
+    /// Returns true while the tree that is lent only stands in for one that is being loaded.
+    pub fn is_loading(&self) -> bool {
+        self.snapshots.is_loading()
     }
 }

@@ -22,12 +22,12 @@ mod health;
 mod phase;
 mod replication;
 
-use super::invariants::{Violation, require};
 use super::learner_sync::LeaderEpoch;
 use super::observer_master::ObserverMaster;
 use super::{LeaveLeader, Message, Output, Shared};
 use crate::defect::inject_bug;
 use crate::ids::{Epoch, ServerId, Zxid};
+use crate::invariant::{Violation, require};
 use health::Health;
 use phase::Phase;
 

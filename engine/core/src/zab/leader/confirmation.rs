@@ -7,7 +7,7 @@ use super::Leading;
 use super::learner::Kind;
 use crate::defect::inject_bug;
 use crate::ids::{Epoch, ServerId};
-use crate::zab::invariants::{Violation, require};
+use crate::invariant::{Violation, require};
 use crate::zab::learner_sync::LearnerSync;
 use crate::zab::{Message, Output, Shared};
 use core::ops::RangeInclusive;

@@ -4,9 +4,9 @@ use super::confirmation::LearnerRounds;
 use super::{Leading, Phase};
 use crate::defect::inject_bug;
 use crate::ids::{Epoch, Instant, ServerId, Zxid};
+use crate::invariant::{Violation, require};
 use crate::shared_bytes::Payload;
 use crate::zab::election::Electorate;
-use crate::zab::invariants::{Violation, require};
 use crate::zab::learner_sync::LearnerSync;
 use crate::zab::{Effect, Message, Notice, Output, Shared, StepDown, VotingRights, Zab};
 

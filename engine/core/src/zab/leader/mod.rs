@@ -27,11 +27,11 @@ pub use learner::LearnerStatus;
 pub use transfer::NoSuccessor;
 
 use super::election::Electorate;
-use super::invariants::{Violation, require};
 use super::learner_sync::LeaderEpoch;
 use super::{Message, Output, Quorum, Shared, StepDown};
 use crate::defect::inject_bug;
 use crate::ids::{Epoch, ServerId, Zxid};
+use crate::invariant::{Violation, require};
 use confirmation::Rounds;
 use health::Health;
 use learner::Learner;

@@ -26,7 +26,7 @@ impl Worker {
             audit.set_headroom(headroom);
         }
         if let Some(replica) = event_loop.replica() {
-            self.live.set_leader_knows_clickhouse(replica.io.replica.leader_knows_keeper());
+            self.live.set_leader_knows_clickhouse(replica.io.replica.leader_knows_clickhouse());
             let is_unused = self.status.takeover.as_ref().is_some_and(|takeover| takeover.is_unused());
             let replica = &replica.io.replica;
             self.status.shared_ports.set_ours(!(replica.is_copying() || replica.has_ended() || is_unused));
@@ -39,11 +39,11 @@ impl Worker {
                 frontend.set_memory_short(short);
             }
             if let Some(knows) = self.live.leader_knows_clickhouse_changed() {
-                frontend.set_leader_knows_keeper(knows);
+                frontend.set_leader_knows_clickhouse(knows);
             }
             self.warnings.tell(now, frontend.limit_counts());
             self.login_failures.borrow_mut().tell(now, frontend.take_auth_failures());
-            for client in frontend.take_confused() {
+            for client in frontend.take_mismatched() {
                 error!(%client, "internal error: a response did not match the client's request; closed the \
                                           connection. Please report this bug");
             }

@@ -1,0 +1,54 @@
+//! Estimates whether a write makes the tree larger. Under memory pressure, such writes are rejected.
+
+use crate::acl::{Acl, Checker, Id, allows, perms};
+use crate::jute::{AclItem, AclList, MultiOp, OpCode, Request, SetData};
+use crate::tree::Tree;
+
+/// Returns true if a write would make the tree larger, as far as this server's copy shows. A client that may not write
+/// a znode is rejected for that reason, and learns nothing about the length of data that it may not read.
+pub fn grows_tree(op: i32, body: &[u8], auth: &[Id], skip_acl: bool, tree: &Tree) -> bool {
+    let mut checker = Checker::new(auth);
+    let mut longer = |set: &SetData<'_>| {
+        let Some(node) = tree.get(&set.path) else { return set.data.is_some_and(|data| !data.is_empty()) };
+        let mut may = |perm| skip_acl || checker.allows(node.acl(), perm);
+        let before = if may(perms::READ) { node.data().map_or(0, <[u8]>::len) } else { 0 };
+        may(perms::WRITE) && set.data.map_or(0, <[u8]>::len) > before
+    };
+    let longer_acl = |path: &str, acl: &AclList<'_>| {
+        let before = tree.get(path).and_then(|node| node.acl().clone());
+        let may = skip_acl || allows(&before, perms::ADMIN, auth);
+        let bytes = |entry: &Acl| acl_entry_bytes(&entry.scheme, &entry.id);
+        may && acl_bytes(acl, auth) > before.map_or(0, |entries| entries.iter().map(bytes).sum())
+    };
+    match Request::decode(op, body) {
+        Ok(Request::SetAcl { path, acl: Some(acl), .. }) => longer_acl(&path, &acl),
+        Ok(Request::Create(create)) => {
+            let exists = create.path.as_deref().is_some_and(|path| tree.get(path).is_some());
+            create.op != OpCode::CreateIfNotExists || !exists
+        }
+        Ok(Request::SetData(set)) => longer(&set),
+        Ok(Request::Multi(ops)) => ops.iter().any(|op| match op {
+            MultiOp::Create(_) => true,
+            MultiOp::SetData(set) => longer(&set),
+            _ => false,
+        }),
+        _ => false,
+    }
+}
+
+/// Returns the approximate memory of an ACL once it is stored. The open ACL takes none, so it can always be set.
+fn acl_bytes(acl: &AclList<'_>, identities: &[Id]) -> usize {
+    // The scheme `auth` stands for each identity of the client but its address.
+    let proved = identities.iter().filter(|who| &*who.scheme != "ip");
+    let expanded: usize = proved.map(|who| acl_entry_bytes(&who.scheme, &who.id)).sum();
+    let bytes = |entry: AclItem<'_>| match (entry.scheme.as_deref(), entry.id.as_deref()) {
+        (Some("world"), Some("anyone")) if entry.perms == perms::ALL && acl.len() == 1 => 0,
+        (Some("auth"), _) => expanded,
+        (scheme, id) => acl_entry_bytes(scheme.unwrap_or_default(), id.unwrap_or_default()),
+    };
+    acl.iter().map(bytes).sum()
+}
+
+fn acl_entry_bytes(scheme: &str, id: &str) -> usize {
+    size_of::<Acl>() + scheme.len() + id.len()
+}

@@ -1,0 +1,105 @@
+//! The memory that a frontend's clients may occupy, as the driver has last measured it.
+
+use crate::jute::{Item, MultiOp, OpCode, Request};
+use crate::memory::Budgets;
+use crate::watch::{WATCH_BYTES, WatchTable};
+
+/// Memory for events and long reads, however short the longest reply is.
+const MIN_BUFFERS: usize = 16 << 20;
+/// Watched paths up to which a connection is not to blame for the memory of watches: locks and elections need few.
+const FEW_WATCHES: usize = 64;
+
+/// Each size is `usize::MAX` if it has no limit.
+#[derive(Debug)]
+pub struct Memory {
+    buffers: usize,
+    longest_reply: usize,
+    pending_requests: usize,
+    multi_operations: usize,
+    usual_input: usize,
+    is_short: bool,
+    /// See [`crate::memory::MemoryBound::is_exhausted`].
+    is_exhausted: bool,
+    /// While watches fill the memory: the bytes that they had when that was noticed, with some slack.
+    watch_bytes_max: Option<usize>,
+}
+
+impl Memory {
+    /// Without budgets, only the configured longest reply sets limits.
+    pub fn new(max_reply: usize) -> Memory {
+        Memory {
+            buffers: max_reply.max(MIN_BUFFERS),
+            longest_reply: max_reply,
+            pending_requests: usize::MAX,
+            multi_operations: usize::MAX,
+            usual_input: usize::MAX,
+            is_short: false,
+            is_exhausted: false,
+            watch_bytes_max: None,
+        }
+    }
+
+    pub fn set_budgets(&mut self, budgets: &Budgets, max_reply: usize) {
+        self.buffers = budgets.buffers.min(max_reply.max(MIN_BUFFERS));
+        self.longest_reply = max_reply.min(budgets.buffers.max(budgets.reply));
+        (self.pending_requests, self.multi_operations) = (budgets.pending, budgets.multi_operations);
+    }
+
+    pub fn set_usual_input(&mut self, bytes: usize) {
+        self.usual_input = bytes;
+    }
+
+    pub fn set_short(&mut self, is_short: bool) {
+        self.is_short = is_short;
+    }
+
+    pub fn set_exhausted(&mut self, is_exhausted: bool) {
+        self.is_exhausted = is_exhausted;
+    }
+
+    /// Stops the memory of watches from growing beyond the `bytes` that they have, or lets it grow again.
+    pub fn freeze_watches(&mut self, bytes: Option<usize>) {
+        self.watch_bytes_max = bytes.map(|bytes| self.watch_bytes_max.unwrap_or(bytes + bytes / 128));
+    }
+
+    /// Returns the bytes that responses may take, and again undelivered events.
+    pub fn buffers(&self) -> usize {
+        self.buffers
+    }
+
+    pub fn longest_reply(&self) -> usize {
+        self.longest_reply
+    }
+
+    /// Returns the bytes of pending requests beyond which connections have only short pipelines.
+    pub fn pending_requests(&self) -> usize {
+        self.pending_requests
+    }
+
+    /// Returns the longest request that memory allows while the server is not nearly full.
+    pub fn usual_input(&self) -> usize {
+        self.usual_input
+    }
+
+    /// Returns true under memory pressure.
+    pub fn is_short(&self) -> bool {
+        self.is_short
+    }
+
+    pub fn is_exhausted(&self) -> bool {
+        self.is_exhausted
+    }
+
+    /// Returns true if the connection in this slot may watch so many more paths.
+    pub fn allows_watches(&self, watches: &WatchTable, slot: u32, paths: usize) -> bool {
+        let fits = |max| watches.bytes() + paths * WATCH_BYTES <= max || watches.paths_of(slot) + paths <= FEW_WATCHES;
+        !self.is_exhausted && self.watch_bytes_max.is_none_or(fits)
+    }
+
+    /// Returns false if running this multi would take more memory than is left.
+    pub fn allows_multi(&self, body: &[u8]) -> bool {
+        let limit = self.multi_operations;
+        let is_too_long = |request| matches!(request, Request::Multi(ops) if ops.len() > limit);
+        body.len() / MultiOp::MIN_LEN <= limit || !Request::decode(OpCode::Multi.wire(), body).is_ok_and(is_too_long)
+    }
+}

@@ -1,0 +1,139 @@
+//! Classifies requests, mostly by their opcode alone.
+
+use crate::jute::clickhouse::ROOT;
+use crate::jute::{OpCode, Reader, RequestHeader};
+
+/// Longest read that a write may overtake. The replica keeps its path, perhaps beyond the end of the connection.
+const CAPTURED_BODY_MAX: usize = 1 << 10;
+
+fn op_of(frame: &[u8]) -> Option<OpCode> {
+    OpCode::from_wire(RequestHeader::decode(frame).ok()?.0.op)
+}
+
+/// Returns true if a whole frame is a request that this server answers without the replica.
+pub fn is_read(frame: &[u8]) -> bool {
+    op_of(frame).is_some_and(is_local_read)
+}
+
+pub fn is_ping(frame: &[u8]) -> bool {
+    RequestHeader::decode(frame).is_ok_and(|(header, _)| header.op == OpCode::Ping.wire())
+}
+
+/// Returns true if a whole frame is a read that may take many slices.
+pub fn may_be_long(frame: &[u8]) -> bool {
+    op_of(frame).is_some_and(|op| is_local_read(op) && !is_short_read(op))
+}
+
+/// Returns true if a read concerns one znode at most, and so never takes more than one slice.
+pub fn is_short_read(op: OpCode) -> bool {
+    matches!(
+        op,
+        OpCode::Exists
+            | OpCode::GetData
+            | OpCode::GetAcl
+            | OpCode::Ping
+            | OpCode::AddWatch
+            | OpCode::RemoveWatches
+            | OpCode::CheckWatches
+            | OpCode::WhoAmI
+            | OpCode::CheckNotExists
+            | OpCode::CheckStat
+    )
+}
+
+/// Returns true if a request is answered from this server's tree or watches, without the replica.
+pub fn is_local_read(op: OpCode) -> bool {
+    matches!(
+        op,
+        OpCode::Exists
+            | OpCode::GetData
+            | OpCode::GetAcl
+            | OpCode::GetChildren
+            | OpCode::GetChildren2
+            | OpCode::Ping
+            | OpCode::MultiRead
+            | OpCode::SetWatches
+            | OpCode::SetWatches2
+            | OpCode::AddWatch
+            | OpCode::RemoveWatches
+            | OpCode::CheckWatches
+            | OpCode::GetEphemerals
+            | OpCode::GetAllChildrenNumber
+            | OpCode::WhoAmI
+            | OpCode::FilteredList
+            | OpCode::CheckNotExists
+            | OpCode::CheckStat
+            | OpCode::ListWithStatsAndData
+            | OpCode::ListRecursive
+    )
+}
+
+/// Returns true if an answer counts as an update: the replica decides it, not this server's copy of the tree.
+pub const fn is_update(op: i32) -> bool {
+    match OpCode::from_wire(op) {
+        Some(op) => op.is_write() || matches!(op, OpCode::Sync | OpCode::CreateSession | OpCode::CloseSession),
+        None => false,
+    }
+}
+
+/// Returns true for `/keeper` and the paths below it.
+pub fn is_clickhouse_path(path: &str) -> bool {
+    path.strip_prefix(ROOT).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+}
+
+/// Returns the path of the only znode that a short read looks at; `None` if a copy of one znode cannot answer the read.
+pub fn path_to_capture(op: OpCode, body: &[u8]) -> Option<&str> {
+    match op {
+        OpCode::Ping | OpCode::WhoAmI => Some("/"),
+        // ClickHouse Keeper's znodes are made from others.
+        _ => path_of(op, body).filter(|path| body.len() <= CAPTURED_BODY_MAX && !is_clickhouse_path(path)),
+    }
+}
+
+pub fn path_of(op: OpCode, body: &[u8]) -> Option<&str> {
+    let has_path = matches!(
+        op,
+        OpCode::Create
+            | OpCode::Create2
+            | OpCode::CreateContainer
+            | OpCode::CreateTtl
+            | OpCode::Delete
+            | OpCode::SetData
+            | OpCode::SetAcl
+            | OpCode::Sync
+            | OpCode::Exists
+            | OpCode::GetData
+            | OpCode::GetAcl
+            | OpCode::GetChildren
+            | OpCode::GetChildren2
+            | OpCode::GetAllChildrenNumber
+            | OpCode::GetEphemerals
+            | OpCode::AddWatch
+            | OpCode::RemoveWatches
+            | OpCode::CheckWatches
+            | OpCode::FilteredList
+            | OpCode::CheckNotExists
+            | OpCode::CreateIfNotExists
+            | OpCode::RemoveRecursive
+            | OpCode::CheckStat
+            | OpCode::TryRemove
+            | OpCode::ListWithStatsAndData
+            | OpCode::ListRecursive
+    );
+    // The body of each of these begins with the path.
+    core::str::from_utf8(has_path.then(|| Reader::new(body).buffer().ok().flatten())??).ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_path_is_found_in_requests_that_have_one() {
+        assert_eq!(path_of(OpCode::GetData, b"\0\0\0\x04/a/b\0"), Some("/a/b"));
+        assert_eq!(path_of(OpCode::Multi, b"\0\0\0\x04/a/b\0"), None);
+        for nonsense in [&[][..], &[0, 0, 0], &[0, 0, 0, 9, b'/'], &[0xff; 8], &[0, 0, 0, 1, 0xff]] {
+            assert_eq!(path_of(OpCode::GetData, nonsense), None);
+        }
+    }
+}

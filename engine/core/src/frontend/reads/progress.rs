@@ -1,0 +1,81 @@
+//! A read, and what it needs to continue in its next slice.
+
+use crate::ids::Instant;
+use crate::jute::{OpCode, ReplyHeader, ReplyPart, Vector};
+use crate::tree::NodeId;
+use core::ops::Range;
+use smallvec::SmallVec;
+use std::collections::VecDeque;
+
+/// A read request.
+#[derive(Clone, Copy)]
+pub struct Read<'a> {
+    pub xid: i32,
+    pub op: OpCode,
+    pub body: &'a [u8],
+    /// Time of arrival.
+    pub since: Instant,
+}
+
+impl Read<'_> {
+    pub fn reply_xid(&self) -> i32 {
+        if self.op == OpCode::Ping { ReplyHeader::PING } else { self.xid }
+    }
+}
+
+/// Outcome of one slice of a read.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Step {
+    Done,
+    Paused,
+}
+
+#[derive(Debug, Default)]
+pub struct Progress {
+    pub(super) has_begun: bool,
+    /// Of a multiRead or setWatches: the offset of the current part in the request's body, and the parts left in its
+    /// list.
+    pub(super) offset: usize,
+    pub(super) parts_left: usize,
+    pub(super) lists_begun: usize,
+    /// The current part in the reply to a multiRead.
+    pub(super) part: Option<ReplyPart>,
+    pub(super) walk: Option<Walk>,
+    /// The running listing has set a watch, which must go if the listing fails.
+    pub(super) has_set_watch: bool,
+    /// Offsets in the request's body of the parts that have set a new watch; 0 for a single read.
+    pub(super) watching_parts: SmallVec<[usize; 2]>,
+    /// Events that follow the reply: their znodes changed before the read came to set its watch.
+    pub(super) late_events: Vec<u8>,
+}
+
+/// Where a read that visits many znodes continues.
+#[derive(Debug)]
+pub(super) struct Walk {
+    /// The next znode to visit.
+    pub(super) next: Option<NodeId>,
+    /// The vector of the reply that is being written.
+    pub(super) vector: Vector,
+    pub(super) pass: Pass,
+    /// Znodes counted, or chunks of names written.
+    pub(super) count: usize,
+    /// Of a recursive listing: the current parent's path, as a range of the reply (`None`: the path of the request),
+    /// and the parents whose children come later.
+    pub(super) parent: Option<Range<usize>>,
+    pub(super) parents: VecDeque<(Range<usize>, NodeId)>,
+}
+
+/// A listing makes up to four passes over the children.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Pass {
+    Permissions,
+    Names,
+    Stats,
+    Data,
+}
+
+impl Walk {
+    pub(super) fn new(next: Option<NodeId>, pass: Pass, vector: Vector) -> Walk {
+        Walk { next, vector, pass, count: 0, parent: None, parents: VecDeque::new() }
+    }
+}

@@ -1,0 +1,164 @@
+//! The parts of a frontend, its settings that change at run time, and the rules that hold between the parts.
+
+use crate::exchange::Inbox;
+use crate::frontend::admission::{LargeRequests, Memory, SessionAdmission};
+use crate::frontend::config::{FrontendConfig, Limits};
+use crate::frontend::connection::{Conn, Connections, Liveness, Outputs, PendingTotals, SaslSteps};
+use crate::frontend::events::{EventStore, QueuedEvents};
+use crate::frontend::monitoring::{Addresses, Audit, Counters, Notices};
+use crate::frontend::reads::{ListingCache, LongReads};
+use crate::frontend::scheduling::{Congestion, HeldReads, Scheduler, WriteWindow};
+use crate::ids::{ConnId, Instant};
+use crate::invariant::{Violation, require};
+use crate::memory::Budgets;
+use crate::sasl::Sasl;
+use crate::watch::{WatchFilter, WatchTable};
+use std::sync::Arc;
+
+/// All connections of one client executor.
+#[derive(Debug)]
+pub struct Frontend {
+    pub(super) config: FrontendConfig,
+    pub(super) now: Instant,
+    pub(super) leader_knows_clickhouse: bool,
+
+    pub(super) conns: Connections,
+    pub(super) pending: PendingTotals,
+    pub(super) outputs: Outputs,
+    pub(super) liveness: Liveness,
+    pub(super) sasl_steps: SaslSteps,
+
+    pub(super) to_replica: Inbox,
+    /// Connections that a replica on another executor has answered, and that wait for [`Frontend::catch_up`].
+    pub(super) answered: Vec<ConnId>,
+
+    pub(super) memory: Memory,
+    pub(super) sessions: SessionAdmission,
+    pub(super) large_requests: LargeRequests,
+
+    pub(super) scheduler: Scheduler,
+    pub(super) write_window: WriteWindow,
+    pub(super) congestion: Congestion,
+    pub(super) held_reads: HeldReads,
+
+    pub(super) long_reads: LongReads,
+    pub(super) listings: ListingCache,
+    pub(super) watches: WatchTable,
+    pub(super) events: EventStore,
+
+    pub(super) counters: Counters,
+    pub(super) notices: Notices,
+    pub(super) audit: Audit,
+    pub(super) addresses: Addresses,
+}
+
+impl Frontend {
+    pub fn new(config: FrontendConfig) -> Frontend {
+        let memory = Memory::new(config.max_reply);
+        Frontend {
+            now: Instant::default(),
+            leader_knows_clickhouse: true,
+            conns: Connections::default(),
+            pending: PendingTotals::default(),
+            outputs: Outputs::default(),
+            liveness: Liveness::default(),
+            sasl_steps: SaslSteps::default(),
+            to_replica: Inbox::new(),
+            answered: Vec::new(),
+            sessions: SessionAdmission::default(),
+            large_requests: LargeRequests::default(),
+            scheduler: Scheduler::new(config.iteration_work),
+            write_window: WriteWindow::new(config.iteration_work),
+            congestion: Congestion::new(memory.buffers(), config.max_unsent),
+            held_reads: HeldReads::default(),
+            long_reads: LongReads::default(),
+            listings: ListingCache::default(),
+            watches: WatchTable::new(),
+            events: EventStore::default(),
+            counters: Counters::default(),
+            notices: Notices::default(),
+            audit: Audit::default(),
+            addresses: Addresses::default(),
+            memory,
+            config,
+        }
+    }
+
+    /// Keeps the filter up to date with this frontend's watches.
+    #[must_use]
+    pub fn with_watch_filter(mut self, filter: Arc<WatchFilter>) -> Frontend {
+        self.watches.set_filter(filter);
+        self
+    }
+
+    pub fn index(&self) -> u8 {
+        self.config.index
+    }
+
+    /// Replaces the limits. Existing connections, requests and watches may exceed them.
+    pub fn set_limits(&mut self, limits: Limits) {
+        if limits.large_request != self.config.limits.large_request {
+            self.large_requests.forget();
+        }
+        self.config.limits = limits;
+    }
+
+    /// Replaces the SASL users. Clients that have authenticated keep their identities.
+    pub fn set_sasl(&mut self, sasl: Option<Arc<Sasl>>) {
+        self.config.sasl = sasl;
+    }
+
+    /// Sets whether the leader knows ClickHouse Keeper's dialect. During an upgrade it may run an earlier release.
+    pub fn set_leader_knows_clickhouse(&mut self, knows: bool) {
+        self.leader_knows_clickhouse = knows;
+    }
+
+    /// Sets the memory that this frontend's clients may occupy.
+    pub fn set_memory_budgets(&mut self, budgets: &Budgets) {
+        self.memory.set_budgets(budgets, self.config.max_reply);
+        self.congestion.set_limit(self.memory.buffers());
+    }
+
+    /// Sets the longest request that memory allows while the server is not nearly full. No longer one is announced.
+    pub fn set_usual_input(&mut self, bytes: usize) {
+        self.memory.set_usual_input(bytes);
+    }
+
+    /// Sets whether there is memory pressure. While there is, new clients get no session, and writes that enlarge the
+    /// tree are rejected.
+    pub fn set_memory_short(&mut self, is_short: bool) {
+        self.memory.set_short(is_short);
+    }
+
+    /// Sets whether memory is nearly used up. While it is, connections get no more watches, and only a few identities.
+    pub fn set_memory_exhausted(&mut self, is_exhausted: bool) {
+        self.memory.set_exhausted(is_exhausted);
+    }
+
+    /// Sets whether watches are about to cause memory pressure. While they are, their memory stops growing: connections
+    /// with many can replace watches that have fired, but get no others.
+    pub fn set_watches_fill_memory(&mut self, fill: bool) {
+        self.memory.freeze_watches(fill.then(|| self.watches.bytes()));
+    }
+
+    /// Checks what holds between any two calls of the driver. It visits all connections, so only tests and the
+    /// simulator call it.
+    pub fn invariants(&self) -> Result<(), Violation> {
+        let conns = &self.conns;
+        conns.invariants(&self.watches)?;
+        self.scheduler.invariants(conns)?;
+        self.write_window.invariants(conns)?;
+        self.congestion.invariants(conns)?;
+        self.long_reads.invariants(&conns.iter().filter_map(|conn| conn.requests.long_read()).collect::<Vec<_>>())?;
+        let pending = PendingTotals::of(conns.iter().map(|conn| &conn.requests));
+        require(self.pending == pending, "the pending requests of all connections are counted")?;
+        let events = || conns.iter().flat_map(|conn| conn.output.events());
+        let backlog_bytes = events().map(QueuedEvents::backlog_bytes).sum();
+        require(self.events.backlog_bytes() == backlog_bytes, "the event backlog has what connections wait for")?;
+        require(self.events.memory() == 0 || events().next().is_some(), "only queued events take memory")?;
+        let continues = |conn: &Conn| {
+            self.scheduler.is_scheduled(conn.id()) || conn.output.is_stalled() || conn.requests.long_read().is_some()
+        };
+        require(conns.iter().all(|conn| !conn.output.has_queued() || continues(conn)), "no queued output is forgotten")
+    }
+}

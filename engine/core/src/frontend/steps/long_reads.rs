@@ -1,0 +1,136 @@
+//! Continues the reads that have paused after their first slice. `reads/long_reads.rs` has their rules.
+
+use super::Frontend;
+use crate::error_code::ErrorCode;
+use crate::frontend::reads::{Continuation, Finished, LongRead, MemoryPressure, Progress, Read, Step};
+use crate::ids::ConnId;
+use crate::tree::Tree;
+
+/// Reads that leave the wait for memory in one iteration.
+const ADMITTED_AT_ONCE: usize = 8;
+
+impl Frontend {
+    /// Makes a long read of one whose first slice has produced `reply` and `progress`.
+    pub(super) fn begin_long_read(
+        &mut self,
+        id: ConnId,
+        read: &Read<'_>,
+        progress: Progress,
+        reply: Vec<u8>,
+        tree: &Tree,
+    ) {
+        let lacks_memory = self.long_reads.lacks_memory(read.op, reply.len(), self.memory_pressure(id));
+        let mut long = self.long_reads.begin(id.slot, read, progress, reply, tree);
+        if lacks_memory {
+            self.abandon_attempt(id, &mut long);
+        }
+        self.pending.add(read.body.len());
+        self.conns[id].requests.replace_long_read(Some(Box::new(long)));
+        self.conns[id].output.push_long_read();
+        self.schedule(id);
+    }
+
+    /// Runs one slice of the long read at the front of the connection's output. Returns false if it waits for memory.
+    pub(super) fn continue_long_read(&mut self, id: ConnId, tree: &Tree) -> bool {
+        let (conn, pressure) = (&self.conns[id], self.memory_pressure(id));
+        let long = conn.requests.long_read().expect("a queued long read exists");
+        match self.long_reads.next(long, tree, pressure, conn.output.has_events_behind_long_read()) {
+            Continuation::Wait => return false,
+            Continuation::Restart => self.restart_long_read(id),
+            Continuation::Run => self.run_long_read(id, tree),
+            Continuation::Fail => self.fail_long_read(id),
+        }
+        true
+    }
+
+    fn run_long_read(&mut self, id: ConnId, tree: &Tree) {
+        let mut long = self.take_long_read(id);
+        // The view borrows the history while the slice runs.
+        let mut long_reads = core::mem::take(&mut self.long_reads);
+        let step = long_reads.run_slice(&mut long, tree, |read, state, progress, reply| {
+            self.read_slice(id, read, state, progress, reply)
+        });
+        self.long_reads = long_reads;
+        self.liveness.hear(id);
+        if step == Step::Paused {
+            self.conns[id].requests.replace_long_read(Some(long));
+        } else {
+            let finished = self.end_long_read(&mut long);
+            self.send_long_reply(id, &long, finished);
+        }
+    }
+
+    fn fail_long_read(&mut self, id: ConnId) {
+        let mut long = self.take_long_read(id);
+        self.counters.limits.replies_refused += 1;
+        self.abandon_attempt(id, &mut long);
+        self.liveness.hear(id);
+        let mut finished = self.end_long_read(&mut long);
+        self.conns[id].handshake.dialect().reject(&mut finished.reply, long.request().xid, 0, ErrorCode::SystemError);
+        self.send_long_reply(id, &long, finished);
+    }
+
+    fn send_long_reply(&mut self, id: ConnId, long: &LongRead, Finished { zxid, mut reply, late_events }: Finished) {
+        self.count_read(id, &long.request(), zxid, reply.len());
+        reply.extend_from_slice(&late_events);
+        self.conns[id].requests.note_long_reply(reply.len());
+        self.conns[id].output.complete_long_read(reply);
+    }
+
+    /// Lets the connection's long read begin again, behind the events that have queued up, unless it must continue.
+    pub(super) fn restart_long_read(&mut self, id: ConnId) {
+        let mut long = self.take_long_read(id);
+        if long.count_restart() {
+            self.abandon_attempt(id, &mut long);
+            self.conns[id].output.push_long_read();
+            self.schedule(id);
+        }
+        self.conns[id].requests.replace_long_read(Some(long));
+    }
+
+    /// Drops the connection's long read, if it has one, and the events behind it.
+    pub(super) fn cancel_long_read(&mut self, id: ConnId) {
+        if let Some(mut long) = self.conns[id].requests.replace_long_read(None) {
+            self.conns[id].output.discard_long_read(&mut self.events, &mut self.counters.measures);
+            self.end_long_read(&mut long);
+        }
+    }
+
+    fn take_long_read(&mut self, id: ConnId) -> Box<LongRead> {
+        self.conns[id].requests.replace_long_read(None).expect("the connection has a long read")
+    }
+
+    fn abandon_attempt(&mut self, id: ConnId, long: &mut LongRead) {
+        let fired = self.long_reads.abandon_attempt(long, &mut self.watches);
+        self.cancel_events(id, fired);
+    }
+
+    fn end_long_read(&mut self, long: &mut LongRead) -> Finished {
+        self.pending.remove(long.request().body.len());
+        self.long_reads.end(long)
+    }
+
+    fn memory_pressure(&self, id: ConnId) -> MemoryPressure {
+        let had_large_reply = self.conns[id].requests.had_large_reply();
+        MemoryPressure { buffers: self.memory.buffers(), is_congested: self.congestion.is_congested(), had_large_reply }
+    }
+
+    pub(super) fn can_admit_long_read(&self) -> bool {
+        let (buffers, is_congested) = (self.memory.buffers(), self.congestion.is_congested());
+        self.long_reads.can_admit(buffers, is_congested, || self.may_start_large_response())
+    }
+
+    /// Schedules reads that wait for memory: a few if there is some, otherwise the one that has got furthest.
+    pub(super) fn admit_long_reads(&mut self) {
+        for _ in 0..ADMITTED_AT_ONCE {
+            if !self.can_admit_long_read() {
+                return;
+            }
+            let id = self.conns.id_of(self.long_reads.admit());
+            if self.long_reads.is_favoured(id.slot) {
+                self.congestion.response_started(self.now, id);
+            }
+            self.schedule(id);
+        }
+    }
+}

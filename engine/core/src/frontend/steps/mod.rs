@@ -1,0 +1,19 @@
+//! The methods of [`Frontend`]. A request goes through `requests`, `dispatch`, then `reads` or the replica and
+//! `replies`, and leaves through `output`.
+
+mod authentication;
+mod connections;
+mod dispatch;
+mod events;
+mod frontend;
+mod handshake;
+mod inspection;
+mod iteration;
+mod long_reads;
+mod output;
+mod reads;
+mod replies;
+mod requests;
+
+pub use frontend::Frontend;
+pub use output::Output;

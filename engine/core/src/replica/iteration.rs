@@ -1,0 +1,131 @@
+//! What the driver passes and lends to the replica for one iteration.
+
+use crate::exchange::{Answer, ClientSink};
+use crate::ids::{ConnId, Instant, ServerId, WallMs, Zxid};
+use crate::tree::Tree;
+use crate::zab::{Completion, CopyStep, Effect, Epochs, LinkTraits, LogOutcome, LogRead, Message};
+use core::time::Duration;
+
+/// Event that the driver passes to the replica.
+#[derive(Clone, Debug)]
+pub enum Input {
+    /// These epochs, which [`Effect::SaveEpochs`] named, are durable, and so are all earlier ones.
+    EpochsSaved(Epochs),
+    /// Everything appended through this zxid is durable. `generation` is the log's, and rises with each
+    /// [`Effect::Truncate`]: reports of an earlier one, about a truncated tail, are ignored.
+    LogDurable { through: Zxid, generation: u32 },
+    /// True if the log can take more. If it cannot (disk full), writes are rejected and reads continue.
+    LogRoom(bool),
+    /// True under memory pressure. The leader then rejects writes that make the tree larger.
+    MemoryShort(bool),
+    /// True while an event loop of this server makes next to no progress. Another server should lead then.
+    Stalling(bool),
+    /// The oracle permits this server to continue without the other one of two voters, or does not.
+    Oracle { permits: bool },
+    /// The snapshot asked for by [`Effect::TakeSnapshot`] is durable, or was abandoned.
+    SnapshotEnded,
+    /// A link to this server is up.
+    LinkUp(ServerId),
+    /// Result of the handshake of a link that has just come up.
+    LinkTraits(ServerId, LinkTraits),
+    /// The link to this server is gone.
+    LinkDown(ServerId),
+    /// Time that a message takes to a server and back.
+    RoundTrip(ServerId, Duration),
+    /// A message has come over the link to a server.
+    Message(ServerId, Message),
+    /// A chunk of the snapshot that the leader sends has been written.
+    SnapshotChunkStored { bytes: u64 },
+    /// The snapshot received from the leader is durable. Until it is loaded, the tree that is lent is an empty one,
+    /// which no client may see.
+    TreeDiscarded,
+    /// The snapshot received from the leader is durable, and is the tree that is lent from this step on. The log has
+    /// been restarted: its generation has risen.
+    Installed,
+    /// The leader's snapshot will not be installed.
+    InstallFailed,
+    /// The log's answer to [`Effect::ReadLog`].
+    LogRead(LogRead, LogOutcome),
+    /// The next part of the copy of a ZooKeeper ensemble, and digests of the tree that its servers had after
+    /// transactions.
+    Copy(CopyStep, Vec<(Zxid, u64)>),
+    /// The copy is complete: this server takes part in consensus from now on.
+    CompleteCopy(Completion),
+    /// This server is about to stop: if it leads, another one should take over.
+    StepDown,
+    /// Time has passed: check for expired sessions, nodes past their time to live, and silent servers.
+    Tick,
+}
+
+/// The time of one iteration, and what the driver lends to it.
+pub(super) struct Iteration<'a> {
+    pub now: Instant,
+    pub wall: WallMs,
+    /// True if [`Input::Tick`] is among the inputs.
+    pub has_tick: bool,
+    /// True if enough disks have space for proposals.
+    pub can_write: bool,
+    pub tree: LentTree<'a>,
+    pub clients: &'a mut dyn ClientSink,
+    pub effects: &'a mut Vec<Effect>,
+}
+
+impl Iteration<'_> {
+    /// Sends an answer in the present state of the tree.
+    pub fn answer(&mut self, answer: Answer) {
+        self.clients.answer(&self.tree, self.tree.last_zxid(), answer);
+    }
+
+    pub fn close(&mut self, conns: impl IntoIterator<Item = ConnId>) {
+        conns.into_iter().for_each(|conn| self.answer(Answer::Close { conn }));
+    }
+}
+
+/// The tree as the driver lends it. While readers on other threads still hold the copy that is to be written, the
+/// replica works with the published one: it prepares, replicates and logs, and applies nothing.
+pub enum LentTree<'a> {
+    Writable(&'a mut Tree),
+    /// Only for a step that `Replica::needs_writable_tree` permits.
+    ReadOnly(&'a Tree),
+}
+
+impl LentTree<'_> {
+    pub fn is_writable(&self) -> bool {
+        matches!(self, LentTree::Writable(_))
+    }
+
+    pub fn writable(&mut self) -> Option<&mut Tree> {
+        if let LentTree::Writable(tree) = self { Some(tree) } else { None }
+    }
+
+    /// Lends the tree on for a shorter time.
+    pub fn reborrow(&mut self) -> LentTree<'_> {
+        match self {
+            LentTree::Writable(tree) => LentTree::Writable(tree),
+            LentTree::ReadOnly(tree) => LentTree::ReadOnly(tree),
+        }
+    }
+}
+
+impl core::ops::Deref for LentTree<'_> {
+    type Target = Tree;
+
+    #[inline]
+    fn deref(&self) -> &Tree {
+        match self {
+            LentTree::Writable(tree) => tree,
+            LentTree::ReadOnly(tree) => tree,
+        }
+    }
+}
+
+impl<'a> From<&'a mut Tree> for LentTree<'a> {
+    fn from(tree: &'a mut Tree) -> LentTree<'a> {
+        LentTree::Writable(tree)
+    }
+}
+
+/// Converts a stored timeout to a duration.
+pub(super) fn millis(ms: i32) -> Duration {
+    Duration::from_millis(u64::from(ms.max(0).unsigned_abs()))
+}

@@ -1,0 +1,11 @@
+//! The parts of a replica that only the leader has.
+
+mod lookahead;
+mod parked;
+mod reaper;
+mod state;
+mod window;
+
+pub(crate) use lookahead::Lookahead;
+pub(crate) use parked::{Closing, Removing, Task, Wait, Weight, address_of};
+pub(crate) use state::{LeaderState, Move, ReplacementRequest, TreeReplacement, is_marked};

@@ -1,0 +1,62 @@
+//! Finds containers without children and znodes past their time to live, and limits the rate of their removal. The
+//! wall clock decides, as in ZooKeeper (`ContainerManager`): a znode's age is counted from its mtime.
+
+use crate::ids::{Instant, Zxid};
+use crate::replica::config::ReplicaConfig;
+use crate::replica::iteration::Iteration;
+use std::collections::VecDeque;
+
+/// Number of ticks that the driver sends in a minute.
+const TICKS_PER_MINUTE: u64 = 3000;
+/// Bytes of paths that one search takes of each kind of reapable znode.
+const SEARCH_BYTES: usize = 128 << 10;
+
+#[derive(Debug)]
+pub(crate) struct Reaper {
+    paths: VecDeque<String>,
+    next_search_at: Instant,
+    /// Set if the last search was incomplete: it continues when this transaction is applied. An earlier search would
+    /// find the znodes again whose deletion is only proposed.
+    continues_after: Option<Zxid>,
+    /// Number of znodes that may be removed now, in units of 1 / [`TICKS_PER_MINUTE`].
+    credit: u64,
+}
+
+impl Reaper {
+    pub fn new(now: Instant, config: &ReplicaConfig) -> Reaper {
+        // The first znode may go at once.
+        let (next_search_at, credit) = (now.plus(config.reap_interval), TICKS_PER_MINUTE);
+        Reaper { paths: VecDeque::new(), next_search_at, continues_after: None, credit }
+    }
+
+    /// Adds a tick's part of the limit per minute, and searches if that is due. Returns the number of znodes found.
+    pub fn tick(&mut self, iteration: &Iteration<'_>, config: &ReplicaConfig) -> usize {
+        let (Iteration { now, wall, tree, .. }, per_minute) = (iteration, u64::from(config.reap_per_minute));
+        // Unused parts are not saved up.
+        self.credit = (self.credit + per_minute).min(TICKS_PER_MINUTE + per_minute);
+        let is_due = self.continues_after.map_or(*now >= self.next_search_at, |after| after <= tree.last_zxid());
+        if !is_due || !self.paths.is_empty() {
+            return 0;
+        }
+        let (paths, has_more) = tree.some_reapable(*wall, config.reap_never_used_ms, SEARCH_BYTES);
+        (self.paths, self.continues_after) = (paths.into(), has_more.then_some(Zxid::ZERO));
+        self.next_search_at = now.plus(config.reap_interval);
+        self.paths.len()
+    }
+
+    /// Takes the next znode to remove, if the rate allows one.
+    pub fn next(&mut self) -> Option<String> {
+        let path = self.paths.pop_front_if(|_| self.credit >= TICKS_PER_MINUTE)?;
+        self.credit -= TICKS_PER_MINUTE;
+        Some(path)
+    }
+
+    pub fn proposed(&mut self, zxid: Zxid) {
+        self.continues_after = self.continues_after.map(|_| zxid);
+    }
+
+    /// Forgets the znodes that were found, because the tree was replaced.
+    pub fn clear(&mut self) {
+        self.paths.clear();
+    }
+}

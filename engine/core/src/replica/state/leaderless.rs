@@ -1,0 +1,52 @@
+//! How long a server has been without a leader, which decides how long it keeps its clients.
+
+use crate::ids::Instant;
+use core::time::Duration;
+
+/// Interval at which a server without a leader looks for sessions that it can no longer serve.
+const CHECK_INTERVAL: Duration = Duration::from_millis(100);
+
+#[derive(Debug, Default)]
+pub struct Leaderless {
+    /// The first of the ticks that have found no leader since one did.
+    since: Option<Instant>,
+    /// Time at which this server last led, or heard from the leader that it follows.
+    leader_seen_at: Instant,
+    sessions_checked_at: Instant,
+}
+
+impl Leaderless {
+    pub fn leader_seen(&mut self, now: Instant) {
+        self.leader_seen_at = now;
+    }
+
+    /// Notes a tick. Returns the time without a leader; `None` if there is one.
+    pub fn tick(&mut self, now: Instant, has_leader: bool) -> Option<Duration> {
+        self.since = self.since.or(Some(now)).filter(|_| !has_leader);
+        self.since.map(|since| now.since(since))
+    }
+
+    /// If a check of the sessions is due, returns the time without contact to a leader by the next one.
+    pub fn check_sessions(&mut self, now: Instant) -> Option<Duration> {
+        (now.since(self.sessions_checked_at) >= CHECK_INTERVAL).then(|| {
+            self.sessions_checked_at = now;
+            now.since(self.leader_seen_at) + CHECK_INTERVAL
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn time_without_a_leader_restarts_with_each_leader() {
+        let (mut leaderless, at) = (Leaderless::default(), |ms: u64| Instant(ms * 1_000_000));
+        let ticks = [(10, false), (30, false), (50, true), (70, false)];
+        let waited = ticks.map(|(ms, has_leader)| leaderless.tick(at(ms), has_leader).map(|time| time.as_millis()));
+        assert_eq!(waited, [Some(0), Some(20), None, Some(0)]);
+        leaderless.leader_seen(at(50));
+        let silence = [150, 249].map(|ms| leaderless.check_sessions(at(ms)));
+        assert_eq!(silence, [Some(Duration::from_millis(200)), None]);
+    }
+}

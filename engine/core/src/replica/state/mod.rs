@@ -1,0 +1,28 @@
+//! The parts of a replica that every server has, whatever its role.
+
+mod backlog;
+mod budgets;
+mod clients;
+mod comparison;
+mod history_summary;
+mod leaderless;
+mod local_sessions;
+mod measures;
+mod members;
+mod messages;
+mod rebalance;
+mod snapshots;
+mod submitted;
+
+pub use backlog::Backlog;
+pub use budgets::Budgets;
+pub use clients::Clients;
+pub use comparison::{Comparison, CopyReport};
+pub use history_summary::HistorySummary;
+pub use leaderless::Leaderless;
+pub use local_sessions::{LocalSessions, SessionRequest};
+pub use measures::ReplicaMeasures;
+pub use members::{CurrentMembership, Members};
+pub(crate) use messages::{ForwardedDecision, ReplicaMessage};
+pub use snapshots::{LogSinceSnapshot, Snapshots};
+pub(crate) use submitted::{Decision, RequestKind, RequestedPassword, Submitted, SubmittedRequest};

@@ -1,0 +1,23 @@
+//! The methods of [`Replica`]. A write goes through `requests`, on the leader through `scheduling` and `proposals`, and
+//! when it is committed through `apply`.
+
+mod addresses;
+mod apply;
+mod deletions;
+mod expiry;
+mod failover;
+mod identity;
+mod leadership;
+mod passwords;
+mod proposals;
+mod reconfiguration;
+mod replica;
+mod requests;
+mod scheduling;
+mod sessions;
+mod startup;
+mod status;
+mod tree_replacement;
+
+pub use replica::Replica;
+pub use status::{DeadlineCursor, ListedDeadline, ReplicaStatus};

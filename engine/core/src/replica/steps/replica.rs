@@ -1,0 +1,333 @@
+//! The parts of a replica, and the order in which an iteration works on them.
+
+use super::startup::Startup;
+use crate::exchange::{ClientSink, Inbox};
+use crate::frame::FrameBatch;
+use crate::ids::{Instant, ServerId, Tag, WallMs, Zxid};
+use crate::invariant::{Violation, require};
+use crate::replica::config::ReplicaConfig;
+use crate::replica::iteration::{Input, Iteration, LentTree};
+use crate::replica::role::Role;
+use crate::replica::state::{
+    Backlog, Budgets, Clients, Comparison, Leaderless, LocalSessions, LogSinceSnapshot, Members, ReplicaMeasures,
+    ReplicaMessage, Snapshots, Submitted,
+};
+use crate::tree::{Applied, ENDED_PATH, Tree};
+use crate::zab::{Effect, Epochs, Message, Output, RoleChange, Zab};
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+/// All ordered state except the tree itself, which the driver lends for each step.
+#[derive(Debug)]
+pub struct Replica {
+    pub(super) config: ReplicaConfig,
+    pub(super) zab: Zab,
+    pub(super) role: Role,
+    pub(super) leaderless: Leaderless,
+    pub(super) members: Members,
+
+    pub(super) clients: Clients,
+    pub(super) local: LocalSessions,
+    pub(super) submitted: Submitted,
+    /// Submitted changes of the members that are applied. Their answers wait for the new voters.
+    pub(super) reconfigurations: Vec<Tag>,
+    /// Messages of other servers whose requests wait for a zxid.
+    pub(super) forwarded: VecDeque<(ServerId, ReplicaMessage)>,
+
+    pub(super) backlog: Backlog,
+    pub(super) snapshots: Snapshots,
+    pub(super) comparison: Comparison,
+    pub(super) has_log_space: bool,
+    /// True once the data was handed back to ZooKeeper: the ensemble has no clients any more.
+    pub(super) is_handed_back: bool,
+    pub(super) is_halted: bool,
+
+    pub(super) last_iteration_at: Instant,
+    pub(super) budgets: Budgets,
+    pub(super) measures: ReplicaMeasures,
+    /// Buffers that are kept between uses.
+    pub(super) applied: Applied,
+    output: Vec<Output>,
+}
+
+impl Replica {
+    /// Creates a replica from `tree` (snapshot and log, replayed as far as known to be committed), `tail` (the rest of
+    /// the log) and the stored `epochs`. `replayed` is what was applied after the snapshot.
+    pub fn new(
+        config: ReplicaConfig,
+        epochs: Epochs,
+        tree: &Tree,
+        tail: Vec<Arc<FrameBatch>>,
+        replayed: LogSinceSnapshot,
+    ) -> Replica {
+        let Startup { zab, members } = Startup::of(&config, epochs, tree, &tail);
+        Replica {
+            comparison: zab.copy_status().map_or_else(Comparison::default, |_| Comparison::begin(tree)),
+            zab,
+            role: Role::Leaderless,
+            leaderless: Leaderless::default(),
+            members,
+            clients: Clients::default(),
+            local: LocalSessions::new(config.tick, config.local_sessions),
+            submitted: Submitted::new(Tag::first(config.id, config.seed.rotate_left(17))),
+            reconfigurations: Vec::new(),
+            forwarded: VecDeque::new(),
+            backlog: Backlog::new(tail),
+            snapshots: Snapshots::new(replayed, &config),
+            has_log_space: true,
+            is_handed_back: tree.get(ENDED_PATH).is_some(),
+            is_halted: false,
+            last_iteration_at: Instant::default(),
+            budgets: Budgets::new(config.work_budget),
+            measures: ReplicaMeasures::default(),
+            applied: Applied::default(),
+            output: Vec::new(),
+            config,
+        }
+    }
+
+    /// Checks what holds between any two steps, also [in consensus](Zab::invariants). Only tests and the simulator call
+    /// it.
+    pub fn invariants(&self) -> Result<(), Violation> {
+        self.zab.invariants()?;
+        self.submitted.invariants()?;
+        self.backlog.invariants()?;
+        self.local.invariants(self.role.has_leader())?;
+        self.role.leader().map_or(Ok(()), |leader| leader.invariants())?;
+        require(self.forwarded.is_empty() || self.role.leads_now_or_next(), "only a leader keeps forwarded requests")
+    }
+
+    /// Returns true if a step with these inputs cannot put off applying: the tree may have to be replaced, or too much
+    /// waits.
+    pub fn needs_writable_tree(&self, inputs: &[Input]) -> bool {
+        let replaces_tree = |input: &Input| matches!(input, Input::Installed | Input::Message(_, Message::Sync { .. }));
+        self.role() == RoleChange::Looking
+            || self.is_copying()
+            || self.backlog.is_overfull()
+            || inputs.iter().any(replaces_tree)
+    }
+
+    /// Runs one iteration, which takes all of `inputs` and all of `inbox`. Work beyond its budgets is left to the next
+    /// one: see [`Replica::is_due`].
+    #[allow(clippy::too_many_arguments, reason = "the driver lends what it owns; a struct would only rename that")]
+    pub fn step<'t>(
+        &mut self,
+        now: Instant,
+        wall: WallMs,
+        tree: impl Into<LentTree<'t>>,
+        inbox: &mut Inbox,
+        inputs: &mut Vec<Input>,
+        clients: &mut dyn ClientSink,
+        effects: &mut Vec<Effect>,
+    ) {
+        if !self.is_halted {
+            let tree = tree.into();
+            self.run_step(
+                &mut Iteration { now, wall, has_tick: false, can_write: true, tree, clients, effects },
+                inbox,
+                inputs,
+            );
+        }
+    }
+
+    fn run_step(&mut self, iteration: &mut Iteration<'_>, inbox: &mut Inbox, inputs: &mut Vec<Input>) {
+        let now = iteration.now;
+        self.budgets = Budgets::new(self.config.work_budget);
+        self.note_pause(now);
+        self.zab.advance_clock(now);
+        // A ping only shows that its sender lives, and every tick looks at that.
+        let has_news = inputs.iter().any(|input| !matches!(input, Input::Message(_, Message::Ping)));
+        inputs.drain(..).for_each(|input| self.input(iteration, input));
+        iteration.can_write = self.zab.can_write();
+        inbox.drain(|request, bodies| self.take_request(iteration, request, bodies));
+        self.drop_foreign_members(iteration);
+        if has_news || self.zab.is_looking() {
+            self.zab.settle();
+        } else {
+            self.zab.settle_again();
+        }
+        self.act_on_output(iteration);
+        self.finalize_new_ensemble(iteration);
+        self.admit_new_disks(iteration);
+        self.replace_tree_if_ready(iteration);
+        self.prepare_new(iteration);
+        self.replace_tree_if_ready(iteration);
+        if iteration.has_tick {
+            self.bootstrap_membership(iteration);
+            self.drop_disabled_membership(iteration);
+            self.replicate_addresses(iteration);
+            self.begin_expiry(iteration);
+            self.hold_clients(iteration);
+        }
+        self.expire_sessions(iteration);
+        self.serve_parked(iteration);
+        self.replace_tree_if_ready(iteration);
+        self.continue_move(iteration);
+        self.seal();
+        self.forward(iteration.has_tick);
+        self.send_decisions();
+        self.zab.settle_again();
+        self.act_on_output(iteration);
+        self.send_answers(iteration, None, self.role.has_leader());
+        self.answer_reconfigurations(iteration);
+        self.renew_epoch_if_exhausted(iteration);
+        self.ask_for_snapshot(iteration);
+        self.wake_parked(iteration);
+        self.backlog.note_lag(now, iteration.tree.last_zxid(), self.role.leads());
+        self.budgets.end_iteration();
+    }
+
+    /// Extends the sessions' deadlines if this server was stopped for a while, as with its machine: its clients may
+    /// have been there all the time.
+    fn note_pause(&mut self, now: Instant) {
+        let pause = now.since(core::mem::replace(&mut self.last_iteration_at, now));
+        if pause <= self.config.tick {
+            return;
+        }
+        if let Some(leader) = self.role.leader_mut() {
+            leader.sessions.excuse(pause);
+        }
+        self.local.excuse(pause);
+    }
+
+    fn input(&mut self, iteration: &mut Iteration<'_>, input: Input) {
+        match input {
+            Input::EpochsSaved(epochs) => self.zab.epochs_saved(epochs),
+            Input::LogDurable { through, generation }
+                if generation == self.backlog.generation() && !self.zab.has_pending_truncation() =>
+            {
+                self.zab.log_durable(through);
+            }
+            Input::LogDurable { .. } => {}
+            Input::LogRoom(has_space) => {
+                self.has_log_space = has_space;
+                self.zab.set_disk_space(has_space);
+            }
+            Input::MemoryShort(short) => self.config.prepare.memory_short = short,
+            Input::Stalling(is_stalling) => self.zab.set_stalling(is_stalling),
+            Input::Oracle { permits } => self.zab.set_oracle(permits),
+            Input::SnapshotEnded => self.snapshots.ended(),
+            Input::LinkUp(peer) => self.zab.link_up(peer),
+            Input::LinkTraits(peer, traits) => self.zab.link_traits(peer, traits),
+            Input::LinkDown(peer) => self.zab.link_down(peer),
+            Input::RoundTrip(peer, takes) => self.zab.round_trip(peer, takes),
+            Input::Message(from, message) => {
+                if matches!(self.zab.role(), RoleChange::Following { leader, .. } if leader == from) {
+                    self.leaderless.leader_seen(iteration.now);
+                }
+                self.zab.message(from, message);
+            }
+            Input::SnapshotChunkStored { bytes } => self.zab.snapshot_chunk_stored(bytes),
+            Input::TreeDiscarded => {
+                self.disconnect_for_new_tree(iteration);
+                self.snapshots.begin_loading();
+            }
+            Input::Installed => self.installed(iteration),
+            Input::InstallFailed => self.zab.install_failed(),
+            Input::LogRead(read, outcome) => self.zab.log_read(&read, outcome),
+            Input::Copy(step, digests) => {
+                self.comparison.expect(digests);
+                self.zab.copy(step);
+            }
+            Input::CompleteCopy(completion) => self.zab.complete_copy(completion),
+            Input::StepDown => self.zab.stop_leading(),
+            Input::Tick => {
+                iteration.has_tick = true;
+                self.zab.tick();
+            }
+        }
+    }
+
+    /// Adapts to the leader's snapshot, which has replaced the tree and the log.
+    fn installed(&mut self, iteration: &mut Iteration<'_>) {
+        self.disconnect_for_new_tree(iteration);
+        self.snapshots.installed();
+        self.backlog.restart();
+        self.zab.installed();
+        self.comparison.restart(iteration.tree.last_zxid());
+        self.is_handed_back = iteration.tree.get(ENDED_PATH).is_some();
+        self.summarize_history(&iteration.tree);
+        self.take_membership(iteration);
+    }
+
+    fn disconnect_for_new_tree(&mut self, iteration: &mut Iteration<'_>) {
+        self.forget_clients(iteration);
+        self.local.end_read_only(iteration);
+    }
+
+    fn act_on_output(&mut self, iteration: &mut Iteration<'_>) {
+        if self.is_halted {
+            return;
+        }
+        let mut output = core::mem::take(&mut self.output);
+        self.zab.take_output(&mut output);
+        let acted = self.apply_committed(iteration, false);
+        let acted = acted.and_then(|()| output.drain(..).try_for_each(|output| self.act(iteration, output)));
+        if let Err(reason) = acted {
+            self.is_halted = true;
+            iteration.effects.push(Effect::Halt(reason));
+            return;
+        }
+        self.output = output;
+    }
+
+    fn act(&mut self, iteration: &mut Iteration<'_>, output: Output) -> Result<(), String> {
+        match output {
+            Output::Effect(Effect::Halt(reason)) => return Err(reason),
+            Output::Effect(effect) => {
+                match &effect {
+                    Effect::Append(batch) => self.backlog.append(Arc::clone(batch)),
+                    Effect::Truncate(to) => self.truncate(*to, iteration.tree.last_zxid())?,
+                    // No snapshot of the old tree may begin while the new one is received.
+                    Effect::BeginInstall(_) => self.apply_committed(iteration, true)?,
+                    Effect::RoleEnded(ended) => self.role_ended(ended),
+                    _ => {}
+                }
+                iteration.effects.push(effect);
+            }
+            Output::Committed(through) => {
+                self.backlog.commit(through);
+                // A copy is compared with its source only until it is complete.
+                return self.apply_committed(iteration, self.is_copying());
+            }
+            Output::Role(role) => {
+                self.role_changed(role);
+                // A follower that has caught up needs it to recognise superseded disks.
+                if !matches!(role, RoleChange::Leading { .. }) && !self.snapshots.is_loading() {
+                    self.summarize_history(&iteration.tree);
+                }
+                return self.apply_committed(iteration, false);
+            }
+            Output::Payload { from, bytes } => self.receive(iteration.now, from, &bytes),
+            Output::Confirmed(round) => self.confirmed(round),
+            Output::LearnerLost(peer) => self.forget_requests(peer),
+        }
+        Ok(())
+    }
+
+    /// Truncates the history after `to`. Nothing of that has been applied, since it was not committed.
+    fn truncate(&mut self, to: Zxid, applied: Zxid) -> Result<(), String> {
+        if to < applied {
+            return Err(format!("{to} is to be the last transaction, but {applied} is applied"));
+        }
+        self.backlog.truncate(to);
+        Ok(())
+    }
+
+    /// Begins the next epoch when the present one has no zxid left and all of it is applied. Requests wait meanwhile.
+    fn renew_epoch_if_exhausted(&mut self, iteration: &mut Iteration<'_>) {
+        if self.role.leads() && self.zab.next_zxid().is_none() && self.backlog.is_empty() {
+            self.zab.renew_epoch();
+            self.zab.settle();
+            self.act_on_output(iteration);
+        }
+    }
+
+    fn ask_for_snapshot(&mut self, iteration: &mut Iteration<'_>) {
+        let is_due = self.snapshots.is_due(&self.config, &iteration.tree);
+        if is_due && self.has_log_space && iteration.tree.is_writable() && !self.zab.is_installing() {
+            self.snapshots.begin();
+            iteration.effects.push(Effect::TakeSnapshot);
+        }
+    }
+}
