@@ -1,6 +1,7 @@
 //! The only clock of the server. The core reads none: it is given the time.
 
 use ringkeeper_core::ids::{self, WallMs};
+use rustix::time::{ClockId, DynamicClockId, clock_gettime_dynamic};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 /// The origin lies this far before the start, so that "never" and "at start" are different instants.
@@ -63,21 +64,16 @@ impl ringkeeper_node::Clock for Clock {
 
 /// Returns the CPU time of this thread, user and system.
 pub fn thread_time() -> Duration {
-    cpu_time(libc::CLOCK_THREAD_CPUTIME_ID)
+    cpu_time(ClockId::ThreadCPUTime)
 }
 
 /// Returns the CPU time of all threads of this process.
 pub fn process_time() -> Duration {
-    cpu_time(libc::CLOCK_PROCESS_CPUTIME_ID)
+    cpu_time(ClockId::ProcessCPUTime)
 }
 
-fn cpu_time(clock: libc::clockid_t) -> Duration {
-    let mut time = libc::timespec { tv_sec: 0, tv_nsec: 0 };
-    // SAFETY: `time` is a valid timespec for the kernel to fill.
-    if unsafe { libc::clock_gettime(clock, &raw mut time) } != 0 {
-        return Duration::ZERO;
-    }
-    Duration::new(u64::try_from(time.tv_sec).unwrap_or(0), u32::try_from(time.tv_nsec).unwrap_or(0))
+fn cpu_time(clock: ClockId) -> Duration {
+    clock_gettime_dynamic(DynamicClockId::Known(clock)).ok().and_then(|time| time.try_into().ok()).unwrap_or_default()
 }
 
 #[cfg(test)]

@@ -2,6 +2,7 @@
 //!
 //! This crate is internal: its API may change in any release.
 
+#![forbid(unsafe_code)]
 #![cfg_attr(test, allow(clippy::unwrap_used, reason = "a test may panic"))]
 
 pub mod cgroup;

@@ -3,7 +3,8 @@
 
 use crate::glommio_executor::{EXECUTOR_RINGS, RING_DEPTH};
 use io_uring::{IoUring, Probe, opcode};
-use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use rustix::io::retry_on_intr;
+use rustix::process::{Pid, Resource, Rlimit, WaitOptions, getrlimit, setrlimit, waitpid};
 use std::io;
 use std::sync::OnceLock;
 use thiserror::Error;
@@ -128,10 +129,9 @@ fn child_survives() -> bool {
     let child = unsafe { libc::fork() };
     match child {
         0 => {
-            let no_core = libc::rlimit { rlim_cur: 0, rlim_max: 0 };
-            // SAFETY: `no_core` is valid for the call; the kernel refuses an io_uring without parameters, and that is all.
+            let _ = setrlimit(Resource::Core, Rlimit { current: Some(0), maximum: Some(0) });
+            // SAFETY: the kernel rejects an io_uring without parameters, so the call touches no memory.
             unsafe {
-                libc::setrlimit(libc::RLIMIT_CORE, &raw const no_core);
                 libc::syscall(libc::SYS_io_uring_setup, 0u32, std::ptr::null_mut::<libc::c_void>());
                 libc::_exit(0)
             }
@@ -139,14 +139,8 @@ fn child_survives() -> bool {
         // Without a child process the check cannot be made.
         ..0 => true,
         _ => {
-            let mut status = 0;
-            // SAFETY: `status` is valid for the call.
-            while unsafe { libc::waitpid(child, &raw mut status, 0) } < 0 {
-                if io::Error::last_os_error().kind() != io::ErrorKind::Interrupted {
-                    return true;
-                }
-            }
-            !libc::WIFSIGNALED(status)
+            let exited = retry_on_intr(|| waitpid(Pid::from_raw(child), WaitOptions::empty()));
+            !matches!(exited, Ok(Some((_, status))) if status.signaled())
         }
     }
 }

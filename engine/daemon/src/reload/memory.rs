@@ -62,9 +62,7 @@ impl MemoryMeter {
         let length = self.statm.as_ref()?.read_at(&mut text, 0).ok()?;
         let mut pages = str::from_utf8(&text[..length]).ok()?.split(' ').skip(1).map(str::parse::<u64>);
         let (resident, of_files) = (pages.next()?.ok()?, pages.next()?.ok()?);
-        // SAFETY: takes no pointers.
-        let page_bytes = u64::try_from(unsafe { libc::sysconf(libc::_SC_PAGESIZE) }).ok()?;
-        Some(resident.saturating_sub(of_files) * page_bytes)
+        Some(resident.saturating_sub(of_files) * rustix::param::page_size() as u64)
     }
 
     /// Records that `used` bytes are in use, and logs it if memory pressure begins or ends.

@@ -8,6 +8,7 @@ use ringkeeper_core::jute::OpCode;
 use ringkeeper_core::zab::RoleChange;
 use ringkeeper_node::Learner;
 use ringkeeper_runtime::Runtime;
+use rustix::param::{clock_ticks_per_second, page_size};
 use std::fs;
 
 pub fn families(server: &ServerStatus) -> Vec<Family> {
@@ -404,7 +405,7 @@ pub(super) fn change(change: Option<ChangeTimes>) -> [Family; 2] {
 pub fn process(descriptors: &Descriptors) -> Vec<Family> {
     let stat = fs::read_to_string("/proc/self/stat").unwrap_or_default();
     let uptime = fs::read_to_string("/proc/stat").unwrap_or_default();
-    let process = Process::of(&stat, &uptime, ticks_per_second(), page_bytes());
+    let process = Process::of(&stat, &uptime, clock_ticks_per_second() as f64, page_size() as f64);
     vec![
         Family::counter_seconds("process_cpu_seconds_total", "Total user and system CPU time.", process.cpu_seconds),
         Family::gauge("process_resident_memory_bytes", "Resident memory size.", process.resident_bytes),
@@ -423,7 +424,7 @@ pub fn process(descriptors: &Descriptors) -> Vec<Family> {
 /// Returns the resident memory of this process in bytes; 0 if the system does not tell.
 pub fn resident_bytes() -> u64 {
     let stat = fs::read_to_string("/proc/self/stat").unwrap_or_default();
-    Process::of(&stat, "", ticks_per_second(), page_bytes()).resident_bytes as u64
+    Process::of(&stat, "", clock_ticks_per_second() as f64, page_size() as f64).resident_bytes as u64
 }
 
 /// Facts from /proc/self/stat. Those that cannot be read are 0.
@@ -451,18 +452,6 @@ impl Process {
             resident_bytes: field(24) * page,
         }
     }
-}
-
-fn ticks_per_second() -> f64 {
-    // SAFETY: asks for a constant of the system.
-    let ticks = unsafe { libc::sysconf(libc::_SC_CLK_TCK) };
-    if ticks > 0 { ticks as f64 } else { 100.0 }
-}
-
-fn page_bytes() -> f64 {
-    // SAFETY: asks for a constant of the system.
-    let bytes = unsafe { libc::sysconf(libc::_SC_PAGESIZE) };
-    if bytes > 0 { bytes as f64 } else { 4096.0 }
 }
 
 #[cfg(test)]
