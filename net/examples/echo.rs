@@ -10,9 +10,11 @@
 #[path = "../tests/echo.rs"]
 mod echo;
 
+use rustix::event::Timespec;
+use rustix::event::epoll::{self, CreateFlags, EventData, EventFlags};
 use std::io::{self, Read, Write};
+use std::mem::MaybeUninit;
 use std::net::{SocketAddr, TcpStream};
-use std::os::fd::AsRawFd;
 use std::time::{Duration, Instant};
 
 const MESSAGE: usize = 100;
@@ -67,14 +69,11 @@ fn hold(addr: SocketAddr, connections: usize) -> io::Result<()> {
 fn closed_loop(connections: usize, depth: usize, duration: Duration) -> io::Result<()> {
     let server = echo::start(echo::config());
     let mut clients = Vec::new();
-    // SAFETY: no arguments to get wrong; the descriptor lives until the process ends.
-    let epoll = unsafe { libc::epoll_create1(0) };
+    let epoll = epoll::create(CreateFlags::empty())?;
     for at in 0..connections {
         let stream = TcpStream::connect(server.addr)?;
         stream.set_nodelay(true)?;
-        let mut event = libc::epoll_event { events: libc::EPOLLIN as u32, u64: at as u64 };
-        // SAFETY: `event` is valid for the call; both descriptors are open.
-        unsafe { libc::epoll_ctl(epoll, libc::EPOLL_CTL_ADD, stream.as_raw_fd(), &raw mut event) };
+        epoll::add(&epoll, &stream, EventData::new_u64(at as u64), EventFlags::IN)?;
         clients.push(Client { stream, partial: 0, sent: Instant::now() });
     }
     let burst = message().repeat(depth);
@@ -85,11 +84,10 @@ fn closed_loop(connections: usize, depth: usize, duration: Duration) -> io::Resu
     let (mut messages, mut latencies, mut buffer) = (0u64, Vec::new(), vec![0; MESSAGE * depth * 2]);
     let (started, cpu) = (Instant::now(), server.cpu());
     while started.elapsed() < duration {
-        let mut events = [libc::epoll_event { events: 0, u64: 0 }; 256];
-        // SAFETY: the array is valid for as many events as is said.
-        let n = unsafe { libc::epoll_wait(epoll, events.as_mut_ptr(), events.len() as i32, 100) };
-        for event in &events[..n.max(0) as usize] {
-            let client = &mut clients[event.u64 as usize];
+        let mut events = [MaybeUninit::<epoll::Event>::uninit(); 256];
+        let ready = epoll::wait(&epoll, &mut events, Some(&Timespec { tv_sec: 0, tv_nsec: 100_000_000 }));
+        for event in ready.into_iter().flat_map(|(events, _)| events) {
+            let client = &mut clients[{ event.data }.u64() as usize];
             let whole = client.receive(&mut buffer)?;
             messages += whole as u64;
             latencies.push(client.sent.elapsed().as_nanos() as u64 / 100);

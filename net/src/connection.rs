@@ -2,15 +2,17 @@
 
 use crate::framer::Framer;
 use crate::input::InputState;
+use crate::nonblocking;
 use crate::output::{KERNEL_UNSENT, OutputMemory, Unsent};
 use crate::readiness::Event;
 use crate::transport::Transport;
 use ringkeeper_protocol::ids::ConnId;
+use rustix::net::{Shutdown, shutdown};
 use socket2::SockRef;
 use std::cell::{Cell, RefCell};
 use std::io;
 use std::net::SocketAddr;
-use std::os::fd::{AsRawFd, OwnedFd, RawFd};
+use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -79,8 +81,8 @@ impl Connection {
         }
     }
 
-    pub(crate) fn fd(&self) -> RawFd {
-        self.fd.as_raw_fd()
+    pub(crate) fn fd(&self) -> BorrowedFd<'_> {
+        self.fd.as_fd()
     }
 
     pub(crate) fn phase(&self) -> Phase {
@@ -116,7 +118,7 @@ impl Connection {
 
     /// Returns true if input waits to be handled, here or in the kernel.
     pub(crate) fn has_input(&self) -> bool {
-        self.has_whole_frame() || self.peek().is_some()
+        self.has_whole_frame() || nonblocking::peek(self.fd()).is_some()
     }
 
     /// Returns the number of bytes that wait for the peer to read.
@@ -146,7 +148,7 @@ impl Connection {
             // The kernel knows of progress long before it reports room for more output.
             let mut in_kernel: libc::c_int = 0;
             // SAFETY: the request writes one integer. If it fails, the 0 counts as progress.
-            unsafe { libc::ioctl(self.fd(), libc::TIOCOUTQ, &raw mut in_kernel) };
+            unsafe { libc::ioctl(self.fd.as_raw_fd(), libc::TIOCOUTQ, &raw mut in_kernel) };
             unsent.check_progress(usize::try_from(in_kernel).unwrap_or(0))
         })
     }
@@ -156,57 +158,11 @@ impl Connection {
         self.unsent.borrow().as_ref().is_some_and(|unsent| unsent.is_idle())
     }
 
-    /// One non-blocking `send`: the number of bytes that the kernel took, 0 if it has no room.
-    pub(crate) fn send_now(&self, bytes: &[u8]) -> io::Result<usize> {
-        loop {
-            let flags = libc::MSG_DONTWAIT | libc::MSG_NOSIGNAL;
-            // SAFETY: pointer and length are those of a live slice, which the kernel only reads.
-            let n = unsafe { libc::send(self.fd(), bytes.as_ptr().cast(), bytes.len(), flags) };
-            if let Ok(n) = usize::try_from(n) {
-                return Ok(n);
-            }
-            let error = io::Error::last_os_error();
-            match error.kind() {
-                io::ErrorKind::WouldBlock => return Ok(0),
-                io::ErrorKind::Interrupted => {}
-                _ => return Err(error),
-            }
-        }
-    }
-
-    /// Returns the next byte that the socket has received, without taking it.
-    pub(crate) fn peek(&self) -> Option<u8> {
-        let mut byte = [0];
-        matches!(self.receive_with(&mut byte, libc::MSG_PEEK), Ok(Some(1))).then_some(byte[0])
-    }
-
-    /// Receives once, without waiting: `None` if there is nothing, 0 at the end of the stream.
-    pub(crate) fn receive(&self, buffer: &mut [u8]) -> io::Result<Option<usize>> {
-        self.receive_with(buffer, 0)
-    }
-
-    fn receive_with(&self, buffer: &mut [u8], flags: libc::c_int) -> io::Result<Option<usize>> {
-        let flags = flags | libc::MSG_DONTWAIT;
-        loop {
-            // SAFETY: pointer and length are those of a live slice that the kernel may fill.
-            let n = unsafe { libc::recv(self.fd(), buffer.as_mut_ptr().cast(), buffer.len(), flags) };
-            if let Ok(n) = usize::try_from(n) {
-                return Ok(Some(n));
-            }
-            let error = io::Error::last_os_error();
-            match error.kind() {
-                io::ErrorKind::WouldBlock => return Ok(None),
-                io::ErrorKind::Interrupted => {}
-                _ => return Err(error),
-            }
-        }
-    }
-
     /// Shuts both directions. The readiness set reports that, even if the peer leaves no room to write.
     pub(crate) fn shut(&self) {
         self.advance(Phase::Dead);
-        // SAFETY: a plain system call on an open descriptor. It fails only if the peer has closed the connection already.
-        unsafe { libc::shutdown(self.fd(), libc::SHUT_RDWR) };
+        // It fails only if the peer has closed the connection already.
+        let _ = shutdown(&self.fd, Shutdown::Both);
     }
 
     /// Limits the memory that the kernel uses for unsent output.
@@ -224,9 +180,8 @@ impl Connection {
     /// Shuts the sending side, which tells the peer that no more output follows.
     pub(crate) fn shut_sending(&self) {
         self.advance(Phase::Lingering);
-        // SAFETY: a plain system call on an open descriptor. It fails only if the peer has closed the connection
-        // already, and then it is not needed.
-        unsafe { libc::shutdown(self.fd(), libc::SHUT_WR) };
+        // It fails only if the peer has closed the connection already, and then it is not needed.
+        let _ = shutdown(&self.fd, Shutdown::Write);
     }
 }
 

@@ -15,7 +15,7 @@ use crate::sockets::{HANDOVER_TOKEN, LISTENER_TOKEN, Listening, Sockets};
 use crate::transport::{ListenerProtocol, Received, Transport};
 use ringkeeper_base::work::{self, Work};
 use std::net::SocketAddr;
-use std::os::fd::{AsRawFd, OwnedFd};
+use std::os::fd::{AsFd, OwnedFd};
 use std::rc::Rc;
 use std::time::Instant;
 
@@ -253,7 +253,7 @@ impl Sockets {
                 Accepted::Exhausted => {
                     // The listener stays ready. To avoid a busy loop, it leaves the set until a tick puts it back.
                     self.paused.borrow_mut().push((Instant::now() + EXHAUSTED_PAUSE, token));
-                    if let Err(error) = self.readiness.remove(listener.as_raw_fd()) {
+                    if let Err(error) = self.readiness.remove(listener.as_fd()) {
                         tracing::error!(%error, "cannot pause accepting");
                     }
                     return;

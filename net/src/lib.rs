@@ -13,6 +13,7 @@ mod events;
 mod framer;
 mod input;
 pub mod links;
+mod nonblocking;
 mod output;
 mod readiness;
 mod sending;

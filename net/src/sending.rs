@@ -1,6 +1,7 @@
 //! Sends output in bounded steps. How much output there is, is for the service to limit.
 
 use crate::connection::Connection;
+use crate::nonblocking;
 use crate::sockets::Sockets;
 use crate::transport::Transport;
 use ringkeeper_base::work::{self, Work};
@@ -26,7 +27,7 @@ impl Sockets {
             }
         } else if has_room {
             let step = &frames[..frames.len().min(SEND_BYTES)];
-            taken = conn.send_now(step)?;
+            taken = nonblocking::send(conn.fd(), step)?;
             has_room = taken == step.len();
         }
         if taken < frames.len() {
@@ -63,7 +64,7 @@ impl Sockets {
                     work += work::bytes(count);
                 }
                 let step = unsent.ready.front(SEND_BYTES);
-                let (offered, taken) = (step.len(), conn.send_now(step)?);
+                let (offered, taken) = (step.len(), nonblocking::send(conn.fd(), step)?);
                 unsent.ready.consume(taken);
                 Ok((taken == offered, work + work::bytes(taken)))
             })?;
@@ -77,7 +78,8 @@ impl Sockets {
 
     /// Sends TLS records behind those that are unsent, and queues what the kernel does not take. Empties the buffer.
     pub(crate) fn send_records(&self, conn: &Connection, records: &mut Vec<u8>) -> io::Result<()> {
-        let sent = if records.is_empty() || conn.has_unsent_records() { Ok(0) } else { conn.send_now(records) };
+        let sent =
+            if records.is_empty() || conn.has_unsent_records() { Ok(0) } else { nonblocking::send(conn.fd(), records) };
         let queued = sent.map(|taken| {
             if taken < records.len() {
                 conn.change_unsent(&self.output, |unsent| unsent.ready.copy(&records[taken..]));

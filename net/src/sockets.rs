@@ -15,7 +15,7 @@ use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::io;
 use std::net::{SocketAddr, TcpListener, TcpStream};
-use std::os::fd::{AsFd, AsRawFd};
+use std::os::fd::AsFd;
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -198,7 +198,7 @@ impl Sockets {
     pub fn accept_from(&self, mut listeners: Vec<Listening>, others: Vec<Arc<Handover>>) -> io::Result<()> {
         for (token, Listening { socket, .. }) in (LISTENER_TOKEN..HANDOVER_TOKEN).zip(&listeners) {
             socket.set_nonblocking(true)?;
-            self.readiness.add_listener(socket.as_raw_fd(), token)?;
+            self.readiness.add_listener(socket.as_fd(), token)?;
         }
         for Listening { accepted, protocol, .. } in &mut listeners {
             for stream in accepted.drain(..) {
@@ -232,7 +232,7 @@ impl Sockets {
         let mut all = (LISTENER_TOKEN..).zip(&mut *listeners);
         let found = all.find(|(_, listening)| (listening.protocol == ListenerProtocol::Tls) == is_secure);
         let Some((token, listening)) = found else { return Ok(()) };
-        self.readiness.add_listener(socket.as_raw_fd(), token)?;
+        self.readiness.add_listener(socket.as_fd(), token)?;
         listening.socket = socket;
         Ok(())
     }
@@ -301,8 +301,7 @@ impl Sockets {
             let listeners = self.listeners.borrow();
             let listener = listeners.get(usize::try_from(*token - LISTENER_TOKEN).unwrap_or(usize::MAX));
             let waits = *until > now;
-            let failed =
-                || listener.is_some_and(|l| self.readiness.add_listener(l.socket.as_raw_fd(), *token).is_err());
+            let failed = || listener.is_some_and(|l| self.readiness.add_listener(l.socket.as_fd(), *token).is_err());
             if !waits && failed() {
                 *until = now + EXHAUSTED_PAUSE;
                 return true;

@@ -4,6 +4,7 @@
 //! sends from the buffer of the iteration. Its only cost is one check of its transport per system call.
 
 use crate::connection::{Connection, Phase};
+use crate::nonblocking;
 use crate::sockets::{SCRATCH_BYTES, Sockets};
 use crate::tls::{HandshakeSteps, Opened, RECORD_BYTES, Session, TlsRefusal, begins_tls};
 use std::cell::RefCell;
@@ -88,7 +89,7 @@ impl Sockets {
     pub(crate) fn receive(&self, conn: &Rc<Connection>, scratch: &mut Scratch, wanted: usize, ended: bool) -> Received {
         // Decided before anything is read, so that the first step of a handshake is limited like the others.
         if matches!(&*conn.transport.borrow(), Transport::Undecided) && conn.phase() == Phase::Open {
-            match conn.peek() {
+            match nonblocking::peek(conn.fd()) {
                 Some(first) if !begins_tls(first) => {
                     conn.transport.replace(Transport::Plain);
                     self.count_plain(conn);
@@ -117,7 +118,7 @@ impl Sockets {
             }
             false => &mut scratch.plain[..wanted],
         };
-        let taken = match conn.receive(into) {
+        let taken = match nonblocking::receive(conn.fd(), into) {
             Ok(None) => return Received::Nothing,
             // The client has sent its request and shut its sending side; it still reads the answer.
             Ok(Some(0)) if matches!(conn.phase(), Phase::Deaf | Phase::Flushing) => return Received::Nothing,

@@ -1,10 +1,11 @@
 //! Wakes an executor from another thread, and a task from the same executor.
 
+use rustix::event::{EventfdFlags, eventfd};
 use std::cell::{Cell, RefCell};
 use std::fs::File;
 use std::future::poll_fn;
 use std::io::{self, Read, Write};
-use std::os::fd::{AsRawFd, FromRawFd, RawFd};
+use std::os::fd::{AsFd, BorrowedFd};
 use std::task::{Poll, Waker};
 
 /// Wakes an executor from another thread: an eventfd in its readiness set, readable from `wake` until `reset`.
@@ -16,17 +17,11 @@ pub(crate) struct ThreadWaker {
 impl ThreadWaker {
     /// Creates a waker that has not been used.
     pub(crate) fn new() -> io::Result<ThreadWaker> {
-        // SAFETY: no pointers; the descriptor is checked before it is owned.
-        let fd = unsafe { libc::eventfd(0, libc::EFD_CLOEXEC | libc::EFD_NONBLOCK) };
-        if fd < 0 {
-            return Err(io::Error::last_os_error());
-        }
-        // SAFETY: a new descriptor without another owner.
-        Ok(ThreadWaker { eventfd: unsafe { File::from_raw_fd(fd) } })
+        Ok(ThreadWaker { eventfd: eventfd(0, EventfdFlags::CLOEXEC | EventfdFlags::NONBLOCK)?.into() })
     }
 
-    pub(crate) fn fd(&self) -> RawFd {
-        self.eventfd.as_raw_fd()
+    pub(crate) fn fd(&self) -> BorrowedFd<'_> {
+        self.eventfd.as_fd()
     }
 
     pub(crate) fn wake(&self) {

@@ -276,7 +276,7 @@ impl Links {
         let token = self.next_token.replace(self.next_token.get() + 1);
         let link = Rc::new(Link::new(token, socket, remote, origin, deadline));
         self.table.borrow_mut().insert(token, Rc::clone(&link));
-        if let Err(error) = self.readiness.add_connection(link.fd(), token) {
+        if let Err(error) = self.readiness.add_connection(link.as_fd(), token) {
             self.end(&link, End::Down(error.into()));
         }
         link

@@ -19,7 +19,7 @@ use std::cell::Cell;
 use std::io;
 use std::mem::MaybeUninit;
 use std::net::{SocketAddr, TcpListener};
-use std::os::fd::{AsRawFd, OwnedFd};
+use std::os::fd::{AsFd, OwnedFd};
 use std::rc::Rc;
 use std::time::Instant;
 
@@ -203,7 +203,7 @@ pub(crate) struct Port {
 impl Port {
     pub(crate) fn open(socket: TcpListener, token: u64, readiness: &Readiness) -> io::Result<Port> {
         socket.set_nonblocking(true)?;
-        readiness.add_listener(socket.as_raw_fd(), token)?;
+        readiness.add_listener(socket.as_fd(), token)?;
         Ok(Port { socket, token, accept_again: Cell::default() })
     }
 
@@ -237,7 +237,7 @@ impl Links {
                 Accepted::Exhausted => {
                     // The listener stays ready. To avoid a busy loop, it leaves the set for a moment.
                     port.accept_again.set(Some(Instant::now() + EXHAUSTED_PAUSE));
-                    if let Err(error) = self.readiness.remove(port.socket.as_raw_fd()) {
+                    if let Err(error) = self.readiness.remove(port.socket.as_fd()) {
                         tracing::error!(%error, "cannot pause accepting");
                     }
                     return;
@@ -249,7 +249,7 @@ impl Links {
     /// Accepts again after a shortage of resources.
     pub(crate) fn accept_again(&self, now: Instant) {
         for port in self.ports.borrow().iter().filter(|port| port.due().is_some_and(|at| at <= now)) {
-            let added = self.readiness.add_listener(port.socket.as_raw_fd(), port.token);
+            let added = self.readiness.add_listener(port.socket.as_fd(), port.token);
             port.accept_again.set(added.is_err().then(|| now + EXHAUSTED_PAUSE));
         }
     }

@@ -13,9 +13,8 @@ use ringkeeper_protocol::ids::ServerId;
 use socket2::{SockRef, Socket};
 use std::cell::{Cell, RefCell};
 use std::io;
-use std::mem::MaybeUninit;
 use std::net::SocketAddr;
-use std::os::fd::{AsRawFd, BorrowedFd, RawFd};
+use std::os::fd::BorrowedFd;
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -155,10 +154,6 @@ impl Link {
         }
     }
 
-    pub(crate) fn fd(&self) -> RawFd {
-        self.as_fd().as_raw_fd()
-    }
-
     pub(crate) fn as_fd(&self) -> BorrowedFd<'_> {
         self.stream.fd()
     }
@@ -210,18 +205,5 @@ impl Link {
             self.blocked.set(true);
         }
         Ok(())
-    }
-
-    /// Receives once, without waiting: `None` if there is nothing, 0 at the end of the stream. Writes nothing but
-    /// received bytes to the buffer.
-    pub(crate) fn receive(&self, buffer: &mut [MaybeUninit<u8>]) -> io::Result<Option<usize>> {
-        loop {
-            match SockRef::from(&self.as_fd()).recv_with_flags(buffer, libc::MSG_DONTWAIT) {
-                Ok(n) => return Ok(Some(n)),
-                Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Ok(None),
-                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-                Err(error) => return Err(error),
-            }
-        }
     }
 }

@@ -340,7 +340,7 @@ impl Links {
 
     /// Has the connection's present readiness reported as a new event.
     pub(crate) fn rearm(&self, link: &Rc<Link>) {
-        if let Err(error) = self.readiness.rearm(link.fd(), link.token) {
+        if let Err(error) = self.readiness.rearm(link.as_fd(), link.token) {
             // Only possible for a descriptor that is not in the set.
             tracing::error!(%error, peer = %link.remote, "cannot register a connection with epoll");
         }

@@ -1,11 +1,11 @@
 //! Unsent output of a link, in pieces: they are sent without a copy, many with one system call.
 
 use crate::links::greeting::{ENVELOPE_BYTES, Envelope};
+use crate::nonblocking::send_vectored;
 use crate::tls::Session;
 use crc32c::crc32c_append;
 use ringkeeper_protocol::frame::FrameBatch;
 use ringkeeper_protocol::shared_bytes::{Payload, SharedBytes};
-use socket2::SockRef;
 use std::collections::VecDeque;
 use std::io::{self, IoSlice, Write};
 use std::os::fd::BorrowedFd;
@@ -126,7 +126,7 @@ impl Outbound {
     pub(crate) fn send(&mut self, socket: BorrowedFd<'_>) -> io::Result<bool> {
         let mut slices = [IoSlice::new(&[]); SLICES];
         let (count, offered) = self.slices(&mut slices, CALL_BYTES);
-        let taken = send_now(socket, &slices[..count])?;
+        let taken = send_vectored(socket, &slices[..count])?;
         self.advance(taken);
         Ok(taken == offered)
     }
@@ -206,27 +206,15 @@ struct NonBlocking<'a>(BorrowedFd<'a>);
 
 impl Write for NonBlocking<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        send_now(self.0, &[IoSlice::new(bytes)])
+        send_vectored(self.0, &[IoSlice::new(bytes)])
     }
 
     fn write_vectored(&mut self, slices: &[IoSlice<'_>]) -> io::Result<usize> {
-        send_now(self.0, slices)
+        send_vectored(self.0, slices)
     }
 
     fn flush(&mut self) -> io::Result<()> {
         Ok(())
-    }
-}
-
-/// One non-blocking `sendmsg`: the number of bytes that the kernel took, 0 if it has no room.
-fn send_now(socket: BorrowedFd<'_>, slices: &[IoSlice<'_>]) -> io::Result<usize> {
-    loop {
-        let flags = libc::MSG_DONTWAIT | libc::MSG_NOSIGNAL;
-        match SockRef::from(&socket).send_vectored_with_flags(slices, flags) {
-            Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-            Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Ok(0),
-            result => return result,
-        }
     }
 }
 

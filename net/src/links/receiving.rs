@@ -6,13 +6,13 @@ use crate::links::credentials::PeerCertificate;
 use crate::links::greeting::{GREETING_BYTES, LinkDown, begins_well};
 use crate::links::identity::{AcceptedPeer, Mismatch, Origin, stranger};
 use crate::links::link::{End, Link, Stage};
+use crate::nonblocking;
 use crate::sockets::SCRATCH_BYTES;
 use crate::tls::{RECORD_BYTES, Session, TlsEndpoint, TlsRefusal, begins_tls, refused};
 use crate::transport::ListenerProtocol;
 use ringkeeper_protocol::ids::ServerId;
 use rustls::pki_types::ServerName;
 use std::io;
-use std::mem::MaybeUninit;
 use std::rc::Rc;
 use std::time::Instant;
 
@@ -79,7 +79,7 @@ impl Links {
         }
         let mut scratch = self.scratch.borrow_mut();
         let wanted = link.inbound.borrow().wanted(scratch.len());
-        let received = link.receive(as_uninit(&mut scratch[..wanted]));
+        let received = nonblocking::receive(link.as_fd(), &mut scratch[..wanted]);
         if let Ok(Some(n)) = received {
             self.take(link, &scratch[..n]);
         }
@@ -108,7 +108,7 @@ impl Links {
             let mut inbound = link.inbound.borrow_mut();
             let spare = inbound.spare()?;
             let wanted = spare.len();
-            let received = link.receive(spare);
+            let received = nonblocking::receive(link.as_fd(), spare);
             if let Ok(Some(n)) = received {
                 // SAFETY: the kernel has filled the first `n` bytes.
                 unsafe { inbound.filled(n) };
@@ -284,11 +284,6 @@ impl Links {
     }
 }
 
-fn as_uninit(bytes: &mut [u8]) -> &mut [MaybeUninit<u8>] {
-    // SAFETY: the same bytes, of the same layout; [`Link::receive`] makes none of them uninitialised.
-    unsafe { &mut *(std::ptr::from_mut(bytes) as *mut [MaybeUninit<u8>]) }
-}
-
 // TLS of links: handshakes, decryption, and the check of the other side's certificate.
 //
 // A link without TLS pays only for one check of its transport per system call. A handshake is a stage before the
@@ -342,7 +337,7 @@ impl Links {
     pub(crate) fn receive_secured(&self, link: &Rc<Link>) -> (io::Result<Option<usize>>, usize) {
         let mut wire = self.wire.borrow_mut();
         wire.resize(WIRE_BYTES, 0);
-        let received = link.receive(as_uninit(&mut wire[..]));
+        let received = nonblocking::receive(link.as_fd(), &mut wire[..]);
         if let Ok(Some(n @ 1..)) = received {
             self.take_secured(link, &wire[..n]);
         }

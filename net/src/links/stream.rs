@@ -94,6 +94,7 @@ impl Heartbeats {
 
     /// Returns true if a link has received something that no iteration has taken yet.
     pub fn has_unread_input(&self) -> bool {
+        // rustix's `PollFd` borrows its socket, so executors would have to hold the shared lock during the call.
         let poll_for =
             |stream: &Arc<Stream>| libc::pollfd { fd: stream.fd.as_raw_fd(), events: libc::POLLIN, revents: 0 };
         let mut sockets: Vec<libc::pollfd> = self.streams().values().map(poll_for).collect();

@@ -32,7 +32,8 @@ impl HeldThread {
         match words.first().and_then(|number| number.parse().ok()) {
             // The second argument is the number of submissions.
             Some(libc::SYS_io_uring_enter) => words.get(2) == Some(&"0x0"),
-            Some(libc::SYS_epoll_pwait | libc::SYS_epoll_pwait2) => true,
+            // The fourth argument is the timeout. If it is zero, the thread only collects its sockets' events.
+            Some(libc::SYS_epoll_pwait | libc::SYS_epoll_pwait2) => words.get(4) != Some(&"0x0"),
             _ => false,
         }
     }
