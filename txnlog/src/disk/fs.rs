@@ -3,9 +3,9 @@
 use super::{Disk, DiskFile, Entry};
 use crate::error::{Attempt, OpenError};
 use crate::format::{BLOCK, zeros};
+use rustix::fs::{Advice, fadvise, fstatfs};
 use std::fs::{File, OpenOptions, TryLockError};
 use std::io;
-use std::mem::MaybeUninit;
 use std::os::fd::AsRawFd;
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
@@ -88,13 +88,7 @@ const SYNCHRONOUS: [i64; 4] =
     [libc::EXT4_SUPER_MAGIC, libc::XFS_SUPER_MAGIC, libc::BTRFS_SUPER_MAGIC, libc::F2FS_SUPER_MAGIC];
 
 fn has_synchronous_writes(dir: &File) -> bool {
-    file_system(dir).is_some_and(|found| SYNCHRONOUS.contains(&found.f_type))
-}
-
-fn file_system(dir: &File) -> Option<libc::statfs> {
-    let mut found = MaybeUninit::<libc::statfs>::uninit();
-    // SAFETY: the descriptor is open, and the structure is written before it is read.
-    unsafe { (libc::fstatfs(dir.as_raw_fd(), found.as_mut_ptr()) == 0).then(|| found.assume_init()) }
+    fstatfs(dir).is_ok_and(|found| SYNCHRONOUS.contains(&found.f_type))
 }
 
 /// Makes the directory and, on the way, every missing parent; each new name is synced.
@@ -163,11 +157,7 @@ fn probe(path: &Path) -> io::Result<bool> {
 
 impl Disk for FsDisk {
     fn is_half_free(&self) -> bool {
-        File::open(&self.dir)
-            .ok()
-            .as_ref()
-            .and_then(file_system)
-            .is_some_and(|found| found.f_bavail >= found.f_blocks / 2)
+        File::open(&self.dir).is_ok_and(|dir| fstatfs(dir).is_ok_and(|found| found.f_bavail >= found.f_blocks / 2))
     }
 
     fn describe(&self, name: &str) -> String {
@@ -235,8 +225,7 @@ pub(super) fn list(dir: &Path) -> io::Result<Vec<Entry>> {
 
 /// Asks the kernel to forget the clean pages of a file. Only advice: a refusal changes nothing.
 pub(super) fn drop_cache(file: &File) {
-    // SAFETY: the descriptor is open for the duration of the call, which takes no pointers.
-    let _ = unsafe { libc::posix_fadvise(file.as_raw_fd(), 0, 0, libc::POSIX_FADV_DONTNEED) };
+    let _ = fadvise(file, 0, None, Advice::DontNeed);
 }
 
 pub(super) struct FsFile {
@@ -310,6 +299,7 @@ impl DiskFile for FsFile {
     }
 
     fn reserve(&self, len: u64) -> io::Result<bool> {
+        // Through libc, where `tests/interposers/crash_point.c` can intercept the call.
         let len = libc::off_t::try_from(len).map_err(io::Error::other)?;
         // SAFETY: the descriptor is open for the duration of the call, which takes no pointers.
         if unsafe { libc::fallocate(self.file.as_raw_fd(), 0, 0, len) } == 0 {

@@ -14,12 +14,13 @@ use crate::segment;
 use crate::writer::{Done, LogOp, WriteError, WriteOp};
 use io_uring::{IoUring, opcode, squeue, types};
 use ringkeeper_runtime::{Arrivals, Runtime, Task, spawn_local};
+use rustix::event::{EventfdFlags, eventfd};
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, ErrorKind};
 use std::mem::ManuallyDrop;
-use std::os::fd::{AsRawFd, FromRawFd, OwnedFd};
+use std::os::fd::AsRawFd;
 use std::os::unix::fs::MetadataExt as _;
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
@@ -230,13 +231,7 @@ fn new_ring(config: &LogConfig) -> io::Result<(IoUring, Arrivals)> {
     // eventfd, and the log would wait for ever. With one operation, or without deferral, every completion is signalled.
     let deferred = config.is_serial().then(|| deferred.build(ENTRIES).ok()).flatten();
     let uring = deferred.map_or_else(|| IoUring::new(ENTRIES), Ok)?;
-    // SAFETY: no pointers; the descriptor is checked before it is owned.
-    let eventfd = unsafe { libc::eventfd(0, libc::EFD_CLOEXEC | libc::EFD_NONBLOCK) };
-    if eventfd < 0 {
-        return Err(io::Error::last_os_error());
-    }
-    // SAFETY: a new descriptor without another owner.
-    let eventfd = unsafe { OwnedFd::from_raw_fd(eventfd) };
+    let eventfd = eventfd(0, EventfdFlags::CLOEXEC | EventfdFlags::NONBLOCK)?;
     uring.submitter().register_eventfd(eventfd.as_raw_fd())?;
     let ended = Arrivals::new(eventfd)?;
     Ok((uring, ended))
