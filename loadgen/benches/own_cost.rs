@@ -10,6 +10,7 @@
 #[allow(dead_code, unused_imports, reason = "the tests use the rest")]
 mod support;
 
+use rustix::thread::{CpuSet, sched_setaffinity};
 use std::io::{BufRead, BufReader};
 use std::process::{Child, Command, Stdio};
 use support::{loadgen, number};
@@ -42,12 +43,10 @@ fn table(rates: &[u32]) {
 
 /// Confines this process, and the processes that it starts later, to core 0.
 fn stay_on_one_core() {
-    // SAFETY: `cpu_set_t` is a set of bits, for which zero is a value.
-    let mut cores: libc::cpu_set_t = unsafe { std::mem::zeroed() };
-    // SAFETY: the set is ours, and core 0 is within its bounds.
-    unsafe { libc::CPU_SET(0, &mut cores) };
-    // SAFETY: the pointer is to a live set of the size given. If it fails, the second table is like the first.
-    unsafe { libc::sched_setaffinity(0, size_of::<libc::cpu_set_t>(), &raw const cores) };
+    let mut cores = CpuSet::new();
+    cores.set(0);
+    // If it fails, the second table is like the first.
+    let _ = sched_setaffinity(None, &cores);
 }
 
 fn report(title: &str, shape: &str, address: &str, pid: u32) {

@@ -88,7 +88,7 @@ fn parse_stat(stat: &str) -> Result<(CpuTime, u64)> {
         let text = fields.get(number - 3).with_context(|| format!("no field {number}"))?;
         text.parse().with_context(|| format!("field {number} is {text:?}"))
     };
-    let tick_us = 1e6 / ticks_per_second();
+    let tick_us = 1e6 / rustix::param::clock_ticks_per_second() as f64;
     let cpu = CpuTime { user_us: field(14)? as f64 * tick_us, system_us: field(15)? as f64 * tick_us };
     Ok((cpu, field(20)?))
 }
@@ -96,12 +96,6 @@ fn parse_stat(stat: &str) -> Result<(CpuTime, u64)> {
 fn parse_kib(text: &str) -> Result<u64> {
     let number = text.trim().trim_end_matches("kB").trim();
     Ok(number.parse::<u64>().with_context(|| format!("invalid memory size {text:?}"))? * 1024)
-}
-
-fn ticks_per_second() -> f64 {
-    // SAFETY: sysconf takes no pointers.
-    let ticks = unsafe { libc::sysconf(libc::_SC_CLK_TCK) };
-    if ticks > 0 { ticks as f64 } else { 100.0 }
 }
 
 pub fn own() -> CpuTime {
@@ -115,19 +109,11 @@ pub fn own() -> CpuTime {
 
 /// Raises the limit of open files to the user's maximum, and checks that it is enough.
 pub fn allow_open_files(needed: usize) -> Result<()> {
-    let mut limit = libc::rlimit { rlim_cur: 0, rlim_max: 0 };
-    // SAFETY: the pointer is to a live `rlimit` of our own.
-    if unsafe { libc::getrlimit(libc::RLIMIT_NOFILE, &raw mut limit) } != 0 {
-        return Ok(());
-    }
-    limit.rlim_cur = limit.rlim_max;
-    // SAFETY: as above. If it fails, the old limit stays, and connecting will tell.
-    unsafe { libc::setrlimit(libc::RLIMIT_NOFILE, &raw const limit) };
-    if (limit.rlim_max as usize) < needed + 32 {
-        bail!(
-            "{needed} connections need more file descriptors than the limit of {}: raise `ulimit -n`",
-            limit.rlim_max
-        );
+    // If the limit cannot be raised, the old one stays, and connecting reports whether it is too low.
+    if let Ok(limit) = ringkeeper_net::raise_fd_limit()
+        && (limit as usize) < needed + 32
+    {
+        bail!("{needed} connections need more file descriptors than the limit of {limit}: raise `ulimit -n`");
     }
     Ok(())
 }

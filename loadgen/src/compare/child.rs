@@ -4,6 +4,7 @@ use super::workload::{Setting, Workload};
 use crate::engine::Stop;
 use crate::faults::signal;
 use anyhow::{Context, Result};
+use rustix::process::Signal;
 use serde_json::Value;
 use std::fs::{self, File};
 use std::os::unix::process::CommandExt;
@@ -53,7 +54,7 @@ fn wait(mut child: Child, stop: &Stop) -> Result<ExitStatus> {
         if stop.is_set() && !told {
             told = true;
             // The run may have ended just now; then it needs no signal.
-            let _ = signal(child.id(), libc::SIGINT);
+            let _ = signal(child.id(), Signal::INT);
         }
         std::thread::sleep(POLL_INTERVAL);
     }

@@ -8,6 +8,7 @@ use crate::faults::{Role, is_gone, listening_on, role, send_command, signal};
 use crate::server_metrics::{Source, scrape_all};
 use anyhow::{Context, Result, bail};
 use ringkeeper_client::four_letter::Fields;
+use rustix::process::{Pid, Signal, kill_process_group, set_parent_process_death_signal};
 use std::fs::{self, File};
 use std::net::{SocketAddr, TcpStream};
 use std::os::unix::ffi::OsStrExt;
@@ -165,17 +166,15 @@ impl<'a> Ensemble<'a> {
             .collect()
     }
 
-    fn send(&mut self, what: i32) {
+    fn send(&mut self, what: Signal) {
         for pid in self.ours() {
             // A process that ended meanwhile needs no signal.
             let _ = signal(pid, what);
         }
         for child in &mut self.children {
-            if matches!(child.try_wait(), Ok(None))
-                && let Ok(pid) = i32::try_from(child.id())
-            {
-                // SAFETY: kill takes no pointers. The child leads a group of its own and was not waited for.
-                unsafe { libc::kill(-pid, what) };
+            if matches!(child.try_wait(), Ok(None)) {
+                // The child leads a group of its own and was not waited for, so the ID is still that of its group.
+                let _ = kill_process_group(Pid::from_child(child), what);
             }
         }
     }
@@ -196,12 +195,12 @@ impl Drop for Ensemble<'_> {
         }
         let began = Instant::now();
         // A stopped process handles no other signal before SIGCONT.
-        self.send(libc::SIGCONT);
-        self.send(libc::SIGTERM);
+        self.send(Signal::CONT);
+        self.send(Signal::TERM);
         while self.running() && began.elapsed() < STOP_TIMEOUT {
             std::thread::sleep(POLL_INTERVAL);
         }
-        self.send(libc::SIGKILL);
+        self.send(Signal::KILL);
         while self.running() && began.elapsed() < 2 * STOP_TIMEOUT {
             std::thread::sleep(POLL_INTERVAL);
         }
@@ -243,7 +242,7 @@ fn spawn(line: &[String], log: &Path) -> Result<Child> {
     unsafe {
         command.pre_exec(|| {
             // The kernel ends the servers if loadgen dies.
-            libc::prctl(libc::PR_SET_PDEATHSIG, libc::SIGTERM);
+            let _ = set_parent_process_death_signal(Some(Signal::TERM));
             Ok(())
         });
     }

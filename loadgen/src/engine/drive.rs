@@ -6,9 +6,10 @@ use crate::keyspace::Random;
 use crate::stats::{LoadEnd, Recorder};
 use mio::unix::SourceFd;
 use mio::{Interest, Registry, Token};
+use rustix::time::{self, Itimerspec, TimerfdClockId, TimerfdFlags, TimerfdTimerFlags, Timespec};
 use serde::Serialize;
 use std::io;
-use std::os::fd::{AsRawFd, FromRawFd, OwnedFd};
+use std::os::fd::{AsRawFd, OwnedFd};
 use std::time::{Duration, Instant};
 
 /// Maximum time after the end of the schedule in which overdue operations are still sent; the length of the load, if that is
@@ -398,13 +399,7 @@ pub struct Timer {
 impl Timer {
     /// Makes a timer that is not running, registered with `token`.
     pub fn new(registry: &Registry, token: Token) -> io::Result<Timer> {
-        // SAFETY: no pointers are passed; the result is checked before use.
-        let fd = unsafe { libc::timerfd_create(libc::CLOCK_MONOTONIC, libc::TFD_CLOEXEC | libc::TFD_NONBLOCK) };
-        if fd < 0 {
-            return Err(io::Error::last_os_error());
-        }
-        // SAFETY: the descriptor was just made and has no other owner.
-        let fd = unsafe { OwnedFd::from_raw_fd(fd) };
+        let fd = time::timerfd_create(TimerfdClockId::Monotonic, TimerfdFlags::CLOEXEC | TimerfdFlags::NONBLOCK)?;
         registry.register(&mut SourceFd(&fd.as_raw_fd()), token, Interest::READABLE)?;
         Ok(Timer { fd, armed: 0 })
     }
@@ -416,18 +411,9 @@ impl Timer {
         }
         // A zero would disarm the timer.
         let delay = when.saturating_sub(now).max(1);
-        let spec = libc::itimerspec {
-            it_interval: libc::timespec { tv_sec: 0, tv_nsec: 0 },
-            it_value: libc::timespec {
-                tv_sec: (delay / SECOND) as libc::time_t,
-                tv_nsec: (delay % SECOND) as libc::c_long,
-            },
-        };
-        // SAFETY: the descriptor is an open timerfd, `spec` outlives the call, and the old value is not asked for.
-        let done = unsafe { libc::timerfd_settime(self.fd.as_raw_fd(), 0, &raw const spec, std::ptr::null_mut()) };
-        if done < 0 {
-            return Err(io::Error::last_os_error());
-        }
+        let it_value = Timespec { tv_sec: (delay / SECOND) as i64, tv_nsec: (delay % SECOND) as i64 };
+        let once = Itimerspec { it_interval: Timespec { tv_sec: 0, tv_nsec: 0 }, it_value };
+        time::timerfd_settime(&self.fd, TimerfdTimerFlags::empty(), &once)?;
         self.armed = when;
         Ok(())
     }

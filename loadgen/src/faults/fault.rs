@@ -9,6 +9,7 @@ use crate::keyspace::Random;
 use crate::units::parse_duration;
 use anyhow::{Context, Result, anyhow, bail};
 use clap::Args;
+use rustix::process::Signal;
 use serde::Serialize;
 use std::os::unix::process::CommandExt;
 use std::process::{Child, Command, Stdio};
@@ -40,11 +41,11 @@ impl Kind {
         }
     }
 
-    const fn signal(self) -> Option<i32> {
+    const fn signal(self) -> Option<Signal> {
         match self {
-            Kind::Kill => Some(libc::SIGKILL),
-            Kind::Pause => Some(libc::SIGSTOP),
-            Kind::Stop => Some(libc::SIGTERM),
+            Kind::Kill => Some(Signal::KILL),
+            Kind::Pause => Some(Signal::STOP),
+            Kind::Stop => Some(Signal::TERM),
             Kind::Command => None,
         }
     }
@@ -80,7 +81,7 @@ impl Fault {
         if self.args.kind() == Kind::Pause
             && let Some(pid) = self.pid
         {
-            process::signal(pid, libc::SIGCONT)?;
+            process::signal(pid, Signal::CONT)?;
         }
         self.inject = false;
         Ok(spawn(move || self.restore(&stop)))
@@ -133,7 +134,7 @@ impl Drop for Fault {
     /// Resumes the server: loadgen never leaves one paused.
     fn drop(&mut self) {
         if let (true, Kind::Pause, Some(pid)) = (self.inject, self.args.kind(), self.pid) {
-            let _ = process::signal(pid, libc::SIGCONT);
+            let _ = process::signal(pid, Signal::CONT);
         }
     }
 }

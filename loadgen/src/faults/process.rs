@@ -1,6 +1,7 @@
 //! Finds the process of a server on this machine by its listening socket, and starts it again as it was.
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, anyhow, bail};
+use rustix::process::{Pid, Signal, kill_process};
 use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::fs::{self, File};
@@ -85,14 +86,9 @@ pub fn is_gone(pid: u32) -> bool {
     ended && fs::read_dir(format!("/proc/{pid}/task")).map_or(0, Iterator::count) <= 1
 }
 
-pub fn signal(pid: u32, signal: i32) -> Result<()> {
-    let pid = i32::try_from(pid).context("no such process")?;
-    // SAFETY: kill takes no pointers.
-    if unsafe { libc::kill(pid, signal) } != 0 {
-        let cause = std::io::Error::last_os_error();
-        bail!("cannot signal process {pid}: {cause}");
-    }
-    Ok(())
+pub fn signal(pid: u32, signal: Signal) -> Result<()> {
+    let process = i32::try_from(pid).ok().and_then(Pid::from_raw).context("no such process")?;
+    kill_process(process, signal).map_err(|cause| anyhow!("cannot signal process {pid}: {cause}"))
 }
 
 pub fn parent(pid: u32) -> Option<u32> {
@@ -259,7 +255,7 @@ mod tests {
             std::thread::yield_now();
         }
         let start = LaunchCommand::of(first.id()).unwrap();
-        signal(first.id(), libc::SIGKILL).unwrap();
+        signal(first.id(), Signal::KILL).unwrap();
         while !is_gone(first.id()) {
             std::thread::yield_now();
         }

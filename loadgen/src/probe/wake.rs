@@ -7,6 +7,7 @@ use anyhow::{Context, Result, bail};
 use ringkeeper_protocol::jute::{
     ConnectRequest, ConnectResponse, ReplyHeader, Request, append_connect_request, append_request,
 };
+use rustix::thread::{CpuSet, sched_getaffinity, sched_setaffinity};
 use serde::Serialize;
 use std::io::{self, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
@@ -88,25 +89,15 @@ fn answer(turn: &AtomicU32, caller: &Thread, over: u32) {
 }
 
 fn allowed_cores() -> Vec<usize> {
-    // SAFETY: a set of cores is bits, for which zero is a value.
-    let mut set: libc::cpu_set_t = unsafe { std::mem::zeroed() };
-    // SAFETY: the pointer is to a live set of the size that is given.
-    let got = unsafe { libc::sched_getaffinity(0, size_of::<libc::cpu_set_t>(), &raw mut set) };
-    if got != 0 {
-        return Vec::new();
-    }
-    // SAFETY: the numbers are below the size of the set.
-    (0..libc::CPU_SETSIZE as usize).filter(|&core| unsafe { libc::CPU_ISSET(core, &set) }).collect()
+    let Ok(set) = sched_getaffinity(None) else { return Vec::new() };
+    (0..CpuSet::MAX_CPU).filter(|&core| set.is_set(core)).collect()
 }
 
 /// Binds this thread to a core. If that fails, the kernel places the thread, and the metric is for that.
 fn bind_to(core: usize) {
-    // SAFETY: as above; the core is one of the set that the kernel gave.
-    unsafe {
-        let mut set: libc::cpu_set_t = std::mem::zeroed();
-        libc::CPU_SET(core, &mut set);
-        libc::sched_setaffinity(0, size_of::<libc::cpu_set_t>(), &raw const set);
-    }
+    let mut set = CpuSet::new();
+    set.set(core);
+    let _ = sched_setaffinity(None, &set);
 }
 
 // Round trips.

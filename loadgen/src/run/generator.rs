@@ -16,6 +16,7 @@ use crate::stats::{Interval, LoadEnd, Message, Phase, Window};
 use crate::workers::LoadSpec;
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use clap::Parser;
+use rustix::process::{Pid, Signal, kill_process_group};
 use serde::{Deserialize, Serialize};
 use std::io::{BufRead, BufReader, Read, Write};
 use std::os::unix::process::CommandExt;
@@ -186,10 +187,8 @@ impl Worker {
             }
             std::thread::sleep(POLL);
         }
-        if let Ok(group) = i32::try_from(self.process.id()) {
-            // SAFETY: kill takes no pointers. The child leads a group of its own and was not waited for.
-            unsafe { libc::kill(-group, libc::SIGKILL) };
-        }
+        // The child leads a group of its own and was not waited for, so the ID is still that of its group.
+        let _ = kill_process_group(Pid::from_child(&self.process), Signal::KILL);
         let _ = self.process.wait();
         None
     }
