@@ -10,9 +10,10 @@
 //! The namespaces have no names: descriptors and processes hold them, and the kernel takes them away with the last of
 //! these, bridges and links included. So nothing is left behind, however a test ends.
 
+use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 use std::fs::File;
 use std::net::{Ipv4Addr, SocketAddr};
-use std::os::fd::{AsRawFd, OwnedFd};
+use std::os::fd::{AsFd, AsRawFd, OwnedFd};
 use std::os::unix::process::CommandExt;
 use std::process::Command;
 use std::sync::Arc;
@@ -104,10 +105,7 @@ fn own_namespace() -> Result<OwnedFd, String> {
 pub fn enter(command: &mut Command, namespace: Arc<OwnedFd>) {
     // SAFETY: setns is async-signal-safe and touches only the new process; the descriptor is kept open by the closure.
     unsafe {
-        command.pre_exec(move || match libc::setns(namespace.as_raw_fd(), libc::CLONE_NEWNET) {
-            0 => Ok(()),
-            _ => Err(std::io::Error::last_os_error()),
-        })
+        command.pre_exec(move || Ok(move_into_link_name_space(namespace.as_fd(), Some(LinkNameSpaceType::Network))?))
     };
 }
 

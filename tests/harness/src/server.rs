@@ -4,10 +4,11 @@
 use crate::four_letter::{self, metric_in};
 use crate::network::Network;
 use crate::ports::free_port;
-use crate::process::{checked, kill_with_parent};
+use crate::process::kill_with_parent;
 use crate::target::{Target, ZOOKEEPER_CLASS_PATH, java};
 use crate::{Suite, wait_for, wait_until};
 use ringkeeper_client::four_letter::is_not_serving;
+use rustix::process::{self, Pid, Resource, Rlimit, Signal, WaitId, WaitIdOptions, WaitOptions};
 use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -250,26 +251,22 @@ impl<S> Server<S> {
 
     /// Returns true if the process has exited by itself. [`Server::wait_for_exit`] still returns its status then.
     pub fn has_exited(&self) -> bool {
-        // SAFETY: a siginfo_t of zeros is valid; waitid fills it in, and with WNOWAIT leaves the child as it is.
-        self.child.as_ref().is_some_and(|child| unsafe {
-            let mut info: libc::siginfo_t = std::mem::zeroed();
-            let options = libc::WEXITED | libc::WNOHANG | libc::WNOWAIT;
-            libc::waitid(libc::P_PID, child.id(), &mut info, options) == 0 && info.si_pid() != 0
-        })
+        // NOWAIT leaves the child as it is.
+        let options = WaitIdOptions::EXITED | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT;
+        let pid = self.child.as_ref().map(Pid::from_child);
+        pid.is_some_and(|pid| matches!(process::waitid(WaitId::Pid(pid), options), Ok(Some(_))))
     }
 
     pub fn signal(&self, signal: i32) {
-        // SAFETY: a child that has not been waited for, so the process id is still its own.
-        unsafe { libc::kill(self.pid() as libc::pid_t, signal) };
+        let _ = process::kill_process(Pid::from_child(self.child()), Signal::from_named_raw(signal).unwrap());
     }
 
     /// SIGSTOP, and waits until every thread has stopped.
     pub fn pause(&self) {
         self.signal(libc::SIGSTOP);
-        let mut status = 0;
-        // SAFETY: asks about a child that has not been waited for, and does not end its waiting: it is only stopped.
-        let stopped = unsafe { libc::waitpid(self.pid() as libc::pid_t, &mut status, libc::WUNTRACED) };
-        assert!(stopped > 0 && libc::WIFSTOPPED(status), "the process ended instead of being stopped");
+        let (_, status) =
+            process::waitpid(Some(Pid::from_child(self.child())), WaitOptions::UNTRACED).unwrap().unwrap();
+        assert!(status.stopped(), "the process ended instead of being stopped");
     }
 
     /// SIGCONT.
@@ -279,18 +276,16 @@ impl<S> Server<S> {
 
     /// Limits the size of all files that the server writes from now on; `None` lifts the limit.
     pub fn limit_files(&self, bytes: Option<u64>) {
-        let limit = libc::rlimit { rlim_cur: bytes.unwrap_or(libc::RLIM_INFINITY), rlim_max: libc::RLIM_INFINITY };
-        let pid = self.pid() as libc::pid_t;
-        // SAFETY: the limit is only read, and there is nowhere to put the old one.
-        checked(unsafe { libc::prlimit(pid, libc::RLIMIT_FSIZE, &limit, std::ptr::null_mut()) }).unwrap();
+        self.set_soft_limit(Resource::Fsize, bytes);
     }
 
     /// Makes allocations fail from now on that take the server's data beyond this many bytes of address space.
     pub fn limit_memory(&self, bytes: u64) {
-        let limit = libc::rlimit { rlim_cur: bytes, rlim_max: libc::RLIM_INFINITY };
-        let pid = self.pid() as libc::pid_t;
-        // SAFETY: the limit is only read, and there is nowhere to put the old one.
-        checked(unsafe { libc::prlimit(pid, libc::RLIMIT_DATA, &limit, std::ptr::null_mut()) }).unwrap();
+        self.set_soft_limit(Resource::Data, Some(bytes));
+    }
+
+    fn set_soft_limit(&self, resource: Resource, current: Option<u64>) {
+        process::prlimit(Some(Pid::from_child(self.child())), resource, Rlimit { current, maximum: None }).unwrap();
     }
 
     /// Returns the most resident memory that the server has had, in bytes, without the pages of its program.

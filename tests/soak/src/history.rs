@@ -3,6 +3,7 @@
 use crate::cluster::{Aborted, Cluster, RECOVERY};
 use crate::findings::Failure;
 use ringkeeper_test_harness::process::{KillOnDrop, kill_with_parent};
+use rustix::process::{Pid, Signal, kill_process};
 use std::fs::{self, File};
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
@@ -35,8 +36,7 @@ impl HistoryCheck {
     /// Ends the load. loadgen then reads all znodes from every server, and checks the history.
     pub fn finish(mut self, cluster: &Cluster<'_>) -> Result<(), Aborted> {
         let began = Instant::now();
-        // SAFETY: a child that has not been waited for, so the process id is still its own.
-        unsafe { libc::kill(self.process.0.id() as libc::pid_t, libc::SIGINT) };
+        let _ = kill_process(Pid::from_child(&self.process.0), Signal::INT);
         cluster.poll(2 * RECOVERY, || self.process.0.try_wait().unwrap())?;
         let output = self.output();
         // loadgen's own timeouts use the wall clock.

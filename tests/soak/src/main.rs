@@ -24,6 +24,7 @@ mod workloads;
 use findings::Findings;
 use plan::Plan;
 use ringkeeper_test_harness::{Suite, skipped};
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use std::io::{self, Write};
 use std::path::PathBuf;
 use std::sync::Mutex;
@@ -118,11 +119,6 @@ fn env_number(name: &str, default: u64) -> u64 {
 
 /// A run has up to about 2,300 sockets, and the usual soft limit is 1,024.
 fn raise_descriptor_limit() {
-    let mut limit = libc::rlimit { rlim_cur: 0, rlim_max: 0 };
-    // SAFETY: the first call fills the structure in, and the second reads it.
-    unsafe {
-        libc::getrlimit(libc::RLIMIT_NOFILE, &mut limit);
-        limit.rlim_cur = limit.rlim_max;
-        libc::setrlimit(libc::RLIMIT_NOFILE, &limit);
-    }
+    let maximum = getrlimit(Resource::Nofile).maximum;
+    let _ = setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum });
 }

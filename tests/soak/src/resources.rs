@@ -56,8 +56,7 @@ pub fn descriptors(pid: u32) -> usize {
 fn tcp_memory() -> Option<usize> {
     let text = fs::read_to_string("/proc/net/sockstat").ok()?;
     let pages: usize = text.lines().find(|line| line.starts_with("TCP:"))?.rsplit_once(" mem ")?.1.parse().ok()?;
-    // SAFETY: takes no pointers.
-    Some(pages * unsafe { libc::sysconf(libc::_SC_PAGESIZE) } as usize)
+    Some(pages * rustix::param::page_size())
 }
 
 /// Returns the bytes in the receive and send queues of the connections to a port, by sock_diag(7). `/proc/net/tcp`
