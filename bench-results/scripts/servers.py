@@ -25,19 +25,15 @@ CLASS_PATH = os.environ.get(
 
 
 class Servers:
-    """Servers in directories of their own that the disk holds (not /tmp, which may be memory): one alone, or an ensemble.
+    """A standalone server or an ensemble, in directories on the disk (not in /tmp, which may be memory)."""
 
-    The last `observers` of them do not vote.
-    """
-
-    def __init__(self, kind, out, count=1, settings=None, observers=0):
+    def __init__(self, kind, out, count=1, settings=None):
         self.kind, self.out, self.count = kind, out, count
         base = ROOT / "target/bench"
         base.mkdir(parents=True, exist_ok=True)
         self.dir = pathlib.Path(tempfile.mkdtemp(prefix=kind, dir=base))
         self.ports = [free_port() for _ in range(count)]
-        roles = [""] * (count - observers) + [":observer"] * observers
-        lines = [f"server.{n + 1}=127.0.0.1:{free_port()}:{free_port()}{role}" for n, role in enumerate(roles)] if count > 1 else []
+        lines = [f"server.{n + 1}=127.0.0.1:{free_port()}:{free_port()}" for n in range(count)] if count > 1 else []
         common = {"tickTime": 2000, "initLimit": 10, "syncLimit": 5, "maxClientCnxns": 0, "4lw.commands.whitelist": "*",
                   "admin.enableServer": "false"} | (settings or {})
         for n, port in enumerate(self.ports):
@@ -187,21 +183,13 @@ def free_port():
 
 
 def loadgen(out, name, server, command, *args):
-    """Runs loadgen and takes no failure."""
-    result, failure = measured(out, name, [command, "-s", server.addresses(), "--server-pid", server.pids(), *args])
-    if failure:
-        sys.exit(f"loadgen failed: {failure}")
-    return result
-
-
-def measured(out, name, args):
-    """Runs loadgen; its result, and what it said if it failed."""
+    """Runs loadgen and returns its result. Exits if it fails."""
     file = out / f"{name}.json"
-    argv = [str(BIN / "loadgen"), args[0], "--json", str(file), "--quiet", *args[1:]]
+    argv = [str(BIN / "loadgen"), command, "--json", str(file), "--quiet"]
+    argv += ["-s", server.addresses(), "--server-pid", server.pids(), *args]
     done = subprocess.run(argv, check=False, capture_output=True, text=True)
     with open(out / "commands.txt", "a") as log:
         log.write("$ " + shlex.join(argv).replace(str(ROOT), ".") + "\n" + done.stdout + done.stderr + "\n")
-    failure = done.stdout + done.stderr if done.returncode != 0 else ""
-    if not file.exists():
-        sys.exit(f"loadgen failed: {failure}")
-    return json.loads(file.read_text())["result"], failure
+    if done.returncode != 0 or not file.exists():
+        sys.exit(f"loadgen failed: {done.stdout}{done.stderr}")
+    return json.loads(file.read_text())["result"]
