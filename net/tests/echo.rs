@@ -1,4 +1,4 @@
-//! A service that sends every frame back, on an executor of its own: the server of net's tests and of its benchmark.
+//! A service that sends every frame back, on an executor of its own: the server of net's tests.
 
 use crossbeam::channel::{Receiver, Sender};
 use ringkeeper_net::{
@@ -30,31 +30,19 @@ const TICK: Duration = Duration::from_millis(5);
 /// A running server; it ends with the process.
 pub struct Server {
     pub addr: SocketAddr,
-    clock: libc::clockid_t,
     stats: Arc<Mutex<SocketStats>>,
     heard: Receiver<ConnId>,
 }
 
 impl Server {
     /// Returns the connections that were reported as alive without a whole frame.
-    #[allow(dead_code, reason = "not for the benchmark")]
     pub fn heard(&self) -> &Receiver<ConnId> {
         &self.heard
     }
 
     /// Returns the counters as of the last tick.
-    #[allow(dead_code, reason = "not for everybody")]
     pub fn stats(&self) -> SocketStats {
         *self.stats.lock().expect("nobody panics with it")
-    }
-
-    /// CPU time of the server's thread.
-    #[allow(dead_code, reason = "for the benchmark")]
-    pub fn cpu(&self) -> Duration {
-        let mut time = libc::timespec { tv_sec: 0, tv_nsec: 0 };
-        // SAFETY: `time` is valid for the kernel to fill; the clock is that of a living thread.
-        assert_eq!(unsafe { libc::clock_gettime(self.clock, &raw mut time) }, 0);
-        Duration::new(time.tv_sec as u64, time.tv_nsec as u32)
     }
 }
 
@@ -68,12 +56,6 @@ pub fn config() -> SocketsConfig {
     }
 }
 
-/// Starts a server on a free port.
-#[allow(dead_code, reason = "not for those who speak TLS")]
-pub fn start(config: SocketsConfig) -> Server {
-    start_speaking(config, ListenerProtocol::Plain)
-}
-
 /// Starts a server on a free port, whose connections speak `speaks`.
 pub fn start_speaking(config: SocketsConfig, protocol: ListenerProtocol) -> Server {
     start_limited(config, protocol, MemoryLimits::NONE)
@@ -83,24 +65,19 @@ pub fn start_speaking(config: SocketsConfig, protocol: ListenerProtocol) -> Serv
 pub fn start_limited(config: SocketsConfig, protocol: ListenerProtocol, limits: MemoryLimits) -> Server {
     let listener = listen((Ipv4Addr::LOCALHOST, 0).into(), 1024).expect("a free port");
     let addr = listener.local_addr().expect("a bound socket");
-    let (tell, told) = mpsc::channel();
+    let (started, has_started) = mpsc::channel();
     let stats = Arc::new(Mutex::new(SocketStats::default()));
     let counted = Arc::clone(&stats);
     let (hears, heard) = crossbeam::channel::bounded(1);
     let body = move || async move {
-        // SAFETY: asks for the clock of the calling thread.
-        let clock = unsafe {
-            let mut clock = 0;
-            assert_eq!(libc::pthread_getcpuclockid(libc::pthread_self(), &raw mut clock), 0);
-            clock
-        };
-        tell.send(clock).expect("the starter waits");
+        started.send(()).expect("the starter waits");
         let echo = Rc::new(Echo { hears: Some(hears), ..Echo::default() });
         run(echo, config, Listening::new(listener, protocol), limits, counted).await;
     };
     // The tests of whole servers run on epoll.
     let _ = Executor::start(Runtime::Glommio, "echo", body).expect("an executor");
-    Server { addr, clock: told.recv().expect("the executor starts"), stats, heard }
+    has_started.recv().expect("the executor starts");
+    Server { addr, stats, heard }
 }
 
 async fn run(
