@@ -203,12 +203,6 @@ pub fn host_address(client: SocketAddr) -> String {
     }
 }
 
-/// Returns the digest scheme's identity for a credential `user:password`: `user:BASE64(SHA1(user:password))`. Without a colon the
-/// whole is the user. Bytes that are not UTF-8 count as U+FFFD.
-pub fn digest_id(user_password: &[u8]) -> String {
-    DigestAlgorithm::Sha1.id(user_password)
-}
-
 /// Hash algorithm for passwords of the scheme `digest` (`DigestAuthenticationProvider.digestAlg`). All servers of an ensemble
 /// must have the same one, and changing it means changing all lists that name a user.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
@@ -244,7 +238,8 @@ impl DigestAlgorithm {
         })
     }
 
-    /// As [`digest_id`].
+    /// Returns the digest scheme's identity for a credential `user:password`: `user:BASE64(HASH(user:password))`.
+    /// Without a colon the whole is the user. Bytes that are not UTF-8 count as U+FFFD.
     pub fn id(self, user_password: &[u8]) -> String {
         let text = String::from_utf8_lossy(user_password);
         let user = text.split(':').next().unwrap_or_default();
@@ -400,10 +395,10 @@ mod tests {
 
     #[test]
     fn digests_are_those_of_zookeeper() {
-        assert_eq!(digest_id(b"super:admin"), "super:xQJmxLMiHGwaqBvst5y6rkB6HQs=");
-        assert_eq!(digest_id(b"user:a:b").split_once(':').unwrap().0, "user");
-        assert!(digest_id(b"nocolon").starts_with("nocolon:"));
-        assert_eq!(digest_id(b"a\xff:x"), digest_id("a\u{fffd}:x".as_bytes()));
+        assert_eq!(DigestAlgorithm::Sha1.id(b"super:admin"), "super:xQJmxLMiHGwaqBvst5y6rkB6HQs=");
+        assert_eq!(DigestAlgorithm::Sha1.id(b"user:a:b").split_once(':').unwrap().0, "user");
+        assert!(DigestAlgorithm::Sha1.id(b"nocolon").starts_with("nocolon:"));
+        assert_eq!(DigestAlgorithm::Sha1.id(b"a\xff:x"), DigestAlgorithm::Sha1.id("a\u{fffd}:x".as_bytes()));
     }
 
     #[test]

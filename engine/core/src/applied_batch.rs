@@ -6,14 +6,14 @@
 //! Recording copies no frame, and allocates nothing for a transaction: its results go into buffers of the whole batch.
 
 use crate::exchange::{Answer, ClientSink, Committed, Origin};
-use crate::frame::{Frame, FrameBatch, FrameBuf, Frames};
+use crate::frame::{Frame, FrameBatch, Frames};
 use crate::frontend::Frontend;
 use crate::ids::{ConnId, Zxid};
 use crate::tree::{Applied, CapturedNode, Change, Image, OpResult, Tree};
 use crate::watch::WatchFilter;
 use core::ops::Range;
 use std::collections::VecDeque;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 
 /// Most entries for which a new batch reserves memory.
 const RESERVED_MAX: usize = 4096;
@@ -26,8 +26,6 @@ pub struct AppliedBatch {
     entries: Vec<Entry>,
     /// Frames of the transactions, as ranges of the proposals that hold them.
     frames: Vec<(Arc<FrameBatch>, Range<usize>)>,
-    /// A copy of those frames, made on demand.
-    joined: OnceLock<FrameBuf>,
     /// The fields of each transaction's [`Applied`], end to end.
     results: Vec<OpResult>,
     changes: Vec<Change>,
@@ -87,15 +85,6 @@ impl AppliedBatch {
         self.frames.iter().flat_map(|(batch, range)| Frames { rest: &batch.as_bytes()[range.clone()] })
     }
 
-    /// Returns a copy of the frames, end to end.
-    pub fn frames(&self) -> &FrameBuf {
-        self.joined.get_or_init(|| {
-            let mut joined = FrameBuf::default();
-            self.transactions().for_each(|frame| joined.extend_from_slice(frame.as_bytes()));
-            joined
-        })
-    }
-
     /// Passes the batch to a frontend, which uses the entries for its own connections. The tree must include the batch. It may be
     /// newer, but then [`Frontend::catch_up`] and [`Frontend::settle`] must wait until all batches through its state have been delivered.
     pub fn deliver(&self, tree: &Tree, frontend: &mut Frontend) {
@@ -142,7 +131,6 @@ impl AppliedBatch {
 /// Records everything but the znodes of overtaken reads, which need an [`Outbox`].
 impl ClientSink for AppliedBatch {
     fn next_frames(&mut self, batch: &Arc<FrameBatch>, at: usize) {
-        self.joined.take();
         self.frames.push((Arc::clone(batch), at..at));
     }
 

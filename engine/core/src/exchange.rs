@@ -75,8 +75,6 @@ pub struct Inbox {
     /// Requests of other inboxes that were appended. They come before `open`.
     earlier: Vec<Arrivals>,
     open: Arrivals,
-    /// The request that [`Inbox::take`] has returned last.
-    taken: Option<FrontendRequest>,
 }
 
 /// Requests of one frontend, and the arena with their bodies.
@@ -134,20 +132,6 @@ impl Inbox {
         self.open.requests.is_empty() && self.earlier.iter().all(|arrivals| arrivals.requests.is_empty())
     }
 
-    /// Takes the next request, in the order in which they were added, and the arena that holds its body.
-    pub fn take(&mut self) -> Option<(&FrontendRequest, &[u8])> {
-        let arrivals =
-            self.earlier.iter_mut().chain([&mut self.open]).find(|arrivals| !arrivals.requests.is_empty())?;
-        Some((self.taken.insert(arrivals.requests.pop_front()?), &arrivals.arena[..]))
-    }
-
-    /// Frees the memory of requests that were taken one by one; does nothing while some wait.
-    pub fn recycle(&mut self) {
-        if self.is_empty() {
-            *self = Inbox::default();
-        }
-    }
-
     /// Takes all requests, in the order in which they were added. Those with a body come with the arena that holds it.
     pub fn drain(&mut self, mut each: impl FnMut(FrontendRequest, Option<&SharedBytes>)) {
         for arrivals in self.earlier.iter_mut().chain([&mut self.open]) {
@@ -174,7 +158,7 @@ impl Inbox {
             requests: VecDeque::with_capacity(self.open.requests.len()),
             arena: arena_like(&self.open.arena),
         };
-        core::mem::replace(self, Inbox { earlier: Vec::new(), open, taken: None })
+        core::mem::replace(self, Inbox { earlier: Vec::new(), open })
     }
 }
 
@@ -304,14 +288,6 @@ mod tests {
         String::from_utf8(arena[request.body.clone()].to_vec()).unwrap()
     }
 
-    fn take(inbox: &mut Inbox) -> Option<String> {
-        inbox.take().map(|(request, arena)| body_of(request, arena))
-    }
-
-    fn take_all(inbox: &mut Inbox) -> Vec<String> {
-        core::iter::from_fn(|| take(inbox)).collect()
-    }
-
     fn drain(inbox: &mut Inbox) -> Vec<String> {
         let mut bodies = Vec::new();
         inbox.drain(|request, arena| bodies.push(body_of(&request, arena.map_or(&[], |arena| arena))));
@@ -320,38 +296,20 @@ mod tests {
 
     #[test]
     fn requests_keep_their_order_and_bodies_across_append_and_split_off() {
-        for read_all in [take_all, drain] {
-            let (mut replica, mut first, mut second) = (inbox_of(&["a", "bb"]), inbox_of(&["ccc"]), inbox_of(&["d"]));
-            assert_eq!(take(&mut replica).unwrap(), "a");
-            first.push(FrontendRequest::Touch { session: SessionId(1) });
-            first.append(&mut second);
-            replica.append(&mut first.split_off());
-            assert!(first.is_empty() && second.is_empty());
-            push(&mut replica, "ee");
-            push(&mut first, "fff");
-            push(&mut second, "g");
-            replica.append(&mut second);
-            replica.append(&mut first.split_off());
-            replica.append(&mut Inbox::new());
-            assert!(!replica.is_empty());
-            assert_eq!(read_all(&mut replica), ["bb", "ccc", "-", "d", "ee", "g", "fff"]);
-            assert!(replica.is_empty() && first.is_empty() && second.is_empty());
-        }
-    }
-
-    #[test]
-    fn recycling_frees_the_arenas_only_when_no_request_waits() {
-        let mut inbox = inbox_of(&["a", "bb"]);
-        inbox.append(&mut inbox_of(&["ccc"]));
-        for body in ["a", "bb", "ccc"] {
-            inbox.recycle();
-            assert_eq!(take(&mut inbox).as_deref(), Some(body));
-        }
-        assert_eq!(take(&mut inbox), None);
-        inbox.recycle();
-        assert!(inbox.earlier.is_empty() && inbox.open.arena.is_empty());
-        push(&mut inbox, "d");
-        assert_eq!(take_all(&mut inbox), ["d"]);
+        let (mut replica, mut first, mut second) = (inbox_of(&["a", "bb"]), inbox_of(&["ccc"]), inbox_of(&["d"]));
+        first.push(FrontendRequest::Touch { session: SessionId(1) });
+        first.append(&mut second);
+        replica.append(&mut first.split_off());
+        assert!(first.is_empty() && second.is_empty());
+        push(&mut replica, "ee");
+        push(&mut first, "fff");
+        push(&mut second, "g");
+        replica.append(&mut second);
+        replica.append(&mut first.split_off());
+        replica.append(&mut Inbox::new());
+        assert!(!replica.is_empty());
+        assert_eq!(drain(&mut replica), ["a", "bb", "ccc", "-", "d", "ee", "g", "fff"]);
+        assert!(replica.is_empty() && first.is_empty() && second.is_empty());
     }
 
     #[test]
@@ -373,7 +331,6 @@ mod tests {
                 shared.push((request, arena.clone()));
             });
         }
-        inbox.recycle();
         push(&mut inbox, &"z".repeat(2_000));
         assert_eq!(shared.iter().map(|(request, arena)| body_of(request, arena)).collect::<Vec<_>>(), expected);
     }

@@ -115,7 +115,8 @@ impl SessionTable {
         self.extend(now, id);
     }
 
-    /// Does [`SessionTable::touch`] and [`SessionTable::check`] with one lookup.
+    /// Does [`SessionTable::touch`], and checks that the connection attached by `attached` may still execute requests
+    /// for the session.
     pub fn touch_and_check(&mut self, now: Instant, id: SessionId, attached: Tag) -> Result<(), Rejection> {
         match self.extend(now, id) {
             None => Err(Rejection::Expired),
@@ -156,15 +157,6 @@ impl SessionTable {
     /// Extends all deadlines by `time`, during which the server was not running: it has not read yet what clients sent meanwhile.
     pub fn excuse(&mut self, time: Duration) {
         self.absent += time;
-    }
-
-    /// Checks that the connection attached by `attached` may still execute requests for the session.
-    pub fn check(&self, id: SessionId, attached: Tag) -> Result<(), Rejection> {
-        match self.live.get(&id) {
-            None | Some(Live { expires: None, .. }) => Err(Rejection::Expired),
-            Some(live) if live.owner != attached => Err(Rejection::Moved),
-            Some(_) => Ok(()),
-        }
     }
 
     /// Gives the session to a client that comes back to it, with a newly negotiated timeout. `owner` is the tag of its request.
@@ -310,9 +302,8 @@ mod tests {
     #[test]
     fn another_connection_takes_over_and_the_old_one_is_refused() {
         let mut table = table();
-        assert_eq!(table.check(S, FIRST), Ok(()));
+        assert_eq!(table.touch_and_check(at(0), S, FIRST), Ok(()));
         assert_eq!(table.take_over(at(1), S, TICK, SECOND), Ok(()));
-        assert_eq!((table.check(S, FIRST), table.check(S, SECOND)), (Err(Rejection::Moved), Ok(())));
         assert_eq!(table.touch_and_check(at(2), S, FIRST), Err(Rejection::Moved));
         assert_eq!(table.touch_and_check(at(2), S, SECOND), Ok(()));
     }
@@ -324,7 +315,7 @@ mod tests {
         assert!(table.begin_close(S));
         assert!(table.is_closing(S));
         assert!(!table.begin_close(S));
-        assert_eq!(table.check(S, FIRST), Err(Rejection::Expired));
+        assert_eq!(table.touch_and_check(at(0), S, FIRST), Err(Rejection::Expired));
         assert_eq!(table.take_over(at(1), S, TICK, SECOND), Err(Rejection::Expired));
         table.touch(at(1), S);
         assert!(table.expired(at(99_000), 9).is_empty(), "its end has been proposed already");

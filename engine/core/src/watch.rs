@@ -126,10 +126,6 @@ pub struct WatchTable {
 }
 
 impl WatchTable {
-    pub fn new() -> WatchTable {
-        WatchTable::default()
-    }
-
     /// Keeps the filter up to date from now on. The table must be empty.
     pub fn set_filter(&mut self, filter: Arc<WatchFilter>) {
         self.filter = Some(filter);
@@ -197,19 +193,6 @@ impl WatchTable {
             self.strip(slot, conn, 0xF);
         }
         !self.by_conn.contains_key(&conn)
-    }
-
-    /// Collects into `hit` the connections to notify that `event` happened to `path`, each once, and uses up their
-    /// one-shot watches. For a change of children `path` is the parent.
-    pub fn fire(&mut self, event: EventType, path: &str, hit: &mut Vec<u32>) {
-        let (mut entries, mut fired) = (Vec::new(), Vec::new());
-        self.entries_for(event, path, |entry, kinds| entries.push((entry, kinds)));
-        for (entry, kinds) in entries {
-            self.fire_at(entry, kinds, |conn, _| fired.push(conn));
-        }
-        fired.sort_unstable();
-        fired.dedup();
-        hit.append(&mut fired);
     }
 
     /// Calls `each` with every entry that an event concerns, and the kinds of watches that it fires there.
@@ -351,10 +334,15 @@ mod tests {
     use EventType::{NodeChildrenChanged, NodeCreated, NodeDataChanged, NodeDeleted};
     use WatchKind::{Child, Data, Persistent, Recursive};
 
-    fn hits(table: &mut WatchTable, event: EventType, path: &str) -> Vec<u32> {
-        let mut hit = Vec::new();
-        table.fire(event, path, &mut hit);
+    /// Fires the watches of one event, and returns their connections.
+    pub(super) fn hits(table: &mut WatchTable, event: EventType, path: &str) -> Vec<u32> {
+        let (mut entries, mut hit) = (Vec::new(), Vec::new());
+        table.entries_for(event, path, |entry, kinds| entries.push((entry, kinds)));
+        for (entry, kinds) in entries {
+            table.fire_at(entry, kinds, |conn, _| hit.push(conn));
+        }
         hit.sort_unstable();
+        hit.dedup();
         hit
     }
 
@@ -370,7 +358,7 @@ mod tests {
             (NodeChildrenChanged, "/a", &[7, 8]),
             (NodeChildrenChanged, "/a/b", &[2, 3]),
         ] {
-            let mut table = WatchTable::new();
+            let mut table = WatchTable::default();
             for (conn, path, kind) in watch.iter().chain(&above) {
                 table.add(*conn, path, *kind);
             }
@@ -380,7 +368,7 @@ mod tests {
 
     #[test]
     fn one_shot_watches_fire_once_and_persistent_ones_stay() {
-        let mut table = WatchTable::new();
+        let mut table = WatchTable::default();
         table.add(1, "/a", Data);
         table.add(1, "/a", Persistent);
         table.add(2, "/a", Data);
@@ -391,7 +379,7 @@ mod tests {
 
     #[test]
     fn one_event_a_connection_however_many_kinds_match() {
-        let mut table = WatchTable::new();
+        let mut table = WatchTable::default();
         for kind in [Data, Child, Persistent, Recursive] {
             table.add(1, "/a/b", kind);
         }
@@ -402,7 +390,7 @@ mod tests {
 
     #[test]
     fn removal_takes_what_is_named_and_no_more() {
-        let mut table = WatchTable::new();
+        let mut table = WatchTable::default();
         for kind in [Data, Child, Persistent, Recursive] {
             table.add(1, "/a", kind);
         }
@@ -417,7 +405,7 @@ mod tests {
 
     #[test]
     fn nothing_remains_of_a_connection_that_is_gone() {
-        let mut table = WatchTable::new();
+        let mut table = WatchTable::default();
         for n in 0..REMOVED_AT_ONCE + 1 {
             table.add(1, &format!("/n{n}"), Data);
             table.add(2, &format!("/n{}", n % 10), Child);
@@ -434,7 +422,7 @@ mod tests {
 
     #[test]
     fn the_other_watchers_stay_when_one_leaves() {
-        let mut table = WatchTable::new();
+        let mut table = WatchTable::default();
         (0..5).for_each(|conn| table.add(conn, "/a", Persistent));
         table.remove_conn(1);
         assert!(table.remove(4, "/a", WatcherType::Any));

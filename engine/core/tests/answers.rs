@@ -221,7 +221,10 @@ fn refusals_by_quotas_are_counted_by_namespace() {
     server.call(client, &Request::Multi(list(&ops))).unwrap();
     assert!(server.tree.get("/free").is_none(), "refused as a whole");
     assert_eq!(server.frontend.measures().quota_exceeded.iter().collect::<Vec<_>>(), [(&"a".into(), &2)]);
-    let all = server.tree.quotas_by_namespace();
-    assert_eq!(all.keys().collect::<Vec<_>>(), ["a"]);
-    assert_eq!((all["a"].count_limit, all["a"].bytes_limit, all["a"].count), (7, 6, 3));
+    let mut budget = ringkeeper_core::work::Budget::default();
+    let quotas = server.tree.list_quotas("", &mut budget).entries;
+    assert!(quotas.iter().all(|(namespace, _)| namespace == "a"));
+    let mut sum = ringkeeper_core::tree::NamespaceQuota::default();
+    quotas.iter().for_each(|(_, quota)| sum.add(quota));
+    assert_eq!((sum.count_limit, sum.bytes_limit, sum.count), (7, 6, 3));
 }

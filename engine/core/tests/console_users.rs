@@ -1,7 +1,7 @@
 //! Visitors of the server's own pages: they see and change what a client with their identities could.
 
 use crate::support::{Read, Server, auth, create, get, list, reads_of, set};
-use ringkeeper_core::acl::{Id, digest_id};
+use ringkeeper_core::acl::{DigestAlgorithm, Id};
 use ringkeeper_core::error_code::ErrorCode;
 use ringkeeper_core::frontend::FrontendConfig;
 use ringkeeper_core::ids::ConnId;
@@ -11,7 +11,7 @@ use ringkeeper_core::replica::ReplicaConfig;
 const NO_AUTH: i32 = ErrorCode::NoAuth.wire();
 
 fn anna() -> Id {
-    Id::new("digest", &digest_id(b"anna:secret"))
+    Id::new("digest", &DigestAlgorithm::Sha1.id(b"anna:secret"))
 }
 
 fn somebody() -> Id {
@@ -46,7 +46,7 @@ fn a_visitor_sees_what_a_client_would() {
         assert_eq!(seen(path, somebody()).map(drop), Err(refusal));
     }
     let name = |who| seen("/anna", who).unwrap().acl[0].id.clone().unwrap().into_owned();
-    assert_eq!((name(somebody()), name(anna())), ("anna:x".to_owned(), digest_id(b"anna:secret")));
+    assert_eq!((name(somebody()), name(anna())), ("anna:x".to_owned(), DigestAlgorithm::Sha1.id(b"anna:secret")));
     let node = seen("/closed", anna()).unwrap();
     assert_eq!((node.data, node.stat.data_length), (Some(&b"1"[..]), 1));
     assert_eq!(["/anna", "/closed"].map(|path| server.frontend.some_watchers(path, 9).len()), [1, 0]);

@@ -217,7 +217,7 @@ fn a_batch_may_fire_a_watch_that_only_a_later_transaction_touches() {
         let client = spread.client(0);
         spread.send(client, 10, &create("/watched", b"", 0));
         spread.settle();
-        let (filter, mut watches) = (Arc::new(WatchFilter::default()), WatchTable::new());
+        let (filter, mut watches) = (Arc::new(WatchFilter::default()), WatchTable::default());
         watches.set_filter(Arc::clone(&filter));
         watches.add(0, "/watched", kind);
         // The paths differ in length, and the rejected write is an entry of the batch without a transaction.
@@ -258,7 +258,6 @@ fn writes_overtake_the_reads_between_them() {
     spread.send(other, 50, &get("/a", false));
     let batch = spread.iterate_replica();
     assert_eq!(batch.transactions().count(), 3, "all writes are in one batch");
-    assert_eq!(batch.frames().len(), batch.transactions().map(|frame| frame.as_bytes().len()).sum::<usize>());
     spread.publish(&batch);
     spread.deliver(&batch);
     let expected =

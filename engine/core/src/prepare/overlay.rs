@@ -223,23 +223,6 @@ impl Overlay {
         self.newest.find(key.hash, |number| self.changes.is_of(*number, key)).map(|number| self.changes.get(*number))
     }
 
-    /// Returns every path with an outstanding change, in the order of the changes, and its record.
-    fn outstanding(&self) -> impl Iterator<Item = (&str, Option<&Record>)> {
-        let newest = self.changes.queue.iter().filter(|change| !change.is_superseded);
-        newest.map(|change| (self.changes.path(change), change.record.as_ref()))
-    }
-
-    /// Returns every path below `top`, or equal to it, with an outstanding change, and true if a node will be there.
-    pub fn below(&self, top: &str) -> BTreeMap<&str, bool> {
-        let is_below = |path: &str| path.strip_prefix(top).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'));
-        self.outstanding().filter(|(path, _)| is_below(path)).map(|(path, record)| (path, record.is_some())).collect()
-    }
-
-    /// Returns every path with an outstanding change, and true if the session will own an ephemeral node there.
-    pub fn ephemerals(&self, owner: i64) -> impl Iterator<Item = (&str, bool)> {
-        self.outstanding().map(move |(path, record)| (path, record.is_some_and(|record| record.owner == owner)))
-    }
-
     /// Returns the changed znodes that will exist below `top`, in the order of their paths.
     pub(super) fn existing_below(&mut self, top: &str) -> impl Iterator<Item = &Arc<str>> + use<'_> {
         self.indexes.updates_left = KEPT + self.newest.len();
@@ -384,12 +367,17 @@ mod tests {
         })
     }
 
+    fn of(overlay: &Overlay, owner: i64) -> Vec<String> {
+        overlay.owned_by(SessionId(owner)).map(|path| path.to_string()).collect()
+    }
+
+    fn below_a(overlay: &mut Overlay) -> Vec<String> {
+        overlay.existing_below("/a").map(|path| path.to_string()).collect()
+    }
+
     #[test]
     fn a_node_belongs_to_whoever_made_it_last() {
         let mut overlay = Overlay::default();
-        let of = |overlay: &Overlay, owner| -> Vec<String> {
-            overlay.owned_by(SessionId(owner)).map(|path| path.to_string()).collect()
-        };
         overlay.put("/a", Zxid(1), record(7));
         overlay.put("/a", Zxid(2), None);
         overlay.put("/a", Zxid(3), record(8));
@@ -429,11 +417,12 @@ mod tests {
         overlay.put("/a/c/d", Zxid(3), None);
         overlay.put("/a/e", Zxid(3), record(0));
         overlay.roll_back();
-        assert_eq!(overlay.below("/a"), [("/a", true), ("/a/b", false), ("/a/c", true), ("/a/c/d", true)].into());
+        assert_eq!(below_a(&mut overlay), ["/a/c", "/a/c/d"]);
         overlay.applied(Zxid(1));
-        assert_eq!(overlay.below("/a"), [("/a/b", false), ("/a/c/d", true)].into());
+        assert_eq!(below_a(&mut overlay), ["/a/c/d"]);
+        assert!(overlay.changes("/a/b"), "its deletion is outstanding");
         overlay.applied(Zxid(2));
-        assert!(overlay.below("/a").is_empty());
+        assert!(below_a(&mut overlay).is_empty() && overlay.is_empty());
     }
 
     #[test]
@@ -446,10 +435,10 @@ mod tests {
         overlay.put("/replaced", Zxid(2), None);
         overlay.put("/deleted", Zxid(2), None);
         overlay.put("/replaced", Zxid(3), record(8));
-        let of_seven = [("/kept", true), ("/persistent", false), ("/deleted", false), ("/replaced", false)];
-        assert_eq!(overlay.ephemerals(7).collect::<Vec<_>>(), of_seven);
+        assert_eq!(of(&overlay, 7), ["/kept"]);
         overlay.applied(Zxid(1));
-        assert_eq!(overlay.ephemerals(8).collect::<Vec<_>>(), [("/deleted", false), ("/replaced", true)]);
+        assert_eq!(of(&overlay, 8), ["/replaced"]);
+        assert!(of(&overlay, 7).is_empty());
     }
 
     #[test]
@@ -463,14 +452,14 @@ mod tests {
         overlay.put(second, Zxid(2), record(8));
         overlay.begin();
         overlay.put(second, Zxid(3), None);
-        assert_eq!(overlay.below("/a"), [(first, true), (second, false)].into());
+        assert_eq!(below_a(&mut overlay), [first]);
         overlay.roll_back();
-        assert_eq!(overlay.ephemerals(7).collect::<Vec<_>>(), [(first, true), (second, false)]);
-        assert_eq!(overlay.ephemerals(8).collect::<Vec<_>>(), [(first, false), (second, true)]);
+        assert_eq!(of(&overlay, 7), [first]);
+        assert_eq!(of(&overlay, 8), [second]);
         // The path that was added second leaves the table first.
         overlay.put(first, Zxid(3), None);
         overlay.applied(Zxid(2));
-        assert_eq!(overlay.below("/a"), [(first, false)].into());
+        assert!(below_a(&mut overlay).is_empty());
         assert_eq!([first, second].map(|path| overlay.changes(path)), [true, false]);
     }
 

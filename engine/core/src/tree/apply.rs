@@ -430,10 +430,6 @@ pub struct Applied {
 }
 
 impl Applied {
-    pub fn new() -> Applied {
-        Applied::default()
-    }
-
     /// Returns the path at a range of [`Applied::text`].
     pub fn path(&self, range: &Range<usize>) -> &str {
         &self.text[range.clone()]

@@ -268,11 +268,6 @@ impl Tree {
         sessions.fold(digest::of_restore(self.restored_at), u64::wrapping_add)
     }
 
-    /// Returns the transaction that has last replaced the whole tree; zero if none has.
-    pub fn restored_at(&self) -> Zxid {
-        self.restored_at
-    }
-
     /// Returns the paths of a session's ephemeral nodes, the oldest first.
     pub fn ephemerals(&self, session: SessionId) -> Vec<String> {
         let Some(slots) = self.ephemerals.get(&session) else { return Vec::new() };

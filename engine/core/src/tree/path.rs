@@ -72,11 +72,6 @@ pub fn parent(path: &str) -> &str {
     }
 }
 
-/// Returns the last component; empty for the root.
-pub fn name(path: &str) -> &str {
-    path.rfind('/').map_or(path, |slash| &path[slash + 1..])
-}
-
 /// Returns the nodes above `path`, nearest first, the root last. The root has none.
 pub fn ancestors(path: &str) -> impl Iterator<Item = &str> {
     let mut path = path;
@@ -271,9 +266,7 @@ mod tests {
 
     #[test]
     fn parts_of_paths() {
-        assert_eq!((parent("/a/b"), name("/a/b")), ("/a", "b"));
-        assert_eq!((parent("/a"), name("/a")), ("/", "a"));
-        assert_eq!((parent("/"), name("/")), ("/", ""));
+        assert_eq!(["/a/b", "/a", "/"].map(parent), ["/a", "/", "/"]);
         assert_eq!(ancestors("/a/b/c").collect::<Vec<_>>(), ["/a/b", "/a", "/"]);
         assert_eq!(ancestors("/a").collect::<Vec<_>>(), ["/"]);
         assert_eq!(ancestors("/").count(), 0);

@@ -154,24 +154,6 @@ impl Tree {
         self.quotas.visited
     }
 
-    /// Returns the sums of all quotas, by the child of the root that they are at or below.
-    ///
-    /// Source: `QuotaMetricsUtils`.
-    pub fn quotas_by_namespace(&self) -> BTreeMap<String, NamespaceQuota> {
-        let mut all: BTreeMap<String, NamespaceQuota> = BTreeMap::new();
-        let limit = |hard: i64, soft: i64| if hard >= 0 { hard } else { soft };
-        for (root, quota) in &self.quotas.by_root {
-            let sum = all.entry(namespace(root).expect("no quota of the root is kept").to_owned()).or_default();
-            sum.count_limit = sum.count_limit.wrapping_add(limit(quota.limits.count_hard, quota.limits.count));
-            sum.bytes_limit = sum.bytes_limit.wrapping_add(limit(quota.limits.bytes_hard, quota.limits.bytes));
-            if quota.stats.is_some() {
-                sum.count = sum.count.wrapping_add(quota.count);
-                sum.bytes = sum.bytes.wrapping_add(quota.bytes);
-            }
-        }
-        all
-    }
-
     /// Returns the deepest quota that counts `path`, whether that node exists or not. `None` if there is none, or if
     /// its stats leaf is missing: without the usage, its limits cannot be enforced.
     pub fn quota_for(&self, path: &str) -> Option<QuotaUse<'_>> {

@@ -119,13 +119,10 @@ impl Tree {
     /// last child, containers that have had none for longer than `max_never_used_ms` (0: never), and TTL nodes without
     /// children whose data has not changed for longer than their TTL.
     ///
+    /// Stops after about `bytes` of memory for each kind of znode, so that no kind delays the others for ever. Also
+    /// returns true if more are due.
+    ///
     /// Source: `ContainerManager.getCandidates`.
-    pub fn reapable(&self, now: WallMs, max_never_used_ms: i64) -> Vec<String> {
-        self.some_reapable(now, max_never_used_ms, usize::MAX).0
-    }
-
-    /// As [`Tree::reapable`], but stops after about `bytes` of memory for each kind of znode, so that no kind delays the
-    /// others for ever. Also returns true if more are due.
     pub(crate) fn some_reapable(&self, now: WallMs, max_never_used_ms: i64, bytes: usize) -> (Vec<String>, bool) {
         let (mut paths, mut more) = (Vec::new(), false);
         for mut due in self.reap.due(now.0, max_never_used_ms) {

@@ -83,7 +83,7 @@ impl<'a> View<'a> {
         history.has(tree, state).then_some(View { tree, past, captured: None })
     }
 
-    /// See [`Tree::restored_at`].
+    /// Returns the transaction that has last replaced the whole tree; zero if none has.
     pub fn restored_at(&self) -> Zxid {
         self.tree.restored_at
     }

@@ -64,7 +64,7 @@ mod tests {
 
     #[test]
     fn the_filter_follows_the_table() {
-        let (filter, mut table) = (Arc::new(WatchFilter::default()), WatchTable::new());
+        let (filter, mut table) = (Arc::new(WatchFilter::default()), WatchTable::default());
         table.set_filter(Arc::clone(&filter));
         let matching = || ["/", "/a", "/a/b", "/a/b/c", "/a/b/c/d", "/x"].map(|path| u8::from(filter.may_match(path)));
         table.add(1, "/a/b", WatchKind::Child);
@@ -73,7 +73,7 @@ mod tests {
         assert_eq!(matching(), [0, 1, 1, 1, 1, 0]);
         table.remove(2, "/a", WatcherType::Any);
         assert_eq!(matching(), [0, 0, 1, 1, 0, 0]);
-        table.fire(EventType::NodeChildrenChanged, "/a/b", &mut Vec::new());
+        crate::watch::tests::hits(&mut table, EventType::NodeChildrenChanged, "/a/b");
         assert!(filter.is_empty() && matching() == [0; 6]);
         table.add(1, "/", WatchKind::Recursive);
         assert_eq!(matching(), [1; 6]);

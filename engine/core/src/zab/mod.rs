@@ -390,11 +390,6 @@ impl Zab {
 
     /// Sends a payload to the replica of an up-to-date learner, or of the leader that this server is up to date with.
     /// Returns false if `to` is neither.
-    pub fn send_payload(&mut self, to: ServerId, bytes: Arc<[u8]>) -> bool {
-        self.send_parts(to, Payload::from(&*bytes))
-    }
-
-    /// Does the same without a copy.
     pub fn send_parts(&mut self, to: ServerId, bytes: Payload) -> bool {
         match &self.role {
             Role::Following(following) if following.leader() == to => {
@@ -487,11 +482,6 @@ impl Zab {
     /// Moves all pending outputs to `into`, in order.
     pub fn take_output(&mut self, into: &mut Vec<Output>) {
         into.append(&mut self.shared.out);
-    }
-
-    /// The newest transaction known to be committed.
-    pub fn committed(&self) -> Zxid {
-        self.shared.storage.committed()
     }
 
     pub fn last(&self) -> Zxid {

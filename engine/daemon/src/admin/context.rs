@@ -276,7 +276,7 @@ impl Rate {
 mod tests {
     use super::*;
     use ringkeeper_core::acl::Acl;
-    use ringkeeper_core::acl::digest_id;
+    use ringkeeper_core::acl::DigestAlgorithm;
 
     const SHA1: Option<DigestAlgorithm> = Some(DigestAlgorithm::Sha1);
 
@@ -291,7 +291,7 @@ mod tests {
 
     #[test]
     fn the_list_must_name_who_asks() {
-        let anna = digest_id(b"anna:secret");
+        let anna = DigestAlgorithm::Sha1.id(b"anna:secret");
         let check =
             |header: Option<&str>, root: &AclRef| check(header, &caller(Vec::new()), root, Some("super:x"), SHA1);
         let named = acl(&[(31, "digest", &anna), (31, "world", "anyone")]);
@@ -310,7 +310,7 @@ mod tests {
 
     #[test]
     fn the_super_user_may() {
-        let digest = digest_id(b"super:admin");
+        let digest = DigestAlgorithm::Sha1.id(b"super:admin");
         assert_eq!(check(Some("digest super:admin"), &caller(Vec::new()), &None, Some(&digest), SHA1), Ok(()));
         assert_eq!(check(Some("digest super:admin"), &caller(Vec::new()), &None, None, SHA1), Err(Denied::NotGranted));
         assert_eq!(

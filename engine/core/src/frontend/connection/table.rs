@@ -135,7 +135,7 @@ mod tests {
 
     #[test]
     fn a_slot_is_reused_only_without_watches_and_under_a_new_id() {
-        let (mut conns, mut watches) = (Connections::default(), WatchTable::new());
+        let (mut conns, mut watches) = (Connections::default(), WatchTable::default());
         let first = conns.insert(0, Instant(0), Client::internal());
         assert!(!conns.contains(ConnId { frontend: 1, ..first }));
         watches.add(first.slot, "/a", WatchKind::Data);

@@ -77,7 +77,7 @@ mod tests {
         let (config, tree, mut memory) = (FrontendConfig { limits, ..Default::default() }, Tree::new(), Memory::new(0));
         memory.set_exhausted(is_exhausted);
         let shared = Shared {
-            watches: &mut WatchTable::new(),
+            watches: &mut WatchTable::default(),
             listings: &mut ListingCache::default(),
             limit_counts: &mut LimitCounts::default(),
             memory: &memory,

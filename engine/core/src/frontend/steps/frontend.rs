@@ -73,7 +73,7 @@ impl Frontend {
             held_reads: HeldReads::default(),
             long_reads: LongReads::default(),
             listings: ListingCache::default(),
-            watches: WatchTable::new(),
+            watches: WatchTable::default(),
             events: EventStore::default(),
             counters: Counters::default(),
             notices: Notices::default(),

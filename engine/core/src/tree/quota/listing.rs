@@ -7,6 +7,8 @@ use core::ops::Bound;
 
 impl Tree {
     /// Lists each quota from the path `from` on, with the child of the root that it is at or below.
+    ///
+    /// Source: `QuotaMetricsUtils`.
     pub fn list_quotas(&self, from: &str, budget: &mut Budget) -> Slice<(String, NamespaceQuota), String> {
         let limit = |hard: i64, soft: i64| if hard >= 0 { hard } else { soft };
         let quotas = self.quotas.by_root.range::<str, _>((Bound::Included(from), Bound::Unbounded));

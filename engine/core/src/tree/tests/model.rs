@@ -151,7 +151,7 @@ impl Story {
         if twin.last_zxid() == self.writer.tree.last_zxid() {
             return;
         }
-        let (mut out, told) = (Applied::new(), &self.writer.out);
+        let (mut out, told) = (Applied::default(), &self.writer.out);
         twin.apply(&self.writer.last_frame(), &mut out).unwrap();
         let changes = |out: &Applied| -> Vec<_> {
             let plain = |change: &Change| {
@@ -328,7 +328,7 @@ impl Story {
         assert_eq!(tree.ephemeral_count(), ephemerals);
         let now = self.writer.wall + self.dice.roll(10) as i64;
         let never_used = self.dice.roll(20) as i64;
-        let reapable = tree.reapable(WallMs(now), never_used);
+        let (reapable, _) = tree.some_reapable(WallMs(now), never_used, usize::MAX);
         assert_eq!(reapable, reference.reapable(now, never_used));
         self.seen.reapable += reapable.len();
         self.seen.quotas += u32::from(reference.nodes.keys().any(|path| tree.quota_for(path).is_some()));

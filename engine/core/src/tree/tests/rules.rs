@@ -187,7 +187,7 @@ fn a_gap_or_a_repetition_in_the_order_is_refused() {
     assert_eq!(w.tree.apply(&again, &mut w.out), Err(ApplyError::Chain { zxid, prev, last }));
     let mut behind = Tree::new();
     w.create("/b", b"").unwrap();
-    let result = behind.apply(&w.last_frame(), &mut Applied::new());
+    let result = behind.apply(&w.last_frame(), &mut Applied::default());
     assert_eq!(result, Err(ApplyError::Chain { zxid: Zxid(2), prev: Zxid(1), last: Zxid(0) }));
     assert_eq!((behind.last_zxid(), behind.node_count()), (Zxid(0), 4));
 }
@@ -325,7 +325,7 @@ pub struct Writer {
 
 impl Writer {
     pub fn new() -> Writer {
-        let (tree, out, buf) = (Tree::new(), Applied::new(), FrameBuf::new());
+        let (tree, out, buf) = (Tree::new(), Applied::default(), FrameBuf::new());
         Writer { tree, out, wall: 1000, session: 0, tag: Tag::NONE, buf }
     }
 

@@ -26,7 +26,7 @@ pub fn dump(tree: &Tree) -> String {
     for (id, entry) in tree.sessions() {
         writeln!(text, "{id} {entry:?} {:?}", tree.ephemerals(id)).unwrap();
     }
-    writeln!(text, "{:?}", tree.reapable(WallMs(i64::MAX), 1)).unwrap();
+    writeln!(text, "{:?}", tree.some_reapable(WallMs(i64::MAX), 1, usize::MAX).0).unwrap();
     for root in tree.quotas.roots() {
         writeln!(text, "{root} {:?}", tree.quota_for(root)).unwrap();
     }
@@ -461,7 +461,7 @@ fn nodes_are_those_of_the_snapshot_and_sessions_go_on_or_end_or_come_back() {
     assert_eq!(nodes(&w.tree), before);
     assert_eq!(w.tree.nodes_digest(), digest);
     assert_eq!(w.tree.digest(), w.tree.recomputed_digest());
-    assert_eq!(w.tree.restored_at(), w.zxid());
+    assert_eq!(w.tree.restored_at, w.zxid());
     let [OpResult::Restored(restored)] = &w.out.results[..] else { panic!("{:?}", w.out.results) };
     assert_eq!(restored.digest, w.tree.digest());
     assert_eq!((&restored.ended[..], &restored.back[..]), (&[SessionId(10)][..], &[(SessionId(9), 4000)][..]));
@@ -525,13 +525,13 @@ fn a_restored_tree_comes_back_from_its_own_snapshot() {
     w.create("/later", b"").unwrap();
     let again = load(&take(&mut w.tree, 3), 7).unwrap();
     assert_eq!(dump(&again), dump(&w.tree));
-    assert_eq!((again.digest(), again.restored_at()), (w.tree.digest(), w.tree.restored_at()));
+    assert_eq!((again.digest(), again.restored_at), (w.tree.digest(), w.tree.restored_at));
     // Restoring an already restored tree is one more replacement.
     let bytes = take(&mut w.tree, 3);
     stage(&mut w, &bytes);
     restore(&mut w).unwrap();
     assert_eq!(w.tree.digest(), w.tree.recomputed_digest());
-    assert_eq!(w.tree.restored_at(), w.zxid());
+    assert_eq!(w.tree.restored_at, w.zxid());
 }
 
 #[test]

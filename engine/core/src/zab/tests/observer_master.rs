@@ -134,7 +134,7 @@ fn a_payload_for_a_former_attempt_to_follow_is_dropped() {
         let leader = fed(world);
         let source = source_of(world, 3);
         let (to, from) = (World::id(3), World::id(source));
-        assert!(world.zab(leader).send_payload(to, [7][..].into()));
+        assert!(world.zab(leader).send_parts(to, [7][..].into()));
         let late = taken(world, leader).into_iter().find_map(|output| match output {
             Output::Effect(Effect::Send(via, message @ Message::PayloadFor { .. })) if via == from => Some(message),
             _ => None,

@@ -371,7 +371,7 @@ fn what_a_follower_has_shown_outlives_the_loss_of_its_log() {
             }
         }
         assert_eq!(world.committed.len(), before + 1, "the follower shows it");
-        assert!(world.zab(leader).committed() < zxid, "the leader does not know that it is committed");
+        assert!(world.zab(leader).shared.storage.committed() < zxid, "the leader does not know that it is committed");
         world.crash(shows);
         world.cut.clear();
         let disk = &mut world.nodes[shows].disk;

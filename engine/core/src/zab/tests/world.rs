@@ -663,7 +663,7 @@ impl World {
         }
         for (at, node) in self.nodes.iter().enumerate() {
             if self.trace {
-                let zab = node.zab.as_ref().map(|zab| (zab.role(), zab.status(), zab.committed()));
+                let zab = node.zab.as_ref().map(|zab| (zab.role(), zab.status(), zab.shared.storage.committed()));
                 println!("{at}: {zab:?} delivered {} of {}", node.delivered, self.committed.len());
             }
             assert_eq!(node.delivered, self.committed.len(), "server {at} has not caught up");
