@@ -101,7 +101,7 @@ async fn play(input: &[u8], [own_port, peer_port]: &[TcpListener; 2]) -> usize {
     };
     let sasl = has(SASL).then(|| LinkSasl { login: Arc::new(Passwords), dial: true, required: has(SASL_REQUIRED) });
     let checker = Rc::new(Checker { options, ..Checker::default() });
-    let links = Links::with_login(config, sasl, Rc::clone(&checker) as Rc<dyn LinkService>).expect("free descriptors");
+    let links = Links::new(config, sasl, Rc::clone(&checker) as Rc<dyn LinkService>).expect("free descriptors");
     if !has(OUTGOING) {
         links.await_peers(LISTED.map(ServerId).into_iter().collect());
     }

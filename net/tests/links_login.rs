@@ -61,7 +61,7 @@ fn servers_are_linked_once_one_has_logged_in() {
             let (one, two) = two(accepts, connects);
             one.expect(Seen::Up(2, incarnation(2))).await;
             two.expect(Seen::Up(1, incarnation(1))).await;
-            two.links.send(ringkeeper_protocol::ids::ServerId(1), b"hello", Tail::Bytes(vec![7; 100_000]));
+            two.links.send(ringkeeper_protocol::ids::ServerId(1), b"hello", Tail::Shared(vec![7; 100_000].into()));
             two.links.flush();
             assert_eq!(one.message(2).await, (b"hello".to_vec(), Some(vec![7; 100_000])));
         }

@@ -81,10 +81,10 @@ fn messages_of_all_sizes_pass_in_order() {
         for n in 0..60u8 {
             let tail = || match n % 4 {
                 0 => Tail::None,
-                1 => Tail::Bytes(vec![n; n.into()]),
+                1 => Tail::Shared(vec![n; n.into()].into()),
                 2 => Tail::Batch(Arc::clone(&batch)),
                 _ if n == 23 => Tail::Shared(Arc::clone(&long)),
-                _ => Tail::Bytes(vec![n; 3000]),
+                _ => Tail::Shared(vec![n; 3000].into()),
             };
             assert!(one.links.send(TWO, &[n; 100], tail()) && two.links.send(ONE, &vec![n; n as usize * 500], tail()));
             if n % 7 == 0 {
@@ -296,7 +296,7 @@ fn a_record_that_was_changed_ends_the_link_and_nothing_else() {
         })
         .await;
         server.expect(Seen::Up(9, incarnation(9))).await;
-        server.links.send(ServerId(9), b"", Tail::Bytes(vec![1; 32 << 20]));
+        server.links.send(ServerId(9), b"", Tail::Shared(vec![1; 32 << 20].into()));
         server.links.flush();
         assert!(server.links.queued_bytes(ServerId(9)) > 0, "so that something waits to be encrypted");
         peer.sock.write_all(&[&[0x17, 3, 3, 0, 40][..], &[7; 40]].concat()).unwrap();

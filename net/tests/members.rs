@@ -55,7 +55,7 @@ fn a_guest_is_linked_whatever_its_id_and_forgotten_when_it_leaves() {
             linked(&one, &two).await;
             exchange(&one, &two).await;
             let (host, id) = if guest == 1 { (&two, ONE) } else { (&one, TWO) };
-            assert_eq!(host.links.stats(id).unwrap().traffic.messages_in, 1);
+            assert_eq!(host.links.stats(id).unwrap().connects, 1);
             let leaver = if guest == 1 { &one } else { &two };
             leaver.links.stop();
             assert_eq!(host.down(guest).await, LinkDown::Closed);

@@ -159,7 +159,7 @@ pub fn start_logging_in(config: LinksConfig, sasl: Option<LinkSasl>) -> Server {
 
 fn start_all(config: LinksConfig, sasl: Option<LinkSasl>, hook: Option<Hook>) -> Server {
     let recorder = Rc::new(Recorder::default());
-    let links = Links::with_login(config, sasl, Rc::clone(&recorder) as Rc<dyn LinkService>).unwrap();
+    let links = Links::new(config, sasl, Rc::clone(&recorder) as Rc<dyn LinkService>).unwrap();
     recorder.links.set(Rc::downgrade(&links)).unwrap();
     if let Some(hook) = hook {
         assert!(recorder.hook.set(hook).is_ok());

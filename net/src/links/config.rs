@@ -183,45 +183,25 @@ pub trait LinkService {
     }
 }
 
-// Statistics of links, for operators.
-
 /// Statistics of the link to one peer, now and since start.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct LinkStats {
     /// The link that is up, if one is.
     pub up: Option<UpLink>,
-    /// Counters since start, over all links to the peer.
-    pub traffic: LinkTraffic,
     /// Number of times that a link came up.
     pub connects: u64,
     /// Reason for the last failed attempt to connect, or for the end of the last link.
     pub last_error: Option<String>,
-    /// Number of bytes that wait to be sent.
-    pub queued: usize,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct UpLink {
-    pub since: Instant,
     /// The peer's end of the connection.
     pub remote: SocketAddr,
     /// Random number of this run of the peer's process.
     pub incarnation: u64,
     /// Version of the link protocol in use.
     pub version: u16,
-}
-
-/// Counters of one link. Bytes are those of messages with their envelopes.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct LinkTraffic {
-    /// Messages received.
-    pub messages_in: u64,
-    /// Bytes received.
-    pub bytes_in: u64,
-    /// Messages queued to be sent.
-    pub messages_out: u64,
-    /// Bytes queued to be sent.
-    pub bytes_out: u64,
 }
 
 // State of one other server: the way to it, its link if there is one, and statistics.
@@ -273,7 +253,6 @@ pub(crate) struct Peer {
     pub(crate) ousted: RefCell<Vec<u64>>,
     pub(crate) link: RefCell<Option<Rc<Link>>>,
     pub(crate) up: Cell<Option<UpLink>>,
-    pub(crate) traffic: Cell<LinkTraffic>,
     pub(crate) connects: Cell<u64>,
     pub(crate) last_error: RefCell<Option<String>>,
     /// Limits the warnings that it cannot be reached.
@@ -293,7 +272,6 @@ impl Peer {
             ousted: RefCell::default(),
             link: RefCell::default(),
             up: Cell::default(),
-            traffic: Cell::default(),
             connects: Cell::default(),
             last_error: RefCell::default(),
             unreached: RefCell::default(),
@@ -337,24 +315,12 @@ impl Peer {
     }
 
     pub(crate) fn stats(&self) -> LinkStats {
-        LinkStats {
-            up: self.up.get(),
-            traffic: self.traffic.get(),
-            connects: self.connects.get(),
-            last_error: self.last_error.borrow().clone(),
-            queued: self.queued(),
-        }
+        LinkStats { up: self.up.get(), connects: self.connects.get(), last_error: self.last_error.borrow().clone() }
     }
 
     /// Number of bytes that wait to be sent.
     pub(crate) fn queued(&self) -> usize {
         self.link.borrow().as_ref().map_or(0, |link| link.stream.lock().outbound.len())
-    }
-
-    pub(crate) fn count(&self, change: impl FnOnce(&mut LinkTraffic)) {
-        let mut traffic = self.traffic.get();
-        change(&mut traffic);
-        self.traffic.set(traffic);
     }
 }
 

@@ -9,7 +9,7 @@
 
 use crate::links::Links;
 use crate::links::config::{Entry, Peer};
-use crate::links::greeting::{ADDRESS_HINTS, ENVELOPE_BYTES, Envelope, HINTS_SINCE_VERSION, LinkFault};
+use crate::links::greeting::{ADDRESS_HINTS, Envelope, HINTS_SINCE_VERSION, LinkFault};
 use crate::links::hints::{self, Hint};
 use crate::links::identity::Origin;
 use crate::links::inbound::{Message, Port};
@@ -102,17 +102,13 @@ impl Links {
         Some(Hint { server: self.identity.own, address, incarnation: self.identity.incarnation, entry_crc: 0 })
     }
 
-    fn send_hints(&self, Neighbour { peer, link, .. }: &Neighbour, list: Vec<Hint>) {
+    fn send_hints(&self, Neighbour { link, .. }: &Neighbour, list: Vec<Hint>) {
         if *link.hints_sent.borrow() == list {
             return;
         }
         let head = hints::encode(&list);
         link.hints_sent.replace(list);
         link.stream.lock().outbound.push_raw(&[&Envelope::seal_hints(&head)[..], &head].concat());
-        peer.count(|traffic| {
-            traffic.messages_out += 1;
-            traffic.bytes_out += (ENVELOPE_BYTES + head.len()) as u64;
-        });
         if !link.blocked.get() {
             self.flush_link(link);
         }

@@ -38,7 +38,7 @@ mod stream;
 mod timer;
 
 pub use admission::Admission;
-pub use config::{BadPeerAddress, LinkLimits, LinkService, LinkStats, LinkTraffic, LinksConfig, PeerAddress, UpLink};
+pub use config::{BadPeerAddress, LinkLimits, LinkService, LinkStats, LinksConfig, PeerAddress, UpLink};
 pub use credentials::{AdmissionRules, certificate_matches};
 pub use greeting::{LinkDown, LinkFault, MAX_HEAD, MAX_TAIL};
 pub use login::{LinkLogin, LinkSasl};
@@ -142,17 +142,9 @@ pub struct Links {
 }
 
 impl Links {
-    /// Creates the set, without links: [`Links::run`] makes and accepts them.
-    pub fn new(config: LinksConfig, service: Rc<dyn LinkService>) -> io::Result<Rc<Links>> {
-        Links::with_login(config, None, service)
-    }
-
-    /// As [`Links::new`], for servers that log in to each other.
-    pub fn with_login(
-        config: LinksConfig,
-        sasl: Option<LinkSasl>,
-        service: Rc<dyn LinkService>,
-    ) -> io::Result<Rc<Links>> {
+    /// Creates the set, without links: [`Links::run`] makes and accepts them. With `sasl`, the servers authenticate
+    /// each other.
+    pub fn new(config: LinksConfig, sasl: Option<LinkSasl>, service: Rc<dyn LinkService>) -> io::Result<Rc<Links>> {
         let LinksConfig { own, ensemble, incarnation, listen, peers, guests, seed, tls, limits } = config;
         let (readiness, waker, timer) = (Readiness::new()?, Arc::new(ThreadWaker::new()?), Timer::new()?);
         let ports = (LISTENER_TOKEN..).zip(listen).map(|(token, socket)| Port::open(socket, token, &readiness));
@@ -209,7 +201,7 @@ impl Links {
         self.queue(to, |outbound, version| {
             let is_unsummed = matches!(tail, Tail::Batch(_)) && version >= UNSUMMED_SINCE_VERSION;
             let tail_crc = (!is_unsummed).then(|| self.tail_crc(&tail));
-            outbound.push(head, tail, tail_crc)
+            outbound.push(head, tail, tail_crc);
         })
     }
 
@@ -218,22 +210,19 @@ impl Links {
         self.queue(to, |outbound, _| outbound.push_parts(head, tail))
     }
 
-    /// Lets `push`, which gets the version of the link protocol, queue a message and return its length.
-    fn queue(&self, to: ServerId, push: impl FnOnce(&mut Outbound, u16) -> usize) -> bool {
+    /// Lets `push`, which gets the version of the link protocol, queue a message.
+    fn queue(&self, to: ServerId, push: impl FnOnce(&mut Outbound, u16)) -> bool {
         let Some((peer, link)) = self.link(to) else {
             return false;
         };
-        let (len, queued) = {
+        let queued = {
             let outbound = &mut link.stream.lock().outbound;
-            (push(outbound, peer.up.get().map_or(0, |up| up.version)), outbound.len())
+            push(outbound, peer.up.get().map_or(0, |up| up.version));
+            outbound.len()
         };
         if !link.unflushed.replace(true) {
             self.unflushed.borrow_mut().push(Rc::clone(&link));
         }
-        peer.count(|traffic| {
-            traffic.messages_out += 1;
-            traffic.bytes_out += len as u64;
-        });
         if queued > self.limits.max_queued {
             self.end(&link, End::Down(LinkDown::TooSlow { queued }));
             return false;

@@ -33,8 +33,6 @@ pub enum Tail {
     Batch(Arc<FrameBatch>),
     /// Shared bytes.
     Shared(Arc<[u8]>),
-    /// Bytes for this peer alone.
-    Bytes(Vec<u8>),
 }
 
 impl Tail {
@@ -44,7 +42,6 @@ impl Tail {
             Tail::None => &[],
             Tail::Batch(batch) => batch.as_bytes(),
             Tail::Shared(bytes) => bytes,
-            Tail::Bytes(bytes) => bytes,
         }
     }
 }
@@ -89,8 +86,8 @@ impl Outbound {
         self.len += bytes.len();
     }
 
-    /// Queues a message; returns its length. For `tail_crc`, see [`Envelope::seal`].
-    pub(crate) fn push(&mut self, head: &[u8], tail: Tail, tail_crc: Option<u32>) -> usize {
+    /// Queues a message. For `tail_crc`, see [`Envelope::seal`].
+    pub(crate) fn push(&mut self, head: &[u8], tail: Tail, tail_crc: Option<u32>) {
         let bulk = tail.as_bytes();
         let len = ENVELOPE_BYTES + head.len() + bulk.len();
         let envelope = Envelope::seal(head, bulk.len(), tail_crc);
@@ -103,12 +100,11 @@ impl Outbound {
             self.pieces.push_back(Chunk::Tail(tail));
         }
         self.len += len;
-        len
     }
 
-    /// Queues a message whose tail has several parts; returns its length.
-    pub(crate) fn push_parts(&mut self, head: &[u8], tail: &Payload) -> usize {
-        let (before, crc) = (self.len, tail.parts().iter().fold(0, |crc, part| crc32c_append(crc, part)));
+    /// Queues a message whose tail has several parts.
+    pub(crate) fn push_parts(&mut self, head: &[u8], tail: &Payload) {
+        let crc = tail.parts().iter().fold(0, |crc, part| crc32c_append(crc, part));
         self.push_raw(&Envelope::seal(head, tail.len(), Some(crc)));
         self.push_raw(head);
         for part in tail.parts() {
@@ -119,7 +115,6 @@ impl Outbound {
                 self.len += part.len();
             }
         }
-        self.len - before
     }
 
     /// Sends as much as one system call takes. Returns false if the socket has no room for more.
@@ -236,8 +231,7 @@ mod tests {
         let count = 100;
         for n in 0..count {
             let tail = match n % 3 {
-                0 => Tail::Bytes(tail(n)),
-                1 => Tail::Shared(tail(n).into()),
+                0 | 1 => Tail::Shared(tail(n).into()),
                 _ => Tail::None,
             };
             let crc = tail_sum(tail.as_bytes());

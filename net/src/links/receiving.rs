@@ -152,10 +152,6 @@ impl Links {
             self.called.set(true);
             self.service.partial_message(peer.id);
         }
-        peer.count(|traffic| {
-            traffic.messages_in += messages;
-            traffic.bytes_in += received as u64;
-        });
         if let Some(fault) = fault {
             tracing::warn!(server = peer.id.0, remote = %link.remote, %fault, "a peer sent an invalid message");
             self.end(link, End::Down(fault.into()));
@@ -248,7 +244,7 @@ impl Links {
         self.contradictions.borrow_mut().settled(peer.id);
         let AcceptedPeer { incarnation, version, port, .. } = greeted;
         link.peer_port.set(port);
-        peer.up.set(Some(UpLink { since: Instant::now(), remote: link.remote, incarnation, version }));
+        peer.up.set(Some(UpLink { remote: link.remote, incarnation, version }));
         peer.connects.set(peer.connects.get() + 1);
         link.advance(Stage::Up);
         link.was_up.set(true);

@@ -106,7 +106,7 @@ impl Peers {
         });
         let (own, configured_peers) = (config.own, Rc::new(config.peers.clone()));
         let others = Rc::new(RefCell::new(config.peers.iter().map(|(id, _)| *id).collect()));
-        let links = Links::with_login(config, sasl, Rc::clone(&arrivals) as Rc<dyn LinkService>)?;
+        let links = Links::new(config, sasl, Rc::clone(&arrivals) as Rc<dyn LinkService>)?;
         let clocks_compared_at = Rc::new(Cell::new(std::time::Instant::now()));
         let (ports, live) = (Rc::new(OwnPorts::new(Arc::clone(&status))), Arc::clone(&status.live));
         let last_report_sent = Rc::default();
