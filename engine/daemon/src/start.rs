@@ -21,7 +21,7 @@ use ringkeeper_config::{Address, Config, Ensemble, PeerSasl, PeerTls, keys};
 use ringkeeper_core::acl::Schemes;
 use ringkeeper_core::defect::Defects;
 use ringkeeper_core::frontend::{FrontendConfig, Members};
-use ringkeeper_core::ids::{ServerId, WallMs};
+use ringkeeper_core::ids::ServerId;
 use ringkeeper_core::membership::Membership;
 use ringkeeper_core::memory::MemoryBound;
 use ringkeeper_core::prepare::PrepareConfig;
@@ -29,13 +29,12 @@ use ringkeeper_core::replica::{ReconfigConfig, ReplicaConfig};
 use ringkeeper_core::session::PasswordKey;
 use ringkeeper_core::zab::{Quorum, Timing};
 use ringkeeper_host::cgroup;
-use ringkeeper_host::clock::Clock;
+use ringkeeper_host::clock::wall;
 use ringkeeper_net::links::{Admission, LinkLimits, LinkLogin, LinkSasl, LinkTls, LinksConfig, PeerAddress};
 use ringkeeper_net::{
     ConnectionLimiter, DEFAULT_BACKLOG, ListenOptions, ListenerProtocol, Listening, Rules, SocketOptions,
     SocketsConfig, TlsEndpoint, first_that_listens, raise_fd_limit,
 };
-use ringkeeper_node::Clock as _;
 use ringkeeper_status::four_letter::Environment;
 use ringkeeper_status::version;
 use rustix::fs::statvfs;
@@ -43,7 +42,7 @@ use std::hash::{BuildHasher, RandomState};
 use std::io::{self, IsTerminal as _};
 use std::net::{SocketAddr, TcpListener, UdpSocket};
 use std::sync::Arc;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 /// Longest time by which a session outlives its timeout. ZooKeeper waits up to a whole `tickTime`, which only delays failover.
 const EXPIRY_GRANULARITY: Duration = Duration::from_secs(1);
@@ -156,10 +155,6 @@ pub fn run(config: Config, controls: RuntimeControls) -> Result<(), ServerFailed
         audit.close(wall());
     }
     ended
-}
-
-fn wall() -> WallMs {
-    Clock::start().wall()
 }
 
 /// Client ports that the server listens on.
@@ -534,8 +529,7 @@ fn snapshot_bytes(config: &Config) -> u64 {
 
 fn frontend(config: &Config) -> FrontendConfig {
     let access = &config.access;
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    let since = i64::try_from(since.as_millis()).unwrap_or(i64::MAX);
+    let since = wall().0;
     FrontendConfig {
         limits: config.limits.clients.clone(),
         max_event_backlog: config.clients.max_unsent,

@@ -7,6 +7,13 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 /// The origin lies this far before the start, so that "never" and "at start" are different instants.
 const HEAD_START: ids::Instant = ids::Instant(1_000_000_000);
 
+/// Reads the wall clock. Before 1970 it is 1970.
+#[inline]
+pub fn wall() -> WallMs {
+    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    WallMs(i64::try_from(since.as_millis()).unwrap_or(i64::MAX))
+}
+
 /// Readings of all clocks at one time, and the time of the start.
 #[derive(Clone, Copy, Debug)]
 pub struct Readings {
@@ -50,11 +57,9 @@ impl ringkeeper_node::Clock for Clock {
         HEAD_START.plus(self.start.elapsed())
     }
 
-    /// Before 1970 it is 1970.
     #[inline]
     fn wall(&self) -> WallMs {
-        let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        WallMs(i64::try_from(since.as_millis()).unwrap_or(i64::MAX))
+        wall()
     }
 
     fn cpu_time(&self) -> Duration {

@@ -6,13 +6,13 @@ use super::peer_clocks::TOLERATED_MS;
 use crate::audit::AuditLog;
 use crate::read_policy::ReadPolicy;
 use crate::reload::Live;
-use crate::tls::{self, CertificateNames};
+use crate::tls::CertificateNames;
 use ringkeeper_config::{Data, Ensemble};
 use ringkeeper_core::progress;
 use ringkeeper_core::replica::ReplicaStatus;
 use ringkeeper_core::tree::Tree;
 use ringkeeper_core::zab::RoleChange;
-use ringkeeper_host::clock::Readings;
+use ringkeeper_host::clock::{self, Readings};
 use ringkeeper_net::{Handover, TlsEndpoint};
 use ringkeeper_node::ReplicaIo;
 use ringkeeper_runtime::Runtime;
@@ -182,7 +182,7 @@ impl ServerContext {
             facts.measures.loaded = self.live.loaded();
             facts.measures.handshakes = self.tls.as_ref().map_or(0, TlsEndpoint::handshakes_under_way);
             facts.measures.certificate_seconds =
-                self.live.certificate_ends().map(|ends| (ends.0 - tls::now().0).div_euclid(1000));
+                self.live.certificate_ends().map(|ends| (ends.0 - clock::wall().0).div_euclid(1000));
             facts.measures.clock_difference_ms = self.ensemble.as_ref().map(|_| self.live.clock_difference());
             facts.measures.takeover =
                 self.takeover.as_ref().map(|takeover| takeover.measures(facts.consensus.ensemble_id));

@@ -14,6 +14,7 @@ use ringkeeper_core::relocation::peer_addresses;
 use ringkeeper_core::replica::Input;
 use ringkeeper_core::voters::ServerSet;
 use ringkeeper_core::zab::{LinkTraits, Message};
+use ringkeeper_host::clock;
 use ringkeeper_net::Signal;
 use ringkeeper_net::links::{
     Admission, Heartbeats, LinkDown, LinkSasl, LinkService, Links, LinksConfig, PeerAddress, Tail,
@@ -24,7 +25,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::rc::Rc;
 use std::sync::{Arc, LazyLock};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 /// Interval between comparisons of the clocks.
 const COMPARE_EVERY: Duration = Duration::from_secs(1);
@@ -34,11 +35,6 @@ const FINALIZES_SINCE_VERSION: u16 = 4;
 const SNAPSHOT_FILES_SINCE_VERSION: u16 = 7;
 /// Origin of the monotonic clock.
 static BEGINNING: LazyLock<std::time::Instant> = LazyLock::new(std::time::Instant::now);
-
-fn wall_ms() -> i64 {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    i64::try_from(since.as_millis()).unwrap_or(i64::MAX)
-}
 
 /// Events of the links that the next iteration takes.
 pub(crate) struct Arrivals {
@@ -146,7 +142,7 @@ impl Peers {
             return;
         }
         self.clocks_compared_at.set(now);
-        let (monotonic, wall) = (now.duration_since(*BEGINNING), wall_ms());
+        let (monotonic, wall) = (now.duration_since(*BEGINNING), clock::wall().0);
         let mut clocks = self.arrivals.clocks.borrow_mut();
         clocks.look(monotonic, wall);
         let mut links = BTreeMap::new();
@@ -309,7 +305,7 @@ impl LinkService for Arrivals {
             return;
         }
         let mut clocks = self.clocks.borrow_mut();
-        if tail.is_none() && clocks.hear(peer, head, wall_ms()) {
+        if tail.is_none() && clocks.hear(peer, head, clock::wall().0) {
             self.note_round_trip(peer, &clocks);
             return self.correction.set(clocks.correction());
         }

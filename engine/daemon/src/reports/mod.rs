@@ -23,6 +23,7 @@ use peer_queries::PeerQuery;
 use report::{Reporter, Usage};
 use ringkeeper_core::ids::ServerId;
 use ringkeeper_core::work::{self, Work};
+use ringkeeper_host::clock;
 use ringkeeper_node::REPLICA;
 use ringkeeper_status::{ClientLoad, Needs};
 use rustix::fs::statvfs;
@@ -33,7 +34,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{Sender, channel};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::thread::{self, Thread};
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant};
 
 /// Time between two reports.
 const INTERVAL: Duration = Duration::from_secs(2);
@@ -172,10 +173,10 @@ impl Reports {
 
     /// Adds a point to the history, from the reports that are not old.
     fn end_point(&self, now: Instant) {
-        let wall = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis();
+        let wall = clock::wall().0.unsigned_abs();
         let known = &mut *self.known();
         let current = known.reports.values().filter(|(at, _)| now.duration_since(*at) < OLD);
-        let point = Point::of(u64::try_from(wall).unwrap_or(u64::MAX), current.map(|(_, report)| report));
+        let point = Point::of(wall, current.map(|(_, report)| report));
         known.history.add(point);
     }
 }

@@ -3,6 +3,7 @@
 use crate::executor::ServerContext;
 use ringkeeper_config::keys;
 use ringkeeper_core::histogram::Histogram;
+use ringkeeper_host::clock;
 use ringkeeper_node::Learner;
 use ringkeeper_status::{ServerStatus, version};
 use serde::{Deserialize, Serialize};
@@ -106,8 +107,7 @@ impl Reporter {
         now: Instant,
     ) -> Report {
         let (memory, measures) = (status.live.memory(), &server.measures);
-        let certificate =
-            status.live.certificate_ends().map(|ends| (ends.0 - crate::tls::now().0).div_euclid(86_400_000));
+        let certificate = status.live.certificate_ends().map(|ends| (ends.0 - clock::wall().0).div_euclid(86_400_000));
         let host_key = if server.clients.client_port.is_some() {
             &keys::CLIENT_PORT_ADDRESS
         } else {

@@ -16,6 +16,7 @@ use revocation::Fetching;
 use ringkeeper_config::key_type::Group;
 use ringkeeper_config::{Config, Password, PeerKind, Tls, UnusablePath};
 use ringkeeper_core::ids::WallMs;
+use ringkeeper_host::clock;
 use ringkeeper_net::{Revocations, TlsConfig, TlsEndpoint};
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
@@ -55,12 +56,6 @@ impl fmt::Display for ServedCertificate {
             all => write!(f, "trusted CAs for {}: {}", self.peer_kind.name(), all.join(" and ")),
         }
     }
-}
-
-/// Returns the time of the system, which decides whether certificates are valid.
-pub fn now() -> WallMs {
-    let since = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
-    WallMs(i64::try_from(since.as_millis()).unwrap_or(i64::MAX))
 }
 
 // Active settings, and their replacement when files or the configuration change. Unusable files are never applied.
@@ -152,7 +147,7 @@ impl Read {
     fn of(tls: &Tls) -> Result<Read, UnusablePath> {
         // The stamps come first, so that a change while the files are read is noticed.
         let stamps = stamps(tls);
-        Ok(Read { loaded: load(tls, now())?, stamps })
+        Ok(Read { loaded: load(tls, clock::wall())?, stamps })
     }
 }
 

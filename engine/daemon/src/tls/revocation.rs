@@ -168,7 +168,7 @@ fn lock(schedule: &Mutex<Schedule>) -> MutexGuard<'_, Schedule> {
 
 /// Returns the system time in seconds since 1970.
 fn seconds() -> u64 {
-    u64::try_from(super::now().0 / 1000).unwrap_or(0)
+    u64::try_from(ringkeeper_host::clock::wall().0 / 1000).unwrap_or(0)
 }
 
 fn send_requests(ocsp_requests: Vec<OcspRequest>, revocations: &Revocations, schedule: &Mutex<Schedule>, now: Instant) {

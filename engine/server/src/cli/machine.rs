@@ -4,6 +4,7 @@
 use ringkeeper_config::exit::Status;
 use ringkeeper_config::{Config, Setting, keys};
 use ringkeeper_daemon::{directory, sasl, start, tls};
+use ringkeeper_host::clock;
 use std::fs;
 use std::io::ErrorKind;
 use std::net::ToSocketAddrs;
@@ -32,7 +33,7 @@ pub(super) fn check(config: &Config) -> Findings {
     findings.errors.extend(unwritable_audit_file(config).map(|error| (Status::Failed, error)));
     let of_metrics = config.admin.secure_metrics.as_ref().map(|(_, tls)| tls);
     for tls in [config.tls.as_ref(), config.peer_tls(), config.admin.tls.as_ref(), of_metrics].into_iter().flatten() {
-        match tls::load(tls, tls::now()) {
+        match tls::load(tls, clock::wall()) {
             Ok(loaded) => findings.warnings.extend(loaded.warnings),
             Err(unusable) => findings.errors.push((Status::Configuration, unusable.to_string())),
         }

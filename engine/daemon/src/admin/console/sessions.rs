@@ -8,15 +8,15 @@ use crate::own_session::{OwnSession, OwnSessionError};
 use crate::reports::{Connected, MOST, QueryKind, SessionOrder, SessionQuery, user_names};
 use ringkeeper_core::error_code::ErrorCode;
 use ringkeeper_core::frontend::{AuditOutcome, AuditRecord};
-use ringkeeper_core::ids::{SessionId, WallMs};
+use ringkeeper_core::ids::SessionId;
 use ringkeeper_core::tree::{EphemeralCursor, ListedEphemeral, ListedSession, Tree};
 use ringkeeper_core::work::Budget;
+use ringkeeper_host::clock;
 use ringkeeper_status::{Needs, ServerStatus};
 use serde::Deserialize;
 use serde_json::json;
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
-use std::time::{SystemTime, UNIX_EPOCH};
 
 /// Returns true if the user may see and change everything: the super user, and whoever the ACL of the root names
 /// with all permissions. An address does not replace required authentication.
@@ -168,11 +168,11 @@ fn audit(call: &ConsoleRequest<'_>, session: SessionId, closed: &JsonResult) {
         Err(refused) if refused.status == status::SERVICE_UNAVAILABLE => AuditOutcome::Invoked,
         Err(_) => AuditOutcome::Failure,
     };
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis();
+    let now = clock::wall();
     let client = Some((call.who().into(), call.caller.addr));
     let record =
         AuditRecord { session, client, operation: "closeSession", path: None, node_type: None, acl: None, outcome };
-    log.write(WallMs(i64::try_from(now).unwrap_or(i64::MAX)), vec![record]);
+    log.write(now, vec![record]);
 }
 
 const CLOSE_ATTEMPTS: u32 = 5;
