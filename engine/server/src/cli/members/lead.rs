@@ -2,7 +2,7 @@
 
 use super::access::{Access, Current};
 use super::survey::Survey;
-use super::{PAUSE, Report, current, refusal};
+use super::{PAUSE, Report, current, refusal, survey_until};
 use ringkeeper_client::{Client, Error, code};
 use std::thread;
 use std::time::Instant;
@@ -20,7 +20,7 @@ pub(super) fn lead(access: &Access, id: u8) -> Result<Report, String> {
             return Err(refusal::words_for_leader(&error, id, &survey));
         }
     }
-    let survey: Survey = led_by(access, &now, id);
+    let survey: Survey = survey_until(access, &now, |survey| survey.leader() == Some(id));
     let former: Option<u8> = before.leader().filter(|former| *former != id);
     let undo = former.map(|former| vec!["lead".to_owned(), former.to_string()]);
     Ok(Report { survey, undo: undo.into_iter().collect(), others: None, connections: None })
@@ -43,17 +43,5 @@ fn request(access: &Access, id: u8) -> Result<(), Error> {
             }
             answer => return answer,
         }
-    }
-}
-
-/// Asks all servers, and for a while again until this one says that it leads.
-fn led_by(access: &Access, now: &Current, id: u8) -> Survey {
-    let deadline: Instant = Instant::now() + access.timeout;
-    loop {
-        let survey = Survey::of(access, now);
-        if survey.leader() == Some(id) || Instant::now() >= deadline {
-            return survey;
-        }
-        thread::sleep(PAUSE);
     }
 }

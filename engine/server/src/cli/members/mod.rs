@@ -209,7 +209,8 @@ fn change_members(access: &Access, requested: RequestedChange, force: bool) -> R
         done => done.map_err(in_words)?,
     };
     let others: Option<String> = survey.others_than(&change.leaving, &access.servers);
-    let survey: Survey = settled(access, &done);
+    // Other voters have to elect a leader.
+    let survey: Survey = survey_until(access, &done, Survey::has_leader);
     let undo = undo(&before, &survey.lines());
     Ok(Report { survey, undo, others, connections: None })
 }
@@ -273,12 +274,12 @@ fn in_two_steps(access: &Access, client: &Client, change: &Change, now: &Current
     }
 }
 
-/// Asks all servers, and for a while again as long as they have no leader: other voters elect one.
-fn settled(access: &Access, now: &Current) -> Survey {
+/// Queries all servers repeatedly, until `is_done` accepts the result or the timeout has passed.
+fn survey_until(access: &Access, now: &Current, is_done: impl Fn(&Survey) -> bool) -> Survey {
     let deadline: Instant = Instant::now() + access.timeout;
     loop {
         let survey = Survey::of(access, now);
-        if survey.has_leader() || Instant::now() >= deadline {
+        if is_done(&survey) || Instant::now() >= deadline {
             return survey;
         }
         thread::sleep(PAUSE);
