@@ -65,7 +65,7 @@ impl Check {
         self.shown.remove(&at);
     }
 
-    /// Checks the state that a server shows after a turn.
+    /// Checks the state that a server shows after an iteration.
     pub fn shows(&mut self, now: Time, at: usize, tree: &Tree) {
         let last = tree.last_zxid();
         if self.shown.get(&at) == Some(&last) {

@@ -35,7 +35,7 @@ fn seeds_that_have_found_a_mistake_find_it_no_more() {
     scenario::run_seed(5_004_026, Mode::Liveness).unwrap();
     // A follower whose history was cut back to nothing joined the new epoch before its disk had forgotten the rest.
     scenario::run_seed(7_103_260, Mode::Safety).unwrap();
-    // An observer waited in an epoch whose leader had gone on to the next one within a turn.
+    // An observer waited in an epoch whose leader had gone on to the next one within one iteration.
     scenario::run_seed(30_121, Mode::Safety).unwrap();
     // The old copy of a damaged epoch record, from before there was an ensemble, passed for the record of a member.
     scenario::run_seed(19_074, Mode::Safety).unwrap();
@@ -51,7 +51,7 @@ fn seeds_that_have_found_a_mistake_find_it_no_more() {
     scenario::run_seed(10_735_509, Mode::Safety).unwrap();
     // All servers voted for one that reached a quorum only with servers that had lost their disks.
     scenario::run_seed(25_922, Mode::Safety).unwrap();
-    // The leader had a follower's log cut back in the same turn in which that reported the removed part as durable.
+    // The leader had a follower's log truncated in the iteration in which that reported the removed part as durable.
     scenario::run_seed(51_858, Mode::Safety).unwrap();
     // A server that had lost its disk helped a leader whom it had deposed to commit.
     scenario::run_seed(7_008_076, Mode::Safety).unwrap();

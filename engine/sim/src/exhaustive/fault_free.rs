@@ -36,10 +36,10 @@ pub(super) fn settle(
 /// Runs until no message is on its way and no disk is busy.
 fn run(store: &mut Store, mut world: World, told: &mut Option<Vec<String>>) -> Result<World, Rc<Violation>> {
     let mut actions = Vec::new();
-    for turn in 0.. {
+    for step in 0.. {
         world.actions(store, &Bounds::FAULT_FREE, &mut actions);
-        // Each possible action has its turn.
-        let Some(action) = actions.get(turn % actions.len().max(1)) else { break };
+        // Round-robin, so that no possible action starves.
+        let Some(action) = actions.get(step % actions.len().max(1)) else { break };
         tell(store, &world, *action, told);
         world = world.after(store, *action)?;
     }

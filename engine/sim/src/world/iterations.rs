@@ -1,4 +1,4 @@
-//! Turns, ticks and disk operations of processes; their beginning and end.
+//! Iterations, ticks and disk operations of processes; their beginning and end.
 
 use super::clients::Carried;
 use super::server::{Executor, Server};
@@ -31,33 +31,33 @@ pub(super) enum End {
 }
 
 impl World {
-    /// Schedules a turn of this server's replica.
+    /// Schedules an iteration of this server's replica.
     pub(super) fn wake(&mut self, at: usize) {
         self.wake_executor(at, REPLICA);
     }
 
-    /// Schedules a turn of this executor.
+    /// Schedules an iteration of this executor.
     pub(super) fn wake_executor(&mut self, at: usize, executor: usize) {
         let cost = US + self.rng.below(20 * US);
         let Server { process, life, .. } = &mut self.servers[at];
         let Some(process) = process else { return };
-        if !std::mem::replace(&mut process.executors[executor].turn_scheduled, true) {
-            self.queue.at(self.now + cost, Event::Turn(at, executor, *life));
+        if !std::mem::replace(&mut process.executors[executor].iteration_scheduled, true) {
+            self.queue.at(self.now + cost, Event::Iteration(at, executor, *life));
         }
     }
 
-    pub(super) fn turn(&mut self, at: usize, executor: usize, life: u32) {
+    pub(super) fn iterate(&mut self, at: usize, executor: usize, life: u32) {
         let server = &mut self.servers[at];
         let clock = server.clock.read(self.now);
         if server.paused_until > self.now {
-            self.queue.at(server.paused_until, Event::Turn(at, executor, life));
+            self.queue.at(server.paused_until, Event::Iteration(at, executor, life));
             return;
         }
         let Some(process) = server.process(life) else { return };
         if process.executors[executor].hung_until > self.now {
-            return self.queue.at(process.executors[executor].hung_until, Event::Turn(at, executor, life));
+            return self.queue.at(process.executors[executor].hung_until, Event::Iteration(at, executor, life));
         }
-        process.executors[executor].turn_scheduled = false;
+        process.executors[executor].iteration_scheduled = false;
         process.executors[executor].held = None;
         if executor == REPLICA {
             let busy = process.watchdog.begin_iteration(clock.now());
@@ -75,7 +75,7 @@ impl World {
         }
         let Some(process) = self.servers[at].process(life) else { return };
         let due = process.executors[executor].event_loop.end_iteration(&clock);
-        // A slow reader: the replica must get along without that copy of the tree until this executor's next turn.
+        // A slow reader: the replica must do without that copy of the tree until this executor's next iteration.
         if let Executor { event_loop: EventLoop::Clients(clients), held, .. } = &mut process.executors[executor]
             && self.rng.below(16) == 0
         {
@@ -324,7 +324,7 @@ impl World {
         self.seen.note("disk replaced");
     }
 
-    /// Compares the state that the server shows after its turn with the states that it may show.
+    /// Compares the state that the server shows after its iteration with the states that it may show.
     fn observe(&mut self, at: usize) {
         if let Some(process) = &self.servers[at].process {
             check_invariants(self.plan.defects, at, || process.replica().io.replica.invariants());

@@ -29,25 +29,25 @@ impl World {
         }
     }
 
-    /// Schedules a turn of the links' executor. Now and then it is late, as if its thread had been preempted.
+    /// Schedules an iteration of the links' executor. Now and then it is late, as if its thread had been preempted.
     pub(super) fn wake_links(&mut self, at: usize) {
         let longest = if self.rng.below(64) == 0 { 2 * MS } else { 20 * US };
         let when = self.now + US + self.rng.below(longest);
         let Server { process, life, .. } = &mut self.servers[at];
         let Some(links) = process.as_mut().and_then(|process| process.link_executor.as_mut()) else { return };
-        if !std::mem::replace(&mut links.turn_scheduled, true) {
-            self.queue.at(when, Event::LinkTurn(at, *life));
+        if !std::mem::replace(&mut links.iteration_scheduled, true) {
+            self.queue.at(when, Event::LinkIteration(at, *life));
         }
     }
 
-    pub(super) fn link_turn(&mut self, at: usize, life: u32) {
+    pub(super) fn iterate_links(&mut self, at: usize, life: u32) {
         let server = &mut self.servers[at];
         if server.stopped_until > self.now {
-            return self.queue.at(server.stopped_until, Event::LinkTurn(at, life));
+            return self.queue.at(server.stopped_until, Event::LinkIteration(at, life));
         }
         let Some(process) = server.process(life) else { return };
-        let links = process.link_executor.as_mut().expect("only such a process has these turns");
-        links.turn_scheduled = false;
+        let links = process.link_executor.as_mut().expect("only such a process has these iterations");
+        links.iteration_scheduled = false;
         links.link_loop.iterate();
         let woken = process.take_woken();
         self.seen.note("links on their own executor");
@@ -416,7 +416,7 @@ pub enum Leaving {
 }
 
 impl Cable {
-    /// Adds an input for the node's next turn.
+    /// Adds an input for the node's next iteration.
     pub fn bring(&self, input: Input) {
         self.0.borrow_mut().arrived.push(input);
     }

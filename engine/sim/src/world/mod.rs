@@ -109,8 +109,8 @@ impl World {
         assert!(now >= self.now, "time does not go back");
         self.now = now;
         match event {
-            Event::LinkTurn(at, life) => self.link_turn(at, life),
-            Event::Turn(at, executor, life) => self.turn(at, executor, life),
+            Event::LinkIteration(at, life) => self.iterate_links(at, life),
+            Event::Iteration(at, executor, life) => self.iterate(at, executor, life),
             Event::Tick(at, life) => self.tick(at, life),
             Event::Watchdog(at, life) => self.watchdog(at, life),
             Event::ClientLoopResumes(at) => self.note_stalled_leader(at),
@@ -212,10 +212,10 @@ impl World {
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Event {
-    /// An executor of a server's process, in this of its lives, has its turn.
-    Turn(usize, usize, u32),
-    /// A turn of the executor of a server's links, in this life.
-    LinkTurn(usize, u32),
+    /// An iteration of an executor of a server's process, in this life.
+    Iteration(usize, usize, u32),
+    /// An iteration of the executor of a server's links, in this life.
+    LinkIteration(usize, u32),
     Tick(usize, u32),
     /// Its watchdog checks the event loop.
     Watchdog(usize, u32),

@@ -74,7 +74,7 @@ pub struct Process {
     pub executors: Vec<Executor>,
     /// Executors that others have woken: a bit for each.
     woken: Arc<AtomicU64>,
-    /// Connections that were accepted: client loops get them in turn.
+    /// Connections that were accepted: client loops get them round-robin.
     accepted: usize,
     pub device: SimDevice,
     pub cable: Cable,
@@ -92,14 +92,14 @@ pub struct Process {
 
 pub struct Executor {
     pub event_loop: EventLoop,
-    pub turn_scheduled: bool,
+    pub iteration_scheduled: bool,
     pub held: Option<ringkeeper_node::HeldTree>,
     pub hung_until: Time,
 }
 
 pub struct LinkExecutor {
     pub link_loop: LinkLoop,
-    pub turn_scheduled: bool,
+    pub iteration_scheduled: bool,
     is_woken: Arc<AtomicBool>,
 }
 
@@ -231,7 +231,11 @@ impl Server {
             let flag = Arc::clone(&is_woken);
             let queues = LinkQueues::new(queues, move || flag.store(true, Ordering::Relaxed));
             replica.io.link(Box::new(QueuedLinks::new(Arc::clone(&queues))));
-            LinkExecutor { link_loop: LinkLoop::new(Box::new(cable.clone()), queues), turn_scheduled: false, is_woken }
+            LinkExecutor {
+                link_loop: LinkLoop::new(Box::new(cable.clone()), queues),
+                iteration_scheduled: false,
+                is_woken,
+            }
         });
         let clients: Vec<EventLoop> = (0..plan.client_loops)
             .map(|index| EventLoop::Clients(ClientLoop::new(&replica, index, frontend(plan))))
@@ -245,7 +249,7 @@ impl Server {
         let heartbeat = plan.limits.timing().heartbeat;
         self.process = Some(Process {
             executors: executors
-                .map(|event_loop| Executor { event_loop, turn_scheduled: false, held: None, hung_until: 0 })
+                .map(|event_loop| Executor { event_loop, iteration_scheduled: false, held: None, hung_until: 0 })
                 .collect(),
             woken,
             accepted: 0,
