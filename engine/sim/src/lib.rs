@@ -22,5 +22,6 @@ pub mod operator;
 pub mod plan;
 pub mod protocol;
 pub mod scenario;
+mod server;
 pub mod trace;
 pub mod world;

@@ -1,13 +1,13 @@
 //! A server: its disk and clocks, which stay, and its process, which comes and goes.
 
 use super::iterations::TICK;
-use super::links::Cable;
 use crate::plan::Plan;
-use crate::trace::{MS, SECOND, Time};
+use crate::server::{Cable, ServerClock};
+use crate::trace::{MS, Time};
 use core::time::Duration;
 use ringkeeper_core::frame::Frame;
 use ringkeeper_core::frontend::{Frontend, FrontendConfig};
-use ringkeeper_core::ids::{ConnId, Epoch, Epochs, Instant, ServerId, WallMs, Zxid};
+use ringkeeper_core::ids::{ConnId, Epoch, Epochs, ServerId, Zxid};
 use ringkeeper_core::membership::Membership;
 use ringkeeper_core::prepare::PrepareConfig;
 use ringkeeper_core::replica::{ReconfigConfig, Replica, ReplicaConfig};
@@ -349,49 +349,5 @@ fn frontend(plan: &Plan) -> FrontendConfig {
         upgrade_sessions: plan.local_sessions,
         iteration_work: plan.budgets.frontend,
         ..FrontendConfig::default()
-    }
-}
-
-// A server's clocks: the monotonic one runs a little too fast or too slow and begins anywhere with each start, the wall
-// clock is wrong by the offset that an operator has set.
-
-/// The wall clock at the beginning of the simulation.
-const WALL_START: i64 = 1_800_000_000_000;
-const MILLION: u128 = 1_000_000;
-
-/// Differences of a server's clocks from the simulation's.
-#[derive(Clone, Copy, Debug)]
-pub struct ServerClock {
-    /// Parts per million by which the monotonic clock runs too fast.
-    pub drift_ppm: i64,
-    /// Offset of the monotonic clock, another one with each start.
-    pub origin: Time,
-    /// Milliseconds by which the wall clock is wrong.
-    pub wall_offset: i64,
-}
-
-/// Both clocks at one moment.
-#[derive(Clone, Copy, Debug)]
-pub struct Reading {
-    now: Instant,
-    wall: WallMs,
-}
-
-impl ServerClock {
-    pub fn read(&self, now: Time) -> Reading {
-        let rate = (MILLION as i64 + self.drift_ppm) as u128;
-        let passed = (u128::from(now) * rate / MILLION) as u64;
-        let wall = WALL_START + (now / MS) as i64 + self.wall_offset;
-        Reading { now: Instant(SECOND + self.origin + passed), wall: WallMs(wall) }
-    }
-}
-
-impl Clock for Reading {
-    fn now(&self) -> Instant {
-        self.now
-    }
-
-    fn wall(&self) -> WallMs {
-        self.wall
     }
 }
