@@ -4,6 +4,7 @@
 //! ```text
 //!   plan   the plan of a seed: sizes, faults with their times, as plain data
 //!   world  servers, network, disks, clocks, and the events that happen to them, one after the other
+//!   server one server's process, disk, clocks and links, for this world and the operator's
 //!   client sends requests, and compares every answer with the history
 //!   check  rules that must hold in every run
 //!

@@ -179,7 +179,7 @@ impl Datacenter {
 
     fn restore_elsewhere(&mut self) -> Option<()> {
         let source = self.any_member();
-        let mut tree = self.process(source)?.with_tree(Tree::clone);
+        let mut tree = Tree::clone(&self.process(source)?.tree());
         // Earlier releases leave the members in what they restore.
         if self.rng.percent(50) {
             tree.forget_ensemble();
@@ -437,7 +437,7 @@ impl Datacenter {
         self.run_for(self.faults_until.saturating_sub(self.now) + 100 * MS);
         self.wait_until("the survivor has every write", |all| {
             let has_all = |tree: &Tree| Deployment::missing(&all.current().acknowledged, tree).is_none();
-            all.process(survivor).is_some_and(|process| process.is_durable() && process.with_tree(has_all))
+            all.process(survivor).is_some_and(|process| process.is_durable() && has_all(&process.tree()))
         });
         self.current().machines().into_iter().for_each(|at| self.switch_off(at));
         self.current_mut().is_paused = false;
@@ -504,7 +504,7 @@ impl Datacenter {
         let written = self.current().acknowledged.clone();
         self.run_for(3 * LAG);
         let process = self.process(observer)?;
-        let is_stale = process.with_tree(|tree| Deployment::missing(&written, tree).is_some());
+        let is_stale = Deployment::missing(&written, &process.tree()).is_some();
         assert!(!is_stale || !process.is_serving(), "machine {observer} serves reads that are older than the limit");
         self.machines[feeder].disk_hangs = false;
         Some(())
@@ -624,7 +624,7 @@ impl Datacenter {
             let leave = text.split_once("--leave ").and_then(|(_, rest)| u64::from_str_radix(&rest[..16], 16).ok());
             (leave.is_some() || text.contains("--bootstrap true")).then_some(leave)
         };
-        let zxid = |process: &Process| process.with_tree(|tree| process.replica().status(tree).proposed);
+        let zxid = |process: &Process| process.status().proposed;
         let voters = self.deployments[deployment].entries.values().filter(|entry| entry.votes);
         let seed = voters.map(|entry| entry.machine).max_by_key(|at| self.process(*at).map(zxid)).expect("a voter");
         self.happens_within(300 * MS, serves);

@@ -1,5 +1,6 @@
 //! The client of one process. It has one request in flight, and opens a new session whenever its connection closes.
 
+use crate::server::Output;
 use ringkeeper_core::ids::{ConnId, Instant};
 use ringkeeper_core::jute::{
     ConnectRequest, ConnectResponse, Create, OPEN_ACL, OpCode, Reconfig, ReplyHeader, Request, append_connect_request,
@@ -46,8 +47,8 @@ impl Client {
         self.has_session && self.pending.is_none()
     }
 
-    pub(super) fn connect(&mut self, server: &mut EventLoop, now: Instant) {
-        self.conn = Some(server.reading().0.open_own(now));
+    pub(super) fn connect(&mut self, server: &mut EventLoop, now: Instant, conn: ConnId) {
+        self.conn = Some(conn);
         let request = ConnectRequest {
             protocol_version: 0,
             last_zxid_seen: 0,
@@ -88,10 +89,9 @@ impl Client {
     }
 
     /// Takes the server's output. Returns the operation that it answers, with the error code.
-    pub(super) fn receive(&mut self, server: &mut EventLoop) -> Option<(Operation, i32)> {
-        let (frontend, mut answered) = (server.frontend()?, None);
-        while let Some(output) = frontend.next_output() {
-            let (bytes, is_closed) = (std::mem::take(output.bytes), output.close);
+    pub(super) fn receive(&mut self, outputs: Vec<Output>) -> Option<(Operation, i32)> {
+        let mut answered = None;
+        for (_, bytes, is_closed) in outputs {
             match first_payload(&bytes, usize::MAX).expect("servers send whole frames") {
                 Some(payload) if self.has_session => {
                     let (header, _) = ReplyHeader::decode(payload).expect("servers speak the protocol");

@@ -5,9 +5,10 @@
 
 use super::client::{Operation, path_of};
 use super::deployment::Deployment;
-use super::machine::{Link, LinkRequest, Machine, Process};
+use super::machine::{Link, Machine, Process};
 use super::plan::Plan;
 use crate::check::check_invariants;
+use crate::server::LinkRequest;
 use crate::trace::{MS, SECOND, Seen, Time, Trace};
 use ringkeeper_core::ids::{ServerId, Zxid};
 use ringkeeper_core::replica::Input;
@@ -71,7 +72,7 @@ impl Datacenter {
     }
 
     pub(super) fn process(&self, at: usize) -> Option<&Process> {
-        self.machines[at].process.as_deref()
+        self.machines[at].process.as_ref()
     }
 
     pub(super) fn is_serving(&self, at: usize) -> bool {
@@ -133,10 +134,10 @@ impl Datacenter {
         let wanted = &self.deployments[deployment];
         let is_foreign = |write: &usize| self.writers[*write] != deployment;
         for (at, process) in machines.iter().filter_map(|at| Some((at, self.process(*at)?))) {
-            let lost = process.with_tree(|tree| Deployment::missing(&earlier, tree));
+            let lost = Deployment::missing(&earlier, &process.tree());
             assert_eq!(lost, None, "machine {at} lacks an acknowledged write");
             let mut foreign = (wanted.first_write..self.writers.len()).filter(is_foreign);
-            let foreign = foreign.find(|write| process.with_tree(|tree| tree.get(&path_of(*write)).is_some()));
+            let foreign = foreign.find(|write| process.tree().get(&path_of(*write)).is_some());
             assert_eq!(foreign, None, "machine {at} has a write of another ensemble");
         }
     }
@@ -144,7 +145,8 @@ impl Datacenter {
     /// Ends a process. The machine stays off until [`Datacenter::switch_on`].
     pub(super) fn switch_off(&mut self, at: usize) {
         self.machines[at].starts = None;
-        let peers: Vec<ServerId> = self.process(at).iter().flat_map(|process| process.links.keys()).copied().collect();
+        let peers: Vec<ServerId> =
+            self.process(at).iter().flat_map(|process| process.state.links.keys()).copied().collect();
         peers.into_iter().for_each(|peer| self.unlink(at, peer));
         if self.machines[at].process.take().is_some() {
             self.say(|| format!("machine {at} is off"));
@@ -184,7 +186,7 @@ impl Datacenter {
             return;
         }
         let at = self.rng.pick(&running);
-        match self.process(at).and_then(|process| process.links.keys().next().copied()) {
+        match self.process(at).and_then(|process| process.state.links.keys().next().copied()) {
             Some(peer) if self.rng.percent(30) => self.unlink(at, peer),
             _ => {
                 self.seen.note("crash during an action");
@@ -207,19 +209,19 @@ impl Datacenter {
             process.use_disk(&mut self.rng);
         }
         let mut arrived = Vec::new();
-        for (peer, link) in &mut process.links {
+        for (peer, link) in &mut process.state.links {
             while let Some((_, message)) = link.incoming.pop_front_if(|(arrives, _)| *arrives <= now) {
                 arrived.push(Input::Message(*peer, message));
             }
         }
         arrived.into_iter().for_each(|input| process.bring(input));
-        if !process.is_due {
+        if !process.state.is_due {
             return;
         }
         let before = process.replica().role();
-        let answer = process.iterate(now).unwrap_or_else(|reason| panic!("machine {at} halts: {reason}"));
+        let answer = process.iterate(now).unwrap_or_else(|halted| panic!("machine {at} halts: {}", halted.0));
         check_invariants(self.plan.defects, at, || process.replica().invariants());
-        let (role, requests) = (process.replica().role(), std::mem::take(&mut process.peers.0.borrow_mut().requests));
+        let (role, requests) = (process.replica().role(), process.cable.take());
         if role != before {
             let is_forbidden = self.deployments[self.machines[at].deployment].is_forbidden;
             assert!(
@@ -239,9 +241,9 @@ impl Datacenter {
     fn tick(&mut self, at: usize) {
         let machine = &mut self.machines[at];
         let Some(process) = &mut machine.process else { return };
-        process.tick(self.now);
+        process.tick_and_connect(self.now);
         let deployment = &self.deployments[machine.deployment];
-        if !process.client.is_idle() {
+        if !process.state.client.is_idle() {
             return;
         }
         let is_member = machine.deployment == self.production && deployment.machines().contains(&at);
@@ -260,8 +262,7 @@ impl Datacenter {
         let deployment = &mut self.deployments[machine.deployment];
         assert!(!deployment.is_forbidden, "machine {at} acknowledges a write although the oracle forbids it");
         let before = &deployment.acknowledged[floor.saturating_sub(RECENT)..floor];
-        let lost =
-            machine.process.as_ref().and_then(|process| process.with_tree(|tree| Deployment::missing(before, tree)));
+        let lost = machine.process.as_ref().and_then(|process| Deployment::missing(before, &process.tree()));
         assert_eq!(lost, None, "machine {at} acknowledges a write, and lacks an earlier one");
         deployment.acknowledged.push(write);
         machine.wrote = self.now;
@@ -269,18 +270,20 @@ impl Datacenter {
     }
 
     fn use_link(&mut self, at: usize, peer: ServerId, request: LinkRequest) {
-        let Some(other) = self.process(at).and_then(|process| Some(process.links.get(&peer)?.machine)) else { return };
+        let Some(other) = self.process(at).and_then(|process| Some(process.state.links.get(&peer)?.machine)) else {
+            return;
+        };
         match request {
             LinkRequest::Send(message) => {
                 let (own, arrives) = (self.machines[at].id, self.now + self.rng.below(2 * STEP));
-                let link = self.machines[other].process.as_mut().and_then(|process| process.links.get_mut(&own));
+                let link = self.machines[other].process.as_mut().and_then(|process| process.state.links.get_mut(&own));
                 link.expect("a link has two ends").incoming.push_back((arrives, message));
             }
             LinkRequest::Unlink => self.unlink(at, peer),
             LinkRequest::Reject => {
                 self.seen.note("superseded disk rejected");
-                let started = self.process(other).map_or(0, |process| process.started);
-                self.machines[at].process.iter_mut().for_each(|process| process.rejected.push((other, started)));
+                let started = self.process(other).map_or(0, |process| process.state.started);
+                self.machines[at].process.iter_mut().for_each(|process| process.state.rejected.push((other, started)));
                 self.unlink(at, peer);
             }
         }
@@ -288,10 +291,10 @@ impl Datacenter {
 
     fn unlink(&mut self, at: usize, peer: ServerId) {
         let (own, process) = (self.machines[at].id, &mut self.machines[at].process);
-        let Some(link) = process.as_mut().and_then(|process| process.links.remove(&peer)) else { return };
+        let Some(link) = process.as_mut().and_then(|process| process.state.links.remove(&peer)) else { return };
         for (machine, peer) in [(at, peer), (link.machine, own)] {
             if let Some(process) = &mut self.machines[machine].process {
-                process.links.remove(&peer);
+                process.state.links.remove(&peer);
                 process.bring(Input::LinkDown(peer));
             }
         }
@@ -300,14 +303,16 @@ impl Datacenter {
     /// Dials the listed peers that have no link.
     fn dial(&mut self, at: usize) {
         let Some(process) = self.process(at) else { return };
-        let peers = process.peers.0.borrow();
-        let wanted =
-            peers.listed.iter().filter(|(id, _)| !peers.awaited.contains(**id) && !process.links.contains_key(id));
+        let peers = process.cable.state();
+        let wanted = peers
+            .listed
+            .iter()
+            .filter(|(id, _)| !peers.awaited.contains(**id) && !process.state.links.contains_key(id));
         let wanted: Vec<(ServerId, usize)> =
             wanted.flat_map(|(id, address)| address.iter().map(|other| (*id, *other))).collect();
         drop(peers);
         for (id, other) in wanted {
-            let has_link = self.process(at).is_some_and(|process| process.links.contains_key(&id));
+            let has_link = self.process(at).is_some_and(|process| process.state.links.contains_key(&id));
             if !has_link && self.machines[other].id == id && self.accepts(other, at) && self.rng.percent(70) {
                 self.link(at, other);
             }
@@ -316,16 +321,16 @@ impl Datacenter {
 
     fn is_listed(&self, by: usize, at: usize) -> bool {
         let id = self.machines[at].id;
-        self.process(by).is_some_and(|process| {
-            process.peers.0.borrow().listed.get(&id).is_some_and(|address| address.contains(&at))
-        })
+        self.process(by)
+            .is_some_and(|process| process.cable.state().listed.get(&id).is_some_and(|address| address.contains(&at)))
     }
 
     fn accepts(&self, at: usize, caller: usize) -> bool {
         let (Some(process), Some(calling)) = (self.process(at), self.process(caller)) else { return false };
         let id = self.machines[caller].id;
-        let is_known = process.takes_guests || process.peers.0.borrow().listed.contains_key(&id);
-        let is_free = !process.links.contains_key(&id) && !process.rejected.contains(&(caller, calling.started));
+        let is_known = process.state.takes_guests || process.cable.state().listed.contains_key(&id);
+        let is_free = !process.state.links.contains_key(&id)
+            && !process.state.rejected.contains(&(caller, calling.state.started));
         // A standalone server has no port for peers.
         self.machines[at].files.entries.is_some() && is_known && (is_free || self.is_listed(at, caller))
     }
@@ -345,7 +350,7 @@ impl Datacenter {
             };
             let peer = self.machines[machine].id;
             let process = self.machines[at].process.as_mut().expect("both run");
-            process.links.insert(peer, Link { machine, incoming: VecDeque::new() });
+            process.state.links.insert(peer, Link { machine, incoming: VecDeque::new() });
             process.bring(Input::LinkUp(peer));
             process.bring(Input::LinkTraits(peer, traits));
         }
@@ -354,8 +359,8 @@ impl Datacenter {
     fn describe(&self) -> String {
         let line = |(at, machine): (usize, &Machine)| {
             let state = machine.process.as_ref().map(|process| {
-                let (role, last) = (process.replica().role(), process.with_tree(|tree| tree.last_zxid()));
-                let links: Vec<usize> = process.links.values().map(|link| link.machine).collect();
+                let (role, last) = (process.replica().role(), process.tree().last_zxid());
+                let links: Vec<usize> = process.state.links.values().map(|link| link.machine).collect();
                 let why = if role == RoleChange::Looking { process.replica().why_no_leader() } else { String::new() };
                 format!("{role:?} at {last}, links to {links:?} {why}")
             });

@@ -2,33 +2,21 @@
 
 use super::client::{Client, Operation, SESSION_TIMEOUT_MS};
 use super::plan::Plan;
-use crate::trace::{MS, SECOND, Time};
-use ringkeeper_core::frontend::{Frontend, FrontendConfig};
-use ringkeeper_core::ids::Standing;
-use ringkeeper_core::ids::{Epochs, Instant, ServerId, WallMs};
-use ringkeeper_core::membership::{Member, Membership};
+use crate::server::{self, ServerClock, Storage, log_config, snapshot_config};
+use crate::trace::{MS, Time};
+use ringkeeper_core::frontend::FrontendConfig;
+use ringkeeper_core::ids::{Epochs, Instant, ServerId, Standing};
+use ringkeeper_core::membership::Membership;
 use ringkeeper_core::prepare::PrepareConfig;
-use ringkeeper_core::relocation::peer_addresses;
-use ringkeeper_core::replica::{Input, ReconfigConfig, Replica, ReplicaConfig};
+use ringkeeper_core::replica::{Input, LogSinceSnapshot, ReconfigConfig, ReplicaConfig};
 use ringkeeper_core::tree::Tree;
-use ringkeeper_core::voters::ServerSet;
 use ringkeeper_core::zab::{Message, Quorum, Timing};
-use ringkeeper_node::{
-    Clock, EventLoop, OnCorruption, PeerLinks, Queues, ReplicaLoop, recover_for_ensemble, recover_or_give_up,
-};
-use ringkeeper_txnlog::config::{LogConfig, SnapshotConfig};
-use ringkeeper_txnlog::recovery::Dirs;
-use ringkeeper_txnlog::sim::{Rng, SimDevice, SimDisk};
+use ringkeeper_node::{Clock, Halted, REPLICA};
+use ringkeeper_txnlog::sim::{Rng, SimDisk};
 use ringkeeper_txnlog::snapshot::{Origin, SnapshotHead};
 use ringkeeper_txnlog::{Log, LogEvent};
-use std::cell::RefCell;
 use std::collections::{BTreeMap, VecDeque};
-use std::rc::Rc;
-use std::sync::Arc;
 use std::time::Duration;
-
-/// Numbers of the machines that an entry names; none for 0.0.0.0.
-pub(super) type Address = Vec<usize>;
 
 /// Time after which a learner that lags stops serving, and a disk counts as stalled.
 pub(super) const LAG: Time = 500 * MS;
@@ -58,17 +46,19 @@ pub(super) struct Machine {
     pub(super) disk_hangs: bool,
     /// Time from which the process is to run; `None` while the machine is switched off.
     pub(super) starts: Option<Time>,
-    pub(super) process: Option<Box<Process>>,
+    pub(super) process: Option<Process>,
     /// Message with which the last start has failed.
     pub(super) refusal: Option<String>,
     /// Time at which its client last had a write acknowledged.
     pub(super) wrote: Time,
 }
 
-pub(super) struct Process {
-    event_loop: EventLoop,
-    device: SimDevice,
-    pub(super) peers: Peers,
+/// A process with one executor.
+pub(super) type Process = server::Process<ProcessState>;
+
+pub(super) struct ProcessState {
+    /// The entries of this start, until they are recorded.
+    to_record: Option<Membership>,
     pub(super) links: BTreeMap<ServerId, Link>,
     /// Processes with a superseded disk, by machine and start time.
     pub(super) rejected: Vec<(usize, Time)>,
@@ -86,18 +76,9 @@ pub(super) struct Link {
     pub(super) incoming: VecDeque<(Time, Message)>,
 }
 
-/// The simulation's time, as a server's clocks.
-#[derive(Clone, Copy)]
-struct At(Time);
-
-impl Clock for At {
-    fn now(&self) -> Instant {
-        Instant(SECOND + self.0)
-    }
-
-    fn wall(&self) -> WallMs {
-        WallMs(1_800_000_000_000 + (self.0 / MS) as i64)
-    }
+/// The clocks of all machines are exact.
+fn clock(now: Time) -> impl Clock {
+    ServerClock::default().read(now)
 }
 
 impl Machine {
@@ -105,9 +86,10 @@ impl Machine {
     pub(super) fn start(&mut self, plan: &Plan, now: Time, rng: &mut Rng) {
         let has_peers =
             self.files.entries.as_ref().is_some_and(|entries| !entries.voters().without(self.id).is_empty());
-        let (log, device, recovered) = open(&self.disk, has_peers, now, rng);
-        let config = self.config(plan, rng);
-        let mut replica = Replica::new(config, recovered.epochs, &recovered.tree, recovered.tail, Default::default());
+        let mut storage = open(&self.disk, has_peers, clock(now).now(), rng);
+        // Each process counts the transactions until its next snapshot from zero.
+        storage.recovered.replayed_log = LogSinceSnapshot::default();
+        let mut replica = storage.replica(self.config(plan, rng));
         self.refusal = replica.would_leave().map(|ensemble| format!("start once with --leave {ensemble:016x}"));
         if self.refusal.is_some() {
             self.starts = None;
@@ -117,32 +99,22 @@ impl Machine {
         if let Some(entries) = entries {
             replica.check_addresses(entries, self.recorded.as_ref(), |_| false);
         }
-        let others = entries.iter().flat_map(|entries| entries.members()).filter(|(id, _)| *id != self.id);
-        let configured: Vec<(ServerId, Address)> = others.map(|(id, member)| (id, address_of(member))).collect();
-        let peers = Peers(Rc::new(RefCell::new(PeerState {
-            own: self.id,
-            listed: configured.iter().cloned().collect(),
-            configured,
-            awaited: replica.peers_not_to_dial(),
-            to_record: entries.cloned(),
-            may_record: replica.is_at_home() && !replica.has_edited_addresses(),
-            inputs: self.files.oracle.map(|permits| Input::Oracle { permits }).into_iter().collect(),
-            requests: Vec::new(),
-        })));
-        let mut replica = ReplicaLoop::new(replica, recovered.tree, log, Queues::new(0, |_| {}));
-        replica.io.link(Box::new(peers.clone()));
         let frontend = FrontendConfig { upgrade_sessions: plan.local_sessions, ..FrontendConfig::default() };
-        self.process = Some(Box::new(Process {
-            event_loop: EventLoop::Whole(replica, Frontend::new(frontend)),
-            device,
-            peers,
+        let state = ProcessState {
+            to_record: entries.cloned(),
             links: BTreeMap::new(),
             rejected: Vec::new(),
             started: now,
             client: Client::default(),
             is_due: true,
             takes_guests: self.files.reconfig,
-        }));
+        };
+        let process = self.process.insert(Process::new(replica, storage, 0, frontend, state));
+        let (cable, replica) = (&process.cable, process.replica());
+        entries.into_iter().for_each(|entries| cable.configure(self.id, entries));
+        cable.state().awaited = replica.peers_not_to_dial();
+        cable.state().may_record = replica.is_at_home() && !replica.has_edited_addresses();
+        self.files.oracle.into_iter().for_each(|permits| cable.bring(Input::Oracle { permits }));
     }
 
     fn config(&self, plan: &Plan, rng: &mut Rng) -> ReplicaConfig {
@@ -183,11 +155,8 @@ impl Machine {
 
     /// Writes the files that a running server writes: the record of its entries, and the replicated members.
     pub(super) fn write_files(&mut self, plan: &Plan) {
-        let Some(process) = &self.process else { return };
-        let mut peers = process.peers.0.borrow_mut();
-        if peers.may_record
-            && let Some(entries) = peers.to_record.take()
-        {
+        let Some(process) = &mut self.process else { return };
+        if let Some(entries) = process.state.to_record.take_if(|_| process.cable.state().may_record) {
             self.recorded = Some(entries);
         }
         let members = process.replica().membership().map(|current| &*current.members);
@@ -211,44 +180,34 @@ impl Machine {
 }
 
 impl Process {
-    fn replica_loop(&self) -> &ReplicaLoop {
-        let EventLoop::Whole(replica, _) = &self.event_loop else { unreachable!("the process has one executor") };
-        replica
-    }
-
-    pub(super) fn replica(&self) -> &Replica {
-        &self.replica_loop().io.replica
-    }
-
-    pub(super) fn with_tree<T>(&self, look: impl FnOnce(&Tree) -> T) -> T {
-        look(&self.replica_loop().tree())
-    }
-
     pub(super) fn is_serving(&self) -> bool {
-        self.with_tree(|tree| self.replica().status(tree).serving)
+        self.status().serving
     }
 
     /// Returns true if everything that it has applied is on its disk.
     pub(super) fn is_durable(&self) -> bool {
-        self.with_tree(Tree::last_zxid) <= self.replica_loop().io.durable()
+        self.tree().last_zxid() <= self.replica_loop().io.durable()
     }
 
     pub(super) fn bring(&mut self, input: Input) {
-        self.peers.0.borrow_mut().inputs.push(input);
-        self.is_due = true;
+        self.cable.bring(input);
+        self.state.is_due = true;
     }
 
-    pub(super) fn tick(&mut self, now: Time) {
-        self.event_loop.tick(At(now).now());
-        if !self.client.is_connected() && self.is_serving() {
-            self.client.connect(&mut self.event_loop, At(now).now());
+    /// Ticks, and connects the client if it has no connection and the server is serving.
+    pub(super) fn tick_and_connect(&mut self, now: Time) {
+        let now = clock(now).now();
+        self.tick(now);
+        if !self.state.client.is_connected() && self.is_serving() {
+            let conn = self.accept(now);
+            self.state.client.connect(&mut self.executors[REPLICA].event_loop, now, conn);
         }
-        self.is_due = true;
+        self.state.is_due = true;
     }
 
     pub(super) fn send(&mut self, now: Time, operation: Operation) {
-        self.client.send(&mut self.event_loop, At(now).now(), operation);
-        self.is_due = true;
+        self.state.client.send(&mut self.executors[REPLICA].event_loop, clock(now).now(), operation);
+        self.state.is_due = true;
     }
 
     /// Lets the disk take a few steps.
@@ -259,47 +218,31 @@ impl Process {
             }
             if let waiting @ 1.. = self.device.waiting().len() {
                 self.device.step(rng.below(waiting as u64) as usize);
-                self.is_due |= self.device.has_rung();
+                self.state.is_due |= self.device.has_rung();
             }
         }
     }
 
     /// Runs one iteration. Returns the answer that the client has got, or the reason for which the process must exit.
-    pub(super) fn iterate(&mut self, now: Time) -> Result<Option<(Operation, i32)>, String> {
-        self.event_loop.iterate(&At(now)).map_err(|halted| halted.0)?;
-        let answer = self.client.receive(&mut self.event_loop);
-        self.is_due = self.event_loop.end_iteration(&At(now)).map_err(|halted| halted.0)?;
-        Ok(answer)
+    pub(super) fn iterate(&mut self, now: Time) -> Result<Option<(Operation, i32)>, Halted> {
+        let outputs = self.begin_iteration(REPLICA, &clock(now))?;
+        self.state.is_due = self.end_iteration(REPLICA, &clock(now))?;
+        Ok(self.state.client.receive(outputs))
     }
 }
 
-fn open(disk: &SimDisk, has_peers: bool, now: Time, rng: &mut Rng) -> (Log, SimDevice, ringkeeper_node::Recovered) {
-    let log = LogConfig {
-        segment_bytes: 32 << 10,
-        batch_bytes: 8 << 10,
-        recycle: 1,
-        reserve_bytes: 8 << 10,
-        retry_after: Duration::from_millis(20),
-        prepare_rate: 0,
-        look_every: None,
-        ..LogConfig::default()
-    };
-    let snapshots = SnapshotConfig { level: -5, rate: 0, parallel: false, ..SnapshotConfig::default() };
-    let dirs = Dirs::one(Arc::new(disk.clone()));
-    let recover = if has_peers { recover_for_ensemble } else { recover_or_give_up };
-    let (recovery, recovered) =
-        recover(&dirs, &log, &snapshots, OnCorruption::GiveUp).expect("no disk is corrupted here");
-    let (log, device) = Log::simulated(recovery, rng.next_u64(), At(now).now()).expect("no disk fails here");
-    (log, device, recovered)
+fn open(disk: &SimDisk, has_peers: bool, now: Instant, rng: &mut Rng) -> Storage {
+    let log = log_config(32 << 10, 8 << 10);
+    Storage::open(disk, &log, &snapshot_config(), has_peers, now, rng).expect("no disk fails here")
 }
 
 /// Returns a new disk with this state, as `ringkeeper restore` writes it.
 pub(super) fn restored_disk(mut tree: Tree, rng: &mut Rng) -> SimDisk {
     let disk = SimDisk::new(rng.next_u64());
-    let (mut log, device, _) = open(&disk, false, 0, rng);
+    let Storage { mut log, device, .. } = open(&disk, false, clock(0).now(), rng);
     let run = |log: &mut Log, mut feed: Option<&mut Tree>| loop {
         let mut events = Vec::new();
-        log.poll(At(0).now(), &mut events);
+        log.poll(clock(0).now(), &mut events);
         if events.iter().any(|event| matches!(event, LogEvent::EpochsSaved(_) | LogEvent::SnapshotDone { .. })) {
             return;
         }
@@ -324,73 +267,8 @@ pub(super) fn restored_disk(mut tree: Tree, rng: &mut Rng) -> SimDisk {
     tree.snapshot_abort();
     let head = tree.snapshot_begin();
     let (zxid, digest, nodes, sessions) = (head.zxid, head.digest, head.nodes, head.sessions);
-    let head = SnapshotHead { zxid, digest, nodes, sessions, wall: At(0).wall() };
+    let head = SnapshotHead { zxid, digest, nodes, sessions, wall: clock(0).wall() };
     log.begin_snapshot(head, Origin::Installed).expect("the log is empty");
     run(&mut log, Some(&mut tree));
     disk.copy()
-}
-
-fn address_of(member: &Member) -> Address {
-    member.peers.iter().filter_map(|peer| peer.host.strip_prefix("host")?.parse().ok()).collect()
-}
-
-/// What a process has told its links.
-#[derive(Clone)]
-pub(super) struct Peers(pub(super) Rc<RefCell<PeerState>>);
-
-pub(super) struct PeerState {
-    own: ServerId,
-    configured: Vec<(ServerId, Address)>,
-    pub(super) listed: BTreeMap<ServerId, Address>,
-    pub(super) awaited: ServerSet,
-    /// The entries of this start, until they are recorded.
-    to_record: Option<Membership>,
-    may_record: bool,
-    inputs: Vec<Input>,
-    pub(super) requests: Vec<(ServerId, LinkRequest)>,
-}
-
-#[allow(clippy::large_enum_variant, reason = "nearly all are messages")]
-pub(super) enum LinkRequest {
-    Send(Message),
-    Unlink,
-    Reject,
-}
-
-impl PeerLinks for Peers {
-    fn deliver(&self, inputs: &mut Vec<Input>) {
-        inputs.append(&mut self.0.borrow_mut().inputs);
-    }
-
-    fn send(&self, to: ServerId, message: &Message) {
-        self.0.borrow_mut().requests.push((to, LinkRequest::Send(message.clone())));
-    }
-
-    fn unlink(&self, peer: ServerId) {
-        self.0.borrow_mut().requests.push((peer, LinkRequest::Unlink));
-    }
-
-    fn reject(&self, peer: ServerId) {
-        self.0.borrow_mut().requests.push((peer, LinkRequest::Reject));
-    }
-
-    fn flush(&self) {}
-
-    fn set_members(&self, members: &Membership) {
-        let state = &mut *self.0.borrow_mut();
-        state.listed = peer_addresses(state.own, members, &state.configured, address_of);
-    }
-
-    fn use_configured_members(&self) {
-        let state = &mut *self.0.borrow_mut();
-        state.listed = state.configured.iter().cloned().collect();
-    }
-
-    fn stop_dialling(&self, peers: ServerSet) {
-        self.0.borrow_mut().awaited = peers;
-    }
-
-    fn record_addresses(&self) {
-        self.0.borrow_mut().may_record = true;
-    }
 }

@@ -1,6 +1,7 @@
 //! The plan that a seed stands for: the ensemble, its limits, and the faults with their times. All of it is drawn
 //! before anything runs and is plain data, so that a fault can be taken out without moving the others.
 
+use crate::server::{log_config, snapshot_config};
 use crate::trace::{MS, Time, US};
 use clap::ValueEnum;
 use core::time::Duration;
@@ -339,29 +340,14 @@ impl Limits {
 
     pub fn log(&self) -> LogConfig {
         LogConfig {
-            segment_bytes: self.segment_bytes,
-            batch_bytes: self.batch_bytes,
             writes_in_flight: self.writes_in_flight,
-            recycle: 1,
             seal_after: Some(Duration::from_millis(30)),
-            reserve_bytes: 8 << 10,
-            retry_after: Duration::from_millis(20),
-            prepare_rate: 0,
-            look_every: None,
-            ..LogConfig::default()
+            ..log_config(self.segment_bytes, self.batch_bytes)
         }
     }
 
-    /// The servers' snapshots. They are loaded without threads.
     pub fn snapshots(&self) -> SnapshotConfig {
-        SnapshotConfig {
-            keep: self.keep,
-            block_bytes: 1 << 10,
-            level: -5,
-            rate: 0,
-            parallel: false,
-            ..SnapshotConfig::default()
-        }
+        SnapshotConfig { keep: self.keep, block_bytes: 1 << 10, ..snapshot_config() }
     }
 }
 

@@ -1,53 +1,106 @@
-//! Messages that a node has received and sent, between two events of the simulation.
+//! A process's side of its links: the inputs that have arrived, and what it has asked of the links.
 
 use ringkeeper_core::ids::ServerId;
+use ringkeeper_core::membership::{Member, Membership};
+use ringkeeper_core::relocation::peer_addresses;
 use ringkeeper_core::replica::Input;
+use ringkeeper_core::voters::ServerSet;
 use ringkeeper_core::zab::Message;
 use ringkeeper_node::PeerLinks;
-use std::cell::RefCell;
+use std::cell::{RefCell, RefMut};
+use std::collections::BTreeMap;
 use std::rc::Rc;
 
-/// A node's side of all its links.
+/// Numbers of the machines that an entry names; none for 0.0.0.0.
+pub type Address = Vec<usize>;
+
 #[derive(Clone, Default)]
-pub struct Cable(Rc<RefCell<Ends>>);
+pub struct Cable(Rc<RefCell<CableState>>);
 
 #[derive(Default)]
-struct Ends {
+pub struct CableState {
+    own: ServerId,
     arrived: Vec<Input>,
-    left: Vec<Leaving>,
+    requests: Vec<(ServerId, LinkRequest)>,
+    configured: Vec<(ServerId, Address)>,
+    /// The peers that the process knows.
+    pub listed: BTreeMap<ServerId, Address>,
+    /// The peers that it does not dial.
+    pub awaited: ServerSet,
+    /// True once its entries may be recorded as those with which its data has run.
+    pub may_record: bool,
 }
 
-/// Request of a node to its links.
 #[allow(clippy::large_enum_variant, reason = "nearly all are messages")]
-pub enum Leaving {
-    Message(ServerId, Message),
-    Unlink(ServerId),
+pub enum LinkRequest {
+    Send(Message),
+    Unlink,
+    /// Ends the link to a process with a superseded disk.
+    Reject,
 }
 
 impl Cable {
-    /// Adds an input for the node's next iteration.
-    pub fn bring(&self, input: Input) {
-        self.0.borrow_mut().arrived.push(input);
+    /// Sets the entries of the server's file, for a world in which addresses matter.
+    pub fn configure(&self, own: ServerId, entries: &Membership) {
+        let others = entries.members().filter(|(id, _)| *id != own);
+        self.state().own = own;
+        self.state().configured = others.map(|(id, member)| (id, address_of(member))).collect();
+        self.use_configured_members();
     }
 
-    /// Takes the requests that the node has made since the last call, in order.
-    pub fn take(&self) -> Vec<Leaving> {
-        std::mem::take(&mut self.0.borrow_mut().left)
+    pub fn state(&self) -> RefMut<'_, CableState> {
+        self.0.borrow_mut()
+    }
+
+    /// Adds an input for the next iteration.
+    pub fn bring(&self, input: Input) {
+        self.state().arrived.push(input);
+    }
+
+    /// Takes the requests that the process has made since the last call, in order, each with its peer.
+    pub fn take(&self) -> Vec<(ServerId, LinkRequest)> {
+        std::mem::take(&mut self.state().requests)
     }
 }
 
 impl PeerLinks for Cable {
     fn deliver(&self, inputs: &mut Vec<Input>) {
-        inputs.append(&mut self.0.borrow_mut().arrived);
+        inputs.append(&mut self.state().arrived);
     }
 
     fn send(&self, to: ServerId, message: &Message) {
-        self.0.borrow_mut().left.push(Leaving::Message(to, message.clone()));
+        self.state().requests.push((to, LinkRequest::Send(message.clone())));
     }
 
     fn unlink(&self, peer: ServerId) {
-        self.0.borrow_mut().left.push(Leaving::Unlink(peer));
+        self.state().requests.push((peer, LinkRequest::Unlink));
+    }
+
+    fn reject(&self, peer: ServerId) {
+        self.state().requests.push((peer, LinkRequest::Reject));
     }
 
     fn flush(&self) {}
+
+    fn set_members(&self, members: &Membership) {
+        let state = &mut *self.state();
+        state.listed = peer_addresses(state.own, members, &state.configured, address_of);
+    }
+
+    fn use_configured_members(&self) {
+        let state = &mut *self.state();
+        state.listed = state.configured.iter().cloned().collect();
+    }
+
+    fn stop_dialling(&self, peers: ServerSet) {
+        self.state().awaited = peers;
+    }
+
+    fn record_addresses(&self) {
+        self.state().may_record = true;
+    }
+}
+
+fn address_of(member: &Member) -> Address {
+    member.peers.iter().filter_map(|peer| peer.host.strip_prefix("host")?.parse().ok()).collect()
 }

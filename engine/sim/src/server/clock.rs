@@ -10,7 +10,7 @@ const WALL_START: i64 = 1_800_000_000_000;
 const MILLION: u128 = 1_000_000;
 
 /// Differences of a server's clocks from the simulation's.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 pub struct ServerClock {
     /// Parts per million by which the monotonic clock runs too fast.
     pub drift_ppm: i64,

@@ -3,6 +3,7 @@
 use super::{Event, World};
 use crate::client::Client;
 use crate::plan::Planned;
+use crate::server::Output;
 use crate::trace::{MS, Time, US};
 use ringkeeper_core::ids::ConnId;
 use ringkeeper_core::tree::Tree;
@@ -29,13 +30,10 @@ impl World {
             return None;
         }
         let process = server.process(life)?;
-        if process.stopping {
+        if process.state.stopping {
             return None;
         }
-        // Any of them may have the tree replaced.
-        let executor = process.next_for_clients();
-        let conn = process.executors[executor].event_loop.reading().0.open_own(now);
-        Some(self.wires.add(client, at, life, conn))
+        Some(self.wires.add(client, at, life, process.accept(now)))
     }
 
     /// The state that a server shows, as the bytes of a snapshot; `None` if it does not run.
@@ -93,16 +91,8 @@ impl World {
         self.with_client(name, |client, world| client.receive(world, number, what));
     }
 
-    /// Takes what the frontend has for its connections.
-    pub(super) fn collect_replies(&mut self, at: usize, life: u32, executor: usize) {
-        let mut outputs = Vec::new();
-        let Some(process) = self.servers[at].process(life) else { return };
-        if let Some(frontend) = process.executors[executor].event_loop.frontend() {
-            while let Some(output) = frontend.next_output() {
-                outputs.push((output.conn, std::mem::take(output.bytes), output.close));
-            }
-            assert!(frontend.take_mismatched().is_empty(), "server {at}: a response does not match its request");
-        }
+    /// Puts the output of an iteration on its way to the clients.
+    pub(super) fn send_replies(&mut self, at: usize, life: u32, outputs: Vec<Output>) {
         for (conn, bytes, close) in outputs {
             let Some(wire) = self.wires.of(at, life, conn) else { continue };
             self.trace.note(self.now, &[7, at as u64, wire as u64]);

@@ -85,7 +85,7 @@ impl World {
         };
         for server in &self.servers {
             let process = server.process.as_ref().expect("a server with peers starts on damaged files");
-            let text = process.replica().io.replica.why_no_leader();
+            let text = process.replica().why_no_leader();
             let named = named(&text, "corrupt data was discarded on ") + named(&text, "transaction log is missing on ");
             assert!(
                 2 * named >= self.plan.limits.voters,

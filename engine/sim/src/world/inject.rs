@@ -166,8 +166,8 @@ impl World {
         self.seen.note("graceful shutdown");
         let life = self.servers[at].life;
         let Some(process) = self.servers[at].process(life) else { return };
-        process.stopping = true;
-        process.replica_mut().io.inputs.push(Input::StepDown);
+        process.state.stopping = true;
+        process.replica_loop_mut().io.inputs.push(Input::StepDown);
         self.wake(at);
         self.queue.at(self.now + STOP, Event::Stopped(at, life));
         self.queue.at(self.now + STOP + down, Event::Start(at));
@@ -294,7 +294,7 @@ impl World {
         if self.servers[at].runs_alone {
             // No other fault can have kept it from that.
             if self.plan.faults.iter().all(|planned| matches!(planned.fault, Fault::RunAlone(..))) {
-                let role = self.servers[at].process.as_ref().map(|process| process.role);
+                let role = self.servers[at].process.as_ref().map(|process| process.state.role);
                 assert!(
                     matches!(role, Some(RoleChange::Leading { .. })),
                     "server {at} runs standalone, and serves no clients"
@@ -314,7 +314,7 @@ impl World {
         }
         self.queue.at(self.now + ADVICE, Event::Advice(at));
         let Some(process) = &self.servers[at].process else { return };
-        let advice = process.replica().io.replica.why_no_leader();
+        let advice = process.replica().why_no_leader();
         if advice.contains("start this server with an empty data directory") {
             self.end(at, End::Process);
             self.replace_disk(at);

@@ -1,10 +1,11 @@
 //! Iterations, ticks and disk operations of processes; their beginning and end.
 
 use super::clients::Carried;
-use super::server::{Executor, Server};
+use super::server::Server;
 use super::{Event, World};
 use crate::check::check_invariants;
 use crate::plan::Permanent;
+use crate::server::Executor;
 use crate::trace::{MS, SECOND, Time, US};
 use ringkeeper_core::ids::Zxid;
 use ringkeeper_core::zab::RoleChange;
@@ -60,21 +61,22 @@ impl World {
         process.executors[executor].iteration_scheduled = false;
         process.executors[executor].held = None;
         if executor == REPLICA {
-            let busy = process.watchdog.begin_iteration(clock.now());
-            process.replica_mut().io.was_busy(busy);
+            let busy = process.state.watchdog.begin_iteration(clock.now());
+            process.replica_loop_mut().io.was_busy(busy);
         }
-        if let Err(halted) = process.executors[executor].event_loop.iterate(&clock) {
-            return self.halted(at, &halted.0);
-        }
+        let outputs = match process.begin_iteration(executor, &clock) {
+            Ok(outputs) => outputs,
+            Err(halted) => return self.halted(at, &halted.0),
+        };
         if executor == REPLICA {
             self.observe(at);
         }
-        self.collect_replies(at, life, executor);
+        self.send_replies(at, life, outputs);
         if executor == REPLICA {
             self.carry(at);
         }
         let Some(process) = self.servers[at].process(life) else { return };
-        let due = process.executors[executor].event_loop.end_iteration(&clock);
+        let due = process.end_iteration(executor, &clock);
         // A slow reader: the replica must do without that copy of the tree until this executor's next iteration.
         if let Executor { event_loop: EventLoop::Clients(clients), held, .. } = &mut process.executors[executor]
             && self.rng.below(16) == 0
@@ -108,7 +110,7 @@ impl World {
             self.queue.at(resumed, Event::Tick(at, life));
             return;
         }
-        process.executors.iter_mut().for_each(|executor| executor.event_loop.tick(clock.now()));
+        process.tick(clock.now());
         let executors = process.executors.len();
         self.queue.at(self.now + TICK, Event::Tick(at, life));
         (0..executors).for_each(|executor| self.wake_executor(at, executor));
@@ -127,10 +129,10 @@ impl World {
         let factor = if server.slow.1 > now { server.slow.0 } else { 1 };
         let hung = server.hung_until;
         let Some(process) = server.process(life) else { return };
-        if process.disk_scheduled || process.device.is_idle() {
+        if process.state.disk_scheduled || process.device.is_idle() {
             return;
         }
-        process.disk_scheduled = true;
+        process.state.disk_scheduled = true;
         self.queue.at((now + delay * factor).max(hung), Event::Disk(at, life));
     }
 
@@ -143,14 +145,14 @@ impl World {
             self.queue.at(hung, Event::Disk(at, life));
             return;
         }
-        process.disk_scheduled = false;
+        process.state.disk_scheduled = false;
         let waiting = process.device.waiting();
-        let begun = process.syncing.take().and_then(|sync| waiting.iter().position(|other| *other == sync));
+        let begun = process.state.syncing.take().and_then(|sync| waiting.iter().position(|other| *other == sync));
         if !waiting.is_empty() {
             let index = begun.unwrap_or((choice % waiting.len() as u64) as usize);
             if begun.is_none() && sync_delay > 0 && is_sync(&waiting[index]) {
-                process.syncing = Some(waiting[index].clone());
-                process.disk_scheduled = true;
+                process.state.syncing = Some(waiting[index].clone());
+                process.state.disk_scheduled = true;
                 let takes = sync_delay / 2 + self.rng.below(sync_delay / 2);
                 return self.queue.at(self.now + takes, Event::Disk(at, life));
             }
@@ -200,10 +202,10 @@ impl World {
     pub(super) fn end(&mut self, at: usize, end: End) {
         let now = self.now;
         let server = &mut self.servers[at];
-        if server.process.as_ref().is_some_and(|process| process.replica().io.replica.is_loading()) {
+        if server.process.as_ref().is_some_and(|process| process.replica().is_loading()) {
             self.seen.note("crash while a snapshot is loaded");
         }
-        let Some(role) = server.process.take().map(|process| process.role) else { return };
+        let Some(role) = server.process.take().map(|process| process.state.role) else { return };
         if matches!(role, RoleChange::Leading { .. }) {
             self.leaders_ended = [self.leaders_ended[1], now];
         }
@@ -234,22 +236,22 @@ impl World {
         }
         let World { plan, rng, now, servers, alone, .. } = self;
         match servers[at].start(plan, *alone, *now, rng) {
-            Ok(recovered) => {
+            Ok((summary, epochs)) => {
                 let life = servers[at].life;
-                if recovered.summary.torn.is_some() {
+                if summary.torn.is_some() {
                     self.seen.note("torn tail");
                 }
-                if recovered.epochs.has_lost_data() {
+                if epochs.has_lost_data() {
                     self.seen.note("corrupt data discarded");
                     assert!(!self.servers[at].sound, "server {at} discards data that was not corrupted");
                 }
-                self.trace.note(self.now, &[3, at as u64, recovered.summary.last.0]);
-                let last = recovered.summary.last;
-                self.trace.say(self.now, || format!("server {at} starts with {last}, {:?}", recovered.epochs));
+                self.trace.note(self.now, &[3, at as u64, summary.last.0]);
+                let last = summary.last;
+                self.trace.say(self.now, || format!("server {at} starts with {last}, {epochs:?}"));
                 let server = &mut self.servers[at];
-                let (accepted, promised) = (recovered.epochs.accepted, server.promised);
+                let (accepted, promised) = (epochs.accepted, server.promised);
                 // The record of a server that may have lost something may be lost, too: its promises count for nothing.
-                let kept = accepted >= promised || !server.sound && !recovered.epochs.is_member();
+                let kept = accepted >= promised || !server.sound && !epochs.is_member();
                 assert!(kept, "server {at} has forgotten that it accepted {promised:?}");
                 server.promised = accepted;
                 self.queue.at(self.now + self.rng.below(TICK), Event::Tick(at, life));
@@ -327,7 +329,7 @@ impl World {
     /// Compares the state that the server shows after its iteration with the states that it may show.
     fn observe(&mut self, at: usize) {
         if let Some(process) = &self.servers[at].process {
-            check_invariants(self.plan.defects, at, || process.replica().io.replica.invariants());
+            check_invariants(self.plan.defects, at, || process.replica().invariants());
         }
         let before = self.check.order.last();
         let last = self.servers[at].process.as_ref().map(|process| process.tree().last_zxid());
@@ -339,11 +341,11 @@ impl World {
         }
         if let Some(process) = &self.servers[at].process
             && !self.servers[at].strayed
-            && !process.replica().io.replica.is_loading()
+            && !process.replica().is_loading()
         {
             self.check.shows(self.now, at, &process.tree());
         }
-        let replica = self.servers[at].process.as_ref().map(|process| &process.replica().io.replica);
+        let replica = self.servers[at].process.as_ref().map(|process| process.replica());
         if let Some((RoleChange::Leading { epoch }, voters)) = replica.map(|replica| (replica.role(), replica.voters()))
         {
             self.check.voters.entry(epoch).or_insert(voters);
@@ -354,27 +356,27 @@ impl World {
         }
         let server = &mut self.servers[at];
         let Some(process) = &mut server.process else { return };
-        let durable = process.replica().io.durable();
-        if durable > std::mem::replace(&mut process.durable, durable) {
+        let durable = process.replica_loop().io.durable();
+        if durable > std::mem::replace(&mut process.state.durable, durable) {
             self.trace.say(self.now, || format!("server {at} has everything through {durable} on disk"));
         }
-        let replica = &process.replica().io.replica;
+        let replica = process.replica();
         let role = replica.role();
         let has_leader = role != RoleChange::Looking;
         assert!(!has_leader || !replica.is_read_only(), "server {at} is read-only although it is {role:?}");
         if replica.is_loading() {
             assert!(!has_leader && !replica.is_read_only(), "server {at} serves while it has no tree");
-            let (snapshot, had) = (process.replica().io.newest_snapshot(), server.reported_last);
+            let (snapshot, had) = (process.replica_loop().io.newest_snapshot(), server.reported_last);
             let loses_nothing = snapshot >= Some(had) || !server.sound || server.strayed;
             assert!(loses_nothing, "server {at} replaces its history through {had} by a snapshot of {snapshot:?}");
         }
         if matches!(role, RoleChange::Leading { .. }) {
             server.led = self.now;
         }
-        if role == process.role {
+        if role == process.state.role {
             return;
         }
-        process.role = role;
+        process.state.role = role;
         if server.runs_alone {
             return;
         }
@@ -560,10 +562,10 @@ impl World {
         for at in 0..self.servers.len() {
             let server = &self.servers[at];
             let state = server.process.as_ref().map(|process| {
-                let why_no_leader = process.replica().io.replica.why_no_leader();
-                let status = process.replica().io.replica.status(&process.tree());
+                let why_no_leader = process.replica().why_no_leader();
+                let status = process.status();
                 let disk = process.device.waiting();
-                format!("{:?}, {status:?}, {why_no_leader}; its disk is asked for {disk:?}", process.role)
+                format!("{:?}, {status:?}, {why_no_leader}; its disk is asked for {disk:?}", process.state.role)
             });
             let links: Vec<usize> = (0..self.servers.len()).filter(|peer| self.net.is_linked(at, *peer)).collect();
             let state = state.unwrap_or_else(|| "down".to_owned());

@@ -2,7 +2,7 @@
 
 use super::server::{Server, id, number};
 use super::{DIAL, Event, World};
-use crate::server::Leaving;
+use crate::server::LinkRequest;
 use crate::trace::{MS, Time, US};
 use ringkeeper_core::frame::{Frame, FrameBuf};
 use ringkeeper_core::ids::Zxid;
@@ -19,10 +19,10 @@ impl World {
     /// Takes the messages that a server has sent, and puts them on their way.
     pub(super) fn carry(&mut self, at: usize) {
         let Some(process) = &self.servers[at].process else { return };
-        for leaving in process.cable.take() {
-            match leaving {
-                Leaving::Message(to, message) => self.send(at, number(to), message),
-                Leaving::Unlink(peer) => self.unlink(at, number(peer)),
+        for (peer, request) in process.cable.take() {
+            match request {
+                LinkRequest::Send(message) => self.send(at, number(peer), message),
+                LinkRequest::Unlink | LinkRequest::Reject => self.unlink(at, number(peer)),
             }
         }
     }
@@ -115,7 +115,7 @@ impl World {
                     let Ok(last) = Server::stored(&self.plan, &server.disk.copy()) else { return };
                     assert!(epochs.current >= *epoch, "server {from} has joined {epoch:?}, but has stored {epochs:?}");
                     let Some(process) = &server.process else { return };
-                    let status = process.replica().io.replica.status(&process.tree());
+                    let status = process.status();
                     let (shown, history) = (status.last_zxid, status.proposed);
                     assert!(last >= shown, "server {from} has joined with {shown}, but has stored only {last}");
                     assert!(last <= history, "server {from} has joined with {history}, but has still stored {last}");

@@ -146,7 +146,7 @@ impl World {
         if server.runs_alone {
             return RoleChange::Looking;
         }
-        server.process.as_ref().map_or(RoleChange::Looking, |process| process.role)
+        server.process.as_ref().map_or(RoleChange::Looking, |process| process.state.role)
     }
 
     /// Returns the leader of the newest epoch.

@@ -2,29 +2,24 @@
 
 use super::iterations::TICK;
 use crate::plan::Plan;
-use crate::server::{Cable, ServerClock};
+use crate::server::{self, ServerClock, Storage, dirs};
 use crate::trace::{MS, Time};
 use core::time::Duration;
 use ringkeeper_core::frame::Frame;
-use ringkeeper_core::frontend::{Frontend, FrontendConfig};
-use ringkeeper_core::ids::{ConnId, Epoch, Epochs, ServerId, Zxid};
+use ringkeeper_core::frontend::FrontendConfig;
+use ringkeeper_core::ids::{Epoch, Epochs, ServerId, Zxid};
 use ringkeeper_core::membership::Membership;
 use ringkeeper_core::prepare::PrepareConfig;
-use ringkeeper_core::replica::{ReconfigConfig, Replica, ReplicaConfig};
+use ringkeeper_core::replica::{ReconfigConfig, ReplicaConfig};
 use ringkeeper_core::session::PasswordKey;
 use ringkeeper_core::voters::VoterSet;
 use ringkeeper_core::zab::{Quorum, RoleChange};
-use ringkeeper_node::{
-    ClientLoop, Clock, EventLoop, LinkLoop, LinkQueues, OnCorruption, QueuedLinks, Queues, REPLICA, Recovered,
-    ReplicaLoop, TreeRef, Watchdog, recover_or_give_up,
-};
+use ringkeeper_node::{Clock as _, Watchdog};
+use ringkeeper_txnlog::epochs;
 use ringkeeper_txnlog::error::OpenError;
-use ringkeeper_txnlog::recovery::{Dirs, Ignore, Recovery};
-use ringkeeper_txnlog::sim::{Rng, SimDevice, SimDisk, Waiting};
-use ringkeeper_txnlog::{Log, epochs};
+use ringkeeper_txnlog::recovery::{Ignore, Recovery, Summary};
+use ringkeeper_txnlog::sim::{Rng, SimDisk, Waiting};
 use std::collections::BTreeMap;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 pub struct Server {
     /// Its number, from 0; its id is one more.
@@ -69,17 +64,10 @@ pub struct Server {
     pub led: Time,
 }
 
-pub struct Process {
-    /// Executors, that of the replica first.
-    pub executors: Vec<Executor>,
-    /// Executors that others have woken: a bit for each.
-    woken: Arc<AtomicU64>,
-    /// Connections that were accepted: client loops get them round-robin.
-    accepted: usize,
-    pub device: SimDevice,
-    pub cable: Cable,
-    /// `None` if the links are on the replica's executor.
-    pub link_executor: Option<LinkExecutor>,
+pub type Process = server::Process<ProcessState>;
+
+/// The world's state for one process.
+pub struct ProcessState {
     pub watchdog: Watchdog,
     pub disk_scheduled: bool,
     /// Sync that the disk has begun.
@@ -88,60 +76,6 @@ pub struct Process {
     /// Last transaction on its disk, as the trace has told it.
     pub durable: Zxid,
     pub stopping: bool,
-}
-
-pub struct Executor {
-    pub event_loop: EventLoop,
-    pub iteration_scheduled: bool,
-    pub held: Option<ringkeeper_node::HeldTree>,
-    pub hung_until: Time,
-}
-
-pub struct LinkExecutor {
-    pub link_loop: LinkLoop,
-    pub iteration_scheduled: bool,
-    is_woken: Arc<AtomicBool>,
-}
-
-impl Process {
-    /// Returns true if the replica has woken the links' executor since the last call.
-    pub fn take_links_woken(&self) -> bool {
-        self.link_executor.as_ref().is_some_and(|links| links.is_woken.swap(false, Ordering::Relaxed))
-    }
-
-    pub fn replica(&self) -> &ReplicaLoop {
-        match &self.executors[REPLICA].event_loop {
-            EventLoop::Whole(replica, _) | EventLoop::Replica(replica) => replica,
-            EventLoop::Clients(_) => unreachable!("the replica has the first executor"),
-        }
-    }
-
-    pub fn replica_mut(&mut self) -> &mut ReplicaLoop {
-        self.executors[REPLICA].event_loop.replica().expect("the replica has the first executor")
-    }
-
-    pub fn tree(&self) -> TreeRef<'_> {
-        self.replica().tree()
-    }
-
-    /// Returns the executor that the next connection goes to.
-    pub fn next_for_clients(&mut self) -> usize {
-        self.accepted += 1;
-        match self.executors.len() - 1 {
-            0 => REPLICA,
-            client_loops => 1 + self.accepted % client_loops,
-        }
-    }
-
-    pub fn executor_of(&self, conn: ConnId) -> usize {
-        if self.executors.len() == 1 { REPLICA } else { 1 + usize::from(conn.frontend) }
-    }
-
-    /// Returns the executors that others have woken since the last call.
-    pub fn take_woken(&self) -> Vec<usize> {
-        let woken = self.woken.swap(0, Ordering::Relaxed);
-        (0..self.executors.len()).filter(|executor| woken >> executor & 1 != 0).collect()
-    }
 }
 
 impl Server {
@@ -205,65 +139,39 @@ impl Server {
         frames.and_then(|frames| frames).expect("the disk of a standalone server has no faults");
     }
 
-    /// Starts the process. `alone`: its configuration lists no other server.
+    /// Starts the process, and returns what it has found on its disk. `alone`: its configuration lists no other server.
     // The new process would take 160 KB of the stack in every event.
     #[inline(never)]
-    pub fn start(&mut self, plan: &Plan, alone: bool, now: Time, rng: &mut Rng) -> Result<Recovered, OpenError> {
+    pub fn start(
+        &mut self,
+        plan: &Plan,
+        alone: bool,
+        now: Time,
+        rng: &mut Rng,
+    ) -> Result<(Summary, Epochs), OpenError> {
         self.life += 1;
         self.clock.origin = rng.below(1_000_000) * MS;
-        let (log, snapshots) = (plan.limits.log(), plan.limits.snapshots());
-        let (recovery, mut recovered) = recover_or_give_up(&dirs(&self.disk), &log, &snapshots, OnCorruption::GiveUp)?;
-        let (log, device) = Log::simulated(recovery, rng.next_u64(), self.clock.read(now).now())?;
-        let config = self.config(plan, alone || self.runs_alone, rng.next_u64());
-        let tail = std::mem::take(&mut recovered.tail);
-        let tree = std::mem::take(&mut recovered.tree);
-        let replica = Replica::new(config, recovered.epochs, &tree, tail, recovered.replayed_log);
-        let woken = Arc::new(AtomicU64::new(0));
-        let bits = Arc::clone(&woken);
-        let queues = Queues::new(plan.client_loops, move |executor| {
-            bits.fetch_or(1 << executor, Ordering::Relaxed);
-        });
-        let mut replica = ReplicaLoop::new(replica, tree, log, Arc::clone(&queues));
-        let cable = Cable::default();
-        replica.io.link(Box::new(cable.clone()));
-        let link_executor = (plan.client_loops >= 2).then(|| {
-            let is_woken = Arc::new(AtomicBool::new(false));
-            let flag = Arc::clone(&is_woken);
-            let queues = LinkQueues::new(queues, move || flag.store(true, Ordering::Relaxed));
-            replica.io.link(Box::new(QueuedLinks::new(Arc::clone(&queues))));
-            LinkExecutor {
-                link_loop: LinkLoop::new(Box::new(cable.clone()), queues),
-                iteration_scheduled: false,
-                is_woken,
-            }
-        });
-        let clients: Vec<EventLoop> = (0..plan.client_loops)
-            .map(|index| EventLoop::Clients(ClientLoop::new(&replica, index, frontend(plan))))
-            .collect();
-        let first = match clients.is_empty() {
-            true => EventLoop::Whole(replica, Frontend::new(frontend(plan))),
-            false => EventLoop::Replica(replica),
+        let (limits, now) = (&plan.limits, self.clock.read(now).now());
+        let mut storage = Storage::open(&self.disk, &limits.log(), &limits.snapshots(), false, now, rng)?;
+        let found = (storage.recovered.summary.clone(), storage.recovered.epochs);
+        let replica = storage.replica(self.config(plan, alone || self.runs_alone, rng.next_u64()));
+        let frontend = FrontendConfig {
+            defects: plan.defects,
+            upgrade_sessions: plan.local_sessions,
+            iteration_work: plan.budgets.frontend,
+            ..FrontendConfig::default()
         };
-        let executors = [first].into_iter().chain(clients);
-        let (tick, hung_after) = (Duration::from_nanos(TICK), Duration::from_nanos(plan.limits.hung_after()));
-        let heartbeat = plan.limits.timing().heartbeat;
-        self.process = Some(Process {
-            executors: executors
-                .map(|event_loop| Executor { event_loop, iteration_scheduled: false, held: None, hung_until: 0 })
-                .collect(),
-            woken,
-            accepted: 0,
-            device,
-            cable,
-            link_executor,
-            watchdog: Watchdog::new(id(self.at), heartbeat, tick, hung_after, self.clock.read(now).now()),
+        let (tick, hung_after) = (Duration::from_nanos(TICK), Duration::from_nanos(limits.hung_after()));
+        let state = ProcessState {
+            watchdog: Watchdog::new(id(self.at), limits.timing().heartbeat, tick, hung_after, now),
             disk_scheduled: false,
             syncing: None,
             role: RoleChange::Looking,
             durable: Zxid::ZERO,
             stopping: false,
-        });
-        Ok(recovered)
+        };
+        self.process = Some(Process::new(replica, storage, plan.client_loops, frontend, state));
+        Ok(found)
     }
 
     fn config(&self, plan: &Plan, alone: bool, seed: u64) -> ReplicaConfig {
@@ -337,17 +245,4 @@ pub fn number(id: ServerId) -> usize {
 
 fn recovery(plan: &Plan, disk: &SimDisk) -> Result<Recovery, OpenError> {
     Recovery::open(dirs(disk), plan.limits.log(), plan.limits.snapshots())
-}
-
-fn dirs(disk: &SimDisk) -> Dirs {
-    Dirs::one(Arc::new(disk.clone()))
-}
-
-fn frontend(plan: &Plan) -> FrontendConfig {
-    FrontendConfig {
-        defects: plan.defects,
-        upgrade_sessions: plan.local_sessions,
-        iteration_work: plan.budgets.frontend,
-        ..FrontendConfig::default()
-    }
 }

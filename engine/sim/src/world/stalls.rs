@@ -45,8 +45,8 @@ impl World {
             return self.queue.at(server.stopped_until, Event::Watchdog(at, life));
         }
         let Some(process) = server.process(life) else { return };
-        let action = process.watchdog.check(now);
-        let sleep = process.watchdog.next_check(now).since(now).as_nanos() as Time;
+        let action = process.state.watchdog.check(now);
+        let sleep = process.state.watchdog.next_check(now).since(now).as_nanos() as Time;
         match action {
             WatchdogAction::None => {}
             WatchdogAction::SendHeartbeat => {

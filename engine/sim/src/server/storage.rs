@@ -1,0 +1,64 @@
+//! Recovery from a simulated disk.
+
+use ringkeeper_core::ids::Instant;
+use ringkeeper_core::replica::{Replica, ReplicaConfig};
+use ringkeeper_node::{OnCorruption, Recovered, recover_for_ensemble, recover_or_give_up};
+use ringkeeper_txnlog::Log;
+use ringkeeper_txnlog::config::{LogConfig, SnapshotConfig};
+use ringkeeper_txnlog::error::OpenError;
+use ringkeeper_txnlog::recovery::Dirs;
+use ringkeeper_txnlog::sim::{Rng, SimDevice, SimDisk};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// An open log, and the state that was recovered with it.
+pub struct Storage {
+    pub log: Log,
+    pub device: SimDevice,
+    pub recovered: Recovered,
+}
+
+impl Storage {
+    /// `discards_unused`: the data of a standalone server that has had nothing but sessions is discarded.
+    pub fn open(
+        disk: &SimDisk,
+        log: &LogConfig,
+        snapshots: &SnapshotConfig,
+        discards_unused: bool,
+        now: Instant,
+        rng: &mut Rng,
+    ) -> Result<Storage, OpenError> {
+        let recover = if discards_unused { recover_for_ensemble } else { recover_or_give_up };
+        let (recovery, recovered) = recover(&dirs(disk), log, snapshots, OnCorruption::GiveUp)?;
+        let (log, device) = Log::simulated(recovery, rng.next_u64(), now)?;
+        Ok(Storage { log, device, recovered })
+    }
+
+    /// Returns a replica that continues from the recovered state. It takes the tail of the log.
+    pub fn replica(&mut self, config: ReplicaConfig) -> Replica {
+        let Recovered { epochs, tree, tail, replayed_log, .. } = &mut self.recovered;
+        Replica::new(config, *epochs, tree, std::mem::take(tail), *replayed_log)
+    }
+}
+
+pub fn dirs(disk: &SimDisk) -> Dirs {
+    Dirs::one(Arc::new(disk.clone()))
+}
+
+pub fn log_config(segment_bytes: u64, batch_bytes: usize) -> LogConfig {
+    LogConfig {
+        segment_bytes,
+        batch_bytes,
+        recycle: 1,
+        reserve_bytes: 8 << 10,
+        retry_after: Duration::from_millis(20),
+        prepare_rate: 0,
+        look_every: None,
+        ..LogConfig::default()
+    }
+}
+
+/// Snapshots are loaded without threads.
+pub fn snapshot_config() -> SnapshotConfig {
+    SnapshotConfig { level: -5, rate: 0, parallel: false, ..SnapshotConfig::default() }
+}
