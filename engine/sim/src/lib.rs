@@ -6,6 +6,7 @@
 //!   world  servers, network, disks, clocks, and the events that happen to them, one after the other
 //!   server one server's process, disk, clocks and links, for this world and the operator's
 //!   client sends requests, and compares every answer with the history
+//!   codec  handshakes, requests and replies as bytes, for these clients and the operator's
 //!   check  rules that must hold in every run
 //!
 //!   operator  a world of its own, with machines, addresses and files, for what operators do to an ensemble
@@ -18,6 +19,7 @@
 
 pub mod check;
 pub mod client;
+mod codec;
 pub mod exhaustive;
 pub mod operator;
 pub mod plan;

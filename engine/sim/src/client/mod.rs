@@ -4,6 +4,7 @@
 mod requests;
 mod responses;
 
+use crate::codec;
 use crate::plan::Plan;
 use crate::trace::{MS, Time};
 use crate::world::{Carried, World};
@@ -11,12 +12,8 @@ pub use requests::any_members;
 use requests::{Asked, Restoring};
 use responses::Watching;
 use ringkeeper_core::ids::{SessionId, Zxid};
-use ringkeeper_core::jute::{ConnectRequest, append_connect_request};
 use ringkeeper_txnlog::sim::Rng;
 use std::collections::VecDeque;
-
-/// The length before each frame.
-const PREFIX: usize = 4;
 
 /// State of the connection.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -120,21 +117,11 @@ impl Client {
             self.at = self.rng.below(world.servers() as u64) as usize;
             return;
         };
-        let session = self.session.as_ref();
-        let blank = vec![0; 16];
-        let mut bytes = Vec::new();
-        let request = ConnectRequest {
-            protocol_version: 0,
-            last_zxid_seen: self.last_zxid.wire(),
-            timeout_ms: self.timeout_ms,
-            session_id: session.map_or(0, |session| session.id.0),
-            passwd: Some(session.map_or(&blank, |session| &session.passwd)),
-            read_only: Some(self.takes_read_only),
-        };
-        append_connect_request(&mut bytes, &request);
-        let asks_for = session.map(|session| session.id);
+        let session = self.session.as_ref().map(|session| (session.id, &session.passwd[..]));
+        let handshake = codec::handshake(session, self.last_zxid, self.timeout_ms, self.takes_read_only);
+        let asks_for = session.map(|(id, _)| id);
         world.trace.say(world.now, || format!("client {} connects to server {} for {asks_for:?}", self.name, self.at));
-        world.push_to_server(wire, Carried::Bytes(bytes[PREFIX..].to_vec()));
+        world.push_to_server(wire, Carried::Bytes(handshake));
         (self.wire, self.phase, self.heard, self.sent) = (Some(wire), Phase::Greeting, world.now, world.now);
     }
 

@@ -1,15 +1,15 @@
 //! Requests of a client: reads, watches and writes on a few nodes that all clients share.
 
 use super::responses::Kind;
-use super::{Client, PREFIX, Phase, Session};
+use super::{Client, Phase, Session};
+use crate::codec;
 use crate::trace::Time;
 use crate::world::{Carried, World, lines};
 use ringkeeper_core::error_code::ErrorCode;
 use ringkeeper_core::ids::{ServerId, Zxid};
 use ringkeeper_core::jute::clickhouse::{ListChildren, ListFields};
 use ringkeeper_core::jute::{
-    AuthPacket, Create, List, MultiOp, OPEN_ACL, OpCode, Reconfig, Request, SetData, SetWatches, append_request,
-    append_restore_request,
+    AuthPacket, List, MultiOp, OpCode, Reconfig, ReplyHeader, Request, SetData, SetWatches, append_restore_request,
 };
 use ringkeeper_core::voters::VoterSet;
 use ringkeeper_txnlog::sim::Rng;
@@ -185,52 +185,40 @@ impl Client {
 
     pub(super) fn submit(&mut self, world: &mut World, wire: usize, what: What) {
         let xid = match what {
-            What::Ping => -2,
-            What::SetWatches => -8,
-            What::Login => -4,
+            What::Ping => ReplyHeader::PING,
+            What::SetWatches => ReplyHeader::SET_WATCHES,
+            What::Login => ReplyHeader::AUTH,
             _ => {
                 self.xid += 1;
                 self.xid
             }
         };
         self.closing |= what == What::Close;
-        let mut bytes = Vec::new();
-        self.encode(&mut bytes, xid, &what);
-        world.push_to_server(wire, Carried::Bytes(bytes[PREFIX..].to_vec()));
+        world.push_to_server(wire, Carried::Bytes(self.encode(xid, &what)));
         self.sent = world.now;
         self.waiting.push_back(Asked { xid, what, at: world.now, floor: world.check.floor() });
     }
 
-    fn encode(&mut self, bytes: &mut Vec<u8>, xid: i32, what: &What) {
+    fn encode(&mut self, xid: i32, what: &What) -> Vec<u8> {
         let value = format!("{}:{xid}", self.name);
-        let data = Some(value.as_bytes());
-        let create = |path, data, flags| {
-            let (path, acl) = (Some(Cow::Borrowed(path)), Some(OPEN_ACL));
-            Request::Create(Create { op: OpCode::Create, path, data, acl, flags, ttl: None })
-        };
-        let set = |path| SetData { path: Cow::Borrowed(path), data, version: -1 };
-        let members = if let What::Reconfigure(members) = what { lines(*members) } else { String::new() };
+        let data = value.as_bytes();
+        let create = |path, data, flags| Request::Create(codec::create(OpCode::Create, path, data, flags));
+        let set = |path| SetData { path: Cow::Borrowed(path), data: Some(data), version: -1 };
         let pair = PAIR.map(|path| MultiOp::SetData(set(path)));
-        let added = |op, path, flags| {
-            let (path, acl) = (Some(Cow::Borrowed(path)), Some(OPEN_ACL));
-            MultiOp::Create(Create { op, path, data, acl, flags, ttl: None })
-        };
+        let added = |op, path, flags| MultiOp::Create(codec::create(op, path, data, flags));
         let heap = [added(OpCode::CreateIfNotExists, HEAP, 0), added(OpCode::Create, "/heap/n-", 2)];
         let lists = Kind::ALL.map(|kind| self.watching.paths(kind));
         let [data_list, exist, child] = lists.each_ref().map(|list| List::new(list));
         let (nothing, relative_zxid) = (List::new(&[]), self.last_zxid.wire());
         let request = match what {
-            What::Stage(path, piece) => create(path, Some(piece), 0),
-            What::Restore(path) => return append_restore_request(bytes, xid, path),
+            What::Stage(path, piece) => create(path, piece, 0),
+            What::Restore(path) => return codec::payload(|frame| append_restore_request(frame, xid, path)),
             What::Create(path) => create(path, data, i32::from(path.starts_with("/key") && self.rng.percent(40))),
             What::Sequential => create("/queue/n-", data, 3),
             What::Set(path) => Request::SetData(set(path)),
             What::Delete(path) => Request::Delete { path: Cow::Borrowed(path), version: -1 },
             What::Pair => Request::Multi(List::new(&pair)),
-            What::Ensure(path) => {
-                let (op, path, acl) = (OpCode::CreateIfNotExists, Some(Cow::Borrowed(&**path)), Some(OPEN_ACL));
-                Request::Create(Create { op, path, data, acl, flags: 0, ttl: None })
-            }
+            What::Ensure(path) => Request::Create(codec::create(OpCode::CreateIfNotExists, path, data, 0)),
             What::TryDelete(path) => Request::TryRemove { path: Cow::Borrowed(path), version: -1 },
             What::Heap => Request::Multi(List::new(&heap)),
             What::Clear => Request::RemoveRecursive { path: Cow::Borrowed(HEAP), limit: HEAP_MAX },
@@ -248,16 +236,9 @@ impl Client {
             }
             What::Sync => Request::Sync { path: Some(Cow::Borrowed("/")) },
             What::Ping => Request::Ping,
-            What::Login => {
-                Request::Auth(AuthPacket { kind: 0, scheme: Some("digest".into()), auth: Some(value.as_bytes()) })
-            }
+            What::Login => Request::Auth(AuthPacket { kind: 0, scheme: Some("digest".into()), auth: Some(data) }),
             What::Close => Request::CloseSession,
-            What::Reconfigure(_) => Request::Reconfig(Reconfig {
-                joining: None,
-                leaving: None,
-                new_members: Some(members.into()),
-                config_id: -1,
-            }),
+            What::Reconfigure(members) => codec::replace_members(lines(*members)),
             What::Lead(at) => Request::Reconfig(Reconfig::to_lead(ServerId(*at as u8 + 1), self.last_zxid)),
             What::SetWatches => Request::SetWatches(SetWatches {
                 relative_zxid,
@@ -268,7 +249,7 @@ impl Client {
                 persistent_recursive: nothing,
             }),
         };
-        append_request(bytes, xid, &request);
+        codec::request(xid, &request)
     }
 
     /// Creates the nodes that all clients need. The first client succeeds.

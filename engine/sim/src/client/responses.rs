@@ -1,13 +1,14 @@
 //! Answers and events that a client receives, compared with the history.
 
 use super::requests::{Asked, HEAP, PAIR, What};
-use super::{Client, PREFIX, Phase, Session};
+use super::{Client, Phase, Session};
 use crate::check::{Check, View};
+use crate::codec;
 use crate::trace::MS;
 use crate::world::World;
 use ringkeeper_core::error_code::ErrorCode;
 use ringkeeper_core::ids::{SessionId, Stat, Zxid};
-use ringkeeper_core::jute::{ConnectResponse, MultiResult, OpCode, ReplyHeader, Response, WatcherEvent, first_payload};
+use ringkeeper_core::jute::{MultiResult, OpCode, ReplyHeader, Response, WatcherEvent};
 use ringkeeper_core::tree::CONFIG_PATH;
 use ringkeeper_core::voters::VoterSet;
 use ringkeeper_core::watch::EventType;
@@ -15,15 +16,9 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::fmt::Arguments;
 
-/// xid of watch events.
-const EVENT: i32 = -1;
-const MAX_FRAME: usize = 1 << 20;
-
 impl Client {
     pub(super) fn read(&mut self, world: &mut World, bytes: &[u8]) {
-        let mut rest = bytes;
-        while let Some(payload) = first_payload(rest, MAX_FRAME).expect("servers send whole frames") {
-            rest = &rest[PREFIX + payload.len()..];
+        for payload in codec::payloads(bytes) {
             match self.phase {
                 Phase::Greeting => self.greeted(world, payload),
                 Phase::Open => self.told(world, payload),
@@ -33,7 +28,7 @@ impl Client {
     }
 
     fn greeted(&mut self, world: &mut World, payload: &[u8]) {
-        let response = ConnectResponse::decode(payload).expect("servers speak the protocol");
+        let response = codec::handshake_reply(payload);
         let (name, at, ms) = (self.name, self.at, response.timeout_ms);
         let id = SessionId(response.session_id);
         world.trace.say(world.now, || format!("client {name}: server {at} grants {id} {ms} ms"));
@@ -98,8 +93,8 @@ impl Client {
     }
 
     fn told(&mut self, world: &mut World, payload: &[u8]) {
-        let (header, body) = ReplyHeader::decode(payload).expect("servers speak the protocol");
-        if header.xid == EVENT {
+        let (header, body) = codec::reply(payload);
+        if header.xid == ReplyHeader::NOTIFICATION {
             return self.event(world, header.zxid, body);
         }
         let asked =
