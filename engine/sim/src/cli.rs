@@ -10,9 +10,10 @@ use ringkeeper_sim::trace::{MS, Seen};
 use ringkeeper_sim::world::Outcome;
 use std::collections::BTreeMap;
 use std::io::{IsTerminal as _, Write as _};
+use std::ops::Range;
 use std::process::ExitCode;
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -125,19 +126,14 @@ impl Bugs {
     }
 
     fn print_rate(&self, name: &str, failure: impl Fn(u64) -> Option<String> + Sync) {
-        let (next, finds, spent) = (AtomicU64::new(0), AtomicU64::new(0), AtomicU64::new(0));
-        on_threads(cores(), || {
-            loop {
-                let seed = next.fetch_add(1, Ordering::Relaxed);
-                if seed >= self.seeds {
-                    return;
-                }
-                let began = Instant::now();
-                let found = failure(seed).is_some();
-                spent.fetch_add(began.elapsed().as_micros() as u64, Ordering::Relaxed);
-                finds.fetch_add(found.into(), Ordering::Relaxed);
-            }
-        });
+        let (finds, spent) = (AtomicU64::new(0), AtomicU64::new(0));
+        let one = |seed| {
+            let began = Instant::now();
+            let found = failure(seed).is_some();
+            spent.fetch_add(began.elapsed().as_micros() as u64, Ordering::Relaxed);
+            finds.fetch_add(found.into(), Ordering::Relaxed);
+        };
+        for_seeds(0..self.seeds, cores(), || false, one);
         let (finds, spent) = (finds.into_inner(), spent.into_inner() as f64 / 1e6);
         let percent = finds as f64 * 100.0 / self.seeds as f64;
         println!("{name:<34} {percent:>6.2} % of the seeds, {:>8.3} s per detection", spent / finds as f64);
@@ -148,13 +144,20 @@ fn cores() -> usize {
     thread::available_parallelism().map_or(1, usize::from)
 }
 
-/// Calls `work` on this many threads, and waits for all.
-fn on_threads(threads: usize, work: impl Fn() + Sync) {
+/// Calls `work` for each seed on this many threads, until `is_enough` returns true. Returns the number of seeds taken.
+fn for_seeds(seeds: Range<u64>, threads: usize, is_enough: impl Fn() -> bool + Sync, work: impl Fn(u64) + Sync) -> u64 {
+    let next = AtomicU64::new(seeds.start);
+    let take = || Some(next.fetch_add(1, Ordering::Relaxed)).filter(|seed| *seed < seeds.end && !is_enough());
     thread::scope(|scope| {
         for _ in 0..threads {
-            scope.spawn(&work);
+            scope.spawn(|| std::iter::from_fn(take).for_each(&work));
         }
     });
+    next.into_inner().min(seeds.end) - seeds.start
+}
+
+fn lock<T>(shared: &Mutex<T>) -> MutexGuard<'_, T> {
+    shared.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 // Damaged files.
@@ -174,24 +177,18 @@ struct Damage {
 
 impl Damage {
     fn run(&self) -> bool {
-        let (next, outcomes) = (AtomicU64::new(self.from), Mutex::new(BTreeMap::<_, u64>::new()));
-        on_threads(cores(), || {
-            loop {
-                let seed = next.fetch_add(1, Ordering::Relaxed);
-                if seed >= self.from + self.count {
-                    return;
-                }
-                let servers = 1 + seed as usize % 3;
-                let outcome = scenario::damage(seed, servers);
-                if let Err(what) = &outcome {
-                    println!("seed {seed}, {servers} servers: {what}");
-                }
-                let mut outcomes = outcomes.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
-                *outcomes.entry((servers, outcome.map_err(drop))).or_default() += 1;
+        let outcomes = Mutex::new(BTreeMap::<_, u64>::new());
+        let one = |seed| {
+            let servers = 1 + seed as usize % 3;
+            let outcome = scenario::damage(seed, servers);
+            if let Err(what) = &outcome {
+                println!("seed {seed}, {servers} servers: {what}");
             }
-        });
-        let outcomes = outcomes.into_inner().unwrap_or_else(std::sync::PoisonError::into_inner);
-        for ((servers, outcome), times) in &outcomes {
+            *lock(&outcomes).entry((servers, outcome.map_err(drop))).or_default() += 1;
+        };
+        for_seeds(self.from..self.from + self.count, cores(), || false, one);
+        let outcomes = lock(&outcomes);
+        for ((servers, outcome), times) in outcomes.iter() {
             let what = match outcome {
                 Ok(Outcome::Serves) => "is available, with every acknowledged write",
                 Ok(Outcome::Refuses) => "elects no leader, and reports why",
@@ -223,27 +220,20 @@ struct Operators {
 impl Operators {
     fn run(&self) -> bool {
         let end = self.from + if self.trace { 1 } else { self.seeds };
-        let (next, began, found) = (AtomicU64::new(self.from), Instant::now(), Mutex::new(Found::default()));
-        on_threads(cores(), || {
-            loop {
-                let seed = next.fetch_add(1, Ordering::Relaxed);
-                if seed >= end || lock(&found).failures.len() >= MOST_FAILURES {
-                    return;
-                }
-                match operator::run(operator::Plan::of(seed), self.trace) {
-                    Ok(seen) => lock(&found).seen.merge(&seen),
-                    Err(what) => {
-                        println!("seed {seed}: {what}\n  replay: ringkeeper-sim operators --from {seed} --trace");
-                        lock(&found).failures.push((seed, what));
-                    }
-                }
+        let (began, found) = (Instant::now(), Mutex::new(Found::default()));
+        let one = |seed| match operator::run(operator::Plan::of(seed), self.trace) {
+            Ok(seen) => lock(&found).seen.merge(&seen),
+            Err(what) => {
+                println!("seed {seed}: {what}\n  replay: ringkeeper-sim operators --from {seed} --trace");
+                lock(&found).failures += 1;
             }
-        });
-        let (found, seeds) = (lock(&found), next.into_inner().min(end) - self.from);
+        };
+        let seeds = for_seeds(self.from..end, cores(), || lock(&found).failures >= MOST_FAILURES, one);
+        let found = lock(&found);
         found.seen.iter().for_each(|(what, times)| println!("  {times:>12} {what}"));
         let missing = if seeds >= ENOUGH { operator::never_done(&found.seen) } else { Vec::new() };
         missing.iter().for_each(|what| println!("  never happened: {what}"));
-        let (failed, seconds) = (found.failures.len(), began.elapsed().as_secs_f64());
+        let (failed, seconds) = (found.failures, began.elapsed().as_secs_f64());
         println!("operators: {failed} of {seeds} seeds failed, in {seconds:.1} s");
         failed == 0 && missing.is_empty()
     }
@@ -327,7 +317,7 @@ struct Campaign {
 #[derive(Default)]
 struct Found {
     seen: Seen,
-    failures: Vec<(u64, String)>,
+    failures: usize,
     events: u64,
     /// Sum of the hashes of all runs, which does not depend on the order in which they ended.
     hash: u64,
@@ -339,26 +329,18 @@ impl Campaign {
     fn run(&self) -> bool {
         let modes = self.mode.map_or(vec![Mode::Safety, Mode::Liveness, Mode::Membership], |mode| vec![mode]);
         // All are run, even if the first one fails.
-        let well: Vec<bool> = modes.into_iter().map(|mode| self.run_mode(mode)).collect();
-        well.into_iter().all(|well| well)
+        modes.into_iter().filter(|mode| !self.run_mode(*mode)).count() == 0
     }
 
     fn run_mode(&self, mode: Mode) -> bool {
-        let (next, began) = (AtomicU64::new(self.from), Instant::now());
-        let found = Mutex::new(Found::default());
+        let (began, found) = (Instant::now(), Mutex::new(Found::default()));
         let end = self.from.saturating_add(if self.minutes.is_some() { u64::MAX } else { self.seeds });
         let late = || self.minutes.is_some_and(|minutes| began.elapsed() >= Duration::from_secs(minutes * 60));
-        on_threads(self.jobs.unwrap_or_else(cores), || {
-            loop {
-                let seed = next.fetch_add(1, Ordering::Relaxed);
-                if seed >= end || late() || lock(&found).failures.len() >= MOST_FAILURES {
-                    return;
-                }
-                self.one(seed, mode, &found);
-                progress(mode, seed - self.from, began);
-            }
+        let is_enough = || late() || lock(&found).failures >= MOST_FAILURES;
+        let run = for_seeds(self.from..end, self.jobs.unwrap_or_else(cores), is_enough, |seed| {
+            self.one(seed, mode, &found);
+            progress(mode, seed - self.from, began);
         });
-        let run = next.load(Ordering::Relaxed).min(end) - self.from;
         report(mode, run, began.elapsed(), &lock(&found))
     }
 
@@ -385,14 +367,10 @@ impl Campaign {
                 println!("seed {seed} ({}): {what}", mode.name());
                 println!("  replay:   ringkeeper-sim replay {seed} --mode {} --trace", mode.name());
                 println!("  minimize: ringkeeper-sim shrink {seed} --mode {}", mode.name());
-                found.failures.push((seed, what));
+                found.failures += 1;
             }
         }
     }
-}
-
-fn lock(found: &Mutex<Found>) -> std::sync::MutexGuard<'_, Found> {
-    found.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
 }
 
 fn progress(mode: Mode, done: u64, began: Instant) {
@@ -415,7 +393,7 @@ fn report(mode: Mode, seeds: u64, took: Duration, found: &Found) -> bool {
     for what in &missing {
         println!("  never happened: {what}");
     }
-    let failed = found.failures.len();
+    let failed = found.failures;
     println!("{}: {failed} of {seeds} seeds failed", mode.name());
     failed == 0 && missing.is_empty()
 }
