@@ -5,7 +5,6 @@ use super::server::Server;
 use super::{Event, World};
 use crate::trace::{MS, SECOND, Time};
 use ringkeeper_txnlog::format::BLOCK;
-use ringkeeper_txnlog::sim::SimDisk;
 
 /// Behaviour of an ensemble whose servers are started on damaged files.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -55,10 +54,8 @@ impl World {
         Outcome::Serves
     }
 
-    /// Damages one place of a server's files. Damage to the end of a log can look like a torn write: that is
-    /// documented, and taken back here.
+    /// Damages one place of a server's files.
     fn damage_a_place(&mut self, at: usize) {
-        let last = |disk: &SimDisk| Server::stored(&self.plan, disk);
         let disk = &self.servers[at].disk;
         let names: Vec<String> = disk
             .names()
@@ -67,13 +64,22 @@ impl World {
             .collect();
         let name = names[self.rng.below(names.len() as u64) as usize].clone();
         let offset = self.rng.below(disk.content(&name).map_or(1, |bytes| bytes.len() as u64));
-        let (before, bit) = (last(disk), self.rng.below(8) as u8);
-        disk.flip(&name, offset, bit);
-        if let (Ok(before), Ok(after)) = (before, last(disk))
-            && after < before
-        {
-            disk.flip(&name, offset, bit);
+        let bit = self.rng.below(8) as u8;
+        self.flip_bit(at, &name, offset, bit);
+    }
+
+    /// Flips a bit of a file. Damage to the end of a log can look like a torn write, which is a documented limit:
+    /// then the bit is restored, and false is returned.
+    pub(super) fn flip_bit(&self, at: usize, name: &str, offset: u64, bit: u8) -> bool {
+        let disk = &self.servers[at].disk;
+        let before = Server::stored(&self.plan, disk);
+        disk.flip(name, offset, bit);
+        let looks_torn =
+            matches!((before, Server::stored(&self.plan, disk)), (Ok(before), Ok(after)) if after < before);
+        if looks_torn {
+            disk.flip(name, offset, bit);
         }
+        !looks_torn
     }
 
     /// Checks that too few servers are left that have lost nothing, and that each names those that have lost something,

@@ -33,8 +33,8 @@ impl World {
         self.trace.say(self.now, || format!("[{index}] {fault:?}"));
         self.trace.note(self.now, &[8, index as u64]);
         match fault {
-            Fault::Kill(who, down) => self.bring_down(who, "kill", down, |_| End::Process),
-            Fault::PowerLoss(who, style, down) => self.bring_down(who, "power loss", down, |_| End::Power(style)),
+            Fault::Kill(who, down) => self.bring_down(who, "kill", down, End::Process),
+            Fault::PowerLoss(who, style, down) => self.bring_down(who, "power loss", down, End::Power(style)),
             Fault::Blackout(style, down) => self.black_out(style, down),
             Fault::CrashDuring(who, operations, style, down) => self.on(who, |world, at| {
                 world.servers[at].crashes = Some((style, down));
@@ -50,10 +50,7 @@ impl World {
             Fault::CutOneWay(a, b, time) => {
                 self.between(a, b, "one-way partition", |world, a, b| world.cut(a, b, time))
             }
-            Fault::Cut(a, b, time) => self.between(a, b, "partition", |world, a, b| {
-                world.cut(a, b, time);
-                world.cut(b, a, time);
-            }),
+            Fault::Cut(a, b, time) => self.between(a, b, "partition", |world, a, b| world.cut_both_ways(a, b, time)),
             Fault::Isolate(who, time) => self.on(who, |world, at| {
                 world.seen.note("partition");
                 world.cut_off(at, time, true, true);
@@ -86,11 +83,10 @@ impl World {
             Fault::FailSyncDir(who, skip) => self.fail(who, sim::Fault::SyncDir, skip),
             Fault::FailRead(who, skip) => self.on(who, |world, at| {
                 world.seen.note("read error at startup");
-                world.end(at, End::Process);
+                world.restart(at, End::Process, MS);
                 let server = &mut world.servers[at];
                 server.disk_faults = true;
                 server.disk.inject(sim::Fault::Read, skip);
-                world.queue.at(world.now + MS, Event::Start(at));
             }),
             Fault::FullDisk(who, room, time) => self.on(who, |world, at| {
                 world.seen.note("full disk");
@@ -103,8 +99,7 @@ impl World {
             Fault::Rot(who, choice) => self.on(who, |world, at| world.rot(at, choice)),
             Fault::LoseLogEnd(who) => self.on(who, |world, at| {
                 if world.may_forget(at) && world.seen.times("leader established") > 0 {
-                    world.end(at, End::Process);
-                    world.queue.at(world.now + MS, Event::Start(at));
+                    world.restart(at, End::Process, MS);
                     world.lose_log_end(at);
                 }
             }),
@@ -114,9 +109,8 @@ impl World {
             Fault::RunAlone(who, time) => self.on(who, |world, at| world.run_alone(at, time)),
             Fault::ReplaceDisk(who, down) => self.on(who, |world, at| {
                 if world.may_forget(at) || world.is_spared_by_founder(at) {
-                    world.end(at, End::Process);
+                    world.restart(at, End::Process, down);
                     world.replace_disk(at);
-                    world.queue.at(world.now + down, Event::Start(at));
                 }
             }),
             Fault::MeetDeposed(forgets, time) => self.meet_deposed(forgets, time),
@@ -153,12 +147,10 @@ impl World {
         }
     }
 
-    fn bring_down(&mut self, who: Who, name: &'static str, down: Time, end: impl FnOnce(&mut World) -> End) {
+    fn bring_down(&mut self, who: Who, name: &'static str, down: Time, end: End) {
         self.on(who, |world, at| {
             world.seen.note(name);
-            let end = end(world);
-            world.end(at, end);
-            world.queue.at(world.now + down, Event::Start(at));
+            world.restart(at, end, down);
         });
     }
 
@@ -175,10 +167,14 @@ impl World {
 
     pub(super) fn stopped(&mut self, at: usize, life: u32) {
         if self.servers[at].process(life).is_some() {
-            self.end(at, End::Process);
-            // The other event may have come while it still ran.
-            self.queue.at(self.now + MS, Event::Start(at));
+            // The start that was scheduled with the stop may have come while it still ran.
+            self.restart(at, End::Process, MS);
         }
+    }
+
+    fn cut_both_ways(&mut self, a: usize, b: usize, time: Time) {
+        self.cut(a, b, time);
+        self.cut(b, a, time);
     }
 
     /// Cuts a server off from all others: what it says, what it hears, or both.
@@ -200,16 +196,14 @@ impl World {
         });
     }
 
-    /// A bit changes, and the server is started again, so that it is read. Damage to the end of a log can look like a
-    /// torn write; such a change is taken back.
+    /// A bit changes, and the server is started again, so that it is read.
     fn rot(&mut self, at: usize, choice: u64) {
         // Before an ensemble is founded, no peer can bring up a server again that has lost data.
         let founded = self.seen.times("leader established") > 0;
         if !self.may_forget(at) || !founded {
             return;
         }
-        self.end(at, End::Process);
-        self.queue.at(self.now + MS, Event::Start(at));
+        self.restart(at, End::Process, MS);
         let disk = &self.servers[at].disk;
         let names: Vec<String> = disk.names().into_iter().filter(|name| !name.contains("damaged")).collect();
         let Some(name) = names.get((choice % names.len().max(1) as u64) as usize) else { return };
@@ -218,13 +212,7 @@ impl World {
             return;
         }
         let (offset, bit) = ((choice >> 8) % len, (choice >> 5) as u8 & 7);
-        let last = |disk: &sim::SimDisk| Server::stored(&self.plan, disk);
-        let before = last(disk);
-        disk.flip(name, offset, bit);
-        if let (Ok(before), Ok(after)) = (before, last(disk))
-            && after < before
-        {
-            disk.flip(name, offset, bit);
+        if !self.flip_bit(at, name, offset, bit) {
             return;
         }
         self.seen.note("bit rot");
@@ -269,8 +257,7 @@ impl World {
         if self.servers[at].voters < voters {
             self.seen.note("voters added");
             self.servers[at].voters = voters;
-            self.end(at, End::Process);
-            self.queue.at(self.now + 10 * MS, Event::Start(at));
+            self.restart(at, End::Process, 10 * MS);
         }
     }
 
@@ -283,10 +270,9 @@ impl World {
             return;
         }
         self.seen.note("server that ran standalone");
-        self.end(at, End::Process);
+        self.restart(at, End::Process, MS);
         let server = &mut self.servers[at];
         (server.runs_alone, server.strayed, server.sound) = (true, true, false);
-        self.queue.at(self.now + MS, Event::Start(at));
         self.queue.at(self.now + time, Event::Rejoin(at));
     }
 
@@ -300,9 +286,8 @@ impl World {
                     "server {at} runs standalone, and serves no clients"
                 );
             }
-            self.end(at, End::Process);
+            self.restart(at, End::Process, MS);
             self.servers[at].runs_alone = false;
-            self.queue.at(self.now + MS, Event::Start(at));
             self.queue.at(self.now + ADVICE, Event::Advice(at));
         }
     }
@@ -316,9 +301,8 @@ impl World {
         let Some(process) = &self.servers[at].process else { return };
         let advice = process.replica().why_no_leader();
         if advice.contains("start this server with an empty data directory") {
-            self.end(at, End::Process);
+            self.restart(at, End::Process, MS);
             self.replace_disk(at);
-            self.queue.at(self.now + MS, Event::Start(at));
         }
     }
 
@@ -355,7 +339,7 @@ impl World {
     /// All servers are started on copies, of which only this one's has everything.
     fn lose_log_ends_but(&mut self, whole: usize) {
         let everybody = 0..self.servers.len();
-        if everybody.clone().any(|at| !self.is_running(at) || !self.servers[at].sound || !self.servers[at].joined) {
+        if everybody.clone().any(|at| !self.is_running(at) || !self.servers[at].has_everything()) {
             return;
         }
         everybody.clone().for_each(|at| self.end(at, End::Process));
@@ -368,8 +352,7 @@ impl World {
         if !self.may_forget(at) || self.seen.times("leader established") == 0 {
             return;
         }
-        self.end(at, End::Process);
-        self.queue.at(self.now + MS, Event::Start(at));
+        self.restart(at, End::Process, MS);
         let server = &mut self.servers[at];
         let len = server.disk.content(EPOCHS).map_or(0, |content| content.len() as u64);
         if len > 0 {
@@ -393,14 +376,11 @@ impl World {
                 }
             }
             Forgets::All => {
-                self.end(at, End::Process);
+                self.restart(at, End::Process, MS);
                 self.replace_disk(at);
-                self.queue.at(self.now + MS, Event::Start(at));
             }
         }
-        for (from, to) in [(leader, at), (at, leader)] {
-            self.cut(from, to, time);
-        }
+        self.cut_both_ways(leader, at, time);
         for (from, to) in [(deposed, at), (at, deposed)] {
             self.net.lane(from, to).cut_until = 0;
             self.queue.at(self.now, Event::Healed(from, to));
@@ -447,10 +427,7 @@ impl World {
                 Permanent::Paused(at) => self.servers[at].stop_until(Time::MAX),
                 Permanent::Mute(at) => self.cut_off(at, Time::MAX, true, false),
                 Permanent::Deaf(at) => self.cut_off(at, Time::MAX, false, true),
-                Permanent::Cut(a, b) => {
-                    self.cut(a, b, Time::MAX);
-                    self.cut(b, a, Time::MAX);
-                }
+                Permanent::Cut(a, b) => self.cut_both_ways(a, b, Time::MAX),
                 Permanent::OneWay(a, b) => self.cut(a, b, Time::MAX),
                 Permanent::SlowSyncs(at, longer) => self.servers[at].slow_syncs = (longer, Time::MAX),
                 Permanent::HungDisk(at) => self.servers[at].hung_until = Time::MAX,
@@ -465,7 +442,7 @@ impl World {
     pub(super) fn black_out(&mut self, style: CrashStyle, down: Time) {
         self.seen.note("blackout");
         for at in 0..self.servers.len() {
-            self.bring_down(Who::Server(at), "power loss", down, |_| End::Power(style));
+            self.bring_down(Who::Server(at), "power loss", down, End::Power(style));
         }
     }
 
@@ -475,16 +452,8 @@ impl World {
 
     /// Returns true if no permanent fault affects this server itself. (Its links may be cut.)
     pub(super) fn is_well(&self, at: usize) -> bool {
+        let is_of_link = |permanent: &Permanent| matches!(permanent, Permanent::Cut(..) | Permanent::OneWay(..));
         !self.went_wrong
-            || !self.plan.permanent.iter().any(|permanent| match permanent {
-                Permanent::Down(who)
-                | Permanent::Paused(who)
-                | Permanent::Mute(who)
-                | Permanent::Deaf(who)
-                | Permanent::HungDisk(who)
-                | Permanent::FullDisk(who)
-                | Permanent::SlowSyncs(who, _) => *who == at,
-                Permanent::Cut(..) | Permanent::OneWay(..) => false,
-            })
+            || self.plan.permanent.iter().all(|permanent| is_of_link(permanent) || permanent.server() != at)
     }
 }

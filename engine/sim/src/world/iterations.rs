@@ -4,7 +4,7 @@ use super::clients::Carried;
 use super::server::Server;
 use super::{Event, World};
 use crate::check::check_invariants;
-use crate::plan::Permanent;
+use crate::plan::{Mode, Permanent};
 use crate::server::Executor;
 use crate::trace::{MS, SECOND, Time, US};
 use ringkeeper_core::ids::Zxid;
@@ -176,8 +176,7 @@ impl World {
     /// Ends a server whose power failed in the middle of an operation.
     fn crashed(&mut self, at: usize) {
         let (style, down) = self.servers[at].crashes.take().expect("a crash was planned");
-        self.end(at, End::Power(style));
-        self.queue.at(self.now + down, Event::Start(at));
+        self.restart(at, End::Power(style), down);
     }
 
     /// Ends a process that has found that it must end.
@@ -189,14 +188,19 @@ impl World {
         }
         if reason.contains("cannot truncate the transaction log") {
             self.seen.note("truncation rejected during a snapshot install");
-            self.end(at, End::Process);
+            self.restart(at, End::Process, RESTART);
         } else {
             assert!(server.disk_faults, "server {at} halts without a disk fault: {reason}");
             self.seen.note("transaction log failed");
             // A failed sync has lost data that was not stable, as a power failure would have.
-            self.end(at, End::Power(CrashStyle::None));
+            self.restart(at, End::Power(CrashStyle::None), RESTART);
         }
-        self.queue.at(self.now + RESTART, Event::Start(at));
+    }
+
+    /// Ends the process, and schedules the next start.
+    pub(super) fn restart(&mut self, at: usize, end: End, down: Time) {
+        self.end(at, end);
+        self.queue.at(self.now + down, Event::Start(at));
     }
 
     pub(super) fn end(&mut self, at: usize, end: End) {
@@ -445,7 +449,7 @@ impl World {
         if self.plan.members.is_some() {
             self.leave_to_successors();
         }
-        if self.is_liveness() {
+        if self.plan.mode == Mode::Liveness {
             self.went_wrong = true;
             self.go_wrong_for_good();
             self.settle("although a quorum was healthy");

@@ -1,8 +1,8 @@
 //! Members that clients change by requests, and what must hold then.
 
+use super::World;
 use super::iterations::End;
 use super::server::{Server, id};
-use super::{Event, World};
 use crate::client::any_members;
 use crate::plan::Permanent;
 use crate::trace::{MS, SECOND, Time};
@@ -62,8 +62,7 @@ impl World {
                 self.plan.permanent.push(Permanent::Down(at));
                 self.end(at, End::Process);
             } else if lose_power {
-                self.end(at, End::Power(CrashStyle::None));
-                self.queue.at(self.now + 10 * MS, Event::Start(at));
+                self.restart(at, End::Power(CrashStyle::None), 10 * MS);
             }
         }
     }

@@ -15,7 +15,7 @@ pub use server::lines;
 
 use crate::check::Check;
 use crate::client::Client;
-use crate::plan::{Mode, Plan, Who};
+use crate::plan::{Plan, Who};
 use crate::trace::{MS, Seen, Time, Trace};
 use clients::Wires;
 use links::Network;
@@ -203,10 +203,6 @@ impl World {
         let old = self.plan.grows_from.filter(|_| !self.grown);
         let is_new_used = self.servers[..old.unwrap_or(0)].iter().any(|server| server.voters == all);
         old.into_iter().chain((old.is_none() || is_new_used).then_some(all))
-    }
-
-    fn is_liveness(&self) -> bool {
-        self.plan.mode == Mode::Liveness
     }
 }
 
