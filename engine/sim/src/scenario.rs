@@ -22,10 +22,11 @@ impl Scenario {
     pub fn run(&self, seeds: u64, trace: bool) -> Result<Seen, String> {
         let mut seen = Seen::default();
         for seed in 0..seeds {
-            let ended = run(self.plan(seed), trace && seed == 0).map_err(|what| format!("variation {seed}: {what}"))?;
+            let plan = || scripted(seed, self.make);
+            let ended = run(plan(), trace && seed == 0).map_err(|what| format!("variation {seed}: {what}"))?;
             if let Some(what) = self.spares.iter().find(|what| ended.seen.times(what) > 0) {
                 if trace && seed > 0 {
-                    run(self.plan(seed), true)?;
+                    run(plan(), true)?;
                 }
                 return Err(format!("variation {seed}: {what}"));
             }
@@ -36,12 +37,13 @@ impl Scenario {
             None => Ok(seen),
         }
     }
+}
 
-    fn plan(&self, seed: u64) -> Plan {
-        let mut plan = quiet(seed);
-        (self.make)(&mut plan);
-        plan
-    }
+/// Returns the quiet plan of a seed, with the changes of `make`.
+fn scripted(seed: u64, make: fn(&mut Plan)) -> Plan {
+    let mut plan = quiet(seed);
+    make(&mut plan);
+    plan
 }
 
 /// Three servers of usual sizes to which nothing happens.
@@ -480,14 +482,7 @@ pub struct Bug {
 impl Bug {
     /// The plan of a seed, with servers that make the mistake.
     pub fn plan(&self, seed: u64) -> Plan {
-        let plan = self.force.map_or_else(
-            || Plan::of(seed, self.mode),
-            |force| {
-                let mut plan = quiet(seed);
-                force(&mut plan);
-                plan
-            },
-        );
+        let plan = self.force.map_or_else(|| Plan::of(seed, self.mode), |force| scripted(seed, force));
         Plan { defects: Defects::injected(self.defect), ..plan }
     }
 }

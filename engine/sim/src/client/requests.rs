@@ -74,13 +74,7 @@ pub(super) struct Asked {
 
 impl Asked {
     pub(super) fn is_write(&self) -> bool {
-        use What::{
-            Clear, Close, Create, Delete, Ensure, Heap, Lead, Pair, Reconfigure, Restore, Sequential, Set, Stage,
-            TryDelete,
-        };
-        let creates = matches!(self.what, Create(_) | Sequential | Stage(..) | Ensure(_) | Heap);
-        let creates = creates || matches!(self.what, TryDelete(_) | Clear);
-        creates || matches!(self.what, Set(_) | Delete(_) | Pair | Close | Restore(_) | Reconfigure(_) | Lead(_))
+        !matches!(self.what, What::Read(..) | What::Sync | What::SetWatches | What::Ping | What::Login)
     }
 }
 

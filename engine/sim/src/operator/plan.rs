@@ -1,5 +1,6 @@
 //! The ensemble and the sequence of actions that a seed stands for.
 
+use crate::plan::draw_weighted;
 use ringkeeper_core::defect::{Defect, Defects};
 use ringkeeper_txnlog::sim::Rng;
 
@@ -107,9 +108,7 @@ impl Action {
     }
 
     fn draw(rng: &mut Rng) -> Action {
-        let mut left = rng.below(ACTIONS.iter().map(|(_, weight)| weight).sum());
-        let is_it = |(_, weight): &&(Action, u64)| left.checked_sub(*weight).map(|rest| left = rest).is_none();
-        ACTIONS.iter().find(is_it).expect("the number is below the sum of the weights").0
+        ACTIONS[draw_weighted(rng, &ACTIONS.map(|(_, weight)| weight))].0
     }
 }
 

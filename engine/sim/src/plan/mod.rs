@@ -477,17 +477,19 @@ fn draw(rng: &mut Rng, faults_end: Time, servers: usize) -> Vec<Planned> {
     let mut faults = Vec::new();
     let mut at = 150 * MS;
     while total > 0 && at < faults_end {
-        let mut choice = rng.below(total);
-        let class = weights.iter().position(|weight| {
-            let here = choice < *weight;
-            choice = choice.saturating_sub(*weight);
-            here
-        });
-        let fault = one(rng, class.expect("a number below the sum lies within one of them"), servers);
+        let class = draw_weighted(rng, &weights);
+        let fault = one(rng, class, servers);
         faults.push(Planned { at, fault });
         at += pause / 4 + rng.below(pause * 3 / 2);
     }
     faults
+}
+
+/// Returns an index, with a probability in proportion to its weight.
+pub(crate) fn draw_weighted(rng: &mut Rng, weights: &[u64]) -> usize {
+    let mut left = rng.below(weights.iter().sum());
+    let is_it = |weight: &u64| left.checked_sub(*weight).map(|rest| left = rest).is_none();
+    weights.iter().position(is_it).expect("the number is below the sum of the weights")
 }
 
 fn who(rng: &mut Rng, servers: usize) -> Who {
