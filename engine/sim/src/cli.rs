@@ -1,13 +1,13 @@
 //! The command line.
 
 use clap::{Args, Parser, Subcommand};
+use ringkeeper_sim::Outcome;
 use ringkeeper_sim::exhaustive::Exhaustive;
 use ringkeeper_sim::operator;
 use ringkeeper_sim::plan::{Mode, Plan};
 use ringkeeper_sim::protocol;
 use ringkeeper_sim::scenario::{self, BUGS, SCENARIOS};
 use ringkeeper_sim::trace::{MS, Seen};
-use ringkeeper_sim::world::Outcome;
 use std::collections::BTreeMap;
 use std::io::{IsTerminal as _, Write as _};
 use std::ops::Range;

@@ -17,8 +17,8 @@
 
 #![forbid(unsafe_code)]
 
-pub mod check;
-pub mod client;
+mod check;
+mod client;
 mod codec;
 pub mod exhaustive;
 pub mod operator;
@@ -27,4 +27,6 @@ pub mod protocol;
 pub mod scenario;
 mod server;
 pub mod trace;
-pub mod world;
+mod world;
+
+pub use world::Outcome;
