@@ -1,9 +1,9 @@
 //! `ringkeeper config`: prints the effective settings with their sources, or checks whether a server would start with
 //! them.
 
-use super::{file, load, machine, print, refused, switch};
-use clap::builder::{PossibleValue, PossibleValuesParser};
-use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
+use super::{ConfigFile, MORE_HELP, SettingFlag, load, machine, print, refused};
+use clap::builder::PossibleValue;
+use clap::{Arg, ArgAction, Args};
 use ringkeeper_config::clickhouse::{self, ClickHouseConfigError, Loss};
 use ringkeeper_config::exit::{self, Status};
 use ringkeeper_config::{Config, Setting, page};
@@ -27,55 +27,53 @@ Examples:
   Convert one that has a client password, which Ringkeeper does not check:
     ringkeeper config --from-keeper keeper_config.xml --accept-loss client_password >zoo.cfg";
 
-/// The command's own arguments, and the flags of all settings.
-pub(super) fn command() -> Command {
-    let check = "Only validate the configuration, and its directories, files and addresses on this machine, and print \
-        any problems";
-    // Declared on the other arguments: completions leave out the hidden ones, which nothing may then refer to.
-    let excludes_conversion = |argument: Arg| argument.conflicts_with_all(["from-keeper", "accept-loss"]);
-    let clickhouse = Arg::new("from-keeper")
-        .long("from-keeper")
-        .value_name("FILE")
-        .value_parser(value_parser!(PathBuf))
-        .num_args(1..)
-        .help(
-            "Convert a ClickHouse Keeper configuration (XML or YAML, with its .d directories and includes) to zoo.cfg, \
-             and list the settings that have no equivalent; later files override earlier ones",
-        );
-    let losses = Loss::ALL.map(|loss| PossibleValue::new(loss.name()).help(loss.effect()));
-    let accept = Arg::new("accept-loss")
-        .long("accept-loss")
-        .value_name("NAME")
-        .value_parser(PossibleValuesParser::new(losses))
-        .value_delimiter(',')
-        .action(ArgAction::Append)
-        .requires("from-keeper")
-        .help("With --from-keeper, convert even though this protection is lost; can be repeated");
-    let strict = switch("strict", "Treat warnings as errors").requires("check");
-    Command::new("config")
-        .about("Print each effective setting and its source")
-        .args([file(), switch("check", check), strict, switch("docs", "").hide(true)].map(excludes_conversion))
-        .args([clickhouse, accept])
-        .args(super::all().into_iter().map(excludes_conversion))
-        .after_help(super::MORE_HELP)
-        .after_long_help(format!("{EXAMPLES}\n\n{}", exit::help()))
+/// Print each effective setting and its source
+#[derive(Args)]
+#[command(args = super::all(), mut_args = exclude_conversion)]
+#[command(after_help = MORE_HELP, after_long_help = format!("{EXAMPLES}\n\n{}", exit::help()))]
+pub(super) struct Arguments {
+    #[command(flatten)]
+    file: ConfigFile,
+    /// Only validate the configuration, and its directories, files and addresses on this machine, and print any
+    /// problems
+    #[arg(long)]
+    check: bool,
+    /// Treat warnings as errors
+    #[arg(long, requires = "check")]
+    strict: bool,
+    #[arg(long, hide = true)]
+    docs: bool,
+    /// Convert a ClickHouse Keeper configuration (XML or YAML, with its .d directories and includes) to zoo.cfg, and
+    /// list the settings that have no equivalent; later files override earlier ones
+    #[arg(long, value_name = "FILE", num_args = 1.., action = ArgAction::Set)]
+    from_keeper: Vec<PathBuf>,
+    /// With --from-keeper, convert even though this protection is lost; can be repeated
+    #[arg(long, value_name = "NAME", value_delimiter = ',', requires = "from_keeper")]
+    #[arg(value_parser = Loss::ALL.map(|loss| PossibleValue::new(loss.name()).help(loss.effect())))]
+    accept_loss: Vec<String>,
 }
 
-pub(super) fn run(arguments: &ArgMatches) -> ExitCode {
-    if arguments.get_flag("docs") {
+/// The conflict is declared on the other arguments: completions leave out the hidden ones, so nothing may refer to
+/// those.
+fn exclude_conversion(argument: Arg) -> Arg {
+    const CONVERSION: [&str; 2] = ["from_keeper", "accept_loss"];
+    if CONVERSION.contains(&argument.get_id().as_str()) { argument } else { argument.conflicts_with_all(CONVERSION) }
+}
+
+pub(super) fn run(arguments: &Arguments, flags: &[SettingFlag]) -> ExitCode {
+    if arguments.docs {
         return print(&page::text());
     }
-    if let Some(files) = arguments.get_many::<PathBuf>("from-keeper") {
-        let names: Vec<&String> = arguments.get_many("accept-loss").into_iter().flatten().collect();
-        let accepted = Loss::ALL.into_iter().filter(|loss| names.iter().any(|name| *name == loss.name()));
-        return from_clickhouse(files, &accepted.collect::<Vec<_>>());
+    if !arguments.from_keeper.is_empty() {
+        let is_accepted = |loss: &Loss| arguments.accept_loss.iter().any(|name| name == loss.name());
+        return from_clickhouse(&arguments.from_keeper, &Loss::ALL.into_iter().filter(is_accepted).collect::<Vec<_>>());
     }
-    let (config, problems) = match load(arguments) {
+    let (config, problems) = match load(&arguments.file, flags) {
         Ok(loaded) => loaded,
         Err(refusal) => return refused(&refusal),
     };
     eprint!("{problems}");
-    if !arguments.get_flag("check") {
+    if !arguments.check {
         config
             .access
             .sasl_failure
@@ -92,21 +90,21 @@ pub(super) fn run(arguments: &ArgMatches) -> ExitCode {
         eprintln!("error: {error}");
         return status.into();
     }
-    if arguments.get_flag("strict") && !(problems.warnings.is_empty() && findings.warnings.is_empty()) {
+    if arguments.strict && !(problems.warnings.is_empty() && findings.warnings.is_empty()) {
         eprintln!("error: there are warnings, and --strict treats them as errors");
         return Status::Configuration.into();
     }
     print("the configuration is valid\n")
 }
 
-fn from_clickhouse<'a>(files: impl Iterator<Item = &'a PathBuf>, accepted: &[Loss]) -> ExitCode {
-    let read = |path: &'a PathBuf| match fs::read(path) {
+fn from_clickhouse(files: &[PathBuf], accepted: &[Loss]) -> ExitCode {
+    let read = |path: &PathBuf| match fs::read(path) {
         Ok(bytes) => Ok((path.display().to_string(), bytes)),
         Err(error) => {
             Err(ClickHouseConfigError::Unreadable { file: path.display().to_string(), why: error.to_string() })
         }
     };
-    let files: Result<Vec<_>, ClickHouseConfigError> = files.map(read).collect();
+    let files: Result<Vec<_>, ClickHouseConfigError> = files.iter().map(read).collect();
     match files.and_then(|files| clickhouse::translate(&files, accepted)) {
         Ok(translated) => {
             translated.warnings().for_each(|warning| eprintln!("warning: {warning}"));

@@ -1,10 +1,9 @@
 //! `ringkeeper doctor`: the command line of [`crate::doctor`].
 
 use super::offline::Progress;
-use super::{inputs, option, print, refused, switch};
+use super::{ConfigFile, SettingFlag, inputs, print, refused};
 use crate::doctor::{DoctorOptions, Severity, examine};
-use clap::builder::PossibleValuesParser;
-use clap::{Arg, ArgMatches, Command, value_parser};
+use clap::{Args, value_parser};
 use ringkeeper_config::exit::Status;
 use ringkeeper_config::{Config, Inputs, Problems, Settings, keys};
 use signal_hook::consts::{SIGINT, SIGTERM};
@@ -52,24 +51,28 @@ or less safe than it could be; a note is for information. Every flag of `ringkee
 Exit status: 0 no finding reaches the `--fail-if` severity, 3 warning (with `--fail-if warning`), 4 error, 130
 interrupted; 1 doctor itself failed, 2 invalid command line.";
 
-pub(super) fn command(file: Arg) -> Command {
-    let json = switch("json", "Print the findings, recommended settings and host facts as JSON");
-    let fail_if = option("fail-if", "SEVERITY", "Lowest severity that causes a non-zero exit status")
-        .value_parser(PossibleValuesParser::new(["warning", "error"]))
-        .default_value("error");
-    let help = "Number of transaction log writes to time with each driver, for at most 15 s; 0 skips the test and \
-        writes nothing";
-    let writes = option("writes", "N", help).value_parser(value_parser!(u32).range(0..=100_000)).default_value("300");
-    let unit = option("unit", "NAME", "The systemd unit that starts the server").default_value("ringkeeper.service");
-    Command::new("doctor")
-        .about("Check whether this host is ready to run a server, and recommend improvements")
-        .args([file, json, fail_if, writes, unit])
-        .args(super::all().into_iter().map(|flag| flag.hide(true)))
-        .after_help(EXAMPLES)
+/// Check whether this host is ready to run a server, and recommend improvements
+#[derive(Args)]
+#[command(args = super::all().into_iter().map(|flag| flag.hide(true)), after_help = EXAMPLES)]
+pub(super) struct Arguments {
+    #[command(flatten)]
+    file: ConfigFile,
+    /// Print the findings, recommended settings and host facts as JSON
+    #[arg(long)]
+    json: bool,
+    /// Lowest severity that causes a non-zero exit status
+    #[arg(long, value_name = "SEVERITY", default_value = "error", value_parser = ["warning", "error"])]
+    fail_if: String,
+    /// Number of transaction log writes to time with each driver, for at most 15 s; 0 skips the test and writes nothing
+    #[arg(long, value_name = "N", default_value_t = 300, value_parser = value_parser!(u32).range(0..=100_000))]
+    writes: u32,
+    /// The systemd unit that starts the server
+    #[arg(long, value_name = "NAME", default_value = "ringkeeper.service")]
+    unit: String,
 }
 
-pub(super) fn run(arguments: &ArgMatches) -> ExitCode {
-    let inputs = match inputs(arguments) {
+pub(super) fn run(arguments: &Arguments, flags: &[SettingFlag]) -> ExitCode {
+    let inputs = match inputs(&arguments.file, flags) {
         Ok(inputs) => inputs,
         Err(refusal) => return refused(&refusal),
     };
@@ -86,19 +89,18 @@ pub(super) fn run(arguments: &ArgMatches) -> ExitCode {
         eprintln!("interrupted");
         return ExitCode::from(INTERRUPTED);
     }
-    let printed = print(&if arguments.get_flag("json") { report.json() } else { report.text() });
+    let printed = print(&if arguments.json { report.json() } else { report.text() });
     if printed != ExitCode::SUCCESS {
         return printed;
     }
-    let from_warning = arguments.get_one::<String>("fail-if").is_some_and(|severity| severity == "warning");
     match report.worst() {
         Severity::Error => ExitCode::from(UNFIT),
-        Severity::Warning if from_warning => ExitCode::from(WARNED),
+        Severity::Warning if arguments.fail_if == "warning" => ExitCode::from(WARNED),
         _ => ExitCode::SUCCESS,
     }
 }
 
-fn order(arguments: &ArgMatches, mut inputs: Inputs, stop: &Arc<AtomicBool>) -> DoctorOptions {
+fn order(arguments: &Arguments, mut inputs: Inputs, stop: &Arc<AtomicBool>) -> DoctorOptions {
     // Problems are ignored here, because loading the configuration below reports them. The directories may still be right.
     let settings = Settings::resolve(&inputs, &mut Problems::default());
     let named = |key| settings.text(key).map(PathBuf::from);
@@ -115,8 +117,8 @@ fn order(arguments: &ArgMatches, mut inputs: Inputs, stop: &Arc<AtomicBool>) -> 
         here: (here.errors.into_iter().map(|(_, error)| error).collect(), here.warnings),
         log_dir: named(&keys::DATA_LOG_DIR).unwrap_or_else(|| data_dir.clone()),
         data_dir,
-        unit: arguments.get_one::<String>("unit").cloned().unwrap_or_default(),
-        writes: arguments.get_one::<u32>("writes").copied().unwrap_or_default(),
+        unit: arguments.unit.clone(),
+        writes: arguments.writes,
         stop: Arc::clone(stop),
     }
 }

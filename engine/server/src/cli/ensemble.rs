@@ -1,8 +1,8 @@
 //! Arguments of the commands that examine a whole ensemble: its servers, and the way to reach them.
 
-use super::client_settings::ClientSettings;
-use super::{option, switch};
-use clap::{Arg, ArgMatches, value_parser};
+use super::client_settings::{ClientSettings, PropertiesFile, TlsFiles};
+use clap::builder::TypedValueParser;
+use clap::{Args, value_parser};
 use ringkeeper_client::{HostList, Tls};
 use ringkeeper_config::exit::Status;
 use ringkeeper_config::properties;
@@ -11,32 +11,26 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
 
-pub(super) fn arguments() -> [Arg; 5] {
-    let [authorities, certificate] = super::tls_arguments();
-    [
-        Arg::new("servers")
-            .value_name("HOST:PORT,... | zoo.cfg")
-            .value_parser(servers)
-            .help("One or more servers, or a configuration file that lists them"),
-        // Same option as that of `cli`.
-        option("server", "HOST:PORT,...", "One or more servers, as an alternative to the positional argument")
-            .short('s')
-            .value_parser(HostList::parse)
-            .conflicts_with("servers")
-            .default_value("localhost:2181"),
-        switch("only", "Query only the listed servers; do not discover the others [always on with TLS]"),
-        authorities,
-        certificate,
-    ]
+#[derive(Args)]
+pub(super) struct Ensemble {
+    /// One or more servers, or a configuration file that lists them
+    #[arg(value_name = "HOST:PORT,... | zoo.cfg")]
+    #[arg(value_parser = |text: &str| servers(text).map(|servers| (servers, PathBuf::from(text))))]
+    servers: Option<(HostList, PathBuf)>,
+    /// One or more servers, as an alternative to the positional argument
+    #[arg(short, long, value_name = "HOST:PORT,...", default_value = "localhost:2181", value_parser = HostList::parse)]
+    #[arg(conflicts_with = "servers")]
+    server: HostList,
+    /// Query only the listed servers; do not discover the others [always on with TLS]
+    #[arg(long)]
+    only: bool,
+    #[command(flatten)]
+    pub(super) tls: TlsFiles,
 }
 
-/// Defines an option with a number of seconds.
-pub(super) fn seconds_option(name: &'static str, help: &'static str, default: &'static str) -> Arg {
-    option(name, "SECONDS", help).default_value(default).value_parser(value_parser!(u64).range(1..=3600))
-}
-
-pub(super) fn seconds(arguments: &ArgMatches, name: &str) -> Duration {
-    Duration::from_secs(*arguments.get_one::<u64>(name).expect("it has a default"))
+/// Returns the parser of an option with a number of seconds.
+pub(super) fn seconds() -> impl TypedValueParser<Value = Duration> {
+    value_parser!(u64).range(1..=3600).map(Duration::from_secs)
 }
 
 /// Servers that the command line names.
@@ -51,15 +45,15 @@ pub(super) struct Targets {
 
 impl Targets {
     /// Errors: the TLS files cannot be used; the message is already printed.
-    pub(super) fn of(arguments: &ArgMatches) -> Result<Targets, ExitCode> {
-        let tls = ClientSettings::of(arguments).and_then(|settings| settings.tls()).map_err(|error| {
+    pub(super) fn of(ensemble: &Ensemble, properties: &PropertiesFile) -> Result<Targets, ExitCode> {
+        let tls = ClientSettings::read(properties, false).and_then(|settings| settings.tls(&ensemble.tls));
+        let tls = tls.map_err(|error| {
             eprintln!("error: {error}");
             Status::Usage
         })?;
-        let named = |name: &str| arguments.get_one::<HostList>(name);
-        let servers = named("servers").or(named("server")).expect("it has a default").clone();
-        let raw = arguments.get_raw("servers").and_then(|mut given| given.next()).map(PathBuf::from);
-        Ok(Targets { servers, file: raw.filter(|path| path.is_file()), discover: !arguments.get_flag("only"), tls })
+        let (servers, path) = ensemble.servers.clone().unzip();
+        let servers = servers.unwrap_or_else(|| ensemble.server.clone());
+        Ok(Targets { servers, file: path.filter(|path| path.is_file()), discover: !ensemble.only, tls })
     }
 }
 

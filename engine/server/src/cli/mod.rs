@@ -17,20 +17,17 @@ mod takeover;
 mod top;
 
 use clap::error::{ContextKind, ContextValue, ErrorKind};
-use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
+use clap::{Arg, ArgAction, ArgMatches, Args, Command, CommandFactory as _, FromArgMatches as _, Parser};
 use ringkeeper_config::exit::{self, Status};
 use ringkeeper_config::key_type::{Effect, Fallback, Key, Kind};
 use ringkeeper_config::{Config, Inputs, Problems, keys};
 use ringkeeper_daemon::start::{self, RuntimeControls};
-use ringkeeper_daemon::tls::ClientTls;
 use ringkeeper_daemon::{logging, sasl};
 use ringkeeper_status::version;
 use std::ffi::OsString;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
-
-const ABOUT: &str = "A ZooKeeper-compatible coordination server. Existing clients work unchanged.";
 
 const SERVE_EXAMPLES: &str = "\
 Examples:
@@ -51,24 +48,47 @@ lists all settings; `ringkeeper config` shows their effective values.
 SIGTERM and SIGINT stop the server. SIGHUP reloads the configuration: the server applies the settings that can change
 at run time, and logs which ones changed and which need a restart.";
 
+/// A ZooKeeper-compatible coordination server. Existing clients work unchanged.
+#[derive(Parser)]
+#[command(name = "ringkeeper", version = version::long(), max_term_width = 110, verbatim_doc_comment)]
+enum Invocation {
+    /// Run a server
+    #[command(args = all(), after_help = MORE_HELP, after_long_help = format!("{SERVE_EXAMPLES}\n\n{}", exit::help()))]
+    Serve(ConfigFile),
+    Config(config::Arguments),
+    Doctor(doctor::Arguments),
+    Dev(dev::Arguments),
+    Cli(shell::Arguments),
+    Status(status::Arguments),
+    Members(members::Arguments),
+    #[command(subcommand)]
+    Takeover(takeover::Action),
+    Top(top::Arguments),
+    Report(report::Arguments),
+    #[command(flatten)]
+    Offline(offline::Tool),
+    Man(pages::Manual),
+    Completions(pages::Completions),
+}
+
 pub fn main() -> ExitCode {
-    let arguments = shell::with_long_flags(std::env::args_os());
-    let matches = command().try_get_matches_from(&arguments).unwrap_or_else(|error| with_tip(error, &arguments).exit());
-    match matches.subcommand() {
-        Some(("serve", arguments)) => serve(arguments),
-        Some(("config", arguments)) => config::run(arguments),
-        Some(("dev", arguments)) => dev::run(arguments),
-        Some(("cli", arguments)) => shell::run(arguments),
-        Some(("status", arguments)) => status::run(arguments),
-        Some(("members", arguments)) => members::run(arguments),
-        Some(("takeover", arguments)) => takeover::run(arguments),
-        Some(("top", arguments)) => top::run(arguments),
-        Some(("report", arguments)) => report::run(arguments),
-        Some(("doctor", arguments)) => doctor::run(arguments),
-        Some(("man", arguments)) => pages::manual(arguments),
-        Some(("completions", arguments)) => pages::completions(arguments),
-        Some((name, arguments)) => offline::run(name, arguments),
-        _ => unreachable!("clap demands one of the subcommands"),
+    let words = shell::with_long_flags(std::env::args_os());
+    let matches = command().try_get_matches_from(&words).unwrap_or_else(|error| with_tip(error, &words).exit());
+    let (_, own) = matches.subcommand().expect("clap demands a subcommand");
+    match Invocation::from_arg_matches(&matches).unwrap_or_else(|error| error.exit()) {
+        Invocation::Serve(file) => serve(file, given(own)),
+        Invocation::Config(arguments) => config::run(&arguments, &given(own)),
+        Invocation::Doctor(arguments) => doctor::run(&arguments, &given(own)),
+        Invocation::Dev(arguments) => dev::run(&arguments),
+        Invocation::Cli(arguments) => shell::run(&arguments),
+        Invocation::Status(arguments) => status::run(&arguments),
+        Invocation::Members(arguments) => members::run(&arguments, own.value_source("server")),
+        Invocation::Takeover(action) => takeover::run(&action),
+        Invocation::Top(arguments) => top::run(&arguments),
+        Invocation::Report(arguments) => report::run(&arguments),
+        Invocation::Offline(tool) => offline::run(&tool),
+        Invocation::Man(arguments) => pages::manual(&arguments),
+        Invocation::Completions(arguments) => pages::completions(&arguments),
     }
 }
 
@@ -91,36 +111,7 @@ fn with_tip(mut error: clap::Error, arguments: &[OsString]) -> clap::Error {
 }
 
 fn command() -> Command {
-    for_any_width(all_commands())
-}
-
-fn all_commands() -> Command {
-    let serve = Command::new("serve")
-        .about("Run a server")
-        .arg(file())
-        .args(all())
-        .after_help(MORE_HELP)
-        .after_long_help(format!("{SERVE_EXAMPLES}\n\n{}", exit::help()));
-    Command::new("ringkeeper")
-        .about(ABOUT)
-        .version(version::long())
-        .max_term_width(110)
-        .subcommand_required(true)
-        .arg_required_else_help(true)
-        .subcommands([
-            serve,
-            config::command(),
-            doctor::command(file()),
-            dev::command(),
-            shell::command(),
-            status::command(),
-            members::command(),
-            takeover::command(),
-            top::command(),
-            report::command(),
-        ])
-        .subcommands(offline::commands())
-        .subcommands(pages::commands())
+    for_any_width(Invocation::command())
 }
 
 // Help texts for terminals of any width. clap wraps long lines, but keeps the line breaks of the text.
@@ -160,25 +151,15 @@ fn broken(line: &str) -> String {
     }
 }
 
-fn file() -> Arg {
-    Arg::new("file")
-        .value_name("zoo.cfg")
-        .value_parser(value_parser!(PathBuf))
-        .help("Configuration file in ZooKeeper's format (optional)")
+#[derive(Args)]
+struct ConfigFile {
+    /// Configuration file in ZooKeeper's format (optional)
+    #[arg(id = "file", value_name = "zoo.cfg")]
+    path: Option<PathBuf>,
 }
 
-/// Defines the flag `--name`, without a value.
-fn switch(name: &'static str, help: &'static str) -> Arg {
-    Arg::new(name).long(name).action(ArgAction::SetTrue).help(help)
-}
-
-/// Defines the option `--name PLACEHOLDER`.
-fn option(name: &'static str, placeholder: &'static str, help: &'static str) -> Arg {
-    Arg::new(name).long(name).value_name(placeholder).help(help)
-}
-
-fn serve(arguments: &ArgMatches) -> ExitCode {
-    let (config, problems) = match load(arguments) {
+fn serve(file: ConfigFile, flags: Vec<SettingFlag>) -> ExitCode {
+    let (config, problems) = match load(&file, &flags) {
         Ok(loaded) => loaded,
         Err(refusal) => return refused(&refusal),
     };
@@ -193,8 +174,7 @@ fn serve(arguments: &ArgMatches) -> ExitCode {
     for warning in problems.warnings.iter().map(ToString::to_string).chain(kerberos_warning) {
         tracing::warn!("{warning}");
     }
-    let again = arguments.clone();
-    let reload = Box::new(move || load(&again).map_err(|refusal| refusal.lines()));
+    let reload = Box::new(move || load(&file, &flags).map_err(|refusal| refusal.lines()));
     let status = match start::run(config, RuntimeControls { reload, logging }) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
@@ -248,8 +228,8 @@ impl Refusal {
     }
 }
 
-fn load(arguments: &ArgMatches) -> Result<(Config, Problems), Refusal> {
-    Config::load(&inputs(arguments)?, cores()).map_err(Refusal::Configuration)
+fn load(file: &ConfigFile, flags: &[SettingFlag]) -> Result<(Config, Problems), Refusal> {
+    Config::load(&inputs(file, flags)?, cores()).map_err(Refusal::Configuration)
 }
 
 /// Returns the number of cores that this process may use.
@@ -257,9 +237,9 @@ fn cores() -> usize {
     std::thread::available_parallelism().map_or(1, usize::from)
 }
 
-fn inputs(arguments: &ArgMatches) -> Result<Inputs, Refusal> {
-    let file = arguments.get_one::<PathBuf>("file").map(|path| read(path)).transpose()?;
-    Ok(Inputs { file, env: environment(), flags: given(arguments) })
+fn inputs(file: &ConfigFile, flags: &[SettingFlag]) -> Result<Inputs, Refusal> {
+    let file = file.path.as_deref().map(read).transpose()?;
+    Ok(Inputs { file, env: environment(), flags: flags.to_vec() })
 }
 
 /// Returns the environment variables that are text. Others cannot be meant for this program.
@@ -307,14 +287,15 @@ const MORE_HELP: &str = "These are the common settings. Use --help for all setti
 
 /// Returns the flags of all settings, and `--set` for any of them. Flags of settings without effect exist, but are hidden.
 fn all() -> Vec<Arg> {
-    let set = option(SET, "KEY=VALUE", "Set any setting by its zoo.cfg name; can be repeated")
-        .action(ArgAction::Append)
-        .value_parser(split);
+    let set = Arg::new(SET).long(SET).value_name("KEY=VALUE").action(ArgAction::Append).value_parser(split);
+    let set = set.help("Set any setting by its zoo.cfg name; can be repeated");
     std::iter::once(set).chain(keys::all().filter_map(flag)).collect()
 }
 
-/// Returns the settings on the command line: key, value, and the flag as written.
-fn given(arguments: &ArgMatches) -> Vec<(String, String, String)> {
+/// A setting on the command line: key, value, and the flag as written.
+type SettingFlag = (String, String, String);
+
+fn given(arguments: &ArgMatches) -> Vec<SettingFlag> {
     let set = arguments.get_many::<(String, String)>(SET).into_iter().flatten();
     let mut all: Vec<_> = set.map(|(key, value)| (key.clone(), value.clone(), format!("--{SET} {key}"))).collect();
     for key in keys::all().filter(|key| !key.family) {
@@ -366,19 +347,6 @@ fn split(text: &str) -> Result<(String, String), String> {
         Some((key, value)) if !key.trim().is_empty() => Ok((key.trim().to_owned(), value.trim().to_owned())),
         _ => Err("expected KEY=VALUE, for example --set tickTime=2000".to_owned()),
     }
-}
-
-/// Defines the flags of commands that connect to servers by TLS: trusted authorities, and the client's own certificate.
-fn tls_arguments() -> [Arg; 2] {
-    let ca = "Connect with TLS, and verify servers against the CA certificates in this file (PEM or PKCS12)";
-    let cert = option("tls-cert", "FILE", "File with the client certificate and its private key").requires("tls-ca");
-    [option("tls-ca", "FILE", ca), cert].map(|file| file.value_parser(value_parser!(PathBuf)))
-}
-
-/// Reads the TLS flags; `None` if TLS is not asked for.
-fn tls_given(arguments: &ArgMatches) -> Option<ClientTls> {
-    let path = |name: &str| arguments.get_one::<PathBuf>(name).cloned();
-    path("tls-ca").map(|authorities| ClientTls::of_files(authorities, path("tls-cert")))
 }
 
 #[cfg(test)]

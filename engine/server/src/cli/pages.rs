@@ -1,7 +1,7 @@
 //! `ringkeeper man` and `ringkeeper completions`: generate manual pages and completions from the definition of the command line.
 
 use super::print;
-use clap::{Arg, ArgMatches, Command, value_parser};
+use clap::{Args, Command};
 use clap_complete::Shell;
 use clap_mangen::Man;
 use ringkeeper_config::exit::Status;
@@ -24,27 +24,27 @@ Examples:
   For all users, with zsh:
     ringkeeper completions zsh >/usr/local/share/zsh/site-functions/_ringkeeper";
 
-pub(super) fn commands() -> [Command; 2] {
-    let directory = Arg::new("directory")
-        .value_name("DIR")
-        .value_parser(value_parser!(PathBuf))
-        .required(true)
-        .help("Output directory; created if it does not exist");
-    let shell =
-        Arg::new("shell").value_parser(value_parser!(Shell)).required(true).help("Shell to generate completions for");
-    [
-        Command::new("man").about("Write manual pages, one for each command").arg(directory).after_help(MAN_EXAMPLES),
-        Command::new("completions")
-            .about("Print a shell completion script")
-            .arg(shell)
-            .after_help(COMPLETIONS_EXAMPLES),
-    ]
+/// Write manual pages, one for each command
+#[derive(Args)]
+#[command(after_help = MAN_EXAMPLES)]
+pub(super) struct Manual {
+    /// Output directory; created if it does not exist
+    #[arg(value_name = "DIR")]
+    directory: PathBuf,
 }
 
-pub(super) fn completions(arguments: &ArgMatches) -> ExitCode {
-    let shell = *arguments.get_one::<Shell>("shell").expect("clap demands it");
+/// Print a shell completion script
+#[derive(Args)]
+#[command(after_help = COMPLETIONS_EXAMPLES)]
+pub(super) struct Completions {
+    /// Shell to generate completions for
+    #[arg(value_name = "shell")]
+    shell: Shell,
+}
+
+pub(super) fn completions(arguments: &Completions) -> ExitCode {
     let (mut command, mut script) = (shown(&super::command()), Vec::new());
-    clap_complete::generate(shell, &mut command, "ringkeeper", &mut script);
+    clap_complete::generate(arguments.shell, &mut command, "ringkeeper", &mut script);
     print(&String::from_utf8_lossy(&script))
 }
 
@@ -57,8 +57,7 @@ fn shown(command: &Command) -> Command {
         .subcommands(command.get_subcommands().filter(|command| !command.is_hide_set()).map(shown))
 }
 
-pub(super) fn manual(arguments: &ArgMatches) -> ExitCode {
-    let directory = arguments.get_one::<PathBuf>("directory").expect("clap demands it");
+pub(super) fn manual(Manual { directory }: &Manual) -> ExitCode {
     let mut command = super::command().disable_help_subcommand(true);
     command.build();
     let written = std::fs::create_dir_all(directory).and_then(|()| write_pages(&command, directory));

@@ -1,10 +1,11 @@
 //! `ringkeeper report`: one archive with the settings, logs, metrics and slow requests of all servers.
 
 use super::admin_client::{self, Address};
-use super::ensemble::{self, Targets};
-use super::{option, print, tls_given};
+use super::client_settings::PropertiesFile;
+use super::ensemble::{Ensemble, Targets, seconds};
+use super::print;
 use anyhow::Context as _;
-use clap::{ArgMatches, Command, value_parser};
+use clap::{Args, value_parser};
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use regex::Regex;
@@ -43,30 +44,28 @@ The report contains client addresses, and the paths of slow or frequently used z
 passwords are masked.
 Exit status: 0 written (regardless of the ensemble's health), 1 failed, 2 invalid command line.";
 
-pub(super) fn command() -> Command {
-    let auth = "Credentials for logs and protected paths: digest:user:password, ip, or x509 (with `--tls-cert`)";
-    Command::new("report")
-        .about(
-            "Collect the settings, logs, metrics and slow requests of all servers in one archive for troubleshooting",
-        )
-        .args(ensemble::arguments())
-        .args([
-            option("to", "FILE", "The archive to write [default: ringkeeper-report-TIME.tar.gz]")
-                .value_parser(value_parser!(PathBuf)),
-            option("auth", "SCHEME:CREDENTIAL", auth).env("RINGKEEPER_AUTH").hide_env_values(true),
-            option(
-                "admin-port",
-                "PORT",
-                "Port of the admin servers [default: the port that each server reports, the one in zoo.cfg, or 8080]",
-            )
-            .value_parser(value_parser!(u16).range(1..)),
-            ensemble::seconds_option("timeout", "Timeout for each response", "5"),
-        ])
-        .after_help(EXAMPLES)
+/// Collect the settings, logs, metrics and slow requests of all servers in one archive for troubleshooting
+#[derive(Args)]
+#[command(after_help = EXAMPLES)]
+pub(super) struct Arguments {
+    #[command(flatten)]
+    ensemble: Ensemble,
+    /// The archive to write [default: ringkeeper-report-TIME.tar.gz]
+    #[arg(long, value_name = "FILE")]
+    to: Option<PathBuf>,
+    /// Credentials for logs and protected paths: digest:user:password, ip, or x509 (with `--tls-cert`)
+    #[arg(long, value_name = "SCHEME:CREDENTIAL", env = "RINGKEEPER_AUTH", hide_env_values = true)]
+    auth: Option<String>,
+    /// Port of the admin servers [default: the port that each server reports, the one in zoo.cfg, or 8080]
+    #[arg(long, value_name = "PORT", value_parser = value_parser!(u16).range(1..))]
+    admin_port: Option<u16>,
+    /// Timeout for each response
+    #[arg(long, value_name = "SECONDS", default_value = "5", value_parser = seconds())]
+    timeout: Duration,
 }
 
-pub(super) fn run(arguments: &ArgMatches) -> ExitCode {
-    let targets = match Targets::of(arguments) {
+pub(super) fn run(arguments: &Arguments) -> ExitCode {
+    let targets = match Targets::of(&arguments.ensemble, &PropertiesFile::default()) {
         Ok(targets) => targets,
         Err(code) => return code,
     };
@@ -79,13 +78,12 @@ pub(super) fn run(arguments: &ArgMatches) -> ExitCode {
     }
 }
 
-fn report(targets: &Targets, arguments: &ArgMatches) -> anyhow::Result<String> {
-    let timeout = ensemble::seconds(arguments, "timeout");
-    let auth = arguments.get_one::<String>("auth").map(String::as_str);
+fn report(targets: &Targets, arguments: &Arguments) -> anyhow::Result<String> {
+    let (timeout, auth) = (arguments.timeout, arguments.auth.as_deref());
     let admin = AdminPorts {
         auth: auth.map(Secret::from),
-        tls: tls_given(arguments),
-        port: arguments.get_one("admin-port").copied(),
+        tls: arguments.ensemble.tls.given(),
+        port: arguments.admin_port,
         file: targets.file.as_deref().map(settings_of).transpose()?.unwrap_or_default(),
         timeout,
     };
@@ -108,7 +106,7 @@ fn report(targets: &Targets, arguments: &ArgMatches) -> anyhow::Result<String> {
         let _ = writeln!(summary, "missing: {}: {reason}", what.join(", "));
     }
     all.add("summary.txt", format!("ringkeeper {}\n{summary}", version::long()));
-    let to = arguments.get_one::<PathBuf>("to").cloned().unwrap_or_else(|| PathBuf::from(format!("{name}.tar.gz")));
+    let to = arguments.to.clone().unwrap_or_else(|| PathBuf::from(format!("{name}.tar.gz")));
     write(&to, &name, &all.files, now).with_context(|| to.display().to_string())?;
     let _ = writeln!(summary, "\nwritten: {} ({} files)", to.display(), all.files.len());
     Ok(summary)

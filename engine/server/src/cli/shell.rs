@@ -1,8 +1,7 @@
 //! `ringkeeper cli`: the command line of the shell.
 
-use super::client_settings::{ClientSettings, configuration_option, login_option};
-use super::{option, switch};
-use clap::{Arg, ArgMatches, Command, value_parser};
+use super::client_settings::{ClientSettings, LoginFile, PropertiesFile, TlsFiles};
+use clap::{Args, value_parser};
 use ringkeeper_client::HostList;
 use ringkeeper_shell::{EXIT_STATUSES, Format, Settings, Source, status};
 use ringkeeper_status::version;
@@ -39,38 +38,45 @@ Examples:
 The shell also works with ZooKeeper servers.
 ";
 
-pub fn command() -> Command {
-    let file = "Read commands from a file, one per line (# starts a comment); - is standard input";
-    Command::new("cli")
-        .about("Interactive shell for Ringkeeper or ZooKeeper, with the commands of zkCli.sh and more")
-        .args([
-            option("server", "HOST:PORT,...[/ROOT]", "Servers to try, in this order, and an optional chroot path")
-                .short('s')
-                .alias("servers")
-                .default_value("localhost:2181")
-                .value_parser(HostList::parse),
-            option("timeout", "MS", "Session timeout to request")
-                .default_value("30000")
-                .value_parser(value_parser!(u32).range(1..=i64::from(i32::MAX))),
-            switch("read-only", "Also accept a read-only server, which has lost its quorum and rejects writes")
-                .short('r'),
-            switch("waitforconnection", "Wait up to the session timeout for a connection [default: 2 s]"),
-            configuration_option(),
-            login_option(),
-            option("file", "FILE", file).short('f').value_parser(value_parser!(PathBuf)).conflicts_with("command"),
-            switch("stop", "Stop at the first failed command of a file or pipe"),
-            switch("json", "Print results, events and errors to standard output, one JSON object per line"),
-            switch("zkcli", "Match the output and exit status of zkCli.sh, for scripts that parse its output")
-                .conflicts_with("json"),
-            Arg::new("command")
-                .value_name("COMMAND")
-                .num_args(0..)
-                .trailing_var_arg(true)
-                .allow_hyphen_values(true)
-                .help("Command to run, with its flags; if omitted, commands are read from the terminal or a pipe"),
-        ])
-        .args(super::tls_arguments())
-        .after_help(format!("{EXAMPLES}{EXIT_STATUSES}"))
+/// Interactive shell for Ringkeeper or ZooKeeper, with the commands of zkCli.sh and more
+#[derive(Args)]
+#[command(after_help = format!("{EXAMPLES}{EXIT_STATUSES}"))]
+pub(super) struct Arguments {
+    /// Servers to try, in this order, and an optional chroot path
+    #[arg(short, long, alias = "servers", value_name = "HOST:PORT,...[/ROOT]", default_value = "localhost:2181")]
+    #[arg(value_parser = HostList::parse)]
+    server: HostList,
+    /// Session timeout to request
+    #[arg(long, value_name = "MS", default_value_t = 30_000)]
+    #[arg(value_parser = value_parser!(u32).range(1..=i64::from(i32::MAX)))]
+    timeout: u32,
+    /// Also accept a read-only server, which has lost its quorum and rejects writes
+    #[arg(short, long)]
+    read_only: bool,
+    /// Wait up to the session timeout for a connection [default: 2 s]
+    #[arg(long = "waitforconnection")]
+    wait: bool,
+    #[command(flatten)]
+    properties: PropertiesFile,
+    #[command(flatten)]
+    login: LoginFile,
+    /// Read commands from a file, one per line (# starts a comment); - is standard input
+    #[arg(short, long, conflicts_with = "command")]
+    file: Option<PathBuf>,
+    /// Stop at the first failed command of a file or pipe
+    #[arg(long)]
+    stop: bool,
+    /// Print results, events and errors to standard output, one JSON object per line
+    #[arg(long)]
+    json: bool,
+    /// Match the output and exit status of zkCli.sh, for scripts that parse its output
+    #[arg(long, conflicts_with = "json")]
+    zkcli: bool,
+    /// Command to run, with its flags; if omitted, commands are read from the terminal or a pipe
+    #[arg(num_args = 0.., trailing_var_arg = true, allow_hyphen_values = true)]
+    command: Vec<String>,
+    #[command(flatten)]
+    tls: TlsFiles,
 }
 
 /// Adds a second dash to the flags of zkCli.sh that have one. The shell's command and its flags stay as they are.
@@ -96,52 +102,44 @@ pub fn with_long_flags(arguments: impl Iterator<Item = OsString>) -> Vec<OsStrin
     arguments
 }
 
-pub fn run(arguments: &ArgMatches) -> ExitCode {
-    let (tls, login) = match ClientSettings::of(arguments).and_then(|given| Ok((given.tls()?, given.login()?))) {
-        Ok(both) => both,
-        Err(error) => {
-            eprintln!("error: {error}");
-            return ExitCode::from(status::USAGE);
-        }
-    };
-    let (Some(servers), Some(timeout)) = (arguments.get_one::<HostList>("server"), arguments.get_one::<u32>("timeout"))
-    else {
-        unreachable!("both have defaults");
-    };
-    let format = match (arguments.get_flag("json"), arguments.get_flag("zkcli")) {
+pub(super) fn run(arguments: &Arguments) -> ExitCode {
+    ExitCode::from(try_run(arguments).unwrap_or_else(|error| {
+        eprintln!("error: {error}");
+        status::USAGE
+    }))
+}
+
+/// Returns the shell's exit status. Errors: a file that the command line names cannot be used.
+fn try_run(arguments: &Arguments) -> Result<u8, String> {
+    let client = ClientSettings::read(&arguments.properties, arguments.zkcli)?;
+    let format = match (arguments.json, arguments.zkcli) {
         (true, _) => Format::Json,
         (_, true) => Format::ZkCli,
         _ => Format::Text,
     };
     let settings = Settings {
-        servers: servers.clone(),
-        timeout: Duration::from_millis(u64::from(*timeout)),
-        read_only: arguments.get_flag("read-only"),
-        wait: arguments.get_flag("waitforconnection"),
+        servers: arguments.server.clone(),
+        timeout: Duration::from_millis(u64::from(arguments.timeout)),
+        read_only: arguments.read_only,
+        wait: arguments.wait,
         format,
-        tls,
-        login,
-        stop: arguments.get_flag("stop"),
+        tls: client.tls(&arguments.tls)?,
+        login: client.login(&arguments.login)?,
+        stop: arguments.stop,
         version: match format {
             Format::ZkCli => format!("ZooKeeper CLI version: {}", version::zookeeper()),
             Format::Text | Format::Json => format!("Ringkeeper CLI version: {}", version::long()),
         },
     };
-    match source(arguments) {
-        Ok(source) => ExitCode::from(ringkeeper_shell::run(&settings, source)),
-        Err(error) => {
-            eprintln!("error: {error}");
-            ExitCode::from(status::USAGE)
-        }
-    }
+    Ok(ringkeeper_shell::run(&settings, source(arguments)?))
 }
 
-fn source(arguments: &ArgMatches) -> Result<Source, String> {
-    if let Some(words) = arguments.get_many::<String>("command") {
-        return Ok(Source::Words(words.cloned().collect()));
+fn source(arguments: &Arguments) -> Result<Source, String> {
+    if !arguments.command.is_empty() {
+        return Ok(Source::Words(arguments.command.clone()));
     }
     let input = || Source::Lines(Box::new(BufReader::new(std::io::stdin())));
-    match arguments.get_one::<PathBuf>("file") {
+    match &arguments.file {
         Some(file) if file.as_os_str() == "-" => Ok(input()),
         Some(file) => match File::open(file) {
             Ok(lines) => Ok(Source::Lines(Box::new(BufReader::new(lines)))),
@@ -174,17 +172,15 @@ mod tests {
     #[test]
     fn a_command_keeps_its_flags() {
         // loadgen and `top` use the plural.
-        let plural = command().try_get_matches_from(["cli", "--servers", "a:1", "ls"]).unwrap();
-        assert_eq!(plural.get_one::<HostList>("server").unwrap().to_string(), "a:1");
-        let words = ["cli", "-s", "a:1", "--json", "create", "-s", "-e", "/x", "--", "-1"];
-        let matches = command().try_get_matches_from(words).unwrap();
-        let command: Vec<_> = matches.get_many::<String>("command").unwrap().cloned().collect();
-        assert_eq!(command, ["create", "-s", "-e", "/x", "--", "-1"]);
-        assert_eq!(matches.get_one::<HostList>("server").unwrap().to_string(), "a:1");
-        assert!(command_fails(["cli", "-s", "a:x"]) && command_fails(["cli", "--timeout", "0"]));
+        assert_eq!(parse("--servers a:1 ls").unwrap().server.to_string(), "a:1");
+        let arguments = parse("-s a:1 --json create -s -e /x -- -1").unwrap();
+        assert_eq!(arguments.command, ["create", "-s", "-e", "/x", "--", "-1"]);
+        assert_eq!(arguments.server.to_string(), "a:1");
+        assert!(parse("-s a:x").is_err() && parse("--timeout 0").is_err());
     }
 
-    fn command_fails(words: [&str; 3]) -> bool {
-        command().try_get_matches_from(words).is_err()
+    fn parse(line: &str) -> Result<Arguments, clap::Error> {
+        let command = Arguments::augment_args(clap::Command::new("cli").no_binary_name(true));
+        clap::FromArgMatches::from_arg_matches(&command.try_get_matches_from(line.split(' '))?)
     }
 }

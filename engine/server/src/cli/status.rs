@@ -1,10 +1,11 @@
 //! `ringkeeper status`: reports whether an ensemble serves, and what to do if it does not.
 
-use super::ensemble::{self, Targets};
-use super::switch;
-use clap::{ArgMatches, Command};
+use super::client_settings::PropertiesFile;
+use super::ensemble::{Ensemble, Targets, seconds};
+use clap::Args;
 use ringkeeper_top::health::{self, HealthStatus};
 use std::process::ExitCode;
+use std::time::Duration;
 
 /// Exit status if no server is serving.
 const NONE_SERVES: u8 = 3;
@@ -26,25 +27,29 @@ The command works with Ringkeeper and ZooKeeper servers. It needs only the four-
 Exit status: 0 all servers are healthy, 1 failed, 2 invalid command line, 3 no server is serving, 4 the ensemble is
 serving but has a problem.";
 
-pub fn command() -> Command {
-    Command::new("status")
-        .about("Check the health of a Ringkeeper or ZooKeeper ensemble, and suggest what to do about problems")
-        .args(ensemble::arguments())
-        .args([
-            ensemble::seconds_option("timeout", "Response timeout for each server", "3"),
-            super::client_settings::configuration_option(),
-            switch("json", "Print a JSON object"),
-        ])
-        .after_help(EXAMPLES)
+/// Check the health of a Ringkeeper or ZooKeeper ensemble, and suggest what to do about problems
+#[derive(Args)]
+#[command(after_help = EXAMPLES)]
+pub(super) struct Arguments {
+    #[command(flatten)]
+    ensemble: Ensemble,
+    /// Response timeout for each server
+    #[arg(long, value_name = "SECONDS", default_value = "3", value_parser = seconds())]
+    timeout: Duration,
+    #[command(flatten)]
+    properties: PropertiesFile,
+    /// Print a JSON object
+    #[arg(long)]
+    json: bool,
 }
 
-pub fn run(arguments: &ArgMatches) -> ExitCode {
-    let Targets { servers, discover, tls, .. } = match Targets::of(arguments) {
+pub(super) fn run(arguments: &Arguments) -> ExitCode {
+    let Targets { servers, discover, tls, .. } = match Targets::of(&arguments.ensemble, &arguments.properties) {
         Ok(targets) => targets,
         Err(code) => return code,
     };
-    let health = health::check(&servers, discover, tls.as_ref(), ensemble::seconds(arguments, "timeout"));
-    let text = if arguments.get_flag("json") { format!("{}\n", health.json()) } else { health.text() };
+    let health = health::check(&servers, discover, tls.as_ref(), arguments.timeout);
+    let text = if arguments.json { format!("{}\n", health.json()) } else { health.text() };
     let printed = super::print(&text);
     match health.status {
         HealthStatus::Healthy => printed,

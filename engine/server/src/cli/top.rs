@@ -1,11 +1,12 @@
 //! `ringkeeper top`: the command line of the live view.
 
-use super::ensemble::{self, Targets};
-use super::switch;
-use clap::{ArgMatches, Command};
+use super::client_settings::PropertiesFile;
+use super::ensemble::{Ensemble, Targets, seconds};
+use clap::Args;
 use ringkeeper_config::exit::Status;
 use ringkeeper_top::{Format, Options};
 use std::process::ExitCode;
+use std::time::Duration;
 
 /// Exit status if no server is serving.
 const NONE_SERVES: u8 = 3;
@@ -34,31 +35,30 @@ lag, because the servers are not polled at the same instant.
 NO_COLOR is honoured.
 Exit status: 0 at least one server is serving, 1 failed, 2 invalid command line, 3 no server is serving.";
 
-pub fn command() -> Command {
-    Command::new("top")
-        .about("Live view of a Ringkeeper or ZooKeeper ensemble: roles, request rates, latency and replication lag")
-        .args(ensemble::arguments())
-        .args([
-            ensemble::seconds_option("interval", "Polling interval", "1"),
-            switch("once", "Print once as text, after one interval"),
-            switch("json", "Print one JSON object per line; only one with `--once`"),
-        ])
-        .after_help(EXAMPLES)
+/// Live view of a Ringkeeper or ZooKeeper ensemble: roles, request rates, latency and replication lag
+#[derive(Args)]
+#[command(after_help = EXAMPLES)]
+pub(super) struct Arguments {
+    #[command(flatten)]
+    ensemble: Ensemble,
+    /// Polling interval
+    #[arg(long, value_name = "SECONDS", default_value = "1", value_parser = seconds())]
+    interval: Duration,
+    /// Print once as text, after one interval
+    #[arg(long)]
+    once: bool,
+    /// Print one JSON object per line; only one with `--once`
+    #[arg(long)]
+    json: bool,
 }
 
-pub fn run(arguments: &ArgMatches) -> ExitCode {
-    let Targets { servers, discover, tls, .. } = match Targets::of(arguments) {
+pub(super) fn run(arguments: &Arguments) -> ExitCode {
+    let Targets { servers, discover, tls, .. } = match Targets::of(&arguments.ensemble, &PropertiesFile::default()) {
         Ok(targets) => targets,
         Err(code) => return code,
     };
-    let options = Options {
-        servers,
-        discover,
-        interval: ensemble::seconds(arguments, "interval"),
-        format: if arguments.get_flag("json") { Format::Json } else { Format::Screen },
-        once: arguments.get_flag("once"),
-        tls,
-    };
+    let format = if arguments.json { Format::Json } else { Format::Screen };
+    let options = Options { servers, discover, interval: arguments.interval, format, once: arguments.once, tls };
     match ringkeeper_top::run(&options) {
         Ok(true) => ExitCode::SUCCESS,
         Ok(false) => ExitCode::from(NONE_SERVES),

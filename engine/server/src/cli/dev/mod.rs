@@ -2,10 +2,8 @@
 
 mod fleet;
 
-use super::{option, switch};
 use anyhow::bail;
-use clap::builder::PossibleValuesParser;
-use clap::{Arg, ArgMatches, Command, value_parser};
+use clap::{Args, value_parser};
 use fleet::Fleet;
 use ringkeeper_config::exit::Status;
 use ringkeeper_host::scratch::Scratch;
@@ -28,37 +26,38 @@ Examples:
 The command prints how to connect once all servers are ready. Ctrl-C stops them.
 Exit status: 0 stopped by SIGTERM or SIGINT, 1 failed, 2 invalid command line.";
 
-pub(super) fn command() -> Command {
-    let servers = option("servers", "N", "Number of servers; N servers tolerate (N - 1) / 2 failures")
-        .value_parser(PossibleValuesParser::new(["1", "3", "5", "7"]))
-        .default_value("3");
-    let port = |name, help| option(name, "BASE", help).value_parser(value_parser!(u16).range(1..));
-    let client = "Client port of the first server; the others use consecutive ports [default: free ports]";
-    let admin = "Admin and metrics port of the first server; the others use consecutive ports [default: free ports]";
-    let dir = "Directory for data and logs [default: a new directory under ./target or $TMPDIR, removed on exit]";
-    let rest = Arg::new("arguments")
-        .value_name("ARGUMENTS")
-        .last(true)
-        .num_args(0..)
-        .value_parser(value_parser!(OsString))
-        .help("Arguments to pass to `ringkeeper serve` for every server");
-    Command::new("dev")
-        .about("Run a local ensemble for development and testing")
-        .args([
-            servers,
-            port("client-port", client),
-            port("admin-port", admin),
-            option("dir", "DIR", dir).value_parser(value_parser!(PathBuf)),
-            switch("keep", "Keep the temporary directory"),
-            switch("logs", "Show the server logs, each line prefixed with the server ID"),
-            switch("no-restart", "Do not restart a server that has exited"),
-        ])
-        .arg(rest)
-        .after_help(EXAMPLES)
+/// Run a local ensemble for development and testing
+#[derive(Args)]
+#[command(after_help = EXAMPLES)]
+pub(super) struct Arguments {
+    /// Number of servers; N servers tolerate (N - 1) / 2 failures
+    #[arg(long, value_name = "N", default_value = "3", value_parser = ["1", "3", "5", "7"])]
+    servers: String,
+    /// Client port of the first server; the others use consecutive ports [default: free ports]
+    #[arg(long, value_name = "BASE", value_parser = value_parser!(u16).range(1..))]
+    client_port: Option<u16>,
+    /// Admin and metrics port of the first server; the others use consecutive ports [default: free ports]
+    #[arg(long, value_name = "BASE", value_parser = value_parser!(u16).range(1..))]
+    admin_port: Option<u16>,
+    /// Directory for data and logs [default: a new directory under ./target or $TMPDIR, removed on exit]
+    #[arg(long)]
+    dir: Option<PathBuf>,
+    /// Keep the temporary directory
+    #[arg(long)]
+    keep: bool,
+    /// Show the server logs, each line prefixed with the server ID
+    #[arg(long)]
+    logs: bool,
+    /// Do not restart a server that has exited
+    #[arg(long)]
+    no_restart: bool,
+    /// Arguments to pass to `ringkeeper serve` for every server
+    #[arg(last = true, num_args = 0..)]
+    arguments: Vec<OsString>,
 }
 
 /// Runs until a signal stops it.
-pub(super) fn run(arguments: &ArgMatches) -> ExitCode {
+pub(super) fn run(arguments: &Arguments) -> ExitCode {
     match try_run(arguments) {
         Ok(true) => ExitCode::SUCCESS,
         Ok(false) => Status::Failed.into(),
@@ -70,19 +69,17 @@ pub(super) fn run(arguments: &ArgMatches) -> ExitCode {
 }
 
 /// Returns true if the ensemble ended as the user wished.
-fn try_run(arguments: &ArgMatches) -> anyhow::Result<bool> {
-    let servers: u8 = arguments.get_one::<String>("servers").expect("has a default").parse()?;
-    let base = |name: &str| arguments.get_one(name).copied();
-    let bases = Bases { client: base("client-port"), admin: base("admin-port") };
-    let ports = ports(servers, bases, std::process::id(), &is_free)?;
+fn try_run(arguments: &Arguments) -> anyhow::Result<bool> {
+    let bases = Bases { client: arguments.client_port, admin: arguments.admin_port };
+    let ports = ports(arguments.servers.parse()?, bases, std::process::id(), &is_free)?;
     let (dir, scratch) = directory(arguments)?;
     let plan = Plan {
         program: std::env::current_exe()?,
         dir: dir.clone(),
         ports,
-        restart: !arguments.get_flag("no-restart"),
-        show_logs: arguments.get_flag("logs"),
-        arguments: arguments.get_many::<OsString>("arguments").into_iter().flatten().cloned().collect(),
+        restart: !arguments.no_restart,
+        show_logs: arguments.logs,
+        arguments: arguments.arguments.clone(),
     };
     let outcome = Fleet::new(plan)?.run();
     if scratch.is_none() {
@@ -92,8 +89,8 @@ fn try_run(arguments: &ArgMatches) -> anyhow::Result<bool> {
 }
 
 /// Returns the directory of data and logs. A temporary one is removed when the second value is dropped.
-fn directory(arguments: &ArgMatches) -> io::Result<(PathBuf, Option<Scratch>)> {
-    if let Some(path) = arguments.get_one::<PathBuf>("dir") {
+fn directory(arguments: &Arguments) -> io::Result<(PathBuf, Option<Scratch>)> {
+    if let Some(path) = &arguments.dir {
         std::fs::create_dir_all(path)?;
         return Ok((path.canonicalize()?, None));
     }
@@ -101,7 +98,7 @@ fn directory(arguments: &ArgMatches) -> io::Result<(PathBuf, Option<Scratch>)> {
     let parent = if target.is_dir() { target.canonicalize()? } else { std::env::temp_dir() };
     let scratch = Scratch::new(&parent, "ringkeeper-dev")?;
     let path = scratch.path().to_owned();
-    if arguments.get_flag("keep") {
+    if arguments.keep {
         std::mem::forget(scratch);
         return Ok((path, None));
     }

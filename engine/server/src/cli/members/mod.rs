@@ -10,13 +10,13 @@ mod lead;
 mod refusal;
 mod survey;
 
-use super::client_settings::{ClientSettings, login_option};
-use super::ensemble::{seconds, seconds_option};
-use super::{option, print, switch, tls_arguments};
+use super::client_settings::{ClientSettings, LoginFile, PropertiesFile, TlsFiles};
+use super::ensemble::seconds;
+use super::print;
 use access::{Access, Current};
 use change::{Change, Line, RequestedChange, undo};
 use clap::parser::ValueSource;
-use clap::{Arg, ArgMatches, Command, value_parser};
+use clap::{Args, Subcommand};
 use ringkeeper_client as client;
 use ringkeeper_client::{Client, Error, HostList, code};
 use ringkeeper_config::exit::Status;
@@ -49,55 +49,88 @@ Membership changes require reconfigEnabled=true on all servers; lead, balance an
 docs/members.md for each procedure.
 Exit status: 0 success, 1 rejected or failed, 2 invalid command line.";
 
-pub(super) fn command() -> Command {
-    let auth = "Credentials for changing the members: digest:user:password";
-    let [authorities, certificate] = tls_arguments();
-    let common: [Arg; 7] = [
-        option("server", "HOST:PORT,...", "One or more servers of the ensemble")
-            .short('s')
-            .value_parser(HostList::parse)
-            .default_value("localhost:2181"),
-        option("auth", "SCHEME:CREDENTIAL", auth).env("RINGKEEPER_AUTH").hide_env_values(true),
-        login_option(),
-        authorities,
-        certificate,
-        seconds_option("timeout", "Response timeout for each server", "3"),
-        switch("json", "Print a JSON object"),
-    ];
-    let force =
-        || switch("force", "Skip the checks that joining servers follow the leader and that a quorum will be running");
-    let lines = || {
-        let help = "Server ID and entry, in quotes: '4=HOST:2888:3888;2181', or '4=HOST:2888:3888:observer;2181' for \
-            an observer";
-        Arg::new("line").value_name("ID=ENTRY").required(true).value_parser(Line::parse).help(help)
-    };
-    let ids =
-        || Arg::new("id").value_name("ID").required(true).value_parser(value_parser!(u8)).help("Server ID of a member");
-    let change = |name: &'static str, about: &'static str| Command::new(name).about(about).arg(force());
-    Command::new("members")
-        .about(
-            "List, add, remove or replace the servers of a running ensemble, transfer the leadership, or rebalance \
-             clients",
-        )
-        .args(common.map(|argument| argument.global(true)))
-        .subcommands([
-            change("add", "Add servers, or change the entries of existing members").arg(lines().num_args(1..)),
-            change("remove", "Remove servers").arg(ids().num_args(1..)),
-            change("replace", "Replace one server with another in a single step").arg(ids()).arg(lines()),
-            change("promote", "Promote observers to voters").arg(ids().num_args(1..)),
-            change("demote", "Demote voters to observers").arg(ids().num_args(1..)),
-            Command::new("lead").about("Transfer the leadership to a voter, without client errors").arg(ids()),
-            Command::new("balance")
-                .about("Gradually move idle clients from servers with too many connections to other servers"),
-            Command::new("finalize").alias("finalise").about(
-                "Finalize an upgrade or a takeover: afterwards a downgrade is not possible, and sessions expire in a \
-                     rollback to ZooKeeper",
-            ),
-        ])
-        .after_help(EXAMPLES)
+const ID_HELP: &str = "Server ID of a member";
+const LINE_HELP: &str =
+    "Server ID and entry, in quotes: '4=HOST:2888:3888;2181', or '4=HOST:2888:3888:observer;2181' for an observer";
+
+/// List, add, remove or replace the servers of a running ensemble, transfer the leadership, or rebalance clients
+#[derive(Args)]
+#[command(mut_args = |argument| argument.global(true), after_help = EXAMPLES)]
+pub(super) struct Arguments {
+    /// One or more servers of the ensemble
+    #[arg(short, long, value_name = "HOST:PORT,...", default_value = "localhost:2181", value_parser = HostList::parse)]
+    server: HostList,
+    /// Credentials for changing the members: digest:user:password
+    #[arg(long, value_name = "SCHEME:CREDENTIAL", env = "RINGKEEPER_AUTH", hide_env_values = true)]
+    auth: Option<String>,
+    #[command(flatten)]
+    login: LoginFile,
+    #[command(flatten)]
+    tls: TlsFiles,
+    /// Response timeout for each server
+    #[arg(long, value_name = "SECONDS", default_value = "3", value_parser = seconds())]
+    timeout: Duration,
+    /// Print a JSON object
+    #[arg(long)]
+    json: bool,
+    #[command(subcommand)]
+    action: Option<Action>,
 }
 
-pub(super) fn run(arguments: &ArgMatches) -> ExitCode {
+#[derive(Subcommand, Clone)]
+enum Action {
+    /// Add servers, or change the entries of existing members
+    Add {
+        #[command(flatten)]
+        checks: Checks,
+        #[arg(id = "line", value_name = "ID=ENTRY", required = true, value_parser = Line::parse, help = LINE_HELP)]
+        lines: Vec<Line>,
+    },
+    /// Remove servers
+    Remove(Selection),
+    /// Replace one server with another in a single step
+    Replace {
+        #[command(flatten)]
+        checks: Checks,
+        #[arg(help = ID_HELP)]
+        id: u8,
+        #[arg(value_name = "ID=ENTRY", value_parser = Line::parse, help = LINE_HELP)]
+        line: Line,
+    },
+    /// Promote observers to voters
+    Promote(Selection),
+    /// Demote voters to observers
+    Demote(Selection),
+    /// Transfer the leadership to a voter, without client errors
+    Lead {
+        #[arg(help = ID_HELP)]
+        id: u8,
+    },
+    /// Gradually move idle clients from servers with too many connections to other servers
+    Balance,
+    /// Finalize an upgrade or a takeover: afterwards a downgrade is not possible, and sessions expire in a rollback to
+    /// ZooKeeper
+    #[command(alias = "finalise")]
+    Finalize,
+}
+
+#[derive(Args, Clone)]
+struct Checks {
+    /// Skip the checks that joining servers follow the leader and that a quorum will be running
+    #[arg(long)]
+    force: bool,
+}
+
+#[derive(Args, Clone)]
+struct Selection {
+    #[command(flatten)]
+    checks: Checks,
+    #[arg(id = "id", value_name = "ID", required = true, help = ID_HELP)]
+    ids: Vec<u8>,
+}
+
+/// `server_source` says whether `--server` was given: only then do the commands that undo a change repeat it.
+pub(super) fn run(arguments: &Arguments, server_source: Option<ValueSource>) -> ExitCode {
     let access: Access = match access(arguments) {
         Ok(access) => access,
         Err(error) => {
@@ -105,16 +138,22 @@ pub(super) fn run(arguments: &ArgMatches) -> ExitCode {
             return Status::Usage.into();
         }
     };
-    let done: Result<Report, String> = match arguments.subcommand() {
+    let change = |requested, Checks { force }| change_members(&access, requested, force);
+    let done: Result<Report, String> = match arguments.action.clone() {
         None => list(&access),
-        Some(("balance", _)) => balance::balance(&access),
-        Some(("finalize", _)) => finalize::finalize(&access),
-        Some(("lead", given)) => lead::lead(&access, *given.get_one("id").expect("it is required")),
-        Some((name, given)) => change_members(&access, requested(name, given), given.get_flag("force")),
+        Some(Action::Add { checks, lines }) => change(RequestedChange::Add(lines), checks),
+        Some(Action::Remove(Selection { checks, ids })) => change(RequestedChange::Remove(ids), checks),
+        Some(Action::Replace { checks, id, line }) => change(RequestedChange::Replace(id, line), checks),
+        Some(Action::Promote(Selection { checks, ids })) => change(RequestedChange::Vote(ids, true), checks),
+        Some(Action::Demote(Selection { checks, ids })) => change(RequestedChange::Vote(ids, false), checks),
+        Some(Action::Lead { id }) => lead::lead(&access, id),
+        Some(Action::Balance) => balance::balance(&access),
+        Some(Action::Finalize) => finalize::finalize(&access),
     };
+    let named = (server_source != Some(ValueSource::DefaultValue)).then_some(&arguments.server);
     match done {
-        Ok(report) if arguments.get_flag("json") => print(&report.json()),
-        Ok(report) => print(&report.text(arguments)),
+        Ok(report) if arguments.json => print(&report.json()),
+        Ok(report) => print(&report.text(named)),
         Err(error) => {
             eprintln!("error: {error}");
             Status::Failed.into()
@@ -122,27 +161,15 @@ pub(super) fn run(arguments: &ArgMatches) -> ExitCode {
     }
 }
 
-fn access(arguments: &ArgMatches) -> Result<Access, String> {
-    let settings = ClientSettings::of(arguments)?;
-    let auth = match arguments.get_one::<String>("auth").map(|auth| auth.split_once(':')) {
+fn access(arguments: &Arguments) -> Result<Access, String> {
+    let settings = ClientSettings::read(&PropertiesFile::default(), false)?;
+    let auth = match arguments.auth.as_ref().map(|auth| auth.split_once(':')) {
         None => None,
         Some(Some((scheme, credential))) => Some((scheme.to_owned(), credential.into())),
         Some(None) => return Err("--auth: expected digest:user:password".to_owned()),
     };
-    let servers: HostList = arguments.get_one::<HostList>("server").expect("it has a default").clone();
-    Ok(Access { servers, tls: settings.tls()?, login: settings.login()?, auth, timeout: seconds(arguments, "timeout") })
-}
-
-fn requested(name: &str, given: &ArgMatches) -> RequestedChange {
-    let ids = || given.get_many::<u8>("id").into_iter().flatten().copied().collect::<Vec<u8>>();
-    let lines = || given.get_many::<Line>("line").into_iter().flatten().cloned().collect::<Vec<Line>>();
-    match name {
-        "add" => RequestedChange::Add(lines()),
-        "remove" => RequestedChange::Remove(ids()),
-        "replace" => RequestedChange::Replace(ids()[0], lines().remove(0)),
-        "promote" => RequestedChange::Vote(ids(), true),
-        _ => RequestedChange::Vote(ids(), false),
-    }
+    let (tls, login) = (settings.tls(&arguments.tls)?, settings.login(&arguments.login)?);
+    Ok(Access { servers: arguments.server.clone(), tls, login, auth, timeout: arguments.timeout })
 }
 
 /// Output of the command.
@@ -157,10 +184,8 @@ struct Report {
 }
 
 impl Report {
-    fn text(&self, arguments: &ArgMatches) -> String {
-        let given = arguments.value_source("server") != Some(ValueSource::DefaultValue);
-        let named = || given.then(|| arguments.get_one::<HostList>("server").map(ToString::to_string)).flatten();
-        let servers: Option<String> = self.others.clone().or_else(named);
+    fn text(&self, named: Option<&HostList>) -> String {
+        let servers: Option<String> = self.others.clone().or_else(|| named.map(ToString::to_string));
         let mut text: String = self.survey.text();
         text.extend(self.connections.iter().map(|connections| format!("connections {connections}\n")));
         for words in &self.undo {

@@ -1,17 +1,17 @@
 //! `ringkeeper backup`.
 
 use super::download::{RemoteSource, save_snapshot};
-use super::{counted, remote, tell, unless_server};
+use super::remote::Remote;
+use super::{JSON_HELP, LOG_DIR_HELP, counted, locate, tell};
 use crate::cli::admin_client::{self, Address};
-use crate::cli::option;
 use anyhow::Context as _;
-use clap::{ArgMatches, Command};
+use clap::Args;
 use ringkeeper_config::units;
 use ringkeeper_core::ids::WallMs;
 use ringkeeper_offline::backup::{self, BackupDir, BackupResult, LocalSource, Source};
 use ringkeeper_txnlog::snapshot::snapshot_name;
 use serde_json::json;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 const EXAMPLES: &str = "\
@@ -38,42 +38,31 @@ file that cannot be extended and has no earlier states. Set RINGKEEPER_AUTH inst
 out of the process list.
 Exit status: 0 the backup is current, 1 failed, 2 invalid command line.";
 
-pub(super) fn command() -> Command {
-    Command::new("backup")
-        .about("Make an incremental backup of a server's state and transactions")
-        .arg(unless_server(super::dir(
-            "data-dir",
-            "DATA_DIR",
-            "zoo.cfg or dataDir of the server, which may be running",
-        )))
-        .arg(unless_server(super::dir("backup", "BACKUP_DIR", "Backup directory to create or add to")))
-        .arg(super::other_dir("log-dir", "dataLogDir of the server [default: its dataDir]").conflicts_with("server"))
-        .args(remote::arguments())
-        .arg(
-            super::other_dir(
-                "to",
-                "Write the current state to this file; if it is a directory, to a file in it with a snapshot name",
-            )
-            .value_name("FILE")
-            .requires("server"),
-        )
-        .arg(
-            super::other_dir("into", "With `--server`: backup directory to create or add to")
-                .value_name("BACKUP_DIR")
-                .requires("server")
-                .conflicts_with("to"),
-        )
-        .arg(
-            option(
-                "keep",
-                "AGE",
-                "Delete the files that only states older than this need, such as 7d [default: keep all]",
-            )
-            .value_parser(age)
-            .conflicts_with("to"),
-        )
-        .arg(super::json())
-        .after_help(EXAMPLES)
+/// Make an incremental backup of a server's state and transactions
+#[derive(Args)]
+#[command(after_help = EXAMPLES)]
+pub(in crate::cli) struct Arguments {
+    /// zoo.cfg or dataDir of the server, which may be running
+    #[arg(id = "data-dir", value_name = "DATA_DIR", required_unless_present = "server", conflicts_with = "server")]
+    data_dir: Option<PathBuf>,
+    /// Backup directory to create or add to
+    #[arg(value_name = "BACKUP_DIR", required_unless_present = "server", conflicts_with = "server")]
+    backup: Option<PathBuf>,
+    #[arg(long, value_name = "DIR", conflicts_with = "server", help = LOG_DIR_HELP)]
+    log_dir: Option<PathBuf>,
+    #[command(flatten)]
+    remote: Remote,
+    /// Write the current state to this file; if it is a directory, to a file in it with a snapshot name
+    #[arg(long, value_name = "FILE", requires = "server")]
+    to: Option<PathBuf>,
+    /// With `--server`: backup directory to create or add to
+    #[arg(long, value_name = "BACKUP_DIR", requires = "server", conflicts_with = "to")]
+    into: Option<PathBuf>,
+    /// Delete the files that only states older than this need, such as 7d [default: keep all]
+    #[arg(long, value_name = "AGE", value_parser = age, conflicts_with = "to")]
+    keep: Option<i64>,
+    #[arg(long, help = JSON_HELP)]
+    json: bool,
 }
 
 /// Parses a duration into milliseconds. It needs a unit: a misread number, or `m` for months, would delete backups.
@@ -84,20 +73,19 @@ fn age(text: &str) -> Result<i64, String> {
     millis.ok_or_else(|| "expected a number with one of the units d, h, min or s, such as 7d".to_owned())
 }
 
-pub(super) fn run(arguments: &ArgMatches) -> anyhow::Result<ExitCode> {
-    let json = arguments.get_flag("json");
+pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
     let now = jiff::Timestamp::now().as_millisecond();
-    let keep_from = arguments.get_one::<i64>("keep").map(|age| WallMs(now.saturating_sub(*age)));
-    let (to, taken, snapshot_field) =
-        match (remote::server(arguments).transpose()?, super::other_path(arguments, "into")) {
-            (Some(server), None) => return to_file(&server, arguments),
-            (Some(server), Some(to)) => (to, take(&mut RemoteSource(&server), to, keep_from)?, "snapshot_received"),
-            (None, _) => {
-                let (from, to) = (super::directories(arguments)?, super::path(arguments, "backup"));
-                let take = |progress: &mut dyn FnMut()| take(&mut LocalSource { from: &from, progress }, to, keep_from);
-                (to, counted("transactions:", take)?, "snapshot_copied")
-            }
-        };
+    let keep_from = arguments.keep.map(|age| WallMs(now.saturating_sub(age)));
+    let (to, taken, snapshot_field) = match (arguments.remote.address()?, &arguments.into) {
+        (Some(server), None) => return to_file(&server, arguments),
+        (Some(server), Some(to)) => (to, take(&mut RemoteSource(&server), to, keep_from)?, "snapshot_received"),
+        (None, _) => {
+            let (from, to) = arguments.data_dir.as_ref().zip(arguments.backup.as_ref()).expect("clap demands them");
+            let from = locate::ringkeeper(from, arguments.log_dir.as_deref())?;
+            let take = |progress: &mut dyn FnMut()| take(&mut LocalSource { from: &from, progress }, to, keep_from);
+            (to, counted("transactions:", take)?, "snapshot_copied")
+        }
+    };
     let facts = json!({
         "backup": to.display().to_string(),
         snapshot_field: taken.snapshot.map(|zxid| zxid.to_string()),
@@ -106,7 +94,7 @@ pub(super) fn run(arguments: &ArgMatches) -> anyhow::Result<ExitCode> {
         "reaches_zxid": taken.last.to_string(),
         "deleted_files": keep_from.map(|_| taken.deleted),
     });
-    tell([facts], json)
+    tell([facts], arguments.json)
 }
 
 pub(super) fn take(source: &mut dyn Source, to: &Path, keep_from: Option<WallMs>) -> anyhow::Result<BackupResult> {
@@ -114,8 +102,8 @@ pub(super) fn take(source: &mut dyn Source, to: &Path, keep_from: Option<WallMs>
 }
 
 /// Writes the present state to a file.
-fn to_file(server: &Address, arguments: &ArgMatches) -> anyhow::Result<ExitCode> {
-    let to = super::other_path(arguments, "to").context("no destination: pass --into BACKUP_DIR or --to FILE")?;
+fn to_file(server: &Address, arguments: &Arguments) -> anyhow::Result<ExitCode> {
+    let to = arguments.to.as_deref().context("no destination: pass --into BACKUP_DIR or --to FILE")?;
     anyhow::ensure!(
         !BackupDir::is_one(to),
         "{} is an incremental backup directory: use --into instead of --to, or pass a file name",
@@ -126,7 +114,7 @@ fn to_file(server: &Address, arguments: &ArgMatches) -> anyhow::Result<ExitCode>
     let to = if to.is_dir() { to.join(snapshot_name(zxid)) } else { to.to_owned() };
     let bytes = save_snapshot(&to, |file| super::download::receive(&mut response, file))?;
     let facts = json!({"backup": to.display().to_string(), "zxid": zxid.to_string(), "bytes": bytes});
-    tell([facts], arguments.get_flag("json"))
+    tell([facts], arguments.json)
 }
 
 #[cfg(test)]

@@ -1,13 +1,13 @@
 //! `ringkeeper export`: converts a Ringkeeper data directory to one that ZooKeeper starts from.
 
-use super::{Progress, kinds, locate, tell, tree_facts};
-use crate::cli::switch;
+use super::{JSON_HELP, LOG_DIR_HELP, Progress, TARGET_HELP, kinds, locate, tell, tree_facts};
 use anyhow::Context as _;
-use clap::{ArgMatches, Command};
+use clap::Args;
 use ringkeeper_core::ids::Zxid;
 use ringkeeper_offline::source::{self, must_be_empty};
 use ringkeeper_offline::zookeeper;
 use serde_json::json;
+use std::path::PathBuf;
 use std::process::ExitCode;
 
 const EXAMPLES: &str = "\
@@ -28,25 +28,32 @@ extendedTypesEnabled=true, ZooKeeper treats TTL znodes as ephemeral znodes of ex
 docs/migration.md for the full procedure.
 Exit status: 0 exported, 1 failed, 2 invalid command line.";
 
-pub(super) fn command() -> Command {
-    let no_digest = switch("no-digest", "Omit ZooKeeper's digest, for servers that do not expect it");
-    Command::new("export")
-        .about("Convert a Ringkeeper data directory to a ZooKeeper data directory")
-        .arg(super::dir("data-dir", "DATA_DIR", "zoo.cfg or dataDir of the server, which must be stopped"))
-        .arg(super::dir("zookeeper-data-dir", "ZOOKEEPER_DIR", super::TARGET_HELP))
-        .arg(super::other_dir("log-dir", "dataLogDir of the server [default: its dataDir]"))
-        .args([no_digest, super::json()])
-        .after_help(EXAMPLES)
+/// Convert a Ringkeeper data directory to a ZooKeeper data directory
+#[derive(Args)]
+#[command(after_help = EXAMPLES)]
+pub(in crate::cli) struct Arguments {
+    /// zoo.cfg or dataDir of the server, which must be stopped
+    #[arg(id = "data-dir", value_name = "DATA_DIR")]
+    data_dir: PathBuf,
+    #[arg(id = "zookeeper-data-dir", value_name = "ZOOKEEPER_DIR", help = TARGET_HELP)]
+    zookeeper_dir: PathBuf,
+    #[arg(long, value_name = "DIR", help = LOG_DIR_HELP)]
+    log_dir: Option<PathBuf>,
+    /// Omit ZooKeeper's digest, for servers that do not expect it
+    #[arg(long)]
+    no_digest: bool,
+    #[arg(long, help = JSON_HELP)]
+    json: bool,
 }
 
-pub(super) fn run(arguments: &ArgMatches) -> anyhow::Result<ExitCode> {
-    let (from, target) = (super::directories(arguments)?, super::path(arguments, "zookeeper-data-dir"));
-    let target_dirs = locate::zookeeper(target, None)?;
+pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
+    let from = locate::ringkeeper(&arguments.data_dir, arguments.log_dir.as_deref())?;
+    let target_dirs = locate::zookeeper(&arguments.zookeeper_dir, None)?;
     from.must_exist()?;
     // ZooKeeper would replay its old log onto the export.
     target_dirs.each().try_for_each(must_be_empty)?;
     // `digest.enabled=false` may also be a flag of the JVM, and ZooKeeper never needs the digest.
-    let (to, with_digest) = (&target_dirs.data, !arguments.get_flag("no-digest") && !target.is_file());
+    let (to, with_digest) = (&target_dirs.data, !arguments.no_digest && !arguments.zookeeper_dir.is_file());
     let mut progress = Progress::new("reading");
     progress.say("reading");
     // Lock the directories instead of only reading them: a running server holds the lock, and its exported state would soon be
@@ -95,6 +102,6 @@ pub(super) fn run(arguments: &ArgMatches) -> anyhow::Result<ExitCode> {
     let facts = json!({"exported": from.data.display().to_string(), "into": to.display().to_string()});
     tell(
         [facts, tree_facts(&stored.tree), json!({"sessions_that_expire": lost, "bytes_written": bytes})],
-        arguments.get_flag("json"),
+        arguments.json,
     )
 }

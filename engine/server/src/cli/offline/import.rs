@@ -1,10 +1,9 @@
 //! `ringkeeper import`: converts a ZooKeeper data directory to one of Ringkeeper's.
 
 use super::lockout::Lockout;
-use super::{Progress, kinds, locate, tell, tree_facts};
-use crate::cli::option;
+use super::{JSON_HELP, Progress, TARGET_HELP, TARGET_LOG_HELP, kinds, locate, tell, tree_facts};
 use anyhow::Context as _;
-use clap::{ArgMatches, Command};
+use clap::Args;
 use ringkeeper_core::ids::Zxid;
 use ringkeeper_core::jute::clickhouse::SERVED;
 use ringkeeper_core::tree::Tree;
@@ -14,6 +13,7 @@ use ringkeeper_zookeeper_files as files;
 use ringkeeper_zookeeper_files::{DigestCheck, Report, nodes};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::process::ExitCode;
 
 const EXAMPLES: &str = "\
@@ -36,26 +36,34 @@ is skipped, as in ZooKeeper; any other corrupt or missing data is an error. ZooK
 See docs/migration.md for the full procedure.
 Exit status: 0 imported, 1 failed, 2 invalid command line.";
 
-pub(super) fn command() -> Command {
-    let through = option("through", "ZXID", "Ignore the transactions after this one").value_parser(super::zxid);
-    Command::new("import")
-        .about("Convert a ZooKeeper data directory to a Ringkeeper data directory")
-        .arg(super::dir("zookeeper-data-dir", "ZOOKEEPER_DIR", "zoo.cfg or dataDir of the ZooKeeper server"))
-        .arg(super::dir("data-dir", "DATA_DIR", super::TARGET_HELP))
-        .arg(super::other_dir("zookeeper-log-dir", "dataLogDir of the ZooKeeper server [default: its dataDir]"))
-        .arg(super::other_dir("log-dir", "Target directory for the transaction log [default: the data directory]"))
-        .args([through, super::json()])
-        .after_help(EXAMPLES)
+/// Convert a ZooKeeper data directory to a Ringkeeper data directory
+#[derive(Args)]
+#[command(after_help = EXAMPLES)]
+pub(in crate::cli) struct Arguments {
+    /// zoo.cfg or dataDir of the ZooKeeper server
+    #[arg(id = "zookeeper-data-dir", value_name = "ZOOKEEPER_DIR")]
+    zookeeper_dir: PathBuf,
+    #[arg(id = "data-dir", value_name = "DATA_DIR", help = TARGET_HELP)]
+    data_dir: PathBuf,
+    /// dataLogDir of the ZooKeeper server [default: its dataDir]
+    #[arg(long, value_name = "DIR")]
+    zookeeper_log_dir: Option<PathBuf>,
+    #[arg(long, value_name = "DIR", help = TARGET_LOG_HELP)]
+    log_dir: Option<PathBuf>,
+    /// Ignore the transactions after this one
+    #[arg(long, value_name = "ZXID", value_parser = super::zxid)]
+    through: Option<u64>,
+    #[arg(long, help = JSON_HELP)]
+    json: bool,
 }
 
-pub(super) fn run(arguments: &ArgMatches) -> anyhow::Result<ExitCode> {
-    let from = super::path(arguments, "zookeeper-data-dir");
-    let from = locate::zookeeper(from, super::other_path(arguments, "zookeeper-log-dir"))?;
+pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
+    let from = locate::zookeeper(&arguments.zookeeper_dir, arguments.zookeeper_log_dir.as_deref())?;
     let mut from = ZooKeeperDirs::find(&from.data, from.separate_log())?;
-    let to = super::directories(arguments)?;
+    let to = locate::ringkeeper(&arguments.data_dir, arguments.log_dir.as_deref())?;
     to.must_be_empty()?;
     let described = from.describe();
-    let through = arguments.get_one::<u64>("through").map(|zxid| *zxid as i64);
+    let through = arguments.through.map(|zxid| zxid as i64);
 
     let mut progress = Progress::new("reading znodes and transactions:");
     let loaded = files::load(&from, through, &mut || progress.step()).with_context(|| from.describe())?;
@@ -95,7 +103,7 @@ pub(super) fn run(arguments: &ArgMatches) -> anyhow::Result<ExitCode> {
         "agrees_with_zookeepers_digest": agrees,
         "ephemeral_nodes_without_a_session": dropped.orphans,
     });
-    tell([facts, tree_facts(&tree), checks, lockout.facts()], arguments.get_flag("json"))
+    tell([facts, tree_facts(&tree), checks, lockout.facts()], arguments.json)
 }
 
 /// Returns a warning about nodes in whose place the server shows its own.

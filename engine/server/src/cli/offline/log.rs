@@ -1,10 +1,9 @@
 //! `ringkeeper log`: prints or checks a transaction log.
 
 use super::locate;
-use super::{Progress, tell};
-use crate::cli::option;
+use super::{JSON_HELP, Progress, tell};
 use anyhow::Context as _;
-use clap::{Arg, ArgMatches, Command, value_parser};
+use clap::{Args, Subcommand};
 use jiff::Timestamp;
 use jiff::civil::DateTime;
 use jiff::tz::TimeZone;
@@ -36,46 +35,51 @@ server may be running, in which case its latest writes may be missing. A transac
 committed is marked `committed=false`.
 Exit status: 0 success, 1 failed or corrupt, 2 invalid command line.";
 
-pub(super) fn command() -> Command {
-    let zxid = |name, help| option(name, "ZXID", help).value_parser(super::zxid);
-    let common = |name: &'static str, about: &'static str| {
-        let source = Arg::new("source").value_name("DIR").required(true).value_parser(value_parser!(PathBuf));
-        let data = super::other_dir("data-dir", "dataDir of the server [default: DIR]");
-        Command::new(name).about(about).args([
-            source.help("Directory of the transaction log, or the server's zoo.cfg"),
-            data,
-            super::json(),
-        ])
-    };
-    let dump = common("dump", "Print all transactions, one per line")
-        .args([zxid("from", "First transaction to print"), zxid("through", "Last transaction to print")]);
-    let check = common("check", "Verify every transaction");
-    Command::new("log")
-        .about("Inspect a transaction log: dump, check")
-        .subcommands([dump, check])
-        .subcommand_required(true)
-        .arg_required_else_help(true)
-        .after_help(EXAMPLES)
+/// Inspect a transaction log: dump, check
+#[derive(Subcommand)]
+#[command(after_help = EXAMPLES)]
+pub(in crate::cli) enum Action {
+    /// Print all transactions, one per line
+    Dump {
+        #[command(flatten)]
+        input: Input,
+        /// First transaction to print
+        #[arg(long, value_name = "ZXID", value_parser = super::zxid)]
+        from: Option<u64>,
+        /// Last transaction to print
+        #[arg(long, value_name = "ZXID", value_parser = super::zxid)]
+        through: Option<u64>,
+    },
+    /// Verify every transaction
+    Check(Input),
 }
 
-pub(super) fn run(arguments: &ArgMatches) -> anyhow::Result<ExitCode> {
-    match arguments.subcommand() {
-        Some(("dump", arguments)) => dump(arguments),
-        Some(("check", arguments)) => check(arguments),
-        _ => unreachable!("clap demands one of the subcommands"),
+#[derive(Args)]
+pub(in crate::cli) struct Input {
+    /// Directory of the transaction log, or the server's zoo.cfg
+    #[arg(value_name = "DIR")]
+    source: PathBuf,
+    /// dataDir of the server [default: DIR]
+    #[arg(long, value_name = "DIR")]
+    data_dir: Option<PathBuf>,
+    #[arg(long, help = JSON_HELP)]
+    json: bool,
+}
+
+pub(super) fn run(action: &Action) -> anyhow::Result<ExitCode> {
+    match action {
+        Action::Dump { input, from, through } => dump(input, from.unwrap_or(0), through.unwrap_or(u64::MAX)),
+        Action::Check(input) => check(input),
     }
 }
 
-fn dump(arguments: &ArgMatches) -> anyhow::Result<ExitCode> {
-    let given = |name: &str, default| arguments.get_one::<u64>(name).copied().unwrap_or(default);
-    let (from, through) = (given("from", 0), given("through", u64::MAX));
-    let json = arguments.get_flag("json");
+fn dump(input: &Input, from: u64, through: u64) -> anyhow::Result<ExitCode> {
     let mut out = BufWriter::new(io::stdout().lock());
-    let read = read(arguments, |zxid, describe| {
+    let read = read(input, |zxid, describe| {
         if zxid < from || zxid > through {
             return Ok(());
         }
-        describe::write(&mut out, describe(), json)
+        describe::write(&mut out, describe(), input.json)
     });
     // Transactions that were read before an error are printed, too.
     out.flush()?;
@@ -85,9 +89,9 @@ fn dump(arguments: &ArgMatches) -> anyhow::Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-fn check(arguments: &ArgMatches) -> anyhow::Result<ExitCode> {
+fn check(input: &Input) -> anyhow::Result<ExitCode> {
     let mut progress = Progress::new("checking transactions:");
-    let found = read(arguments, |_, _| {
+    let found = read(input, |_, _| {
         progress.step();
         Ok(())
     });
@@ -103,7 +107,7 @@ fn check(arguments: &ArgMatches) -> anyhow::Result<ExitCode> {
         "committed_through": found.committed.map(|zxid| zxid.to_string()),
         "torn_end": found.torn,
     });
-    tell([facts], arguments.get_flag("json"))
+    tell([facts], input.json)
 }
 
 #[derive(Default)]
@@ -131,11 +135,8 @@ impl Found {
 }
 
 /// Calls `each` with the zxid of every transaction and a function that describes it.
-fn read(
-    arguments: &ArgMatches,
-    mut each: impl FnMut(u64, &dyn Fn() -> Object) -> io::Result<()>,
-) -> anyhow::Result<Found> {
-    let (path, data) = (super::path(arguments, "source"), super::other_path(arguments, "data-dir"));
+fn read(input: &Input, mut each: impl FnMut(u64, &dyn Fn() -> Object) -> io::Result<()>) -> anyhow::Result<Found> {
+    let (path, data) = (input.source.as_path(), input.data_dir.as_deref());
     let configured = locate::is_configuration(path).then(|| locate::ringkeeper(path, None)).transpose()?;
     let (path, data) = configured.as_ref().map_or((path, data), |dirs| (&dirs.log, data.or(Some(&dirs.data))));
     let name = path.file_name().map(|name| name.to_string_lossy().into_owned()).unwrap_or_default();

@@ -12,53 +12,58 @@ mod remote;
 mod restore;
 mod snapshot;
 
-use clap::{Arg, ArgMatches, Command, value_parser};
+use clap::Subcommand;
 pub(super) use lockout::Lockout;
 use ringkeeper_config::exit::Status;
 use ringkeeper_core::tree::Tree;
-use ringkeeper_offline::{Directories, describe};
+use ringkeeper_offline::describe;
 use ringkeeper_txnlog::error::OpenError;
 use ringkeeper_zookeeper_files as files;
 use ringkeeper_zookeeper_files::{FileError, nodes};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::io::{self, IsTerminal as _, Write as _, stderr};
-use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-/// A command: its name, its definition, and the function that runs it.
-type Offline = (&'static str, fn() -> Command, fn(&ArgMatches) -> anyhow::Result<ExitCode>);
-
 const TARGET_HELP: &str = "Target directory, or a zoo.cfg that names it; must be empty or not exist";
+const TARGET_LOG_HELP: &str = "Target directory for the transaction log [default: the data directory]";
+const LOG_DIR_HELP: &str = "dataLogDir of the server [default: its dataDir]";
+const JSON_HELP: &str = "Print JSON instead of text, one object per line";
 
-const ALL: [Offline; 6] = [
-    ("import", import::command, import::run),
-    ("export", export::command, export::run),
-    ("backup", backup::command, backup::run),
-    ("restore", restore::command, restore::run),
-    ("snapshot", snapshot::command, snapshot::run),
-    ("log", log::command, log::run),
-];
-
-pub(super) fn commands() -> impl Iterator<Item = Command> {
-    ALL.iter().map(|(_, command, _)| command())
+#[derive(Subcommand)]
+pub(super) enum Tool {
+    Import(import::Arguments),
+    Export(export::Arguments),
+    Backup(backup::Arguments),
+    Restore(restore::Arguments),
+    #[command(subcommand)]
+    Snapshot(snapshot::Action),
+    #[command(subcommand)]
+    Log(log::Action),
 }
 
-pub(super) fn run(name: &str, arguments: &ArgMatches) -> ExitCode {
-    let (_, _, run) = ALL.iter().find(|(known, ..)| *known == name).expect("clap demands one of the subcommands");
-    match run(arguments) {
+pub(super) fn run(tool: &Tool) -> ExitCode {
+    let done = match tool {
+        Tool::Import(arguments) => import::run(arguments),
+        Tool::Export(arguments) => export::run(arguments),
+        Tool::Backup(arguments) => backup::run(arguments),
+        Tool::Restore(arguments) => restore::run(arguments),
+        Tool::Snapshot(action) => snapshot::run(action),
+        Tool::Log(action) => log::run(action),
+    };
+    match done {
         Ok(code) => code,
         // The reader of a listing has closed the pipe. In the other commands, that is a connection or a target that failed.
-        Err(error) if ["log", "snapshot"].contains(&name) && is_broken_pipe(&error) => ExitCode::SUCCESS,
+        Err(error) if matches!(tool, Tool::Log(_) | Tool::Snapshot(_)) && is_broken_pipe(&error) => ExitCode::SUCCESS,
         Err(error) => {
             eprintln!("error: {error:#}");
-            if name != "log" && matches!(error.downcast_ref(), Some(OpenError::Incomplete(_))) {
+            if !matches!(tool, Tool::Log(_)) && matches!(error.downcast_ref(), Some(OpenError::Incomplete(_))) {
                 eprintln!(
                     "hint: if the server has a dataLogDir, pass its zoo.cfg instead of the directory, or also pass --log-dir"
                 );
             }
-            if name == "import" && matches!(error.downcast_ref(), Some(FileError::Damaged { .. })) {
+            if matches!(tool, Tool::Import(_)) && matches!(error.downcast_ref(), Some(FileError::Damaged { .. })) {
                 eprintln!(
                     "hint: import from another server of the ensemble; if there is none, use --through ZXID to stop \
                      before the corruption"
@@ -71,37 +76,6 @@ pub(super) fn run(name: &str, arguments: &ArgMatches) -> ExitCode {
 
 fn is_broken_pipe(error: &anyhow::Error) -> bool {
     error.downcast_ref::<io::Error>().is_some_and(|error| error.kind() == io::ErrorKind::BrokenPipe)
-}
-
-fn json() -> Arg {
-    crate::cli::switch("json", "Print JSON instead of text, one object per line")
-}
-
-fn dir(name: &'static str, placeholder: &'static str, help: &'static str) -> Arg {
-    Arg::new(name).value_name(placeholder).required(true).value_parser(value_parser!(PathBuf)).help(help)
-}
-
-fn other_dir(name: &'static str, help: &'static str) -> Arg {
-    crate::cli::option(name, "DIR", help).value_parser(value_parser!(PathBuf))
-}
-
-/// Returns a required argument that is a path.
-fn path<'a>(arguments: &'a ArgMatches, name: &str) -> &'a Path {
-    arguments.get_one::<PathBuf>(name).expect("clap demands it")
-}
-
-fn other_path<'a>(arguments: &'a ArgMatches, name: &str) -> Option<&'a Path> {
-    arguments.get_one::<PathBuf>(name).map(PathBuf::as_path)
-}
-
-/// Returns the directories of a Ringkeeper server, as `data-dir` and `log-dir` name them.
-fn directories(arguments: &ArgMatches) -> anyhow::Result<Directories> {
-    locate::ringkeeper(path(arguments, "data-dir"), other_path(arguments, "log-dir"))
-}
-
-/// Makes the argument required, unless a server is given.
-fn unless_server(argument: Arg) -> Arg {
-    argument.required(false).required_unless_present("server").conflicts_with("server")
 }
 
 /// Parses a zxid: `0x100000005`, or a decimal number.

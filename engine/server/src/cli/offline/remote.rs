@@ -2,11 +2,12 @@
 
 use super::download::{MIB, RemoteSource, TOO_SOON, receive, save_snapshot};
 use super::plan::{Difference, Plan, agree};
+use super::restore::{Arguments, warn_of};
 use super::{Progress, counted, tell};
 use crate::cli::admin_client::{self, Address};
-use crate::cli::option;
+use crate::cli::client_settings::TlsFiles;
 use anyhow::Context as _;
-use clap::{Arg, ArgMatches};
+use clap::Args;
 use ringkeeper_core::ids::{WallMs, Zxid};
 use ringkeeper_host::scratch::Scratch;
 use ringkeeper_offline::Directories;
@@ -19,25 +20,30 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-/// Defines the arguments that `backup` and `restore` have for a server.
-pub(super) fn arguments() -> [Arg; 4] {
-    let server = "URL of a running server's admin server: http[s]://host:port[/commands]";
-    let auth = "Credentials for `--server`: digest:user:password, ip, or x509 (with `--tls-cert`)";
-    let auth = option("auth", "SCHEME:CREDENTIAL", auth).env("RINGKEEPER_AUTH").hide_env_values(true);
-    let [authorities, certificate] = crate::cli::tls_arguments();
-    [option("server", "URL", server), auth, authorities.requires("server"), certificate]
+/// The arguments that `backup` and `restore` have for a server.
+#[derive(Args)]
+#[command(mut_args = |argument| if argument.get_id() == "tls_ca" { argument.requires("server") } else { argument })]
+pub(super) struct Remote {
+    #[arg(long, value_name = "URL", help = "URL of a running server's admin server: http[s]://host:port[/commands]")]
+    server: Option<String>,
+    /// Credentials for `--server`: digest:user:password, ip, or x509 (with `--tls-cert`)
+    #[arg(long, value_name = "SCHEME:CREDENTIAL", env = "RINGKEEPER_AUTH", hide_env_values = true)]
+    auth: Option<String>,
+    #[command(flatten)]
+    tls: TlsFiles,
 }
 
-/// Returns the address of the server, if one is given.
-pub(super) fn server(arguments: &ArgMatches) -> Option<anyhow::Result<Address>> {
-    let url = arguments.get_one::<String>("server")?;
-    let auth = arguments.get_one::<String>("auth").map(String::as_str);
-    Some(Address::parse(url, auth, crate::cli::tls_given(arguments).as_ref()))
+impl Remote {
+    /// Returns the address of the server, if one is given.
+    pub(super) fn address(&self) -> anyhow::Result<Option<Address>> {
+        let parse = |url| Address::parse(url, self.auth.as_deref(), self.tls.given().as_ref());
+        self.server.as_deref().map(parse).transpose()
+    }
 }
 
 /// Replaces the state of an ensemble.
-pub(super) fn restore(server: &Address, arguments: &ArgMatches, target: Target) -> anyhow::Result<ExitCode> {
-    let from = super::other_path(arguments, "from").context("no source: pass --from SNAPSHOT or --from BACKUP_DIR")?;
+pub(super) fn restore(server: &Address, arguments: &Arguments, target: Target) -> anyhow::Result<ExitCode> {
+    let from = arguments.from.as_deref().context("no source: pass --from SNAPSHOT or --from BACKUP_DIR")?;
     let scratch;
     let (snapshot, wall) = if from.is_dir() {
         scratch = Scratch::new(&std::env::temp_dir(), "ringkeeper-restore")?;
@@ -74,14 +80,14 @@ pub(super) fn restore(server: &Address, arguments: &ArgMatches, target: Target) 
             *value = Zxid(zxid).to_string().into();
         }
     }
-    tell([json!({"restored": from.display().to_string()}), json!(told)], arguments.get_flag("json"))
+    tell([json!({"restored": from.display().to_string()}), json!(told)], arguments.json)
 }
 
 /// Writes a state of a backup as a snapshot into `dir`. Returns its path, and the time of its last transaction.
 fn rebuilt(from: &Path, target: Target, dir: &Path) -> anyhow::Result<(PathBuf, Option<WallMs>)> {
     let from = BackupDir::open(from)?;
     let mut restored = counted("reading:", |step| backup::rebuild(&from, target, step))?;
-    super::restore::warn_of(&restored);
+    warn_of(&restored);
     let epoch = restored.tree.last_zxid().epoch();
     bootstrap(&Directories::new(dir, None), &mut restored.tree, epoch)?;
     let mut entries = fs::read_dir(dir)?.filter_map(Result::ok);
@@ -114,11 +120,11 @@ fn plan(
     server: &Address,
     (snapshot, wall): (&Path, Option<WallMs>),
     from: &Path,
-    arguments: &ArgMatches,
+    arguments: &Arguments,
 ) -> anyhow::Result<()> {
     let restored = read_snapshot(snapshot, &mut || ())?;
     let mut plan = Plan { zxid: restored.last_zxid(), wall, newest: None, undone: None };
-    if arguments.get_flag("no-safety-copy") {
+    if arguments.no_safety_copy {
         eprintln!("warning: the current state is not saved, so the changes cannot be listed");
     } else {
         let kept = keep_present(server, from).context(
@@ -133,7 +139,7 @@ fn plan(
             kept.display()
         );
     }
-    agree(&plan, arguments.get_flag("yes"))
+    agree(&plan, arguments.yes)
 }
 
 /// Saves the present state to a file beside the source of the restore.

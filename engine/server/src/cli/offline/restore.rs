@@ -2,17 +2,17 @@
 
 use super::log::{self, When};
 use super::plan::{Difference, Plan, agree};
-use super::{Progress, counted, locate, remote, tell, tree_facts, unless_server};
-use crate::cli::{option, switch};
+use super::remote::{self, Remote};
+use super::{JSON_HELP, Progress, TARGET_HELP, TARGET_LOG_HELP, counted, locate, tell, tree_facts};
 use anyhow::Context as _;
-use clap::{ArgMatches, Command};
+use clap::Args;
 use ringkeeper_core::ids::Zxid;
 use ringkeeper_offline::Directories;
 use ringkeeper_offline::backup::{self, BackupDir, Restored, Target, Verified};
 use ringkeeper_offline::describe::moment;
 use ringkeeper_offline::source::{self, Stored, epoch_after_restore, read_snapshot};
 use serde_json::json;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 const EXAMPLES: &str = "\
@@ -79,57 +79,64 @@ fn warn_of_damage(damaged: &[String]) {
     }
 }
 
-pub(super) fn command() -> Command {
-    let list = switch("list", "Only list the states that can be restored");
-    let verify = switch("verify", "Only check every checksum, replay all transactions, and compare the digests")
-        .conflicts_with_all(["data-dir", "server", "list", "to-zxid", "to-time"]);
-    let yes = switch("yes", "Do not ask for confirmation (the prompt appears only at a terminal)");
-    let zxid = option("to-zxid", "ZXID", "Restore the state after this transaction [default: the newest]")
-        .value_parser(super::zxid)
-        .conflicts_with("to-time");
-    let help = "Restore the state at this time: 2026-11-26T12:00:00Z, or 2026-11-26T12:00:00+01:00 with a UTC offset \
-        [default zone: local time]";
-    let time = option("to-time", "TIME", help).value_parser(log::parse);
-    Command::new("restore")
-        .about("Restore a backup to a point in time, into a new data directory or a running ensemble")
-        .arg(unless_server(super::dir(
-            "backup",
-            "BACKUP_DIR|SNAPSHOT|DATA_DIR",
-            "Backup directory, snapshot file, or zoo.cfg or dataDir of a server that does not start",
-        )))
-        .arg(
-            super::dir("data-dir", "DATA_DIR", super::TARGET_HELP)
-                .required(false)
-                .conflicts_with("server")
-                .required_unless_present_any(["list", "verify", "server"]),
-        )
-        .arg(
-            super::other_dir("log-dir", "Target directory for the transaction log [default: the data directory]")
-                .conflicts_with("server"),
-        )
-        .arg(
-            super::other_dir("from-log-dir", "dataLogDir of the server that does not start [default: its dataDir]")
-                .conflicts_with("server"),
-        )
-        .args(remote::arguments())
-        .arg(
-            super::other_dir("from", "Snapshot or backup directory to restore into the running ensemble")
-                .value_name("SNAPSHOT|BACKUP_DIR")
-                .requires("server"),
-        )
-        .arg(switch("no-safety-copy", "With `--server`: do not save the current state first").requires("server"))
-        .args([zxid, time, list, verify, yes, super::json()])
-        .after_help(EXAMPLES)
+/// Restore a backup to a point in time, into a new data directory or a running ensemble
+#[derive(Args)]
+#[command(after_help = EXAMPLES)]
+pub(in crate::cli) struct Arguments {
+    /// Backup directory, snapshot file, or zoo.cfg or dataDir of a server that does not start
+    #[arg(value_name = "BACKUP_DIR|SNAPSHOT|DATA_DIR", required_unless_present = "server", conflicts_with = "server")]
+    backup: Option<PathBuf>,
+    #[arg(id = "data-dir", value_name = "DATA_DIR", conflicts_with = "server", help = TARGET_HELP)]
+    #[arg(required_unless_present_any = ["list", "verify", "server"])]
+    data_dir: Option<PathBuf>,
+    #[arg(long, value_name = "DIR", conflicts_with = "server", help = TARGET_LOG_HELP)]
+    log_dir: Option<PathBuf>,
+    /// dataLogDir of the server that does not start [default: its dataDir]
+    #[arg(long, value_name = "DIR", conflicts_with = "server")]
+    from_log_dir: Option<PathBuf>,
+    #[command(flatten)]
+    remote: Remote,
+    /// Snapshot or backup directory to restore into the running ensemble
+    #[arg(long, value_name = "SNAPSHOT|BACKUP_DIR", requires = "server")]
+    pub(super) from: Option<PathBuf>,
+    /// With `--server`: do not save the current state first
+    #[arg(long, requires = "server")]
+    pub(super) no_safety_copy: bool,
+    /// Restore the state after this transaction [default: the newest]
+    #[arg(long, value_name = "ZXID", value_parser = super::zxid, conflicts_with = "to_time")]
+    to_zxid: Option<u64>,
+    /// Restore the state at this time: 2026-11-26T12:00:00Z, or 2026-11-26T12:00:00+01:00 with a UTC offset [default
+    /// zone: local time]
+    #[arg(long, value_name = "TIME", value_parser = log::parse)]
+    to_time: Option<When>,
+    /// Only list the states that can be restored
+    #[arg(long)]
+    list: bool,
+    /// Only check every checksum, replay all transactions, and compare the digests
+    #[arg(long, conflicts_with_all = ["data-dir", "server", "list", "to_zxid", "to_time"])]
+    verify: bool,
+    /// Do not ask for confirmation (the prompt appears only at a terminal)
+    #[arg(long)]
+    pub(super) yes: bool,
+    #[arg(long, help = JSON_HELP)]
+    pub(super) json: bool,
 }
 
-pub(super) fn run(arguments: &ArgMatches) -> anyhow::Result<ExitCode> {
-    if let Some(server) = remote::server(arguments) {
-        return remote::restore(&server?, arguments, target(arguments));
+/// Returns the directories to restore into, which must be empty.
+fn destination(arguments: &Arguments) -> anyhow::Result<Directories> {
+    let to = locate::ringkeeper(arguments.data_dir.as_ref().expect("clap demands it"), arguments.log_dir.as_deref())?;
+    to.must_be_empty()?;
+    Ok(to)
+}
+
+pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
+    if let Some(server) = arguments.remote.address()? {
+        return remote::restore(&server, arguments, target(arguments));
     }
-    let (from, target) = (super::path(arguments, "backup"), target(arguments));
-    let (is_choosing, json) = (arguments.get_flag("list") || target != Target::Newest, arguments.get_flag("json"));
-    let is_salvage = !is_choosing && !arguments.get_flag("verify") && !BackupDir::is_one(from);
-    let from_log = super::other_path(arguments, "from-log-dir");
+    let (from, target) = (arguments.backup.as_deref().expect("clap demands it"), target(arguments));
+    let (is_choosing, json) = (arguments.list || target != Target::Newest, arguments.json);
+    let is_salvage = !is_choosing && !arguments.verify && !BackupDir::is_one(from);
+    let from_log = arguments.from_log_dir.as_deref();
     if is_salvage && locate::is_configuration(from) {
         return save_damaged(&locate::ringkeeper(from, from_log)?, arguments);
     }
@@ -146,18 +153,17 @@ pub(super) fn run(arguments: &ArgMatches) -> anyhow::Result<ExitCode> {
         return save_damaged(&Directories::new(from, from_log), arguments);
     }
     let from = BackupDir::open(from)?;
-    if arguments.get_flag("list") {
+    if arguments.list {
         return list(&from, json);
     }
-    if arguments.get_flag("verify") {
+    if arguments.verify {
         return verify(&from, json);
     }
-    let to = super::directories(arguments)?;
-    to.must_be_empty()?;
+    let to = destination(arguments)?;
     let mut restored = counted("reading:", |step| backup::rebuild(&from, target, step))?;
     warn_of(&restored);
     if target != Target::Newest {
-        agree(&planned(&from, &restored), arguments.get_flag("yes"))?;
+        agree(&planned(&from, &restored), arguments.yes)?;
     }
     source::bootstrap(&to, &mut restored.tree, epoch_after_restore(restored.reached.epoch()))?;
     let facts = json!({
@@ -170,9 +176,8 @@ pub(super) fn run(arguments: &ArgMatches) -> anyhow::Result<ExitCode> {
 }
 
 /// Takes the last good state out of the directories of a server that does not start.
-fn save_damaged(from: &Directories, arguments: &ArgMatches) -> anyhow::Result<ExitCode> {
-    let to = super::directories(arguments)?;
-    to.must_be_empty()?;
+fn save_damaged(from: &Directories, arguments: &Arguments) -> anyhow::Result<ExitCode> {
+    let to = destination(arguments)?;
     let data = from.data.display().to_string();
     anyhow::ensure!(!from.in_use(), "a server is running on {data}: back it up with `ringkeeper backup` instead");
     Directories::new(&from.data, None)
@@ -199,30 +204,26 @@ fn save_damaged(from: &Directories, arguments: &ArgMatches) -> anyhow::Result<Ex
     }
     let facts =
         json!({"restored": data, "into": to.data.display().to_string(), "lost": loss.map(|loss| loss.to_string())});
-    tell([facts, tree_facts(&tree)], arguments.get_flag("json"))
+    tell([facts, tree_facts(&tree)], arguments.json)
 }
 
 /// Restores or verifies a single snapshot, as `backup --to` writes it.
-fn restore_snapshot(from: &Path, arguments: &ArgMatches) -> anyhow::Result<ExitCode> {
+fn restore_snapshot(from: &Path, arguments: &Arguments) -> anyhow::Result<ExitCode> {
     let read = || counted("reading:", |step| read_snapshot(from, step));
-    if arguments.get_flag("verify") {
-        return tell(
-            [json!({"verified": from.display().to_string()}), tree_facts(&read()?)],
-            arguments.get_flag("json"),
-        );
+    if arguments.verify {
+        return tell([json!({"verified": from.display().to_string()}), tree_facts(&read()?)], arguments.json);
     }
-    let to = super::directories(arguments)?;
-    to.must_be_empty()?;
+    let to = destination(arguments)?;
     let mut tree = read()?;
     let epoch = epoch_after_restore(tree.last_zxid().epoch());
     source::bootstrap(&to, &mut tree, epoch)?;
     let facts = json!({"restored": from.display().to_string(), "into": to.data.display().to_string()});
-    tell([facts, tree_facts(&tree)], arguments.get_flag("json"))
+    tell([facts, tree_facts(&tree)], arguments.json)
 }
 
-fn target(arguments: &ArgMatches) -> Target {
-    let zxid = arguments.get_one::<u64>("to-zxid").map(|zxid| Target::Zxid(Zxid(*zxid)));
-    let when = arguments.get_one::<When>("to-time");
+fn target(arguments: &Arguments) -> Target {
+    let zxid = arguments.to_zxid.map(|zxid| Target::Zxid(Zxid(zxid)));
+    let when = arguments.to_time.as_ref();
     if let Some(assumed) = when.and_then(|when| when.assumed.as_ref()) {
         eprintln!("note: --to-time {assumed}");
     }

@@ -1,9 +1,8 @@
 //! `ringkeeper snapshot`: summarises, prints, checks and compares stored state.
 
 use super::import::Survey;
-use super::{counted, tell, tree_facts};
-use crate::cli::{option, switch};
-use clap::{Arg, ArgMatches, Command, value_parser};
+use super::{JSON_HELP, LOG_DIR_HELP, counted, tell, tree_facts};
+use clap::{Args, Subcommand};
 use ringkeeper_core::tree::{Node, Tree};
 use ringkeeper_offline::describe;
 use ringkeeper_offline::directories::names;
@@ -36,60 +35,77 @@ in which case its latest writes may be missing. A snapshot file is read by itsel
 snapshots are also supported.
 Exit status: 0 success, 1 failed or corrupt, 2 invalid command line, 3 (diff) the states differ.";
 
-pub(super) fn command() -> Command {
-    let number = |name, default, help| option(name, "N", help).default_value(default).value_parser(value_parser!(u16));
-    let depth = number("depth", "2", "Maximum depth of the subtrees to list");
-    let top = number("top", "10", "Number of entries in each list");
-    let path = option("path", "PATH", "Print only this znode and its descendants").default_value("/");
-    let data = switch("no-data", "Omit znode data");
-    let mut command = Command::new("snapshot").about("Inspect stored state: summary, dump, check, diff");
-    for (name, about) in [
-        ("summary", "Count znodes by type, and list the largest subtrees and znodes"),
-        ("dump", "Print all znodes and sessions, one per line"),
-        ("check", "Verify a snapshot, or all snapshots in a directory"),
-    ] {
-        command =
-            command.subcommand(common(name, about).arg(source("source", "Data directory, zoo.cfg or snapshot file")));
+/// Inspect stored state: summary, dump, check, diff
+#[derive(Subcommand)]
+#[command(after_help = EXAMPLES)]
+pub(in crate::cli) enum Action {
+    /// Count znodes by type, and list the largest subtrees and znodes
+    Summary {
+        #[command(flatten)]
+        input: Input,
+        /// Maximum depth of the subtrees to list
+        #[arg(long, value_name = "N", default_value_t = 2)]
+        depth: u16,
+        /// Number of entries in each list
+        #[arg(long, value_name = "N", default_value_t = 10)]
+        top: u16,
+    },
+    /// Print all znodes and sessions, one per line
+    Dump {
+        #[command(flatten)]
+        input: Input,
+        /// Print only this znode and its descendants
+        #[arg(long, default_value = "/")]
+        path: String,
+        /// Omit znode data
+        #[arg(long)]
+        no_data: bool,
+    },
+    /// Verify a snapshot, or all snapshots in a directory
+    Check(Input),
+    /// Compare two states by path
+    Diff {
+        #[arg(long, value_name = "DIR", help = LOG_DIR_HELP)]
+        log_dir: Option<PathBuf>,
+        #[arg(long, help = JSON_HELP)]
+        json: bool,
+        /// Data directory, zoo.cfg or snapshot file
+        #[arg(value_name = "FILE|DIR")]
+        left: PathBuf,
+        /// Data directory, zoo.cfg or snapshot file to compare it with
+        #[arg(value_name = "FILE|DIR")]
+        right: PathBuf,
+    },
+}
+
+#[derive(Args)]
+pub(in crate::cli) struct Input {
+    #[arg(long, value_name = "DIR", help = LOG_DIR_HELP)]
+    log_dir: Option<PathBuf>,
+    #[arg(long, help = JSON_HELP)]
+    json: bool,
+    /// Data directory, zoo.cfg or snapshot file
+    #[arg(value_name = "FILE|DIR")]
+    source: PathBuf,
+}
+
+pub(super) fn run(action: &Action) -> anyhow::Result<ExitCode> {
+    match action {
+        Action::Summary { input, depth, top } => summary(input, usize::from(*depth), usize::from(*top)),
+        Action::Dump { input, path, no_data } => dump(input, path, !no_data),
+        Action::Check(input) => check(input),
+        Action::Diff { log_dir, json, left, right } => {
+            diff(&read(left, log_dir.as_deref())?, &read(right, log_dir.as_deref())?, *json)
+        }
     }
-    let diff = common("diff", "Compare two states by path").args([
-        source("left", "Data directory, zoo.cfg or snapshot file"),
-        source("right", "Data directory, zoo.cfg or snapshot file to compare it with"),
-    ]);
-    command
-        .mut_subcommand("summary", |command| command.args([depth, top]))
-        .mut_subcommand("dump", |command| command.args([path, data]))
-        .subcommand(diff)
-        .subcommand_required(true)
-        .arg_required_else_help(true)
-        .after_help(EXAMPLES)
 }
 
-fn common(name: &'static str, about: &'static str) -> Command {
-    let log = super::other_dir("log-dir", "dataLogDir of the server [default: its dataDir]");
-    Command::new(name).about(about).args([log, super::json()])
-}
-
-fn source(name: &'static str, help: &'static str) -> Arg {
-    Arg::new(name).value_name("FILE|DIR").required(true).value_parser(value_parser!(PathBuf)).help(help)
-}
-
-pub(super) fn run(arguments: &ArgMatches) -> anyhow::Result<ExitCode> {
-    match arguments.subcommand() {
-        Some(("summary", arguments)) => summary(arguments),
-        Some(("dump", arguments)) => dump(arguments),
-        Some(("check", arguments)) => check(arguments),
-        Some(("diff", arguments)) => diff(arguments),
-        _ => unreachable!("clap demands one of the subcommands"),
-    }
-}
-
-fn read(arguments: &ArgMatches, name: &str) -> anyhow::Result<Tree> {
-    let source = find(super::path(arguments, name), arguments)?;
+fn read(path: &Path, log: Option<&Path>) -> anyhow::Result<Tree> {
+    let source = find(path, log)?;
     counted("reading:", |step| source.read(step))
 }
 
-fn find(path: &Path, arguments: &ArgMatches) -> anyhow::Result<Source> {
-    let log = super::other_path(arguments, "log-dir");
+fn find(path: &Path, log: Option<&Path>) -> anyhow::Result<Source> {
     if !super::locate::is_configuration(path) {
         return Source::find(path, log);
     }
@@ -97,12 +113,10 @@ fn find(path: &Path, arguments: &ArgMatches) -> anyhow::Result<Source> {
     Source::find(&directories.data, directories.separate_log())
 }
 
-fn summary(arguments: &ArgMatches) -> anyhow::Result<ExitCode> {
-    let tree = read(arguments, "source")?;
-    let given = |name| usize::from(*arguments.get_one::<u16>(name).expect("has a default"));
-    let top = given("top");
-    let survey = Survey::of(&tree, given("depth"), top);
-    if arguments.get_flag("json") {
+fn summary(input: &Input, depth: usize, top: usize) -> anyhow::Result<ExitCode> {
+    let tree = read(&input.source, input.log_dir.as_deref())?;
+    let survey = Survey::of(&tree, depth, top);
+    if input.json {
         return tell([tree_facts(&tree), survey.to_json(top)], true);
     }
     tell([tree_facts(&tree)], false)?;
@@ -127,10 +141,8 @@ fn print_survey(survey: &Survey, top: usize) -> io::Result<()> {
     writeln!(out, "\ndeepest znode\n{:>12}  {}", survey.deepest.0, survey.deepest.1)
 }
 
-fn dump(arguments: &ArgMatches) -> anyhow::Result<ExitCode> {
-    let tree = read(arguments, "source")?;
-    let (json, with_data) = (arguments.get_flag("json"), !arguments.get_flag("no-data"));
-    let top = arguments.get_one::<String>("path").expect("has a default").as_str();
+fn dump(input: &Input, top: &str, with_data: bool) -> anyhow::Result<ExitCode> {
+    let (tree, json) = (read(&input.source, input.log_dir.as_deref())?, input.json);
     anyhow::ensure!(tree.get(top).is_some(), "znode {top} does not exist");
     let top = if top == "/" { "" } else { top };
     let mut out = BufWriter::new(io::stdout().lock());
@@ -153,10 +165,9 @@ fn dump(arguments: &ArgMatches) -> anyhow::Result<ExitCode> {
 }
 
 /// Checks each snapshot in a directory, and then the state that a server would load from it.
-fn check(arguments: &ArgMatches) -> anyhow::Result<ExitCode> {
-    let path = super::path(arguments, "source");
-    let source = find(path, arguments)?;
-    let json = arguments.get_flag("json");
+fn check(input: &Input) -> anyhow::Result<ExitCode> {
+    let (path, json) = (&input.source, input.json);
+    let source = find(path, input.log_dir.as_deref())?;
     let mut sound = true;
     if let Source::Directories(directories) = &source {
         directories.must_exist()?;
@@ -194,9 +205,7 @@ fn report(path: &Path, read: anyhow::Result<Tree>, json: bool) -> io::Result<boo
     Ok(sound)
 }
 
-fn diff(arguments: &ArgMatches) -> anyhow::Result<ExitCode> {
-    let (left, right) = (read(arguments, "left")?, read(arguments, "right")?);
-    let json = arguments.get_flag("json");
+fn diff(left: &Tree, right: &Tree, json: bool) -> anyhow::Result<ExitCode> {
     let mut out = BufWriter::new(io::stdout().lock());
     let mut same = true;
     let mut say = |sign: &str, path: &str, changes: Vec<Value>| {
@@ -214,19 +223,19 @@ fn diff(arguments: &ArgMatches) -> anyhow::Result<ExitCode> {
     let sessions = |tree: &Tree| -> BTreeMap<String, i32> {
         tree.sessions().map(|(id, entry)| (format!("session {id}"), entry.timeout_ms)).collect()
     };
-    let (before, after) = (sessions(&left), sessions(&right));
+    let (before, after) = (sessions(left), sessions(right));
     for (sign, these, others) in [("-", &before, &after), ("+", &after, &before)] {
         these.keys().filter(|name| !others.contains_key(*name)).try_for_each(|name| say(sign, name, Vec::new()))?;
     }
     let at = |path: &str| if path.is_empty() { "/".to_owned() } else { path.to_owned() };
-    for (path, node) in nodes(&left) {
+    for (path, node) in nodes(left) {
         match right.get(&at(&path)).map(|other| changes(&node, &other)) {
             None => say("-", &path, Vec::new())?,
             Some(changes) if changes.is_empty() => {}
             Some(changes) => say("~", &path, changes)?,
         }
     }
-    for (path, _) in nodes(&right).filter(|(path, _)| left.get(&at(path)).is_none()) {
+    for (path, _) in nodes(right).filter(|(path, _)| left.get(&at(path)).is_none()) {
         say("+", &path, Vec::new())?;
     }
     out.flush()?;

@@ -3,10 +3,10 @@
 
 use super::check::DEFAULT_MAX_BUFFER;
 use super::survey::{NewServer, Survey};
-use super::{pause, urls};
+use super::{Credentials, TO_HELP, pause};
 use crate::cli::admin_client::{self, Address};
 use anyhow::Context as _;
-use clap::ArgMatches;
+use clap::{ArgAction, Args};
 use ringkeeper_core::frame::{Frame, FrameBuf, FrameHeader, encode};
 use ringkeeper_core::ids::{SessionId, Tag, WallMs, Zxid};
 use ringkeeper_core::takeover::Fences;
@@ -28,15 +28,36 @@ use std::time::{Duration, Instant};
 /// Time in which a server must have applied the end of the service.
 const ENDS_WITHIN: Duration = Duration::from_secs(30);
 
-pub(super) fn run(arguments: &ArgMatches) -> anyhow::Result<ExitCode> {
-    let server = OldServer::open(arguments.get_one::<PathBuf>("file").expect("it is required"))?;
-    let (id, force) = (server.id(), arguments.get_flag("force"));
+/// Roll back: permanently stop Ringkeeper from serving, and give a fenced ZooKeeper server everything written since the
+/// takeover
+#[derive(Args)]
+pub(in crate::cli) struct Arguments {
+    /// Configuration file of the ZooKeeper server on this machine
+    #[arg(value_name = "ZOO_CFG")]
+    file: PathBuf,
+    #[arg(long, value_name = "URL,...", value_delimiter = ',', action = ArgAction::Set, help = TO_HELP)]
+    to: Vec<String>,
+    #[command(flatten)]
+    credentials: Credentials,
+    /// Run the checks while Ringkeeper is serving, and change nothing
+    #[arg(long)]
+    dry_run: bool,
+    /// Roll back although no server has the record of this takeover, or ZooKeeper may be unable to load a large znode
+    #[arg(long)]
+    force: bool,
+    /// Roll back although sessions with random passwords will expire, as after `members finalize`
+    #[arg(long)]
+    expire_sessions: bool,
+}
+
+pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
+    let server = OldServer::open(&arguments.file)?;
+    let (id, force) = (server.id(), arguments.force);
     let fence = server.fence()?.with_context(|| format!("server {id} is not fenced: there is nothing to roll back"))?;
     server.wait_until_ended()?;
-    let mut survey = match urls(arguments).next() {
-        Some(_) => Survey::take(arguments, urls(arguments))?,
-        None => Survey::take(arguments, fence.told.iter())?,
-    };
+    let Arguments { credentials, to, .. } = arguments;
+    let addresses = if to.is_empty() { credentials.addresses(&fence.told) } else { credentials.addresses(to) };
+    let mut survey = Survey::take(addresses?)?;
     let decided = decision(&fence, &survey, force)?;
     survey.check_release()?;
     let has_ended = |server: &NewServer| server.facts["has_ended"] == true;
@@ -46,14 +67,14 @@ pub(super) fn run(arguments: &ArgMatches) -> anyhow::Result<ExitCode> {
     let tree = state(&source, !is_final)?;
     check_state(&server, &tree, force)?;
     // Once Ringkeeper has stopped, a refusal would save no session.
-    if !is_final && !arguments.get_flag("expire-sessions") {
+    if !is_final && !arguments.expire_sessions {
         let is_own = |server: &&NewServer| decided.as_ref().is_none_or(|fences| server.is_successor(fences));
         check_sessions(&tree, survey.servers.iter().filter(is_own))?;
     }
-    if !is_final || arguments.get_flag("dry-run") {
+    if !is_final || arguments.dry_run {
         server.rehearse(&tree)?;
     }
-    if arguments.get_flag("dry-run") {
+    if arguments.dry_run {
         println!("checked    server {id} can take {} znodes at {}", tree.node_count(), tree.last_zxid());
         report_differences(&tree);
         println!("ready      nothing was changed");

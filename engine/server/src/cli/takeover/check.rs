@@ -2,9 +2,9 @@
 
 use super::super::offline::{Lockout, tree_facts};
 use anyhow::Context as _;
-use clap::ArgMatches;
+use clap::Args;
 use ringkeeper_client::four_letter::{Fields, send_command};
-use ringkeeper_config::Origin;
+use ringkeeper_config::{Origin, origin};
 use ringkeeper_core::tree::Tree;
 use ringkeeper_daemon::takeover::dial::Dialler;
 use ringkeeper_daemon::takeover::follow::ORPHAN_TIMEOUT_MS;
@@ -32,9 +32,21 @@ pub(super) const DEFAULT_MAX_BUFFER: usize = 0xF_FFFF;
 pub(super) const LOCAL_SESSIONS: &str =
     "local sessions (localSessionsEnabled) are not replicated, and expire at the cutover: their clients must reconnect";
 
-pub(super) fn run(arguments: &ArgMatches) -> anyhow::Result<ExitCode> {
+/// Dry run: copy a ZooKeeper ensemble into memory, and report what to expect
+#[derive(Args)]
+pub(in crate::cli) struct Arguments {
+    /// Configuration file of a new server with takeover.from, for TLS and SASL between servers
+    #[arg(value_name = "ZOO_CFG")]
+    file: Option<PathBuf>,
+    /// ZooKeeper servers, with their quorum and election ports
+    #[arg(long, value_name = "HOST:2888:3888,...", value_parser = origin::parse, conflicts_with = "file")]
+    // With the full path, clap takes the list for a single value.
+    from: Option<std::vec::Vec<Origin>>,
+}
+
+pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
     let mut max_buffer = DEFAULT_MAX_BUFFER;
-    let old = match arguments.get_one::<PathBuf>("file") {
+    let old = match &arguments.file {
         Some(file) => {
             let config = super::configuration(file)?;
             anyhow::ensure!(!config.takeover.is_empty(), "{}: takeover.from is not set", file.display());
@@ -44,10 +56,8 @@ pub(super) fn run(arguments: &ArgMatches) -> anyhow::Result<ExitCode> {
             OldEnsemble::new(config.takeover.clone(), OBSERVER, Dialler::new(&config, tls))
         }
         None => {
-            let from = arguments
-                .get_one::<Vec<Origin>>("from")
-                .context("pass --from, or the configuration file of a new server")?;
-            OldEnsemble::new(from.clone(), OBSERVER, Dialler::plain())
+            let from = arguments.from.clone().context("pass --from, or the configuration file of a new server")?;
+            OldEnsemble::new(from, OBSERVER, Dialler::plain())
         }
     };
     for (origin, vote) in old.servers.iter().zip(old.votes()) {

@@ -2,9 +2,9 @@
 //! ZooKeeper, hands the end of its log to Ringkeeper's servers, and has them decide to take over once all voters are fenced.
 
 use super::survey::{NewServer, Survey};
-use super::{checks, list, numbers, pause, undo, urls};
+use super::{Credentials, TO_HELP, checks, list, numbers, pause, undo};
 use anyhow::Context as _;
-use clap::ArgMatches;
+use clap::{ArgAction, Args};
 use ringkeeper_core::takeover::{Goal, Proposal};
 use ringkeeper_daemon::takeover::fence::{Fence, OldServer};
 use ringkeeper_daemon::takeover::log_end::LogEnd;
@@ -24,12 +24,38 @@ const RESEND_AFTER: Duration = Duration::from_millis(500);
 /// Time that a complete takeover has until a server is serving.
 const SERVES_WITHIN: Duration = Duration::from_secs(60);
 
-pub(super) fn run(arguments: &ArgMatches) -> anyhow::Result<ExitCode> {
-    let server = OldServer::open(arguments.get_one::<PathBuf>("file").expect("it is required"))?;
-    if arguments.get_flag("undo") {
-        return undo::run(&server, arguments);
+/// Prevent a stopped ZooKeeper server from restarting, and send the tail of its transaction log to Ringkeeper
+#[derive(Args)]
+pub(in crate::cli) struct Arguments {
+    /// Configuration file of the ZooKeeper server on this machine
+    #[arg(value_name = "ZOO_CFG")]
+    file: PathBuf,
+    #[arg(long, value_name = "URL,...", value_delimiter = ',', action = ArgAction::Set, help = TO_HELP)]
+    #[arg(required_unless_present = "undo")]
+    to: Vec<String>,
+    #[command(flatten)]
+    credentials: Credentials,
+    /// Comma-separated IDs of ZooKeeper servers whose machines are permanently lost
+    #[arg(long, value_name = "ID,...", value_delimiter = ',', action = ArgAction::Set, conflicts_with = "undo")]
+    without: Vec<i64>,
+    /// Run the checks while ZooKeeper is running, and change nothing
+    #[arg(long, conflicts_with = "undo")]
+    dry_run: bool,
+    /// Let the ZooKeeper server start again, unless Ringkeeper has taken over
+    #[arg(long)]
+    undo: bool,
+    /// Undo without a majority of the Ringkeeper servers; those that do not respond must never start again with their
+    /// data
+    #[arg(long, requires = "undo")]
+    force: bool,
+}
+
+pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
+    let server = OldServer::open(&arguments.file)?;
+    if arguments.undo {
+        return undo::run(&server, &arguments.credentials, &arguments.to, arguments.force);
     }
-    let without: BTreeSet<i64> = arguments.get_many::<i64>("without").into_iter().flatten().copied().collect();
+    let without: BTreeSet<i64> = arguments.without.iter().copied().collect();
     // A takeover that an earlier release has begun can still be completed.
     if server.fence()?.is_none() {
         server.config.members.check_ids()?;
@@ -37,7 +63,7 @@ pub(super) fn run(arguments: &ArgMatches) -> anyhow::Result<ExitCode> {
     checks::lost_servers(&server, &without)?;
     server.check_writable()?;
     server.epochs()?;
-    let mut survey = Survey::take(arguments, urls(arguments))?;
+    let mut survey = Survey::take(arguments.credentials.addresses(&arguments.to)?)?;
     let before = server.fence()?;
     let is_decided = before.as_ref().zip(survey.decided()).is_some_and(|(fence, fences)| fences.contains(&fence.id()));
     // Without takeover.from, the servers take part in nothing more.
@@ -54,7 +80,7 @@ pub(super) fn run(arguments: &ArgMatches) -> anyhow::Result<ExitCode> {
         let (id, told) = (server.id(), told.join(" "));
         anyhow::bail!("server {id} is already fenced for another ensemble, at {told}: undo that fence first");
     }
-    if arguments.get_flag("dry-run") {
+    if arguments.dry_run {
         return dry_run(&server, &survey);
     }
     checks::wait_until_stopped(&server, &mut survey)?;
@@ -69,7 +95,7 @@ pub(super) fn run(arguments: &ArgMatches) -> anyhow::Result<ExitCode> {
         },
         None => Fence { after: survey.decided().map(ensemble_id), ..Fence::new(random(), ensemble) },
     };
-    fence.told.extend(urls(arguments).cloned());
+    fence.told.extend(arguments.to.iter().cloned());
     survey.record_disks(&mut fence);
     server.make(&fence)?;
     checks::wait_until_stopped(&server, &mut survey).context("ZooKeeper was started again")?;

@@ -9,14 +9,13 @@ mod survey;
 mod undo;
 
 use super::admin_client::{self, Address};
-use super::{option, switch, tls_arguments, tls_given};
+use super::client_settings::TlsFiles;
 use anyhow::Context as _;
-use clap::{Arg, ArgMatches, Command, value_parser};
+use clap::{Args, Subcommand};
 use ringkeeper_config::exit::Status;
-use ringkeeper_config::origin::parse;
 use ringkeeper_config::{Config, Inputs};
 use serde_json::Value;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -43,83 +42,41 @@ Examples:
 See docs/takeover.md for the full procedure.
 Exit status: 0 success, 1 rejected or failed, 2 invalid command line.";
 
-pub(super) fn command() -> Command {
-    let to = "Comma-separated Ringkeeper admin servers: [http[s]://]HOST[:8080][/commands]";
-    let to = || option("to", "URL,...", to).value_delimiter(',');
-    let access = || {
-        let auth =
-            option("auth", "SCHEME:CREDENTIAL", "Credentials: digest:user:password, ip, or x509 (with `--tls-cert`)");
-        let [authorities, certificate] = tls_arguments();
-        [auth.env("RINGKEEPER_AUTH").hide_env_values(true), authorities, certificate]
-    };
-    let from = "ZooKeeper servers, with their quorum and election ports";
-    let from = option("from", "HOST:2888:3888,...", from).value_parser(parse).conflicts_with("file");
-    let file = || Arg::new("file").value_name("ZOO_CFG").value_parser(value_parser!(PathBuf));
-    let without = "Comma-separated IDs of ZooKeeper servers whose machines are permanently lost";
-    let without = option("without", "ID,...", without).value_delimiter(',').value_parser(value_parser!(i64));
-    Command::new("takeover")
-        .about("Take over a running ZooKeeper ensemble, with its sessions and locks")
-        .subcommand_required(true)
-        .arg_required_else_help(true)
-        .subcommands([
-            Command::new("check")
-                .about("Dry run: copy a ZooKeeper ensemble into memory, and report what to expect")
-                .arg(
-                    file().help(
-                        "Configuration file of a new server with takeover.from, for TLS and SASL between servers",
-                    ),
-                )
-                .arg(from),
-            Command::new("status")
-                .about("Show the replication progress and the next step")
-                .arg(to().default_value("localhost:8080"))
-                .args(access())
-                .arg(switch("json", "Print a JSON object for each server")),
-            Command::new("fence")
-                .about(
-                    "Prevent a stopped ZooKeeper server from restarting, and send the tail of its transaction log to \
-                     Ringkeeper",
-                )
-                .arg(file().required(true).help("Configuration file of the ZooKeeper server on this machine"))
-                .arg(to().required_unless_present("undo"))
-                .args(access())
-                .arg(without.conflicts_with("undo"))
-                .arg(switch("dry-run", "Run the checks while ZooKeeper is running, and change nothing").conflicts_with("undo"))
-                .arg(switch("undo", "Let the ZooKeeper server start again, unless Ringkeeper has taken over"))
-                .arg(
-                    switch(
-                        "force",
-                        "Undo without a majority of the Ringkeeper servers; those that do not respond must never start again \
-                         with their data",
-                    )
-                    .requires("undo"),
-                ),
-            Command::new("back")
-                .about(
-                    "Roll back: permanently stop Ringkeeper from serving, and give a fenced ZooKeeper server \
-                     everything written since the takeover",
-                )
-                .arg(file().required(true).help("Configuration file of the ZooKeeper server on this machine"))
-                .arg(to())
-                .args(access())
-                .arg(switch("dry-run", "Run the checks while Ringkeeper is serving, and change nothing"))
-                .arg(switch(
-                    "force",
-                    "Roll back although no server has the record of this takeover, or ZooKeeper may be unable to load a \
-                     large znode",
-                ))
-                .arg(switch("expire-sessions", "Roll back although sessions with random passwords will expire, as after `members finalize`")),
-        ])
-        .after_help(EXAMPLES)
+const TO_HELP: &str = "Comma-separated Ringkeeper admin servers: [http[s]://]HOST[:8080][/commands]";
+
+/// Take over a running ZooKeeper ensemble, with its sessions and locks
+#[derive(Subcommand)]
+#[command(after_help = EXAMPLES)]
+pub(super) enum Action {
+    Check(check::Arguments),
+    Status(status::Arguments),
+    Fence(fence::Arguments),
+    Back(back::Arguments),
 }
 
-pub(super) fn run(arguments: &ArgMatches) -> ExitCode {
-    let done = match arguments.subcommand() {
-        Some(("check", given)) => check::run(given),
-        Some(("status", given)) => status::run(given),
-        Some(("back", given)) => back::run(given),
-        Some((_, given)) => fence::run(given),
-        None => unreachable!("clap demands one of the subcommands"),
+#[derive(Args)]
+struct Credentials {
+    /// Credentials: digest:user:password, ip, or x509 (with `--tls-cert`)
+    #[arg(long, value_name = "SCHEME:CREDENTIAL", env = "RINGKEEPER_AUTH", hide_env_values = true)]
+    auth: Option<String>,
+    #[command(flatten)]
+    tls: TlsFiles,
+}
+
+impl Credentials {
+    /// Returns the addresses of these admin servers.
+    fn addresses<'a>(&self, urls: impl IntoIterator<Item = &'a String>) -> anyhow::Result<Vec<Address>> {
+        let parse = |url: &String| Address::parse(url.trim(), self.auth.as_deref(), self.tls.given().as_ref());
+        urls.into_iter().map(|url| Ok(Address { timeout: ANSWERS_WITHIN, ..parse(url)? })).collect()
+    }
+}
+
+pub(super) fn run(action: &Action) -> ExitCode {
+    let done = match action {
+        Action::Check(arguments) => check::run(arguments),
+        Action::Status(arguments) => status::run(arguments),
+        Action::Fence(arguments) => fence::run(arguments),
+        Action::Back(arguments) => back::run(arguments),
     };
     done.unwrap_or_else(|error| {
         eprintln!("error: {error:#}");
@@ -136,20 +93,9 @@ fn configuration(file: &Path) -> anyhow::Result<Config> {
     }
 }
 
-/// Returns the admin servers that are given.
-fn urls(arguments: &ArgMatches) -> impl Iterator<Item = &String> {
-    arguments.get_many::<String>("to").into_iter().flatten()
-}
-
 /// Waits before the next question. The time varies, so that commands that run at once do not keep outbidding each other.
 fn pause() {
     std::thread::sleep(Duration::from_millis(5 + ringkeeper_daemon::takeover::record::random() % 20));
-}
-
-fn address(arguments: &ArgMatches, url: &str) -> anyhow::Result<Address> {
-    let auth = arguments.get_one::<String>("auth").map(String::as_str);
-    let address = Address::parse(url.trim(), auth, tls_given(arguments).as_ref())?;
-    Ok(Address { timeout: ANSWERS_WITHIN, ..address })
 }
 
 /// Asks a server how far its takeover is.

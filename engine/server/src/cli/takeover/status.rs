@@ -1,8 +1,8 @@
 //! `ringkeeper takeover status`: tells how far each server is, and what the operator does next.
 
 use super::survey::{NewServer, Survey};
-use super::{address, facts, list, numbers, urls, zxid};
-use clap::ArgMatches;
+use super::{Credentials, TO_HELP, facts, list, numbers, zxid};
+use clap::{ArgAction, Args};
 use ringkeeper_core::takeover::committed;
 use ringkeeper_daemon::takeover::requests::lag;
 use serde_json::{Value, json};
@@ -19,10 +19,23 @@ const DERIVED: &str = "Session passwords can be computed from session IDs, so th
                        `ringkeeper members finalize` makes them random";
 const RANDOM: &str = "Session passwords are random, so sessions would expire in a rollback";
 
-pub(super) fn run(arguments: &ArgMatches) -> anyhow::Result<ExitCode> {
-    let addresses = urls(arguments).map(|url| address(arguments, url)).collect::<anyhow::Result<Vec<_>>>()?;
+/// Show the replication progress and the next step
+#[derive(Args)]
+pub(in crate::cli) struct Arguments {
+    #[arg(long, value_name = "URL,...", value_delimiter = ',', action = ArgAction::Set, help = TO_HELP)]
+    #[arg(default_value = "localhost:8080")]
+    to: Vec<String>,
+    #[command(flatten)]
+    credentials: Credentials,
+    /// Print a JSON object for each server
+    #[arg(long)]
+    json: bool,
+}
+
+pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
+    let addresses = arguments.credentials.addresses(&arguments.to)?;
     let told: Vec<anyhow::Result<Value>> = addresses.iter().map(facts).collect();
-    if arguments.get_flag("json") {
+    if arguments.json {
         for (server, facts) in addresses.iter().zip(told) {
             let facts = facts.unwrap_or_else(|error| json!({"error": format!("{error:#}")}));
             println!("{}", json!({"server": server.authority, "takeover": facts}));

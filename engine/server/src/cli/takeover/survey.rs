@@ -1,8 +1,7 @@
 //! The state of the new servers, and the rounds in which a command lets them decide.
 
-use super::{address, zxid};
+use super::zxid;
 use crate::cli::admin_client::{self, Address, Body};
-use clap::ArgMatches;
 use ringkeeper_core::takeover::{Ballot, Blocked, Fences, Goal, Proposal, Reply, Round};
 use ringkeeper_daemon::takeover::fence::Fence;
 use ringkeeper_daemon::takeover::record::{Standing, Vote, is_successor};
@@ -96,8 +95,7 @@ impl Survey {
     ///
     /// # Errors
     /// The servers do not accept the credentials.
-    pub(super) fn take<'a>(arguments: &ArgMatches, urls: impl Iterator<Item = &'a String>) -> anyhow::Result<Survey> {
-        let addresses = urls.map(|url| address(arguments, url)).collect::<anyhow::Result<_>>()?;
+    pub(super) fn take(addresses: Vec<Address>) -> anyhow::Result<Survey> {
         let mut survey = Survey { addresses, ..Survey::of(Vec::new()) };
         let begun = Instant::now();
         survey.refresh("check")?;

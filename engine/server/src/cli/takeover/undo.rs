@@ -1,8 +1,7 @@
 //! `ringkeeper takeover fence --undo`: removes a fence, once a majority of the new servers has agreed never to take over with it.
 
 use super::survey::{NewServer, Survey};
-use super::{pause, urls};
-use clap::ArgMatches;
+use super::{Credentials, pause};
 use ringkeeper_core::takeover::{Blocked, Goal};
 use ringkeeper_daemon::takeover::fence::{Fence, OldServer};
 use std::process::ExitCode;
@@ -12,14 +11,19 @@ const ROUNDS: usize = 20;
 const TOO_LATE: &str = "Ringkeeper has taken over, or is about to: its servers may have acknowledged writes. To roll \
                         back, complete the takeover with `ringkeeper takeover fence`, then run `ringkeeper takeover back`";
 
-pub(super) fn run(server: &OldServer, arguments: &ArgMatches) -> anyhow::Result<ExitCode> {
+pub(super) fn run(
+    server: &OldServer,
+    credentials: &Credentials,
+    to: &[String],
+    force: bool,
+) -> anyhow::Result<ExitCode> {
     let Some(mut fence) = server.fence()? else {
         server.remove()?;
         println!("undone     server {} is not fenced", server.id());
         return Ok(ExitCode::SUCCESS);
     };
-    fence.told.extend(urls(arguments).cloned());
-    let (mut survey, force) = (Survey::take(arguments, fence.told.iter())?, arguments.get_flag("force"));
+    fence.told.extend(to.iter().cloned());
+    let mut survey = Survey::take(credentials.addresses(&fence.told)?)?;
     if force {
         survey.wait_for_all()?;
     }
