@@ -3,6 +3,7 @@
 use super::{Plan, say};
 use anyhow::Context;
 use ringkeeper_client::four_letter;
+use rustix::process::{Pid, Signal, kill_process, set_parent_process_death_signal};
 use signal_hook::consts::{SIGCHLD, SIGHUP, SIGINT, SIGTERM};
 use signal_hook::iterator::Signals;
 use std::fs::File;
@@ -196,7 +197,7 @@ impl Fleet {
         self.kill_at = Some(Instant::now() + STOP_WITHIN);
         for server in &mut self.servers {
             match &server.state {
-                State::Running { child, .. } => signal(child, SIGTERM)?,
+                State::Running { child, .. } => kill_process(Pid::from_child(child), Signal::TERM)?,
                 State::Dead { .. } => server.state = State::Dead { restart_at: None },
             }
         }
@@ -268,15 +269,6 @@ fn signals() -> io::Result<Receiver<i32>> {
     Ok(told)
 }
 
-fn signal(child: &Child, signal: i32) -> io::Result<()> {
-    let pid = libc::pid_t::try_from(child.id()).expect("the kernel's process ids are positive and fit");
-    // SAFETY: a system call without memory; the child has not been waited for, so the number is still its own.
-    match unsafe { libc::kill(pid, signal) } {
-        0 => Ok(()),
-        _ => Err(io::Error::last_os_error()),
-    }
-}
-
 fn spawn(plan: &Plan, id: u8) -> anyhow::Result<Child> {
     let log = plan.log(id);
     let open = || File::options().create(true).append(true).open(&log);
@@ -286,12 +278,7 @@ fn spawn(plan: &Plan, id: u8) -> anyhow::Result<Child> {
     // In a process group of its own the server gets no Ctrl-C. Only this program does, and stops the servers in order.
     command.process_group(0);
     // SAFETY: one system call between fork and exec; it has the kernel stop the server if this program is killed.
-    unsafe {
-        command.pre_exec(|| match libc::prctl(libc::PR_SET_PDEATHSIG, SIGTERM) {
-            0 => Ok(()),
-            _ => Err(io::Error::last_os_error()),
-        });
-    }
+    unsafe { command.pre_exec(|| Ok(set_parent_process_death_signal(Some(Signal::TERM))?)) };
     command.stderr(if plan.show_logs { Stdio::piped() } else { Stdio::from(file.try_clone()?) });
     let mut child = command.spawn().with_context(|| format!("server {id} cannot be started"))?;
     if let Some(messages) = child.stderr.take() {
