@@ -8,7 +8,7 @@ use ringkeeper_core::ids::Standing;
 use ringkeeper_core::ids::{Epoch, WallMs, Zxid};
 use ringkeeper_core::tree::{Applied, Loader, Tree};
 use ringkeeper_host::clock::Clock;
-use ringkeeper_host::scratch::Scratch;
+use ringkeeper_host::scratch::private_dir;
 use ringkeeper_node::{Clock as _, recover};
 use ringkeeper_txnlog::config::{DriverKind, LogConfig, SnapshotConfig};
 use ringkeeper_txnlog::disk::{Disk, FsDisk, LOCK, ViewDisk};
@@ -118,7 +118,7 @@ fn with_snapshot_name<T>(path: &Path, read: impl FnOnce(&dyn Disk, &str) -> anyh
         return read(&*ViewDisk::new(dir), &name);
     }
     let name = snapshot_name(zxid_within(path)?.context("not a Ringkeeper snapshot")?);
-    let scratch = Scratch::new(&std::env::temp_dir(), "ringkeeper-snapshot")?;
+    let scratch = private_dir(&std::env::temp_dir(), "ringkeeper-snapshot")?;
     symlink(path.canonicalize()?, scratch.path().join(&name))?;
     read(&*ViewDisk::new(scratch.path()), &name)
 }

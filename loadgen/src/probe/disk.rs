@@ -12,8 +12,9 @@ use std::fs::{File, OpenOptions};
 use std::io;
 use std::os::fd::AsRawFd;
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::{Duration, Instant};
+use tempfile::NamedTempFile;
 
 /// Bytes of each write: the minimum for direct I/O on all disks, and the minimum that a log writes.
 const BLOCK: usize = 4096;
@@ -112,35 +113,22 @@ impl Writer {
     }
 }
 
-/// A file that is removed when this is dropped.
-struct Scratch(PathBuf);
-
-impl Scratch {
-    /// Makes a file full of zeros, which are on the disk when this returns.
-    fn new(dir: &Path) -> io::Result<Scratch> {
-        let scratch = Scratch(dir.join(format!(".loadgen-probe-{}", std::process::id())));
-        let file = File::create(&scratch.0)?;
-        for at in 0..BLOCKS {
-            file.write_all_at(&[0; BLOCK], at * BLOCK as u64)?;
-        }
-        file.sync_all()?;
-        Ok(scratch)
+/// Makes a temporary file full of zeros, which are on the disk when this returns.
+fn zeroed_file(dir: &Path) -> io::Result<NamedTempFile> {
+    let file = tempfile::Builder::new().prefix(".loadgen-probe-").tempfile_in(dir)?;
+    for at in 0..BLOCKS {
+        file.as_file().write_all_at(&[0; BLOCK], at * BLOCK as u64)?;
     }
-}
-
-impl Drop for Scratch {
-    fn drop(&mut self) {
-        // A file that cannot be removed does no harm: its name is unique.
-        let _ = std::fs::remove_file(&self.0);
-    }
+    file.as_file().sync_all()?;
+    Ok(file)
 }
 
 /// Measures `writes` writes by each method to a file in `dir`.
 pub fn measure(dir: &Path, writes: u32, stop: &Stop) -> Result<DiskResults> {
     let cannot = || format!("cannot write in {}", dir.display());
-    let scratch = Scratch::new(dir).with_context(cannot)?;
+    let scratch = zeroed_file(dir).with_context(cannot)?;
     let mut writers: Vec<(WriteMethod, io::Result<Writer>)> =
-        WRITE_METHODS.into_iter().map(|method| (method, Writer::new(method, &scratch.0))).collect();
+        WRITE_METHODS.into_iter().map(|method| (method, Writer::new(method, scratch.path()))).collect();
     let deadline = Instant::now() + LIMIT;
     for turn in 0..TURNS {
         // The shares of all turns add up to `writes`, even if it is not divisible.

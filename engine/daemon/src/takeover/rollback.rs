@@ -3,7 +3,7 @@
 use super::fence::{EPOCH, OldServer, VERSION, sync};
 use anyhow::Context as _;
 use ringkeeper_core::tree::Tree;
-use ringkeeper_host::scratch::Scratch;
+use ringkeeper_host::scratch::private_dir;
 use ringkeeper_offline::zookeeper;
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 use std::fs;
@@ -18,7 +18,7 @@ impl OldServer {
     /// Does all that [`OldServer::replace`] does with this tree, in directories of its own, and removes them again.
     pub fn rehearse(&self, tree: &Tree) -> anyhow::Result<()> {
         for dir in [&self.config.data].into_iter().chain(&self.config.log) {
-            let (folder, scratch) = (dir.join(VERSION), Scratch::new(dir, "takeover-rehearsal"));
+            let (folder, scratch) = (dir.join(VERSION), private_dir(dir, "takeover-rehearsal"));
             let scratch = scratch.with_context(|| format!("cannot write to {}", dir.display()))?;
             // An earlier attempt has moved the transaction logs away if there is no folder.
             if let Ok(found) = fs::symlink_metadata(&folder) {

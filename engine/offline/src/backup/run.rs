@@ -12,7 +12,7 @@ use crate::source::write_snapshot;
 use anyhow::Context as _;
 use ringkeeper_core::frame::Frame;
 use ringkeeper_core::ids::{WallMs, Zxid};
-use ringkeeper_host::scratch::Scratch;
+use ringkeeper_host::scratch::private_dir;
 use ringkeeper_txnlog::disk::is_full;
 use std::fs::File;
 use std::io;
@@ -372,7 +372,7 @@ impl Run<'_> {
     }
 
     fn add_replayed(&self, Restored { mut tree, wall, .. }: Restored) -> anyhow::Result<Zxid> {
-        let scratch = Scratch::new(&std::env::temp_dir(), "ringkeeper-backup")?;
+        let scratch = private_dir(&std::env::temp_dir(), "ringkeeper-backup")?;
         let path = write_snapshot(&Directories::new(scratch.path(), None), &mut tree, wall.unwrap_or(WallMs(0)))?;
         self.dir.add_snapshot(tree.last_zxid(), |copy| Ok(io::copy(&mut File::open(path)?, copy).map(drop)?))?;
         Ok(tree.last_zxid())

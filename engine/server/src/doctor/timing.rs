@@ -5,7 +5,7 @@ use anyhow::{Context, Result, bail};
 use ringkeeper_core::frame::{FrameBatch, FrameBuf, FrameHeader, encode};
 use ringkeeper_core::ids::{Epoch, Instant, SessionId, Tag, WallMs, Zxid};
 use ringkeeper_daemon::executor;
-use ringkeeper_host::scratch::Scratch;
+use ringkeeper_host::scratch::private_dir;
 use ringkeeper_txnlog::config::{DriverKind, LogConfig, SnapshotConfig};
 use ringkeeper_txnlog::disk::FsDisk;
 use ringkeeper_txnlog::epochs::Epochs;
@@ -74,7 +74,7 @@ pub(super) fn measure(
     mut progress: impl FnMut(u32, u32),
 ) -> Result<Vec<Timing>> {
     let scratch =
-        Scratch::new(dir, ".ringkeeper-doctor").with_context(|| format!("cannot write to {}", dir.display()))?;
+        private_dir(dir, ".ringkeeper-doctor").with_context(|| format!("cannot write to {}", dir.display()))?;
     let (path, stop) = (scratch.path().to_path_buf(), Arc::clone(stop));
     let (tell, told) = channel();
     let thread = std::thread::spawn(move || {

@@ -6,7 +6,7 @@ use anyhow::bail;
 use clap::{Args, value_parser};
 use fleet::Fleet;
 use ringkeeper_config::exit::Status;
-use ringkeeper_host::scratch::Scratch;
+use ringkeeper_host::scratch::{TempDir, private_dir};
 use std::ffi::OsString;
 use std::io::{self, Write};
 use std::net::{Ipv4Addr, TcpListener};
@@ -89,20 +89,15 @@ fn try_run(arguments: &Arguments) -> anyhow::Result<bool> {
 }
 
 /// Returns the directory of data and logs. A temporary one is removed when the second value is dropped.
-fn directory(arguments: &Arguments) -> io::Result<(PathBuf, Option<Scratch>)> {
+fn directory(arguments: &Arguments) -> io::Result<(PathBuf, Option<TempDir>)> {
     if let Some(path) = &arguments.dir {
         std::fs::create_dir_all(path)?;
         return Ok((path.canonicalize()?, None));
     }
     let target = Path::new("target");
     let parent = if target.is_dir() { target.canonicalize()? } else { std::env::temp_dir() };
-    let scratch = Scratch::new(&parent, "ringkeeper-dev")?;
-    let path = scratch.path().to_owned();
-    if arguments.keep {
-        std::mem::forget(scratch);
-        return Ok((path, None));
-    }
-    Ok((path, Some(scratch)))
+    let scratch = private_dir(&parent, "ringkeeper-dev")?;
+    Ok(if arguments.keep { (scratch.keep(), None) } else { (scratch.path().to_owned(), Some(scratch)) })
 }
 
 /// Prints a line for the user. A closed output is not a failure.

@@ -9,7 +9,7 @@ use crate::cli::client_settings::TlsFiles;
 use anyhow::Context as _;
 use clap::Args;
 use ringkeeper_core::ids::{WallMs, Zxid};
-use ringkeeper_host::scratch::Scratch;
+use ringkeeper_host::scratch::private_dir;
 use ringkeeper_offline::Directories;
 use ringkeeper_offline::backup::{self, BackupDir, BackupTooShort, Target};
 use ringkeeper_offline::source::{bootstrap, read_snapshot};
@@ -46,7 +46,7 @@ pub(super) fn restore(server: &Address, arguments: &Arguments, target: Target) -
     let from = arguments.from.as_deref().context("no source: pass --from SNAPSHOT or --from BACKUP_DIR")?;
     let scratch;
     let (snapshot, wall) = if from.is_dir() {
-        scratch = Scratch::new(&std::env::temp_dir(), "ringkeeper-restore")?;
+        scratch = private_dir(&std::env::temp_dir(), "ringkeeper-restore")?;
         match rebuilt(from, target, scratch.path()) {
             Err(error) if error.is::<BackupTooShort>() => with_the_rest(server, from, target, scratch.path())?,
             rebuilt => rebuilt?,
@@ -150,7 +150,7 @@ fn keep_present(server: &Address, from: &Path) -> anyhow::Result<PathBuf> {
     // The backup may have used up the server's snapshot. Transactions have no such limit.
     if answer.status == TOO_SOON && from.is_dir() {
         let kept = named(grow_to_present(server, from)?);
-        let scratch = Scratch::new(&std::env::temp_dir(), "ringkeeper-present")?;
+        let scratch = private_dir(&std::env::temp_dir(), "ringkeeper-present")?;
         let (snapshot, _) = rebuilt(from, Target::Newest, scratch.path())?;
         save_snapshot(&kept, |file| Ok(std::io::copy(&mut File::open(snapshot)?, file)?))?;
         return Ok(kept);

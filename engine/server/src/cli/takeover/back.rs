@@ -14,7 +14,7 @@ use ringkeeper_core::tree::{Applied, ENDED_PATH, Tree};
 use ringkeeper_core::txn::{self, TxnType, v1};
 use ringkeeper_daemon::takeover::fence::{Fence, OldServer};
 use ringkeeper_daemon::takeover::record::is_successor;
-use ringkeeper_host::scratch::Scratch;
+use ringkeeper_host::scratch::private_dir;
 use ringkeeper_offline::describe;
 use ringkeeper_offline::source::read_snapshot;
 use ringkeeper_offline::zookeeper::unresumable_sessions;
@@ -199,7 +199,7 @@ fn report_differences(tree: &Tree) {
 
 /// Receives the present state for a rehearsal, or else the one with which the service has ended, without the znode that says so.
 fn state(from: &Address, is_rehearsal: bool) -> anyhow::Result<Tree> {
-    let scratch = Scratch::new(&std::env::temp_dir(), "ringkeeper-back")?;
+    let scratch = private_dir(&std::env::temp_dir(), "ringkeeper-back")?;
     let command = if is_rehearsal { "takeover?state&rehearsal" } else { "takeover?state" };
     let mut answer = admin_client::request(from, "GET", command, None, &mut |_| {})?.or_refusal()?;
     let path = scratch.path().join(snapshot_name(answer.last_zxid()?));

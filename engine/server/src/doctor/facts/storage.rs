@@ -6,7 +6,7 @@ use ringkeeper_config::address::address;
 use ringkeeper_config::{Address, Config, Ensemble};
 use ringkeeper_daemon::directory::Mount;
 use ringkeeper_host::procfs::Files;
-use ringkeeper_host::scratch::Scratch;
+use ringkeeper_host::scratch::private_dir;
 use ringkeeper_net::listen;
 use ringkeeper_txnlog::disk::FsDisk;
 use rustix::fs::{AtFlags, CWD, StatxFlags, statvfs, statx};
@@ -74,8 +74,8 @@ impl Storage {
             self.size = Some(space.f_blocks.saturating_mul(space.f_frsize));
             self.free_inodes = Some(space.f_favail).filter(|_| space.f_files > 0);
         }
-        match Scratch::new(&path, ".ringkeeper-doctor") {
-            Ok(scratch) => self.try_direct(&scratch),
+        match private_dir(&path, ".ringkeeper-doctor") {
+            Ok(scratch) => self.try_direct(scratch.path()),
             Err(error) => self.not_writable = Some(error.to_string()),
         }
         self.snapshot = largest_snapshot(&path);
@@ -84,12 +84,12 @@ impl Storage {
         self.in_use_by = lock.and_then(|lock| holder(&locks, lock.dev(), lock.ino()));
     }
 
-    fn try_direct(&mut self, scratch: &Scratch) {
-        match FsDisk::open(scratch.path()) {
+    fn try_direct(&mut self, scratch: &Path) {
+        match FsDisk::open(scratch) {
             Ok(disk) => self.direct = Some(disk.direct()),
             Err(error) => self.not_writable = Some(error.to_string()),
         }
-        let probe = scratch.path().join(ringkeeper_txnlog::disk::PROBE);
+        let probe = scratch.join(ringkeeper_txnlog::disk::PROBE);
         let told = statx(CWD, &probe, AtFlags::empty(), StatxFlags::DIOALIGN).ok();
         let told = told.filter(|told| told.stx_mask & StatxFlags::DIOALIGN.bits() != 0);
         self.alignment = told.map(|told| u64::from(told.stx_dio_offset_align.max(told.stx_dio_mem_align)));
