@@ -8,10 +8,11 @@ use anyhow::{Context, Result, bail, ensure};
 use serde::{Serialize, Serializer};
 use std::collections::HashMap;
 use std::fmt;
-use std::io::{Read, Write};
-use std::net::TcpStream;
+use std::io::Read;
 use std::str::FromStr;
 use std::time::{Duration, Instant};
+use ureq::Agent;
+use ureq::http::{StatusCode, Version};
 
 const TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum length of a response.
@@ -70,7 +71,7 @@ impl Source {
 
     fn read(&self) -> Result<Scrape> {
         let text = match self {
-            Source::Http { authority, path } => get(authority, path)?,
+            Source::Http { .. } => get(&self.to_string())?,
             Source::Mntr(server) => send_command(resolve_one(server)?, "mntr")?,
         };
         let scrape = Scrape::parse(&text, Instant::now());
@@ -83,19 +84,14 @@ impl Source {
 }
 
 /// Returns the body of a page. HTTP/1.0 rules out chunked encoding.
-fn get(authority: &str, path: &str) -> Result<String> {
-    let has_port = authority.rsplit_once(':').is_some_and(|(_, port)| !port.ends_with(']'));
-    let address = resolve_one(&if has_port { authority.to_owned() } else { format!("{authority}:80") })?;
-    let mut stream = TcpStream::connect_timeout(&address, TIMEOUT)?;
-    stream.set_read_timeout(Some(TIMEOUT))?;
-    stream.write_all(format!("GET {path} HTTP/1.0\r\nHost: {authority}\r\nConnection: close\r\n\r\n").as_bytes())?;
-    let mut response = Vec::new();
-    stream.take(LONGEST).read_to_end(&mut response)?;
-    let response = String::from_utf8_lossy(&response);
-    let (head, body) = response.split_once("\r\n\r\n").context("the response is not HTTP")?;
-    let status = head.lines().next().unwrap_or_default();
-    ensure!(status.split(' ').nth(1) == Some("200"), "{status}");
-    Ok(body.to_owned())
+fn get(url: &str) -> Result<String> {
+    let config = Agent::config_builder().proxy(None).max_redirects(0).http_status_as_error(false);
+    let agent = config.timeout_connect(Some(TIMEOUT)).timeout_per_read(Some(TIMEOUT)).build().new_agent();
+    let response = agent.get(url).version(Version::HTTP_10).call().map_err(ureq::Error::into_io)?;
+    ensure!(response.status() == StatusCode::OK, "{:?} {}", response.version(), response.status());
+    let mut body = Vec::new();
+    response.into_body().into_reader().take(LONGEST).read_to_end(&mut body)?;
+    Ok(String::from_utf8_lossy(&body).into_owned())
 }
 
 /// Scrapes all servers at the same time.
