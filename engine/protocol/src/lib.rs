@@ -1,5 +1,6 @@
 //! What goes over a connection or into the transaction log: ZooKeeper's client protocol, IDs, error codes, transaction
-//! frames and the SASL mechanisms. This crate encodes and decodes; `ringkeeper-core` decides what the messages do.
+//! frames, the SASL mechanisms, and texts that tools act on. This crate encodes and decodes; `ringkeeper-core` decides
+//! what the messages do.
 //!
 //! This crate is internal: its API may change in any release. Like `ringkeeper-core`, it uses no I/O, clock, randomness
 //! or threads, which `.ci/purity` checks.
@@ -12,5 +13,6 @@ pub mod ids;
 pub mod jute;
 pub mod sasl;
 pub mod shared_bytes;
+pub mod text;
 pub mod voters;
 pub mod zookeeper_settings;

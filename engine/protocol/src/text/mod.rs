@@ -1,0 +1,23 @@
+//! Texts that one program prints and another one acts on. Each is printed and recognised here, so that neither side can
+//! change alone.
+//!
+//! Tools and servers of different releases work together, so the words by which a text is recognised must not change.
+
+mod error_phrase;
+mod not_serving;
+mod notice;
+mod risk;
+#[cfg(test)]
+mod tests;
+
+pub use error_phrase::ErrorPhrase;
+pub use not_serving::{Cause, LEAVE_FLAG, NEEDS_ALL_VOTERS, NO_QUORUM, NotServing};
+pub use notice::Notice;
+pub use risk::Risk;
+
+/// End of ZooKeeper's response while it serves no clients. ClickHouse Keeper begins that sentence differently.
+pub const NOT_SERVING: &str = "not currently serving requests";
+/// ZooKeeper's response to a four-letter word that is not allowed, after the word.
+pub const NOT_WHITELISTED: &str = "is not executed because it is not in the whitelist";
+/// Part of the version, and of names of metrics, by which tools tell this server from ZooKeeper.
+pub const PRODUCT: &str = "ringkeeper";

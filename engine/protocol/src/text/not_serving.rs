@@ -1,0 +1,129 @@
+//! Reasons why a running server serves no clients, as `srvr` and the reports between servers state them.
+
+use core::fmt;
+
+/// Flag that begins a new ensemble with a server's data.
+pub const LEAVE_FLAG: &str = "--leave";
+/// Advice of a member that only misses other voters.
+pub const NO_QUORUM: &str = "no quorum: a majority of the voters must be running and able to reach each other";
+/// Advice of an empty server that only misses other voters.
+pub const NEEDS_ALL_VOTERS: &str = "bootstrapping a new ensemble requires all of its voters: start the others";
+
+const MOVED: &str = "this server's data last ran at another address, so it may be a copy: ";
+
+/// Reason why a server does not serve. Its text is a short phrase, a colon and details.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum NotServing<'a> {
+    /// It is loading its data, with this progress.
+    Starting(&'a str),
+    /// It is getting its leader's data, with this progress.
+    CatchingUp(&'a str),
+    DiskFull,
+    NoLeader(Cause<'a>),
+    /// A reason that this release does not know.
+    Unknown(&'a str),
+}
+
+impl<'a> NotServing<'a> {
+    pub fn parse(text: &'a str) -> NotServing<'a> {
+        let (phrase, details) = text.split_once(": ").unwrap_or((text, ""));
+        match phrase {
+            "starting" => NotServing::Starting(details),
+            "catching up" => NotServing::CatchingUp(details),
+            "disk full" => NotServing::DiskFull,
+            // ZooKeeper gives no reason.
+            "no leader" | "" => NotServing::NoLeader(Cause::parse(details)),
+            _ => NotServing::Unknown(text),
+        }
+    }
+}
+
+impl fmt::Display for NotServing<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            NotServing::Starting(progress) => write!(f, "starting: {progress}"),
+            NotServing::CatchingUp(progress) => write!(f, "catching up: {progress}"),
+            NotServing::DiskFull => f.write_str("disk full: no space for the transaction log"),
+            NotServing::NoLeader(cause) => write!(f, "no leader: {cause}"),
+            NotServing::Unknown(text) => f.write_str(text),
+        }
+    }
+}
+
+/// Reason why a server has no leader for its clients.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Cause<'a> {
+    /// It is the leader, with `leaderServes=no`.
+    LeaderOnly,
+    /// It copies a ZooKeeper ensemble for a takeover.
+    Copying,
+    /// Its takeover was rolled back.
+    HandedBack,
+    /// It waits for its former peers at a new address; with the advice for that.
+    Moved(&'a str),
+    /// It looks for a leader. `unreachable` is `None` if it reaches all voters.
+    Election { reachable: &'a str, unreachable: Option<&'a str>, advice: &'a str },
+    /// Any text, which is printed as it is.
+    Other(&'a str),
+}
+
+impl<'a> Cause<'a> {
+    fn parse(text: &'a str) -> Cause<'a> {
+        let election = || {
+            let (reachable, rest) = text.strip_prefix("reachable voters: ")?.split_once("; unreachable: ")?;
+            let (unreachable, advice) = rest.split_once("; ")?;
+            Some(Cause::Election { reachable, unreachable: Some(unreachable).filter(|list| *list != "none"), advice })
+        };
+        // Release 0.1.0 has other words around these names of settings and commands.
+        match text.strip_prefix(MOVED) {
+            Some(advice) => Cause::Moved(advice),
+            None if text.contains("leaderServes=no") => Cause::LeaderOnly,
+            None if text.contains("(takeover.from)") => Cause::Copying,
+            None if text.contains("(takeover back)") => Cause::HandedBack,
+            None => election().unwrap_or(Cause::Other(text)),
+        }
+    }
+
+    /// Returns the advice of an election, unless the server only misses other voters.
+    pub fn special_advice(self) -> Option<&'a str> {
+        let Cause::Election { advice, .. } = self else { return None };
+        Some(advice).filter(|advice| ![NO_QUORUM, NEEDS_ALL_VOTERS].contains(advice))
+    }
+
+    /// Returns true if the ensemble has never had a leader. Its first one needs all voters, not only a majority.
+    pub fn is_bootstrapping(self) -> bool {
+        // The second text is that of release 0.1.0.
+        self.mentions(NEEDS_ALL_VOTERS) || self.mentions("when all its voters are there")
+    }
+
+    /// Returns true if the advice has a command that gives up the other servers.
+    pub fn suggests_leaving(self) -> bool {
+        self.mentions(&format!("{LEAVE_FLAG} "))
+    }
+
+    fn mentions(self, words: &str) -> bool {
+        match self {
+            Cause::Moved(text) | Cause::Election { advice: text, .. } | Cause::Other(text) => text.contains(words),
+            Cause::LeaderOnly | Cause::Copying | Cause::HandedBack => false,
+        }
+    }
+}
+
+impl fmt::Display for Cause<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Cause::LeaderOnly => "this server leads, and leaderServes=no sends clients to the other servers",
+            Cause::Copying => {
+                "this server is copying a ZooKeeper ensemble (takeover.from), and accepts writes only after the \
+                 takeover"
+            }
+            Cause::HandedBack => "this data was handed back to a ZooKeeper ensemble (takeover back): stop this server",
+            Cause::Moved(advice) => return write!(f, "{MOVED}{advice}"),
+            Cause::Election { reachable, unreachable, advice } => {
+                let unreachable = unreachable.unwrap_or("none");
+                return write!(f, "reachable voters: {reachable}; unreachable: {unreachable}; {advice}");
+            }
+            Cause::Other(text) => text,
+        })
+    }
+}

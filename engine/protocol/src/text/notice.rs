@@ -1,0 +1,44 @@
+//! Lines of the response to `srvr` that ZooKeeper does not have.
+
+use core::fmt;
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Notice<'a> {
+    /// A problem of a server that serves, with its remedy.
+    Warning(&'a str),
+    UpgradePending,
+    TakeoverPending,
+    /// The text of a [`NotServing`](super::NotServing).
+    Reason(&'a str),
+}
+
+impl<'a> Notice<'a> {
+    /// Returns the notices in a response.
+    pub fn all(srvr: &'a str) -> impl Iterator<Item = Notice<'a>> {
+        let fields = srvr.lines().filter_map(|line| line.split_once(':'));
+        fields.filter_map(|(name, value)| match (name.trim(), value.trim()) {
+            ("Warning", text) => Some(Notice::Warning(text)),
+            ("Upgrade", "not finalized") => Some(Notice::UpgradePending),
+            ("Takeover", "not finalized") => Some(Notice::TakeoverPending),
+            ("Reason", text) => Some(Notice::Reason(text)),
+            _ => None,
+        })
+    }
+
+    /// Returns the text of the reason in a response; empty if there is none.
+    pub fn reason(srvr: &'a str) -> &'a str {
+        let reason = |notice| if let Notice::Reason(text) = notice { Some(text) } else { None };
+        Notice::all(srvr).find_map(reason).unwrap_or_default()
+    }
+}
+
+impl fmt::Display for Notice<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Notice::Warning(text) => write!(f, "Warning: {text}"),
+            Notice::UpgradePending => f.write_str("Upgrade: not finalized"),
+            Notice::TakeoverPending => f.write_str("Takeover: not finalized"),
+            Notice::Reason(text) => write!(f, "Reason: {text}"),
+        }
+    }
+}

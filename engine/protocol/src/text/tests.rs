@@ -1,0 +1,126 @@
+//! The literals are what releases print. They must stay: tools and servers of different releases work together.
+
+use super::NotServing::{CatchingUp, DiskFull, NoLeader, Starting, Unknown};
+use super::*;
+
+fn cause(text: &str) -> Cause<'_> {
+    match NotServing::parse(text) {
+        NoLeader(cause) => cause,
+        other => panic!("{other:?}"),
+    }
+}
+
+#[test]
+fn not_serving_reasons_round_trip_with_the_texts_of_release_0_2() {
+    let election =
+        |unreachable, advice| NoLeader(Cause::Election { reachable: "1 of 3 (server 1)", unreachable, advice });
+    for (reason, text) in [
+        (Starting("reading the log: 3 %"), "starting: reading the log: 3 %"),
+        (CatchingUp("half"), "catching up: half"),
+        (DiskFull, "disk full: no space for the transaction log"),
+        (Unknown("tired: very"), "tired: very"),
+        (NoLeader(Cause::Other("this server lags")), "no leader: this server lags"),
+        (
+            NoLeader(Cause::LeaderOnly),
+            "no leader: this server leads, and leaderServes=no sends clients to the other servers",
+        ),
+        (
+            NoLeader(Cause::Copying),
+            "no leader: this server is copying a ZooKeeper ensemble (takeover.from), and accepts writes only after the \
+             takeover",
+        ),
+        (
+            NoLeader(Cause::HandedBack),
+            "no leader: this data was handed back to a ZooKeeper ensemble (takeover back): stop this server",
+        ),
+        (
+            NoLeader(Cause::Moved("it waits")),
+            "no leader: this server's data last ran at another address, so it may be a copy: it waits",
+        ),
+        (
+            election(Some("servers 2, 3"), NO_QUORUM),
+            "no leader: reachable voters: 1 of 3 (server 1); unreachable: servers 2, 3; no quorum: a majority of the \
+             voters must be running and able to reach each other",
+        ),
+        (
+            election(Some("servers 2, 3"), NEEDS_ALL_VOTERS),
+            "no leader: reachable voters: 1 of 3 (server 1); unreachable: servers 2, 3; bootstrapping a new ensemble \
+             requires all of its voters: start the others",
+        ),
+        (election(None, "a; b"), "no leader: reachable voters: 1 of 3 (server 1); unreachable: none; a; b"),
+    ] {
+        assert_eq!((reason.to_string().as_str(), NotServing::parse(text)), (text, reason));
+    }
+}
+
+#[test]
+fn not_serving_reasons_of_release_0_1_and_zookeeper_are_parsed() {
+    assert_eq!(NotServing::parse("disk full: the transaction log has no room"), DiskFull);
+    for (text, expected) in [
+        ("", Cause::Other("")),
+        ("no leader: this server leads, and leaderServes=no sends its clients to the others", Cause::LeaderOnly),
+        ("no leader: a ZooKeeper ensemble goes on with this data (takeover back): stop this server", Cause::HandedBack),
+        (
+            "no leader: this server copies a ZooKeeper ensemble (takeover.from), and takes writes when it has \
+             taken over",
+            Cause::Copying,
+        ),
+    ] {
+        assert_eq!(cause(text), expected);
+    }
+    let election = |advice| format!("no leader: voters in sight: 1; not in sight: 2 3; {advice}");
+    assert!(
+        cause(&election("an ensemble is founded when all its voters are there: start the others")).is_bootstrapping()
+    );
+    assert!(!cause(&election("a majority of the voters must be there and reach each other")).is_bootstrapping());
+}
+
+#[test]
+fn election_advice_shows_bootstrapping_and_leaving() {
+    let facts = |advice| {
+        let cause = Cause::Election { reachable: "", unreachable: None, advice };
+        (cause.special_advice().is_some(), cause.is_bootstrapping(), cause.suggests_leaving())
+    };
+    let longer = format!("{NEEDS_ALL_VOTERS}. If the ensemble is new, restart server 1");
+    assert_eq!(facts(NO_QUORUM), (false, false, false));
+    assert_eq!(facts(NEEDS_ALL_VOTERS), (false, true, false));
+    assert_eq!(facts(&longer), (true, true, false));
+    assert_eq!(facts("start it once with --leave 00000000000000ab"), (true, false, true));
+    assert_eq!(facts("ensemble.bootstrap (or --leave) is set on two servers"), (true, false, false));
+    assert!(Cause::Moved("start it once with --leave 00000000000000ab").suggests_leaving());
+}
+
+#[test]
+fn srvr_notices_round_trip() {
+    let notices = [Notice::Warning("a: b"), Notice::UpgradePending, Notice::TakeoverPending, Notice::Reason("c: d")];
+    let lines = "Warning: a: b\nUpgrade: not finalized\nTakeover: not finalized\nReason: c: d\n";
+    assert_eq!(notices.map(|notice| format!("{notice}\n")).concat(), lines);
+    assert_eq!(Notice::all(&format!("Mode: leader\n{lines}")).collect::<Vec<_>>(), notices);
+    assert_eq!([Notice::reason(lines), Notice::reason("Mode: leader\n")], ["c: d", ""]);
+}
+
+#[test]
+fn each_error_phrase_matches_only_its_own_message() {
+    let messages = [
+        (ErrorPhrase::UnknownCommand, "Unknown command: log"),
+        (ErrorPhrase::ForeignHost, "use an IP address, or add the name to admin.allowedHosts"),
+        (ErrorPhrase::LogDiverged, "the snapshot's zxid 0x5 is not in the transaction log, where 0x7 follows 0x4"),
+        (ErrorPhrase::LogBehind, "0x5 is not in the transaction log, which ends at 0x4"),
+        (ErrorPhrase::UnusableServerId, "TTL znodes: renumber that ZooKeeper server (its server.N entry"),
+    ];
+    for (phrase, _) in messages {
+        for (other, message) in messages {
+            assert_eq!(phrase.is_in(message), phrase == other, "{phrase:?} in {message}");
+        }
+    }
+}
+
+#[test]
+fn every_risk_is_recognised_in_its_warning() {
+    use Risk::*;
+    for risk in [LostWrites, NoAcls, Impersonation, SlowFsync, TwoVoters, EvenVoters(4)] {
+        assert!(Risk::is_any_in(&format!("key=value {risk}")), "{risk:?}");
+    }
+    assert_eq!(EvenVoters(4).to_string(), "has 4 voters, and tolerates no more failures than 3 voters would");
+    assert!(!Risk::is_any_in("key=value has no effect on a standalone server"));
+}
