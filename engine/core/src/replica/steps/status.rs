@@ -5,6 +5,7 @@ use crate::ids::{Epoch, Instant, ServerId, SessionId, Zxid};
 use crate::listing::Slice;
 use crate::replica::state::{CopyReport, ReplicaMeasures};
 use crate::session::SessionTable;
+use crate::text::Cause;
 use crate::tree::Tree;
 use crate::voters::VoterSet;
 use crate::work::Budget;
@@ -66,15 +67,13 @@ impl Replica {
     /// As [`Replica::why_no_leader`]; `contradictions` are known obstacles to links between the servers.
     pub fn explain_no_leader(&self, contradictions: &[String]) -> String {
         if self.is_handed_back {
-            return "this data was handed back to a ZooKeeper ensemble (takeover back): stop this server".to_owned();
+            return Cause::HandedBack.to_string();
         }
         if self.role.leads() && !self.config.leader_serves {
-            return "this server leads, and leaderServes=no sends clients to the other servers".to_owned();
+            return Cause::LeaderOnly.to_string();
         }
         if self.is_copying() {
-            let copies = "this server is copying a ZooKeeper ensemble (takeover.from), and accepts writes only after \
-                          the takeover";
-            return copies.to_owned();
+            return Cause::Copying.to_string();
         }
         self.zab.explain_no_leader(contradictions)
     }
