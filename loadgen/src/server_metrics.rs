@@ -5,6 +5,7 @@
 use crate::cli::resolve_one;
 use crate::faults::send_command;
 use anyhow::{Context, Result, bail, ensure};
+use ringkeeper_protocol::text::PRODUCT;
 use serde::{Serialize, Serializer};
 use std::collections::HashMap;
 use std::fmt;
@@ -136,7 +137,7 @@ impl Scrape {
         let is_positive = |name: &str| first(&[name, &format!("zk_{name}")]).is_some_and(|count| count > 0.0);
         Scrape {
             at,
-            counts_only_writes: text.contains("ringkeeper") || replicated.into_iter().any(is_positive),
+            counts_only_writes: text.contains(PRODUCT) || replicated.into_iter().any(is_positive),
             cpu_seconds: first(&["process_cpu_seconds_total"]),
             rss_bytes: first(&["process_resident_memory_bytes", "zk_process_resident_memory_bytes"]),
             threads: first(&["process_threads", "jvm_threads_current"]),

@@ -11,6 +11,7 @@
 //! ```
 
 use crate::connection::{Stream, Tls};
+use ringkeeper_protocol::text::{NOT_SERVING, NOT_WHITELISTED};
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::str::FromStr;
@@ -72,7 +73,7 @@ pub fn ask_over(tls: Option<&Tls>, server: (&str, SocketAddr), word: &str, timeo
 
 /// Returns true if the response says that the command is not in the server's `4lw.commands.whitelist`.
 pub fn is_not_allowed(response: &str) -> bool {
-    response.contains("is not executed because it is not in the whitelist")
+    response.contains(NOT_WHITELISTED)
 }
 
 /// Former name of [`is_not_allowed`].
@@ -83,7 +84,7 @@ pub fn is_refused(response: &str) -> bool {
 
 /// Returns true if the response says that the server is running but serves no clients, for example without a quorum.
 pub fn is_not_serving(response: &str) -> bool {
-    response.contains("not currently serving requests")
+    response.contains(NOT_SERVING)
 }
 
 /// The names and values in a response to `srvr`, `mntr` or `envi`, without surrounding whitespace. Lines that are not

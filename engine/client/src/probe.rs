@@ -1,6 +1,7 @@
 //! Reasons why a reachable server does not serve, as far as a client can find them out.
 
-use crate::four_letter::{self, Fields};
+use crate::four_letter;
+use ringkeeper_protocol::text::Notice;
 use std::fmt;
 use std::io::{ErrorKind, Read};
 use std::net::{SocketAddr, TcpStream};
@@ -28,8 +29,7 @@ impl ProbeError {
     /// Evaluates the response to `srvr`. `None`: the server is serving.
     pub fn from_srvr(srvr: &str) -> Option<ProbeError> {
         if four_letter::is_not_serving(srvr) {
-            let reason = Fields::from_srvr(srvr).get("Reason");
-            return Some(ProbeError::NotServing(reason.unwrap_or_default().to_owned()));
+            return Some(ProbeError::NotServing(Notice::reason(srvr).to_owned()));
         }
         match srvr.chars().next() {
             // First byte of a TLS alert.

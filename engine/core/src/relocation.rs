@@ -9,9 +9,6 @@ use crate::membership::{Member, Membership};
 use crate::voters::ServerSet;
 use std::collections::BTreeMap;
 
-/// Part of the message of a server that waits for its peers, by which tools recognise it.
-pub const HAS_MOVED: &str = "data last ran at another address";
-
 /// Server entries that a server has at its start.
 #[derive(Clone, Copy, Debug)]
 pub struct Entries<'a> {

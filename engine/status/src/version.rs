@@ -1,6 +1,7 @@
 //! Version of the program, as it appears to users and to ZooKeeper clients.
 
 use ringkeeper_core::ids::WallMs;
+use ringkeeper_core::text::PRODUCT;
 use ringkeeper_host::date;
 use std::sync::LazyLock;
 
@@ -15,7 +16,7 @@ pub const NUMBER: &str = env!("CARGO_PKG_VERSION");
 pub const COMMIT: &str = env!("VERSION_COMMIT");
 
 static ZOOKEEPER: LazyLock<String> =
-    LazyLock::new(|| format!("{COMPATIBLE_WITH}-ringkeeper-{NUMBER}-{COMMIT}, built on {} UTC", built()));
+    LazyLock::new(|| format!("{COMPATIBLE_WITH}-{PRODUCT}-{NUMBER}-{COMMIT}, built on {} UTC", built()));
 
 static LONG: LazyLock<String> =
     LazyLock::new(|| format!("{NUMBER} (commit {COMMIT}, {} UTC; clients see ZooKeeper {COMPATIBLE_WITH})", built()));

@@ -4,6 +4,7 @@ use crate::discovery::{Discovery, id_in_conf};
 use crate::model::PollResult;
 use crate::sample::{self, Sample};
 use ringkeeper_client::{HostList, ProbeError, Tls};
+use ringkeeper_protocol::text::{Cause, NotServing};
 use serde_json::{Value, json};
 use std::fmt::Write;
 use std::thread;
@@ -192,18 +193,12 @@ pub fn state(result: &PollResult) -> String {
 /// Returns true if a server is running without a leader. With `leaderServes=no`, the leader does not serve either, nor does
 /// a server during a takeover.
 fn has_no_leader(result: &PollResult) -> bool {
-    let PollResult::Unavailable(ProbeError::NotServing(reason)) = result else { return false };
-    let has_other_cause = ["leaderServes=no", "(takeover"].iter().any(|cause| reason.contains(cause));
-    reason.is_empty() || reason.starts_with("no leader") && !has_other_cause
+    matches!(result.cause(), Some(Cause::Election { .. } | Cause::Moved(_) | Cause::Other(_)))
 }
 
 /// Returns true if the servers have never had a leader. Their first one needs all voters, not only a majority.
 fn is_bootstrapping(servers: &[(String, PollResult)]) -> bool {
-    // The second text is that of version 0.1.0.
-    const REASONS: [&str; 2] = ["requires all of its voters", "when all its voters are there"];
-    servers.iter().any(|(_, result)| {
-        matches!(result, PollResult::Unavailable(ProbeError::NotServing(reason)) if REASONS.iter().any(|text| reason.contains(text)))
-    })
+    servers.iter().any(|(_, result)| result.cause().is_some_and(Cause::is_bootstrapping))
 }
 
 /// Counts the servers that are running, whether or not they are serving.
@@ -220,13 +215,11 @@ fn quorum_recovery_steps(servers: &[(String, PollResult)]) -> Vec<String> {
     const NETWORK: &str = "check the network between the quorum ports (server.N in zoo.cfg)";
     let (mut steps, mut stopped) = (Vec::new(), Vec::new());
     for (name, result) in servers {
-        match result {
-            PollResult::Unreachable(_) => stopped.push(name.as_str()),
-            PollResult::Unavailable(ProbeError::NotServing(reason))
-                if has_no_leader(result) && !reason.contains("--leave ") =>
-            {
+        match (result, result.cause()) {
+            (PollResult::Unreachable(_), _) => stopped.push(name.as_str()),
+            (_, Some(cause)) if has_no_leader(result) && !cause.suggests_leaving() => {
                 // Servers often agree.
-                steps.extend(own_advice(reason).filter(|advice| !steps.contains(advice)));
+                steps.extend(cause.special_advice().map(str::to_owned).filter(|advice| !steps.contains(advice)));
             }
             _ => steps.extend(next_step(name, result)),
         }
@@ -254,19 +247,9 @@ fn quorum_recovery_steps(servers: &[(String, PollResult)]) -> Vec<String> {
     steps
 }
 
-/// Returns the advice in the reason of a server without a leader, unless it only misses other voters.
-fn own_advice(reason: &str) -> Option<String> {
-    const MISSES_VOTERS: [&str; 2] = [
-        "no quorum: a majority of the voters must be running and able to reach each other",
-        "bootstrapping a new ensemble requires all of its voters: start the others",
-    ];
-    let (_, advice) = reason.split_once("; unreachable: ")?.1.split_once("; ")?;
-    (!MISSES_VOTERS.contains(&advice)).then(|| advice.to_owned())
-}
-
 /// Returns true if a server without a leader shows that the network is not the cause.
 fn reaches_all_voters(result: &PollResult) -> bool {
-    matches!(result, PollResult::Unavailable(ProbeError::NotServing(reason)) if reason.contains("; unreachable: none; "))
+    matches!(result.cause(), Some(Cause::Election { unreachable: None, .. }))
 }
 
 /// Returns the next step for one server, if anything is wrong with it.
@@ -283,26 +266,20 @@ fn next_step(name: &str, result: &PollResult) -> Option<String> {
                 return None;
             }
         }
-        PollResult::Unavailable(ProbeError::NotServing(reason)) if reason.starts_with("disk full") => {
-            format!("free up disk space on {name}; the server then resumes automatically")
-        }
-        PollResult::Unavailable(ProbeError::NotServing(reason))
-            if reason.starts_with("catching up") || reason.starts_with("starting") =>
-        {
-            format!("wait for {name}: it serves when it has its data, and a restart would only delay that")
-        }
-        PollResult::Unavailable(ProbeError::NotServing(reason)) if reason.contains("--leave ") => {
-            format!("{name} suggests a recovery command above; see docs/disaster-recovery.md before you run it")
-        }
-        PollResult::Unavailable(ProbeError::NotServing(reason)) if reason.contains("(takeover.from)") => {
-            format!("check that {name} can reach the ZooKeeper servers in takeover.from; see its log")
-        }
-        PollResult::Unavailable(ProbeError::NotServing(reason)) if reason.contains("(takeover back)") => {
-            format!("stop {name}: its data was handed back to ZooKeeper")
-        }
-        PollResult::Unavailable(ProbeError::NotServing(reason)) => match own_advice(reason) {
-            Some(advice) => format!("{name}: {advice}"),
-            None => format!(
+        PollResult::Unavailable(ProbeError::NotServing(reason)) => match NotServing::parse(reason) {
+            NotServing::DiskFull => format!("free up disk space on {name}; the server then resumes automatically"),
+            NotServing::CatchingUp(_) | NotServing::Starting(_) => {
+                format!("wait for {name}: it serves when it has its data, and a restart would only delay that")
+            }
+            NotServing::NoLeader(cause) if cause.suggests_leaving() => {
+                format!("{name} suggests a recovery command above; see docs/disaster-recovery.md before you run it")
+            }
+            NotServing::NoLeader(Cause::Copying) => {
+                format!("check that {name} can reach the ZooKeeper servers in takeover.from; see its log")
+            }
+            NotServing::NoLeader(Cause::HandedBack) => format!("stop {name}: its data was handed back to ZooKeeper"),
+            NotServing::NoLeader(cause) if let Some(advice) = cause.special_advice() => format!("{name}: {advice}"),
+            NotServing::NoLeader(_) | NotServing::Unknown(_) => format!(
                 "check that {name} can reach a majority of the voters (counting itself) on the quorum ports \
                  (server.N in zoo.cfg); its log lists the unreachable servers"
             ),

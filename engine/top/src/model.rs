@@ -3,6 +3,7 @@
 use crate::clients::Clients;
 use crate::sample::Sample;
 use ringkeeper_client::{ProbeError, four_letter};
+use ringkeeper_protocol::text::{Cause, NotServing};
 use std::collections::VecDeque;
 use std::time::Duration;
 
@@ -17,6 +18,14 @@ pub enum PollResult {
     Unavailable(ProbeError),
     /// The server could not be reached; holds the reason.
     Unreachable(String),
+}
+
+impl PollResult {
+    /// Returns the cause that a running server gives for having no leader for its clients.
+    pub fn cause(&self) -> Option<Cause<'_>> {
+        let PollResult::Unavailable(ProbeError::NotServing(reason)) = self else { return None };
+        if let NotServing::NoLeader(cause) = NotServing::parse(reason) { Some(cause) } else { None }
+    }
 }
 
 /// The servers, with their last two answers.
@@ -48,6 +57,8 @@ pub struct Row {
     pub serves: bool,
     /// Role, or the reason for not serving.
     pub state: String,
+    /// Text that is displayed instead of `state`.
+    label: Option<&'static str>,
     /// The latest sample; `None` if the server gave none.
     pub sample: Option<Sample>,
     /// Number of other servers that are known.
@@ -63,12 +74,7 @@ pub struct Row {
 impl Row {
     /// Returns the state for display. JSON output has `state` itself.
     pub(crate) fn state_label(&self) -> &str {
-        match self.state.as_str() {
-            "asking" => "connecting",
-            "serves" => "serving",
-            "speaks TLS" => "requires TLS",
-            state => state,
-        }
+        self.label.unwrap_or(&self.state)
     }
 }
 
@@ -225,17 +231,22 @@ impl Server {
 
     fn row(&self, newest: Option<u64>) -> Row {
         let sample = self.sample().cloned();
-        let state = match &self.last {
-            None => "asking".to_owned(),
-            Some((_, PollResult::Unreachable(why))) => format!("down: {why}"),
-            Some((_, PollResult::Unavailable(reason))) => reason.summary().to_owned(),
-            Some((_, PollResult::Serving(sample))) => sample.role.clone().unwrap_or_else(|| "serves".to_owned()),
+        let (state, label) = match &self.last {
+            None => ("asking".to_owned(), Some("connecting")),
+            Some((_, PollResult::Unreachable(why))) => (format!("down: {why}"), None),
+            Some((_, PollResult::Unavailable(reason))) => {
+                (reason.summary().to_owned(), (*reason == ProbeError::Tls).then_some("requires TLS"))
+            }
+            Some((_, PollResult::Serving(sample))) => {
+                sample.role.clone().map_or_else(|| ("serves".to_owned(), Some("serving")), |role| (role, None))
+            }
         };
         Row {
             others: 0,
             server: self.name.clone(),
             serves: sample.is_some(),
             state,
+            label,
             behind: match self.sample().and_then(|sample| sample.role.as_deref()) {
                 // A standalone server is never behind, even if it was named beside an ensemble.
                 Some("standalone") => Some(Lag::Transactions(0)),

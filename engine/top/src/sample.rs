@@ -5,6 +5,7 @@ use crate::discovery::Discovery;
 use crate::model::{HotPaths, PollResult};
 use ringkeeper_client::four_letter::{self, Fields};
 use ringkeeper_client::{HostList, ProbeError, Tls, address_name, io_error_message};
+use ringkeeper_protocol::text::{NotServing, Notice, PRODUCT};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{SocketAddr, ToSocketAddrs};
 use std::sync::mpsc::Sender;
@@ -110,11 +111,11 @@ impl Sample {
         let version = monitor.get("zk_version").or_else(|| server.get("Zookeeper version"));
         let latency = server.get("Latency min/avg/max").map(|text| text.split('/').collect::<Vec<_>>());
         let of_latency = |at: usize| latency.as_ref().and_then(|parts| parts.get(at)?.parse::<f64>().ok());
-        let warnings = server.iter().filter_map(|(name, text)| (name == "Warning").then_some(text));
+        let warning = |notice| if let Notice::Warning(text) = notice { Some(text.to_owned()) } else { None };
         Ok(Sample {
-            is_upgrade_pending: server.get("Upgrade") == Some("not finalized"),
-            is_takeover_pending: server.get("Takeover") == Some("not finalized"),
-            warnings: warnings.map(str::to_owned).collect(),
+            is_upgrade_pending: Notice::all(srvr).any(|notice| notice == Notice::UpgradePending),
+            is_takeover_pending: Notice::all(srvr).any(|notice| notice == Notice::TakeoverPending),
+            warnings: Notice::all(srvr).filter_map(warning).collect(),
             version: version.map(|text| text.split([',', ' ']).next().unwrap_or(text).to_owned()),
             role: role.map(str::to_owned),
             zxid: server.zxid(),
@@ -154,7 +155,7 @@ impl Sample {
 /// Returns the heap in use of a Java server. Ringkeeper's `envi` has the machine's memory in these fields, so it gives `None`.
 fn heap(envi: &str) -> Option<u64> {
     let environment = Fields::from_envi(envi);
-    if environment.get("zookeeper.version").is_none_or(|version| version.contains("ringkeeper")) {
+    if environment.get("zookeeper.version").is_none_or(|version| version.contains(PRODUCT)) {
         return None;
     }
     let mib = |name: &str| environment.get(name)?.trim_end_matches("MB").parse::<u64>().ok();
@@ -306,12 +307,12 @@ fn fetch_responses(tls: Option<&Tls>, server: (&str, SocketAddr), timeout: Durat
     let send = |command| four_letter::send_command_tls(tls, server, command, timeout);
     let srvr = send("srvr")?;
     // A server that is still starting answers nothing else.
-    if srvr.contains("\nReason: starting") {
+    if matches!(NotServing::parse(Notice::reason(&srvr)), NotServing::Starting(_)) {
         return Ok(Responses { srvr, ..Responses::default() });
     }
     let mntr = send("mntr")?;
     // Each kind of server has something that the other one does not have; without it the sample has gaps.
-    let (envi, hotp) = match srvr.contains("ringkeeper") {
+    let (envi, hotp) = match srvr.contains(PRODUCT) {
         true => (String::new(), send("hotp").unwrap_or_default()),
         false => (send("envi").unwrap_or_default(), String::new()),
     };

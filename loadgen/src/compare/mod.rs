@@ -36,6 +36,7 @@ use cells::Cell;
 use child::Outcome;
 use conclusions::{ComparisonOutcome, Conclusions};
 use definition::Definition;
+use ringkeeper_protocol::text::PRODUCT;
 use schedule::{Progress, WarmUpTimes};
 use serde::Serialize;
 use serde_json::Value;
@@ -225,7 +226,7 @@ impl ComparisonRun<'_> {
         let mut is_ringkeeper = matches!(variant.system, System::Ringkeeper { .. });
         if let System::Command(_) = variant.system {
             self.hosts.insert(variant.name.clone(), ensemble.hosts());
-            is_ringkeeper = version.as_ref().is_some_and(|version| version.contains("ringkeeper"));
+            is_ringkeeper = version.as_ref().is_some_and(|version| version.contains(PRODUCT));
         }
         self.versions.extend(version.map(|version| (variant.name.clone(), version)));
         if is_ringkeeper { WarmUpTimes::RINGKEEPER } else { WarmUpTimes::OTHER }

@@ -3,7 +3,7 @@
 use super::election::{Electorate, Statuses};
 use super::{Quorum, Role, RoleStatus, Status, Voters, VotingRights, Zab};
 use crate::ids::{ServerId, Zxid};
-use crate::relocation::HAS_MOVED;
+use crate::text::{Cause, LEAVE_FLAG, NEEDS_ALL_VOTERS, NO_QUORUM};
 use crate::voters::VoterSets;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -91,8 +91,8 @@ impl Zab {
         }
         format!(
             "give the servers of the new ensemble its server.N entries, start the one with the highest zxid (this one has \
-             {last}; among equals, the lowest ID) once with --leave {ensemble:016x}, and the other new ones with empty \
-             data directories"
+             {last}; among equals, the lowest ID) once with {LEAVE_FLAG} {ensemble:016x}, and the other new ones with \
+             empty data directories"
         )
     }
 
@@ -101,9 +101,9 @@ impl Zab {
         self.shared.may_be_a_clone().then(|| {
             let ensemble = self.shared.storage.epochs().ensemble;
             format!(
-                "its {HAS_MOVED}, so it may be a copy, and accepts no new members: give all members the new addresses \
-                 in their server.N entries, and restart them. If it is a copy, restart it once with --leave \
-                 {ensemble:016x} to make it an ensemble of its own"
+                "its data last ran at another address, so it may be a copy, and accepts no new members: give all \
+                 members the new addresses in their server.N entries, and restart them. If it is a copy, restart it \
+                 once with {LEAVE_FLAG} {ensemble:016x} to make it an ensemble of its own"
             )
         })
     }
@@ -118,12 +118,12 @@ impl Zab {
             true => "",
             false => "; if they are also waiting, remove the file `addresses` from dataDir and restart",
         };
-        format!(
-            "this server's {HAS_MOVED}, so it may be a copy: {waits}. If it is the original, write its new address \
-             into the server.N entries of the others, and restart them{confirmation}. If it is a copy, or the others \
-             are permanently lost, {}",
+        let advice = format!(
+            "{waits}. If it is the original, write its new address into the server.N entries of the others, and \
+             restart them{confirmation}. If it is a copy, or the others are permanently lost, {}",
             self.recovery_hint()
-        )
+        );
+        Cause::Moved(&advice).to_string()
     }
 
     /// Explains why editing the voters in the configuration has not restored a quorum.
@@ -194,9 +194,10 @@ impl View<'_> {
     fn say(&self) -> String {
         let seen = self.voters(|rights| rights.is_some());
         let missing = self.voters(|rights| rights.is_none());
-        let (reachable, all) = (seen.len(), seen.len() + missing.len());
-        let (seen, missing) = (list(&seen), list(&missing));
-        format!("reachable voters: {reachable} of {all} ({seen}); unreachable: {missing}; {}", self.reason())
+        let reachable = format!("{} of {} ({})", seen.len(), seen.len() + missing.len(), list(&seen));
+        let unreachable = (!missing.is_empty()).then(|| list(&missing));
+        Cause::Election { reachable: &reachable, unreachable: unreachable.as_deref(), advice: &self.reason() }
+            .to_string()
     }
 
     /// Returns the voters whose rights are `wanted`; those of an unreachable voter are `None`.
@@ -229,23 +230,22 @@ impl View<'_> {
         }
         match self.electorate {
             Electorate::Nobody => self.missing_voters(),
-            _ => "no quorum: a majority of the voters must be running and able to reach each other".to_owned(),
+            _ => NO_QUORUM.to_owned(),
         }
     }
 
     /// Explains that empty servers wait for the other voters. All of them name the same server for the way around that.
     fn missing_voters(&self) -> String {
-        const REASON: &str = "bootstrapping a new ensemble requires all of its voters: start the others";
         if self.voters(|rights| rights.is_none()).is_empty() {
             return "bootstrapping a new ensemble requires the same server.N entries on all of its voters".to_owned();
         }
         match self.of(|_| true).first().filter(|_| self.quorum.is_reached_by(|id| self.seen.contains_key(&id))) {
             Some(first) => format!(
-                "{REASON}. If the ensemble is new, so that they have no data, restart server {} once with --bootstrap true \
-                 to begin without them",
+                "{NEEDS_ALL_VOTERS}. If the ensemble is new, so that they have no data, restart server {} once with \
+                 --bootstrap true to begin without them",
                 first.0
             ),
-            None => REASON.to_owned(),
+            None => NEEDS_ALL_VOTERS.to_owned(),
         }
     }
 

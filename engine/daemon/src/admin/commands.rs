@@ -7,6 +7,7 @@ use super::{json, restore, snapshot, takeover};
 use crate::executor::{AdminCommand, Lane};
 use crate::logging;
 use crate::monitoring::visibility::Viewer;
+use ringkeeper_core::text::NOT_SERVING;
 use ringkeeper_status::{Needs, Reset};
 use serde_json::{Value, json};
 
@@ -173,7 +174,7 @@ fn run(command: &Command, name: &str, request: &Request, caller: &Caller, contex
         Err(why) => return response(shown, status::SERVICE_UNAVAILABLE, Some(why.to_string()), Value::Null),
     };
     if !server.answers && !command.always {
-        let error = "This ZooKeeper instance is not currently serving requests".to_owned();
+        let error = format!("This ZooKeeper instance is {NOT_SERVING}");
         let reason = Some(&server.consensus.why_no_leader).filter(|why_no_leader| !why_no_leader.is_empty());
         return response(name, status::OK, Some(error), reason.map_or(Value::Null, |reason| json!({"reason": reason})));
     }

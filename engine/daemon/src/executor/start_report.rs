@@ -6,6 +6,7 @@
 use super::ServerContext;
 use ringkeeper_config::four_letter::Word;
 use ringkeeper_core::progress::{LOG_INTERVAL, Progress};
+use ringkeeper_core::text::{NotServing, Notice};
 use ringkeeper_net::{ListenerProtocol, Listening};
 use ringkeeper_status::four_letter::answer;
 use ringkeeper_txnlog::config::RecoveryProgress;
@@ -93,5 +94,6 @@ fn respond(stream: &mut TcpStream, status: &ServerContext, progress: &Progress) 
     // Closing a connection with unread input would reset it.
     let _word_and_newline = stream.read(&mut [0; 64])?;
     let text = answer(Word::Srvr, 0, status.live.current().words, &status.environment, None);
-    stream.write_all(format!("{text}Reason: starting: {progress}\n").as_bytes())
+    let reason = NotServing::Starting(&progress.to_string()).to_string();
+    stream.write_all(format!("{text}{}\n", Notice::Reason(&reason)).as_bytes())
 }

@@ -7,6 +7,7 @@
 
 use crate::model::{Mode, ServerStatus};
 use ringkeeper_config::four_letter::{Whitelist, Word};
+use ringkeeper_core::text::{NOT_SERVING, NOT_WHITELISTED};
 /// Adds a line to a text. Writing to a string cannot fail.
 macro_rules! line {
     ($out:expr, $($arg:tt)*) => {{
@@ -39,7 +40,7 @@ pub fn answer(
     server: Option<&ServerStatus>,
 ) -> String {
     if !admitted.admits(word) {
-        return format!("{} is not executed because it is not in the whitelist.\n", word.name());
+        return format!("{} {NOT_WHITELISTED}.\n", word.name());
     }
     let mut out = String::new();
     match (word, server) {
@@ -48,7 +49,7 @@ pub fn answer(
         (Word::Gtmk, _) => out.push_str(&TRACE_MASK.to_string()),
         (Word::Stmk, _) => out.push_str(&mask.to_string()),
         (Word::Isro, None) => out.push_str("null"),
-        (_, None) => out.push_str("This ZooKeeper instance is not currently serving requests\n"),
+        (_, None) => out.push_str(&format!("This ZooKeeper instance is {NOT_SERVING}\n")),
         (_, Some(server)) if server.listings.is_too_large => {
             out = format!("{} is not executed because {TOO_LARGE}.\n", word.name());
         }

@@ -11,6 +11,7 @@ use ringkeeper_core::acl::host_address;
 use ringkeeper_core::frontend::{HotPath, HotPaths, SAMPLE};
 use ringkeeper_core::histogram::Histogram;
 use ringkeeper_core::ids::SessionId;
+use ringkeeper_core::text::Notice;
 use ringkeeper_host::date;
 use ringkeeper_host::procfs::kib;
 use ringkeeper_runtime::Runtime;
@@ -59,12 +60,12 @@ fn body(server: &ServerStatus, out: &mut String) {
         line!(out, "Proposal sizes last/min/max: {}/{}/{}", sizes.last, sizes.min, sizes.max);
     }
     // ZooKeeper has no such lines. They appear only while there is a problem.
-    server.warnings.iter().for_each(|warning| line!(out, "Warning: {warning}"));
+    server.warnings.iter().for_each(|warning| line!(out, "{}", Notice::Warning(warning)));
     if server.consensus.is_upgrade_pending {
-        line!(out, "Upgrade: not finalized");
+        line!(out, "{}", Notice::UpgradePending);
     }
     if server.consensus.is_takeover_pending && server.serving {
-        line!(out, "Takeover: not finalized");
+        line!(out, "{}", Notice::TakeoverPending);
     }
 }
 

@@ -10,6 +10,7 @@ use ringkeeper_core::frontend::{HotPaths, ResponseSize};
 use ringkeeper_core::ids::{Epoch, ServerId, SessionId, Zxid};
 use ringkeeper_core::jute::clickhouse::Features;
 use ringkeeper_core::progress::Progress;
+use ringkeeper_core::text::{Cause, NotServing};
 use ringkeeper_core::tree::NamespaceQuota;
 use ringkeeper_core::zab::RoleChange;
 use ringkeeper_node::Learner;
@@ -45,13 +46,13 @@ pub struct ServerStatus {
 }
 
 impl ServerStatus {
-    /// Returns the reason why the server does not serve, if it is known: a short phrase, a colon, details.
+    /// Returns the reason why the server does not serve, if it is known, as the text of a [`NotServing`].
     pub fn why_not_serving(&self) -> Option<String> {
         match (self.storage.log_room, &*self.consensus.why_no_leader) {
-            (false, _) => Some("disk full: no space for the transaction log".to_owned()),
+            (false, _) => Some(NotServing::DiskFull.to_string()),
             (true, "") => None,
-            (true, why) if self.consensus.is_catching_up => Some(format!("catching up: {why}")),
-            (true, why) => Some(format!("no leader: {}", why.replace('\n', " "))),
+            (true, why) if self.consensus.is_catching_up => Some(NotServing::CatchingUp(why).to_string()),
+            (true, why) => Some(NotServing::NoLeader(Cause::Other(&why.replace('\n', " "))).to_string()),
         }
     }
 

@@ -23,6 +23,8 @@ const RENEW_DAYS: i64 = 14;
 
 /// Sentences of docs/runbook.md, without its marks.
 mod help {
+    use ringkeeper_core::text::NotServing;
+
     pub(super) const NO_LEADER: &str = "No majority of voters agrees on a leader.";
     pub(super) const AWAY: &str =
         "Connection refused: the server is down or the port is wrong. Timeout: a firewall or a wrong address.";
@@ -37,9 +39,9 @@ mod help {
 
     /// Returns the help for a server that does not serve; empty if there is nothing to do but wait.
     pub(super) fn for_reason(why: &str) -> &'static str {
-        match why.split(':').next() {
-            Some("disk full") => DISK,
-            Some("no leader") => NO_LEADER,
+        match NotServing::parse(why) {
+            NotServing::DiskFull => DISK,
+            NotServing::NoLeader(_) => NO_LEADER,
             _ => "",
         }
     }

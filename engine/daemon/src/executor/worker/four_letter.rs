@@ -8,6 +8,7 @@ use crate::executor::queries::{AdminCommand, Lane};
 use crate::executor::{Either, until_first};
 use ringkeeper_config::four_letter::{ConnectionPrefix, Whitelist, Word};
 use ringkeeper_core::ids::ConnId;
+use ringkeeper_core::text::Notice;
 use ringkeeper_node::Clock as _;
 use ringkeeper_runtime::{sleep, yield_to_io};
 use ringkeeper_status::four_letter::answer;
@@ -46,9 +47,9 @@ impl Request {
         let reason = server.as_ref().filter(|server| !server.answers).and_then(ServerStatus::why_not_serving);
         let server = server.filter(|server| server.answers);
         let mut text = answer(self.word, self.mask, self.whitelist, &status.environment, server.as_ref());
-        // This line is for people: programs only look at the line before.
+        // ZooKeeper's tools look only at the line before.
         if let Some(reason) = reason.filter(|_| self.word == Word::Srvr) {
-            text.push_str(&format!("Reason: {reason}\n"));
+            text.push_str(&format!("{}\n", Notice::Reason(&reason)));
         }
         text.into_bytes()
     }

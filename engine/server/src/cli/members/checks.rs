@@ -7,9 +7,8 @@ use super::survey::{Survey, client_address};
 use ringkeeper_client::{Client, Error};
 use ringkeeper_core::ids::{ServerId, Zxid};
 use ringkeeper_core::membership::Membership;
-use ringkeeper_core::relocation::HAS_MOVED;
+use ringkeeper_core::text::Cause;
 use ringkeeper_core::voters::ServerSet;
-use ringkeeper_top::health;
 
 /// Refuses a change if a joining server does not follow, or a majority of the next voters does not answer.
 pub(super) fn check(
@@ -26,7 +25,7 @@ pub(super) fn check(
     for (id, member) in next.members().filter(|(id, member)| joining(*id, member.votes)) {
         let Some(address) = client_address(member) else { continue };
         // A member at a new address dials nobody, so it cannot follow before the change.
-        if old.contains(id) && health::state(&access.poll(&address)).contains(HAS_MOVED) {
+        if old.contains(id) && matches!(access.poll(&address).cause(), Some(Cause::Moved(_))) {
             continue;
         }
         joins(access, id, &address, now.version)

@@ -2,9 +2,10 @@
 
 use super::access::{Access, Current, server_of};
 use super::change::{Lines, present};
-use ringkeeper_client::{HostList, ProbeError, address_name};
+use ringkeeper_client::{HostList, address_name};
 use ringkeeper_core::ids::Zxid;
 use ringkeeper_core::membership::{ClientAddress, Member};
+use ringkeeper_core::text::{Cause, PRODUCT};
 use ringkeeper_top::health;
 use ringkeeper_top::model::PollResult;
 use ringkeeper_top::sample::Sample;
@@ -195,9 +196,7 @@ impl Server {
 
     /// Returns true if the server leads; with `leaderServes=no` it does not serve then.
     fn leads(&self) -> bool {
-        let says_so = |reason: &str| reason.contains("this server leads");
-        self.role() == Some("leader")
-            || matches!(&self.answer, Some(PollResult::Unavailable(ProbeError::NotServing(reason))) if says_so(reason))
+        self.role() == Some("leader") || self.answer.as_ref().and_then(PollResult::cause) == Some(Cause::LeaderOnly)
     }
 
     /// Returns true if the server is serving and has a leader. One that could not be asked gets the benefit of the
@@ -224,13 +223,12 @@ impl Server {
 
     /// Returns the state for people. Scripts depend on the JSON value `serves`.
     fn shown_state(&self) -> String {
-        let state: String = self.state();
-        if state == "serves" { "serving".to_owned() } else { state }
+        if self.sample().is_some() && self.member.is_some() { "serving".to_owned() } else { self.state() }
     }
 
     fn release(&self) -> Option<&str> {
         let version: &str = self.sample()?.version.as_deref()?;
-        Some(version.split_once("-ringkeeper-").map_or(version, |(_, own)| own))
+        Some(version.split_once(&format!("-{PRODUCT}-")).map_or(version, |(_, own)| own))
     }
 
     fn row(&self) -> [String; 5] {

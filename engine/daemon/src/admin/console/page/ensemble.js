@@ -106,7 +106,7 @@ function describeServer(server, { own, name, servers }) {
   const { id, report, state, votes, weight } = server;
   const role = report ? report.role || "not serving" : (STATES[state] ?? state);
   const isServing = Boolean(report?.role) && role !== "read-only";
-  const tone = isServing ? "good" : state === "older" || role === "starting" ? "" : "bad";
+  const tone = isServing ? "good" : state === "older" || (!report && state === "here") ? "" : "bad";
   const isMember = name !== null;
   const client = clientAddressOf(server);
   return h(
