@@ -30,6 +30,9 @@ pub use framer::{Fault, ForeignProtocol, Framer, Frames, Outcome, Rules, Word};
 pub use sockets::Service;
 pub use sockets::{Listening, MemoryLimits, SocketStats, Sockets, SocketsConfig};
 pub use tls::{BadRevocationList, OcspRequest, RevocationList, Revocations};
-pub use tls::{TlsConfig, TlsEndpoint, Trust, authority_verifier, begins_tls, certificate_is_for, crypto_provider};
+pub use tls::{
+    TlsConfig, TlsEndpoint, Trust, authority_verifier, begins_tls, certificate_has_address, certificate_is_for,
+    crypto_provider,
+};
 pub use transport::ListenerProtocol;
 pub use wake::Signal;

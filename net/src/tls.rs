@@ -22,8 +22,8 @@ mod x509;
 
 pub use crl::{BadRevocationList, RevocationList};
 pub use ecdsa::crypto_provider;
-pub use names::certificate_is_for;
 pub(crate) use names::is_for_one_of;
+pub use names::{certificate_has_address, certificate_is_for};
 pub use ocsp::OcspRequest;
 pub(crate) use rejection::refused;
 pub use revocation::Revocations;

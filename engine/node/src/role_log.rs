@@ -159,7 +159,7 @@ impl RoleLog {
         let counts = &mut self.counts;
         counts.snap += u64::from(whole);
         counts.diff += u64::from(!whole);
-        counts.trunc += u64::from(method == "TRUNC");
+        counts.trunc += u64::from(matches!(start, SyncStart::Trunc(_)));
         counts.from_log += u64::from(!whole && from_log);
         let source = match (whole, from_log) {
             (true, false) => "state",

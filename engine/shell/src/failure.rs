@@ -219,6 +219,17 @@ mod tests {
         Failure::from(Error::refused(code, Some("/a/b")))
     }
 
+    /// `Error::NoServer` is a released type that has only text, so the two crates must agree on its beginning.
+    #[test]
+    fn probe_errors_of_a_reachable_server_suggest_the_status_command() {
+        use ringkeeper_client::ProbeError::{Foreign, NotAllowed, NotServing, Tls, TooManyConnections};
+        let not_serving = |reason: &str| NotServing(reason.to_owned());
+        for probe in [not_serving(""), not_serving("disk full"), TooManyConnections, Tls, NotAllowed, Foreign] {
+            let hint = hint(&Error::NoServer { path: None, tried: format!("zk:2181: {probe}") }).unwrap();
+            assert_eq!(hint.contains("`ringkeeper status`"), probe != Foreign, "{hint}");
+        }
+    }
+
     #[test]
     fn refusals_have_zookeepers_words_a_remedy_and_a_status() {
         let cases = [

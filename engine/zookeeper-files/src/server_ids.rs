@@ -3,10 +3,17 @@
 //! A session ID begins with the low byte of its server's ID. In the owner field of a znode, 255 there marks a TTL.
 
 use crate::snapshot::FileError;
+use ringkeeper_core::text::ErrorPhrase;
 
 const TTL_MARKER: u8 = 0xff;
-const REMEDY: &str = "renumber that ZooKeeper server (its server.N entry on all servers, and its myid), restart the \
-    clients that had connected to it, and wait until their sessions have expired";
+
+fn unusable(what: &str) -> FileError {
+    FileError::Incomplete(format!(
+        "{what} cannot be told from the marker of TTL znodes: {} (its server.N entry on all servers, and its myid), \
+         restart the clients that had connected to it, and wait until their sessions have expired",
+        ErrorPhrase::UnusableServerId
+    ))
+}
 
 /// # Errors
 /// The sessions of this server cannot be held.
@@ -14,19 +21,14 @@ pub fn check_server_id(id: i64) -> Result<(), FileError> {
     if id.to_le_bytes()[0] != TTL_MARKER {
         return Ok(());
     }
-    Err(FileError::Incomplete(format!(
-        "the session IDs of ZooKeeper server {id} cannot be told from the marker of TTL znodes: {REMEDY}"
-    )))
+    Err(unusable(&format!("the session IDs of ZooKeeper server {id}")))
 }
 
 pub(crate) fn check_session_id(id: i64) -> Result<(), FileError> {
     if id.to_be_bytes()[0] != TTL_MARKER {
         return Ok(());
     }
-    Err(FileError::Incomplete(format!(
-        "session 0x{id:x} is from a ZooKeeper server with the ID 255, 511, 767, 1023 or so on, and cannot be told from \
-         the marker of TTL znodes: {REMEDY}"
-    )))
+    Err(unusable(&format!("session 0x{id:x} is from a ZooKeeper server with the ID 255, 511, 767, 1023 or so on, and")))
 }
 
 #[cfg(test)]

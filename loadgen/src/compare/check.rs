@@ -4,20 +4,11 @@
 
 use super::variant::{Settings, Software, System, Variant, find, own_build};
 use anyhow::{Context, Result, bail};
+use ringkeeper_protocol::text::Risk;
 use ringkeeper_protocol::zookeeper_settings::{self, SettingLocation, ValueSyntax};
 use std::io::Write;
 use std::process::{Command, Stdio};
 
-/// Parts of Ringkeeper's warnings about settings that do take effect, but are risky. A variant may be an older
-/// build, so they also match the wording of version 0.1.0.
-const RISKS: [&str; 6] = [
-    " can lose acknowledged writes",
-    " disables all ACL checks",
-    " lets ",
-    " slows down every fsync",
-    " voters, so ",
-    " voters, and ",
-];
 /// Servers on one machine cannot share these.
 const PORTS: [&str; 4] =
     ["admin.serverPort", "secureClientPort", "metricsProvider.httpPort", "metricsProvider.httpsPort"];
@@ -117,9 +108,7 @@ fn query_ringkeeper(variant: &Variant, servers: usize) -> Result<Vec<(String, Pr
         let is_remote_file = matches!(variant.system, System::Command(_)) && settings[key].starts_with('/');
         match level {
             "error" if !is_remote_file => Some((key.clone(), Problem::Invalid(why.into()))),
-            "warning" if !RISKS.iter().any(|risk| why.contains(risk)) => {
-                Some((key.clone(), Problem::NoEffect(why.into())))
-            }
+            "warning" if !Risk::is_any_in(why) => Some((key.clone(), Problem::NoEffect(why.into()))),
             _ => None,
         }
     };

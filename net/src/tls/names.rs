@@ -20,6 +20,11 @@ pub fn certificate_is_for(certificate: &CertificateDer<'_>, hosts: &[String]) ->
     is_for_one_of(certificate, &names.collect::<Vec<_>>())
 }
 
+/// Returns true if an IP address is among the alternative names of a certificate.
+pub fn certificate_has_address(certificate: &CertificateDer<'_>) -> bool {
+    X509::read(certificate).is_some_and(|x509| !PresentedNames::of(&x509).addresses.is_empty())
+}
+
 /// Checks that a certificate is for one of these names.
 ///
 /// # Errors

@@ -7,6 +7,7 @@ use crate::error::{Corruption, OpenError};
 use crate::format::{BLOCK, BatchHeader, BatchKind};
 use ringkeeper_protocol::frame::{Frame, FrameBatch, FrameBuf};
 use ringkeeper_protocol::ids::Zxid;
+use ringkeeper_protocol::text::ErrorPhrase;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
@@ -206,8 +207,9 @@ impl<'a, S: Rebuild> Run<'a, S> {
         }
         if !self.joined && frame.prev_zxid() != self.base {
             return Err(OpenError::Incomplete(format!(
-                "the snapshot's zxid {} is not in the transaction log, where {} follows {}",
+                "the snapshot's zxid {} {} {} follows {}",
                 self.base,
+                ErrorPhrase::LogDiverged,
                 frame.zxid(),
                 frame.prev_zxid()
             )));

@@ -12,6 +12,7 @@ use crate::format::{
 use crate::snapshot::Origin;
 use ringkeeper_protocol::frame::{Frame, FrameError};
 use ringkeeper_protocol::ids::Zxid;
+use ringkeeper_protocol::text::ErrorPhrase;
 use std::io;
 use std::ops::Deref;
 use std::sync::Arc;
@@ -422,7 +423,7 @@ impl Recovery {
         let (joined, pending) = self.read_log(start, base, &mut committed, &mut outcome)?;
         let last = outcome.summary.last;
         if last < base || !joined && last != base {
-            return Err(OpenError::Incomplete(format!("{base} is not in the transaction log, which ends at {last}")));
+            return Err(OpenError::Incomplete(format!("{base} {} {last}", ErrorPhrase::LogBehind)));
         }
         for batch in pending.into_batches() {
             batch.frames().try_for_each(|frame| sink(&frame, false)).map_err(OpenError::Refused)?;

@@ -12,6 +12,7 @@ use crate::settings::problem::{Problem, Problems};
 use crate::settings::{Settings, Source, keys, zookeeper};
 use ringkeeper_core::acl::DigestAlgorithm;
 use ringkeeper_core::frontend::ClickHouseConfig;
+use ringkeeper_core::text::Risk;
 use ringkeeper_txnlog::config::{DriverKind, Durability};
 use std::path::PathBuf;
 use std::time::Duration;
@@ -168,11 +169,7 @@ fn access(settings: &Settings, problems: &mut Problems) -> Access {
     let (sasl, sasl_failure) =
         sasl::build(settings, problems).map_or_else(|failure| (None, Some(failure)), |sasl| (sasl, None));
     if settings.is_on(&keys::SKIP_ACL) {
-        problems.warn(settings.problem(
-            &keys::SKIP_ACL,
-            "disables all ACL checks, so every client has full access",
-            "",
-        ));
+        problems.warn(settings.problem(&keys::SKIP_ACL, Risk::NoAcls.to_string(), ""));
     }
     Access {
         super_subject: settings.text(&keys::X509_SUPER_USER).map(str::to_owned),
@@ -236,7 +233,7 @@ fn log(settings: &mut Settings, problems: &mut Problems) -> Log {
     }
     let sync_delay = Duration::from_micros(settings.size(&keys::LOG_SYNC_DELAY));
     if !sync_delay.is_zero() {
-        let wrong = "slows down every fsync, to emulate a slow disk";
+        let wrong = Risk::SlowFsync.to_string();
         problems.warn(settings.problem(&keys::LOG_SYNC_DELAY, wrong, "remove it unless this is a benchmark"));
     }
     Log {
@@ -257,11 +254,8 @@ fn durability(settings: &mut Settings, problems: &mut Problems) -> Durability {
     let given = settings.text(&keys::LOG_DURABILITY).and_then(|text| key_type::durability(text).ok());
     if !force {
         let (wrong, remedy) = match given {
-            Some(_) => ("is overridden by log.durability", "remove it"),
-            None => (
-                "can lose acknowledged writes if the machine crashes",
-                "set log.durability=os instead if that is intended",
-            ),
+            Some(_) => ("is overridden by log.durability".to_owned(), "remove it"),
+            None => (Risk::LostWrites.to_string(), "set log.durability=os instead if that is intended"),
         };
         problems.warn(settings.problem(&keys::FORCE_SYNC, wrong, remedy));
     }

@@ -10,6 +10,7 @@ use crate::exit::Status;
 use crate::settings::key_type::{Key, parse_int};
 use crate::settings::problem::{Problem, Problems};
 use crate::settings::{Setting, Settings, keys, reading};
+use ringkeeper_core::text::Risk;
 use std::collections::BTreeSet;
 use std::io;
 use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
@@ -369,11 +370,9 @@ fn check_votes(settings: &Settings, lines: &[Line], voters: usize, problems: &mu
     match voters {
         0 => problems.refuse(about("has only observers and no voters", "make at least one server a participant")),
         2 if has_oracle => {}
-        2 => problems.warn(about("has 2 voters, so it loses quorum when either of them is down", {
-            "use 3 voters to tolerate one failure"
-        })),
+        2 => problems.warn(about(&Risk::TwoVoters.to_string(), "use 3 voters to tolerate one failure")),
         n if n % 2 == 0 => {
-            let wrong = format!("has {n} voters, and tolerates no more failures than {} voters would", n - 1);
+            let wrong = Risk::EvenVoters(n).to_string();
             problems.warn(about(&wrong, "make one of them an observer, or add a voter"));
         }
         _ => {}

@@ -5,6 +5,7 @@ use crate::secret::Secret;
 use crate::settings::key_type::{Key, Kind, list};
 use crate::settings::problem::{Problem, Problems};
 use crate::settings::{Settings, keys, zookeeper};
+use ringkeeper_core::text::Risk;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -146,7 +147,7 @@ pub(crate) fn for_servers(settings: &mut Settings, problems: &mut Problems) -> O
     }
     let tls = build(settings, PeerKind::Servers, problems)?;
     if tls.client_auth != ClientAuth::Need {
-        let wrong = "lets anyone who can reach the quorum port impersonate a server";
+        let wrong = Risk::Impersonation.to_string();
         problems.warn(settings.problem(
             &keys::QUORUM_CLIENT_AUTH,
             wrong,

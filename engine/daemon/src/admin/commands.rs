@@ -7,7 +7,7 @@ use super::{json, restore, snapshot, takeover};
 use crate::executor::{AdminCommand, Lane};
 use crate::logging;
 use crate::monitoring::visibility::Viewer;
-use ringkeeper_core::text::NOT_SERVING;
+use ringkeeper_core::text::{ErrorPhrase, NOT_SERVING};
 use ringkeeper_status::{Needs, Reset};
 use serde_json::{Value, json};
 
@@ -148,7 +148,7 @@ pub(super) fn answer(
         return log(request, caller, context);
     }
     let Some(command) = COMMANDS.iter().find(|command| command.names.contains(&name)) else {
-        return response(name, status::OK, Some(format!("Unknown command: {name}")), Value::Null);
+        return response(name, status::OK, Some(format!("{}: {name}", ErrorPhrase::UnknownCommand)), Value::Null);
     };
     if command.before.is_some() && request.provenance.is_cross_site() {
         let error = "a link on another site cannot reset statistics: enter the address yourself".to_owned();

@@ -7,7 +7,7 @@ use pkcs8::{EncryptedPrivateKeyInfoRef, SecretDocument};
 use ringkeeper_config::{CONVERT, Password, Store, Tls, UnusablePath, server_names};
 use ringkeeper_core::ids::WallMs;
 use ringkeeper_net::links::certificate_matches;
-use ringkeeper_net::{Trust, certificate_is_for};
+use ringkeeper_net::{Trust, certificate_has_address, certificate_is_for};
 use rustls::Error;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use std::net::IpAddr;
@@ -302,8 +302,8 @@ fn elsewhere(tls: &Tls, certificate: &CertificateDer<'_>) -> Option<String> {
         return None;
     }
     let is_for = certificate_is_for(certificate, &hosts).err()?;
-    // These may be the addresses of the hosts.
-    if is_for.contains("IpAddress") && hosts.iter().any(|host| host.parse::<IpAddr>().is_err()) {
+    // The host names may resolve to the addresses in the certificate.
+    if certificate_has_address(certificate) && hosts.iter().any(|host| host.parse::<IpAddr>().is_err()) {
         return None;
     }
     Some(format!(

@@ -3,6 +3,7 @@
 use super::BackupDir;
 use ringkeeper_core::frame::Frame;
 use ringkeeper_core::ids::Zxid;
+use ringkeeper_core::text::ErrorPhrase;
 
 /// A committed state, and the digest that a server has reported for it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -38,8 +39,8 @@ pub enum Reach {
 impl Reach {
     /// Recognizes the log's errors about an unknown zxid. Over HTTP, servers report them only as text.
     pub fn of_error(text: &str) -> Option<Reach> {
-        let (_, details) = text.split_once("is not in the transaction log, ")?;
-        Some(if details.starts_with("where") { Reach::Diverged } else { Reach::Behind })
+        let reaches = [(ErrorPhrase::LogDiverged, Reach::Diverged), (ErrorPhrase::LogBehind, Reach::Behind)];
+        reaches.into_iter().find_map(|(phrase, reach)| phrase.is_in(text).then_some(reach))
     }
 }
 

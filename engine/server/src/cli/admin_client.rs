@@ -3,6 +3,7 @@
 use anyhow::Context as _;
 use ringkeeper_config::secret::Secret;
 use ringkeeper_core::ids::Zxid;
+use ringkeeper_core::text::ErrorPhrase;
 use ringkeeper_daemon::tls::ClientTls;
 use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, ClientConnection, StreamOwned};
@@ -249,7 +250,7 @@ fn refusal(status: u16, scheme: Option<&str>, text: &str) -> String {
             scheme.unwrap_or("credentials")
         ),
         // A rejected host name is not a matter of credentials.
-        403 if !text.contains("admin.allowedHosts") => {
+        403 if !ErrorPhrase::ForeignHost.is_in(text) => {
             format!("permission denied (403): check --auth; the caller must be {WHO}")
         }
         _ => format!("the server rejected the request ({status}): {text}"),

@@ -14,6 +14,7 @@ use ringkeeper_config::exit::Status;
 use ringkeeper_config::secret::{Secret, redact};
 use ringkeeper_config::{Inputs, Problems, Settings, keys, masked_file};
 use ringkeeper_core::ids::WallMs;
+use ringkeeper_core::text::ErrorPhrase;
 use ringkeeper_daemon::tls::ClientTls;
 use ringkeeper_host::date;
 use ringkeeper_status::version;
@@ -293,7 +294,7 @@ fn of_admin_server(name: &str, port: Port, folder: &str, admin: &AdminPorts, col
             Ok(text) if command == "log" => collected.add(&format!("{folder}/log.txt"), lines(&text)),
             Ok(text) => collected.add(&format!("{folder}/{command}.json"), text),
             // ZooKeeper lacks some of these commands.
-            Err(error) if error.to_string().contains("Unknown command") => {}
+            Err(error) if ErrorPhrase::UnknownCommand.is_in(&error.to_string()) => {}
             Err(error) => collected.lacks(format!("{command} of {server}"), error),
         }
     }

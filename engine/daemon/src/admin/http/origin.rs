@@ -8,6 +8,7 @@ use hyper::Version;
 use hyper::header::{HOST, ORIGIN, VIA};
 use hyper::http::request::Parts;
 use hyper::http::uri::{Authority, Uri};
+use ringkeeper_core::text::ErrorPhrase;
 use std::net::IpAddr;
 use thiserror::Error;
 
@@ -32,11 +33,15 @@ pub struct Provenance {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 pub(super) enum ForeignRequest {
-    #[error("the host name in this URL is not allowed: use an IP address, or add the name to admin.allowedHosts")]
+    #[error(
+        "the host name in this URL is not allowed: use an IP address, or add the name to {}",
+        ErrorPhrase::ForeignHost
+    )]
     Host,
     #[error(
         "cross-origin requests are not allowed: if a proxy is in front of this server, have it pass on the Host \
-         header, or add its host name to admin.allowedHosts"
+         header, or add its host name to {}",
+        ErrorPhrase::ForeignHost
     )]
     Origin,
 }

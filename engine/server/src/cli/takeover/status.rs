@@ -123,9 +123,7 @@ fn next(survey: &Survey) -> String {
         (false, false) => start.into(),
         (false, true) => format!("{start}. If they will never serve, stop them all, and {UNDO}, with --force"),
         (true, true) => after_a_fence(survey),
-        (true, false)
-            if any(&|server| server.facts["trouble"].as_str().is_some_and(|why| why.contains("renumber"))) =>
-        {
+        (true, false) if any(&NewServer::has_unusable_source) => {
             "renumber that ZooKeeper server. Restart a new server that has copied anything with an empty data directory"
                 .into()
         }

@@ -3,6 +3,7 @@
 use super::zxid;
 use crate::cli::admin_client::{self, Address, Body};
 use ringkeeper_core::takeover::{Ballot, Blocked, Fences, Goal, Proposal, Reply, Round};
+use ringkeeper_core::text::ErrorPhrase;
 use ringkeeper_daemon::takeover::fence::Fence;
 use ringkeeper_daemon::takeover::record::{Standing, Vote, is_successor};
 use serde_json::Value;
@@ -51,6 +52,11 @@ impl NewServer {
     /// Returns true if it gives new sessions the passwords that ZooKeeper expects.
     pub(super) fn derives_passwords(&self) -> bool {
         self.facts["session_passwords"] != "random"
+    }
+
+    /// Returns true if it cannot copy the ZooKeeper ensemble because of the ID of one of its servers.
+    pub(super) fn has_unusable_source(&self) -> bool {
+        self.facts["trouble"].as_str().is_some_and(|why| ErrorPhrase::UnusableServerId.is_in(why))
     }
 
     pub(super) fn last(&self) -> i64 {
@@ -118,7 +124,7 @@ impl Survey {
         if let Some(denial) = answers.denial.filter(|_| answers.servers.len() * 2 <= self.addresses.len()) {
             anyhow::bail!(denial);
         }
-        self.is_starting = answers.errors.iter().any(|error| error.contains("(503)"));
+        self.is_starting = answers.is_any_unavailable;
         (self.servers, self.silent) = (answers.servers, answers.errors);
         Ok(())
     }
@@ -241,6 +247,7 @@ pub(super) struct RoundResponses {
     /// The error of a server that has rejected the credentials.
     denial: Option<String>,
     is_late: bool,
+    is_any_unavailable: bool,
 }
 
 /// Sends requests at the same time. After a majority has answered, the others have only `grace`.
@@ -261,9 +268,15 @@ fn post_all(requests: Vec<(Address, Request)>, grace: Option<Duration>) -> Round
         };
         awaited.retain(|other| *other != name);
         match result {
-            Ok(Ok(server)) => answers.servers.push(server),
-            Ok(Err(error)) => answers.errors.push(format!("{error:#}")),
-            Err(denial) => answers.errors.push(answers.denial.insert(format!("{denial:#}")).clone()),
+            Ok(server) => answers.servers.push(server),
+            Err((status, error)) => {
+                let error = format!("{error:#}");
+                if matches!(status, Some(401 | 403)) {
+                    answers.denial = Some(error.clone());
+                }
+                answers.is_any_unavailable |= status == Some(503);
+                answers.errors.push(error);
+            }
         }
     }
     answers.is_late = !awaited.is_empty();
@@ -272,24 +285,23 @@ fn post_all(requests: Vec<(Address, Request)>, grace: Option<Duration>) -> Round
     answers
 }
 
-/// The outer error is one of the caller's credentials. The inner one may pass, and a majority can do without that server.
-fn post(to: &Address, (query, body): Request) -> anyhow::Result<anyhow::Result<NewServer>> {
+/// Sends one request. An error comes with the HTTP status, if the server has responded.
+fn post(to: &Address, (query, body): Request) -> Result<NewServer, (Option<u16>, anyhow::Error)> {
     let (command, name) = (format!("takeover?{query}"), || to.authority.clone());
     let answer = match admin_client::send_body(to, "POST", &command, body.map(Body::bytes), &mut |_| {}) {
         Ok(answer) => answer,
         Err(error)
             if error.downcast_ref::<io::Error>().is_some_and(|error| error.kind() == io::ErrorKind::WouldBlock) =>
         {
-            return Ok(Err(anyhow::anyhow!("{}: no response in time", name())));
+            return Err((None, anyhow::anyhow!("{}: no response in time", name())));
         }
-        Err(error) => return Ok(Err(error)),
+        Err(error) => return Err((None, error)),
     };
     let status = answer.status;
     let facts = match answer.or_refusal().and_then(admin_client::HttpResponse::json) {
-        Err(error) if [401, 403].contains(&status) => return Err(error.context(name())),
         // Release 0.1 has accepted the credentials, and takes the request for a receipt.
         Err(_) if status == 411 => super::facts(to),
         facts => facts,
     };
-    Ok(facts.map(|facts| NewServer::new(to.clone(), facts)).map_err(|error| error.context(name())))
+    facts.map(|facts| NewServer::new(to.clone(), facts)).map_err(|error| (Some(status), error.context(name())))
 }
