@@ -3,6 +3,9 @@
 //!
 //! The layout of heads is part of the protocol between servers; its version is agreed on when a link comes up. Received
 //! messages are checked: a server that sends an invalid one loses its link, and does no other harm.
+//!
+//! Clock readings and the console's messages share the link with consensus. They have no tail, and their heads have an
+//! odd length, which no head of consensus has: see [`Traffic`].
 
 use crate::frame::{FrameBatch, FrameBuf};
 use crate::ids::{Epoch, ServerId, Zxid};
@@ -34,6 +37,56 @@ pub enum BadMessage {
     Tail,
     #[error("the frames of a proposal are corrupt")]
     Frames,
+}
+
+/// Length of a head that has a server's clock reading.
+pub const CLOCK_BYTES: usize = 17;
+
+/// What a received message is for.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Traffic<'a> {
+    /// It is for [`decode`], which rejects anything unknown.
+    Consensus,
+    /// Its first byte is 0 or 1, so it never begins like a message of the console.
+    Clock(&'a [u8; CLOCK_BYTES]),
+    /// With its JSON, which may be followed by a space.
+    Console(ConsoleMessage, &'a [u8]),
+}
+
+impl Traffic<'_> {
+    pub fn of(head: &[u8], has_tail: bool) -> Traffic<'_> {
+        if has_tail || head.len().is_multiple_of(2) {
+            return Traffic::Consensus;
+        }
+        let kinds = [ConsoleMessage::Report, ConsoleMessage::Query, ConsoleMessage::Response];
+        let console =
+            kinds.into_iter().find_map(|kind| Some(Traffic::Console(kind, head.strip_prefix(kind.prefix())?)));
+        console.unwrap_or_else(|| head.try_into().map_or(Traffic::Consensus, Traffic::Clock))
+    }
+}
+
+/// Kind of a message by which the console of one server shows the others.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum ConsoleMessage {
+    Report,
+    Query,
+    Response,
+}
+
+impl ConsoleMessage {
+    const fn prefix(self) -> &'static [u8] {
+        match self {
+            ConsoleMessage::Report => b"report:1",
+            ConsoleMessage::Query => b"asking:1",
+            ConsoleMessage::Response => b"answer:1",
+        }
+    }
+
+    /// Returns the head of a message: the prefix, the JSON, and a space if that is needed for an odd length.
+    pub fn head(self, json: &[u8]) -> Vec<u8> {
+        let is_even = (self.prefix().len() + json.len()).is_multiple_of(2);
+        [self.prefix(), json, if is_even { b" " } else { b"" }].concat()
+    }
 }
 
 /// No variant may be larger than `Sync`, for that would move the others' bytes. `StatusWithVoters` has the voter sets
@@ -88,7 +141,10 @@ pub fn encode(message: &Message) -> (AlignedVec<16>, Tail) {
         Message::Payload { bytes, .. } | Message::PayloadFor { bytes, .. } => Tail::Payload(bytes.clone()),
         _ => Tail::None,
     };
-    (archive(&head(message)), tail)
+    let head = archive(&head(message));
+    // A head ends with its enum, which rkyv aligns to 8 bytes.
+    assert!(head.len().is_multiple_of(2), "a head of odd length could be taken for other traffic");
+    (head, tail)
 }
 
 fn archive(head: &Head) -> AlignedVec<16> {
@@ -419,6 +475,43 @@ mod tests {
             let (head, tail) = encode(&message);
             let read = decode(&head, received(&tail)).unwrap();
             assert_eq!(format!("{read:?}"), format!("{message:?}"));
+        }
+    }
+
+    #[test]
+    fn no_consensus_message_is_classified_as_other_traffic() {
+        let mut kinds = Vec::new();
+        for message in all() {
+            let kind = core::mem::discriminant(&head(&message));
+            if !kinds.contains(&kind) {
+                kinds.push(kind);
+            }
+            let (head, _) = encode(&message);
+            assert_eq!(Traffic::of(&head, false), Traffic::Consensus, "{message:?}");
+        }
+        assert_eq!(kinds.len(), 23, "each variant of Head needs a sample");
+    }
+
+    #[test]
+    fn console_messages_are_prefixed_and_padded_to_an_odd_length() {
+        for (kind, json, bytes) in [
+            (ConsoleMessage::Report, "{}", "report:1{} "),
+            (ConsoleMessage::Query, "[1]", "asking:1[1]"),
+            (ConsoleMessage::Response, "12345678", "answer:112345678 "),
+        ] {
+            let head = kind.head(json.as_bytes());
+            assert_eq!(head, bytes.as_bytes());
+            assert_eq!(Traffic::of(&head, false), Traffic::Console(kind, &head[8..]));
+            assert_eq!(Traffic::of(&head, true), Traffic::Consensus);
+        }
+        assert_eq!(Traffic::of(b"report:1{}", false), Traffic::Consensus);
+    }
+
+    #[test]
+    fn only_a_head_of_17_bytes_without_a_tail_is_a_clock_reading() {
+        assert_eq!(Traffic::of(&[0; 17], false), Traffic::Clock(&[0; 17]));
+        for (len, has_tail) in [(15, false), (16, false), (17, true), (18, false), (19, false)] {
+            assert_eq!(Traffic::of(&vec![0; len], has_tail), Traffic::Consensus, "{len} bytes");
         }
     }
 

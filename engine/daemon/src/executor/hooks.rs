@@ -5,6 +5,7 @@
 use super::context::{Progress, ServerContext};
 use super::queries::{AdminCommand, Executors};
 use ringkeeper_core::ids::ServerId;
+use ringkeeper_core::peer::ConsoleMessage;
 use ringkeeper_core::replica::{CopyReport, Input};
 use ringkeeper_status::{ClientLoad, Needs, ServerStatus, TakeoverMeasures};
 use std::collections::{BTreeMap, BTreeSet};
@@ -54,8 +55,8 @@ pub(crate) trait PeerReports: Debug + Send + Sync {
     /// Takes the current state of all links, by server.
     fn set_links(&self, links: BTreeMap<u8, LinkState>);
 
-    /// Offers a message of another server. Returns false if it is not a monitoring message.
-    fn receive(&self, from: ServerId, message: &[u8]) -> bool;
+    /// Handles a message of another server.
+    fn receive(&self, from: ServerId, kind: ConsoleMessage, json: &[u8]);
 
     /// Returns the next message for a single server.
     fn next_outgoing(&self) -> Option<(ServerId, Vec<u8>)>;

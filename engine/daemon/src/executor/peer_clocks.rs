@@ -4,6 +4,7 @@
 //! time of most servers instead of its own.
 
 use ringkeeper_core::ids::ServerId;
+use ringkeeper_core::peer::CLOCK_BYTES;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -11,8 +12,6 @@ use std::time::Duration;
 pub(super) const SINCE_VERSION: u16 = 2;
 /// Largest difference that is not corrected: times to live are longer.
 pub(crate) const TOLERATED_MS: i64 = 1_000;
-/// Bytes of a message that tells the time. No other message has a head of this length.
-const BYTES: usize = 17;
 const TOLERATED: Duration = Duration::from_millis(TOLERATED_MS as u64);
 
 /// Measured differences between this server's clock and another one's, in milliseconds.
@@ -64,18 +63,17 @@ impl PeerClocks {
     }
 
     /// Returns the message for a server: the time, and the difference measured at that server's last message.
-    pub(super) fn message(&self, to: ServerId, wall: i64) -> [u8; BYTES] {
+    pub(super) fn message(&self, to: ServerId, wall: i64) -> [u8; CLOCK_BYTES] {
         let local_offset = self.peers.get(&to).and_then(|peer| peer.local_offset);
-        let mut bytes = [0; BYTES];
+        let mut bytes = [0; CLOCK_BYTES];
         bytes[0] = local_offset.is_some().into();
         bytes[1..9].copy_from_slice(&wall.to_le_bytes());
         bytes[9..].copy_from_slice(&local_offset.unwrap_or_default().to_le_bytes());
         bytes
     }
 
-    /// Takes in a message of another server. Returns false if it does not tell the time.
-    pub(super) fn hear(&mut self, from: ServerId, head: &[u8], wall: i64) -> bool {
-        let Some(bytes) = head.first_chunk::<BYTES>().filter(|_| head.len() == BYTES) else { return false };
+    /// Records the clock reading of another server.
+    pub(super) fn hear(&mut self, from: ServerId, bytes: &[u8; CLOCK_BYTES], wall: i64) {
         let number = |at: usize| i64::from_le_bytes(core::array::from_fn(|n| bytes[at + n]));
         let local_offset = Some(wall.saturating_sub(number(1)));
         let measured = Peer { local_offset, remote_offset: (bytes[0] != 0).then(|| number(9)) };
@@ -85,7 +83,6 @@ impl PeerClocks {
         if !is_old {
             *peer = measured;
         }
-        true
     }
 
     /// Returns the time that a message takes to a server and back, as measured by the last messages; `None` before that.
@@ -162,7 +159,7 @@ mod tests {
                     for to in running.iter().filter(|to| *to != from) {
                         let message = self.clocks[*from].message(id(*to), wall);
                         let arrives = self.now + self.way_ms + self.ahead[*to];
-                        assert!(self.clocks[*to].hear(id(*from), &message, arrives));
+                        self.clocks[*to].hear(id(*from), &message, arrives);
                     }
                 }
             }
@@ -214,7 +211,7 @@ mod tests {
         let held: Vec<_> = [1, 2].map(|from| (id(from), servers.clocks[from].message(id(0), servers.now))).into();
         servers.now += 60_000;
         for (from, message) in held {
-            assert!(servers.clocks[0].hear(from, &message, servers.now));
+            servers.clocks[0].hear(from, &message, servers.now);
             assert_eq!(servers.clocks[0].round_trip(from), Some(Duration::from_millis(4)));
         }
         assert_eq!((servers.corrections(), servers.clocks[0].news()), (vec![0; 3], None));
@@ -227,16 +224,9 @@ mod tests {
         let crossing = [0, 1].map(|from| (from, servers.clocks[from].message(id(1 - from), servers.now)));
         servers.now += 3_000;
         for (from, message) in crossing {
-            assert!(servers.clocks[1 - from].hear(id(from), &message, servers.now));
+            servers.clocks[1 - from].hear(id(from), &message, servers.now);
         }
         servers.talk(&[0, 1]);
         assert_eq!(servers.clocks[0].round_trip(id(1)), Some(Duration::from_millis(4)));
-    }
-
-    #[test]
-    fn only_messages_of_this_length_tell_the_time() {
-        let mut clocks = PeerClocks::default();
-        assert!(!clocks.hear(ServerId(2), &[0; 16], 0) && !clocks.hear(ServerId(2), &[0; 18], 0));
-        assert_eq!(clocks.correction(), 0);
     }
 }

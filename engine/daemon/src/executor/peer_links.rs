@@ -9,7 +9,7 @@ use crate::reload::Live;
 use ringkeeper_core::frame::FrameBuf;
 use ringkeeper_core::ids::ServerId;
 use ringkeeper_core::membership::{Member, Membership, address};
-use ringkeeper_core::peer;
+use ringkeeper_core::peer::{self, Traffic};
 use ringkeeper_core::relocation::peer_addresses;
 use ringkeeper_core::replica::Input;
 use ringkeeper_core::voters::ServerSet;
@@ -301,13 +301,15 @@ impl LinkService for Arrivals {
         if self.faulty.borrow().contains(&peer) {
             return;
         }
-        if tail.is_none() && self.reports.receive(peer, head) {
-            return;
-        }
-        let mut clocks = self.clocks.borrow_mut();
-        if tail.is_none() && clocks.hear(peer, head, clock::wall().0) {
-            self.note_round_trip(peer, &clocks);
-            return self.correction.set(clocks.correction());
+        match Traffic::of(head, tail.is_some()) {
+            Traffic::Console(kind, json) => return self.reports.receive(peer, kind, json),
+            Traffic::Clock(reading) => {
+                let mut clocks = self.clocks.borrow_mut();
+                clocks.hear(peer, reading, clock::wall().0);
+                self.note_round_trip(peer, &clocks);
+                return self.correction.set(clocks.correction());
+            }
+            Traffic::Consensus => {}
         }
         match peer::decode(head, tail) {
             Ok(message) => self.inputs.borrow_mut().push(Input::Message(peer, message)),

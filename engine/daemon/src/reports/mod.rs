@@ -22,6 +22,7 @@ use history::History;
 use peer_queries::PeerQuery;
 use report::{Reporter, Usage};
 use ringkeeper_core::ids::ServerId;
+use ringkeeper_core::peer::ConsoleMessage;
 use ringkeeper_core::work::{self, Work};
 use ringkeeper_host::clock;
 use ringkeeper_node::REPLICA;
@@ -49,11 +50,7 @@ const ANSWER_TIME: Duration = Duration::from_secs(2);
 /// Queries that wait at most; further ones are not answered.
 const QUESTIONS: usize = 32;
 
-/// First bytes of reports, queries and answers as messages. Their length is odd, unlike that of any other message.
-const REPORT: &[u8] = b"report:1";
-const QUESTION: &[u8] = b"asking:1";
-const ANSWER: &[u8] = b"answer:1";
-/// Longest of them that is read.
+/// Longest JSON of a report, query or answer that is read.
 const MAX_BYTES: usize = 256 << 10;
 
 /// Newest reports of all servers, and the history of their load.
@@ -107,7 +104,7 @@ impl Reports {
     }
 
     fn publish(&self, report: Report, now: Instant) {
-        let message = encode(REPORT, &report).into();
+        let message = encode(ConsoleMessage::Report, &report).into();
         let known = &mut *self.known();
         known.message = message;
         known.reports.insert(report.server, (now, report));
@@ -138,7 +135,7 @@ impl Reports {
         }
         let (tell, told) = channel();
         self.waiting.lock().unwrap_or_else(PoisonError::into_inner).insert(number, tell);
-        let query = encode(QUESTION, &PeerQuery::new(number, wanted));
+        let query = encode(ConsoleMessage::Query, &PeerQuery::new(number, wanted));
         others.iter().for_each(|server| self.outgoing.push((ServerId(*server), query.clone())));
         executors.wake(REPLICA);
         let deadline = Instant::now() + ANSWER_TIME;
@@ -186,33 +183,28 @@ impl PeerReports for Reports {
         self.known().links = links;
     }
 
-    fn receive(&self, from: ServerId, message: &[u8]) -> bool {
-        let Some((kind, json)) = message.split_at_checked(REPORT.len()).filter(|_| message.len() % 2 == 1) else {
-            return false;
-        };
+    fn receive(&self, from: ServerId, kind: ConsoleMessage, json: &[u8]) {
         let taken = match kind {
-            _ if json.len() > MAX_BYTES => return [REPORT, QUESTION, ANSWER].contains(&kind),
-            REPORT => serde_json::from_slice(json).map(|report| {
+            _ if json.len() > MAX_BYTES => return,
+            ConsoleMessage::Report => serde_json::from_slice(json).map(|report| {
                 self.known().reports.insert(from.0, (Instant::now(), Report { server: from.0, ..report }));
             }),
-            QUESTION => serde_json::from_slice(json).map(|query| {
+            ConsoleMessage::Query => serde_json::from_slice(json).map(|query| {
                 if self.incoming.len() < QUESTIONS {
                     self.incoming.push((from, query));
                     self.answering.get().into_iter().for_each(Thread::unpark);
                 }
             }),
-            ANSWER => serde_json::from_slice(json).map(|answer: PeerResponse| {
+            ConsoleMessage::Response => serde_json::from_slice(json).map(|answer: PeerResponse| {
                 let waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
                 // The thread may have given up waiting.
                 waiting.get(&answer.number).into_iter().for_each(|asker| drop(asker.send((from.0, answer.clone()))));
             }),
-            _ => return false,
         };
         self.known().unresponsive.remove(&from.0);
         if let Err(error) = taken {
             debug!(peer = from.0, %error, "cannot parse a peer's status report");
         }
-        true
     }
 
     fn next_outgoing(&self) -> Option<(ServerId, Vec<u8>)> {
@@ -229,13 +221,8 @@ impl PeerReports for Reports {
     }
 }
 
-fn encode(kind: &[u8], content: &impl Serialize) -> Vec<u8> {
-    let mut message = kind.to_vec();
-    serde_json::to_writer(&mut message, content).expect("numbers and strings");
-    if message.len().is_multiple_of(2) {
-        message.push(b' ');
-    }
-    message
+fn encode(kind: ConsoleMessage, content: &impl Serialize) -> Vec<u8> {
+    kind.head(&serde_json::to_vec(content).expect("numbers and strings"))
 }
 
 /// Starts the thread that makes the reports of this server, and answers the others' queries.
@@ -253,7 +240,7 @@ pub(crate) fn start(reports: Arc<Reports>, status: Arc<ServerContext>, executors
             while let Some((from, query)) = reports.incoming.pop() {
                 if let Some(answer) = peer_queries::answer(&status, &executors, &query.wanted()) {
                     let answer = PeerResponse { number: query.number, ..answer };
-                    reports.outgoing.push((from, encode(ANSWER, &answer)));
+                    reports.outgoing.push((from, encode(ConsoleMessage::Response, &answer)));
                     executors.wake(REPLICA);
                 }
             }
@@ -285,6 +272,14 @@ pub(crate) fn start(reports: Arc<Reports>, status: Arc<ServerContext>, executors
 #[cfg(test)]
 mod tests {
     use super::*;
+    use ringkeeper_core::peer::Traffic;
+
+    /// Returns false if the message is not for the console.
+    fn deliver(to: &Reports, from: ServerId, head: &[u8]) -> bool {
+        let Traffic::Console(kind, json) = Traffic::of(head, false) else { return false };
+        to.receive(from, kind, json);
+        true
+    }
 
     fn report(server: u8) -> Report {
         Report { server, role: "leader".to_owned(), ..Report::default() }
@@ -297,7 +292,7 @@ mod tests {
         for role in ["leader", "follower."] {
             one.publish(Report { role: role.to_owned(), ..report(1) }, Instant::now());
             let (_, message) = one.to_send(0).unwrap();
-            assert!(message.len() % 2 == 1 && other.receive(ServerId(1), &message));
+            assert!(message.len() % 2 == 1 && deliver(&other, ServerId(1), &message));
             assert_eq!(other.last()[&1].1.role, role);
         }
         let (made, _) = one.to_send(0).unwrap();
@@ -309,7 +304,7 @@ mod tests {
         let known = Reports::default();
         let later = br#"report:1{"role":"observer","server":7,"mood":{"good":[true]}}"#;
         assert_eq!(later.len() % 2, 1);
-        assert!(known.receive(ServerId(2), later));
+        assert!(deliver(&known, ServerId(2), later));
         assert_eq!(
             known.last().into_values().map(|(_, report)| (report.server, report.role)).collect::<Vec<_>>(),
             [(2, "observer".to_owned())]
@@ -330,11 +325,11 @@ mod tests {
             }
             thread::yield_now();
         };
-        assert!(to == ServerId(2) && other.receive(ServerId(1), &query));
+        assert!(to == ServerId(2) && deliver(&other, ServerId(1), &query));
         let (from, query) = other.incoming.pop().unwrap();
         assert_eq!((from, query.wanted()), (ServerId(1), QueryKind::WatchersOf("/a".to_owned())));
         let answer = PeerResponse { number: query.number, names: vec!["0x1".to_owned()], ..PeerResponse::default() };
-        assert!(one.receive(ServerId(2), &encode(ANSWER, &answer)));
+        assert!(deliver(&one, ServerId(2), &encode(ConsoleMessage::Response, &answer)));
         assert_eq!(asking.join().unwrap(), (vec![(2, answer)], false), "the third server cannot be asked");
     }
 
@@ -345,15 +340,15 @@ mod tests {
         let query =
             || (one.query_peers(QueryKind::WatchersOf("/a".to_owned()), &executors).1, one.next_outgoing().is_some());
         assert_eq!([query(), query()], [(false, true), (false, false)]);
-        one.receive(ServerId(2), &encode(REPORT, &report(2)));
+        deliver(&one, ServerId(2), &encode(ConsoleMessage::Report, &report(2)));
         assert_eq!(one.known().responsive(), [2]);
     }
 
     #[test]
     fn other_messages_are_no_reports() {
         let known = Reports::default();
-        assert!(!known.receive(ServerId(2), b"report:1{}") && !known.receive(ServerId(2), &[0; 17]));
-        assert!(known.receive(ServerId(2), b"report:1}"), "a report, but it says nothing");
+        assert!(!deliver(&known, ServerId(2), b"report:1{}") && !deliver(&known, ServerId(2), &[0; 17]));
+        assert!(deliver(&known, ServerId(2), b"report:1}"), "a report, but it says nothing");
         assert!(known.last().is_empty());
     }
 }
