@@ -33,4 +33,6 @@ pub mod work;
 pub mod zab;
 
 pub use ringkeeper_base::{fair_queue, histogram, progress, settings, workers};
-pub use ringkeeper_protocol::{error_code, frame, ids, jute, shared_bytes, text, voters, zookeeper_settings};
+pub use ringkeeper_protocol::{
+    error_code, frame, ids, jute, server_line, shared_bytes, text, voters, zookeeper_settings,
+};

@@ -7,6 +7,7 @@ pub(crate) use clickhouse::has_clickhouse_form;
 
 use crate::error_code::ErrorCode;
 use crate::ids::{ServerId, Zxid};
+use crate::server_line::ServerLine;
 use crate::voters::{ServerSet, VoterSet};
 use core::fmt;
 use core::net::{IpAddr, Ipv6Addr};
@@ -361,109 +362,6 @@ fn canonical_host(host: &str) -> Result<String, ErrorCode> {
     // Clients read the text as Java properties, where other characters may have a meaning.
     let is_plain = host.chars().all(|c| c.is_alphanumeric() || "-_.:%".contains(c));
     if is_plain { Ok(host.to_owned()) } else { Err(ErrorCode::BadArguments) }
-}
-
-/// Host, quorum port and election port.
-type Peer<'a> = (&'a str, u16, u16);
-
-/// A server line as written in a configuration file or in a request, without `server.N=`.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct ServerLine<'a> {
-    /// False for an observer.
-    pub votes: bool,
-    /// Addresses for other servers, in the order of the line. Elections go through the quorum port, so the election
-    /// port is only checked and shown.
-    pub peers: Vec<Peer<'a>>,
-    /// Client address behind the semicolon, perhaps without a host.
-    pub client: Option<(Option<&'a str>, u16)>,
-    /// Configuration files may have the line, but ZooKeeper and `reconfig` refuse it: an IPv6 address has no brackets, or the
-    /// addresses have different roles.
-    pub only_in_files: bool,
-}
-
-impl<'a> ServerLine<'a> {
-    /// Parses `host:quorumPort:electionPort[:role][|...][;[clientHost:]clientPort]`. An error says what is wrong with the line,
-    /// and continues a sentence that begins with its name.
-    pub fn parse(value: &'a str) -> Result<ServerLine<'a>, String> {
-        let mut parts = value.split(';').map(str::trim);
-        let quorum: &str = parts.next().unwrap_or_default();
-        let client_part: Option<&str> = parts.next().filter(|part| !part.is_empty());
-        let client = client_part.map(client_address).transpose()?;
-        if parts.next().is_some_and(|part| !part.is_empty()) {
-            return Err("specifies a TLS port, which is not supported here; set secureClientPort instead".to_owned());
-        }
-        let is_bare_ipv6 = |host: &str, text: &str| host.contains(':') && !text.starts_with('[');
-        let client_host: &str = client.and_then(|(host, _)| host).unwrap_or_default();
-        let mut only_in_files: bool = is_bare_ipv6(client_host, client_part.unwrap_or_default());
-        let (mut peers, mut roles) = (Vec::new(), Vec::new());
-        for text in quorum.split('|').map(str::trim) {
-            let (peer, role) = quorum_address(text)?;
-            only_in_files |= is_bare_ipv6(peer.0, text);
-            peers.push(peer);
-            roles.extend(role);
-        }
-        // A server is an observer if one of its addresses says so.
-        let votes: bool = !roles.contains(&false);
-        only_in_files |= !votes && roles.contains(&true);
-        Ok(ServerLine { votes, peers, client, only_in_files })
-    }
-}
-
-/// Parses `host:quorumPort:electionPort[:role]` into the address, and true if its role votes; `None`: no role.
-fn quorum_address(text: &str) -> Result<(Peer<'_>, Option<bool>), String> {
-    let has_role = text.rsplit(':').next().and_then(port).is_none();
-    let (host, rest) = host_and_rest(text, if has_role { 3 } else { 2 })?;
-    let mut fields = rest.split(':');
-    let ports = (fields.next().and_then(port), fields.next().and_then(port));
-    let (Some(quorum), Some(election)) = ports else {
-        return Err("needs host:quorumPort:electionPort".to_owned());
-    };
-    if host.is_empty() {
-        return Err("has no host".to_owned());
-    }
-    if quorum == election {
-        return Err("has the same port for quorum and election".to_owned());
-    }
-    let role: Option<&str> = fields.next();
-    if fields.next().is_some() {
-        return Err("has more fields than host:quorumPort:electionPort:role".to_owned());
-    }
-    let votes: Option<bool> = match role.map(str::to_ascii_lowercase).as_deref() {
-        None => None,
-        Some("participant") => Some(true),
-        Some("observer") => Some(false),
-        Some(_) => {
-            let role: &str = role.unwrap_or_default();
-            return Err(format!("has the role {role}, which is neither participant nor observer"));
-        }
-    };
-    Ok(((host, quorum, election), votes))
-}
-
-fn client_address(text: &str) -> Result<(Option<&str>, u16), String> {
-    if let Some(port) = port(text) {
-        return Ok((None, port));
-    }
-    let (host, rest) = host_and_rest(text, 1)?;
-    let port: u16 = port(rest).ok_or("needs [clientHost:]clientPort after the semicolon")?;
-    Ok((Some(host).filter(|host| !host.is_empty()), port))
-}
-
-/// Splits the text behind the host. An IPv6 address has brackets, or enough fields behind it to be unambiguous.
-fn host_and_rest(text: &str, fields: usize) -> Result<(&str, &str), String> {
-    let bare_ipv6 = || {
-        let (end, _) = text.rmatch_indices(':').nth(fields - 1)?;
-        text[..end].parse::<Ipv6Addr>().is_ok().then(|| (&text[..end], &text[end + 1..]))
-    };
-    let cut = match text.strip_prefix('[') {
-        Some(inner) => inner.split_once("]:"),
-        None => bare_ipv6().or_else(|| text.split_once(':')),
-    };
-    cut.ok_or_else(|| "has no port after its host (an IPv6 address needs brackets)".to_owned())
-}
-
-fn port(text: &str) -> Option<u16> {
-    text.trim().parse().ok()
 }
 
 #[cfg(test)]

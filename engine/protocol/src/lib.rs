@@ -12,6 +12,7 @@ pub mod identity;
 pub mod ids;
 pub mod jute;
 pub mod sasl;
+pub mod server_line;
 pub mod shared_bytes;
 pub mod text;
 pub mod voters;

@@ -1,7 +1,8 @@
 //! Plans changes of an ensemble's members, and the commands that undo them.
 
 use ringkeeper_core::ids::ServerId;
-use ringkeeper_core::membership::{Member, Membership, ServerLine};
+use ringkeeper_core::membership::{Member, Membership};
+use ringkeeper_core::server_line::ServerLine;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A server line from the command line.
