@@ -1,6 +1,55 @@
 //! Parses `server.N` lines, as configuration files, `reconfig` requests and `/zookeeper/config` have them.
+//!
+//! [`RawLine`] splits any line, for tools that read what a server has accepted already. [`ServerLine`] also checks it.
 
 use core::net::Ipv6Addr;
+use core::str::FromStr;
+
+/// Returns the N of the key `server.N`; `None` for other keys.
+pub fn id_of<T: FromStr>(key: &str) -> Option<T> {
+    key.trim().strip_prefix("server.")?.trim().parse().ok()
+}
+
+/// The value of a server line, split at its semicolons but not checked.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct RawLine<'a> {
+    peers: &'a str,
+    /// `[clientHost:]clientPort`; `None` without a semicolon.
+    pub client: Option<&'a str>,
+    /// True if a TLS address for clients follows, as ZooKeeper 3.10 allows.
+    has_tls_client: bool,
+}
+
+impl<'a> RawLine<'a> {
+    pub fn split(value: &'a str) -> RawLine<'a> {
+        let mut parts = value.split(';').map(str::trim);
+        let (peers, client) = (parts.next().unwrap_or_default(), parts.next());
+        RawLine { peers, client, has_tls_client: parts.next().is_some_and(|part| !part.is_empty()) }
+    }
+
+    /// Returns each `host:quorumPort:electionPort[:role]`; at least one.
+    pub fn peers(self) -> impl Iterator<Item = &'a str> {
+        self.peers.split('|').map(str::trim)
+    }
+
+    /// Returns the host of the first address for other servers, without brackets.
+    pub fn host(self) -> &'a str {
+        let address = self.peers().next().unwrap_or_default();
+        let (text, end) = address.strip_prefix('[').map_or((address, ':'), |inner| (inner, ']'));
+        text.split(end).next().unwrap_or(text)
+    }
+
+    /// Returns true if any address has the role `observer`.
+    pub fn has_observer_role(self) -> bool {
+        self.peers.to_ascii_lowercase().contains(":observer")
+    }
+
+    /// Returns the host for clients as it is written, empty if there is none, and the port.
+    pub fn client_address(self) -> Option<(&'a str, u16)> {
+        let (host, number) = self.client?.rsplit_once(':').unwrap_or(("", self.client?));
+        Some((host.trim(), port(number)?))
+    }
+}
 
 /// Host, quorum port and election port.
 type Peer<'a> = (&'a str, u16, u16);
@@ -15,27 +64,28 @@ pub struct ServerLine<'a> {
     pub peers: Vec<Peer<'a>>,
     /// Client address behind the semicolon, perhaps without a host.
     pub client: Option<(Option<&'a str>, u16)>,
-    /// Configuration files may have the line, but ZooKeeper and `reconfig` refuse it: an IPv6 address has no brackets, or the
-    /// addresses have different roles.
+    /// Configuration files may have the line, but ZooKeeper and `reconfig` refuse it: an IPv6 address has no brackets,
+    /// or the addresses have different roles.
     pub only_in_files: bool,
+    /// True if one address says `participant` and another one `observer`.
+    pub has_mixed_roles: bool,
 }
 
 impl<'a> ServerLine<'a> {
-    /// Parses `host:quorumPort:electionPort[:role][|...][;[clientHost:]clientPort]`. An error says what is wrong with the line,
-    /// and continues a sentence that begins with its name.
+    /// Parses `host:quorumPort:electionPort[:role][|...][;[clientHost:]clientPort]`. An error says what is wrong with
+    /// the line, and continues a sentence that begins with its name.
     pub fn parse(value: &'a str) -> Result<ServerLine<'a>, String> {
-        let mut parts = value.split(';').map(str::trim);
-        let quorum: &str = parts.next().unwrap_or_default();
-        let client_part: Option<&str> = parts.next().filter(|part| !part.is_empty());
+        let raw = RawLine::split(value);
+        let client_part: Option<&str> = raw.client.filter(|part| !part.is_empty());
         let client = client_part.map(client_address).transpose()?;
-        if parts.next().is_some_and(|part| !part.is_empty()) {
+        if raw.has_tls_client {
             return Err("specifies a TLS port, which is not supported here; set secureClientPort instead".to_owned());
         }
         let is_bare_ipv6 = |host: &str, text: &str| host.contains(':') && !text.starts_with('[');
         let client_host: &str = client.and_then(|(host, _)| host).unwrap_or_default();
         let mut only_in_files: bool = is_bare_ipv6(client_host, client_part.unwrap_or_default());
         let (mut peers, mut roles) = (Vec::new(), Vec::new());
-        for text in quorum.split('|').map(str::trim) {
+        for text in raw.peers() {
             let (peer, role) = quorum_address(text)?;
             only_in_files |= is_bare_ipv6(peer.0, text);
             peers.push(peer);
@@ -43,8 +93,8 @@ impl<'a> ServerLine<'a> {
         }
         // A server is an observer if one of its addresses says so.
         let votes: bool = !roles.contains(&false);
-        only_in_files |= !votes && roles.contains(&true);
-        Ok(ServerLine { votes, peers, client, only_in_files })
+        let has_mixed_roles: bool = !votes && roles.contains(&true);
+        Ok(ServerLine { votes, peers, client, only_in_files: only_in_files || has_mixed_roles, has_mixed_roles })
     }
 }
 
@@ -103,4 +153,31 @@ fn host_and_rest(text: &str, fields: usize) -> Result<(&str, &str), String> {
 
 fn port(text: &str) -> Option<u16> {
     text.trim().parse().ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn raw_lines_are_split_even_if_the_strict_parser_rejects_them() {
+        for (value, host, is_observer, client) in [
+            ("a:1:2", "a", false, None),
+            (" [::1]:1:2 | b:1:2:OBSERVER ; 2181 ", "::1", true, Some(("", 2181))),
+            ("a:1:1;[::]:2181", "a", false, Some(("[::]", 2181))),
+            ("a;h:2181;h:2281", "a", false, Some(("h", 2181))),
+            ("a:1:2;;2281", "a", false, None),
+            ("a:9234;participant;1", "a", false, None),
+        ] {
+            let line = RawLine::split(value);
+            assert_eq!((line.host(), line.has_observer_role(), line.client_address()), (host, is_observer, client));
+        }
+        assert_eq!([" server.300 ", "server.id", "300"].map(id_of::<u64>), [Some(300), None, None]);
+    }
+
+    #[test]
+    fn mixed_roles_need_both_roles_to_be_written() {
+        let is_mixed = |value| ServerLine::parse(value).map(|line| line.has_mixed_roles);
+        assert_eq!(["a:1:2:observer|b:1:2:Participant", "a:1:2:observer|b:1:2"].map(is_mixed), [Ok(true), Ok(false)]);
+    }
 }

@@ -5,6 +5,7 @@ use crate::quotas;
 use crate::table::{Command, Membership};
 use crate::text::Output;
 use ringkeeper_client::{Acl, Change, Client, Error, Stat, code, path};
+use ringkeeper_protocol::server_line::{RawLine, id_of};
 use std::collections::BTreeMap;
 
 /// Receives the output of a command. Returns an error if the output can no longer be written.
@@ -207,8 +208,8 @@ pub(crate) fn connect_string(config: &str) -> (String, String) {
     for (key, value) in properties(config) {
         if key == "version" {
             version = value.to_owned();
-        } else if let Some(id) = key.strip_prefix("server.").and_then(|id| id.parse::<u64>().ok())
-            && let Some((_, client)) = value.split_once(';')
+        } else if let Some(id) = id_of::<u64>(key)
+            && let Some(client) = RawLine::split(value).client
         {
             // A port alone means every address of that host.
             let client = if client.contains(':') { client.to_owned() } else { format!("0.0.0.0:{client}") };

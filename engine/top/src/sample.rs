@@ -5,6 +5,7 @@ use crate::discovery::Discovery;
 use crate::model::{HotPaths, PollResult};
 use ringkeeper_client::four_letter::{self, Fields};
 use ringkeeper_client::{HostList, ProbeError, Tls, address_name, io_error_message};
+use ringkeeper_protocol::server_line::{RawLine, id_of};
 use ringkeeper_protocol::text::{NotServing, Notice, PRODUCT};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{SocketAddr, ToSocketAddrs};
@@ -172,37 +173,22 @@ pub fn clients(config: &str, port: u16) -> Vec<String> {
 pub(crate) fn clients_by_id(config: &str, port: u16) -> BTreeMap<u64, String> {
     let mut found = BTreeMap::new();
     let mut ordinary = BTreeMap::new();
-    for line in config.lines() {
-        let Some((id, value)) = line.trim().strip_prefix("server.").and_then(|rest| rest.split_once('=')) else {
-            continue;
-        };
-        let Ok(id) = id.trim().parse::<u64>() else { continue };
-        let Some((servers, client)) = value.split_once(';') else {
-            ordinary.insert(id, host(value.split('|').next().unwrap_or(value)).to_owned());
-            continue;
-        };
-        let (address, port) = client.rsplit_once(':').unwrap_or(("", client));
-        let Ok(port) = port.trim().parse::<u16>() else { continue };
-        let everywhere = matches!(address.trim(), "" | "0.0.0.0" | "[::]" | "[0:0:0:0:0:0:0:0]");
-        // Several addresses of one server are separated by bars.
-        let host = servers.split('|').next().map_or("", host);
-        let host = if everywhere { host } else { address.trim() };
+    for (key, value) in config.lines().filter_map(|line| line.split_once('=')) {
+        let Some(id) = id_of::<u64>(key) else { continue };
+        let line = RawLine::split(value);
+        if line.client.is_none() {
+            ordinary.insert(id, line.host());
+        }
+        let Some((address, port)) = line.client_address() else { continue };
+        let everywhere = matches!(address, "" | "0.0.0.0" | "[::]" | "[0:0:0:0:0:0:0:0]");
+        let host = if everywhere { line.host() } else { address };
         found.insert(id, address_name(host.trim_matches(['[', ']']), port));
     }
-    let hosts: BTreeSet<&String> = ordinary.values().collect();
+    let hosts: BTreeSet<&&str> = ordinary.values().collect();
     if found.is_empty() && hosts.len() == ordinary.len() {
         return ordinary.iter().map(|(id, host)| (*id, address_name(host, port))).collect();
     }
     found
-}
-
-/// The host at the beginning of `host:port:port`, which may be an IPv6 address in brackets.
-fn host(address: &str) -> &str {
-    let address = address.trim();
-    match address.strip_prefix('[') {
-        Some(rest) => rest.split(']').next().unwrap_or(rest),
-        None => address.split(':').next().unwrap_or(address),
-    }
 }
 
 // Polling: one thread per server, so that a server that hangs delays no other.

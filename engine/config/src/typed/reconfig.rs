@@ -7,6 +7,7 @@ use crate::settings::problem::{Problem, Problems};
 use crate::settings::{Setting, Settings, Source, keys};
 use ringkeeper_core::ids::ServerId;
 use ringkeeper_core::membership::Membership;
+use ringkeeper_core::server_line::ServerLine;
 use std::path::{Path, PathBuf};
 
 /// Settings of `reconfig`.
@@ -52,9 +53,7 @@ pub(crate) fn entry_of_removed_server(settings: &Settings, data: &Path, given: &
 
 /// Refuses a server line that the replicated list of members cannot have: the first leader puts the lines there.
 pub(crate) fn check_line(line: &Setting, member: &Member, problems: &mut Problems) {
-    let quorum = line.value.split(';').next().unwrap_or_default().to_ascii_lowercase();
-    let has = |role: &str| quorum.split('|').any(|address| address.trim().ends_with(role));
-    let problem = if has(":observer") && has(":participant") {
+    let problem = if ServerLine::parse(&line.value).is_ok_and(|line| line.has_mixed_roles) {
         Some(("is both a participant and an observer", "use the same role for all of its addresses"))
     } else if Membership::read(&member.zookeeper_line()).is_none() {
         Some(("has invalid characters in its host name", "use only letters, digits and -_.:%"))

@@ -3,6 +3,7 @@
 
 use ringkeeper_config::Origin;
 use ringkeeper_config::origin::origin;
+use ringkeeper_core::server_line::{RawLine, id_of};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, ToSocketAddrs as _, UdpSocket};
 
@@ -35,13 +36,12 @@ impl OldMembers {
             if key == "version" {
                 members.version = i64::from_str_radix(value, 16).unwrap_or(0);
             }
-            let Some(id) = key.strip_prefix("server.").and_then(|id| id.parse().ok()) else { continue };
-            let (peers, client) = value.split_once(';').unwrap_or((value, ""));
-            let client = client.split(';').next().unwrap_or_default();
+            let Some(id) = id_of(key) else { continue };
+            let line = RawLine::split(value);
             let member = OldMember {
-                addresses: peers.split('|').filter_map(|address| origin(address.trim()).ok()).collect(),
-                votes: !peers.to_ascii_lowercase().contains(":observer"),
-                client_port: client.rsplit(':').next().and_then(|port| port.trim().parse().ok()),
+                addresses: line.peers().filter_map(|address| origin(address).ok()).collect(),
+                votes: !line.has_observer_role(),
+                client_port: line.client_address().map(|(_, port)| port),
             };
             members.servers.insert(id, member);
         }
