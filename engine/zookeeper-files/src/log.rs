@@ -15,6 +15,7 @@ use crate::input::{Input, Pushback, decompressed};
 use crate::load::{DigestCheck, Files, Loaded, Report, open};
 use crate::snapshot::FileError;
 use ringkeeper_core::acl::Acl;
+use ringkeeper_core::jute::Reader;
 use std::io::BufRead;
 
 const MAGIC: [u8; 4] = *b"ZKLG";
@@ -226,27 +227,24 @@ struct Found {
 
 /// Checksum and length of a payload, if there is one.
 fn stated(prefix: &[u8]) -> Option<(i64, usize)> {
-    let (adler, len) = prefix.split_first_chunk()?;
-    let len = usize::try_from(i32::from_be_bytes(*len.first_chunk()?)).ok().filter(|len| *len > 0)?;
-    Some((i64::from_be_bytes(*adler), len))
+    let mut from = Reader::new(prefix);
+    Some((from.i64().ok()?, usize::try_from(from.i32().ok()?).ok().filter(|len| *len > 0)?))
 }
 
 /// Returns the zxid of the transaction that `bytes` begin with, if it is whole.
 fn transaction_at(bytes: &[u8], tries: &mut usize) -> Option<i64> {
-    let (adler, rest) = bytes.split_first_chunk()?;
-    let (len, payload) = rest.split_first_chunk()?;
-    let len = usize::try_from(i32::from_be_bytes(*len)).ok().filter(|len| *len >= HEADER)?;
-    if adler[..4] != [0; 4] || payload.get(len) != Some(&TRAILER) || *tries == TRIES {
+    let mut from = Reader::new(bytes);
+    let (adler, payload) = (u32::try_from(from.i64().ok()?).ok()?, from.buffer().ok()??);
+    if payload.len() < HEADER || from.byte() != Ok(TRAILER) || *tries == TRIES {
         return None;
     }
     *tries += 1;
-    let whole = i64::from(simd_adler32::adler32(&&payload[..len])) == i64::from_be_bytes(*adler);
-    whole.then(|| zxid_of(payload))?
+    (simd_adler32::adler32(&payload) == adler).then(|| zxid_of(payload))?
 }
 
 /// Returns the zxid, which follows the session and the client's number of the request.
 fn zxid_of(payload: &[u8]) -> Option<i64> {
-    payload.get(12..)?.first_chunk().map(|zxid| i64::from_be_bytes(*zxid))
+    Reader::new(payload.get(12..)?).i64().ok()
 }
 
 /// Replays the logs over a snapshot: every transaction after it, in order, and none missing.

@@ -17,6 +17,7 @@
 use crate::data_tree::TreeDigest;
 use crate::input::Input;
 use ringkeeper_core::acl::Acl;
+use ringkeeper_core::jute::Reader;
 pub use ringkeeper_core::tree::zookeeper_digest::StoredStat as Stat;
 use simd_adler32::Adler32;
 use std::io::{self, BufRead};
@@ -192,16 +193,12 @@ impl<R: BufRead> SnapshotReader<R> {
             sum.write(part);
             self.check_seal(at + part.len() as u64, &mut sum, seal)?;
         }
-        if let Some((zxid, rest)) = digest.split_first_chunk()
-            && let Some((version, rest)) = rest.split_first_chunk()
-            && let Some((value, _)) = rest.split_first_chunk()
-        {
-            let (zxid, version, value) =
-                (i64::from_be_bytes(*zxid), i32::from_be_bytes(*version), u64::from_be_bytes(*value));
+        let mut digest = Reader::new(digest);
+        if let (Ok(zxid), Ok(version), Ok(value)) = (digest.i64(), digest.i32(), digest.i64().map(i64::cast_unsigned)) {
             // Zeros were written before there was any transaction.
             tail.digest = (zxid > 0).then_some((zxid, TreeDigest { version, value }));
         }
-        tail.last_zxid = last.first_chunk().map(|zxid| i64::from_be_bytes(*zxid));
+        tail.last_zxid = Reader::new(last).i64().ok();
         Ok(tail)
     }
 
