@@ -125,6 +125,7 @@ impl<State> Process<State> {
                 outputs.push((output.conn, std::mem::take(output.bytes), output.close));
             }
             assert!(frontend.take_mismatched().is_empty(), "a response does not match its request");
+            assert_eq!(frontend.invariants(), Ok(()));
         }
         Ok(outputs)
     }
