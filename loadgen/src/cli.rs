@@ -14,7 +14,8 @@ use crate::self_test::SelfTestArgs;
 use crate::sessions::SessionsArgs;
 use crate::threshold::Limits;
 use crate::tls::{Tls, TlsArgs};
-use crate::units::{parse_count, parse_duration, parse_size};
+pub(crate) use crate::units::value_size;
+use crate::units::{parse_count, parse_duration};
 use crate::verify::VerifyArgs;
 use crate::watch::WatchArgs;
 use anyhow::{Context, Result, bail};
@@ -295,16 +296,6 @@ pub(crate) fn within(text: &str, low: u64, high: u64) -> Result<usize, String> {
 pub(crate) fn positive_count(text: &str) -> Result<u64, String> {
     match parse_count(text)? {
         0 => Err("it must be at least 1".into()),
-        n => Ok(n),
-    }
-}
-
-/// Servers refuse frames of a mebibyte.
-const LARGEST_VALUE: usize = 1 << 20;
-
-pub(crate) fn value_size(text: &str) -> Result<usize, String> {
-    match parse_size(text)? {
-        n if n > LARGEST_VALUE => Err(format!("servers accept at most {LARGEST_VALUE} bytes")),
         n => Ok(n),
     }
 }

@@ -9,6 +9,9 @@
 //! result        see `Measured`, and the results of the other commands; latencies in microseconds
 //! ```
 
+pub use loadgen_driver::engine::OpKind;
+pub use loadgen_driver::times::Percentiles;
+
 use crate::cli::FileArgs;
 use crate::cpu::{CpuTime, Environment};
 use crate::latency_log::LatencyLog;
@@ -16,13 +19,12 @@ use crate::run::{Saturation, WarmUp};
 use crate::server_metrics::{Fsyncs, Scrapes};
 use crate::stats::{Counts, Phase, Times, Totals};
 use crate::threshold::Metrics;
-use crate::units::{count, duration, exact};
+use crate::units::{count, exact};
 use crate::workers::{LoadSpec, Outcome};
 use anyhow::{Context, Result};
 use hdrhistogram::Histogram;
-use ringkeeper_protocol::jute::OpCode;
 use serde::ser::Error as _;
-use serde::{Deserialize, Serialize, Serializer};
+use serde::{Serialize, Serializer};
 use serde_json::value::RawValue;
 use std::collections::BTreeMap;
 use std::io::Write;
@@ -378,61 +380,6 @@ fn distribution(histogram: &Histogram<u64>) -> Vec<(f64, f64)> {
     steps.map(|step| point(1.0 - beyond(step))).chain([(1.0, histogram.max() as f64 / 1e3)]).collect()
 }
 
-#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-pub struct Percentiles {
-    pub mean: f64,
-    pub min: f64,
-    pub p50: f64,
-    pub p90: f64,
-    pub p99: f64,
-    pub p99_9: f64,
-    pub p99_99: f64,
-    pub max: f64,
-}
-
-impl Percentiles {
-    /// Returns the percentiles of a histogram of nanoseconds; `None` if it is empty.
-    pub fn new(histogram: &Histogram<u64>) -> Option<Percentiles> {
-        let at = |quantile| histogram.value_at_quantile(quantile) as f64 / 1e3;
-        (!histogram.is_empty()).then(|| Percentiles {
-            mean: histogram.mean() / 1e3,
-            min: histogram.min() as f64 / 1e3,
-            p50: at(0.5),
-            p90: at(0.9),
-            p99: at(0.99),
-            p99_9: at(0.999),
-            p99_99: at(0.9999),
-            max: histogram.max() as f64 / 1e3,
-        })
-    }
-
-    /// Returns a percentile by its name, in nanoseconds.
-    pub fn at(&self, name: &str) -> Option<f64> {
-        let us = match name {
-            "mean" => self.mean,
-            "p50" => self.p50,
-            "p90" => self.p90,
-            "p99" => self.p99,
-            "p99.9" => self.p99_9,
-            "p99.99" => self.p99_99,
-            "max" => self.max,
-            _ => return None,
-        };
-        Some(us * 1e3)
-    }
-
-    /// Formats some percentiles for a table.
-    pub fn cells<const N: usize>(&self, names: [&str; N]) -> [String; N] {
-        names.map(|name| self.at(name).map_or_else(|| "-".into(), duration))
-    }
-
-    /// Formats some percentiles for a sentence.
-    pub fn describe<const N: usize>(&self, names: [&str; N]) -> String {
-        let told = names.iter().zip(self.cells(names)).map(|(name, time)| format!("{name} {time}"));
-        told.collect::<Vec<_>>().join(", ")
-    }
-}
-
 impl Cost {
     fn new(cpu: CpuTime, totals: &Totals) -> Cost {
         let (operations, seconds) = (totals.completed as f64, totals.seconds());
@@ -451,57 +398,6 @@ impl Point {
         let at = |quantile| latency.0.value_at_quantile(quantile) as f64 / 1e3;
         let [p50_us, p90_us, p99_us, p99_9_us, max_us] = [0.5, 0.9, 0.99, 0.999, 1.0].map(at);
         Point { phase, at_s, rate, p50_us, p90_us, p99_us, p99_9_us, max_us, errors }
-    }
-}
-
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[repr(u8)]
-pub enum OpKind {
-    Set,
-    Get,
-    Create,
-    Delete,
-    Exists,
-    Children,
-    /// Several sets in one transaction.
-    Multi,
-    /// Check that a node exists, and a set of that node, in one transaction.
-    CheckSet,
-    Ephemeral,
-    Release,
-    /// A get that leaves a watch.
-    Watch,
-    Ping,
-    /// Brings a server up to date before reads are measured on it. Never measured itself.
-    Sync,
-}
-
-impl OpKind {
-    pub const COUNT: usize = 13;
-
-    /// Kinds in order, with their names in a mix and in reports, and the opcodes.
-    pub const ALL: [(OpKind, &str, OpCode); OpKind::COUNT] = [
-        (OpKind::Set, "set", OpCode::SetData),
-        (OpKind::Get, "get", OpCode::GetData),
-        (OpKind::Create, "create", OpCode::Create),
-        (OpKind::Delete, "delete", OpCode::Delete),
-        (OpKind::Exists, "exists", OpCode::Exists),
-        (OpKind::Children, "children", OpCode::GetChildren),
-        (OpKind::Multi, "multi", OpCode::Multi),
-        (OpKind::CheckSet, "check-set", OpCode::Multi),
-        (OpKind::Ephemeral, "ephemeral", OpCode::Create),
-        (OpKind::Release, "release", OpCode::Delete),
-        (OpKind::Watch, "watch", OpCode::GetData),
-        (OpKind::Ping, "ping", OpCode::Ping),
-        (OpKind::Sync, "sync", OpCode::Sync),
-    ];
-
-    pub const fn name(self) -> &'static str {
-        OpKind::ALL[self as usize].1
-    }
-
-    pub const fn code(self) -> OpCode {
-        OpKind::ALL[self as usize].2
     }
 }
 
@@ -539,11 +435,6 @@ pub fn error_name(code: i32) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn kinds_stand_in_their_order() {
-        assert!(OpKind::ALL.iter().enumerate().all(|(at, (kind, ..))| *kind as usize == at));
-    }
 
     #[test]
     fn a_list_takes_one_line_of_a_document_and_is_the_same_list() {

@@ -3,7 +3,7 @@
 use super::drive::{Clock, Nanos, SECOND, nanos};
 use super::stream::Stream;
 use super::{Failure, Result};
-use crate::results::OpKind;
+use crate::op_kind::OpKind;
 use crate::tls::Tls;
 use mio::net::TcpStream;
 use mio::{Interest, Registry, Token};

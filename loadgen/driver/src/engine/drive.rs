@@ -3,7 +3,7 @@
 use super::connection::{Connection, InFlight, State};
 use super::{Engine, Failure, Job, MAX_SLEEP, Next, Result, Stop, Tally};
 use crate::keyspace::Random;
-use crate::stats::{LoadEnd, Recorder};
+use crate::recorder::{LoadEnd, Recorder};
 use mio::unix::SourceFd;
 use mio::{Interest, Registry, Token};
 use rustix::time::{self, Itimerspec, TimerfdClockId, TimerfdFlags, TimerfdTimerFlags, Timespec};
@@ -32,17 +32,16 @@ pub enum Length {
 }
 
 /// A load on the sessions of an engine.
-#[derive(Debug)]
-pub struct Drive<'j, J> {
-    pub job: &'j mut J,
+pub struct Drive<'j> {
+    pub job: &'j mut dyn Job,
     /// Schedule of an open loop; `None` is a closed loop, where a reply starts the next operation.
     pub pacer: Option<Pacer>,
     pub length: Length,
 }
 
-impl<'j, J> Drive<'j, J> {
+impl<'j> Drive<'j> {
     /// Sends all requests of a job, as fast as replies come.
-    pub fn all(job: &'j mut J) -> Drive<'j, J> {
+    pub fn all(job: &'j mut dyn Job) -> Drive<'j> {
         Drive { job, pacer: None, length: Length::Job }
     }
 }
@@ -69,12 +68,12 @@ impl Gate {
     }
 
     /// Sends one operation. Returns false if the job had none.
-    fn issue<J: Job>(
+    fn issue(
         &mut self,
         connection: &mut Connection,
         index: usize,
         (intended, sent): (Nanos, Nanos),
-        job: &mut J,
+        job: &mut dyn Job,
     ) -> bool {
         let (out, xid) = connection.request();
         let (kind, tag) = match job.next(index, out, xid) {
@@ -96,7 +95,7 @@ impl Gate {
     }
 
     /// Closed loop: fills the pipeline of a connection.
-    pub fn fill<J: Job>(&mut self, connection: &mut Connection, index: usize, now: Nanos, job: &mut J) {
+    pub fn fill(&mut self, connection: &mut Connection, index: usize, now: Nanos, job: &mut dyn Job) {
         while connection.in_flight.len() < self.depth && self.admits(now) {
             if !self.issue(connection, index, (now, now), job) {
                 break;
@@ -108,7 +107,7 @@ impl Gate {
 impl Engine {
     /// Puts a load on the sessions. Returns when it is over and all replies have arrived. Recorded intervals are complete only
     /// after [`Recorder::finish`], whatever the outcome.
-    pub fn drive<J: Job>(&mut self, drive: Drive<'_, J>, mut recorder: Option<&mut Recorder>) -> Result<LoadEnd> {
+    pub fn drive(&mut self, drive: Drive<'_>, mut recorder: Option<&mut Recorder>) -> Result<LoadEnd> {
         let Drive { job, pacer, length } = drive;
         let gate = Gate { depth: self.options.depth, length, counted: 0, dry: false, issued: 0 };
         let Tally { settled, lost, reconnected, .. } = self.tally;
@@ -177,7 +176,7 @@ impl Load {
 
     /// Open loop: sends the operations that are due, over the connections in turn, each up to its depth. If few are due, each
     /// goes to another connection; if many, [`SPREAD`] connections get equal groups.
-    fn issue_due<J: Job>(&mut self, engine: &mut Engine, job: &mut J) -> Result<()> {
+    fn issue_due(&mut self, engine: &mut Engine, job: &mut dyn Job) -> Result<()> {
         let now = engine.clock.now();
         let given_up = self.overtime_is_over(now);
         let Some(pacer) = &mut self.pacer else { return Ok(()) };

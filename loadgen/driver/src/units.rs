@@ -68,6 +68,16 @@ pub fn parse_duration(text: &str) -> Result<Duration, String> {
     Duration::try_from_secs_f64(number * scale).map_err(|e| e.to_string())
 }
 
+/// Servers refuse frames of a mebibyte.
+const LARGEST_VALUE: usize = 1 << 20;
+
+pub fn value_size(text: &str) -> Result<usize, String> {
+    match parse_size(text)? {
+        n if n > LARGEST_VALUE => Err(format!("servers accept at most {LARGEST_VALUE} bytes")),
+        n => Ok(n),
+    }
+}
+
 /// Reads `100`, `4k`, `1m` as bytes (k = 1024).
 pub fn parse_size(text: &str) -> Result<usize, String> {
     let split = text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len());

@@ -10,13 +10,13 @@ mod reconnect;
 mod reconnect_policy;
 mod stream;
 
-pub use crate::results::OpKind;
+pub use crate::op_kind::OpKind;
 pub use connection::{ConnectOptions, Connection, ConnectionEvent, Identity, InFlight, State};
 pub use drive::{Arrival, Clock, Drive, Length, Nanos, Pacer, SECOND, Timer, millis, nanos};
 pub use reconnect_policy::{ReconnectPolicy, Reconnector};
 
 use crate::keyspace::Random;
-use crate::stats::Recorder;
+use crate::recorder::Recorder;
 use drive::Gate;
 use mio::event::Event;
 use mio::{Events, Poll, Token};
@@ -204,10 +204,10 @@ impl Engine {
 
     /// Waits for events and handles them. A `gate` refills the pipeline of each connection after its replies were read, before
     /// its output is written.
-    fn poll_once<J: Job>(
+    fn poll_once(
         &mut self,
         timeout: Duration,
-        job: &mut J,
+        job: &mut dyn Job,
         recorder: &mut Option<&mut Recorder>,
         mut gate: Option<&mut Gate>,
     ) -> Result<()> {
@@ -223,10 +223,10 @@ impl Engine {
         result
     }
 
-    fn serve<J: Job>(
+    fn serve(
         &mut self,
         event: &Event,
-        job: &mut J,
+        job: &mut dyn Job,
         recorder: &mut Option<&mut Recorder>,
         gate: &mut Option<&mut Gate>,
     ) -> Result<()> {
@@ -294,12 +294,12 @@ impl Engine {
     }
 }
 
-fn settle<J: Job>(
+fn settle(
     connection: &mut Connection,
     arrived: ConnectionEvent<'_>,
     now: Nanos,
     tally: &mut Tally,
-    job: &mut J,
+    job: &mut dyn Job,
     recorder: &mut Option<&mut Recorder>,
 ) -> Result<()> {
     match arrived {

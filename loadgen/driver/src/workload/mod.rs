@@ -6,7 +6,7 @@ pub use choice::{Choice, Distribution, Sizes, Values};
 
 use crate::engine::{CheckResult, Job, Next};
 use crate::keyspace::{CreatedNodes, EphemeralNodes, KeySpace, Random};
-use crate::results::OpKind;
+use crate::op_kind::OpKind;
 use ringkeeper_protocol::jute::{Create, List, MultiOp, OPEN_ACL, OpCode, Request, Response, SetData, append_request};
 use serde::Deserialize;
 use std::borrow::Cow;

@@ -1,7 +1,7 @@
 //! Choice of keys and values: keys by a uniform, Zipfian or hot-set distribution, values by size.
 
-use crate::cli::value_size;
 use crate::keyspace::Random;
+use crate::units::value_size;
 use serde::{Serialize, Serializer};
 use std::fmt;
 use std::str::FromStr;

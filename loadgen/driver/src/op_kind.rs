@@ -1,0 +1,64 @@
+//! The kinds of operation that a load consists of.
+
+use ringkeeper_protocol::jute::OpCode;
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[repr(u8)]
+pub enum OpKind {
+    Set,
+    Get,
+    Create,
+    Delete,
+    Exists,
+    Children,
+    /// Several sets in one transaction.
+    Multi,
+    /// Check that a node exists, and a set of that node, in one transaction.
+    CheckSet,
+    Ephemeral,
+    Release,
+    /// A get that leaves a watch.
+    Watch,
+    Ping,
+    /// Brings a server up to date before reads are measured on it. Never measured itself.
+    Sync,
+}
+
+impl OpKind {
+    pub const COUNT: usize = 13;
+
+    /// Kinds in order, with their names in a mix and in reports, and the opcodes.
+    pub const ALL: [(OpKind, &str, OpCode); OpKind::COUNT] = [
+        (OpKind::Set, "set", OpCode::SetData),
+        (OpKind::Get, "get", OpCode::GetData),
+        (OpKind::Create, "create", OpCode::Create),
+        (OpKind::Delete, "delete", OpCode::Delete),
+        (OpKind::Exists, "exists", OpCode::Exists),
+        (OpKind::Children, "children", OpCode::GetChildren),
+        (OpKind::Multi, "multi", OpCode::Multi),
+        (OpKind::CheckSet, "check-set", OpCode::Multi),
+        (OpKind::Ephemeral, "ephemeral", OpCode::Create),
+        (OpKind::Release, "release", OpCode::Delete),
+        (OpKind::Watch, "watch", OpCode::GetData),
+        (OpKind::Ping, "ping", OpCode::Ping),
+        (OpKind::Sync, "sync", OpCode::Sync),
+    ];
+
+    pub const fn name(self) -> &'static str {
+        OpKind::ALL[self as usize].1
+    }
+
+    pub const fn code(self) -> OpCode {
+        OpKind::ALL[self as usize].2
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn kinds_stand_in_their_order() {
+        assert!(OpKind::ALL.iter().enumerate().all(|(at, (kind, ..))| *kind as usize == at));
+    }
+}
