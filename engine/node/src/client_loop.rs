@@ -67,7 +67,7 @@ impl ClientLoop {
     }
 
     /// Shows the replica that this loop is not hung.
-    pub(crate) fn note_progress(&mut self, now: Instant, clock: &impl Clock) {
+    pub(crate) fn note_progress(&mut self, now: Instant, clock: &dyn Clock) {
         self.progress.begin_iteration(now, clock, &self.queues.deadlines[usize::from(self.index) + 1]);
     }
 

@@ -38,7 +38,7 @@ impl EventLoop {
     ///
     /// # Errors
     /// The process must end.
-    pub fn iterate(&mut self, clock: &impl Clock) -> Result<(), Halted> {
+    pub fn iterate(&mut self, clock: &dyn Clock) -> Result<(), Halted> {
         let now = clock.now();
         match self {
             EventLoop::Whole(replica, frontend) => {
@@ -59,7 +59,7 @@ impl EventLoop {
     ///
     /// # Errors
     /// The process must end.
-    pub fn end_iteration(&mut self, clock: &impl Clock) -> Result<bool, Halted> {
+    pub fn end_iteration(&mut self, clock: &dyn Clock) -> Result<bool, Halted> {
         let due = match self {
             EventLoop::Whole(replica, _) | EventLoop::Replica(replica) => replica.end_iteration(clock)?,
             EventLoop::Clients(_) => false,

@@ -30,7 +30,7 @@ pub(crate) struct LocalSnapshot {
 
 impl ReplicaIo {
     /// Begins a snapshot of the tree as it is now.
-    pub(crate) fn begin_snapshot(&mut self, tree: &mut Tree, copy: usize, clock: &impl Clock) {
+    pub(crate) fn begin_snapshot(&mut self, tree: &mut Tree, copy: usize, clock: &dyn Clock) {
         if tree.snapshot_running().is_some() || self.walked_copy().is_some() {
             // One that was requested is running; the log can wait for the next until as much again is logged.
             self.inputs.push(Input::SnapshotEnded);
@@ -84,7 +84,7 @@ impl ReplicaIo {
         self.log.as_ref().and_then(ringkeeper_txnlog::Log::reaches_back_to).unwrap_or_default()
     }
 
-    pub(crate) fn begin_wanted_snapshot(&mut self, tree: &mut Tree, copy: usize, clock: &impl Clock) {
+    pub(crate) fn begin_wanted_snapshot(&mut self, tree: &mut Tree, copy: usize, clock: &dyn Clock) {
         if self.newest_snapshot() == Some(tree.last_zxid()) {
             self.snapshot_wanted = false;
         } else if !self.log().snapshot_under_way() && tree.snapshot_running().is_none() && self.install.is_none() {
@@ -95,7 +95,7 @@ impl ReplicaIo {
 
     /// Takes the next slice if the writing thread has room for it. Otherwise the thread requests another iteration when
     /// it has.
-    pub(crate) fn continue_snapshot(&mut self, tree: &mut Tree, clock: &impl Clock) {
+    pub(crate) fn continue_snapshot(&mut self, tree: &mut Tree, clock: &dyn Clock) {
         let Some(progress) = self.snapshot.as_mut().filter(|progress| !progress.is_tree_walked) else { return };
         let log = self.log.as_mut().expect("iterations end before the log is closed");
         if !log.snapshot_wants_more() {

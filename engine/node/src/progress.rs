@@ -46,7 +46,7 @@ pub(crate) struct Progress {
 
 impl Progress {
     /// Notes that an iteration begins, and moves the loop's deadline.
-    pub(crate) fn begin_iteration(&mut self, now: Instant, clock: &impl Clock, deadline: &Deadline) {
+    pub(crate) fn begin_iteration(&mut self, now: Instant, clock: &dyn Clock, deadline: &Deadline) {
         if self.last_update.is_some_and(|(at, _)| now.since(at) < UPDATE_INTERVAL) {
             return;
         }

@@ -224,7 +224,7 @@ impl ReplicaIo {
     ///
     /// # Errors
     /// The replica has found an invariant broken, or the log cannot be cut back.
-    pub(crate) fn act(&mut self, mut tree: LentTree<'_>, copy: usize, clock: &impl Clock) -> Result<(), Halted> {
+    pub(crate) fn act(&mut self, mut tree: LentTree<'_>, copy: usize, clock: &dyn Clock) -> Result<(), Halted> {
         const WRITABLE: &str = "a step with a read-only tree neither takes nor installs a snapshot";
         if let Some(tree) = tree.writable() {
             self.drop_abandoned_walk(tree, copy);
@@ -371,7 +371,7 @@ impl ReplicaIo {
     }
 
     /// Notes the times of the step. Only steps that propose or apply transactions read the clock here once more.
-    fn note_stages(&mut self, applied: Zxid, clock: &impl Clock) {
+    fn note_stages(&mut self, applied: Zxid, clock: &dyn Clock) {
         if self.timeline.is_due(applied) {
             let leads = matches!(self.replica.role(), RoleChange::Leading { .. });
             self.timeline.end_step(self.now, clock.now(), applied, leads);
@@ -379,7 +379,7 @@ impl ReplicaIo {
     }
 
     /// Notes that the replies of the iteration were passed on.
-    pub(crate) fn replied(&mut self, clock: &impl Clock) {
+    pub(crate) fn replied(&mut self, clock: &dyn Clock) {
         if self.timeline.owes_replies() {
             self.timeline.replied(clock.now());
         }

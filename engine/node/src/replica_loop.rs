@@ -73,7 +73,7 @@ impl ReplicaLoop {
     pub(crate) fn iterate(
         &mut self,
         now: Instant,
-        clock: &impl Clock,
+        clock: &dyn Clock,
         clients: Option<&mut Frontend>,
     ) -> Result<(), Halted> {
         let commits = &self.queues.commits;
@@ -117,7 +117,7 @@ impl ReplicaLoop {
 
     /// Tells the replica when a loop of this server begins to stall, and when all have recovered. A client loop counts
     /// too: it may hold the copy of the tree that must be written next, and its queue of batches grows meanwhile.
-    fn check_progress(&mut self, now: Instant, clock: &impl Clock) {
+    fn check_progress(&mut self, now: Instant, clock: &dyn Clock) {
         self.progress.begin_iteration(now, clock, &self.queues.deadlines[REPLICA]);
         let stalling = self.queues.deadlines.iter().position(|deadline| deadline.has_passed(now));
         if stalling.is_some() == self.is_stalling {
@@ -143,7 +143,7 @@ impl ReplicaLoop {
         }
     }
 
-    fn step(&mut self, now: Instant, clock: &impl Clock, clients: &mut impl ClientSink) -> Result<Written, Halted> {
+    fn step(&mut self, now: Instant, clock: &dyn Clock, clients: &mut impl ClientSink) -> Result<Written, Halted> {
         let mut written = None;
         // As on one thread, a leader applies one transaction for each iteration of a client loop that is behind with
         // its events.
@@ -186,7 +186,7 @@ impl ReplicaLoop {
     }
 
     /// Runs background work. Returns true if another iteration is due at once.
-    pub(crate) fn end_iteration(&mut self, clock: &impl Clock) -> Result<bool, Halted> {
+    pub(crate) fn end_iteration(&mut self, clock: &dyn Clock) -> Result<bool, Halted> {
         self.io.replied(clock);
         self.continue_snapshot(clock)?;
         self.trees.take_replaced().into_iter().for_each(|tree| self.io.discard_tree(*tree));
@@ -195,7 +195,7 @@ impl ReplicaLoop {
     }
 
     /// Takes the next slice of the running snapshot.
-    fn continue_snapshot(&mut self, clock: &impl Clock) -> Result<(), Halted> {
+    fn continue_snapshot(&mut self, clock: &dyn Clock) -> Result<(), Halted> {
         let walked = self.io.walked_copy();
         self.owes_slice = walked.is_some();
         if self.owes_slice

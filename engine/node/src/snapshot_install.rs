@@ -74,7 +74,7 @@ impl ReplicaIo {
     }
 
     /// Prepares to receive a full snapshot from the leader.
-    pub(crate) fn begin_install(&mut self, head: StateHead, tree: &mut Tree, clock: &impl Clock) {
+    pub(crate) fn begin_install(&mut self, head: StateHead, tree: &mut Tree, clock: &dyn Clock) {
         let StateHead { zxid, digest, nodes, sessions } = head;
         tracing::info!(%zxid, nodes, "receiving a snapshot from the leader");
         // A snapshot of a state that will be replaced is of no use.
