@@ -183,12 +183,6 @@ impl SessionTable {
             .take(most)
             .collect()
     }
-
-    /// Sessions by the time at which they would expire, for the `dump` command.
-    pub fn buckets(&self) -> impl Iterator<Item = (Instant, Vec<SessionId>)> + '_ {
-        let absent = self.absent;
-        self.buckets.iter().map(move |(ns, members)| (Instant(*ns).plus(absent), members.iter().copied().collect()))
-    }
 }
 
 fn bucket_of(now: Instant, absent: Duration, timeout: Duration, tick_ns: u64) -> u64 {
@@ -285,7 +279,7 @@ mod tests {
         table.excuse(Duration::from_secs(60));
         assert!(table.expired(at(64_000), 9).is_empty());
         assert_eq!(table.expired(at(65_000), 9), [S]);
-        assert_eq!(table.buckets().next(), Some((at(65_000), vec![S])));
+        assert_eq!(table.deadlines_from((0, S)).next().map(|(_, expires, id)| (expires, id)), Some((at(65_000), S)));
         table.touch(at(64_500), S);
         assert!(table.expired(at(68_500), 9).is_empty());
         assert_eq!(table.expired(at(69_500), 9), [S]);

@@ -300,18 +300,6 @@ impl WatchTable {
     pub fn summary(&self) -> WatchSummary {
         WatchSummary { connections: self.by_conn.len(), paths: self.index.len(), watches: self.watches }
     }
-
-    /// Returns every watched path with the slots of its watchers, ordered by path: for `wchp` and, inverted, `wchc`.
-    pub fn by_path(&self) -> Vec<(&str, Vec<u32>)> {
-        let mut all: Vec<(&str, Vec<u32>)> = self
-            .entries
-            .iter()
-            .filter(|entry| !entry.watchers.is_empty())
-            .map(|entry| (&*entry.path, entry.watchers.iter().map(|w| w.conn).collect()))
-            .collect();
-        all.sort_unstable();
-        all
-    }
 }
 
 /// Removes the watcher at position `at` of the entry `slot`. The last watcher takes its position.
@@ -417,7 +405,7 @@ mod tests {
         assert_eq!(table.summary(), WatchSummary { connections: 2, paths: 10, watches: 20 });
         assert!(table.remove_conn(2) && table.remove_conn(3) && table.remove_conn(4));
         assert_eq!(table.summary(), WatchSummary::default());
-        assert!(table.by_path().is_empty());
+        assert!(table.entries.iter().all(|entry| entry.watchers.is_empty()));
     }
 
     #[test]
