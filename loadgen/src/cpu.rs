@@ -169,7 +169,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn stat_is_read_behind_a_name_with_blanks_and_brackets() {
+    fn proc_stat_is_parsed_after_a_name_with_spaces_and_parentheses() {
         let line = "7 (a) b (c) S 1 7 7 0 -1 4194304 9 8 7 6 150 50 0 0 20 0 12 0 33 44 55";
         let (cpu, threads) = parse_stat(line).unwrap();
         assert_eq!((cpu.user_us, cpu.system_us, threads), (1_500_000.0, 500_000.0, 12), "at 100 ticks per second");
@@ -178,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn own_time_and_the_kernels_view_of_us_agree() {
+    fn own_cpu_time_agrees_with_proc_stat() {
         let started = own().total_us();
         while own().total_us() < started + 60_000.0 {}
         // Other tests of this process use time, too: only the order of the readings is certain. The kernel reports whole ticks

@@ -196,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn the_one_that_leads_is_found_and_those_that_must_not_tell_are_not_asked_again() {
+    fn leader_is_tracked_and_polling_stops_if_srvr_is_not_whitelisted() {
         let (follower, leader) = (saying("Mode: follower\n"), saying("Mode: leader\n"));
         let (found, began) = (Leader::default(), Instant::now());
         track_leader(&[follower, leader, leader], &found);

@@ -437,7 +437,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_list_takes_one_line_of_a_document_and_is_the_same_list() {
+    fn list_is_serialized_on_one_line_with_the_same_value() {
         #[derive(Serialize)]
         struct Listed(#[serde(serialize_with = "on_one_line")] Vec<(f64, u64)>);
         let listed = [Listed(vec![(0.0, 1), (1.0, 2)])];
@@ -452,7 +452,7 @@ mod tests {
     }
 
     #[test]
-    fn a_distribution_goes_from_the_least_to_the_greatest_and_is_densest_at_the_tail() {
+    fn distribution_spans_min_to_max_and_is_densest_at_the_tail() {
         let points = distribution_of((1..=100_000).map(|us| us * 1000));
         assert_eq!(points.len(), 5 * 8 + 1 + 1, "five decades, both ends, and the maximum");
         assert!(points.is_sorted_by(|a, b| a.0 < b.0 && a.1 <= b.1), "{points:?}");

@@ -238,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_happened_in_the_window_counts() {
+    fn server_metrics_are_deltas_over_the_window() {
         let before = [page(5.0, 70, [0, 900]), page(1.0, 0, [0, 0])];
         let found = scrapes(&before, &[page(6.0, 1_070, [98, 1_000]), page(3.0, 1_000, [98, 100])]);
         assert_eq!((found.cores(), found.rss_bytes()), (Some(1.5), Some((2_000, 2_000))));

@@ -29,7 +29,7 @@ mod tests {
     use super::Spread;
 
     #[test]
-    fn a_spread_is_of_what_is_finite() {
+    fn spread_ignores_non_finite_values() {
         let spread = |values: &[f64]| Spread::of(values.iter().copied()).map(|s| (s.min, s.median, s.max, s.count));
         assert_eq!(spread(&[3.0, 1.0, 2.0]), Some((1.0, 2.0, 3.0, 3)));
         assert_eq!(spread(&[4.0, f64::INFINITY, 1.0]), Some((1.0, 2.5, 4.0, 2)));

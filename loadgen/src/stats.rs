@@ -213,7 +213,7 @@ mod tests {
     }
 
     #[test]
-    fn documents_tell_percentiles_in_microseconds_or_nothing() {
+    fn percentiles_serialize_in_microseconds_or_as_null() {
         let mut times = Times::default();
         assert!(serde_json::to_value(&times).unwrap().is_null());
         times.record(5_000_000);

@@ -196,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_passed_is_told_and_a_metric_that_is_missing_is_passed() {
+    fn exceeded_threshold_is_reported_and_a_missing_metric_counts_as_exceeded() {
         assert_eq!(parse("wait.p99 > 1ms").describe(&Found), "wait.p99 is 151 ms");
         assert_eq!(parse("losses > 1").describe(&Found), "losses is 2.50");
         for (limits, exit) in [
@@ -210,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn thresholds_that_make_no_sense_are_refused() {
+    fn invalid_thresholds_are_rejected() {
         for (text, says) in [
             ("wait.p99", "METRIC > BOUND"),
             ("wait.p98 > 5ms", "wait.p99, losses"),
@@ -237,7 +237,7 @@ mod tests {
     }
 
     #[test]
-    fn every_metric_that_the_help_names_can_be_judged() {
+    fn every_metric_in_the_help_is_a_valid_threshold() {
         let run = "p50 p99.9 max get.p99 set.p99.9 ping.max";
         names::<crate::results::Measured>(run, "rate errors unsent unanswered cpu", " p98 got.p99 get.rate get");
         let sessions = "opened lost expired failed-attempts memory core";

@@ -7,7 +7,7 @@ use std::path::Path;
 use std::sync::atomic::Ordering;
 
 #[test]
-fn every_floor_is_measured_and_nothing_is_left_behind() {
+fn probe_measures_every_baseline_and_leaves_no_files() {
     let server = NullServer::start(Behaviour::default());
     let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
     let line = format!("probe --dir {} --writes 16 -s {}", dir.path().display(), server.address);
@@ -35,7 +35,7 @@ fn every_floor_is_measured_and_nothing_is_left_behind() {
 }
 
 #[test]
-fn what_cannot_be_reached_is_named_and_the_rest_is_kept() {
+fn probe_reports_an_unreachable_server_and_keeps_the_other_results() {
     let closed = NullServer::start(Behaviour { handshake: Handshake::Close, ..Behaviour::default() });
     for server in [NOBODY.to_owned(), closed.address.to_string()] {
         let ran = loadgen(&format!("probe --dir {} -n 8 -s {server}", env!("CARGO_TARGET_TMPDIR"))).expect(1);
@@ -137,7 +137,7 @@ fn connections_lost_while_sessions_are_held_are_a_failure_unless_there_is_a_thre
 }
 
 #[test]
-fn a_server_that_is_gone_for_good_ends_the_holding_of_its_sessions() {
+fn sessions_command_fails_if_the_server_never_returns() {
     // The server has an address of its own, so that no other process takes its port afterwards.
     let server = NullServer::start(Behaviour { host: Ipv4Addr::new(127, 0, 0, 2), ..Behaviour::default() });
     let running = start(&format!("sessions -s {} -n 10 --session-timeout 1s --duration 1h", server.address));
@@ -155,7 +155,7 @@ fn a_server_that_is_gone_for_good_ends_the_holding_of_its_sessions() {
 const FORMER_TIMEOUT: &str = "--patience";
 
 #[test]
-fn nothing_released_disappears() {
+fn released_surface_is_still_present() {
     let mut all = surface::command_line(Path::new(env!("CARGO_BIN_EXE_loadgen")));
     // The help does not show hidden aliases. Only a flag that is accepted gets as far as the parser of its value.
     for command in ["distance", "failover", "sessions", "verify"] {

@@ -58,7 +58,7 @@ fn the_order_of_variants_rotates_and_every_repetition_is_kept() {
 }
 
 #[test]
-fn a_leader_is_killed_and_the_server_that_came_back_is_ended_too() {
+fn server_restarted_after_a_leader_kill_is_stopped_too() {
     let Some(program) = ringkeeper() else { return };
     let comparison = Comparison::new();
     let silence = "'ensemble.silence.min.ms' = 5000\n'ensemble.silence.max.ms' = 5000\n";
@@ -77,7 +77,7 @@ fn a_leader_is_killed_and_the_server_that_came_back_is_ended_too() {
 }
 
 #[test]
-fn an_interrupt_ends_the_servers_and_keeps_what_was_measured() {
+fn interrupt_stops_the_servers_and_keeps_finished_results() {
     let Some(program) = ringkeeper() else { return };
     let comparison = Comparison::new();
     let definition = format!(
@@ -107,7 +107,7 @@ fn an_interrupt_ends_the_servers_and_keeps_what_was_measured() {
 }
 
 #[test]
-fn a_variant_that_does_not_start_ends_with_its_last_words() {
+fn variant_that_does_not_start_fails_with_its_last_output() {
     let comparison = Comparison::new();
     let definition = format!(
         "repetitions = 1\n[[variant]]\nname = 'mute'\nkind = 'command'\nstart = 'echo the disk is full; exit 7'\n\
@@ -121,7 +121,7 @@ fn a_variant_that_does_not_start_ends_with_its_last_words() {
 }
 
 #[test]
-fn servers_that_are_there_already_are_not_measured_in_anothers_place() {
+fn variant_whose_address_is_already_in_use_is_rejected() {
     let comparison = Comparison::new();
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap();
@@ -140,7 +140,7 @@ fn servers_that_are_there_already_are_not_measured_in_anothers_place() {
 }
 
 #[test]
-fn bad_definitions_are_refused_before_anything_is_started() {
+fn bad_definitions_are_rejected_before_anything_is_started() {
     let comparison = Comparison::new();
     for (definition, message) in [
         ("servers = 'three'\n", "compare.toml: TOML parse error at line 1"),

@@ -31,7 +31,7 @@ fn assert_clean(dir: &tempfile::TempDir) {
 }
 
 #[test]
-fn a_write_takes_the_way_to_the_leader_and_a_place_that_was_cut_off_comes_back() {
+fn write_latency_includes_the_trip_to_the_leader_and_a_partitioned_region_recovers() {
     let dir = scratch();
     let Some(line) = line(&dir, "--rtt eu-us=10ms,eu-asia=40ms,us-asia=30ms --jitter 10% --cut 100ms") else { return };
     let (ran, logged) = logged_by(&line);
@@ -74,7 +74,7 @@ fn try_packets() -> Result<(), String> {
 }
 
 #[test]
-fn a_cut_of_real_tcp_ends_links_that_would_come_back_late() {
+fn packet_level_partition_makes_servers_open_new_links() {
     if let Err(reason) = try_packets() {
         return skipped("packet-level WAN emulation", &format!("no network namespace with a TUN device: {reason}"));
     }
@@ -102,7 +102,7 @@ fn a_cut_of_real_tcp_ends_links_that_would_come_back_late() {
 }
 
 #[test]
-fn systems_take_turns_and_are_compared() {
+fn systems_are_interleaved_and_compared() {
     let (dir, logs) = (scratch(), scratch());
     let Some(line) = line(&dir, "--rtt 2ms --cut 0 -n 2 --fail-if 'round-trips < 100' --fail-if 'back > 1h'") else {
         return;
@@ -125,7 +125,7 @@ fn systems_take_turns_and_are_compared() {
 }
 
 #[test]
-fn an_interrupt_ends_the_servers_and_keeps_the_runs_that_were_complete() {
+fn interrupt_stops_the_servers_and_keeps_complete_runs() {
     let (dir, logs) = (scratch(), scratch());
     let Some(line) = line(&dir, "--rtt 1ms --cut 0 -n 1000 --logs") else { return };
     let running = start(&format!("{line} {}", logs.path().display()));

@@ -15,7 +15,7 @@ fn run_with_fault(fault: Fault) -> Ran {
 }
 
 #[test]
-fn a_server_that_breaks_off_or_breaks_the_protocol_ends_the_run_with_its_figures_kept() {
+fn disconnect_or_protocol_violation_fails_the_run_and_keeps_its_results() {
     for (fault, message) in [
         (Fault::Close, "lost the connection"),
         (Fault::Silence, "has not responded for"),
@@ -38,7 +38,7 @@ fn a_server_that_breaks_off_or_breaks_the_protocol_ends_the_run_with_its_figures
 }
 
 #[test]
-fn servers_that_give_no_session_are_told_apart() {
+fn handshake_failures_get_distinct_errors() {
     for (handshake, timeout, message) in [
         (Handshake::Close, 60, "maxClientCnxns"),
         (Handshake::Silence, 1, "did not establish a session within 1 s"),
@@ -63,7 +63,7 @@ fn an_address_where_nothing_listens_is_named() {
 }
 
 #[test]
-fn servers_that_listen_and_never_answer_are_told_apart_from_an_ensemble() {
+fn servers_that_listen_but_never_respond_are_reported() {
     let listeners = [(); 3].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
     let servers = listeners.map(|listener| (listener.local_addr().unwrap().to_string(), listener));
     let names = servers.each_ref().map(|(name, _)| name.as_str()).join(",");
@@ -95,7 +95,7 @@ fn a_name_that_does_not_resolve_is_named() {
 }
 
 #[test]
-fn a_process_that_is_not_there_is_said_before_anything_is_sent() {
+fn missing_server_process_is_reported_before_connecting() {
     let server = NullServer::start(Behaviour::default());
     let ran = loadgen(&format!("run -s {} --server-pid 2147483647", server.address)).expect(1);
     assert!(ran.stderr.contains("process 2147483647: no such process"), "{}", ran.stderr);
@@ -202,7 +202,7 @@ fn interrupt(running: (Child, tempfile::NamedTempFile)) -> Ran {
 }
 
 #[test]
-fn a_fill() {
+fn interrupted_fill_reports_the_created_znodes() {
     let server = NullServer::start(Behaviour::default());
     let running = start(&format!("fill -s {} --count 1000m --keys-per-parent 1m", server.address));
     // The parents are created first; this is beyond them.
@@ -211,7 +211,7 @@ fn a_fill() {
 }
 
 #[test]
-fn sessions_that_are_held() {
+fn interrupted_sessions_command_closes_its_sessions() {
     let server = NullServer::start(Behaviour::default());
     let running = start(&format!("sessions -s {} -n 20 -t 1h --session-timeout 3s", server.address));
     // After a session's ping, loadgen knows that the session is open.
@@ -222,7 +222,7 @@ fn sessions_that_are_held() {
 }
 
 #[test]
-fn a_probe() {
+fn interrupted_probe_leaves_no_files() {
     let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
     let running = start(&format!("probe --dir {} -n 10m", dir.path().display()));
     wait_until("its file", || fs::read_dir(dir.path()).unwrap().count() > 0);
@@ -231,7 +231,7 @@ fn a_probe() {
 }
 
 #[test]
-fn watchers_and_clients_of_verify() {
+fn interrupted_watch_and_verify_report_results_and_remove_their_znodes() {
     let Some(ensemble) = Ensemble::start() else { return };
     let nodes = || metric(ensemble[0].addr(), "znode_count");
     let before = nodes();
@@ -254,7 +254,7 @@ fn watchers_and_clients_of_verify() {
 }
 
 #[test]
-fn an_ensemble_that_dies_in_the_middle() {
+fn commands_fail_with_a_reason_if_the_ensemble_dies_mid_run() {
     let Some(mut ensemble) = Ensemble::start() else { return };
     let servers = ensemble.hosts();
     // No other command is running: more than a few nodes are this one's writes, which start when all its clients are connected.

@@ -53,7 +53,7 @@ fn a_killed_leader_is_started_again_and_every_acknowledged_write_is_everywhere()
 }
 
 #[test]
-fn a_paused_leader_goes_on_and_a_threshold_that_is_passed_has_an_exit_status() {
+fn paused_leader_is_resumed_and_an_exceeded_threshold_sets_the_exit_status() {
     let Some(ensemble) = Ensemble::start() else { return };
     let before = pids(&ensemble);
     let servers = ensemble.hosts();
@@ -136,7 +136,7 @@ fn the_example_with_ssh_names_the_shipped_unit() {
 }
 
 #[test]
-fn an_interrupt_sets_the_server_going_and_reports_what_there_is() {
+fn interrupt_resumes_the_paused_server_and_reports_partial_results() {
     let Some(ensemble) = Ensemble::start() else { return };
     // Only the interrupt ends this pause while the test waits.
     let flags = "--fault pause --lead 2s --downtime 50s --session-timeout 1s";
@@ -152,7 +152,7 @@ fn an_interrupt_sets_the_server_going_and_reports_what_there_is() {
 }
 
 #[test]
-fn an_ensemble_that_is_none_is_told_before_anything_is_done() {
+fn unreachable_server_is_reported_before_any_fault() {
     let Some(ensemble) = Ensemble::start() else { return };
     let ran = loadgen(&format!("failover -s {},{},{NOBODY}", ensemble[0].addr(), ensemble[1].addr())).expect(1);
     assert!(ran.stderr.contains(&format!("{NOBODY} does not respond")), "{}", ran.stderr);
@@ -176,7 +176,7 @@ fn script(ensemble: &Ensemble, name: &str, text: &str) -> PathBuf {
 
 /// `ringkeeper dev` restarts its servers, and so does loadgen: only one of them must do it.
 #[test]
-fn servers_of_ringkeeper_dev_are_started_again_by_it_and_stopped_with_it() {
+fn servers_of_ringkeeper_dev_are_restarted_and_stopped_by_dev_alone() {
     let Some(program) = ringkeeper() else { return };
     let dir = tempfile::tempdir().unwrap();
     let output = dir.path().join("said");

@@ -49,7 +49,7 @@ fn count(text: &str, part: &str) -> usize {
 }
 
 #[test]
-fn a_comparison_becomes_tables_pictures_and_findings() {
+fn comparison_becomes_tables_charts_and_findings() {
     let html = page(&["--title", "Writes & more"], &loads());
     assert!(html.starts_with("<!DOCTYPE html>") && html.ends_with("</html>\n"));
     assert!(html.contains("<title>Writes &amp; more</title>") && html.contains("64 × depth 1, set, 100 bytes"));
@@ -80,7 +80,7 @@ fn failovers_become_distributions_of_gaps() {
 }
 
 #[test]
-fn what_failovers_consist_of_is_a_table_if_servers_tell_it() {
+fn failover_phases_get_a_table_if_the_servers_report_them() {
     let directory = tempfile::tempdir().unwrap();
     let file = changed("failover-ringkeeper-kill-1", directory.path(), |document| {
         for (at, round) in document["result"]["rounds"].as_array_mut().unwrap().iter_mut().enumerate() {
@@ -106,7 +106,7 @@ fn labels_that_are_given_are_used() {
 }
 
 #[test]
-fn a_comparison_shows_its_cells_and_says_what_it_found() {
+fn compare_result_shows_its_cells_and_findings() {
     let directory = tempfile::tempdir().unwrap();
     let file = changed("zookeeper-writes64x1-1", directory.path(), |document| {
         let result = document["result"].take();
@@ -126,7 +126,7 @@ fn a_comparison_shows_its_cells_and_says_what_it_found() {
 }
 
 #[test]
-fn a_command_that_is_not_known_shows_its_figures() {
+fn unknown_command_shows_its_metrics() {
     let directory = tempfile::tempdir().unwrap();
     let file = changed("zookeeper-writes64x1-1", directory.path(), |document| document["command"] = "juggle".into());
     let html = page(&[], &[file]);
@@ -137,7 +137,7 @@ fn a_command_that_is_not_known_shows_its_figures() {
 }
 
 #[test]
-fn pictures_are_files_of_their_own() {
+fn svg_dir_writes_each_chart_as_a_standalone_file() {
     let directory = tempfile::tempdir().unwrap();
     let charts = directory.path().join("new/pictures");
     let ran = report(&["--svg-dir", charts.to_str().unwrap()], &loads()).expect(0);
@@ -150,7 +150,7 @@ fn pictures_are_files_of_their_own() {
 }
 
 #[test]
-fn a_run_tells_enough_for_a_curve() {
+fn run_result_has_enough_points_for_a_latency_curve() {
     let server = NullServer::start(Behaviour::default());
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("run.json");
@@ -193,7 +193,7 @@ fn a_maximum_is_the_maximum_of_all_repetitions_and_tables_fit_the_page() {
 }
 
 #[test]
-fn what_cannot_be_shown_is_named_with_the_reason() {
+fn unusable_input_files_are_reported_with_the_reason() {
     let directory = tempfile::tempdir().unwrap();
     let refused = |file: PathBuf, message: &str| {
         let ran = report(&["--html", "-"], std::slice::from_ref(&file)).expect(1);
@@ -279,7 +279,7 @@ fn hostile_files_inject_nothing() {
 }
 
 #[test]
-fn no_number_is_too_strange() {
+fn extreme_numbers_produce_no_nan_or_infinity_in_the_page() {
     let directory = tempfile::tempdir().unwrap();
     for strange in ["-1", "0", "1e308", "-1e308", "5e-324", "18446744073709551615"] {
         fn replace(value: &mut Value, by: &Value) {
@@ -321,7 +321,7 @@ fn browse(page: &Path, profile: &Path) -> Option<(String, String)> {
 }
 
 #[test]
-fn a_browser_shows_the_page_without_a_complaint() {
+fn page_renders_in_a_browser_without_console_errors() {
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("page.html");
     let all: Vec<PathBuf> = loads().into_iter().chain(failovers()).collect();

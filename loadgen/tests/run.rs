@@ -34,7 +34,7 @@ fn operations_of_the_warmup_are_sent_but_not_measured() {
 }
 
 #[test]
-fn an_open_loop_sends_what_its_schedule_says() {
+fn open_loop_sends_exactly_its_schedule() {
     let server = NullServer::start(Behaviour::default());
     for threads in [1, 2] {
         let before = server.sets();
@@ -69,7 +69,7 @@ fn a_stall_shows_in_full_because_latency_counts_from_the_intended_time() {
 }
 
 #[test]
-fn a_server_that_cannot_keep_up_is_said_so() {
+fn server_that_cannot_keep_up_is_reported() {
     // Longer than the time in which overdue operations are still sent.
     let stall = Fault::Stall(Duration::from_secs(5));
     let server = NullServer::start(Behaviour { fault: Some((50, stall)), ..Behaviour::default() });
@@ -166,7 +166,7 @@ fn error_replies_are_counted_by_code_and_change_the_exit_status() {
 }
 
 #[test]
-fn an_interrupt_ends_the_run_and_keeps_what_there_is() {
+fn interrupt_stops_the_run_and_keeps_partial_results() {
     let server = NullServer::start(Behaviour::default());
     let running = start(&format!("run -s {} -c 2 -d 2 --read-ratio 0 --keys 9 -w 0s -t 1h", server.address));
     wait_until("a thousand sets", || server.sets() > 1_000);
@@ -208,7 +208,7 @@ fn a_threshold_that_is_passed_has_an_exit_status() {
 }
 
 #[test]
-fn processes_are_accounted_for() {
+fn cpu_and_memory_of_server_processes_are_measured() {
     let server = NullServer::start(Behaviour::default());
     let me = std::process::id();
     let ran = server.run(&format!("-c 4 -d 16 --read-ratio 0 --keys 9 -w 100ms -t 1s --server-pid {me}")).expect(0);
@@ -309,7 +309,7 @@ fn a_workload_file_is_run_and_flags_override_it() {
 }
 
 #[test]
-fn the_highest_rate_that_holds_is_found() {
+fn until_saturated_finds_the_highest_sustainable_rate() {
     // The first step always has an error.
     let server = NullServer::start(Behaviour { fault: Some((1, Fault::Error(-101))), ..Behaviour::default() });
     let search = |bound: &str| {
@@ -333,7 +333,7 @@ fn the_highest_rate_that_holds_is_found() {
 
 /// A slow machine can only make a rate fail sooner: the last step may hold or not, and the result is the highest one that did.
 #[test]
-fn the_result_of_a_search_is_the_step_that_held() {
+fn search_result_is_the_highest_step_that_passed() {
     let server = NullServer::start(Behaviour::default());
     // More than 300 per second break the bound, and so the search ends.
     let flags = "--read-ratio 0 --keys 9 -w 0s -t 1s --rate 1000 --arrival fixed --until-saturated 'rate < 300'";
@@ -344,7 +344,7 @@ fn the_result_of_a_search_is_the_step_that_held() {
 }
 
 #[test]
-fn a_rate_at_which_the_servers_fall_behind_does_not_hold() {
+fn search_step_fails_if_the_servers_fall_behind() {
     // No operation is completed in the first step's window.
     let stall = Fault::Stall(Duration::from_secs(3));
     let server = NullServer::start(Behaviour { fault: Some((1, stall)), ..Behaviour::default() });

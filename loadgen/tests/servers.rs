@@ -54,7 +54,7 @@ fn a_filled_tree_can_be_measured_and_removed() {
 }
 
 #[test]
-fn promises_watches_and_sessions() {
+fn watch_verify_and_sessions_work_against_zookeeper() {
     let Some(server) = zookeeper(0) else { return };
     let nodes = metric(server.addr(), "znode_count");
     for flags in ["", "--persistent"] {
@@ -84,7 +84,7 @@ fn a_limit_of_connections_is_explained() {
 }
 
 #[test]
-fn the_death_of_the_server_ends_the_run_with_its_figures_kept() {
+fn server_crash_fails_the_run_and_keeps_its_results() {
     let Some(mut server) = zookeeper(0) else { return };
     let running = start(&format!("run -s {} -c 2 -d 8 -w 0s -t 1h --prefix /x", server.addr()));
     wait_until("the load", || metric(server.addr(), "packets_received") > 50_000);
@@ -97,7 +97,7 @@ fn the_death_of_the_server_ends_the_run_with_its_figures_kept() {
 // `loadgen verify`, `watch` and `sessions` with three real servers.
 
 #[test]
-fn promises_are_kept_while_the_leader_is_killed_and_the_history_can_be_checked_again() {
+fn verify_passes_under_leader_kills_and_its_history_can_be_rechecked() {
     let Some(ensemble) = Ensemble::start() else { return };
     let history = ensemble.dir().join("seen.jsonl");
     let flags = "-t 4s -c 6 --fault kill --fault-every 1s";
@@ -132,7 +132,7 @@ fn files_that_are_no_histories_are_named() {
 
 /// ZooKeeper's leader may respond to a sync before it has applied what a follower has acknowledged.
 #[test]
-fn a_sync_that_shows_too_little_is_a_violation_unless_it_is_said_to_be_weak() {
+fn stale_sync_is_a_violation_unless_weak_sync_is_set() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("seen.jsonl");
     let made = r#""ask":{"create":{"path":"/a","data":"a1","ephemeral":false,"sequential":false}},"answer":{"created":["/a",null]}"#;
@@ -150,7 +150,7 @@ fn a_sync_that_shows_too_little_is_a_violation_unless_it_is_said_to_be_weak() {
 }
 
 #[test]
-fn every_watcher_is_told_of_every_change() {
+fn every_watcher_gets_an_event_for_every_change() {
     let Some(ensemble) = Ensemble::start() else { return };
     for flags in ["", "--persistent"] {
         let line = format!("watch -s {} --watchers 50 --rounds 10 -w 1 {flags}", ensemble.hosts());
@@ -161,7 +161,7 @@ fn every_watcher_is_told_of_every_change() {
 }
 
 #[test]
-fn sessions_come_back_when_their_server_is_killed() {
+fn sessions_reconnect_when_their_server_is_killed() {
     let Some(ensemble) = Ensemble::start() else { return };
     let ran = loadgen(&format!("sessions -s {} -n 150 -t 1s --fault kill", ensemble.hosts())).expect(0);
     let result = ran.result();
@@ -170,7 +170,7 @@ fn sessions_come_back_when_their_server_is_killed() {
 }
 
 #[test]
-fn a_run_goes_on_when_the_leader_is_killed() {
+fn run_continues_when_the_leader_is_killed() {
     let Some(mut ensemble) = Ensemble::start() else { return };
     let mut running = start(&format!("run -s {} -c 6 -d 4 --read-ratio 0.5 --keys 50 -w 0s -t 1h", ensemble.hosts()));
     let mut while_it_runs = |what: &str, so: &dyn Fn() -> bool| {

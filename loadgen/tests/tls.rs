@@ -53,7 +53,7 @@ fn issue(ca: &CertifiedIssuer<'static, KeyPair>, name: &str, into: &Path) {
 }
 
 #[test]
-fn a_load_goes_through_tls() {
+fn run_watch_and_fill_work_over_tls() {
     let Some(server) = TlsServer::start() else { return };
     let ours = "--tls-ca @/ca.pem --tls-cert @/client.pem";
     // Values and pipelines that are longer than a TLS record, and than a socket takes at a time.
@@ -66,7 +66,7 @@ fn a_load_goes_through_tls() {
 }
 
 #[test]
-fn who_is_not_who_was_meant_is_not_measured() {
+fn certificate_errors_fail_the_run_with_the_reason() {
     let Some(server) = TlsServer::start() else { return };
     let load = "-c 1 -n 10 -w 0s";
     for (host, flags, message) in [

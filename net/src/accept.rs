@@ -316,7 +316,7 @@ mod tests {
     const B: IpAddr = IpAddr::V4(Ipv4Addr::new(10, 0, 0, 2));
 
     #[test]
-    fn limits_hold_and_room_returns() {
+    fn limits_are_enforced_and_closed_connections_free_their_slots() {
         let mut admission = Admission::new(ConnectionLimits { per_address: 2, total: 3 });
         assert_eq!([admission.enter(A), admission.enter(A)], [Ok(()), Ok(())]);
         assert_eq!(admission.enter(A), Err(Refusal::PerAddress));
@@ -329,7 +329,7 @@ mod tests {
     }
 
     #[test]
-    fn limits_that_change_hold_for_whoever_comes_next() {
+    fn changed_limits_apply_to_new_connections() {
         let limiter = ConnectionLimiter::new(ConnectionLimits { per_address: 1, total: 0 });
         assert_eq!([limiter.enter(A), limiter.enter(A)], [Ok(()), Err(Refusal::PerAddress)]);
         limiter.set_limits(ConnectionLimits { per_address: 2, total: 0 });
@@ -342,14 +342,14 @@ mod tests {
     }
 
     #[test]
-    fn zero_is_no_limit() {
+    fn zero_means_unlimited() {
         let mut admission = Admission::new(ConnectionLimits::default());
         (0..10_000).for_each(|_| assert_eq!(admission.enter(A), Ok(())));
         assert_eq!(admission.total, 10_000);
     }
 
     #[test]
-    fn a_mapped_address_is_the_same_host() {
+    fn ipv4_mapped_address_counts_as_the_same_host() {
         let mut admission = Admission::new(ConnectionLimits { per_address: 1, total: 0 });
         assert_eq!(admission.enter(A), Ok(()));
         let mapped = IpAddr::V6(Ipv6Addr::new(0, 0, 0, 0, 0, 0xFFFF, 0x0A00, 1));

@@ -414,7 +414,7 @@ mod tests {
     }
 
     #[test]
-    fn frames_come_out_whatever_the_cuts() {
+    fn frames_are_reassembled_from_any_chunk_size() {
         let (bytes, payloads) = sample();
         for step in 1..bytes.len() + 1 {
             let mut framer = Framer::default();
@@ -449,7 +449,7 @@ mod tests {
     }
 
     #[test]
-    fn length_limits() {
+    fn negative_and_oversized_lengths_are_errors() {
         let next_length = |len: i32| take(&mut Framer::default(), &len.to_be_bytes(), 1).1;
         assert_eq!(next_length(100), Outcome::More);
         assert_eq!(next_length(101), too_long(101));
@@ -459,7 +459,7 @@ mod tests {
     }
 
     #[test]
-    fn after_a_fault_nothing_comes_out() {
+    fn no_frame_is_delivered_after_a_framing_error() {
         let mut bytes = frame(b"good");
         bytes.extend_from_slice(&101i32.to_be_bytes());
         bytes.extend_from_slice(&frame(b"bad"));
@@ -468,7 +468,7 @@ mod tests {
     }
 
     #[test]
-    fn a_word_counts_only_at_the_start() {
+    fn four_letter_command_is_recognized_only_at_the_start() {
         for step in 1..7 {
             let mut framer = Framer::default();
             let outcome = b"ruok\n\r".chunks(step).map(|c| take(&mut framer, c, 9).1).find(|o| *o != Outcome::More);
@@ -491,7 +491,7 @@ mod tests {
     }
 
     #[test]
-    fn whoever_speaks_something_else_is_told_apart() {
+    fn foreign_protocols_are_identified() {
         let rules = Rules { max_frame: i32::MAX as u32, ..rules() };
         let fault = |bytes: &[u8]| {
             let mut framer = Framer::default();
@@ -514,7 +514,7 @@ mod tests {
     }
 
     #[test]
-    fn clickhouse_adds_bytes_that_no_length_counts() {
+    fn clickhouse_bytes_outside_the_frame_length_are_handled() {
         let trace = b"\x01019\n42\nstate\n1\n";
         for (version, extra, behind) in [(11, 1, &[][..]), (12, 2, &[0]), (12, 2, trace), (0, 0, &[])] {
             let greeting = [&i32::to_be_bytes(version)[..], &[1; 40]].concat();
@@ -539,7 +539,7 @@ mod tests {
     }
 
     #[test]
-    fn a_trace_without_an_end_is_a_fault() {
+    fn unterminated_trace_context_is_an_error() {
         let greeting = [frame(&[&i32::to_be_bytes(12)[..], &[0; 40]].concat()), vec![0; 2]].concat();
         let mut framer = Framer::default();
         take(&mut framer, &greeting, 9);
@@ -552,7 +552,7 @@ mod tests {
     }
 
     #[test]
-    fn missing_tells_what_to_read() {
+    fn missing_returns_the_bytes_needed_to_complete_the_frame() {
         let mut framer = Framer::default();
         take(&mut framer, &[0, 0], 1);
         assert_eq!(framer.missing(), 2);

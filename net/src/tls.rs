@@ -464,7 +464,7 @@ mod tests {
     const HERE: IpAddr = IpAddr::V4(std::net::Ipv4Addr::LOCALHOST);
 
     #[test]
-    fn bytes_pass_whatever_the_cuts() {
+    fn data_passes_at_any_chunk_size() {
         let pki = Pki::new();
         let acceptor = TlsEndpoint::new(pki.terms());
         for step in [1, 7, 1000, 100_000] {
@@ -493,7 +493,7 @@ mod tests {
     }
 
     #[test]
-    fn the_end_is_told_behind_what_was_said() {
+    fn close_notify_is_reported_after_the_preceding_data() {
         let pki = Pki::new();
         let (mut server, mut client) = (TlsEndpoint::new(pki.terms()).accept().unwrap(), pki.client("somebody"));
         exchange(&mut server, &mut client, 1000).unwrap();
@@ -505,7 +505,7 @@ mod tests {
     }
 
     #[test]
-    fn places_for_handshakes_are_given_back() {
+    fn handshake_slots_are_released() {
         let pki = Pki::new();
         let acceptor = TlsEndpoint::new(TlsConfig { max_handshakes: 1, ..pki.terms() });
         let mut one = acceptor.accept().unwrap();
@@ -519,7 +519,7 @@ mod tests {
     }
 
     #[test]
-    fn certificates_may_have_to_be_for_the_address() {
+    fn client_certificate_must_match_the_address_if_verified() {
         let pki = Pki::new();
         let acceptor = TlsEndpoint::new(TlsConfig { verify_accepted: true, ..pki.terms() });
         let verdict = |name| {
@@ -533,7 +533,7 @@ mod tests {
     }
 
     #[test]
-    fn one_of_several_names_is_enough() {
+    fn certificate_may_match_any_of_several_names() {
         let (chain, _) = Pki::new().identity("zk2.example.com");
         let names = |names: &[&str]| -> Vec<ServerName<'static>> {
             names.iter().map(|name| ServerName::try_from((*name).to_owned()).unwrap()).collect()
@@ -545,7 +545,7 @@ mod tests {
     }
 
     #[test]
-    fn strangers_are_refused_with_a_reason() {
+    fn plaintext_and_untrusted_clients_are_rejected_with_a_reason() {
         let pki = Pki::new();
         let acceptor = TlsEndpoint::new(pki.terms());
         let mut plain = vec![0; 64 << 10];
@@ -572,7 +572,7 @@ mod tests {
     }
 
     #[test]
-    fn nonsense_of_any_length_does_no_harm() {
+    fn garbage_of_any_length_never_panics() {
         let pki = Pki::new();
         let acceptor = TlsEndpoint::new(pki.terms());
         let mut plain = vec![0; 64 << 10];

@@ -203,7 +203,7 @@ fn intended_differences_from_openssl_hold() {
 }
 
 #[test]
-fn the_search_gives_up_on_a_chain_with_very_many_paths() {
+fn chain_with_too_many_paths_is_rejected_as_too_complex() {
     let trust = trust(&[Cert::ca("root").self_signed()], None);
     let sent: Vec<Cert> = (0..30).map(|_| Cert::ca("loop").self_signed()).collect();
     let leaf = Cert::new(HOST).by(&sent[0]);

@@ -21,7 +21,7 @@ fn say(addr: SocketAddr, bytes: &[u8], then_close: bool) -> Vec<u8> {
 }
 
 #[test]
-fn strangers_are_turned_away_and_peers_told_why() {
+fn invalid_handshakes_are_rejected_and_peers_get_the_reason() {
     on_executor(|| async {
         let (listen, addr) = port();
         let server = start(config(3, listen, &[(1, addr), (9, addr)]));
@@ -53,7 +53,7 @@ fn strangers_are_turned_away_and_peers_told_why() {
 }
 
 #[test]
-fn a_greeting_cut_short_is_no_greeting() {
+fn truncated_handshake_creates_no_link() {
     on_executor(|| async {
         let (listen, addr) = port();
         let mut settings = config(1, listen, &[(9, addr)]);
@@ -111,7 +111,7 @@ async fn dial_to(answer: Vec<u8>, error: &str) -> Vec<u8> {
 }
 
 #[test]
-fn the_one_who_connects_judges_too() {
+fn dialling_server_validates_the_handshake_response() {
     on_executor(|| async {
         let cases: [(Vec<u8>, &str); 6] = [
             (b"ZooKeeper".to_vec(), "does not use Ringkeeper's peer protocol"),
@@ -128,7 +128,7 @@ fn the_one_who_connects_judges_too() {
 }
 
 #[test]
-fn servers_of_two_ensembles_leave_each_other_alone() {
+fn servers_of_different_ensembles_do_not_link() {
     on_executor(|| async {
         let ((listen1, addr1), (listen2, addr2)) = (port(), port());
         let one = start(config(1, listen1, &[(2, addr2)]));
@@ -186,7 +186,7 @@ fn servers_with_the_same_id_name_each_other() {
 }
 
 #[test]
-fn two_processes_do_not_take_a_link_from_each_other_for_ever() {
+fn two_processes_with_one_id_do_not_keep_replacing_each_others_link() {
     on_executor(|| async {
         let (listen, addr) = port();
         let server = start(config(1, listen, &[(9, addr)]));
@@ -213,7 +213,7 @@ fn two_processes_do_not_take_a_link_from_each_other_for_ever() {
 }
 
 #[test]
-fn a_server_that_does_not_come_is_asked_why() {
+fn peer_that_should_dial_but_does_not_is_probed_and_reported() {
     on_executor(|| async {
         let ((listen1, _), (listen2, addr2), (_silent, elsewhere)) = (port(), port(), port());
         // Its list has another address for server 1, where its connection is accepted and gets no answer.
@@ -226,7 +226,7 @@ fn a_server_that_does_not_come_is_asked_why() {
 }
 
 #[test]
-fn servers_of_other_lists_and_of_zookeeper_are_told_of() {
+fn unlisted_servers_and_zookeeper_servers_are_reported() {
     on_executor(|| async {
         let ((listen1, addr1), (listen2, addr2)) = (port(), port());
         let one = start(impatient(1, incarnation(1), listen1, &[(2, addr2)]));
@@ -249,7 +249,7 @@ fn servers_of_other_lists_and_of_zookeeper_are_told_of() {
 
 /// ZooKeeper's leader ends the connection when it does not understand the greeting.
 #[test]
-fn who_ends_the_connection_without_a_word_is_no_peer() {
+fn close_without_a_handshake_is_reported() {
     on_executor(|| async {
         let ((listen1, addr1), (listen2, _)) = (port(), port());
         let two = start(config(2, listen2, &[(1, addr1)]));

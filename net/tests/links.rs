@@ -156,7 +156,7 @@ fn a_newer_connection_of_the_same_server_replaces_the_older_one() {
 const VICTIM: &str = "RINGKEEPER_TEST_LINK_VICTIM";
 
 #[test]
-fn the_end_of_a_peers_process_is_noticed() {
+fn peer_process_exit_is_detected() {
     // Not a skip: this is the child process.
     if let Ok(addr) = std::env::var(VICTIM) {
         let addr = addr.parse().unwrap();
@@ -170,7 +170,7 @@ fn the_end_of_a_peers_process_is_noticed() {
         let server = start(config(1, listen, &[(2, addr)]));
         let start_victim = move || {
             let mut victim = Command::new(std::env::current_exe().unwrap());
-            victim.args(["--exact", "links::the_end_of_a_peers_process_is_noticed"]).env(VICTIM, addr.to_string());
+            victim.args(["--exact", "links::peer_process_exit_is_detected"]).env(VICTIM, addr.to_string());
             victim.stdout(Stdio::null()).spawn().unwrap()
         };
         let mut victim = start_victim();
@@ -207,7 +207,7 @@ fn no_messages() -> [Vec<u8>; 6] {
 }
 
 #[test]
-fn what_is_no_message_ends_the_link_once() {
+fn malformed_message_closes_the_link_once() {
     on_executor(|| async {
         let (listen, addr) = port();
         let server = start(config(1, listen, &[(9, addr)]));
@@ -239,7 +239,7 @@ fn what_is_no_message_ends_the_link_once() {
 }
 
 #[test]
-fn a_message_cut_short_never_arrives() {
+fn truncated_message_is_never_delivered() {
     on_executor(|| async {
         let (listen, addr) = port();
         let server = start(config(1, listen, &[(9, addr)]));
@@ -255,7 +255,7 @@ fn a_message_cut_short_never_arrives() {
 }
 
 #[test]
-fn a_link_that_brings_nothing_ends_and_a_slow_message_does_not_end_it() {
+fn idle_link_times_out_but_a_slow_message_keeps_it_open() {
     on_executor(|| async {
         let (listen, addr) = port();
         let mut settings = config(1, listen, &[(8, addr), (9, addr)]);
@@ -278,7 +278,7 @@ fn a_link_that_brings_nothing_ends_and_a_slow_message_does_not_end_it() {
 }
 
 #[test]
-fn a_server_that_was_away_is_found_when_it_comes() {
+fn peer_that_starts_later_gets_a_link() {
     on_executor(|| async {
         let (listen2, addr2) = port();
         // Server 1 has an address of its own: the port stays free, and no socket connects to itself.
@@ -334,7 +334,7 @@ fn peers_are_found_by_name() {
 }
 
 #[test]
-fn the_service_may_use_the_links_from_within() {
+fn service_callbacks_may_send_and_disconnect() {
     on_executor(|| async {
         let ((listen1, addr1), (listen2, addr2)) = (port(), port());
         let all = [(1, addr1), (2, addr2)];
@@ -363,7 +363,7 @@ fn the_service_may_use_the_links_from_within() {
 }
 
 #[test]
-fn bytes_may_come_one_by_one() {
+fn handshake_and_messages_may_arrive_byte_by_byte() {
     on_executor(|| async {
         let (listen, addr) = port();
         let server = start(config(1, listen, &[(9, addr)]));

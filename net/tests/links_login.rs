@@ -89,7 +89,7 @@ fn a_guest_logs_in_too() {
 }
 
 #[test]
-fn there_is_no_link_without_the_right_login() {
+fn missing_or_wrong_sasl_credentials_prevent_a_link() {
     on_executor(|| async {
         for (accepts, connects, why) in [
             (sasl("secret", true, true), None, "it requires SASL authentication"),
@@ -145,7 +145,7 @@ fn say(addr: SocketAddr, tokens: &[&[u8]]) -> Option<u8> {
 }
 
 #[test]
-fn who_says_something_else_is_kept_out() {
+fn replayed_or_malformed_sasl_frames_are_rejected() {
     on_executor(|| async {
         let ((listen, addr), (_, other)) = (port(), port());
         let one = start_logging_in(config(1, listen, &[(1, addr), (2, other)]), sasl("secret", true, true));

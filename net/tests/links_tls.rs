@@ -111,7 +111,7 @@ fn messages_of_all_sizes_pass_in_order() {
 }
 
 #[test]
-fn one_port_takes_both() {
+fn unified_port_accepts_tls_and_plaintext_peers() {
     on_executor(|| async {
         for dial in [false, true] {
             let mut sides = Sides::trusting();
@@ -125,7 +125,7 @@ fn one_port_takes_both() {
 }
 
 #[test]
-fn who_has_no_tls_and_who_must_have_it_are_told() {
+fn tls_and_plaintext_mismatch_is_reported() {
     on_executor(|| async {
         let mut sides = Sides::trusting();
         sides.dial.1 = false;
@@ -137,7 +137,7 @@ fn who_has_no_tls_and_who_must_have_it_are_told() {
 }
 
 #[test]
-fn strangers_do_not_come_in() {
+fn untrusted_or_mismatched_certificates_are_rejected() {
     on_executor(|| async {
         let (ours, foreign) = (Authority::new(), Authority::new());
         let good = || ours.terms(HOST, &ours, true);
@@ -154,7 +154,7 @@ fn strangers_do_not_come_in() {
 }
 
 #[test]
-fn names_need_not_fit_if_they_are_not_looked_at() {
+fn hostname_mismatch_is_accepted_if_verification_is_off() {
     on_executor(|| async {
         let ours = Authority::new();
         let terms = |host, verify_accepted, verify_connected| TlsConfig {
@@ -169,7 +169,7 @@ fn names_need_not_fit_if_they_are_not_looked_at() {
 }
 
 #[test]
-fn what_is_renewed_holds_for_the_next_link() {
+fn renewed_certificate_applies_to_the_next_link() {
     on_executor(|| async {
         let (ours, foreign) = (Authority::new(), Authority::new());
         let ((listen1, addr1), (listen2, addr2)) = (port(), port());
@@ -215,7 +215,7 @@ async fn ended(mut stream: TcpStream) {
 }
 
 #[test]
-fn handshakes_that_stall_hold_nobody_up_and_are_ended() {
+fn stalled_handshakes_do_not_block_peers_and_are_closed() {
     on_executor(|| async {
         let authority = Authority::new();
         let ((listen1, addr1), (listen2, addr2)) = (port(), port());
@@ -233,7 +233,7 @@ fn handshakes_that_stall_hold_nobody_up_and_are_ended() {
 }
 
 #[test]
-fn who_says_nothing_behind_the_handshake_is_ended() {
+fn silent_peer_times_out_after_tls_handshake() {
     on_executor(|| async {
         let authority = Authority::new();
         let (listen, addr) = port();
@@ -253,7 +253,7 @@ fn who_says_nothing_behind_the_handshake_is_ended() {
 
 /// Server 1 is none: it ends the connection in the middle of the handshake, or falls silent there.
 #[test]
-fn the_one_who_connects_says_how_the_handshake_ended() {
+fn dialling_server_reports_a_closed_or_timed_out_tls_handshake() {
     on_executor(|| async {
         for (ends, why) in
             [(true, "closed the connection during the TLS handshake"), (false, "TLS handshake with the peer timed out")]
@@ -281,7 +281,7 @@ fn the_one_who_connects_says_how_the_handshake_ended() {
 }
 
 #[test]
-fn a_record_that_was_changed_ends_the_link_and_nothing_else() {
+fn tampered_tls_record_closes_only_the_link() {
     on_executor(|| async {
         let authority = Authority::new();
         let (listen, addr) = port();

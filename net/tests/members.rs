@@ -83,7 +83,7 @@ fn a_guest_that_is_listed_keeps_its_link_and_is_dialled_for_the_next() {
 }
 
 #[test]
-fn a_removed_peer_keeps_its_link_until_that_ends() {
+fn removed_peer_keeps_its_link_until_it_disconnects() {
     on_executor(|| async {
         for guests in [false, true] {
             let ((listen1, addr1), (listen2, addr2)) = (port(), port());
@@ -129,7 +129,7 @@ fn new_peers_are_dialled_and_removed_ones_are_not() {
 }
 
 #[test]
-fn a_link_ends_only_if_no_address_is_left() {
+fn link_is_closed_only_if_none_of_its_addresses_is_still_listed() {
     on_executor(|| async {
         let ((listen1, addr1), (listen2, addr2), (listen3, addr3)) = (port(), port(), port());
         let all = [(2, addr2)];

@@ -106,7 +106,7 @@ fn wait_until_counted(server: &Server, expected: impl Fn(&SocketStats) -> bool) 
 }
 
 #[test]
-fn frames_of_all_sizes_come_back() {
+fn frames_of_all_sizes_are_echoed() {
     for place in Place::both() {
         let mut stream = place.connect();
         for size in [0, 1, 100, 16_384, 40_000, 300_000, 0xFFFFF, 5] {
@@ -116,7 +116,7 @@ fn frames_of_all_sizes_come_back() {
 }
 
 #[test]
-fn what_is_long_or_held_back_arrives_whole_before_the_close() {
+fn long_and_held_back_output_is_delivered_before_the_close() {
     for place in Place::both() {
         let mut stream = place.connect();
         let held: Vec<u8> = (0..100).flat_map(|n| [frame(HOLD), frame(&[n])].concat()).collect();
@@ -147,7 +147,7 @@ fn a_client_that_does_not_read_is_closed_and_others_live() {
 
 /// Their sockets, their memory and their places under the limit per address are free again.
 #[test]
-fn clients_that_never_read_are_let_go() {
+fn clients_that_never_read_are_disconnected() {
     for asked in [LONG, CLOSE] {
         let limiter = ConnectionLimiter::new(ConnectionLimits { per_address: 1, total: 0 });
         let server = start_speaking(SocketsConfig { limiter, ..config() }, ListenerProtocol::Plain);
@@ -176,7 +176,7 @@ fn impossible_lengths_close_without_a_reply() {
 }
 
 #[test]
-fn connections_over_the_limit_are_closed_and_room_returns() {
+fn connections_over_the_limit_are_closed_until_a_slot_is_free() {
     let limiter = ConnectionLimiter::new(ConnectionLimits { per_address: 2, total: 0 });
     let server = start_speaking(SocketsConfig { limiter, ..config() }, ListenerProtocol::Plain);
     let connect = || TcpStream::connect(server.addr).unwrap();
@@ -191,7 +191,7 @@ fn connections_over_the_limit_are_closed_and_room_returns() {
 }
 
 #[test]
-fn one_port_for_both_tells_them_apart() {
+fn unified_port_distinguishes_tls_from_plaintext() {
     let place = Place::new(ListenerProtocol::Either, |terms| terms);
     echoes(&mut place.plain(), b"clear");
     echoes(&mut place.secure().unwrap(), b"secret");
@@ -202,7 +202,7 @@ fn one_port_for_both_tells_them_apart() {
 }
 
 #[test]
-fn whoever_does_not_speak_tls_or_stalls_is_ended() {
+fn plaintext_or_stalled_client_on_a_tls_port_is_closed() {
     let brief = Duration::from_millis(50);
     let place = Place::new(ListenerProtocol::Tls, |terms| TlsConfig { handshake_timeout: brief, ..terms });
     for said in [frame(b"clear"), Vec::new(), vec![0x16, 3, 1, 0, 200, 1]] {
@@ -213,7 +213,7 @@ fn whoever_does_not_speak_tls_or_stalls_is_ended() {
 }
 
 #[test]
-fn there_are_no_more_handshakes_than_allowed() {
+fn concurrent_tls_handshakes_are_limited() {
     let place = Place::new(ListenerProtocol::Tls, |terms| TlsConfig { max_handshakes: 1, ..terms });
     let first = place.plain();
     // The first connection has the only place.
@@ -227,7 +227,7 @@ fn there_are_no_more_handshakes_than_allowed() {
 const LITTLE: MemoryLimits = MemoryLimits { input: 256 << 10, input_per_tick: 64 << 10, accepts_long_frames: true };
 
 #[test]
-fn frames_that_do_not_fit_together_arrive_one_after_the_other() {
+fn frames_that_exceed_the_memory_limit_together_are_received_sequentially() {
     for protocol in [ListenerProtocol::Plain, ListenerProtocol::Tls] {
         let place = Place::limited(protocol, LITTLE, |terms| terms);
         std::thread::scope(|scope| {
@@ -349,7 +349,7 @@ impl Service for Reader {
 }
 
 #[test]
-fn what_came_before_a_request_is_known_when_it_is_answered() {
+fn input_that_arrived_before_a_request_is_processed_before_it() {
     let body = || async {
         let reader = Rc::new(Reader::default());
         let sockets = Sockets::new(config(), Rc::clone(&reader) as Rc<dyn Service>).unwrap();

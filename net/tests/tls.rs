@@ -130,7 +130,7 @@ fn shake_hands(
 }
 
 #[test]
-fn who_is_in_the_store_himself_is_trusted_whatever_his_certificate_is() {
+fn certificate_in_the_trust_store_is_trusted_directly() {
     let root = self_signed(authority);
     let own = [
         self_signed(|_| {}),
@@ -146,7 +146,7 @@ fn who_is_in_the_store_himself_is_trusted_whatever_his_certificate_is() {
 }
 
 #[test]
-fn who_is_in_the_store_needs_his_key() {
+fn directly_trusted_certificate_needs_its_private_key() {
     let (who, other) = (self_signed(authority), self_signed(|_| {}));
     let thief = Identity { chain: who.chain.clone(), ..other };
     assert!(is_trusted(&thief, &[&who.chain[0]]).unwrap_err().contains("BadSignature"));
@@ -156,7 +156,7 @@ fn who_is_in_the_store_needs_his_key() {
 }
 
 #[test]
-fn who_is_in_the_store_must_be_valid_in_time() {
+fn directly_trusted_certificate_must_be_within_its_validity_period() {
     let expired = self_signed(|params| params.not_after = date_time_ymd(2020, 1, 1));
     assert!(is_trusted(&expired, &[&expired.chain[0]]).unwrap_err().contains("expired"));
     let coming = self_signed(|params| params.not_before = date_time_ymd(2100, 1, 1));
@@ -164,7 +164,7 @@ fn who_is_in_the_store_must_be_valid_in_time() {
 }
 
 #[test]
-fn authorities_stand_for_others_and_nobody_else_does() {
+fn only_ca_certificates_may_issue_others() {
     let (root, nobody) = (self_signed(authority), self_signed(|_| {}));
     assert_eq!(is_trusted(&issued(&root, |_| {}), &[&root.chain[0]]), Ok(()));
     assert!(is_trusted(&issued(&nobody, |_| {}), &[&nobody.chain[0]]).unwrap_err().contains("UnknownIssuer"));
@@ -209,7 +209,7 @@ fn unusual_leaves_are_checked_by_the_same_rules() {
 }
 
 #[test]
-fn old_certificates_and_wide_keys_are_taken_from_an_authority() {
+fn version_1_certificates_and_wide_keys_from_a_ca_are_accepted() {
     let authority = CertificateDer::from_pem_slice(AUTHORITY.as_bytes()).unwrap();
     assert_eq!(is_trusted(&of_file(OLD), &[&authority]), Ok(()));
     assert_eq!(is_trusted(&of_file(WIDE), &[&authority]), Ok(()));
@@ -220,7 +220,7 @@ fn old_certificates_and_wide_keys_are_taken_from_an_authority() {
 }
 
 #[test]
-fn clients_are_told_of_all_who_are_trusted() {
+fn certificate_request_lists_all_trusted_subjects() {
     let (root, own) = (self_signed(authority), of_file(OWN));
     let trust = Trust::new(vec![root.chain[0].clone(), own.chain[0].clone()], &crypto_provider()).unwrap();
     assert_eq!(trust.of_clients(true).root_hint_subjects().len(), 2, "Java's clients choose their certificate by it");
@@ -239,7 +239,7 @@ fn names(common: Option<&str>, alternative: &[&str], host: &str) -> Result<(), S
 }
 
 #[test]
-fn the_common_name_counts_where_there_is_no_other() {
+fn common_name_is_used_only_without_a_dns_alternative_name() {
     assert_eq!(names(Some("zk1.example.com"), &[], "zk1.example.com"), Ok(()));
     assert_eq!(names(Some("ZK1.Example.com."), &[], "zk1.example.com"), Ok(()));
     assert_eq!(names(Some("zk1"), &[], "zk1."), Ok(()));
@@ -252,7 +252,7 @@ fn the_common_name_counts_where_there_is_no_other() {
 }
 
 #[test]
-fn an_asterisk_stands_for_a_part_without_dots() {
+fn wildcard_does_not_match_across_dots() {
     for (name, host, fits) in [
         ("*.example.com", "zk1.example.com", true),
         ("*.example.com", "zk1.east.example.com", false),

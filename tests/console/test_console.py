@@ -37,7 +37,7 @@ def test_the_tree_is_browsed_and_searched(ensemble, zk, visit):
     expect(page.get_by_role("heading", name="/shop/many/item-007")).to_be_visible()
 
 
-def test_access_lists_hold_and_logins_open_them(ensemble, zk, visit):
+def test_acls_are_enforced_and_a_login_grants_access(ensemble, zk, visit):
     zk.create("/closed", b"of anna", acl=[make_digest_acl("anna", "secret", all=True)])
     page = visit(f"{ensemble.console}#/tree/closed")
     refused = page.locator(".node .callout")
@@ -70,7 +70,7 @@ def test_changes_are_made_with_the_version_that_was_seen_and_undone(ensemble, zk
     assert zk.get("/changed")[0] == b"of somebody else"
 
 
-def test_nodes_are_created_and_deleted_and_come_back(ensemble, zk, visit):
+def test_znodes_are_created_and_deleted_and_undo_restores_them(ensemble, zk, visit):
     acl = [make_digest_acl("anna", "secret", all=True), *OPEN_ACL_UNSAFE]
     zk.create("/parent", b"", acl=acl)
     page = visit(f"{ensemble.console}#/tree/parent")
@@ -112,7 +112,7 @@ def test_text_that_looks_like_markup_stays_text(ensemble, zk, visit):
     assert page.locator("main img, main script").count() == 0
 
 
-def test_sessions_of_all_servers_are_seen_and_ended(ensemble, zk, visit):
+def test_sessions_of_all_servers_are_listed_and_can_be_closed(ensemble, zk, visit):
     states = []
     zk.add_listener(states.append)
     zk.create("/held", ephemeral=True)
@@ -144,7 +144,7 @@ def test_clients_are_ranked_by_server_time(ensemble, zk, visit):
     expect(first).to_contain_text(re.compile(rf"0x{zk.client_id[0]:x}.*\d ms"))
 
 
-def test_a_console_only_reads_by_default(start_ensemble, visit):
+def test_console_is_read_only_by_default(start_ensemble, visit):
     reading_ensemble = start_ensemble(options=["--servers", "1"])
     page = visit(f"{reading_ensemble.console}#/tree/zookeeper")
     expect(page.get_by_role("heading", name="/zookeeper")).to_be_visible()
@@ -157,7 +157,7 @@ def test_a_console_only_reads_by_default(start_ensemble, visit):
     assert answer.status == 403 and "admin.console.write" in answer.json()["error"]
 
 
-def test_other_sites_get_nowhere(start_ensemble, visit):
+def test_csrf_tokens_csp_and_login_rate_limit_are_enforced(start_ensemble, visit):
     # It uses up the login attempts of its address.
     ensemble = start_ensemble("admin.console.write=true", options=["--servers", "1"])
     page = visit(ensemble.console)
@@ -175,7 +175,7 @@ def test_other_sites_get_nowhere(start_ensemble, visit):
     assert statuses[-1] == 429 and 401 in statuses
 
 
-def test_data_is_shown_and_edited_without_losing_a_letter(ensemble, visit):
+def test_data_is_formatted_and_edited_losslessly(ensemble, visit):
     page = visit(ensemble.console)
 
     def value(function, text):

@@ -57,7 +57,7 @@ def test_protected_znodes_remain_and_are_reported(ensemble, connect, visit):
     assert sorted(anna.get_children("/mixed")) == ["closed", "fixed"] and anna.exists("/mixed/fixed/entry")
 
 
-def test_system_znodes_and_large_subtrees_are_refused(start_ensemble, connect, visit):
+def test_system_znodes_and_large_subtrees_are_rejected(start_ensemble, connect, visit):
     servers = start_ensemble("admin.console.write=true", options=["--servers", "1"])
     zk, api = connect(to=servers), Api(visit(servers.console))
     for path in ("/", "/zookeeper", "/zookeeper/quota", "/zookeeper/", "//zookeeper", "/a/../zookeeper", ""):

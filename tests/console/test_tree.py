@@ -118,7 +118,7 @@ def test_errors_without_json_are_explained_and_keep_the_data(ensemble, zk, visit
     expect(page.get_by_role("alert")).to_have_count(0)
 
 
-def test_data_that_is_too_large_is_called_so(ensemble, visit):
+def test_oversized_data_is_rejected_with_413(ensemble, visit):
     answer = Api(visit(ensemble.console)).post("create", path="/huge", data="AAAA" * 349_525)
     assert answer.status == 413 and "jute.maxbuffer" in answer.json()["error"]
 

@@ -22,7 +22,7 @@ def wait_for_state(host: Host, state: str) -> None:
     wait_until(f"the state {state}", lambda: host.unit("ActiveState") == state)
 
 
-def test_it_leaves_the_port_to_zookeeper(host: Host, package: Path) -> None:
+def test_install_does_not_take_the_port_from_a_running_zookeeper(host: Host, package: Path) -> None:
     host.write("/etc/systemd/system/zookeeper.service", "[Service]\nExecStart=/usr/bin/python3 -m http.server 2181\n")
     host.run("systemctl start zookeeper")
     wait_until("the other server", lambda: host.run("ss -Hltn sport = 2181"))
@@ -36,7 +36,7 @@ def test_it_leaves_the_port_to_zookeeper(host: Host, package: Path) -> None:
     host.run("systemctl stop zookeeper; systemctl start ringkeeper; ringkeeper status")
 
 
-def test_it_waits_for_its_address_and_restarts_after_crashes(host: Host, package: Path) -> None:
+def test_service_waits_for_its_address_and_restarts_after_crashes(host: Host, package: Path) -> None:
     install(host, package)
     host.run(f"echo clientPortAddress=192.0.2.99 >>{CONFIGURATION}")
     host.write("/etc/systemd/system/ringkeeper.service.d/quick.conf", "[Service]\nRestartSec=10ms\n")

@@ -63,7 +63,7 @@ def write_load(admin: Host) -> Iterator[None]:
             writer.kill()
 
 
-def test_it_deploys_and_rolls_out_changes(cluster: dict[str, Host]) -> None:
+def test_role_deploys_and_rolls_out_changes(cluster: dict[str, Host]) -> None:
     admin = cluster["admin"]
     follow(admin, steps()[0], sections()["With Ansible"])
     printed = re.search(r"cat >zoo.cfg <<'END'\n(.*?)^END", "".join(steps()), re.MULTILINE | re.DOTALL)
@@ -79,7 +79,7 @@ def test_it_deploys_and_rolls_out_changes(cluster: dict[str, Host]) -> None:
     assert all("snapCount=5000\n" in configuration for configuration in configurations(cluster).values())
 
 
-def test_it_stops_at_the_first_failure(cluster: dict[str, Host]) -> None:
+def test_role_stops_at_the_first_failure(cluster: dict[str, Host]) -> None:
     admin = cluster["admin"]
     follow(admin, steps()[0], sections()["With Ansible"])
     tool(admin, "ringkeeper members -s zk1 lead 2")
@@ -104,7 +104,7 @@ def test_it_stops_at_the_first_failure(cluster: dict[str, Host]) -> None:
         assert configurations(cluster) == configured
 
 
-def test_it_upgrades_from_the_last_release_under_load(cluster: dict[str, Host], old_package: Path) -> None:
+def test_role_upgrades_from_the_last_release_under_load(cluster: dict[str, Host], old_package: Path) -> None:
     admin = cluster["admin"]
     # The last release's package starts a standalone server, whose data must go before the first start as an ensemble.
     for name in SERVERS:

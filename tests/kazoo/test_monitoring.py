@@ -58,7 +58,7 @@ def leader(tmp_path_factory):
     servers.kill()
 
 
-def test_the_parser_takes_it(leader):
+def test_prometheus_parser_accepts_the_metrics(leader):
     families = {family.name: family for family in text_string_to_metric_families(leader)}
     assert len(families) == leader.count("# TYPE ")
     for family in families.values():
@@ -75,7 +75,7 @@ def test_the_parser_takes_it(leader):
         assert buckets[-1] > 0 or stage == "queue", stage
 
 
-def test_dashboard_and_rules_ask_for_what_is_there(leader):
+def test_dashboard_and_alerts_use_only_existing_metrics(leader):
     # From the text: the parser gives counters the ending `_total`, which ZooKeeper's do not have.
     there = set(re.findall(r"^([a-z][a-z0-9_]*)", leader, re.MULTILINE))
     # Only where there is TLS, see engine/server/tests/tls.rs.
@@ -89,7 +89,7 @@ def test_dashboard_and_rules_ask_for_what_is_there(leader):
 
 
 @pytest.mark.skipif(not shutil.which("promtool"), reason="promtool is in Debian's package prometheus")
-def test_promtool_is_content(leader):
+def test_promtool_accepts_the_rules_and_metrics(leader):
     rules = subprocess.run(["promtool", "check", "rules", DEPLOY / "alerts.yml"], check=False, capture_output=True, text=True)
     assert rules.returncode == 0, rules.stdout + rules.stderr
     tested = subprocess.run(["promtool", "test", "rules", DEPLOY / "alerts_test.yml"], check=False, capture_output=True, text=True)

@@ -172,7 +172,7 @@ def test_acls(zk, another):
         owner.set_acls("/closed", [acl], version=0)
 
 
-def test_acl_of_whoever_creates(zk, another):
+def test_auth_scheme_acl_expands_to_the_creator(zk, another):
     with pytest.raises(errors.InvalidACLError):
         zk.create("/mine", acl=[make_acl("auth", "", all=True)])
     zk.add_auth("digest", "me:pw")
@@ -190,7 +190,7 @@ def test_acl_of_an_address(zk):
         zk.get("/there")
 
 
-def test_bad_identity_is_refused(server, connect):
+def test_unknown_auth_scheme_is_rejected(server, connect):
     client = connect(server)
     with pytest.raises(errors.AuthFailedError):
         client.add_auth("nothing", "x")
@@ -203,7 +203,7 @@ def test_super_user(zk, another):
     boss.delete("/locked")
 
 
-def test_reconfig_is_refused(zk):
+def test_reconfig_is_rejected(zk):
     with pytest.raises(errors.ZookeeperError) as refusal:
         zk.reconfig(joining="server.2=127.0.0.1:1:2;3", leaving=None, new_members=None)
     assert refusal.value.code in (-6, -123)

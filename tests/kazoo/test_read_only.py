@@ -25,7 +25,7 @@ def servers(tmp_path):
     servers.kill()
 
 
-def test_reads_go_on_without_a_quorum(servers):
+def test_reads_continue_without_a_quorum(servers):
     last, *others = servers.servers
     writer = KazooClient(hosts=f"127.0.0.1:{last.port}")
     writer.start(TIMEOUT)

@@ -75,7 +75,7 @@ def test_lock_without_waiting_and_contenders(zk, another):
     second.release()
 
 
-def test_lock_goes_with_its_holder(zk, another):
+def test_lock_is_released_when_its_holder_stops(zk, another):
     holder = another()
     assert holder.Lock("/lock").acquire()
     waiter = zk.Lock("/lock")
@@ -182,7 +182,7 @@ def test_locking_queue_waits_for_an_entry(zk, another):
 
 
 @pytest.mark.no_reconnects  # for the same reason
-def test_locking_queue_gives_an_entry_back_when_its_holder_goes(zk, another):
+def test_locking_queue_returns_an_entry_when_its_holder_stops(zk, another):
     zk.LockingQueue("/queue").put(b"x")
     holder = another()
     assert holder.LockingQueue("/queue").get(timeout=TIMEOUT) == b"x"

@@ -17,7 +17,7 @@ def user(name: str, password: str | None = None) -> dict[str, str]:
     return {"mechanism": "DIGEST-MD5", "username": name, "password": password or USERS[name]}
 
 
-def test_users_have_what_is_theirs(zk, another):
+def test_sasl_acls_admit_only_the_named_user(zk, another):
     app, other = (another(sasl_options=user(name)) for name in ["app", "other"])
     app.create("/named", b"x", acl=[make_acl("sasl", "app", all=True)])
     app.create("/creators", b"x", acl=[make_acl("auth", "", all=True)])
@@ -37,7 +37,7 @@ def test_users_have_what_is_theirs(zk, another):
 
 
 @pytest.mark.parametrize("who", [user("app", "guess"), user("nobody", "secret")])
-def test_nobody_else_gets_in(server, who):
+def test_wrong_credentials_are_rejected(server, who):
     client, asked = KazooClient(server.hosts(), sasl_options=who), queue.Queue()
     # It says that it is connected, holds back what it is asked for, and logs in.
     client.add_listener(lambda state: state == KazooState.CONNECTED and asked.put(client.get_async("/")))

@@ -56,7 +56,7 @@ def ask_too_late(client):
     client.set_async("/e", b"too late")
 
 
-def test_session_closed_by_a_twin_is_lost(zk, root, server, connect):
+def test_session_closed_by_another_client_is_lost(zk, root, server, connect):
     client = at_one_server(connect, server, root)
     client.create("/e", ephemeral=True)
     states, hosts = states_of(client), client.hosts

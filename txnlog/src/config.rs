@@ -182,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn impossible_settings_are_named() {
+    fn invalid_settings_are_rejected_with_the_reason() {
         let bad = LogConfig { segment_bytes: 5000, ..LogConfig::default() };
         assert!(bad.check().unwrap_err().contains("segment size"));
         let bad = LogConfig { durability: Durability::Interval(Duration::ZERO), ..LogConfig::default() };

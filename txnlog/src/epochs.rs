@@ -219,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn a_full_disk_takes_new_records() {
+    fn epoch_records_can_be_saved_on_a_full_disk() {
         let disk = SimDisk::new(0);
         save(&disk, epochs(1), InjectedBug::default()).unwrap();
         let taken: usize = disk.names().iter().map(|name| disk.content(name).unwrap().len()).sum();
@@ -235,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn every_flipped_bit_is_noticed() {
+    fn every_flipped_bit_is_detected() {
         let block = encode(epochs(7));
         assert_eq!(decode(&block).unwrap(), epochs(7));
         let lapsed = Epochs { standing: Standing::LostData, ..epochs(7) };
@@ -249,7 +249,7 @@ mod tests {
     }
 
     #[test]
-    fn a_record_from_before_there_were_ensembles_is_of_none() {
+    fn record_of_the_old_format_has_no_ensemble() {
         let mut block = encode(Epochs { accepted: Epoch(3), current: Epoch(2), ..Epochs::default() });
         assert!(block[24..].iter().all(|&b| b == 0), "as it was written then");
         assert_eq!(decode(&block).unwrap(), Epochs { accepted: Epoch(3), current: Epoch(2), ..Epochs::default() });
@@ -260,7 +260,7 @@ mod tests {
     }
 
     #[test]
-    fn what_may_follow_what() {
+    fn only_valid_epoch_record_transitions_are_allowed() {
         let flaw = |before: Epochs, after: Epochs| flaw_after(&after, &before).is_some();
         let member = epochs(5);
         let guest = Epochs { standing: Standing::Joining, ..member };

@@ -288,7 +288,7 @@ mod tests {
     }
 
     #[test]
-    fn names_carry_numbers_and_nothing_else_does() {
+    fn only_exact_segment_names_are_parsed() {
         assert_eq!(segment_name(0x2a), "segment.000000000000002a");
         assert_eq!(segment_sequence("segment.000000000000002a"), Some(0x2a));
         for other in ["segment.2a", "segment.000000000000002A", "segment.000000000000002a.tmp", "log.1", "segment."] {
@@ -297,7 +297,7 @@ mod tests {
     }
 
     #[test]
-    fn every_flipped_bit_of_a_batch_header_is_noticed() {
+    fn every_flipped_bit_of_a_batch_header_is_detected() {
         let mut block = vec![0; BLOCK];
         batch().encode(&mut block);
         assert_eq!(BatchHeader::parse(&block, batch().generation), Ok(batch()));
@@ -309,7 +309,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_behind_a_batch_is_committed_when_it_is_made() {
+    fn committed_zxid_beyond_the_batch_is_implausible() {
         assert!(BatchHeader { committed: Zxid(9), ..batch() }.is_plausible());
         assert!(!BatchHeader { committed: Zxid(10), ..batch() }.is_plausible());
         let mark = BatchHeader { kind: BatchKind::Cut, last: Zxid(6), frames: 0, payload: 0, ..batch() };
@@ -325,7 +325,7 @@ mod tests {
     }
 
     #[test]
-    fn every_flipped_bit_of_a_segment_header_is_noticed() {
+    fn every_flipped_bit_of_a_segment_header_is_detected() {
         let header = SegmentHeader { generation: 9, sequence: 0x2a, len: 65536 };
         let mut block = header.encode();
         let name = segment_name(0x2a);

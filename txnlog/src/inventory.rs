@@ -100,7 +100,7 @@ mod tests {
     use crate::disk::sim::SimDisk;
 
     #[test]
-    fn the_newest_segments_are_named() {
+    fn inventory_keeps_the_newest_segments() {
         let disk = SimDisk::new(0);
         assert_eq!(load(&disk), []);
         let mut entered = Vec::new();
@@ -115,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_read_is_passed_over() {
+    fn unreadable_lines_are_skipped() {
         let disk = SimDisk::new(0);
         let mut block = zeros(BLOCK);
         let text =

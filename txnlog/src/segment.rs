@@ -203,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn a_full_disk_is_told_apart_and_leaves_nothing_behind() {
+    fn full_disk_is_reported_as_no_space_and_leaves_no_file() {
         let disk = SimDisk::new(0);
         disk.set_capacity(100_000);
         run(&disk, &op(1, None)).unwrap();

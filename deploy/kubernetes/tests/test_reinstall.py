@@ -37,7 +37,7 @@ def test_fewer_servers_are_rejected_or_become_the_members(release: Release) -> N
     assert release.voters() == [1, 2, 3] and "kept" in release.cli("ls /")
 
 
-def test_the_volumes_do_not_show_the_members(release: Release) -> None:
+def test_reinstall_works_when_the_volumes_do_not_match_the_members(release: Release) -> None:
     reconfig = "--set config.reconfigEnabled=true"
     release.add_super_user()
     release.install(f"{reconfig} --set replicaCount=5")

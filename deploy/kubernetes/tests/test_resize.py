@@ -64,7 +64,7 @@ def test_an_upgrade_repairs_kubectl_scale(release: Release, load: LoadFactory) -
         assert release.voters() == [1, 2, 3]
 
 
-def test_the_entries_follow_the_client_port(release: Release, load: LoadFactory) -> None:
+def test_server_entries_follow_a_change_of_the_client_port(release: Release, load: LoadFactory) -> None:
     def ports() -> set[str]:
         command = "ringkeeper members -s zookeeper.coordination.svc:3181 --tls-ca $tls/ca.crt --tls-cert /run/ringkeeper/client.pem"
         table = release.exec(1, f"bash -c 'tls=/etc/ringkeeper-tls/client; {command}'").stdout

@@ -9,7 +9,7 @@ from harness.release import Release
 from harness.shell import assert_failed
 
 
-def test_everything_on_in_a_restricted_namespace(manual: Manual, release: Release, load: LoadFactory) -> None:
+def test_all_features_work_in_a_restricted_namespace(manual: Manual, release: Release, load: LoadFactory) -> None:
     restrict_namespace(release)
     tls = create_secrets(release)
     release.add_super_user()

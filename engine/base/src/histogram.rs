@@ -186,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn the_latest_values_can_be_told_from_all() {
+    fn since_gives_the_values_recorded_after_a_baseline() {
         let mut seen = Histogram::default();
         seen.record_many(1_000_000, 99);
         let before = seen.clone();
@@ -200,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn merging_is_counting_together() {
+    fn merge_equals_recording_into_one_histogram() {
         let (mut a, mut b, mut both) = (Histogram::default(), Histogram::default(), Histogram::default());
         for value in [5, 900, 17] {
             a.record(value);

@@ -38,7 +38,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_sentence_has_a_decimal_only_where_it_matters() {
+    fn byte_sizes_have_a_decimal_only_where_it_matters() {
         assert_eq!(
             [0, 1023, 1024, 1060, 1536, 10_900, 4 << 20, 12 << 40, 1 << 51].map(bytes),
             ["0 B", "1023 B", "1 KiB", "1 KiB", "1.5 KiB", "11 KiB", "4 MiB", "12 TiB", "2048 TiB"]

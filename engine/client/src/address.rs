@@ -116,7 +116,7 @@ mod tests {
     }
 
     #[test]
-    fn connect_strings() {
+    fn connect_strings_are_parsed_with_default_port_and_chroot() {
         assert_eq!(parsed("localhost"), "localhost:2181");
         assert_eq!(parsed("a:1,b,[::1]:3,[fe80::2]"), "a:1,b:2181,[::1]:3,[fe80::2]:2181");
         assert_eq!(parsed("a:1, b:2/app/x"), "a:1,b:2/app/x");
@@ -125,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_connect_string() {
+    fn invalid_connect_strings_are_rejected() {
         for bad in ["", ",", "a,,b", ":2181", "/app"] {
             assert!(matches!(HostList::parse(bad), Err(AddressError::NoHost(_))), "{bad:?}");
         }

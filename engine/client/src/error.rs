@@ -163,7 +163,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn errors_read_as_zookeepers_do() {
+    fn errors_are_formatted_as_in_zookeeper() {
         let words = Error::refused(-121, Some("/a")).to_string();
         assert_eq!(words, "KeeperErrorCode = No such watcher for /a");
         assert_eq!(Error::refused(code::UNIMPLEMENTED, None).to_string(), "KeeperErrorCode = Unimplemented");

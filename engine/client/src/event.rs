@@ -116,7 +116,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn events_read_as_zookeepers_do() {
+    fn events_are_formatted_as_in_zookeeper() {
         let event = Event { kind: EventKind::None, state: State::Connected, path: None, zxid: -1 };
         assert_eq!(event.to_string(), "WatchedEvent state:SyncConnected type:None path:null");
         let path = Some("/a".into());

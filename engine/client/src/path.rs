@@ -100,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn paths_are_judged_in_zookeepers_words() {
+    fn invalid_paths_get_zookeepers_error_messages() {
         for good in ["/", "/a", "/a/b", "/.a", "/a.", "/a..", "/...", "/ü", "/a b"] {
             assert_eq!(message(good), "ok", "{good}");
         }
@@ -122,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn a_chroot_is_put_before_and_taken_away() {
+    fn chroot_is_added_to_and_stripped_from_paths() {
         assert_eq!(to_server("", "/a"), "/a");
         assert_eq!(to_server("/app", "/"), "/app");
         assert_eq!(to_server("/app", "/a"), "/app/a");

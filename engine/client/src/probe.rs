@@ -143,7 +143,7 @@ mod tests {
     use std::thread;
 
     #[test]
-    fn answers_tell_what_is_wrong() {
+    fn srvr_responses_map_to_probe_errors() {
         let not_serving = "This ZooKeeper instance is not currently serving requests\n";
         let reason = "disk full: the log takes no more";
         for (response, expected) in [
@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn whoever_closes_at_once_has_too_many_connections() {
+    fn immediate_close_is_reported_as_too_many_connections() {
         let of = |greets: bool| {
             let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
             let server = listener.local_addr().unwrap();

@@ -524,7 +524,7 @@ mod tests {
     }
 
     #[test]
-    fn answers_belong_to_the_oldest_request() {
+    fn responses_complete_the_oldest_pending_request() {
         let (mut pending, mut watches) = (Pending::default(), Watches::default());
         let first = pending.push(1, OpCode::Exists, Some("/a"), exists("/root/a"));
         let second = pending.push(2, OpCode::Exists, Some("/b"), exists("/root/b"));
@@ -537,7 +537,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_to_another_request_is_a_mismatch_and_a_loss_names_the_path() {
+    fn wrong_xid_is_a_mismatch_and_connection_loss_names_the_path() {
         let mut pending = Pending::default();
         let lost = pending.push(7, OpCode::Delete, Some("/a"), None);
         pending.fail(&Error::ConnectionLost { path: None });

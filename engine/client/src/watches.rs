@@ -144,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn an_event_uses_up_what_is_left_for_once() {
+    fn event_consumes_one_shot_watches_but_not_persistent_ones() {
         let mut watches = some();
         watches.fired(EventKind::NodeDataChanged, "/a");
         assert!(!watches.has(Removal::Data, "/a"));
@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn a_removal_tells_each_kind_of_event_once() {
+    fn watch_removal_yields_each_kind_of_event_once() {
         use EventKind::{ChildWatchRemoved, DataWatchRemoved, PersistentWatchRemoved};
         assert_eq!(some().remove(Removal::Any, "/a"), [DataWatchRemoved, ChildWatchRemoved, PersistentWatchRemoved]);
         let mut watches = some();

@@ -15,7 +15,7 @@ use std::time::Duration;
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 #[test]
-fn former_names_probe_a_server() {
+fn released_probe_api_works_under_its_former_names() {
     use Trouble::*;
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let server = listener.local_addr().unwrap();

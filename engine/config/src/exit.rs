@@ -91,7 +91,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn numbers_rise_and_are_told() {
+    fn exit_statuses_are_sorted_and_documented() {
         assert!(Status::ALL.is_sorted_by_key(|status| status.number()));
         assert!(help().contains("\n   69  cannot listen on an address"));
         assert!(table().contains("| 75 | the data directory is in use by another process | yes |"));

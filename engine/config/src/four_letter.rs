@@ -143,7 +143,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn first_bytes() {
+    fn first_four_bytes_are_a_command_or_a_frame_length() {
         assert_eq!(ConnectionPrefix::of(*b"ruok"), ConnectionPrefix::Word(Word::Ruok));
         assert_eq!(ConnectionPrefix::of(*b"RUOK"), ConnectionPrefix::Length(i32::from_be_bytes(*b"RUOK")));
         assert_eq!(ConnectionPrefix::of([0, 0, 0, 45]), ConnectionPrefix::Length(45));
@@ -156,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn whitelists() {
+    fn whitelist_always_has_srvr_and_its_wildcard_excludes_mutating_commands() {
         let admitted =
             |list| Word::ALL.into_iter().filter(|word| Whitelist::parse(list).admits(*word)).collect::<Vec<_>>();
         assert_eq!(admitted(""), [Word::Srvr]);

@@ -63,7 +63,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn servers_are_read_as_people_write_them() {
+    fn server_lists_are_parsed_in_all_common_forms() {
         let origin = |host: &str, quorum, election| Origin { host: host.to_owned(), quorum, election };
         let expected = Ok(vec![origin("zk1", 2888, 3888), origin("10.0.0.2", 2889, 3889)]);
         for text in [

@@ -220,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn every_separator_and_only_one_of_them() {
+    fn key_and_value_are_split_at_exactly_one_separator() {
         check(
             "a=1\nb:2\nc 3\nd = 4\ne  :  5\nf==6\ng\nh = : 7",
             &[
@@ -245,7 +245,7 @@ mod tests {
     }
 
     #[test]
-    fn escapes() {
+    fn backslash_and_unicode_escapes_are_decoded() {
         check("a\\ b\\=c=d\\te\\u0041\\q", &[("a b=c", "d\teAq", 1)]);
         check("emoji=\\ud83d\\ude00", &[("emoji", "\u{1f600}", 1)]);
         assert_eq!(parse("x=1\ny=\\u12g4"), Err(SyntaxError { line: 2 }));

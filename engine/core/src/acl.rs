@@ -402,7 +402,7 @@ mod tests {
     }
 
     #[test]
-    fn authentication_gives_the_digest_and_perhaps_super() {
+    fn digest_authentication_yields_the_digest_id_and_super_if_it_matches() {
         let digest = "super:xQJmxLMiHGwaqBvst5y6rkB6HQs=";
         let both = authenticate("digest", Some(b"super:admin"), Some(digest)).unwrap();
         assert_eq!(both, ids(&[("super", ""), ("digest", digest)]));
@@ -417,7 +417,7 @@ mod tests {
 
     /// The hashes are those of `openssl dgst -binary | base64`.
     #[test]
-    fn other_digests_are_those_that_java_calls_so() {
+    fn digest_algorithms_have_javas_names_and_hashes() {
         for (name, hash) in [
             ("sha", "xQJmxLMiHGwaqBvst5y6rkB6HQs="),
             ("MD5", "vmvqb9Jqk1r+pQsU7OKtLQ=="),
@@ -439,7 +439,7 @@ mod tests {
     }
 
     #[test]
-    fn the_open_list_allows_everything_and_nothing_else_does() {
+    fn open_acl_allows_everything_and_others_only_their_permissions() {
         assert!(allows(&None, perms::WRITE, &[]));
         assert!(allows(&list(&[]), perms::ADMIN, &[]));
         let read_only = list(&[(perms::READ, "world", "anyone")]);
@@ -452,7 +452,7 @@ mod tests {
     }
 
     #[test]
-    fn a_list_is_rejected_only_above_the_longest_length() {
+    fn acl_is_rejected_only_above_the_maximum_length() {
         let user = "u".repeat(LENGTH_MAX - 32 - "digest".len() - ":h".len());
         let check = |user: &str| fixup(&[Acl::new(1, "digest", &format!("{user}:h"))], &[], WITH_TLS).map(drop);
         assert_eq!((check(&user), check(&(user + "u"))), (Ok(()), Err(ErrorCode::InvalidAcl)));
@@ -494,7 +494,7 @@ mod tests {
     }
 
     #[test]
-    fn addresses_are_spelled_as_java_does() {
+    fn host_addresses_are_formatted_as_in_java() {
         for (client, host) in [
             ("10.0.0.1:7", "10.0.0.1"),
             ("[::ffff:10.0.0.1]:7", "10.0.0.1"),
@@ -532,7 +532,7 @@ mod tests {
     }
 
     #[test]
-    fn lists_lose_duplicates_and_become_none_when_open() {
+    fn fixup_removes_duplicates_and_maps_the_open_acl_to_none() {
         let (a, b) = (Acl::new(31, "digest", "a:b"), Acl::new(1, "world", "anyone"));
         let fixed = fixup(&[a.clone(), b.clone(), a.clone(), a.clone()], &[], Schemes::default()).unwrap();
         assert_eq!(fixed.as_deref(), Some(&[a.clone(), b][..]));
@@ -544,7 +544,7 @@ mod tests {
     }
 
     #[test]
-    fn auth_stands_for_the_proved_identities() {
+    fn auth_scheme_expands_to_the_authenticated_identities() {
         let who = ids(&[("ip", "1.2.3.4"), ("digest", "a:x"), ("super", ""), ("sasl", "joe"), ("digest", "b:y")]);
         let fixed = fixup(&[Acl::new(7, "auth", "whatever")], &who, Schemes::default()).unwrap().unwrap();
         assert_eq!(
@@ -565,7 +565,7 @@ mod tests {
     }
 
     #[test]
-    fn schemes_without_a_provider_are_refused() {
+    fn schemes_without_a_provider_are_rejected() {
         for (scheme, id) in
             [("world", "x"), ("super", ""), ("sasl", "joe"), ("x509", "CN=a"), ("", ""), ("DIGEST", "a:b")]
         {

@@ -50,7 +50,7 @@ mod tests {
 
     /// Verdicts are those of `new X500Principal(text)` of Java 17.
     #[test]
-    fn names_are_told_from_other_texts() {
+    fn distinguished_names_are_validated_as_in_java() {
         for name in [
             "",
             "CN=a",

@@ -381,7 +381,7 @@ mod tests {
     }
 
     #[test]
-    fn incremental_requests_get_the_answers_of_zookeeper() {
+    fn incremental_reconfig_returns_zookeepers_error_codes() {
         for (joining, leaving, answer) in [
             ("", "", 0),
             ("server.4", "", -8),
@@ -435,7 +435,7 @@ mod tests {
     }
 
     #[test]
-    fn full_requests_get_the_answers_of_zookeeper() {
+    fn full_reconfig_returns_zookeepers_error_codes() {
         for (lines, answer, answer_without_standalone) in [
             (THREE, 0, 0),
             ("server.1=a:1:2,server.2=b:1:2", 0, 0),

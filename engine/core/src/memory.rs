@@ -180,7 +180,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn short_from_the_bound_on_until_well_below_it() {
+    fn memory_pressure_starts_at_the_bound_and_clears_with_hysteresis() {
         let bound = MemoryBound { limit: 1000, percent: 90 };
         let check = |used, was, short| assert_eq!(bound.is_short(used, was), short, "{used} {was}");
         check(899, false, false);
@@ -192,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn exhausted_halfway_between_the_bound_and_the_limit() {
+    fn memory_is_exhausted_halfway_between_the_bound_and_the_limit() {
         let bound = MemoryBound { limit: 1000, percent: 90 };
         assert_eq!([949, 950].map(|used| bound.is_exhausted(used)), [false, true]);
         assert!(!MemoryBound { percent: 0, ..bound }.is_exhausted(u64::MAX));
@@ -200,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn many_watches_stop_before_the_bound_and_few_do_not() {
+    fn watches_are_limited_below_the_bound_only_if_they_use_much_memory() {
         let bound = MemoryBound { limit: 1000, percent: 90 };
         let cases = [(849, 800), (850, 100), (940, 99)];
         assert_eq!(cases.map(|(used, watches)| bound.is_filled_by_watches(used, watches)), [false, true, false]);
@@ -270,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_short_without_a_bound() {
+    fn zero_limit_or_percent_disables_memory_pressure() {
         assert!(!MemoryBound { limit: 1000, percent: 0 }.is_short(u64::MAX, true));
         assert!(!MemoryBound { limit: 0, percent: 90 }.is_short(u64::MAX, true));
     }

@@ -554,7 +554,7 @@ mod tests {
     }
 
     #[test]
-    fn whatever_arrives_is_a_message_or_an_error() {
+    fn decoding_truncated_or_corrupt_messages_never_panics() {
         for message in all() {
             let (head, tail) = encode(&message);
             for cut in 0..head.len() {
@@ -570,7 +570,7 @@ mod tests {
     }
 
     #[test]
-    fn damaged_frames_are_noticed() {
+    fn corrupt_or_truncated_frames_are_rejected() {
         let (head, tail) = encode(&Message::Propose { epoch: Epoch(1), committed: Zxid(1), batch: batch() });
         let whole = received(&tail).unwrap();
         for at in 0..whole.len() {

@@ -260,7 +260,7 @@ mod tests {
     }
 
     #[test]
-    fn sessions_are_read_as_they_are_shown() {
+    fn session_ids_parse_from_their_display_form() {
         let id = SessionId(-2);
         assert_eq!((SessionId::parse(&id.to_string()), SessionId::parse(" fffffffffffffffe\n")), (Some(id), Some(id)));
         assert_eq!((SessionId::parse("0x"), SessionId::parse("anna")), (None, None));
@@ -274,7 +274,7 @@ mod tests {
     }
 
     #[test]
-    fn the_servers_own_absence_makes_no_session_older() {
+    fn local_pause_does_not_count_towards_session_expiry() {
         let mut table = table();
         table.excuse(Duration::from_secs(60));
         assert!(table.expired(at(64_000), 9).is_empty());
@@ -286,7 +286,7 @@ mod tests {
     }
 
     #[test]
-    fn a_touch_prolongs_life() {
+    fn touch_postpones_session_expiry() {
         let mut table = table();
         table.touch(at(3000), S);
         assert!(table.expired(at(7000), 9).is_empty());
@@ -294,7 +294,7 @@ mod tests {
     }
 
     #[test]
-    fn another_connection_takes_over_and_the_old_one_is_refused() {
+    fn old_connection_is_rejected_after_the_session_moves() {
         let mut table = table();
         assert_eq!(table.touch_and_check(at(0), S, FIRST), Ok(()));
         assert_eq!(table.take_over(at(1), S, TICK, SECOND), Ok(()));
@@ -303,7 +303,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_accepted_from_a_closing_session() {
+    fn closing_session_rejects_requests_and_reconnects() {
         let mut table = table();
         assert!(!table.is_closing(S));
         assert!(table.begin_close(S));
@@ -326,7 +326,7 @@ mod tests {
     }
 
     #[test]
-    fn ids_carry_the_server_and_rise() {
+    fn session_ids_contain_the_server_id_and_increase() {
         let mut ids = SessionIds::new(ServerId(3), WallMs(0x12_3456_789a));
         let first = ids.next(|_| false);
         assert_eq!(first.0 as u64, 0x0312_3456_789a_0000);

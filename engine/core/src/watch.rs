@@ -336,7 +336,7 @@ mod tests {
 
     /// Rows of the trigger matrix: the connections that are notified of an event on `/a/b`.
     #[test]
-    fn each_kind_hears_what_it_should() {
+    fn each_watch_kind_fires_for_the_right_events() {
         let watch = [(1, "/a/b", Data), (2, "/a/b", Child), (3, "/a/b", Persistent), (4, "/a/b", Recursive)];
         let above = [(5, "/a", Recursive), (6, "/", Recursive), (7, "/a", Persistent), (8, "/a", Child)];
         for (event, path, expected) in [
@@ -377,7 +377,7 @@ mod tests {
     }
 
     #[test]
-    fn removal_takes_what_is_named_and_no_more() {
+    fn removal_affects_only_the_given_watcher_type() {
         let mut table = WatchTable::default();
         for kind in [Data, Child, Persistent, Recursive] {
             table.add(1, "/a", kind);
@@ -392,7 +392,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_remains_of_a_connection_that_is_gone() {
+    fn removing_a_connection_removes_all_its_watches() {
         let mut table = WatchTable::default();
         for n in 0..REMOVED_AT_ONCE + 1 {
             table.add(1, &format!("/n{n}"), Data);

@@ -27,7 +27,7 @@ fn create_closed(server: &mut Server, owner: ConnId, path: &str, data: &[u8]) {
 }
 
 #[test]
-fn renewed_watches_tell_nothing_of_nodes_that_the_client_may_not_read() {
+fn set_watches_sends_no_events_for_znodes_the_client_may_not_read() {
     let mut server = Server::start();
     let (owner, other) = (server.client(), server.client());
     create_closed(&mut server, owner, "/closed", b"1");
@@ -55,7 +55,7 @@ fn renewed_watches_tell_nothing_of_nodes_that_the_client_may_not_read() {
 }
 
 #[test]
-fn who_has_to_log_in_reads_nothing_with_requests_sent_too_early() {
+fn requests_pipelined_before_required_authentication_are_rejected() {
     let frontend = FrontendConfig { required_schemes: vec!["digest".to_owned()], ..FrontendConfig::default() };
     let mut server = Server::start_with(ReplicaConfig::default(), frontend);
     for early in [get("/zookeeper", false), Request::AddWatch { path: "/".into(), mode: 1 }] {
@@ -80,7 +80,7 @@ fn who_has_to_log_in_reads_nothing_with_requests_sent_too_early() {
 }
 
 #[test]
-fn a_refusal_for_lack_of_memory_does_not_tell_how_long_closed_data_is() {
+fn memory_pressure_errors_do_not_leak_the_length_of_protected_data() {
     let mut server = Server::start();
     let (owner, other) = (server.client(), server.client());
     create_closed(&mut server, owner, "/closed", b"123");
@@ -93,7 +93,7 @@ fn a_refusal_for_lack_of_memory_does_not_tell_how_long_closed_data_is() {
 
 /// Some clients log in again and again until the server refuses.
 #[test]
-fn logging_in_where_there_are_no_users_has_an_end() {
+fn repeated_sasl_attempts_without_configured_users_close_the_connection() {
     let mut server = Server::start();
     let client = server.client();
     let token = Request::Sasl { token: Some(b"") };

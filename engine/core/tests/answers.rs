@@ -38,7 +38,7 @@ fn a_multi_with_a_create_that_lacks_its_acl_cannot_be_read() {
 }
 
 #[test]
-fn the_flag_of_containers_makes_one_only_where_zookeeper_does() {
+fn container_flag_applies_only_to_the_same_opcodes_as_in_zookeeper() {
     let mut server = Server::start();
     let client = server.client();
     for (path, op) in [("/1", OpCode::Create), ("/15", OpCode::Create2), ("/19", OpCode::CreateContainer)] {
@@ -51,7 +51,7 @@ fn the_flag_of_containers_makes_one_only_where_zookeeper_does() {
 }
 
 #[test]
-fn nothing_behind_a_refused_authentication_is_executed() {
+fn requests_after_a_failed_auth_are_not_executed() {
     let mut server = Server::start();
     let client = server.client();
     server.send(client, 1, &create("/before", b"", 0));
@@ -69,7 +69,7 @@ fn nothing_behind_a_refused_authentication_is_executed() {
 }
 
 #[test]
-fn nor_if_everything_was_sent_with_the_connect_request() {
+fn requests_after_a_failed_auth_pipelined_with_connect_are_not_executed() {
     let mut server = Server::start();
     let conn = server.open();
     let mut bytes = connect_request(0, 0, &[0; 16], None);
@@ -88,7 +88,7 @@ fn nor_if_everything_was_sent_with_the_connect_request() {
 }
 
 #[test]
-fn a_certificate_can_be_referred_to() {
+fn x509_auth_succeeds_only_with_a_client_certificate() {
     let mut server = Server::start();
     let (with, without) = (server.client(), server.client());
     let subject = ringkeeper_core::acl::of_certificate("CN=a", None);
@@ -101,7 +101,7 @@ fn a_certificate_can_be_referred_to() {
 }
 
 #[test]
-fn addresses_are_told_as_java_spells_them() {
+fn who_am_i_formats_addresses_as_in_java() {
     let mut server = Server::start();
     let conn = server.frontend.open(server.now, "[::1]:4711".parse().unwrap());
     server.connect(conn, 0, &[0; 16]);
@@ -114,7 +114,7 @@ fn addresses_are_told_as_java_spells_them() {
 }
 
 #[test]
-fn opening_a_session_is_an_update_that_takes_its_time() {
+fn session_creation_counts_in_update_latency() {
     let mut server = Server::start();
     let conn = server.open();
     server.connect(conn, 0, &[0; 16]);
@@ -137,7 +137,7 @@ fn with_long_history() -> Tree {
 }
 
 #[test]
-fn sequence_numbers_come_to_an_end_as_they_do_in_zookeeper() {
+fn sequence_numbers_overflow_as_in_zookeeper() {
     let config = (ReplicaConfig::default(), FrontendConfig::default());
     let mut server = Server::recover(config.0, config.1, Epochs::default(), with_long_history());
     let client = server.client();
@@ -158,7 +158,7 @@ fn sequence_numbers_come_to_an_end_as_they_do_in_zookeeper() {
 }
 
 #[test]
-fn the_reaper_spares_what_has_taken_the_place_of_a_container() {
+fn reaper_spares_a_znode_that_replaced_a_container() {
     let config = ReplicaConfig { reap_interval: Duration::from_secs(1), ..ReplicaConfig::default() };
     let mut server = Server::start_with(config, FrontendConfig::default());
     let client = server.client();
@@ -183,7 +183,7 @@ fn the_reaper_spares_what_has_taken_the_place_of_a_container() {
 }
 
 #[test]
-fn a_transaction_that_would_be_too_long_is_refused() {
+fn oversized_transaction_is_rejected() {
     let mut server = Server::start();
     let client = server.client();
     // A long identity, which every `auth` in an ACL stands for.
@@ -202,7 +202,7 @@ fn a_transaction_that_would_be_too_long_is_refused() {
 }
 
 #[test]
-fn refusals_by_quotas_are_counted_by_namespace() {
+fn quota_rejections_are_counted_by_namespace() {
     let prepare = ringkeeper_core::prepare::PrepareConfig { enforce_quota: true, ..Default::default() };
     let config = ReplicaConfig { prepare, ..ReplicaConfig::default() };
     let mut server = Server::start_with(config, FrontendConfig::default());

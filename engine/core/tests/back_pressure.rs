@@ -100,7 +100,7 @@ fn large_responses_of_every_kind_wait_for_memory() {
 }
 
 #[test]
-fn a_client_that_waits_for_memory_gets_events_and_pings_and_its_turn() {
+fn client_waiting_for_memory_gets_events_pings_and_a_fair_share() {
     let mut sockets = SlowSockets::start(FrontendConfig::default());
     let (light, waiting) = (sockets.server.client(), sockets.server.client_from([10, 0, 0, 1]));
     sockets.server.call(light, &create("/big", &vec![7; MIB / 2], 0)).unwrap();

@@ -72,7 +72,7 @@ fn create_closed(server: &mut Server, owner: ConnId, path: &str, perms: i32) {
 }
 
 #[test]
-fn clients_learn_what_the_server_can_do() {
+fn feature_flags_and_settings_are_served_as_znodes() {
     let config =
         ClickHouseConfig { max_request: 77, extended_types: false, availability_zone: Some("north".to_owned()) };
     let frontend = FrontendConfig { clickhouse: Some(config), ..FrontendConfig::default() };
@@ -94,7 +94,7 @@ fn clients_learn_what_the_server_can_do() {
 }
 
 #[test]
-fn a_program_may_have_a_node_keeper_of_its_own() {
+fn clients_may_create_slash_keeper_but_not_its_virtual_znodes() {
     let prepare = PrepareConfig { clickhouse: true, ..PrepareConfig::default() };
     let config = ReplicaConfig { prepare, ..ReplicaConfig::default() };
     let mut server = Server::start_with(config, FrontendConfig::default());
@@ -109,7 +109,7 @@ fn a_program_may_have_a_node_keeper_of_its_own() {
 }
 
 #[test]
-fn without_the_extensions_the_server_is_as_zookeeper() {
+fn disabled_extensions_are_rejected_as_in_zookeeper() {
     let frontend = FrontendConfig { clickhouse: None, ..FrontendConfig::default() };
     let mut server = Server::start_with(ReplicaConfig::default(), frontend);
     let client = server.client();
@@ -135,7 +135,7 @@ fn a_node_is_created_unless_it_exists() {
 }
 
 #[test]
-fn a_node_goes_with_all_below_it_or_not_at_all() {
+fn remove_recursive_deletes_the_whole_subtree_or_nothing() {
     let all = ["/a", "/a/b", "/a/b/c", "/a/d", "/ab"];
     let (mut server, client) = with_nodes(&all);
     let watcher = server.client();
@@ -162,7 +162,7 @@ fn a_node_goes_with_all_below_it_or_not_at_all() {
 }
 
 #[test]
-fn what_is_only_proposed_counts_too() {
+fn remove_recursive_counts_uncommitted_changes() {
     let (mut server, client) = with_nodes(&["/a", "/a/old", "/a/gone"]);
     server.send(client, 1, &create("/a/new", b"", 0));
     server.send(client, 2, &create("/a/new/below", b"", 0));
@@ -181,7 +181,7 @@ fn what_is_only_proposed_counts_too() {
 }
 
 #[test]
-fn a_node_is_removed_if_that_is_possible() {
+fn try_remove_deletes_if_possible_and_never_fails() {
     let (mut server, client) = with_nodes(&["/a", "/a/b", "/c"]);
     let remove = |path: &'static str, version| Request::TryRemove { path: path.into(), version };
     for (path, version, left) in [("/none", -1, 2), ("/a", -1, 2), ("/c", 7, 2), ("/c", 0, 1)] {
@@ -191,7 +191,7 @@ fn a_node_is_removed_if_that_is_possible() {
 }
 
 #[test]
-fn conditions() {
+fn check_not_exists_and_check_stat_evaluate_their_conditions() {
     let (mut server, client) = with_nodes(&["/a", "/a/b"]);
     server.call(client, &set("/a", b"new", -1)).unwrap();
     let stat = server.tree.get("/a").unwrap().stat();
@@ -253,7 +253,7 @@ fn a_multi_has_one_result_for_each_operation() {
 }
 
 #[test]
-fn lists_with_more_than_names() {
+fn filtered_and_recursive_lists_return_the_requested_fields() {
     let (mut server, client) = with_nodes(&["/a", "/a/b", "/a/b/d"]);
     server.call(client, &create("/a/c", b"mine", 1)).unwrap();
     let mut ask = |filter, with| {
@@ -292,7 +292,7 @@ fn lists_with_more_than_names() {
 }
 
 #[test]
-fn the_members_are_shown_as_everywhere() {
+fn list_with_data_matches_get_data_for_system_znodes() {
     let (mut server, client) = with_nodes(&[]);
     let list = ListChildren {
         path: "/zookeeper".into(),
@@ -311,7 +311,7 @@ fn the_members_are_shown_as_everywhere() {
 }
 
 #[test]
-fn nobody_learns_or_does_more_than_alone() {
+fn extension_requests_do_not_bypass_acls() {
     let (mut server, owner) = with_nodes(&["/open"]);
     let other = server.client();
     create_closed(&mut server, owner, "/open/closed", 0);
@@ -339,7 +339,7 @@ fn nobody_learns_or_does_more_than_alone() {
 }
 
 #[test]
-fn a_multi_read_has_the_form_that_the_client_knows() {
+fn multi_read_response_matches_the_clients_dialect() {
     let (mut server, zookeeper) = with_nodes(&["/a"]);
     let clickhouse = server.client();
     server.call(clickhouse, &get(FEATURE_FLAGS, false)).unwrap();
@@ -386,7 +386,7 @@ fn wide(xid: i64, request: &Request<'_>) -> Vec<u8> {
 }
 
 #[test]
-fn requests_may_have_long_numbers() {
+fn protocol_versions_11_and_12_use_64_bit_xids() {
     for version in [11, 12] {
         let mut server = Server::start();
         let conn = server.open();
@@ -431,7 +431,7 @@ fn requests_may_have_long_numbers() {
 }
 
 #[test]
-fn a_client_that_compresses_is_sent_back() {
+fn connect_request_with_compression_is_rejected() {
     let mut server = Server::start();
     let conn = server.open();
     let mut bytes = connect_request(0, 0, &[0; 16], None);
@@ -465,7 +465,7 @@ fn some_write(rng: &mut Rng) -> (Request<'static>, MultiOp<'static>) {
 }
 
 #[test]
-fn a_multi_does_what_its_operations_do_one_after_the_other() {
+fn multi_is_equivalent_to_its_operations_in_sequence() {
     let (mut done, mut refused) = (0, 0);
     for seed in 0..600 {
         let mut rng = Rng::new(seed);

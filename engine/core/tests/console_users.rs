@@ -37,7 +37,7 @@ fn nodes(server: &mut Server) -> ConnId {
 }
 
 #[test]
-fn a_visitor_sees_what_a_client_would() {
+fn console_user_sees_what_a_client_would() {
     let mut server = Server::start();
     let owner = nodes(&mut server);
     server.call(owner, &get("/anna", true)).unwrap();
@@ -53,7 +53,7 @@ fn a_visitor_sees_what_a_client_would() {
 }
 
 #[test]
-fn a_visitor_without_a_required_login_sees_nothing() {
+fn console_user_without_required_authentication_sees_nothing() {
     let frontend = FrontendConfig { required_schemes: vec!["digest".to_owned()], ..FrontendConfig::default() };
     let server = Server::start_with(ReplicaConfig::default(), frontend);
     let seen = |who| server.frontend.visible(&server.tree, "/zookeeper", &[who]).map(|node| node.stat.version);
@@ -61,7 +61,7 @@ fn a_visitor_without_a_required_login_sees_nothing() {
 }
 
 #[test]
-fn a_connection_that_acts_for_a_visitor_has_the_visitors_rights_alone() {
+fn connection_acting_for_a_console_user_has_only_that_users_permissions() {
     let mut server = Server::start();
     nodes(&mut server);
     for (who, outcome) in [(somebody(), Err(NO_AUTH)), (anna(), Ok(()))] {
@@ -86,7 +86,7 @@ fn a_connection_that_acts_for_a_visitor_has_the_visitors_rights_alone() {
 }
 
 #[test]
-fn a_client_cannot_act_for_another() {
+fn ordinary_client_cannot_impersonate_a_user() {
     let mut server = Server::start();
     let owner = nodes(&mut server);
     let client = server.client();

@@ -50,14 +50,14 @@ impl Rng {
 }
 
 #[test]
-fn the_corpus_holds() {
+fn fuzz_corpus_does_not_panic() {
     for (name, bytes) in corpus() {
         assert!(catch_unwind(|| fuzz_one(&bytes)).is_ok(), "{name}");
     }
 }
 
 #[test]
-fn mutations_of_the_corpus_hold() {
+fn mutated_fuzz_corpus_does_not_panic() {
     for (name, bytes) in corpus() {
         for seed in 0..MUTATIONS_PER_FILE {
             let mutated = mutate(&bytes, &mut Rng(SplitMix64::new(seed)));
@@ -290,12 +290,12 @@ fn path() -> Cow<'static, str> {
 }
 
 #[test]
-fn the_count_counts() {
+fn allocation_counter_sees_allocations() {
     assert!(allocated(|| drop(std::hint::black_box(Vec::<u8>::with_capacity(1000)))) >= 1000);
 }
 
 #[test]
-fn valid_requests_cost_nothing() {
+fn decoding_valid_requests_does_not_allocate() {
     let data = [7; 100];
     let create = |op| Create { op, path: Some(path()), data: Some(&data), acl: Some(OPEN_ACL), flags: 0, ttl: None };
     let ops = [
@@ -331,7 +331,7 @@ fn valid_requests_cost_nothing() {
 }
 
 #[test]
-fn hostile_counts_cost_nothing() {
+fn decoding_hostile_counts_does_not_allocate() {
     for op in OpCode::ALL {
         for count in [i32::MAX, i32::MIN, -2, 1 << 20] {
             // Counts and lengths of this value everywhere, also behind an empty path and null data.
@@ -359,7 +359,7 @@ fn invalid_text_costs_a_few_times_its_length() {
 }
 
 #[test]
-fn replies_cost_nothing_once_the_output_has_grown() {
+fn encoding_replies_into_a_large_enough_buffer_does_not_allocate() {
     let mut out = Vec::with_capacity(4096);
     let (data, stat) = ([7; 100], Stat::default());
     let cost = allocated(|| {

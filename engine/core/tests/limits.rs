@@ -21,7 +21,7 @@ fn length(request: &Request<'_>) -> usize {
 }
 
 #[test]
-fn a_leader_that_is_short_of_memory_refuses_what_grows_and_nothing_else() {
+fn leader_under_memory_pressure_rejects_only_writes_that_grow_the_tree() {
     let mut server = Server::start();
     let client = server.client();
     server.call(client, &create("/a", b"123", 0)).unwrap();
@@ -44,7 +44,7 @@ fn a_leader_that_is_short_of_memory_refuses_what_grows_and_nothing_else() {
 }
 
 #[test]
-fn a_frontend_that_is_short_of_memory_answers_in_turn() {
+fn frontend_under_memory_pressure_replies_in_request_order() {
     let mut server = Server::start();
     let client = server.client();
     server.call(client, &create("/a", b"123", 0)).unwrap();
@@ -62,7 +62,7 @@ fn a_frontend_that_is_short_of_memory_answers_in_turn() {
 
 /// Clients on the server's machine can still read, and delete the data that fills the memory.
 #[test]
-fn operators_get_in_when_nobody_else_does() {
+fn memory_pressure_admits_only_a_few_loopback_sessions() {
     let mut server = Server::start();
     let client = server.client();
     server.call(client, &create("/large", &[7; 1000], 0)).unwrap();
@@ -103,7 +103,7 @@ fn a_frontend_that_is_short_of_memory_looks_into_multis() {
 }
 
 #[test]
-fn one_connection_may_let_so_many_requests_wait() {
+fn pending_request_limit_per_connection_pauses_input() {
     let mut server = limited(Limits { connection_pending: 2, ..Limits::default() });
     let (busy, other) = (server.client(), server.client());
     server.send(busy, 1, &create("/1", b"", 0));
@@ -115,7 +115,7 @@ fn one_connection_may_let_so_many_requests_wait() {
 }
 
 #[test]
-fn all_connections_together_may_let_so_many_bytes_wait() {
+fn total_pending_bytes_limit_pauses_input() {
     let request = create("/1", &[7; 1000], 0);
     let mut server = limited(Limits { pending_bytes: 2 * length(&request), ..Limits::default() });
     let (busy, idle) = (server.client(), server.client());
@@ -136,7 +136,7 @@ fn all_connections_together_may_let_so_many_bytes_wait() {
 }
 
 #[test]
-fn a_client_that_takes_no_replies_is_not_read() {
+fn input_pauses_while_a_client_does_not_read_its_replies() {
     let frontend = FrontendConfig { max_unsent: 2000, ..FrontendConfig::default() };
     let mut server = Server::start_with(ReplicaConfig::default(), frontend);
     let client = server.client();
@@ -154,7 +154,7 @@ fn a_client_that_takes_no_replies_is_not_read() {
 }
 
 #[test]
-fn connections_that_ask_for_no_session_are_closed_in_time() {
+fn connections_without_a_connect_request_time_out() {
     let mut server = limited(Limits { sessionless_timeout: Duration::from_secs(1), ..Limits::default() });
     let client = server.client();
     server.pass(Duration::from_millis(500));
@@ -171,7 +171,7 @@ fn connections_that_ask_for_no_session_are_closed_in_time() {
 }
 
 #[test]
-fn all_connections_together_may_let_so_many_requests_wait() {
+fn total_pending_request_limit_pauses_input() {
     let mut server = limited(Limits { pending: 3, ..Limits::default() });
     let (busy, idle) = (server.client(), server.client());
     for xid in 1..=3 {
@@ -195,7 +195,7 @@ fn all_connections_together_may_let_so_many_requests_wait() {
 }
 
 #[test]
-fn a_large_request_waits_for_room_nowhere() {
+fn exceeding_the_large_request_budget_closes_the_connection() {
     let mut server = limited(Limits { large_request: 100, large_bytes: 1000, ..Limits::default() });
     let client = server.client();
     let large = [7; 400];
@@ -213,7 +213,7 @@ fn a_large_request_waits_for_room_nowhere() {
 }
 
 #[test]
-fn large_is_what_is_longer_than_the_threshold() {
+fn only_requests_above_the_threshold_count_as_large() {
     let request = create("/1", &[7; 400], 0);
     let length = length(&request);
     let with = |large_request, large_bytes| limited(Limits { large_request, large_bytes, ..Limits::default() });
@@ -233,7 +233,7 @@ fn large_is_what_is_longer_than_the_threshold() {
 }
 
 #[test]
-fn sessions_are_asked_for_at_a_rate() {
+fn new_sessions_are_rate_limited() {
     let connects = ConnectRate { tokens: 1, fill_time: Duration::from_secs(1), fill_count: 1 };
     let mut server = limited(Limits { connects, ..Limits::default() });
     server.client();
@@ -255,7 +255,7 @@ fn slow_server() -> Server {
 }
 
 #[test]
-fn slow_is_what_takes_as_long_as_the_threshold() {
+fn request_counts_as_slow_from_the_threshold_on() {
     let mut server = slow_server();
     let client = server.client();
     server.call(client, &create("/a", b"", 0)).unwrap();
@@ -307,7 +307,7 @@ fn pass(server: &mut Server, seconds: u32, mut each: impl FnMut(&mut Server)) {
 }
 
 #[test]
-fn a_client_that_is_not_read_is_not_silent() {
+fn backpressured_client_keeps_its_session_while_it_pings_or_reads() {
     let mut server = server_with(FrontendConfig { max_unsent: 2000, ..FrontendConfig::default() });
     let (pinging, taking, silent) = (server.client(), server.client(), server.client());
     let all = [pinging, taking, silent];
@@ -327,7 +327,7 @@ fn a_client_that_is_not_read_is_not_silent() {
 }
 
 #[test]
-fn reads_behind_a_write_wait_for_the_client_too() {
+fn reads_behind_a_write_respect_output_backpressure() {
     let mut server = server_with(FrontendConfig { max_unsent: 2000, ..FrontendConfig::default() });
     let client = server.client();
     server.call(client, &create("/a", &[7; 1500], 0)).unwrap();
@@ -355,7 +355,7 @@ fn reads_behind_a_write_wait_for_the_client_too() {
 }
 
 #[test]
-fn writes_go_ahead_of_a_few_reads_that_are_all_answered_in_time() {
+fn pipelined_reads_see_their_own_write_and_no_later_one_under_backpressure() {
     let mut server = server_with(FrontendConfig { max_unsent: 100, ..FrontendConfig::default() });
     let client = server.client();
     server.call(client, &create("/a", b"0", 0)).unwrap();
@@ -383,7 +383,7 @@ fn writes_go_ahead_of_a_few_reads_that_are_all_answered_in_time() {
 }
 
 #[test]
-fn a_reply_has_a_longest_length() {
+fn reply_above_the_maximum_length_is_an_error() {
     let mut server = server_with(FrontendConfig { max_reply: 10_000, ..FrontendConfig::default() });
     let client = server.client();
     server.call(client, &create("/a", &[7; 3000], 0)).unwrap();

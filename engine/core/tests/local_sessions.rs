@@ -49,7 +49,7 @@ fn local_and_global(server: &Server) -> (usize, usize) {
 }
 
 #[test]
-fn a_session_that_owns_nothing_is_no_transaction() {
+fn local_session_is_opened_and_closed_without_a_transaction() {
     let mut server = server(true);
     let zxid = server.tree.last_zxid().wire();
     let (conn, ..) = connect(&mut server, 0, &NONE);
@@ -114,7 +114,7 @@ fn a_request_after_the_end_of_its_session_is_not_executed() {
 }
 
 #[test]
-fn the_first_ephemeral_node_makes_it_a_session_of_the_ensemble() {
+fn first_ephemeral_upgrades_a_local_session_to_global() {
     let multi = [multi_create("/m", 0), multi_create("/e", 1)];
     let create2 = |flags| {
         let Request::Create(create) = create("/e", b"", flags) else { unreachable!() };
@@ -173,7 +173,7 @@ fn requests_around_an_upgrade_are_executed_and_answered_in_order() {
 }
 
 #[test]
-fn without_upgrades_ephemeral_nodes_are_refused() {
+fn ephemerals_are_rejected_if_upgrades_are_disabled() {
     let mut server = server(false);
     let (conn, ..) = connect(&mut server, 0, &NONE);
     let zxid = server.tree.last_zxid();
@@ -189,7 +189,7 @@ fn without_upgrades_ephemeral_nodes_are_refused() {
 }
 
 #[test]
-fn ids_differ_from_those_of_the_ensembles_sessions_even_if_the_clock_was_set_back() {
+fn local_session_ids_do_not_collide_with_global_ones_after_a_clock_rollback() {
     let mut before = Server::start();
     let former: Vec<i64> = (0..3)
         .map(|_| {
@@ -329,7 +329,7 @@ fn an_upgrade_that_was_lost_with_the_leader_is_done_once() {
 }
 
 #[test]
-fn an_upgrade_whose_leader_stays_away_ends_the_session_or_completes() {
+fn upgrade_during_a_long_leader_outage_completes_or_expires_the_session() {
     for (rounds, completes) in [(0, false), (4, true)] {
         let (mut pair, leader, follower) = two();
         let (conn, session, passwd) = connect(&mut pair[follower], 0, &NONE);
@@ -389,7 +389,7 @@ fn a_session_waits_while_its_server_is_read_only() {
 }
 
 #[test]
-fn sessions_are_the_ensembles_while_an_older_release_leads() {
+fn sessions_are_global_while_an_older_release_leads() {
     let (mut pair, leader, follower) = two();
     assert!(pair.iter().all(|server| server.replica.leader_knows_clickhouse()));
     let (local, ..) = connect(&mut pair[follower], 0, &NONE);

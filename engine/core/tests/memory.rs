@@ -27,7 +27,7 @@ fn list_children(path: &str) -> Request<'_> {
 }
 
 #[test]
-fn a_watcher_that_does_not_read_is_closed_and_delays_nobody() {
+fn watcher_that_does_not_read_is_closed_without_delaying_others() {
     let (mut server, writer) = with_little_memory();
     let (reading, stuck) = (server.client(), server.client());
     let path = format!("/{}", "n".repeat(1_000));
@@ -203,7 +203,7 @@ fn a_set_watches_stops_when_memory_is_exhausted_meanwhile() {
 }
 
 #[test]
-fn when_watches_fill_the_memory_only_more_of_them_are_refused() {
+fn only_new_watches_are_rejected_when_watches_fill_the_memory() {
     let (mut server, cache) = with_little_memory();
     restore_watches(&mut server, cache, 1_000);
     server.sync();
@@ -220,7 +220,7 @@ fn when_watches_fill_the_memory_only_more_of_them_are_refused() {
 }
 
 #[test]
-fn a_multi_that_cannot_fit_is_refused_before_it_runs() {
+fn multi_that_cannot_fit_in_memory_is_rejected_before_it_runs() {
     let (mut server, client) = with_little_memory();
     server.call(client, &create("/a", b"", 0)).unwrap();
     server.frontend.set_memory_budgets(&Budgets::of(5 * MIB, 1, MIB, 0));

@@ -54,7 +54,7 @@ fn requests_of_a_session_are_executed_in_order() {
 }
 
 #[test]
-fn a_refusal_leaves_when_what_it_was_judged_on_is_durable() {
+fn error_reply_waits_until_the_conflicting_write_is_durable() {
     let mut server = Server::start();
     let (a, b) = (server.client(), server.client());
     server.send(a, 1, &create("/a", b"", 0));
@@ -67,7 +67,7 @@ fn a_refusal_leaves_when_what_it_was_judged_on_is_durable() {
 }
 
 #[test]
-fn sequence_numbers_count_creates_that_are_still_on_their_way() {
+fn sequence_numbers_count_uncommitted_creates() {
     let mut server = Server::start();
     let client = server.client();
     for xid in 0..3 {
@@ -145,7 +145,7 @@ fn sizes_of_replies_are_counted_without_their_length_field() {
 }
 
 #[test]
-fn a_create_without_a_path_is_refused_for_its_flags_first() {
+fn create_without_a_path_has_its_flags_validated_first() {
     let mut server = Server::start();
     let client = server.client();
     for (flags, error) in [(0, ErrorCode::MarshallingError), (7, ErrorCode::BadArguments)] {
@@ -156,7 +156,7 @@ fn a_create_without_a_path_is_refused_for_its_flags_first() {
 }
 
 #[test]
-fn an_expired_session_takes_its_ephemerals_along() {
+fn session_expiry_deletes_its_ephemerals() {
     let mut server = Server::start();
     let (owner, watcher) = (server.client(), server.client());
     server.call(owner, &create("/e", b"", 1)).unwrap();
@@ -195,7 +195,7 @@ fn a_session_lives_for_its_whole_timeout_after_the_last_request_of_a_lost_connec
 }
 
 #[test]
-fn closing_a_session_deletes_ephemerals_still_on_their_way() {
+fn closing_a_session_deletes_its_uncommitted_ephemerals() {
     let mut server = Server::start();
     let client = server.client();
     server.send(client, 1, &create("/e1", b"", 1));
@@ -211,7 +211,7 @@ fn closing_a_session_deletes_ephemerals_still_on_their_way() {
 }
 
 #[test]
-fn a_session_is_taken_up_again_only_with_its_password() {
+fn session_is_resumed_only_with_its_password() {
     let mut server = Server::start();
     let first = server.open();
     server.connect(first, 0, &[]);
@@ -232,7 +232,7 @@ fn a_session_is_taken_up_again_only_with_its_password() {
 
 /// In an ensemble another server may learn first that a session is committed, and its client may connect here at once.
 #[test]
-fn a_session_is_taken_up_while_it_is_only_proposed() {
+fn session_can_be_resumed_before_it_is_committed() {
     let mut server = Server::start();
     let earlier = server.open();
     server.connect(earlier, 0, &[]);
@@ -274,7 +274,7 @@ fn sessions_outlive_a_restart() {
 }
 
 #[test]
-fn what_comes_before_the_session_is_established_waits_for_it() {
+fn requests_pipelined_with_connect_wait_for_the_session() {
     let mut server = Server::start();
     let client = server.open();
     server.connect(client, 0, &[]);
@@ -287,7 +287,7 @@ fn what_comes_before_the_session_is_established_waits_for_it() {
 }
 
 #[test]
-fn writes_from_before_the_session_keep_their_place_before_later_ones() {
+fn writes_pipelined_with_connect_stay_ahead_of_later_ones() {
     let mut server = Server::start();
     let client = server.open();
     server.connect(client, 0, &[]);
@@ -307,7 +307,7 @@ fn writes_from_before_the_session_keep_their_place_before_later_ones() {
 }
 
 #[test]
-fn without_room_in_the_log_writes_are_refused_and_reads_go_on() {
+fn full_log_disk_rejects_writes_and_serves_reads() {
     let mut server = Server::start();
     let client = server.client();
     server.call(client, &create("/a", b"x", 0)).unwrap();
@@ -319,7 +319,7 @@ fn without_room_in_the_log_writes_are_refused_and_reads_go_on() {
 }
 
 #[test]
-fn a_client_that_has_seen_more_than_this_server_is_sent_away() {
+fn client_with_a_newer_zxid_than_the_server_is_disconnected() {
     let mut server = Server::start();
     let conn = server.open();
     server.receive(conn, &connect_request(i64::MAX, 0, &[], None));
@@ -343,7 +343,7 @@ fn an_exhausted_epoch_is_followed_by_the_next_without_an_error() {
 }
 
 #[test]
-fn a_snapshot_is_asked_for_when_it_is_due_and_one_at_a_time() {
+fn snapshots_are_requested_when_due_and_never_overlap() {
     let mut server =
         Server::start_with(ReplicaConfig { snap_count: 10, ..ReplicaConfig::default() }, FrontendConfig::default());
     let client = server.client();
@@ -369,7 +369,7 @@ fn each_operation_of_a_multi_counts_towards_a_snapshot() {
 }
 
 #[test]
-fn a_large_tree_is_not_written_out_for_little() {
+fn large_tree_is_not_snapshotted_after_few_writes() {
     let config = ReplicaConfig { snap_count: 10, snap_part: 4, ..ReplicaConfig::default() };
     let mut server = Server::start_with(config, FrontendConfig::default());
     let client = server.client();
@@ -387,7 +387,7 @@ fn a_large_tree_is_not_written_out_for_little() {
 }
 
 #[test]
-fn unused_containers_go_no_faster_than_is_allowed_and_used_ones_stay() {
+fn empty_containers_are_reaped_at_a_limited_rate_and_others_stay() {
     // One for every two ticks.
     let config =
         ReplicaConfig { reap_interval: Duration::from_secs(1), reap_per_minute: 1500, ..ReplicaConfig::default() };
@@ -445,7 +445,7 @@ fn ask(server: &mut Server, conn: ConnId) {
 }
 
 #[test]
-fn what_is_proposed_comes_before_it_and_what_is_asked_for_later_is_judged_by_the_new_tree() {
+fn restore_follows_earlier_proposals_and_later_requests_see_the_new_tree() {
     let mut server = Server::start();
     let client = server.client();
     server.call(client, &create("/a", b"old", 0)).unwrap();
@@ -477,7 +477,7 @@ fn what_is_proposed_comes_before_it_and_what_is_asked_for_later_is_judged_by_the
 }
 
 #[test]
-fn who_is_refused_is_told_why_and_requests_go_on() {
+fn rejected_restore_returns_an_error_and_requests_continue() {
     let mut server = Server::start();
     let operator = own(&mut server);
     for (path, error) in [("/nowhere", ErrorCode::NoNode), ("/zookeeper", ErrorCode::BadArguments)] {
@@ -498,7 +498,7 @@ fn who_is_refused_is_told_why_and_requests_go_on() {
 }
 
 #[test]
-fn a_client_that_comes_back_is_told_of_nodes_that_are_older_than_it_knows() {
+fn set_watches_fires_for_znodes_that_a_restore_rolled_back() {
     let mut server = Server::start();
     let client = server.client();
     server.call(client, &create("/a", b"old", 0)).unwrap();
@@ -533,7 +533,7 @@ fn a_client_that_comes_back_is_told_of_nodes_that_are_older_than_it_knows() {
 }
 
 #[test]
-fn a_session_that_is_back_expires_unless_its_client_comes() {
+fn restored_session_expires_unless_its_client_reconnects() {
     let tick = Duration::from_millis(100);
     let mut server = Server::start_with(ReplicaConfig { tick, ..ReplicaConfig::default() }, Default::default());
     // A leap of time would count as an absence of the server, during which no session expires.
@@ -563,7 +563,7 @@ fn a_session_that_is_back_expires_unless_its_client_comes() {
 }
 
 #[test]
-fn a_connection_with_many_watches_leaves_in_parts_and_nobody_inherits_them() {
+fn watches_of_a_closed_connection_are_removed_incrementally_and_not_inherited() {
     let mut server = Server::start();
     let (writer, watcher) = (server.client(), server.client());
     let paths: Vec<String> = (0..5_000).map(|n| format!("/n{n}")).collect();
@@ -591,7 +591,7 @@ fn a_connection_with_many_watches_leaves_in_parts_and_nobody_inherits_them() {
 
 /// Its session has moved to another server. Most such clients are gone, and their sockets do not tell.
 #[test]
-fn a_connection_whose_session_has_moved_stays_as_long_as_it_is_heard_from() {
+fn connection_of_a_moved_session_stays_open_until_it_is_idle() {
     let mut server = Server::start();
     let client = server.client();
     server.frontend.answer(&server.tree, Zxid(1), Answer::Moved { conn: client });

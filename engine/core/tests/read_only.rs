@@ -82,7 +82,7 @@ fn reader(server: &mut Server) -> (ConnId, i64, Vec<u8>) {
 }
 
 #[test]
-fn a_server_is_read_only_after_its_grace_and_only_if_it_may_be() {
+fn read_only_mode_starts_after_the_grace_period_and_only_if_enabled() {
     let (tree, ..) = history();
     let mut server = cut_off(1, tree.clone());
     server.pass(TICK);
@@ -107,7 +107,7 @@ fn a_server_is_read_only_after_its_grace_and_only_if_it_may_be() {
 }
 
 #[test]
-fn a_read_only_server_takes_whom_zookeeper_takes() {
+fn read_only_server_accepts_the_same_clients_as_zookeeper() {
     let (mut server, session, passwd) = read_only();
     let none = [0; 16];
     let over = Some((0, 0, vec![0; 16], true));
@@ -148,7 +148,7 @@ fn reads() -> [Request<'static>; 9] {
 }
 
 #[test]
-fn clients_of_a_read_only_server_read_and_change_nothing() {
+fn read_only_server_serves_reads_and_rejects_writes() {
     let (mut server, ..) = read_only();
     let (conn, ..) = reader(&mut server);
     let zxid = server.tree.last_zxid();
@@ -183,7 +183,7 @@ fn clients_of_a_read_only_server_read_and_change_nothing() {
 }
 
 #[test]
-fn an_operators_restore_is_not_taken_up_without_a_leader() {
+fn read_only_server_rejects_a_restore() {
     let (mut server, ..) = read_only();
     let own = server.frontend.open_own(server.now);
     server.connect_as(own, 0, &[0; 16], Some(true));
@@ -199,7 +199,7 @@ fn an_operators_restore_is_not_taken_up_without_a_leader() {
 }
 
 #[test]
-fn sessions_of_a_read_only_server_end_when_their_clients_say_so_or_are_silent() {
+fn read_only_sessions_can_be_closed_and_expire() {
     let (mut server, ..) = read_only();
     let (leaving, over, passwd) = reader(&mut server);
     server.send(leaving, 3, &Request::CloseSession);
@@ -224,7 +224,7 @@ fn sessions_of_a_read_only_server_end_when_their_clients_say_so_or_are_silent() 
 }
 
 #[test]
-fn a_connection_that_its_session_has_left_does_not_end_it() {
+fn close_on_a_superseded_connection_does_not_close_the_session() {
     let (mut server, ..) = read_only();
     let (old, session, passwd) = reader(&mut server);
     let new = server.open();
@@ -236,7 +236,7 @@ fn a_connection_that_its_session_has_left_does_not_end_it() {
 }
 
 #[test]
-fn what_was_sent_with_the_connect_request_is_answered() {
+fn requests_pipelined_with_connect_get_replies() {
     let (mut server, ..) = read_only();
     let conn = server.open();
     server.connect_as(conn, 0, &[0; 16], Some(true));
@@ -254,7 +254,7 @@ fn what_was_sent_with_the_connect_request_is_answered() {
 }
 
 #[test]
-fn read_only_clients_are_let_go_when_there_is_a_leader() {
+fn read_only_clients_are_disconnected_when_a_leader_is_elected() {
     let (tree, ..) = history();
     let mut pair = [cut_off(1, tree.clone()), cut_off(2, tree)];
     let mut readers = Vec::new();

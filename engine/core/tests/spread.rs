@@ -143,7 +143,7 @@ fn a_read_between_two_writes_sees_the_first_and_not_the_second() {
 }
 
 #[test]
-fn a_login_among_writes_is_answered_in_turn() {
+fn auth_between_writes_is_answered_in_order() {
     let mut spread = Spread::start();
     let client = spread.client(0);
     for (xid, request) in
@@ -177,7 +177,7 @@ fn a_deferred_read_is_answered_after_the_events_of_the_whole_batch() {
 }
 
 #[test]
-fn a_session_taken_up_elsewhere_leaves_its_old_connection() {
+fn session_resumed_on_another_frontend_closes_its_old_connection() {
     let mut spread = Spread::start();
     let first = spread.client(0);
     let (id, passwd) = spread.tree.sessions().map(|(id, entry)| (id, entry.passwd)).next().unwrap();
@@ -233,7 +233,7 @@ fn a_batch_may_fire_a_watch_that_only_a_later_transaction_touches() {
 }
 
 #[test]
-fn a_refusal_is_counted_where_it_was_asked_for() {
+fn rejected_write_is_counted_by_the_frontend_that_received_it() {
     let mut spread = Spread::start();
     let client = spread.client(1);
     spread.inputs.push(Input::MemoryShort(true));

@@ -260,14 +260,14 @@ fn walk(bug: Option<Bug>) -> Result<(), String> {
 }
 
 #[test]
-fn one_side_serves_after_any_two_commands() {
+fn only_one_ensemble_serves_after_any_two_commands() {
     let states = explore(None).unwrap();
     println!("{states} states");
     assert!(states > 10_000, "{states}");
 }
 
 #[test]
-fn one_side_serves_after_many_commands() {
+fn only_one_ensemble_serves_after_many_random_commands() {
     walk(None).unwrap();
 }
 

@@ -86,7 +86,7 @@ mod tests {
     use super::thread_time;
 
     #[test]
-    fn time_passes_for_whom_works() {
+    fn thread_cpu_time_advances_while_the_thread_works() {
         let before = thread_time();
         let mut sum = 0u64;
         while thread_time() == before {

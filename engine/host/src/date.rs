@@ -29,7 +29,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn known_moments() {
+    fn timestamps_are_formatted_as_expected() {
         assert_eq!(java(WallMs(-1)), "Wed Dec 31 23:59:59 UTC 1969");
         assert_eq!(java(WallMs(1_795_257_686_999)), "Sat Nov 21 10:41:26 UTC 2026");
         assert_eq!(minute(WallMs(1_795_257_686_000)), "2026-11-21 10:41");

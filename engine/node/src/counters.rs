@@ -114,7 +114,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_lacking_is_counted_within_an_epoch() {
+    fn lag_counts_only_transactions_of_the_newest_epoch() {
         let at = |epoch: u64, counter: u64| Zxid(epoch << 32 | counter);
         for (acked, proposed, lacks) in [
             (at(2, 5), at(2, 5), 0),

@@ -327,7 +327,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_for_a_former_link_reaches_the_next_one() {
+    fn messages_for_a_closed_link_are_not_sent_on_the_next_one() {
         let mut bench = Bench::linked();
         bench.replica.send(PEER, &Message::Ping);
         assert_eq!(bench.iterate([]), ["send"]);
@@ -340,7 +340,7 @@ mod tests {
     }
 
     #[test]
-    fn no_message_of_an_ended_link_is_delivered() {
+    fn messages_from_a_closed_link_are_not_delivered() {
         let (mut bench, ping) = (Bench::linked(), || Input::Message(PEER, Message::Ping));
         bench.replica.unlink(PEER);
         assert_eq!(bench.iterate([ping()]), ["unlink"]);

@@ -458,7 +458,7 @@ mod tests {
     }
 
     #[test]
-    fn when_a_copy_becomes_another_tree_the_other_one_follows() {
+    fn replacing_one_copy_of_the_tree_replaces_the_other_too() {
         let (mut trees, published) = two();
         iterate(&mut trees, &create(1, "/gone"));
         let mut other = Tree::new();
@@ -488,7 +488,7 @@ mod tests {
     }
 
     #[test]
-    fn a_copy_that_is_walked_can_be_had_though_it_is_published() {
+    fn specific_copy_can_be_locked_for_writing_while_it_is_published() {
         let (mut trees, _) = two();
         iterate(&mut trees, &create(1, "/a"));
         for wanted in [0, 1, 1, 0] {

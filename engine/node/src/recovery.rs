@@ -391,7 +391,7 @@ mod tests {
     }
 
     #[test]
-    fn what_stays_unreadable_is_given_up_in_the_end() {
+    fn unreadable_segment_is_discarded_after_repeated_failed_starts() {
         let disk = member();
         disk.make_unreadable(&segment_name(1), BLOCK as u64);
         let failed = (0..).take_while(|_| start(&disk).is_err()).count();

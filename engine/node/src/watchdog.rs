@@ -154,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn allowed_time_is_shared_by_the_next_iterations_and_then_ends() {
+    fn extra_time_is_shared_by_the_next_iterations_and_then_expires() {
         let mut watchdog = watchdog(40);
         watchdog.allow(ms(0), Duration::from_secs(30));
         let mut hung_at = |began| {

@@ -243,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_applied_since_the_last_replies_is_replied_together() {
+    fn reply_stage_covers_all_writes_applied_since_the_last_replies() {
         let mut line = Timeline::default();
         line.append(ms(1), &batch(1..=2));
         line.append(ms(1), &batch(3..=5));
@@ -256,7 +256,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_cut_off_is_forgotten() {
+    fn truncated_writes_are_dropped_from_the_timeline() {
         let mut line = Timeline::default();
         line.append(ms(1), &batch(1..=2));
         line.append(ms(1), &batch(3..=4));
@@ -272,7 +272,7 @@ mod tests {
     }
 
     #[test]
-    fn a_server_lags_since_the_first_that_it_lacks() {
+    fn lag_starts_at_the_first_unacknowledged_write() {
         let mut line = Timeline::default();
         for n in 1..=3 {
             line.append(ms(n), &batch(n..=n));

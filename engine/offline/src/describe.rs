@@ -259,14 +259,14 @@ mod tests {
     }
 
     #[test]
-    fn lists_look_as_in_zookeepers_shell() {
+    fn acls_are_formatted_as_in_zkcli() {
         assert_eq!(acl_of(None), Value::from("world:anyone:cdrwa"));
         let list = [Acl::new(perms::READ | perms::ADMIN, "digest", "u:h"), Acl::new(31, "ip", "::1")];
         assert_eq!(acl_of(Some(&list)), Value::from("digest:u:h:ra,ip:::1:cdrwa"));
     }
 
     #[test]
-    fn lines_leave_out_what_says_nothing() {
+    fn lines_omit_null_fields_and_truncate_long_data() {
         let steps = [json!({"type": "delete", "path": "/a"})];
         let fields = object(json!({
             "zxid": zxid(26), "session": null, "type": "multi", "steps": steps, "data": "x".repeat(100),

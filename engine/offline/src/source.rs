@@ -430,7 +430,7 @@ mod tests {
     use std::os::unix::fs::PermissionsExt as _;
 
     #[test]
-    fn nothing_is_overwritten_in_either_directory() {
+    fn data_and_log_directory_must_both_be_empty() {
         let tmp = tempfile::tempdir().unwrap();
         let (data, log) = (tmp.path().join("data"), tmp.path().join("log"));
         let directories = Directories::new(&data, Some(&log));
@@ -448,7 +448,7 @@ mod tests {
     }
 
     #[test]
-    fn data_and_log_the_wrong_way_round_are_noticed() {
+    fn swapped_data_and_log_directories_are_detected() {
         let tmp = tempfile::tempdir().unwrap();
         let (data, log) = (tmp.path().join("data"), tmp.path().join("log"));
         for (dir, file) in [(&data, EPOCHS), (&log, "segment.1")] {
@@ -462,7 +462,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_else_may_read_what_access_lists_protected() {
+    fn files_are_created_with_mode_600() {
         let tmp = tempfile::tempdir().unwrap();
         let path = tmp.path().join("snapshot");
         let mode = create(&path).unwrap().metadata().unwrap().permissions().mode();
@@ -481,7 +481,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_founded_is_taken_up() {
+    fn bootstrapped_directory_loads_as_a_new_ensemble() {
         let tmp = tempfile::tempdir().unwrap();
         let directories = Directories::new(&tmp.path().join("data"), Some(&tmp.path().join("log")));
         directories.must_be_empty().unwrap();

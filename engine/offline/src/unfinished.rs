@@ -203,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn older_programs_take_it_for_newer_data_and_not_for_damage() {
+    fn older_releases_see_an_unfinished_directory_as_newer_not_corrupt() {
         let tmp = tempfile::tempdir().unwrap();
         let to = interrupted(tmp.path());
         let (dirs, _) = to.take().unwrap();
@@ -214,7 +214,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_an_interrupted_run_has_left_is_removed() {
+    fn only_leftovers_of_an_interrupted_run_are_removed() {
         let tmp = tempfile::tempdir().unwrap();
         let to = interrupted(tmp.path());
         let said = |to: &Directories| Unfinished::begin(to).map(drop).map_err(|error| format!("{error:#}"));
@@ -233,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn an_epoch_record_that_was_lost_is_no_mark_beside_anything_else() {
+    fn empty_epoch_record_marks_an_unfinished_run_only_if_it_is_the_sole_file() {
         let tmp = tempfile::tempdir().unwrap();
         for lost in [0, BLOCK] {
             let data = tmp.path().join(lost.to_string());

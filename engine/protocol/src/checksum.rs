@@ -50,7 +50,7 @@ fn multiply(a: u32, mut b: u32) -> u32 {
 #[cfg(test)]
 mod tests {
     #[test]
-    fn combined_sums_are_the_sum_of_the_whole() {
+    fn combined_checksums_equal_the_checksum_of_the_whole() {
         let bytes = ringkeeper_base::rng::SplitMix64::new(54).bytes(300_000);
         for at in [0, 1, 37_856, 299_999, 300_000] {
             let (first, second) = bytes.split_at(at);
@@ -60,7 +60,7 @@ mod tests {
     }
 
     #[test]
-    fn every_length_and_alignment_gives_the_sum_of_the_crate() {
+    fn every_length_and_alignment_matches_the_crc32c_crate() {
         let mut rng = ringkeeper_base::rng::SplitMix64::new(53);
         let bytes = rng.bytes(800);
         for (start, end) in (0..8).flat_map(|start| (start..bytes.len()).map(move |end| (start, end))) {

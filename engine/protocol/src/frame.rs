@@ -387,7 +387,7 @@ mod tests {
     }
 
     #[test]
-    fn every_flipped_bit_is_noticed() {
+    fn every_flipped_bit_is_detected() {
         let buf = one(7, b"some body");
         for bit in 0..buf.len() * 8 {
             let mut bad = buf.clone();
@@ -397,7 +397,7 @@ mod tests {
     }
 
     #[test]
-    fn every_cut_is_noticed() {
+    fn every_truncation_is_detected() {
         let buf = one(7, b"some body");
         for len in 0..buf.len() {
             assert!(matches!(Frame::parse(&buf[..len]), Err(FrameError::Short { .. })), "{len}");
@@ -405,7 +405,7 @@ mod tests {
     }
 
     #[test]
-    fn a_batch_knows_its_range() {
+    fn batch_reports_its_zxid_range() {
         let mut buf = one(7, b"a");
         encode(&mut buf, &header(8), |out| out.extend_from_slice(b"bb"));
         let batch = FrameBatch::new(buf);

@@ -336,7 +336,7 @@ mod tests {
     }
 
     #[test]
-    fn a_set_has_what_was_put_into_it() {
+    fn server_set_supports_membership_union_and_serialization() {
         let ids = [0, 1, 63, 64, 127, 128, 200, 255];
         let set = set(&ids);
         assert_eq!(set.iter().map(|id| id.0).collect::<Vec<_>>(), ids);
@@ -351,7 +351,7 @@ mod tests {
     }
 
     #[test]
-    fn a_list_is_in_force_once_and_there_is_room_for_three() {
+    fn voter_sets_hold_at_most_three_distinct_sets() {
         let (three, five, seven) = (set(&[1, 2, 3]), set(&[1, 2, 3, 4, 5]), set(&[1, 2, 3, 4, 5, 6, 7]));
         let voter_sets = VoterSets::only(three).and(five).unwrap();
         assert_eq!(voter_sets.and(three), Some(voter_sets));
@@ -362,7 +362,7 @@ mod tests {
     }
 
     #[test]
-    fn groups_and_weights_are_kept_in_the_smallest_numbers() {
+    fn groups_and_weights_are_normalized() {
         let weighed = |shares: &[(u8, i64, u32)]| {
             let of =
                 |id: ServerId| shares.iter().find(|share| share.0 == id.0).map(|share| (share.1, share.2)).unwrap();

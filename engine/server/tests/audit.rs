@@ -54,7 +54,7 @@ fn work(server: &Server) {
 }
 
 #[test]
-fn the_lines_are_those_of_zookeeper() {
+fn audit_lines_match_zookeepers() {
     let of = |target: Target| {
         let mut server = Server::prepare(target, &[("audit.enable", "true")]);
         let quiet = "-Dorg.slf4j.simpleLogger.log.org.apache.zookeeper.audit=info";
@@ -66,13 +66,13 @@ fn the_lines_are_those_of_zookeeper() {
     };
     let own = of(Target::Ringkeeper);
     assert!(own.len() > 10 && !own.iter().any(|line| line.contains("secret") || line.contains("password")), "{own:#?}");
-    if Target::ZooKeeper.is_available("the_lines_are_those_of_zookeeper") {
+    if Target::ZooKeeper.is_available("audit_lines_match_zookeepers") {
         assert_eq!(own, of(Target::ZooKeeper));
     }
 }
 
 #[test]
-fn a_file_of_objects_has_what_was_asked_for_whoever_is_there_for_the_answer() {
+fn json_audit_file_records_writes_of_a_client_that_disconnects_early() {
     let files = tempfile::tempdir().unwrap();
     let path = files.path().join("audit.log");
     let settings = [("audit.enable", "true"), ("audit.file", path.to_str().unwrap()), ("audit.format", "json"), SUPER];

@@ -217,8 +217,8 @@ fn nodes(admin: &mut Client) -> BTreeMap<String, String> {
 }
 
 #[test]
-fn each_request_does_what_several_do_in_zookeeper() {
-    if !Target::ZooKeeper.is_available("each_request_does_what_several_do_in_zookeeper") {
+fn extension_requests_match_their_emulation_on_zookeeper() {
+    if !Target::ZooKeeper.is_available("extension_requests_match_their_emulation_on_zookeeper") {
         return;
     }
     let servers = [Target::Ringkeeper, Target::ZooKeeper].map(|target| Server::start(target, &[SUPER]));
@@ -299,7 +299,7 @@ fn the_tools_lists_are_the_same_with_and_without_the_extensions() {
 }
 
 #[test]
-fn operators_have_keepers_words() {
+fn clickhouse_four_letter_commands_work() {
     let settings = [("4lw.commands.whitelist", "*,csnp,rqld,ydld"), ADMIN];
     let ensemble = Ensemble::of(&Plan { settings: &settings, ..Plan::default() });
     let first = ensemble.leader();

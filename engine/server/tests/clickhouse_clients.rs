@@ -181,7 +181,7 @@ fn the_announced_size_respects_every_limit() {
 }
 
 #[test]
-fn only_clients_of_the_dialect_can_list_keeper_and_check_outside_a_multi() {
+fn only_clickhouse_clients_can_list_virtual_znodes_and_check_outside_a_multi() {
     let server = Server::start(Target::Ringkeeper, &[]);
     let (mut clickhouse_client, mut plain) = (clickhouse(&server), Client::connect(server.addr()));
     let names = ["api_version", "config", "feature_flags", "max_request_size"];

@@ -32,7 +32,7 @@ fn change<'a>(joining: &'a str, leaving: &'a str) -> Reconfig<'a> {
 }
 
 #[test]
-fn the_setting_selects_keepers_form_of_the_words() {
+fn compatibility_setting_selects_clickhouse_format_of_four_letter_commands() {
     let [clickhouse, plain] =
         [&[WORDS, COMPATIBLE][..], &[WORDS]].map(|settings| Server::start(Target::Ringkeeper, settings));
     Client::connect(clickhouse.addr()).create("/a", b"", 0).unwrap();
@@ -53,7 +53,7 @@ fn the_setting_selects_keepers_form_of_the_words() {
 }
 
 #[test]
-fn a_script_adds_and_removes_servers_as_with_keeper() {
+fn clickhouse_style_reconfig_adds_and_removes_servers() {
     let settings = [WORDS, COMPATIBLE, ADMIN, ("reconfigEnabled", "true"), ("skipACL", "yes")];
     let plan = Plan { settings: &settings, ..Plan::default() };
     let mut ensemble = Ensemble::of(&plan);

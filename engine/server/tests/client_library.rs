@@ -131,7 +131,7 @@ fn the_lock_is_exclusive_even_if_the_response_to_a_create_is_lost() {
 }
 
 #[test]
-fn a_lost_lock_ends_the_children_of_the_command_too() {
+fn lost_lock_kills_the_commands_child_processes() {
     let server = start();
     let (observer, (output, writer)) = (open(server.addr()), std::io::pipe().unwrap());
     let options = options(server.addr());

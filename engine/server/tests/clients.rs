@@ -69,8 +69,8 @@ fn the_java_client_works_with_three_servers(works: &dyn Fn(&str)) {
 }
 
 #[test]
-fn curators_recipes_keep_their_promises_while_leaders_die() {
-    const TEST: &str = "curators_recipes_keep_their_promises_while_leaders_die";
+fn curator_recipes_keep_their_guarantees_across_leader_failures() {
+    const TEST: &str = "curator_recipes_keep_their_guarantees_across_leader_failures";
     if !can_run(TEST) {
         return;
     }
@@ -160,8 +160,8 @@ impl Cli {
 }
 
 #[test]
-fn the_c_client_works_and_goes_on_at_another_server() {
-    const TEST: &str = "the_c_client_works_and_goes_on_at_another_server";
+fn c_client_works_and_fails_over_to_another_server() {
+    const TEST: &str = "c_client_works_and_fails_over_to_another_server";
     if !Target::from_env().is_available(TEST) {
         return;
     }

@@ -71,7 +71,7 @@ fn has_a(addr: SocketAddr) -> bool {
 }
 
 #[test]
-fn three_servers_are_one_ensemble() {
+fn dev_runs_three_servers_restarts_a_killed_one_and_cleans_up() {
     let dir = scratch();
     let mut dev = Dev::start(dir.path(), &[]);
     let servers: Vec<(i32, SocketAddr)> = (0..3).map(|_| dev.serving(" is serving on ")).collect();
@@ -91,7 +91,7 @@ fn three_servers_are_one_ensemble() {
 }
 
 #[test]
-fn a_given_directory_stays_and_a_server_that_died_too_if_so_asked() {
+fn dev_honors_dir_and_no_restart() {
     let dir = scratch();
     let data = dir.path().join("data");
     let mut dev = Dev::start(dir.path(), &["--servers", "1", "--no-restart", "--dir", data.to_str().unwrap()]);
@@ -103,7 +103,7 @@ fn a_given_directory_stays_and_a_server_that_died_too_if_so_asked() {
 }
 
 #[test]
-fn a_server_that_cannot_start_is_said_with_its_reason() {
+fn dev_reports_why_a_server_cannot_start() {
     let dir = scratch();
     let mut dev = Dev::start(dir.path(), &["--servers", "1", "--", "--set", "tickTime=soon"]);
     dev.wait_for("exited with status 78");
@@ -129,7 +129,7 @@ fn found<'a>(report: &'a Value, check: &str) -> (&'a str, &'a str) {
 }
 
 #[test]
-fn a_host_is_examined_and_left_as_it_was() {
+fn doctor_examines_the_host_and_leaves_no_files() {
     let dir = scratch();
     let (status, report) = examine(&dir.path().join("not/there/yet"), &["--writes", "12", "--fail-if", "warning"]);
     let has = |severity| report["findings"].as_array().unwrap().iter().any(|finding| finding["severity"] == severity);
@@ -148,7 +148,7 @@ fn a_host_is_examined_and_left_as_it_was() {
 }
 
 #[test]
-fn the_report_for_people_has_all_parts() {
+fn doctor_text_report_has_all_sections() {
     let dir = scratch();
     let output =
         run(&mut command(&[&"doctor", &"--data-dir", &dir.path(), &"--set", &"clientPort=0", &"--writes", &"6"]));
@@ -162,7 +162,7 @@ fn the_report_for_people_has_all_parts() {
 }
 
 #[test]
-fn what_is_wrong_is_an_error_with_its_reason() {
+fn doctor_reports_errors_with_reason_and_exit_status() {
     let dir = scratch();
     let taken = TcpListener::bind("127.0.0.1:0").unwrap();
     let port = taken.local_addr().unwrap().port();
@@ -187,7 +187,7 @@ fn what_is_wrong_is_an_error_with_its_reason() {
 }
 
 #[test]
-fn a_server_that_runs_is_not_disturbed() {
+fn doctor_does_not_disturb_a_running_server() {
     let server = Server::start(Target::Ringkeeper, &[]);
     let port = server.addr().port().to_string();
     let (_, report) = examine(&server.data_dir(), &["--writes", "3", "--client-port", &port]);
@@ -197,7 +197,7 @@ fn a_server_that_runs_is_not_disturbed() {
 
 /// Operators and scripts inspect a Java server that hangs by `kill -3`.
 #[test]
-fn sigquit_has_the_state_of_all_threads_logged() {
+fn sigquit_logs_the_state_of_all_threads() {
     let server = Server::start(Target::Ringkeeper, &[]);
     let mut client = Client::connect(server.addr());
     server.signal(libc::SIGQUIT);

@@ -33,7 +33,7 @@ fn is_installed(program: &str, test: &str) -> bool {
 }
 
 #[test]
-fn whoever_started_the_server_is_told_when_it_serves_and_when_it_stops() {
+fn systemd_is_notified_of_readiness_and_shutdown() {
     for cores in ["0", "2"] {
         let mut server = Server::prepare(Target::Ringkeeper, &[("client.cores", cores)]);
         let path = server.data_dir().with_extension("notify");
@@ -60,7 +60,7 @@ fn whoever_started_the_server_is_told_when_it_serves_and_when_it_stops() {
 }
 
 #[test]
-fn unit_and_container_allow_the_same_calls() {
+fn systemd_unit_and_seccomp_profile_both_allow_io_uring() {
     let unit = text("systemd/ringkeeper.service");
     let filter = unit.lines().find_map(|line| line.strip_prefix("SystemCallFilter=")).unwrap();
     assert!(filter.starts_with("@system-service ") && URING.iter().all(|call| filter.contains(call)), "{filter}");
@@ -112,7 +112,7 @@ fn the_profile_for_containers_has_the_form_that_docker_reads() {
 
 /// The image is built from files that exist, and its server accepts the variables that the image sets.
 #[test]
-fn the_image_is_made_of_what_is_there() {
+fn dockerfile_copies_existing_files_and_sets_valid_variables() {
     let recipe = text("container/Dockerfile");
     let dir = scratch();
     let mut check = Command::new(RINGKEEPER);
@@ -140,7 +140,7 @@ fn the_image_is_made_of_what_is_there() {
 }
 
 #[test]
-fn the_unit_gives_what_doctor_asks_for() {
+fn systemd_unit_has_the_settings_that_doctor_recommends() {
     let dir = scratch();
     let unit = text("systemd/ringkeeper.service");
     for line in ["Type=notify", "Restart=on-failure", "LimitMEMLOCK=64M", "LimitNOFILE=1048576", "MemorySwapMax=0"] {
@@ -203,7 +203,7 @@ fn configurations_that_are_shipped_are_valid() {
 }
 
 #[test]
-fn the_health_check_of_containers() {
+fn container_health_check_passes_only_while_the_server_runs() {
     let mut server = Server::start(Target::Ringkeeper, &[]);
     let port = server.addr().port().to_string();
     let healthy = || {
@@ -225,7 +225,7 @@ impl<F: Fn()> Drop for OnDrop<F> {
 
 /// Monitoring and other scripts read these responses; recorded from Debian's ZooKeeper 3.8.
 #[test]
-fn zk_server_sh_answers_as_its_namesake() {
+fn zk_server_sh_output_matches_zookeepers() {
     let dir = scratch();
     let (conf, port) = (dir.path().join("my conf"), free_port());
     std::fs::create_dir(&conf).unwrap();
@@ -253,7 +253,7 @@ fn zk_server_sh_answers_as_its_namesake() {
 }
 
 #[test]
-fn zk_server_initialize_sh_lets_a_server_begin_anew() {
+fn zk_server_initialize_sh_writes_myid_and_moves_old_data_aside() {
     let dir = scratch();
     let (file, data) = (dir.path().join("zoo.cfg"), dir.path().join("my data"));
     std::fs::write(&file, format!("dataDir={}\nclientPort={}\n", data.display(), free_port())).unwrap();
@@ -276,7 +276,7 @@ fn zk_server_initialize_sh_lets_a_server_begin_anew() {
 
 /// Uses the real dpkg, in a temporary overlay of this machine.
 #[test]
-fn the_debian_package_installs_serves_and_goes() {
+fn debian_package_installs_serves_and_uninstalls() {
     if !is_installed("dpkg-deb", "the Debian package") || !is_installed("objdump", "the Debian package") {
         return;
     }

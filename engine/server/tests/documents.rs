@@ -32,7 +32,7 @@ fn unfold(text: &str) -> String {
 }
 
 #[test]
-fn what_the_runbook_quotes_is_what_the_program_says() {
+fn messages_quoted_in_the_runbook_exist_in_the_source() {
     let sources = [
         "engine/core/src",
         "engine/protocol/src",
@@ -60,12 +60,12 @@ const GUARANTEES: &[(&str, &str)] = &[
     (
         "Java, C, Rust `zookeeper-client`",
         "the_java_client_works the_java_client_works_with_three_servers
-         the_c_client_works_and_goes_on_at_another_server one_shot_watches_fire_once persistent_watches_stay
+         c_client_works_and_fails_over_to_another_server one_shot_watches_fire_once persistent_watches_stay
          sessions_are_taken_over_and_outlive_the_server",
     ),
     (
         "Curator: locks, elections, caches, counters, groups, queues",
-        "curators_recipes_keep_their_promises_while_leaders_die",
+        "curator_recipes_keep_their_guarantees_across_leader_failures",
     ),
     (
         "kazoo: locks, elections, queues, barriers, parties, leases, caches",
@@ -82,7 +82,7 @@ const GUARANTEES: &[(&str, &str)] = &[
     (
         "sequential, ephemeral, container and TTL nodes; quotas (`/zookeeper/quota`, `enforceQuota`)",
         "ringkeeper_agrees_with_zookeeper test_sequences test_ephemerals ttl_record_without_ttl_flag
-         the_deepest_quota_counts_alone_and_the_roots_not_at_all",
+         only_the_deepest_quota_counts_and_a_root_quota_is_ignored",
     ),
     (
         "watches of data, existence and children, also persistent and recursive; setWatches, setWatches2, \
@@ -90,7 +90,7 @@ const GUARANTEES: &[(&str, &str)] = &[
         "ringkeeper_agrees_with_zookeeper watch_kinds_per_path events_come_before_newer_data",
     ),
     ("`/zookeeper/config`", "test_configuration_node"),
-    ("reconfig", "test_reconfig_is_refused"),
+    ("reconfig", "test_reconfig_is_rejected"),
     (
         "timeouts between `minSessionTimeout` and `maxSessionTimeout`",
         "session_limits_follow_the_tick_unless_given_and_must_not_cross
@@ -102,12 +102,12 @@ const GUARANTEES: &[(&str, &str)] = &[
     ),
     (
         "sessions survive the restart of one or all servers",
-        "test_sessions_outlive_the_server what_was_acknowledged_survives_the_end_of_all_processes",
+        "test_sessions_outlive_the_server acknowledged_writes_survive_killing_all_servers",
     ),
     (
         "read-only mode (`readonlymode.enabled`)",
         "the_last_server_is_read_only_until_there_is_a_quorum_again
-         zookeepers_last_server_is_read_only_in_the_same_way test_reads_go_on_without_a_quorum",
+         zookeepers_last_server_is_read_only_in_the_same_way test_reads_continue_without_a_quorum",
     ),
     (
         "local sessions (`localSessionsEnabled`, `localSessionsUpgradingEnabled`)",
@@ -117,80 +117,83 @@ const GUARANTEES: &[(&str, &str)] = &[
     (
         "`jute.maxbuffer`, `largeRequestThreshold`, `largeRequestMaxBytes`, `maxClientCnxns`, `maxCnxns`, \
          `clientTcpKeepAlive`",
-        "a_request_over_the_limit_closes_the_connection limits_hold_and_room_returns
-         connections_have_limits_that_change_on_sighup large_requests_have_a_limit_in_all",
+        "a_request_over_the_limit_closes_the_connection limits_are_enforced_and_closed_connections_free_their_slots
+         connection_limits_are_reloaded_on_sighup large_requests_are_limited_in_total_bytes",
     ),
-    ("`globalOutstandingLimit`, `request_throttle_max_requests`", "requests_beyond_the_limits_wait_with_their_client"),
+    ("`globalOutstandingLimit`, `request_throttle_max_requests`", "outstanding_request_limits_apply_backpressure"),
     (
         "`connection_throttle_tokens` and its refill",
-        "tokens_run_out_and_come_back sessions_are_counted_and_may_not_come_too_fast",
+        "tokens_run_out_and_come_back sessions_are_limited_in_number_and_rate",
     ),
     (
         "schemes world, auth, digest, ip, ensemble; super user by digest; `DigestAuthenticationProvider.*`",
-        "test_acls test_acl_of_an_address test_super_user digests_are_those_of_zookeeper test_bad_identity_is_refused
-         passwords_are_hashed_as_the_settings_say there_may_be_no_passwords a_client_may_say_which_ensemble_it_wants",
+        "test_acls test_acl_of_an_address test_super_user digests_are_those_of_zookeeper
+         test_unknown_auth_scheme_is_rejected passwords_are_hashed_with_the_configured_digest_algorithm
+         digest_authentication_can_be_disabled ensemble_auth_scheme_checks_the_ensemble_name",
     ),
     (
         "client TLS: `secureClientPort`, `client.portUnification`, `ssl.*`, `client.certReload`",
-        "responders_are_asked_whether_a_certificate_still_counts certificates_that_were_taken_back_let_nobody_in
-         clients_with_certificates_work_as_any_others whoever_is_not_let_in_is_told_of_in_the_log one_port_serves_both
-         certificates_are_renewed_and_connections_live_on zkcli_of_debian_is_served",
+        "certificates_revoked_by_ocsp_are_rejected certificates_revoked_by_a_crl_are_rejected
+         clients_with_certificates_work_as_any_others rejected_tls_connections_are_logged_with_the_reason
+         unified_port_serves_tls_and_plaintext certificates_are_renewed_and_connections_live_on
+         debians_zkcli_works_over_tls",
     ),
     (
         "`x509` identities, `X509AuthenticationProvider.superUser`, `ssl.x509.clientCertId*`",
         "subjects_of_certificates_are_identities subjects_are_spelt_as_java_does
-         alternative_names_of_certificates_are_identities_if_asked_for
-         an_alternative_name_is_an_identity_if_only_one_fits",
+         subject_alternative_names_are_identities_if_configured an_alternative_name_is_an_identity_if_only_one_fits",
     ),
     (
         "server TLS: `sslQuorum`, `portUnification`, `ssl.quorum.*`, `sslQuorumReloadCertFiles`",
-        "an_ensemble_goes_over_to_tls_while_it_is_written_to
-         servers_that_are_not_taken_are_told_of_by_both_sides_until_they_have_what_they_need",
+        "rolling_migration_to_quorum_tls_works_under_load
+         rejected_peer_certificates_are_logged_on_both_sides_until_replaced",
     ),
     (
         "admin TLS: `admin.forceHttps`, `admin.portUnification`, `admin.needClientAuth`, `Authorization: x509`",
-        "metrics_have_a_port_with_tls it_speaks_tls_alone_or_both_as_it_is_asked_to a_certificate_says_who_asks
-         our_own_commands_speak_it certificates_are_renewed",
+        "metrics_are_served_over_https admin_port_serves_https_only_or_both_as_configured
+         client_certificate_authenticates_admin_requests backup_and_restore_commands_work_over_https
+         certificates_are_renewed",
     ),
     (
         "client SASL: DIGEST-MD5, Kerberos, `sasl` identities, `superUser`, `security.auth_to_local`, \
          `allowSaslFailedClients`, `sessionRequireClientSASLAuth`",
-        "users_log_in_and_have_what_is_theirs test_users_have_what_is_theirs nobody_else_gets_in
-         a_password_is_good_for_one_name everybody_may_have_to_log_in zkcli_of_debian_logs_in clients_log_in_by_kerberos
+        "sasl_users_authenticate_and_their_acls_apply test_sasl_acls_admit_only_the_named_user
+         wrong_credentials_and_replays_are_rejected password_is_valid_only_for_its_own_user
+         required_sasl_rejects_unauthenticated_clients zkcli_of_debian_logs_in clients_log_in_by_kerberos
          rules_are_those_of_hadoop",
     ),
     (
         "server SASL: `quorum.auth.*`",
-        "an_ensemble_goes_over_to_logins_while_it_is_written_to servers_show_each_other_tickets
-         who_says_something_else_is_kept_out",
+        "rolling_migration_to_quorum_sasl_works_under_load peers_authenticate_with_kerberos
+         replayed_or_malformed_sasl_frames_are_rejected",
     ),
     (
         "audit log (`audit.enable`)",
-        "the_lines_are_those_of_zookeeper a_file_of_objects_has_what_was_asked_for_whoever_is_there_for_the_answer",
+        "audit_lines_match_zookeepers json_audit_file_records_writes_of_a_client_that_disconnects_early",
     ),
     (
         "`server.N=` lines, `myid`, observers",
-        "three_servers_are_one_ensemble clients_of_an_observer_read_and_write_whoever_leads
-         an_observer_does_not_elect_a_leader",
+        "dev_runs_three_servers_restarts_a_killed_one_and_cleans_up
+         observer_clients_read_and_write_across_leader_failures an_observer_does_not_elect_a_leader",
     ),
-    ("replacing a dead leader", "clients_of_the_others_do_not_notice_that_the_leader_is_killed"),
+    ("replacing a dead leader", "leader_kill_causes_no_errors_for_clients_of_followers"),
     (
         "a paused or isolated leader acknowledges nothing",
         "a_leader_that_was_paused_acknowledges_nothing_and_comes_back_as_a_follower
-         a_leader_that_is_cut_off_acknowledges_nothing_while_the_others_go_on",
+         partitioned_leader_acknowledges_nothing_while_the_majority_continues",
     ),
     ("rolling restarts", "rolling_restarts_under_load_lose_no_write_and_no_session"),
-    ("a server with an empty disk gets all data", "a_server_whose_disk_was_replaced_gets_everything_from_the_others"),
+    ("a server with an empty disk gets all data", "server_with_a_replaced_disk_recovers_from_its_peers"),
     (
         "damaged logs and snapshots",
-        "a_log_that_is_damaged_in_the_middle_is_completed_by_the_others a_majority_that_has_lost_data_elects_nobody",
+        "log_corrupted_in_the_middle_is_repaired_from_peers no_leader_is_elected_if_a_majority_has_lost_data",
     ),
-    ("`group.N`, `weight.N`", "others_are_told_of_once"),
+    ("`group.N`, `weight.N`", "groups_and_weights_that_are_not_plain_majorities_warn_once"),
     ("Ringkeeper and ZooKeeper in one ensemble", "data_of_another_ensemble_is_not_overwritten"),
     (
         "`zoo.cfg`; system properties, also in `JVMFLAGS` and `java.env`",
-        "the_prefix_of_java_properties_may_stand_or_not flags_for_java_count_less_than_the_file
-         scripts_beside_the_configuration_are_read values_are_taken_as_zookeeper_takes_them",
+        "zookeeper_prefix_of_keys_is_optional config_file_overrides_jvm_flags
+         env_scripts_next_to_the_config_file_are_read values_are_taken_as_zookeeper_takes_them",
     ),
     (
         "files of ZooKeeper's package and image, Kafka, Pulsar, Strimzi, Ambari, Helm charts, Ansible and Puppet \
@@ -199,30 +202,31 @@ const GUARANTEES: &[(&str, &str)] = &[
     ),
     (
         "variables of the container images (`ZOO_SERVERS`, `ZOO_MY_ID`, ...)",
-        "the_variables_of_zookeepers_images_stand_for_a_file",
+        "zookeeper_image_variables_replace_a_config_file",
     ),
-    ("`dynamicConfigFile`", "members_in_a_file_of_their_own"),
+    ("`dynamicConfigFile`", "members_are_read_from_the_dynamic_config_file"),
     (
         "`zkCli.sh`, four-letter words, `4lw.commands.whitelist`",
-        "scripts_hear_what_zkcli_says both_shells_say_the_same one_command_at_a_time a_person_at_a_terminal
-         conf_starts_with_the_recorded_lines mntr_has_the_recorded_gauges words_are_answered_as_the_whitelist_says
-         words_and_commands_have_zookeepers_fields",
+        "zkcli_script_output_matches_the_recording shell_output_matches_zkcli one_command_at_a_time
+         a_person_at_a_terminal conf_starts_with_the_recorded_lines mntr_has_the_recorded_gauges
+         four_letter_commands_follow_the_whitelist words_and_commands_have_zookeepers_fields",
     ),
     (
         "admin commands over HTTP",
-        "words_and_commands_have_zookeepers_fields only_who_may_gets_one
-         the_whole_ensemble_is_as_the_snapshot_and_clients_know what_is_no_older_snapshot_changes_nothing",
+        "words_and_commands_have_zookeepers_fields snapshot_download_needs_authorization
+         online_restore_resets_the_whole_ensemble_and_notifies_clients
+         invalid_snapshot_is_rejected_and_changes_nothing",
     ),
     (
         "Prometheus provider (`metricsProvider.*`, port 7000 or `httpsPort`); its dashboards and rules, or the JMX \
          exporter's",
-        "a_port_for_metrics_has_nothing_else what_zookeepers_provider_tells_is_told_or_has_a_reason
-         the_manual_has_what_is_not_told beans_attributes_have_the_gauges_values",
+        "metrics_port_serves_only_metrics every_zookeeper_prometheus_metric_is_served_or_listed_as_absent
+         manual_lists_every_absent_metric jmx_style_metrics_have_the_gauges_values",
     ),
     (
         "data directories of 3.4 to 3.10",
-        "there_and_back compressed_and_older_snapshots_are_read every_flipped_bit_of_a_snapshot_is_noticed
-         logs_without_a_snapshot_have_everything_if_they_begin_with_the_first_transaction",
+        "import_and_export_round_trip_with_zookeeper compressed_and_older_snapshots_are_read
+         every_flipped_bit_of_a_snapshot_is_detected logs_from_the_first_transaction_load_without_a_snapshot",
     ),
 ];
 

@@ -22,7 +22,7 @@ fn owner(client: &mut Client, path: &str) -> String {
 }
 
 #[test]
-fn passwords_are_hashed_as_the_settings_say() {
+fn passwords_are_hashed_with_the_configured_digest_algorithm() {
     for algorithm in ["SHA-256", "sha-512", "MD5"] {
         on_both("passwords_are_hashed", &[("DigestAuthenticationProvider.digestAlg", algorithm)], |server| {
             let mut client = Client::connect(server.addr());
@@ -35,8 +35,8 @@ fn passwords_are_hashed_as_the_settings_say() {
 }
 
 #[test]
-fn there_may_be_no_passwords() {
-    on_both("there_may_be_no_passwords", &[("DigestAuthenticationProvider.enabled", "false")], |server| {
+fn digest_authentication_can_be_disabled() {
+    on_both("digest_authentication_can_be_disabled", &[("DigestAuthenticationProvider.enabled", "false")], |server| {
         let mut client = Client::connect(server.addr());
         let by_name = client.create_acl("/mine", b"", &[Acl::new(31, "digest", "app:aGFzaA==")], 0);
         vec![format!("{by_name:?}"), format!("{:?}", client.auth("digest", b"app:password"))]
@@ -44,9 +44,9 @@ fn there_may_be_no_passwords() {
 }
 
 #[test]
-fn a_client_may_say_which_ensemble_it_wants() {
+fn ensemble_auth_scheme_checks_the_ensemble_name() {
     let provider = ("authProvider.ensemble", "org.apache.zookeeper.server.auth.EnsembleAuthenticationProvider");
-    on_both("a_client_may_say", &[provider, ("ensembleAuthName", "orders, orders-eu")], |server| {
+    on_both("ensemble_auth_scheme", &[provider, ("ensembleAuthName", "orders, orders-eu")], |server| {
         let output = |name: &[u8]| {
             let mut client = Client::connect(server.addr());
             format!("{:?}, then {:?}", client.auth("ensemble", name), client.exists("/", false).map(drop))

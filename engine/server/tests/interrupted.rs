@@ -83,6 +83,6 @@ fn no_server_starts_on_a_restore_that_was_interrupted_anywhere() {
 }
 
 #[test]
-fn nor_with_the_log_in_a_directory_of_its_own() {
+fn no_server_starts_on_an_interrupted_restore_with_a_separate_log_directory() {
     restore_at_every_change(true);
 }

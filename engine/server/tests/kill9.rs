@@ -252,7 +252,7 @@ fn acknowledged_writes_survive_kill_9() {
 }
 
 #[test]
-fn a_lost_or_reordered_write_would_be_noticed() {
+fn checker_detects_lost_and_reordered_writes() {
     let (mut state, mut rng) = (State::default(), Rng::new(5));
     let first = Write::Set(0, b"first".to_vec());
     let waiting: VecDeque<_> =

@@ -29,7 +29,7 @@ fn gets_session(server: &Server) -> bool {
 }
 
 #[test]
-fn short_memory_refuses_what_grows_and_lets_go_on_what_does_not() {
+fn memory_pressure_rejects_only_writes_that_grow_the_tree() {
     for cores in ["0", "2"] {
         let mut server = start(&[("client.cores", cores)]);
         let mut client = Client::connect(server.addr());
@@ -65,7 +65,7 @@ fn short_memory_refuses_what_grows_and_lets_go_on_what_does_not() {
 }
 
 #[test]
-fn watches_are_counted() {
+fn watches_are_limited_per_connection_and_in_total() {
     let server = start(&[("watches.max", "3"), ("connection.watches.max", "2")]);
     let [mut one, mut two] = [(); 2].map(|()| Client::connect(server.addr()));
     // The nodes do not exist, but their watches are set.
@@ -77,7 +77,7 @@ fn watches_are_counted() {
 }
 
 #[test]
-fn sessions_are_counted_and_may_not_come_too_fast() {
+fn sessions_are_limited_in_number_and_rate() {
     let server = start(&[("sessions.max", "2")]);
     let _clients = [(); 2].map(|()| Client::connect(server.addr()));
     assert!(!gets_session(&server));
@@ -93,7 +93,7 @@ fn sessions_are_counted_and_may_not_come_too_fast() {
 }
 
 #[test]
-fn large_requests_have_a_limit_in_all() {
+fn large_requests_are_limited_in_total_bytes() {
     let server = start(&[("largeRequestThreshold", "1000"), ("largeRequestMaxBytes", "5000")]);
     let mut client = Client::connect(server.addr());
     client.create("/large", &[7; 4000], 0).unwrap();
@@ -117,7 +117,7 @@ fn a_request_over_the_limit_closes_the_connection() {
 }
 
 #[test]
-fn whoever_is_turned_away_is_told_of_with_the_cause() {
+fn rejected_connections_are_logged_with_the_cause() {
     let server = start(&[("jute.maxbuffer", "8192")]);
     let ahead = ConnectRequest { last_zxid_seen: i64::MAX, ..ConnectRequest::default() }.framed();
     for (bytes, cause) in [
@@ -136,7 +136,7 @@ fn whoever_is_turned_away_is_told_of_with_the_cause() {
 }
 
 #[test]
-fn connections_have_limits_that_change_on_sighup() {
+fn connection_limits_are_reloaded_on_sighup() {
     let settings = [("maxClientCnxns", "2"), ("tickTime", "2000"), ("client.cores", "2"), ("snapCount", "100")];
     let mut server = start(&settings);
     let mut clients = [(); 2].map(|()| Client::connect(server.addr()));
@@ -166,7 +166,7 @@ fn connections_have_limits_that_change_on_sighup() {
 
 /// `nc -N` and ZooKeeper's own scripts close their side after the word.
 #[test]
-fn a_word_is_answered_though_its_sender_has_nothing_more_to_say() {
+fn four_letter_command_is_answered_after_a_half_close() {
     let server = Server::start(Target::from_env(), &[]);
     for _ in 0..20 {
         let mut stream = TcpStream::connect(server.addr()).unwrap();
@@ -179,7 +179,7 @@ fn a_word_is_answered_though_its_sender_has_nothing_more_to_say() {
 }
 
 #[test]
-fn words_are_answered_as_the_whitelist_says() {
+fn four_letter_commands_follow_the_whitelist() {
     let mut server = start(&[("client.cores", "3")]);
     let clients = [(); 8].map(|()| Client::connect(server.addr()));
     let cons = server.query("cons");
@@ -191,7 +191,7 @@ fn words_are_answered_as_the_whitelist_says() {
 }
 
 #[test]
-fn requests_beyond_the_limits_wait_with_their_client() {
+fn outstanding_request_limits_apply_backpressure() {
     for limit in ["connection.outstanding.requests", "globalOutstandingLimit", "request_throttle_max_requests"] {
         let server = start(&[(limit, "4")]);
         let mut client = Client::connect(server.addr());
@@ -204,7 +204,7 @@ fn requests_beyond_the_limits_wait_with_their_client() {
 }
 
 #[test]
-fn a_second_signal_ends_the_process_at_once() {
+fn second_sigterm_exits_immediately() {
     let mut server = start(&[]);
     // A client that does not take its replies would hold the stop up for a while.
     let mut greedy = Client::connect(server.addr());

@@ -39,8 +39,8 @@ fn assert_same(one: &Path, other: &Path) {
 // Directories as in real installations: without a snapshot, copied under another name, with permissions for users of SASL.
 
 #[test]
-fn a_copy_without_a_snapshot_is_imported_and_says_whom_it_locks_out() {
-    if !Target::ZooKeeper.is_available("a_copy_without_a_snapshot_is_imported_and_says_whom_it_locks_out") {
+fn import_without_a_snapshot_works_and_reports_sasl_lockouts() {
+    if !Target::ZooKeeper.is_available("import_without_a_snapshot_works_and_reports_sasl_lockouts") {
         return;
     }
     let sasl = ("authProvider.1", "org.apache.zookeeper.server.auth.SASLAuthenticationProvider");
@@ -132,7 +132,7 @@ fn check(settings: Settings<'_>, logs: Option<&Path>, digest: Value, snapshot: &
     assert_equal(&before, &contents(&mut client, ""));
     ringkeeper.stop();
 
-    // `there_and_back` tests the way back with digests.
+    // `import_and_export_round_trip_with_zookeeper` tests the way back with digests.
     if digest.is_null() {
         let mut back = Server::prepare(Target::ZooKeeper, settings);
         json_object(&[&"export", &ringkeeper.data_dir(), &back.data_dir(), &"--no-digest"]);
@@ -154,7 +154,7 @@ fn compressed_and_older_snapshots_are_read() {
 // Refusals and their messages.
 
 #[test]
-fn directories_that_are_no_source_or_no_place_are_refused() {
+fn import_rejects_invalid_source_and_target_directories() {
     let tmp = tempfile::tempdir().unwrap();
     let at = |name: &str| tmp.path().join(name);
     let file = |name: &str, bytes: &[u8]| {
@@ -203,8 +203,8 @@ fn directories_that_are_no_source_or_no_place_are_refused() {
 const PASSING: &str = "/passing";
 
 #[test]
-fn there_and_back() {
-    if !Target::ZooKeeper.is_available("there_and_back") {
+fn import_and_export_round_trip_with_zookeeper() {
+    if !Target::ZooKeeper.is_available("import_and_export_round_trip_with_zookeeper") {
         return;
     }
     let (nodes, seed) = (env_number("RINGKEEPER_MIGRATION_NODES", 1500), seed(11));

@@ -40,7 +40,7 @@ fn play(server: &Server, scripts: &[fn(SocketAddr)]) {
 }
 
 #[test]
-fn deliberate_differences() {
+fn documented_differences_from_zookeeper_hold() {
     if Target::from_env() == Target::Ringkeeper {
         let server = Server::start(Target::Ringkeeper, &[SUPER, ("enforceQuota", "true")]);
         let watches = [watch_kinds_per_path, check_watches_own, set_watches_null_list, exists_needs_read];
@@ -51,9 +51,9 @@ fn deliberate_differences() {
 }
 
 #[test]
-fn what_taking_turns_does_not_show() {
+fn event_ordering_framing_and_slow_readers_behave_as_in_zookeeper() {
     let target = Target::from_env();
-    if target.is_available("what_taking_turns_does_not_show") {
+    if target.is_available("event_ordering_framing_and_slow_readers_behave_as_in_zookeeper") {
         for cores in ["0", "3"] {
             let server = Server::start(target, &[SUPER, ("client.cores", cores)]);
             play(&server, &[events_come_before_newer_data, events_need_read_permission_when_they_are_sent]);
@@ -427,9 +427,9 @@ fn connections_inherit_a_receive_buffer_that_fits_the_memory_limit() {
 }
 
 #[test]
-fn expired_nodes_and_empty_containers_go() {
+fn expired_ttl_nodes_and_empty_containers_are_deleted() {
     let target = Target::from_env();
-    if target.is_available("expired_nodes_and_empty_containers_go") {
+    if target.is_available("expired_ttl_nodes_and_empty_containers_are_deleted") {
         let server = Server::start(target, &[("znode.container.checkIntervalMs", "50")]);
         let mut client = Client::connect(server.addr());
         client.call(op::CREATE_TTL, create_body("/t", b"", &open_acl(), 5).i64(20)).unwrap();

@@ -155,7 +155,7 @@ impl Crowd {
 }
 
 #[test]
-fn clients_that_ask_for_anything_end_no_server() {
+fn random_requests_crash_no_server() {
     let (seconds, seed) = (env_number("RINGKEEPER_RANDOM_SECONDS", 4), env_number("RINGKEEPER_RANDOM_SEED", 1));
     for cores in ["0", "1"] {
         // With `skipACL`, a random client cannot lock the others out by an ACL.

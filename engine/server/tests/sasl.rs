@@ -121,9 +121,9 @@ fn a_keytab_that_hangs_delays_only_logins() {
 
 /// The first token of a client is valid for one login, and no longer than its ticket.
 #[test]
-fn tickets_are_good_for_one_login_and_until_they_end() {
+fn kerberos_tokens_cannot_be_replayed_or_used_after_expiry() {
     const TICKET_LIFETIME: Duration = Duration::from_secs(15);
-    if !Target::ZooKeeper.is_available("tickets_are_good_for_one_login") {
+    if !Target::ZooKeeper.is_available("kerberos_tokens_cannot_be_replayed_or_used_after_expiry") {
         return;
     }
     let Some(realm) = Realm::start(&["zookeeper/localhost", "app/here"]) else { return };
@@ -239,7 +239,7 @@ fn whoami(client: &mut Client) -> String {
 }
 
 #[test]
-fn users_log_in_and_have_what_is_theirs() {
+fn sasl_users_authenticate_and_their_acls_apply() {
     on_both(&[("superUser", "boss")], |guarded| {
         let mut app = guarded.logged_in("app", "secret");
         let mut run_client = vec![whoami(&mut app)];
@@ -260,7 +260,7 @@ fn users_log_in_and_have_what_is_theirs() {
 }
 
 #[test]
-fn one_name_may_stand_for_every_user() {
+fn let_any_sasl_user_do_x_matches_every_sasl_user() {
     on_both(&[("letAnySaslUserDoX", "anybody")], |guarded| {
         let mut app = guarded.logged_in("app", "secret");
         app.create_acl("/all", b"x", &[Acl::new(1, "sasl", "anybody"), Acl::new(31, "sasl", "app")], 0).unwrap();
@@ -271,7 +271,7 @@ fn one_name_may_stand_for_every_user() {
 }
 
 #[test]
-fn nobody_else_gets_in() {
+fn wrong_credentials_and_replays_are_rejected() {
     on_both(&[], |guarded| {
         let mut run_client = Vec::new();
         let first = token(&mut guarded.client(), b"").unwrap().unwrap();
@@ -298,7 +298,7 @@ fn nobody_else_gets_in() {
 
 /// ZooKeeper 3.8 admits an unknown user with the password of the user who tried before.
 #[test]
-fn a_password_is_good_for_one_name() {
+fn password_is_valid_only_for_its_own_user() {
     let guarded = SaslServer::start(Target::Ringkeeper, &[]);
     guarded.logged_in("app", "secret");
     for stranger in ["APP", "nobody", ""] {
@@ -307,7 +307,7 @@ fn a_password_is_good_for_one_name() {
 }
 
 #[test]
-fn a_client_that_fails_may_stay_as_nobody() {
+fn allow_sasl_failed_clients_keeps_the_client_unauthenticated() {
     on_both(&[("allowSaslFailedClients", "true")], |guarded| {
         let mut client = guarded.client();
         log_in(&mut client, "app", "guess").unwrap();
@@ -316,7 +316,7 @@ fn a_client_that_fails_may_stay_as_nobody() {
 }
 
 #[test]
-fn everybody_may_have_to_log_in() {
+fn required_sasl_rejects_unauthenticated_clients() {
     on_both(&[("sessionRequireClientSASLAuth", "true"), ("allowSaslFailedClients", "true")], |guarded| {
         let mut run_client = vec![format!("{:?}", guarded.client().exists("/", false).map(|_| ()))];
         run_client.push(format!("{:?}", log_in(&mut guarded.client(), "app", "guess")));
@@ -327,7 +327,7 @@ fn everybody_may_have_to_log_in() {
 
 /// Before logins are required, a dry run names the clients that would be rejected.
 #[test]
-fn who_would_be_refused_is_told_of_before() {
+fn dry_run_logs_the_clients_that_would_be_rejected() {
     let settings = [("sessionRequireClientSASLAuth", "true"), ("enforce.auth.dryRun", "true")];
     let guarded = SaslServer::start(Target::Ringkeeper, &settings);
     guarded.logged_in("app", "secret").create("/a", b"", 0).unwrap();

@@ -97,7 +97,7 @@ fn subjects_of_certificates_are_identities() {
 }
 
 #[test]
-fn alternative_names_of_certificates_are_identities_if_asked_for() {
+fn subject_alternative_names_are_identities_if_configured() {
     let secure = TlsServer::start(&[
         ("ssl.x509.clientCertIdType", "SAN"),
         ("ssl.x509.clientCertIdSanMatchType", "2"),
@@ -119,7 +119,7 @@ fn alternative_names_of_certificates_are_identities_if_asked_for() {
 }
 
 #[test]
-fn whoever_is_not_let_in_is_told_of_in_the_log() {
+fn rejected_tls_connections_are_logged_with_the_reason() {
     let secure = TlsServer::start(&[("ssl.handshake.timeout.ms", "1000")]);
     let (ours, untrusted) = (&secure.tls_files.ca, CertificateAuthority::new("stranger"));
     // Without TLS.
@@ -142,7 +142,7 @@ fn whoever_is_not_let_in_is_told_of_in_the_log() {
 }
 
 #[test]
-fn clients_may_do_without_certificates_where_they_may() {
+fn client_certificates_are_optional_with_client_auth_want_or_none() {
     for mode in ["want", "none"] {
         let secure = TlsServer::start(&[("ssl.clientAuth", mode)]);
         let ours = &secure.tls_files.ca;
@@ -156,7 +156,7 @@ fn clients_may_do_without_certificates_where_they_may() {
 }
 
 #[test]
-fn one_port_serves_both() {
+fn unified_port_serves_tls_and_plaintext() {
     // The port for TLS alone is any free one; `conf` shows it.
     let mut secure = TlsServer::start(&[("client.portUnification", "true"), ("secureClientPort", "0")]);
     let conf = secure.server.query("conf");
@@ -224,7 +224,7 @@ fn serve(bytes: Vec<u8>) -> String {
 }
 
 #[test]
-fn certificates_that_were_taken_back_let_nobody_in() {
+fn certificates_revoked_by_a_crl_are_rejected() {
     let mut secure = TlsServer::start(&[]);
     let ca = CertificateAuthority::new("lists");
     let url = serve(ca.revoked(&[3]).0);
@@ -251,7 +251,7 @@ fn certificates_that_were_taken_back_let_nobody_in() {
 
 /// Asks openssl's responder, with certificates that openssl has made.
 #[test]
-fn responders_are_asked_whether_a_certificate_still_counts() {
+fn certificates_revoked_by_ocsp_are_rejected() {
     let (dir, port) = (tempfile::tempdir().unwrap(), free_port());
     let script = format!(
         r#"
@@ -340,7 +340,7 @@ fn a_client_may_have_a_key_of_type_rsassa_pss() {
 }
 
 #[test]
-fn the_shell_speaks_tls() {
+fn shell_works_over_tls() {
     let secure = TlsServer::start(&[]);
     let (tls_files, server) = (&secure.tls_files, format!("localhost:{}", secure.addr.port()));
     tls_files.write("me.pem", &tls_files.ca.issue("me").pem);
@@ -406,7 +406,7 @@ fn the_status_script_asks_a_server_that_has_only_a_tls_port() {
 }
 
 #[test]
-fn the_live_view_speaks_tls() {
+fn top_works_over_tls() {
     let secure = TlsServer::start(&[("ssl.clientAuth", "none"), ("4lw.commands.whitelist", "srvr,mntr")]);
     let (server, ca) = (format!("localhost:{}", secure.addr.port()), secure.tls_files.path("ca.pem"));
     let view = run(&mut command(&[&"top", &"--once", &"--tls-ca", &ca, &server]));
@@ -417,8 +417,8 @@ fn the_live_view_speaks_tls() {
 
 /// Debian's ZooKeeper client over TLS, which speaks through Netty and Java's TLS.
 #[test]
-fn zkcli_of_debian_is_served() {
-    if !Target::ZooKeeper.is_available("zkcli_of_debian_is_served") {
+fn debians_zkcli_works_over_tls() {
+    if !Target::ZooKeeper.is_available("debians_zkcli_works_over_tls") {
         return;
     }
     let secure = TlsServer::start(&[]);

@@ -33,7 +33,7 @@ fn the_death_of_a_leader_costs_no_acknowledged_write() {
 type Obstacle = fn() -> std::io::Result<()>;
 
 #[test]
-fn whatever_is_in_the_way_of_io_uring_there_is_a_server() {
+fn server_falls_back_to_a_log_thread_however_io_uring_is_blocked() {
     let obstacles: [(&str, Obstacle); 4] = [
         ("a kernel that has none", || set_action(URING, refuse(libc::ENOSYS))),
         // These kernels have no call that lists the supported operations.
@@ -54,14 +54,14 @@ fn whatever_is_in_the_way_of_io_uring_there_is_a_server() {
 }
 
 #[test]
-fn little_memory_that_may_be_locked_is_enough() {
+fn server_works_with_a_low_memlock_limit() {
     lock_little_memory().expect("a limit can always be lowered");
     let server = Server::start(Target::Ringkeeper, &[]);
     Client::connect(server.addr()).create("/a", b"1", 0).unwrap();
 }
 
 #[test]
-fn the_host_is_examined_all_the_same() {
+fn doctor_works_without_io_uring() {
     set_action(URING, refuse(libc::EPERM)).expect("the kernel has seccomp");
     let dir = scratch();
     let args: Args<'_> =

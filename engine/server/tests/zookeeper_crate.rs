@@ -46,9 +46,9 @@ async fn expect(watcher: &mut PersistentWatcher, events: &[(EventType, &str)]) {
 }
 
 #[tokio::test]
-async fn the_whole_crate_works_with_three_servers() {
+async fn zookeeper_client_crate_works_against_an_ensemble() {
     let target = Target::from_env();
-    if target.is_available("the_whole_crate_works_with_three_servers") {
+    if target.is_available("zookeeper_client_crate_works_against_an_ensemble") {
         let mut ensemble = Ensemble::of(&Plan { target, settings: &[SUPER], ..Plan::default() });
         let hosts = ensemble.hosts();
         let all = async {

@@ -242,7 +242,7 @@ mod tests {
         server.3=h3:2888:3888\nversion=100000003";
 
     #[test]
-    fn clients_are_told_where_to_connect() {
+    fn connect_string_is_derived_from_the_config_znode() {
         let expected = ("100000003".to_owned(), "0.0.0.0:2182,h10:2181".to_owned());
         assert_eq!(connect_string(CONFIG), expected);
         assert_eq!(connect_string(""), (String::new(), String::new()));

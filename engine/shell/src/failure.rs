@@ -231,7 +231,7 @@ mod tests {
     }
 
     #[test]
-    fn refusals_have_zookeepers_words_a_remedy_and_a_status() {
+    fn error_codes_map_to_zookeepers_message_a_hint_and_an_exit_status() {
         let cases = [
             (code::NO_NODE, "Node does not exist: /a/b", "`ls /a` shows", status::NO_NODE),
             (code::NODE_EXISTS, "Node already exists: /a/b", "`set /a/b DATA`", status::NODE_EXISTS),
@@ -255,7 +255,7 @@ mod tests {
     }
 
     #[test]
-    fn a_connection_that_is_not_there_says_what_was_tried() {
+    fn connection_failure_lists_the_attempted_servers() {
         let failure = Failure::from(Error::NoServer { path: None, tried: "127.0.0.1:1: refused".into() });
         assert_eq!(
             (failure.message.as_str(), failure.status),

@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn flags_may_stand_anywhere() {
+    fn flags_are_accepted_in_any_position() {
         let expected = ("s v=3 ".to_owned(), vec!["/a".to_owned(), "data".to_owned()]);
         for line in
             ["/a data -s -v 3", "-s /a -v 3 data", "-s -v3 /a data", "-s -v=3 /a data", "-sv 3 /a data", "-sv3 /a data"]
@@ -172,14 +172,14 @@ mod tests {
     }
 
     #[test]
-    fn negative_numbers_and_what_follows_two_dashes_are_operands() {
+    fn negative_numbers_and_arguments_after_two_dashes_are_operands() {
         assert_eq!(parsed("/a -1 -v -1").unwrap(), ("v=-1 ".to_owned(), vec!["/a".to_owned(), "-1".to_owned()]));
         assert_eq!(parsed("-- -s -").unwrap().1, ["-s", "-"]);
         assert_eq!(parsed("-").unwrap().1, ["-"]);
     }
 
     #[test]
-    fn what_is_no_flag() {
+    fn unknown_flags_and_missing_values_are_errors() {
         assert_eq!(parsed("-z /a"), Err(FlagError::Unknown("-z".into())));
         assert_eq!(parsed("-sz /a"), Err(FlagError::Unknown("-sz".into())));
         assert_eq!(parsed("--watch"), Err(FlagError::Unknown("--watch".into())));
@@ -191,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn blanks_separate_and_quotes_join() {
+    fn whitespace_separates_words_except_in_quotes() {
         assert_eq!(words("  get   -s\t/a "), ["get", "-s", "/a"]);
         assert_eq!(words("create /a 'x y' \"it's\""), ["create", "/a", "x y", "it's"]);
         assert_eq!(words("create /a ''"), ["create", "/a", ""]);
@@ -199,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn quotes_within_a_word_are_letters() {
+    fn quotes_within_a_word_are_literal() {
         assert_eq!(words(r#"set /a {"k":"v"}"#), ["set", "/a", r#"{"k":"v"}"#]);
         assert_eq!(words(r#"set /a ab"c d""#), ["set", "/a", "ab\"c", "d\""]);
         assert_eq!(words(r"set /a a\ b"), ["set", "/a", r"a\", "b"]);
@@ -207,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lone_quote_is_told() {
+    fn unterminated_quote_is_reported_with_its_column() {
         let error = split("create /ü \"open").unwrap_err();
         assert_eq!(error.to_string(), "unterminated quote: \" at column 11");
     }

@@ -192,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn commands_flags_and_choices() {
+    fn commands_flags_and_choices_are_completed() {
         assert_eq!(offered("getA"), ["getAcl", "getAllChildrenNumber"]);
         assert_eq!(offered("  qu"), ["quit"]);
         assert_eq!(offered("ls -"), ["-s", "-w", "-R", "-l"]);
@@ -204,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn paths() {
+    fn paths_are_completed() {
         assert_eq!(offered("ls "), ["/"]);
         assert_eq!(offered("ls /"), ["/app", "/apple", "/zookeeper"]);
         assert_eq!(offered("get -s /app"), ["/app", "/apple"]);
@@ -214,12 +214,12 @@ mod tests {
     }
 
     #[test]
-    fn the_word_at_the_cursor_is_what_is_replaced() {
+    fn completion_replaces_the_word_at_the_cursor() {
         assert_eq!(completions("get -s /ü/x", |_| Vec::new()).0, 7);
     }
 
     #[test]
-    fn the_next_word_can_be_written_at_once() {
+    fn unique_command_completion_appends_a_space() {
         let written = |words: &[&str]| -> Vec<String> {
             pairs(words.iter().map(|word| (*word).to_owned()).collect())
                 .into_iter()
@@ -232,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn slips_are_recognised() {
+    fn typos_suggest_the_nearest_command() {
         let names = ["get", "getAcl", "getAllChildrenNumber", "ls", "delete", "deleteall"];
         let nearest = |written| nearest(written, names);
         assert_eq!(nearest("getacl"), Some("getAcl"));

@@ -129,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn limits_that_are_none_are_null() {
+    fn unlimited_quota_values_are_null() {
         let mut limits = Quota::unlimited();
         limits.set(Limit::CountHard, 5);
         let object = render(&Output::Quota { path: "/a".into(), limits, used: Quota::new(1, 2) });

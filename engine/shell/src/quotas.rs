@@ -239,7 +239,7 @@ mod tests {
     }
 
     #[test]
-    fn a_limit_below_the_use_is_told() {
+    fn limits_below_the_usage_are_reported_as_exceeded() {
         let mut quota = Quota::unlimited();
         let used = Quota::new(6, 16);
         assert!(quota.exceeded(&used).is_empty());

@@ -382,7 +382,7 @@ mod tests {
     }
 
     #[test]
-    fn words_are_those_of_zookeepers_shell() {
+    fn output_matches_zkcli() {
         let path = || "/a".to_owned();
         let names = || ["b", "e-0000000002", "eph"].map(str::to_owned).to_vec();
         let acl = vec![Acl { perms: 31, scheme: "world".into(), id: "anyone".into() }];
@@ -417,7 +417,7 @@ mod tests {
     }
 
     #[test]
-    fn data_is_passed_on_as_it_is_but_does_not_command_a_terminal() {
+    fn data_is_printed_raw_but_escaped_on_a_terminal() {
         let output = Output::Data {
             path: "/a".into(),
             data: Some(b"\xff\x1b[2J".to_vec()),
@@ -440,7 +440,7 @@ mod tests {
     }
 
     #[test]
-    fn a_time_that_is_none_does_no_harm() {
+    fn out_of_range_time_is_printed_as_milliseconds() {
         assert_eq!(date(i64::MAX, &TimeZone::UTC), format!("{} ms", i64::MAX));
         assert_eq!(date(0, &TimeZone::UTC), "Thu Jan 01 00:00:00 UTC 1970");
     }
@@ -455,7 +455,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_acl() {
+    fn invalid_acls_are_rejected() {
         for bad in ["bogus", "world:anyone", "", "world:anyone:r,"] {
             assert!(matches!(parse(bad), Err(AclError::Syntax(_))), "{bad}");
         }

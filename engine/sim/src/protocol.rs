@@ -208,7 +208,7 @@ mod tests {
     use super::{by_id, page};
 
     #[test]
-    fn servers_have_their_numbers() {
+    fn server_indexes_are_rewritten_as_server_ids() {
         assert_eq!(by_id("0 -> 2: Ack: through 0x1"), "1 -> 3: Ack: through 0x1");
         assert_eq!(by_id("server 1 follows server 3"), "server 2 follows server 3");
     }

@@ -7,7 +7,7 @@ use ringkeeper_sim::exhaustive::{End, Rule, injected_bugs, search, small_worlds}
 use ringkeeper_sim::scenario;
 
 #[test]
-fn nothing_wrong_can_happen_in_small_worlds() {
+fn exhaustive_search_of_small_worlds_finds_no_violation() {
     for bounds in small_worlds() {
         let report = search(&bounds, Defects::default(), |_| {});
         assert_eq!(report.end, End::Complete, "{bounds:?}\n{report}");

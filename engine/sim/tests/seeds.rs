@@ -17,18 +17,18 @@ fn run(mode: Mode, seeds: std::ops::Range<u64>) {
 }
 
 #[test]
-fn nothing_wrong_happens_under_faults() {
+fn safety_holds_under_faults() {
     run(Mode::Safety, 0..20);
 }
 
 #[test]
-fn a_quorum_that_is_left_in_peace_works() {
+fn liveness_holds_for_an_undisturbed_quorum() {
     run(Mode::Liveness, 0..10);
 }
 
 /// These seeds meet the same situations again, as long as the servers take the same steps.
 #[test]
-fn seeds_that_have_found_a_mistake_find_it_no_more() {
+fn regression_seeds_pass() {
     // A follower that began again, while its requests waited for a restore, handed them over a second time.
     scenario::run_seed(6_003_712, Mode::Liveness).unwrap();
     // A rule of the simulator: a leader is established late, while the others, whom it cannot hear, have gone on.
@@ -66,7 +66,7 @@ fn no_client_of_a_saturated_ensemble_starves() {
 }
 
 #[test]
-fn operators_do_no_harm() {
+fn operator_procedures_preserve_invariants() {
     // In the last one, a server that was restarted during its first catch-up went on without the replicated members.
     for seed in (0..20).chain([1_666]) {
         if let Err(what) = operator::run(operator::Plan::of(seed), false) {
@@ -93,7 +93,7 @@ fn different_seeds_make_different_runs() {
 }
 
 #[test]
-fn a_fault_that_is_taken_out_does_not_move_the_others() {
+fn plan_runs_with_one_fault_removed() {
     let plan = Plan::of(7, Mode::Safety);
     assert!(plan.faults.len() > 2, "{plan}");
     let fewer = Plan { faults: plan.faults[1..].to_vec(), ..plan.clone() };
@@ -102,7 +102,7 @@ fn a_fault_that_is_taken_out_does_not_move_the_others() {
 }
 
 #[test]
-fn every_scenario_shows_what_it_forces() {
+fn every_scripted_scenario_passes() {
     for scenario in SCENARIOS {
         if let Err(what) = scenario.run(8, false) {
             panic!("{}: {what}", scenario.name);

@@ -48,7 +48,7 @@ mod tests {
 
     /// The Go client accepts letters, digits, dots and dashes up to the comma, and a date behind `built on`.
     #[test]
-    fn the_version_line_is_what_clients_can_parse() {
+    fn version_line_is_parsable_by_clients() {
         let (version, built) = zookeeper().split_once(", built on ").unwrap();
         assert!(version.starts_with("3.9.5-ringkeeper-"));
         assert!(version.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'-')), "{version}");

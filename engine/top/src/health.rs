@@ -310,7 +310,7 @@ mod tests {
     }
 
     #[test]
-    fn the_old_address_of_a_server_that_follows_is_not_simply_to_be_started() {
+    fn advice_suggests_a_moved_server_if_the_leader_has_all_followers() {
         let advice = |learners| {
             let followers = Some(sample::Followers { learners, synced: learners });
             let leader = Sample { role: Some("leader".to_owned()), followers, ..Sample::default() };
@@ -322,7 +322,7 @@ mod tests {
     }
 
     #[test]
-    fn an_ensemble_is_as_well_as_its_servers() {
+    fn ensemble_health_follows_from_its_servers() {
         let down = || PollResult::Unreachable("Connection refused".to_owned());
         let full = || PollResult::Unavailable(ProbeError::NotServing("disk full: no room".to_owned()));
         let short = Some(MemoryUsage { used: 9, limit: 10, short: true });
@@ -380,7 +380,7 @@ mod tests {
     }
 
     #[test]
-    fn text_says_healthy_and_json_says_well() {
+    fn healthy_in_text_is_well_in_json() {
         let found = health_of(&[serving_as("standalone")]);
         assert!(found.text().starts_with("healthy: zk0:2181 is serving\n"), "{found:?}");
         assert_eq!(found.json()["health"], "well");
@@ -430,7 +430,7 @@ mod tests {
     }
 
     #[test]
-    fn the_next_step_is_the_reason_of_the_servers_if_they_have_one() {
+    fn next_step_is_the_reason_that_the_servers_report() {
         let reason = |unreachable: &str, why: &str| {
             not_serving(&format!(
                 "no leader: reachable voters: 2 of 3 (servers 1, 2); unreachable: {unreachable}; {why}"

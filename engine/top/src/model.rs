@@ -353,7 +353,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_view_follows_the_members() {
+    fn rows_follow_membership_changes() {
         let names = |servers: &[&str]| servers.iter().map(|name| (*name).to_owned()).collect::<Vec<String>>();
         let mut model = Model::new(&names(&["a", "b"]));
         assert_eq!(model.set_servers(&names(&["a", "c"])), [(2, "c".to_owned())]);
@@ -382,7 +382,7 @@ mod tests {
     const SECOND: Duration = Duration::from_secs(1);
 
     #[test]
-    fn rates_come_of_two_answers() {
+    fn rates_are_computed_from_two_consecutive_samples() {
         let mut model = model();
         model.record(0, SECOND, serving("leader", 0x1_0000_0010, 100));
         assert_eq!(model.rows()[0].requests, None);
@@ -399,7 +399,7 @@ mod tests {
     }
 
     #[test]
-    fn lags_come_of_the_leader() {
+    fn lag_is_relative_to_the_leader() {
         let mut model = model();
         model.record(0, SECOND, serving("follower", 0x2_0000_0005, 0));
         assert_eq!(model.rows()[0].behind, None);
@@ -414,7 +414,7 @@ mod tests {
     }
 
     #[test]
-    fn a_deposed_leader_that_still_answers_is_not_the_leader() {
+    fn deposed_leader_that_still_responds_is_not_shown_as_leader() {
         let mut model = model();
         model.record(0, SECOND, serving("leader", 0x1_0000_0005, 0));
         model.record(1, SECOND, serving("leader", 0x2_0000_0001, 0));
@@ -423,7 +423,7 @@ mod tests {
     }
 
     #[test]
-    fn servers_that_do_not_serve_say_why() {
+    fn non_serving_servers_show_the_reason() {
         let mut model = model();
         model.record(0, SECOND, PollResult::Unreachable("Connection refused".into()));
         model.record(1, SECOND, PollResult::Unavailable(ProbeError::NotServing(String::new())));
@@ -439,7 +439,7 @@ mod tests {
     }
 
     #[test]
-    fn answers_are_read() {
+    fn hotp_responses_are_parsed() {
         let response = "reads_per_second\twrites_per_second\tpath\n12.5\t0\t/a b\nNaN\t0\t/x\nnonsense\n0\t3\t/\n";
         assert_eq!(HotPaths::parse(response), HotPaths::Ranked(vec![path("/a b", 12.5, 0.0), path("/", 0.0, 3.0)]));
         assert_eq!(HotPaths::parse("hotp is not executed because it is not in the whitelist.\n"), HotPaths::NotAllowed);
@@ -450,7 +450,7 @@ mod tests {
     }
 
     #[test]
-    fn requests_at_all_servers_are_summed_up() {
+    fn hot_paths_of_all_servers_are_summed() {
         let serving = [
             HotPaths::Ranked(vec![path("/a", 5.0, 0.0), path("/b", 4.0, 0.0)]),
             HotPaths::Ranked(vec![path("/b", 1.0, 2.0)]),

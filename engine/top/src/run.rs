@@ -291,7 +291,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_choose_and_leave() {
+    fn keys_select_pause_and_quit() {
         let mut view_state = ViewState::default();
         let mut press = |code| handle_key(&key(code, KeyModifiers::NONE), &mut view_state, 2);
         assert!(!press(KeyCode::Down) && !press(KeyCode::Down) && !press(KeyCode::Char(' ')));
@@ -319,7 +319,7 @@ mod tests {
     }
 
     #[test]
-    fn json_has_numbers_for_numbers_and_null_for_what_is_not_told() {
+    fn json_has_numeric_values_and_null_for_unknown_ones() {
         let object = json(&ensemble());
         assert_eq!(object["servers"][1]["behind"], 2);
         assert_eq!(object["servers"][0]["memoryBytes"], Value::Null);

@@ -328,7 +328,7 @@ mod tests {
         "Environment:\nzookeeper.version=3.8.0\nos.memory.free=372MB\nos.memory.max=6028MB\nos.memory.total=388MB\n";
 
     #[test]
-    fn a_question_that_nobody_reads_is_no_server_that_is_down() {
+    fn connection_reset_means_too_many_connections_not_down() {
         let listener = std::net::TcpListener::bind(("127.0.0.1", 0)).unwrap();
         let server = listener.local_addr().unwrap().to_string();
         std::thread::spawn(move || {
@@ -348,7 +348,7 @@ mod tests {
     }
 
     #[test]
-    fn both_answers_make_one_sample() {
+    fn srvr_mntr_and_envi_are_merged_into_one_sample() {
         let sample = parse(SRVR, MNTR, ENVI).unwrap();
         assert_eq!(sample.version.as_deref(), Some("3.8.0-x"));
         assert_eq!(sample.role.as_deref(), Some("leader"));
@@ -362,7 +362,7 @@ mod tests {
     }
 
     #[test]
-    fn srvr_alone_will_do() {
+    fn srvr_alone_yields_a_sample() {
         let refused = "mntr is not executed because it is not in the whitelist.\n";
         let sample = parse(SRVR, refused, "").unwrap();
         assert_eq!((sample.role.as_deref(), sample.received), (Some("leader"), Some(16)));
@@ -371,7 +371,7 @@ mod tests {
     }
 
     #[test]
-    fn answers_that_are_none() {
+    fn error_responses_map_to_probe_errors() {
         let none = |srvr, mntr| parse(srvr, mntr, "").unwrap_err();
         let serving = "This ZooKeeper instance is not currently serving requests\n";
         assert_eq!(none(serving, serving), ProbeError::NotServing(String::new()));
@@ -383,13 +383,13 @@ mod tests {
     }
 
     #[test]
-    fn the_memory_of_a_machine_is_not_that_of_a_server() {
+    fn host_memory_from_envi_is_not_shown_as_server_memory() {
         let ringkeeper = ENVI.replace("3.8.0", "3.9.5-ringkeeper-0.1.0");
         assert_eq!(parse(SRVR, MNTR, &ringkeeper).unwrap().memory_bytes, None);
     }
 
     #[test]
-    fn ringkeeper_tells_its_memory() {
+    fn ringkeeper_memory_metrics_are_parsed() {
         let mntr = format!(
             "{MNTR}zk_process_resident_memory_bytes\t9000\nzk_memory_used\t70\nzk_memory_limit\t100\nzk_memory_short\t0\n"
         );
@@ -400,7 +400,7 @@ mod tests {
     }
 
     #[test]
-    fn clients_connect_where_the_configuration_says() {
+    fn client_addresses_are_derived_from_the_server_entries() {
         let config = "server.10=zk10:2888:3888:participant;0.0.0.0:2181\nserver.2=zk2:2888:3888:observer;10.0.0.2:2182\n\
             server.3=[fd00::3]:2888:3888;2183\nserver.4=zk4:2888:3888\nversion=0\nnonsense";
         assert_eq!(clients(config, 1), ["10.0.0.2:2182", "[fd00::3]:2183", "zk10:2181"]);

@@ -429,7 +429,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn a_wrong_clock_stands_at_the_top() {
+    fn clock_skew_is_shown_in_the_headlines() {
         let mut summary = ensemble().summary();
         assert_eq!(summary.wrong_clock, None);
         summary.wrong_clock = Some(("zk2:2181".into(), -3_600_000));
@@ -452,7 +452,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn a_wide_terminal_shows_every_column_and_a_tiny_one_does_no_harm() {
+    fn wide_terminal_shows_every_column_and_a_tiny_one_does_not_panic() {
         assert!(drawn(200, 50).contains("SYNC"));
         for (width, height) in [(1, 1), (10, 3), (20, 8), (300, 4)] {
             let _ = drawn(width, height);

@@ -347,7 +347,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_are_given_as_zookeeper_gives_them() {
+    fn acl_cache_assigns_ids_as_zookeeper_does() {
         let mut cache = AclCache::default();
         cache.insert(7, list("a"));
         cache.insert(3, list("b"));

@@ -310,7 +310,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn characters_of_two_surrogates_are_read() {
+    fn java_surrogate_pairs_are_decoded() {
         let read = |bytes: &[u8]| {
             let bytes = [&(bytes.len() as i32).to_be_bytes()[..], bytes].concat();
             Input::new(&bytes[..], "file", 0).string().ok()

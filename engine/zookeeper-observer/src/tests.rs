@@ -90,7 +90,7 @@ fn zxids(event: &LeaderEvent) -> Vec<i64> {
 }
 
 #[test]
-fn a_new_learner_gets_the_state_and_what_is_committed_meanwhile() {
+fn new_learner_gets_a_snapshot_and_concurrent_commits() {
     let mut wire = wire(&[
         begin(),
         packet(SNAP, E1 + 3, None),
@@ -120,7 +120,7 @@ fn a_new_learner_gets_the_state_and_what_is_committed_meanwhile() {
 }
 
 #[test]
-fn a_learner_that_comes_back_gets_what_it_lacks() {
+fn returning_learner_gets_a_diff() {
     let mut wire = wire(&[
         begin(),
         packet(DIFF, E1 + 7, None),
@@ -141,14 +141,14 @@ fn a_learner_that_comes_back_gets_what_it_lacks() {
 }
 
 #[test]
-fn a_history_that_is_gone_is_no_copy() {
+fn trunc_from_the_leader_is_reported_as_divergence() {
     let mut wire = wire(&[begin(), packet(TRUNC, E1 + 2, None)]);
     let error = Learner::join(&mut wire, 120, E1 + 4).err().unwrap();
     assert!(matches!(error, Error::Diverged { to, last } if (to, last) == (E1 + 2, E1 + 4)), "{error}");
 }
 
 #[test]
-fn no_bytes_of_a_leader_cause_a_panic() {
+fn corrupt_bytes_from_the_leader_never_panic() {
     let whole = [begin(), packet(SNAP, E1 + 3, None), state(), packet(UP_TO_DATE, -1, None)].concat();
     assert!(Learner::join(&mut wire(std::slice::from_ref(&whole)), 120, 0).is_ok());
     for at in 0..whole.len() {
@@ -166,7 +166,7 @@ fn vote(state: State, leader: i64) -> Option<Vote> {
 }
 
 #[test]
-fn a_leader_is_one_that_a_majority_names() {
+fn leader_is_recognized_only_if_a_majority_names_it() {
     let (leading, following) = (vote(State::Leading, 3), vote(State::Following, 3));
     assert_eq!(elected(&[following.clone(), None, leading.clone()]), Some(2));
     assert_eq!(elected(&[None, None, leading.clone()]), None);

@@ -227,7 +227,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn keys_are_sharded_and_told_from_the_nodes_of_others() {
+    fn keys_are_sharded_and_distinguished_from_foreign_znodes() {
         let space = KeySpace::new("/a/b", 1_001, 100).unwrap();
         let mut path = String::new();
         space.key(342, &mut path);
@@ -264,7 +264,7 @@ mod tests {
     }
 
     #[test]
-    fn ephemeral_nodes_come_and_go_in_turn() {
+    fn ephemeral_nodes_alternate_between_create_and_delete() {
         let mut own = EphemeralNodes::new("/p", 1, 2);
         let mut path = String::new();
         let turns: Vec<(bool, String)> = (0..3).map(|_| (own.turn(&mut path), path.clone())).collect();
@@ -274,7 +274,7 @@ mod tests {
     }
 
     #[test]
-    fn prefixes_that_are_no_place_for_nodes_are_refused() {
+    fn invalid_and_reserved_prefixes_are_rejected() {
         for bad in ["", "/", "loadgen", "/a//b", "/a/", "/a/../b", "/zookeeper", "/zookeeper/x"] {
             assert!(KeySpace::new(bad, 1, 1).is_err(), "{bad:?}");
         }
@@ -282,7 +282,7 @@ mod tests {
     }
 
     #[test]
-    fn below_reaches_every_number_and_nothing_else() {
+    fn below_is_uniform_over_its_range() {
         let mut random = Random::new(7);
         let mut seen = [0u32; 5];
         for _ in 0..5_000 {
@@ -292,7 +292,7 @@ mod tests {
     }
 
     #[test]
-    fn parties_of_one_seed_differ_and_repeat() {
+    fn streams_of_one_seed_are_distinct_and_reproducible() {
         let draw = |party| Random::of_party(42, party).bits();
         assert_ne!(draw(0), draw(1));
         assert_eq!(draw(1), draw(1));

@@ -58,7 +58,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn kinds_stand_in_their_order() {
+    fn op_kinds_are_listed_in_discriminant_order() {
         assert!(OpKind::ALL.iter().enumerate().all(|(at, (kind, ..))| *kind as usize == at));
     }
 }

@@ -120,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_are_told_as_they_are() {
+    fn exact_numbers_are_not_rounded() {
         assert_eq!(
             [62.5, 3.90625, 1_000.0, 1_234.5, 0.25, 0.0].map(exact),
             ["62.5", "3.90625", "1,000", "1,234.5", "0.25", "0"]

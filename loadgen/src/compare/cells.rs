@@ -140,7 +140,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn a_cell_reports_what_a_reader_must_know() {
+    fn cell_reports_medians_errors_warnings_and_lost_writes() {
         let mut cell = Cell::new("a", "w", "run");
         cell.add(1, json!({"rate": 5.0, "unsent": 1_200, "all": {"errors": {"NoNode": 2, "BadVersion": 1}}}));
         cell.add(2, json!({"rate": 7.0, "unsent": 0, "all": {"errors": {}}, "warnings": ["behind"]}));

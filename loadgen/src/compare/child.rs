@@ -81,7 +81,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_line_that_says_what_went_wrong_is_found() {
+    fn error_line_is_extracted_from_child_output() {
         assert_eq!(last_line("$ loadgen run\nFAILED: lost\nserver memory: 5\n\n"), "FAILED: lost");
         assert_eq!(last_line("a\nb\n"), "b");
         assert_eq!(last_line(""), "no error message");

@@ -314,7 +314,7 @@ mod tests {
     }
 
     #[test]
-    fn sentences_say_what_is_better_what_is_worse_and_what_is_noise() {
+    fn conclusions_state_better_worse_and_insignificant_results() {
         let result = |variant: usize, repetition: u32| {
             let rate = [1_000.0, 3_000.0, 1_010.0, 100.0][variant] * f64::from(repetition);
             json!({"rate": rate, "all": {"latency_us": {"p50": 50}}, "server": {"rss_bytes_after": 1024 << variant}})

@@ -371,7 +371,7 @@ mod tests {
     }
 
     #[test]
-    fn flags_are_enough() {
+    fn definition_can_come_from_flags_alone() {
         let found = read(
             "",
             &[
@@ -394,7 +394,7 @@ mod tests {
     }
 
     #[test]
-    fn what_makes_no_sense_is_refused_with_its_reason() {
+    fn invalid_definitions_are_rejected_with_the_reason() {
         let variant = format!("[[variant]]\nname = 'r'\n{BINARY}\n");
         let workload = "[[workload]]\nname = 'w'\nrun = '-c 2'\n";
         let command = "[[variant]]\nname = 'c'\nkind = 'command'\nstart = 'echo ${settings}'\n\
@@ -436,7 +436,7 @@ mod tests {
     }
 
     #[test]
-    fn names_of_files_are_plain() {
+    fn file_names_are_sanitized() {
         assert_eq!(file_name("Writes 64 x 64"), "writes-64-x-64");
         assert_eq!(file_name("../a log.driver=thread"), "a-log.driver=thread");
     }

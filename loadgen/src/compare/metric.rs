@@ -178,7 +178,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_metric_that_is_called_a_maximum_is_one() {
+    fn metrics_named_max_are_summarized_as_maximum() {
         for command in ["run", "failover", "watch", "sessions", "verify", "neighbours"] {
             for metric in of_command(command) {
                 let is_called_so = metric.key.contains("max") || metric.label.contains("max");

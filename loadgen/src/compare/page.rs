@@ -168,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn what_failovers_consist_of_is_told_of_whoever_tells_it() {
+    fn failover_phases_are_shown_for_variants_that_report_them() {
         let mut tells = Cell::new("a", "kill", "failover");
         let round = |elect: f64| {
             serde_json::json!({"phases_ms": {
@@ -190,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn failovers_are_pooled_and_the_longest_is_the_longest() {
+    fn failover_gaps_are_pooled_across_repetitions() {
         let mut cell = Cell::new("a", "kill", "failover");
         for (number, gaps, lost) in [(1, [1.0, 2.0, 3.0], 0), (2, [4.0, 5.0, 50.0], 1), (3, [6.0, 7.0, 8.0], 0)] {
             let rounds = gaps.map(|gap| serde_json::json!({"write_gap_ms": gap}));

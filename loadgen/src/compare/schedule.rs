@@ -120,7 +120,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn times_are_told_roughly() {
+    fn remaining_time_is_rounded() {
         assert_eq!(
             [0, 89, 90, 149, 150].map(|s| rough(Duration::from_secs(s))),
             ["0 s", "89 s", "2 min", "2 min", "3 min"]
@@ -128,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_measured_counts_for_more_than_the_plan() {
+    fn time_estimate_prefers_measured_durations_to_planned_ones() {
         let parts = BTreeMap::from([((0, None), (TURNAROUND, 2)), ((0, Some(0)), (Duration::from_secs(100), 2))]);
         let mut progress = Progress { parts, repetitions: 2, since: Instant::now() };
         assert_eq!(progress.remaining(), Duration::from_secs(202));
@@ -140,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn every_variant_gets_early_and_late_places() {
+    fn variant_order_rotates_across_repetitions() {
         let orders = |count, repetitions| -> Vec<Vec<usize>> {
             (1..=repetitions).map(|repetition| rotation(count, repetition, repetitions).collect()).collect()
         };

@@ -482,7 +482,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_early_waits_for_what_was_sent_before_it() {
+    fn early_chunk_waits_for_chunks_sent_before_it() {
         let (mut lane, mut out) = (Lane::default(), Narrow(Vec::new()));
         lane.send(100, b"first, ");
         lane.send(50, b"second");
@@ -496,7 +496,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_lost_comes_a_round_trip_later() {
+    fn lost_chunk_arrives_one_round_trip_later() {
         let topology = Topology::new(&RoundTrips::parse("300ms").unwrap(), None).unwrap();
         let properties = LinkProperties { topology, jitter: Jitter::parse("10%").unwrap(), loss: 0.1 };
         let mut random = Random::new(1);
@@ -507,7 +507,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_held_has_its_way_before_it() {
+    fn hold_until_postpones_only_earlier_arrivals() {
         let mut lane = Lane::default();
         lane.send(100, b"a");
         lane.send(900, b"b");
@@ -562,7 +562,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_passes_to_a_region_that_is_cut_off_until_it_is_back() {
+    fn partitioned_region_receives_nothing_until_healed() {
         let (network, [(mut near, mut far), (mut other_near, mut other_far)]) = network("2ms", "0");
         network.cut_off(1).unwrap();
         // A round trip to the third region takes as long as the held data would: the command has arrived by then, and
@@ -587,7 +587,7 @@ mod tests {
     }
 
     #[test]
-    fn a_server_is_called_back_through_the_network() {
+    fn callback_address_in_a_handshake_is_rewritten_to_the_proxy() {
         let mut routes = Routes::default();
         let there = routes.add(0, 1, 20_001).unwrap();
         let back = routes.add(1, 0, 20_000).unwrap();

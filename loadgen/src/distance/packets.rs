@@ -254,7 +254,7 @@ mod tests {
     }
 
     #[test]
-    fn the_receiver_answers_to_an_address_that_leads_back() {
+    fn redirected_packet_has_a_source_address_that_routes_back() {
         let mut there = packet(address(0, 2), b"odd");
         assert_eq!(redirect(&mut there), Some((0, 2)));
         let [caller, called] = addresses(&there);
@@ -270,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn other_packets_are_left_out() {
+    fn non_tcp_and_malformed_packets_are_dropped() {
         let mut ping = packet(address(0, 1), b"");
         ping[9] = 1;
         let mut six = packet(address(0, 1), b"");
@@ -281,7 +281,7 @@ mod tests {
     }
 
     #[test]
-    fn a_server_is_called_back_through_the_network() {
+    fn callback_address_in_a_packet_is_rewritten() {
         let mut greeting = packet(address(0, 2), b"\x00\x10198.18.0.1:20000 and so on");
         redirect(&mut greeting);
         assert_eq!(&greeting[40..], b"\x00\x10198.18.3.1:20000 and so on");
@@ -289,7 +289,7 @@ mod tests {
     }
 
     #[test]
-    fn packets_keep_their_order_on_the_same_way() {
+    fn packets_keep_their_order_per_direction() {
         let mut lanes = Lanes { regions: 2, queues: vec![VecDeque::new(); 4] };
         lanes.send((0, 1), 100, b"first");
         lanes.send((0, 1), 50, b"second");

@@ -343,7 +343,7 @@ mod tests {
     }
 
     #[test]
-    fn runs_amount_to_medians_with_their_range_and_to_ratios() {
+    fn runs_are_summarized_as_medians_ranges_and_ratios() {
         let found = found();
         let writes = found.systems[0].regions[0].writes_p50_ms.unwrap();
         let near = |value: f64, to: f64| (value - to).abs() < to / 500.0;
@@ -355,7 +355,7 @@ mod tests {
     }
 
     #[test]
-    fn thresholds_are_for_the_worst_of_the_first_system() {
+    fn thresholds_use_the_worst_result_of_the_first_system() {
         let found = found();
         let metric = |name: &str, percentile: &str| found.metric(name, percentile).unwrap();
         assert_eq!((metric("round-trips", ""), metric("leader-changes", ""), metric("lost", "")), (1.5, 0.0, 1.0));

@@ -345,7 +345,7 @@ mod tests {
     }
 
     #[test]
-    fn the_gap_is_that_of_all_others_together_around_the_cut() {
+    fn write_gap_around_a_partition_excludes_the_partitioned_region() {
         let writes = samples(&[(0, 10), (1, 90), (2, 100), (0, 105), (1, 160), (2, 170), (2, 400)]);
         assert_eq!(
             longest_gap(&writes, 0, 101, 200),
@@ -357,7 +357,7 @@ mod tests {
     }
 
     #[test]
-    fn a_region_has_written_when_something_newer_was_answered() {
+    fn region_counts_as_written_only_after_a_newer_response() {
         let observations = Observations { samples: samples(&[(0, 10), (1, 20), (0, 30)]), ..Observations::default() };
         let has_written = |region, since| observations.has_answer(region, OpKind::Set, since);
         assert!(has_written(0, 24) && !has_written(0, 25) && !has_written(2, 0));

@@ -301,13 +301,13 @@ mod tests {
     }
 
     #[test]
-    fn a_quorum_of_five_is_there_when_two_have_answered() {
+    fn quorum_latency_of_five_is_that_of_the_second_nearest_peer() {
         let near = "a-b=1ms,a-c=2ms,a-d=3ms,a-e=4ms,b-c=9ms,b-d=9ms,b-e=9ms,c-d=9ms,c-e=9ms,d-e=9ms";
         assert_eq!(topology(near, None).unwrap().to_quorum(0), 2 * MS);
     }
 
     #[test]
-    fn what_cannot_be_meant_is_refused_with_its_cause() {
+    fn invalid_topologies_are_rejected_with_the_reason() {
         for (rtt, regions, says) in [
             ("80", None, "use 80ms"),
             ("80 parsecs", None, "unit"),
@@ -336,7 +336,7 @@ mod tests {
     }
 
     #[test]
-    fn jitter_is_a_share_of_the_way_or_a_time() {
+    fn jitter_is_a_percentage_of_the_delay_or_a_duration() {
         let most = |text: &str| Jitter::parse(text).unwrap().most(40 * MS);
         assert_eq!(["25%", "0", "20ms", "0%"].map(most), [10 * MS, 0, 10 * MS, 0]);
         for (text, says) in [

@@ -306,7 +306,7 @@ mod tests {
     }
 
     #[test]
-    fn the_parts_of_a_gap_make_the_whole() {
+    fn phases_add_up_to_the_write_gap() {
         // The fault is at 1,000 ms; noticed after 2, elected at 5, established at 9, a commit at 10, an answer at 12.
         let phases = Phases::of(&gap(998, 1_012), 1_000 * MS, &tells(2.0, Some(1.0)));
         assert_eq!(parts(&phases), [2.0, 2.0, 3.0, 4.0, 1.0, 2.0, 0.0].map(Some));
@@ -316,7 +316,7 @@ mod tests {
     }
 
     #[test]
-    fn the_whole_is_the_gap_to_the_last_digit() {
+    fn total_equals_the_gap_without_rounding_error() {
         // 21.353293 + 12.730155 is 34.083448000000004 in floating point.
         let gap = Gap { from: 987_269_845, to: 1_021_353_293, open: false };
         let phases = Phases::of(&gap, 1_000 * MS, &tells(2.0, Some(1.0)));
@@ -333,20 +333,20 @@ mod tests {
     }
 
     #[test]
-    fn a_server_that_contradicts_the_clients_leaves_a_negative_rest() {
+    fn server_times_that_contradict_the_clients_leave_a_negative_remainder() {
         let phases = Phases::of(&gap(998, 1_006), 1_000 * MS, &tells(2.0, Some(1.0)));
         assert_eq!(parts(&phases), [2.0, 2.0, 3.0, 4.0, 0.0, 0.0, -3.0].map(Some), "a write before it was established");
     }
 
     #[test]
-    fn of_an_election_alone_the_rest_is_unexplained() {
+    fn remainder_is_unexplained_if_only_the_election_time_is_known() {
         let phases = Phases::of(&gap(990, 1_200), 1_000 * MS, &Change { elect: 30.0, phase_times: None });
         let expected = [Some(10.0), None, Some(30.0), None, None, None, Some(170.0)];
         assert_eq!(parts(&phases), expected);
     }
 
     #[test]
-    fn the_longest_gap_with_a_part_in_the_window_counts_whole() {
+    fn longest_gap_overlapping_the_window_counts_in_full() {
         let acks = [10, 20, 29, 75, 80, 90];
         for (acks, span, window, gap, why) in [
             (&acks[..], 0..100, 30..95, (29, 75, false), "that of a fault begins before it"),
@@ -373,7 +373,7 @@ mod tests {
     }
 
     #[test]
-    fn the_new_leader_tells_its_change() {
+    fn phase_times_are_read_from_the_new_leader() {
         let after = [Reading::default(), Reading::parse(RINGKEEPER, 5_000_000.0, 5_001_000.0)];
         let phase_times = PhaseTimes { noticed: 2.0, synchronise: 2.5, first_commit: Some(0.7) };
         let told = Change { elect: 1.5, phase_times: Some(phase_times) };
@@ -382,7 +382,7 @@ mod tests {
     }
 
     #[test]
-    fn the_clock_of_another_machine_is_put_right() {
+    fn remote_clock_offset_is_corrected() {
         // Its clock is a second ahead of ours.
         let reading = Reading::parse(RINGKEEPER, 4_000_000.0, 4_001_000.0);
         assert_eq!(reading.noticed_us, Some(3_002_000.0));
@@ -390,7 +390,7 @@ mod tests {
     }
 
     #[test]
-    fn zookeeper_tells_how_long_elections_took() {
+    fn election_time_is_read_from_zookeepers_mntr() {
         let before = [zookeeper("leader", 1, 200), zookeeper("follower", 1, 230), zookeeper("follower", 2, 300)];
         let after = |count, sum| [Reading::default(), zookeeper("leader", count, sum), zookeeper("follower", 3, 320)];
         let election = Change { elect: 25.0, phase_times: None };
@@ -400,7 +400,7 @@ mod tests {
     }
 
     #[test]
-    fn a_server_that_tells_nothing_explains_nothing() {
+    fn server_without_election_metrics_yields_no_phases() {
         for answer in ["", "mntr is not executed because it is not in the whitelist.\n", "zk_server_state\tleader\n"] {
             let reading = Reading::parse(answer, 0.0, 0.0);
             assert_eq!(change(&[reading], &[reading], 0.0), None, "{answer}");

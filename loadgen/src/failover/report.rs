@@ -200,7 +200,7 @@ mod tests {
     use crate::threshold::Threshold;
 
     #[test]
-    fn gaps_have_percentiles_and_troubles_are_counted() {
+    fn thresholds_apply_to_gap_percentiles_and_error_counts() {
         let mut found = Accumulator::default().conclude(Vec::new(), false, None, 0.0);
         found.write_gap_ms = Quantiles::of([10.0, 20.0, 151.0]);
         found.displaced.connections_lost = 2;

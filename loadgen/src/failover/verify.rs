@@ -256,7 +256,7 @@ mod tests {
     }
 
     #[test]
-    fn servers_that_have_what_was_acknowledged_are_fine_whatever_became_of_unknown_writes() {
+    fn verification_passes_with_all_acknowledged_writes_and_any_unknown_ones() {
         let (history, _) = history();
         for (numbers, done) in [(vec![0, 3], 0), (vec![0, 2, 3], 1)] {
             let found = Verification::of(&history, &[holding(&history, &numbers), holding(&history, &numbers)]);
@@ -275,7 +275,7 @@ mod tests {
     }
 
     #[test]
-    fn a_refused_write_that_is_there_is_a_breach() {
+    fn rejected_write_that_is_present_is_a_violation() {
         let (history, _) = history();
         let found = Verification::of(&history, &[holding(&history, &[0, 1, 3])]);
         assert_eq!((found.lost, found.breaches.len()), (0, 1), "{found:?}");
@@ -283,14 +283,14 @@ mod tests {
     }
 
     #[test]
-    fn servers_that_differ_in_an_unknown_write_are_a_breach() {
+    fn servers_that_disagree_on_an_unknown_write_are_a_violation() {
         let (history, _) = history();
         let found = Verification::of(&history, &[holding(&history, &[0, 2, 3]), holding(&history, &[0, 3])]);
         assert_eq!(found.breaches, ["s and s differ in 1 writes with unknown outcome"]);
     }
 
     #[test]
-    fn a_server_is_brought_up_to_date_before_anything_is_read_from_it() {
+    fn read_back_syncs_before_it_reads() {
         let (history, _) = history();
         let writes: Vec<(WriteId, WriteOutcome)> = history.writes().collect();
         let mut job = ReadBack { history: &history, writes: &writes, next: None, stored: StoredWrites::default() };
@@ -304,7 +304,7 @@ mod tests {
     }
 
     #[test]
-    fn a_value_that_is_not_what_was_written_is_no_find() {
+    fn wrong_value_does_not_count_as_found() {
         use ringkeeper_protocol::jute::{Response, Writer};
         let (history, ids) = history();
         let body = |id: WriteId| {
@@ -333,7 +333,7 @@ mod tests {
     }
 
     #[test]
-    fn the_fate_of_each_write_is_kept() {
+    fn outcome_of_each_write_is_recorded() {
         let mut history = WriteHistory::new("/p", 7, 2, 10);
         let (a, b, c) = (history.begin(0), history.begin(1), history.begin(0));
         history.settle(c, WriteOutcome::Unknown);

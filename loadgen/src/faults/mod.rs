@@ -183,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn commands_are_filled_in() {
+    fn command_placeholders_are_substituted() {
         let server: Server = "7=localhost:99".parse().unwrap();
         let filled = server.fill_in("ssh {host} kill {pid} # {id} {port} {server} {other}", Some(5));
         assert!(filled.starts_with("ssh localhost kill 5 # 7 99 ") && filled.ends_with(":99 {other}"), "{filled}");

@@ -208,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn a_place_without_a_process_is_told_apart() {
+    fn unused_port_and_remote_address_get_distinct_errors() {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = listener.local_addr().unwrap();
         drop(listener);
@@ -219,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn only_sockets_that_listen_there_are_taken() {
+    fn only_sockets_listening_on_the_address_match() {
         let line = |local: &str, state: &str| format!("  1: {local} 00000000:0000 {state} 0:0 0:0 00 0 0 4711 1");
         let loopback = u32::from_ne_bytes([127, 0, 0, 1]);
         let server: SocketAddr = "127.0.0.1:2181".parse().unwrap();

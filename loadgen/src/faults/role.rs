@@ -106,7 +106,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_answers_of_servers_are_understood() {
+    fn roles_are_parsed_from_srvr() {
         for (response, role) in [
             ("Zookeeper version: 3.8\nMode: leader\nNode count: 5\n", Role::Leader),
             ("Mode: follower\n", Role::Follower),
@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn one_leads_and_all_others_follow_or_each_servers_word_is_told() {
+    fn leader_is_found_only_if_all_others_follow() {
         let servers = ["127.0.0.1:1", "127.0.0.1:2", "127.0.0.1:3"].map(|text| text.parse::<Server>().unwrap());
         use Role::{Follower, Leader, NotServing};
         assert_eq!(leader_of(&servers, &[Follower, Leader, Follower]), Ok(1));

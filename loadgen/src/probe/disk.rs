@@ -217,13 +217,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn as_many_as_asked_for_and_none_is_early() {
+    fn timer_probe_takes_the_requested_samples_and_never_wakes_early() {
         // An early wake-up would overflow the subtraction.
         assert_eq!(lateness(200, 10_000.0, &Stop::default()).unwrap().0.len(), 200);
     }
 
     #[test]
-    fn an_interrupt_ends_it() {
+    fn interrupt_stops_the_timer_probe() {
         let stop = Stop::default();
         stop.now();
         assert_eq!(lateness(u64::MAX, 1.0, &stop).unwrap().0.len(), 0);

@@ -354,14 +354,14 @@ mod tests {
     }
 
     #[test]
-    fn an_interrupt_ends_it() {
+    fn interrupt_stops_the_wake_up_probe() {
         let stop = Stop::default();
         stop.now();
         assert_eq!(measure(u32::MAX / 4, &stop).same_core_us.unwrap().0.len(), 0);
     }
 
     #[test]
-    fn the_mount_of_a_device_is_found_and_the_longest_counts() {
+    fn mount_is_found_by_device_and_longest_prefix() {
         let mounts = "22 1 254:0 / / rw,relatime shared:1 - ext4 /dev/vda rw,discard\n\
                       23 22 0:5 / /proc rw - proc proc rw\n\
                       24 22 254:0 /x /usr rw,noatime master:2 shared:3 - ext4 /dev/vdb rw\n";
@@ -375,7 +375,7 @@ mod tests {
     }
 
     #[test]
-    fn flags_of_a_processor_are_whole_words() {
+    fn cpu_flags_match_whole_words() {
         assert!(has_flag("model: x\nflags\t\t: fpu hypervisor sse\n", "hypervisor"));
         assert!(!has_flag("flags : hypervisors\n", "hypervisor") && !has_flag("", "hypervisor"));
     }

@@ -504,7 +504,7 @@ mod tests {
     use crate::report::subject::Unit;
 
     #[test]
-    fn nothing_from_outside_becomes_markup() {
+    fn untrusted_text_is_escaped() {
         assert_eq!(escape("a<b>&\"'\u{0}\u{7}\n"), "a&lt;b&gt;&amp;&quot;&#39; ");
         let mut canvas = Canvas::default();
         canvas.text("t", (0.0, 0.0), Anchor::Start, "</text><script>");
@@ -514,7 +514,7 @@ mod tests {
     }
 
     #[test]
-    fn long_texts_are_cut_with_a_sign() {
+    fn long_texts_are_shortened_with_an_ellipsis() {
         assert_eq!(fitted("ringkeeper", 200.0), "ringkeeper");
         assert_eq!(fitted("ringkeeper", 40.0), "ri…er");
     }
@@ -552,7 +552,7 @@ mod tests {
     }
 
     #[test]
-    fn no_values_are_too_strange_for_an_axis() {
+    fn axes_handle_nan_infinite_and_extreme_values() {
         let strange = [0.0, -1.0, f64::NAN, f64::INFINITY, f64::MAX, f64::MIN, f64::MIN_POSITIVE, 1e-320, 5.0];
         for a in strange {
             for b in strange {

@@ -165,7 +165,7 @@ mod tests {
     use super::Labelled;
 
     #[test]
-    fn labels_name_files() {
+    fn label_argument_is_parsed_into_name_and_files() {
         let labelled: Labelled = "new build=a.json,b.json".parse().unwrap();
         assert_eq!((labelled.name.as_str(), labelled.files.len()), ("new build", 2));
         for wrong in ["a.json", "=a.json", "x=", "x=,"] {

@@ -599,7 +599,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn numbers_become_metrics_with_the_unit_that_their_name_tells() {
+    fn numbers_become_metrics_with_the_unit_from_their_name() {
         let found = of_other(&json!({
             "status": "failed", "failures": ["no disk"],
             "sync_us": {"mean": 1.0, "min": 1.0, "p50": 200.0, "p90": 1.0, "p99": 900.0, "p99_9": 1.0, "p99_99": 1.0, "max": 2.0},
@@ -618,7 +618,7 @@ mod tests {
     }
 
     #[test]
-    fn there_is_an_end_to_metrics() {
+    fn number_of_metrics_is_capped() {
         let many: serde_json::Map<_, _> = (0..500).map(|n| (format!("f{n}"), json!(n))).collect();
         assert!(of_other(&many.into()).metrics.len() < 50);
     }

@@ -252,7 +252,7 @@ mod tests {
     }
 
     #[test]
-    fn workloads_are_named_by_what_is_asked_of_the_servers() {
+    fn workload_title_describes_the_load() {
         let run =
             json!({"connections": 64, "depth": 4, "mix": "set=100", "value_size": 4096, "rate": 5000.0, "seed": 3});
         assert_eq!(title("run", &settings(run)), "64 × depth 4, set, 4,096 bytes, open loop of 5,000/s offered");
@@ -266,7 +266,7 @@ mod tests {
     }
 
     #[test]
-    fn where_and_how_long_is_no_part_of_a_workload() {
+    fn servers_seed_and_duration_do_not_distinguish_workloads() {
         let short = settings(json!({"depth": 4, "seed": 1, "duration": 4.0, "servers": ["a"]}));
         let long = settings(json!({"depth": 4, "seed": 2, "duration": 40.0, "servers": ["b"]}));
         assert_eq!(workload(&short), workload(&long));
@@ -274,7 +274,7 @@ mod tests {
     }
 
     #[test]
-    fn axes_have_no_digit_more_than_needed() {
+    fn axis_labels_have_no_superfluous_digits() {
         let time = [500.0, 1e3, 2.5e6, 1e7, 1e9, 1.2e11].map(|ns| Unit::Time.short(ns));
         assert_eq!(time, ["500 ns", "1 µs", "2.5 ms", "10 ms", "1 s", "120 s"]);
         assert_eq!([0.0, 20.0, 2_500.0, 1e4, 3e6].map(|n| Unit::Rate.short(n)), ["0", "20", "2.5 k", "10 k", "3 M"]);

@@ -346,7 +346,7 @@ mod tests {
     }
 
     #[test]
-    fn differences_are_told_with_direction_and_size() {
+    fn differences_are_reported_with_direction_and_size() {
         assert_eq!(
             said(&[1_000.0, 1_010.0, 990.0], &[3_100.0, 3_000.0, 2_900.0]),
             "new vs. base. Better: throughput 3.0 times as much (3,000/s vs. 1,000/s); \
@@ -357,7 +357,7 @@ mod tests {
     }
 
     #[test]
-    fn overlapping_repetitions_are_noise_and_single_ones_are_not_judged() {
+    fn overlapping_repetitions_are_noise_and_single_ones_have_unknown_significance() {
         assert!(said(&[1_000.0, 1_200.0], &[1_100.0, 1_300.0]).contains("Within the noise: throughput 9.1 % more"));
         let by_chance = said(&[1_000.0, 1_020.0, 1_050.0], &[1_060.0, 1_100.0, 1_120.0]);
         assert!(!by_chance.contains("Better"), "{by_chance}");
@@ -369,7 +369,7 @@ mod tests {
     }
 
     #[test]
-    fn many_rounds_are_judged_by_rank_not_by_their_outliers() {
+    fn significance_of_many_rounds_is_rank_based_and_ignores_outliers() {
         let fast: Vec<f64> = (0..30).map(|n| 20.0 + f64::from(n) / 10.0).chain([400.0]).collect();
         let slow: Vec<f64> = (0..30).map(|n| 200.0 + f64::from(n)).collect();
         assert_eq!(significance(&fast, &slow, Low), Significance::Significant);
@@ -379,7 +379,7 @@ mod tests {
     }
 
     #[test]
-    fn what_differs_between_files_of_a_workload_is_their_label() {
+    fn labels_are_derived_from_the_differing_parts_of_file_names() {
         let files = [
             ("w", "ringkeeper-writes1x1-1"),
             ("w", "ringkeeper-writes1x1-2"),

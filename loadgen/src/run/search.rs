@@ -184,21 +184,21 @@ mod tests {
     }
 
     #[test]
-    fn the_rate_doubles_until_it_breaks_and_then_closes_in() {
+    fn rate_doubles_until_saturation_and_then_bisects() {
         let (search, tried) = search(1_000.0, 5_100.0);
         assert_eq!(tried, [1_000.0, 2_000.0, 4_000.0, 8_000.0, 5_660.0, 4_760.0, 5_190.0, 4_970.0]);
         assert_eq!((search.held, search.broke), (Some(4_970.0), Some(5_190.0)));
     }
 
     #[test]
-    fn a_first_rate_that_is_too_high_falls() {
+    fn rate_falls_if_the_first_one_is_too_high() {
         let (search, tried) = search(10_000.0, 700.0);
         assert_eq!(tried[..3], [10_000.0, 2_500.0, 625.0]);
         assert!(search.held.is_some_and(|held| (660.0..=700.0).contains(&held)), "{search:?}");
     }
 
     #[test]
-    fn it_ends_whatever_holds() {
+    fn search_terminates_for_any_saturation_rate() {
         let (nothing, tried) = search(1_000.0, 0.0);
         assert_eq!((nothing.held, tried.len()), (None, 5), "{tried:?}");
         let (everything, tried) = search(1_000.0, f64::INFINITY);
@@ -214,7 +214,7 @@ mod tests {
     }
 
     #[test]
-    fn no_rate_is_tried_twice_however_it_goes() {
+    fn no_rate_is_tried_twice() {
         // All combinations of holding and not holding in the first twelve steps.
         for outcomes in 0..1u32 << 12 {
             let mut search = Search::new(100.0);
@@ -230,7 +230,7 @@ mod tests {
     }
 
     #[test]
-    fn what_comes_at_the_end_of_a_window_need_not_be_completed_within_it() {
+    fn operations_at_the_end_of_a_window_need_not_complete_within_it() {
         assert!(keeps_up(9_710, 10_000, 10.0) && !keeps_up(9_690, 10_000, 10.0));
         assert!(keeps_up(860, 1_000, 1.0) && !keeps_up(840, 1_000, 1.0), "what comes in 150 ms");
         assert!(keeps_up(3, 4, 60.0), "one operation is no backlog");

@@ -365,7 +365,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_says_what_flags_say() {
+    fn workload_file_accepts_the_same_settings_as_flags() {
         let settings = read(
             "servers = \"a:1,b:2\"\nconnections = 8\nkeys = \"10k\"\nvalue-size = \"100=3,1k..2k=1\"\nwarmup = 2\n\
              key-distribution = \"zipfian:1.1\"\nduration = \"1m\"\nrate = 1.5\narrival = \"fixed\"\n[mix]\nget = 3\n\"multi:2\" = 0.5\n",
@@ -381,7 +381,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_with_a_file_is_told_with_its_line() {
+    fn workload_file_errors_name_the_line() {
         for (text, line, says) in [
             ("depth = 4\nsesions = 5\n", "line 2", "unknown field `sesions`, expected one of"),
             ("depth = \"x\"\n", "line 1", "not a number"),
@@ -407,7 +407,7 @@ mod tests {
     }
 
     #[test]
-    fn flags_override_the_file_and_what_excludes_it() {
+    fn flags_override_equal_and_conflicting_settings_of_the_file() {
         let flags =
             WorkloadSettings { depth: Some(3), read_ratio: Some(0.1), ops: Some(7), ..WorkloadSettings::default() };
         let file = read("depth = 9\nconnections = 9\nmix = \"get=1\"\nduration = 5\n").unwrap();

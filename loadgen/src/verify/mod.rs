@@ -396,7 +396,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_was_done_counts_by_its_kind_and_nothing_else_does() {
+    fn only_successful_operations_count_in_the_latencies_by_kind() {
         let entry = |request: OpRequest, returned: Option<u64>, err: i32| {
             let response = OpResponse::Nothing;
             Entry::Op(Op { client: 1, session: 7, called: 1_000, returned, zxid: 1, err, request, response })

@@ -329,7 +329,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn addresses_of_peers() {
+    fn peer_addresses_are_parsed_and_validated() {
         let two: PeerAddress = "10.0.0.1:2888|zoo2.example:2889".parse().unwrap();
         assert_eq!(two.hosts(), ["10.0.0.1:2888", "zoo2.example:2889"]);
         assert_eq!(two.literals(), (vec!["10.0.0.1:2888".parse().unwrap()], false));

@@ -487,7 +487,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_that_cannot_be_resolved_is_asked_for_again_after_a_pause() {
+    fn unresolvable_name_is_retried_after_a_pause() {
         let now = Instant::now();
         let mut dialler = dialler("zoo1:2888", now);
         assert_eq!((dialler.step(now), dialler.step(now)), (Some(Step::Resolve), None));

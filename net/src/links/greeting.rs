@@ -340,12 +340,12 @@ mod tests {
     }
 
     #[test]
-    fn a_greeting_reads_back_as_it_was_written() {
+    fn handshake_round_trips() {
         assert_eq!(Greeting::decode(&sample().encode()), Ok(sample()));
     }
 
     #[test]
-    fn every_flipped_bit_is_noticed() {
+    fn every_flipped_bit_of_a_handshake_is_detected() {
         for bit in 0..GREETING_BYTES * 8 {
             let mut bad = sample().encode();
             bad[bit / 8] ^= 1 << (bit % 8);
@@ -354,20 +354,20 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_a_greeting_is_known_early() {
+    fn invalid_handshake_is_detected_from_its_first_bytes() {
         assert!(begins_well(b"") && begins_well(b"RKP") && begins_well(&sample().encode()));
         assert!(!begins_well(b"G") && !begins_well(b"RKPEEr") && !begins_well(&[0; 64]));
     }
 
     #[test]
-    fn long_names_differ_although_they_begin_alike() {
+    fn long_ensemble_names_with_the_same_prefix_differ() {
         let name = "x".repeat(40);
         assert_ne!(Ensemble::new(&name), Ensemble::new(&name[1..]));
         assert_eq!(Ensemble::new("\u{1}é").shown(), "\\x01\\xc3\\xa9");
     }
 
     #[test]
-    fn every_flipped_bit_of_an_envelope_is_noticed() {
+    fn every_flipped_bit_of_an_envelope_is_detected() {
         let (head, tail) = (*b"head", *b"some tail");
         let sealed = Envelope::seal(&head, tail.len(), Some(tail_sum(&tail)));
         let whole = [&sealed[..], &head, &tail].concat();
@@ -384,7 +384,7 @@ mod tests {
     }
 
     #[test]
-    fn lengths_are_limited() {
+    fn envelope_lengths_are_limited() {
         let parse = |head: u32, tail: u32| {
             let mut bytes = [0; ENVELOPE_BYTES];
             bytes[0..4].copy_from_slice(&head.to_le_bytes());

@@ -438,7 +438,7 @@ mod tests {
     }
 
     #[test]
-    fn a_peer_is_welcome() {
+    fn valid_peer_handshake_is_accepted() {
         let three = AcceptedPeer { peer: ServerId(3), port: 2888, incarnation: 33, version: 7, logs_in: false };
         assert_eq!(judge(&from(3, "a", 2, 0), Origin::Accepted), Ok(three));
         let one = AcceptedPeer { peer: ServerId(1), port: 2888, incarnation: 11, version: 7, logs_in: false };
@@ -446,7 +446,7 @@ mod tests {
     }
 
     #[test]
-    fn everybody_else_is_told_why_not() {
+    fn invalid_handshakes_are_rejected_with_the_reason() {
         let accepted = |bytes: [u8; GREETING_BYTES]| judge(&bytes, Origin::Accepted).unwrap_err();
         let (theirs, ours) = ("b".to_owned(), "a".to_owned());
         assert_eq!(accepted([0; GREETING_BYTES]), stranger(b""));
@@ -471,7 +471,7 @@ mod tests {
     }
 
     #[test]
-    fn who_has_strayed_to_the_port_is_told_from_servers() {
+    fn foreign_protocols_on_the_peer_port_are_identified() {
         let said = |bytes: &[u8]| (stranger(bytes).to_string(), stranger(bytes).is_of_a_server());
         for (bytes, what, is_of_a_server) in [
             (&b"GET / HTTP/1.1"[..], "sent HTTP", false),
@@ -502,7 +502,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_over_is_forgotten_and_strangers_are_few() {
+    fn contradictions_expire_and_those_from_unknown_hosts_are_capped() {
         let (mut all, now) = (Contradictions::default(), Instant::now());
         let stranger = |n: u8| ContradictionSource::Stranger(IpAddr::from([10, 0, 0, n]));
         (0..20).for_each(|n| all.note(stranger(n), "strange".to_owned(), now));

@@ -342,7 +342,7 @@ mod tests {
     }
 
     #[test]
-    fn messages_come_out_whatever_the_cuts() {
+    fn messages_are_reassembled_from_any_chunk_size() {
         let (bytes, messages) = sample();
         for step in 1..=bytes.len() {
             let (mut inbound, mut got) = (Inbound::default(), Vec::new());
@@ -378,7 +378,7 @@ mod tests {
     }
 
     #[test]
-    fn a_length_alone_allocates_little() {
+    fn announced_length_alone_allocates_little() {
         let mut envelope = [0; ENVELOPE_BYTES];
         envelope[0..4].copy_from_slice(&(MAX_HEAD as u32).to_le_bytes());
         envelope[4..8].copy_from_slice(&(MAX_TAIL as u32).to_le_bytes());
@@ -390,7 +390,7 @@ mod tests {
     }
 
     #[test]
-    fn a_changed_byte_is_noticed_however_it_arrives() {
+    fn corrupt_byte_is_detected_at_any_chunk_size() {
         let good = message(b"head", &[9; 50]);
         for at in 0..good.len() {
             for step in [1, 13, good.len()] {

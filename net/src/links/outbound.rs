@@ -223,7 +223,7 @@ mod tests {
     use std::os::unix::net::UnixStream;
 
     #[test]
-    fn everything_arrives_in_order_through_a_narrow_pipe() {
+    fn messages_arrive_in_order_despite_partial_writes() {
         let (ours, mut theirs) = UnixStream::pair().unwrap();
         theirs.set_nonblocking(true).unwrap();
         let (mut outbound, mut inbound) = (Outbound::default(), Inbound::default());

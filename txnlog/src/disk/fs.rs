@@ -352,7 +352,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_directory_belongs_to_one_user_at_a_time() {
+    fn directory_can_be_opened_only_once_at_a_time() {
         let tmp = tempfile::tempdir().unwrap();
         let dir = tmp.path().join("a/b");
         let first = FsDisk::open(&dir).unwrap();
@@ -364,7 +364,7 @@ mod tests {
     }
 
     #[test]
-    fn a_directory_that_was_removed_is_made_again_for_the_same_user() {
+    fn removed_directory_is_recreated_and_locked_again() {
         let tmp = tempfile::tempdir().unwrap();
         let dir = tmp.path().join("a/b");
         let disk = FsDisk::open(&dir).unwrap();

@@ -616,7 +616,7 @@ mod tests {
     }
 
     #[test]
-    fn a_failed_sync_loses_what_the_process_still_sees() {
+    fn failed_fsync_loses_data_that_is_still_readable() {
         let disk = SimDisk::new(3);
         let file = written(&disk, "f", 1, 1);
         file.sync_data().unwrap();
@@ -644,7 +644,7 @@ mod tests {
     }
 
     #[test]
-    fn a_crash_strikes_where_it_was_asked_for() {
+    fn crash_is_injected_after_the_given_number_of_operations() {
         let disk = SimDisk::new(3);
         disk.crash_after(2);
         let file = disk.create("f").unwrap();
@@ -656,7 +656,7 @@ mod tests {
     }
 
     #[test]
-    fn a_full_disk_refuses_growth_but_not_overwriting() {
+    fn full_disk_rejects_growth_but_allows_overwrites() {
         let disk = SimDisk::new(3);
         disk.set_capacity(2 * BLOCK as u64);
         let file = written(&disk, "f", 1, 2);

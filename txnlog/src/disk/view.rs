@@ -105,7 +105,7 @@ mod tests {
     use crate::format::BLOCK;
 
     #[test]
-    fn it_sees_what_another_has_and_touches_nothing() {
+    fn view_reads_a_locked_directory_and_rejects_writes() {
         let tmp = tempfile::tempdir().unwrap();
         let disk = FsDisk::open(tmp.path()).unwrap();
         disk.create("f").unwrap().write_at(0, &[7; BLOCK]).unwrap();

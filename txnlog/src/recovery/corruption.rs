@@ -444,7 +444,7 @@ mod tests {
     use crate::disk::sim::SimDisk;
 
     #[test]
-    fn what_was_put_aside_before_is_not_replaced() {
+    fn files_moved_aside_earlier_are_not_overwritten() {
         let disk = SimDisk::new(0);
         for _ in 0..3 {
             disk.create("f").unwrap();

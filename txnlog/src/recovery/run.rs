@@ -404,7 +404,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_released_is_left_in_pieces() {
+    fn unreleased_frames_are_returned_in_bounded_batches() {
         let mut pending = Pending::default();
         let frames = batch(0, &[100_000, 100_000, 100_000, 300_000, 10, 10]);
         frames.frames().for_each(|frame| pending.push(&frame));
@@ -416,7 +416,7 @@ mod tests {
     }
 
     #[test]
-    fn a_piece_is_used_again() {
+    fn buffer_is_reused_after_its_frames_are_released() {
         let mut pending = Pending::default();
         for round in 0..10 {
             let frames = batch(3 * round, &[10, 20, 30]);
@@ -429,7 +429,7 @@ mod tests {
     }
 
     #[test]
-    fn an_error_ends_it() {
+    fn release_stops_at_the_first_error() {
         let mut pending = Pending::default();
         batch(0, &[10, 20, 30]).frames().for_each(|frame| pending.push(&frame));
         let mut left = 1;
@@ -464,7 +464,7 @@ mod tests {
     ];
 
     #[test]
-    fn every_case_has_its_verdict() {
+    fn every_slot_state_has_the_expected_recovery_decision() {
         for (slot, (name, row)) in SLOTS.into_iter().zip(EXPECTED) {
             assert_eq!(format!("{slot:?}"), name);
             let verdicts: String = BEHIND

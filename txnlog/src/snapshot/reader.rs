@@ -330,7 +330,7 @@ mod tests {
     }
 
     #[test]
-    fn pieces_that_are_read_ahead_come_in_order_and_end_at_the_first_error() {
+    fn read_ahead_chunks_arrive_in_order_and_stop_at_the_first_error() {
         for parallel in [false, true] {
             let config = SnapshotConfig { parallel, block_bytes: 4096, ..SnapshotConfig::default() };
             let (state, disk, name) = written(&config);

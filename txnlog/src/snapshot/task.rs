@@ -429,7 +429,7 @@ mod tests {
     }
 
     #[test]
-    fn the_newest_stay_with_the_log_that_the_oldest_of_them_needs() {
+    fn retention_keeps_the_newest_snapshots_and_the_log_for_the_oldest_of_them() {
         assert_eq!(planned(&[], 3), (vec![], 0));
         assert_eq!(planned(&[5], 3), (vec![], 0));
         assert_eq!(planned(&[5, 9], 3), (vec![], 0));

@@ -80,7 +80,7 @@ const MUST_HAPPEN: &str = "\
     snapshot, snapshot failed, snapshot installed, tail, torn tail, watermark alone";
 
 #[test]
-fn what_is_acknowledged_survives_every_seed() {
+fn acknowledged_writes_survive_every_seed() {
     if let Some(seed) = number("CRASH_SEED") {
         let mut world = World::new(seed, InjectedBug::default());
         world.traced = true;
@@ -95,7 +95,7 @@ fn what_is_acknowledged_survives_every_seed() {
         if let Err(error) = run(seed, InjectedBug::default(), &mut seen) {
             panic!(
                 "seed {seed} fails: {error}\nreplay: CRASH_SEED={seed} cargo test -p ringkeeper-txnlog --lib \
-                 what_is_acknowledged -- --nocapture"
+                 acknowledged_writes_survive -- --nocapture"
             );
         }
     }
@@ -390,7 +390,7 @@ fn add(seen: &mut Coverage, counts: Coverage) {
 }
 
 #[test]
-fn what_is_damaged_is_given_up_without_ever_voting_on_it() {
+fn corrupt_data_is_discarded_without_ever_voting_on_it() {
     let mut seen = Coverage::new();
     for seed in 0..SEEDS {
         let Some((mut world, disk, epochs)) = member(seed) else { continue };
@@ -407,7 +407,7 @@ fn what_is_damaged_is_given_up_without_ever_voting_on_it() {
 }
 
 #[test]
-fn a_server_that_has_lost_its_files_starts_over_as_no_member() {
+fn server_that_lost_its_files_restarts_as_a_non_member() {
     let mut seen = Coverage::new();
     for seed in 0..SEEDS {
         let Some((mut world, disk, epochs)) = member(seed) else { continue };
@@ -437,7 +437,7 @@ fn a_server_that_has_lost_its_files_starts_over_as_no_member() {
 
 /// Also of whole data, of which a part was cut off once: that part must not come back when its end is put aside.
 #[test]
-fn starting_over_brings_nothing_back() {
+fn starting_over_does_not_resurrect_truncated_transactions() {
     for seed in 0..SEEDS * 2 {
         let Some((mut world, disk, epochs)) = member(seed) else { continue };
         if world.seen.contains_key("cut back") {
@@ -449,7 +449,7 @@ fn starting_over_brings_nothing_back() {
 /// The log and the data are copied one after the other, or the newest log files are removed, or the epoch record is
 /// corrupt: everything else is there, and a start goes on with it, whenever the power fails.
 #[test]
-fn a_start_goes_on_with_what_is_there() {
+fn recovery_continues_without_the_epoch_record_or_the_log_tail() {
     let mut seen = Coverage::new();
     for seed in 0..SEEDS {
         let Some((mut world, disk, epochs)) = member(seed) else { continue };
@@ -523,7 +523,7 @@ fn a_start_goes_on_with_what_is_there() {
 }
 
 #[test]
-fn a_server_that_stands_alone_gives_nothing_up() {
+fn standalone_server_never_discards_corrupt_data() {
     let mut refused = 0;
     for seed in 0..50 {
         let Some((mut world, disk, epochs)) = member(seed) else { continue };

@@ -276,7 +276,7 @@ mod tests {
     use crate::testing::batch;
 
     #[test]
-    fn small_batches_are_taken_together_and_large_ones_apart() {
+    fn small_batches_are_coalesced_and_large_ones_split() {
         let mut queue = Queue::default();
         for (prev, lens) in [(0, &[10, 10][..]), (2, &[10]), (3, &[1000, 10, 10])] {
             queue.push(Arc::new(batch(prev, lens)));

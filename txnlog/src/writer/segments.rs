@@ -382,7 +382,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn zeros_are_for_small_writes() {
+    fn segments_are_zero_filled_only_for_small_writes() {
         let config = LogConfig::default();
         let len = config.segment_bytes;
         let filled = |batches: u64| {

@@ -543,7 +543,7 @@ mod tests {
     }
 
     #[test]
-    fn whole_numbers() {
+    fn integers_are_parsed_with_sign_and_hex_prefix() {
         for (text, number) in [("0", 0), ("-1", -1), ("+7", 7), ("0xfffff", 1_048_575), ("-0x10", -16)] {
             assert_eq!(parse_int(text), Some(number), "{text}");
         }
@@ -553,7 +553,7 @@ mod tests {
     }
 
     #[test]
-    fn values_are_judged_by_kind() {
+    fn values_are_validated_by_key_type() {
         let port = Key::int("clientPort", Group::Clients, 0, 65535, "2181");
         assert_eq!(["2181", "0", "65535"].map(|text| port.check(text)), [Ok(()), Ok(()), Ok(())]);
         assert_eq!(port.check("65536"), Err("is greater than 65535".to_owned()));
@@ -566,7 +566,7 @@ mod tests {
     }
 
     #[test]
-    fn durability_is_one_of_three() {
+    fn durability_is_always_os_or_an_interval() {
         assert_eq!(durability("always"), Ok(Durability::Always));
         assert_eq!(durability("os"), Ok(Durability::Os));
         assert_eq!(durability("interval:250"), Ok(Durability::Interval(Duration::from_millis(250))));

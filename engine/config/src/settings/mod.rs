@@ -419,7 +419,7 @@ mod tests {
     }
 
     #[test]
-    fn changes_are_told_with_what_they_need() {
+    fn changes_are_listed_as_live_or_needing_a_restart() {
         let running = settings("maxClientCnxns=10\ntickTime=2000\nserver.1=a:1:2");
         let read = settings("maxCnxns=500\ntickTime=3000\nserver.1=b:1:2");
         let told = changes(&running, &read, &[]);
@@ -443,14 +443,14 @@ mod tests {
     }
 
     #[test]
-    fn lists_that_the_server_itself_changes_are_not_told() {
+    fn server_entries_are_not_reported_as_changed_with_reconfig_enabled() {
         let running = settings("reconfigEnabled=true\nserver.1=a:1:2");
         let read = settings("reconfigEnabled=true\nserver.1=b:1:2");
         assert_eq!(changes(&running, &read, &[]), []);
     }
 
     #[test]
-    fn what_waits_for_a_restart_is_not_taken_over() {
+    fn reload_does_not_apply_settings_that_need_a_restart() {
         let running = settings("ssl.keyStore.location=/a\nmaxCnxns=1");
         let read = settings("ssl.keyStore.location=/b\nmaxCnxns=2");
         let told = changes(&running, &read, &[Group::Tls]);
@@ -461,7 +461,7 @@ mod tests {
     }
 
     #[test]
-    fn secrets_are_told_to_have_changed_and_no_more() {
+    fn changed_secrets_are_reported_without_their_values() {
         let with = |digest| settings(&format!("DigestAuthenticationProvider.superDigest=super:{digest}"));
         let (one, two) = (with("D/InIHSb7yEEbrWz8b9l71RjZJU="), with("AAAAAAAAAAAAAAAAAAAAAAAAAAA="));
         let told = changes(&one, &two, &[]);

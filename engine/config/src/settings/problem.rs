@@ -105,7 +105,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn slips_are_recognised_and_strangers_are_not() {
+    fn typos_get_a_suggestion_and_unrelated_names_do_not() {
         let names = || ["dataDir", "dataLogDir", "tickTime", "maxClientCnxns"].map(str::to_owned).into_iter();
         let check = |name, expected: Option<&str>| assert_eq!(among(name, names()).as_deref(), expected, "{name}");
         check("datadir", Some("dataDir"));

@@ -302,7 +302,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers() {
+    fn numbers_are_interpreted_as_in_zookeeper() {
         for (name, value, expected) in [
             ("maxClientCnxns", "-1", "0"),
             ("maxCnxns", "-5", "0"),
@@ -325,7 +325,7 @@ mod tests {
     }
 
     #[test]
-    fn switches() {
+    fn booleans_are_interpreted_as_in_zookeeper() {
         for (name, value, expected) in [
             ("skipACL", "yes", "yes"),
             ("skipACL", "YES", "no!"),

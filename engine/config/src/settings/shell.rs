@@ -464,7 +464,7 @@ mod tests {
     }
 
     #[test]
-    fn assignments() {
+    fn shell_assignments_are_expanded() {
         check("FLAGS=-a", &[("-a", 1)]);
         check("\n# FLAGS=-x\nexport FLAGS=\"-a $FLAGS\"  # as before\n", &[("-a", 3), ("-from=env", 0)]);
         check("A='-a $x'\nFLAGS=\"${A} -b=\\\"c\\\"\" ; export FLAGS", &[("-a", 1), ("$x", 1), ("-b=\"c\"", 2)]);
@@ -476,7 +476,7 @@ mod tests {
     }
 
     #[test]
-    fn what_only_a_shell_could_tell_is_marked() {
+    fn values_that_need_a_shell_to_evaluate_are_marked_uncertain() {
         check("FLAGS=\"-a=$(cat /secret) -b\"", &[("-a=\u{fffd}?", 1), ("-b", 1)]);
         check("FLAGS=-a`date`", &[("-a\u{fffd}?", 1)]);
         check(

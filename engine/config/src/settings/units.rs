@@ -96,7 +96,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_rounded_or_guessed() {
+    fn inexact_values_and_unknown_units_are_rejected() {
         for (value, unit, wrong) in [
             ("500us", "ms", "is not an integer number of ms"),
             ("100b", "KiB", "is not an integer number of KiB"),

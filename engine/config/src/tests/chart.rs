@@ -63,7 +63,7 @@ fn schema(key: &Key) -> Option<Value> {
 }
 
 #[test]
-fn the_schema_of_the_chart_refuses_what_the_server_would() {
+fn helm_chart_schema_matches_the_settings_table() {
     let keys = keys::all().filter(|key| !key.family);
     let settings: BTreeMap<&str, Value> = keys.filter_map(|key| Some((key.name, schema(key)?))).collect();
     assert!(settings.len() > 50 && settings["tickTime"]["minimum"] == 1, "{settings:#?}");

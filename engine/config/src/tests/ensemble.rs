@@ -24,7 +24,7 @@ fn wrong(text: &str, id: &str) -> Vec<String> {
 }
 
 #[test]
-fn members_and_times() {
+fn ensemble_config_has_its_members_and_timeouts() {
     let (config, warnings) = ensemble(&format!("{LINES}initLimit=5\ntickTime=2000\n"), "2");
     assert_eq!(warnings, Vec::<String>::new());
     let ensemble = config.ensemble.clone().unwrap();
@@ -58,7 +58,7 @@ fn a_server_becomes_read_only_after_a_tick_but_not_before_two_seconds() {
 }
 
 #[test]
-fn one_line_or_none_is_a_server_that_stands_alone() {
+fn at_most_one_server_entry_means_standalone() {
     let (config, warnings) = valid("dataDir=/d\nserver.1=localhost:2888:3888;127.0.0.1:2199\ninitLimit=5\n");
     assert_eq!((config.clients.address.port, config.clients.address.host.as_deref()), (2199, Some("127.0.0.1")));
     assert_eq!(config.ensemble, None);
@@ -88,7 +88,7 @@ fn id(text: &str, flags: &[(&str, &str)]) -> Result<u8, Vec<String>> {
 }
 
 #[test]
-fn the_number_is_in_myid_or_in_a_flag_and_they_agree() {
+fn server_id_comes_from_myid_or_a_flag_and_they_must_agree() {
     let dir = tempfile::tempdir().unwrap();
     let myid = dir.path().join("myid");
     let text = format!("dataDir={}\n{LINES}", dir.path().display());
@@ -115,7 +115,7 @@ fn the_number_is_in_myid_or_in_a_flag_and_they_agree() {
 }
 
 #[test]
-fn a_myid_that_says_nothing_of_use_is_refused() {
+fn invalid_myid_is_rejected() {
     let dir = tempfile::tempdir().unwrap();
     let myid = dir.path().join("myid");
     let (text, myid_path) = (format!("dataDir={}\n{LINES}", dir.path().display()), myid.display());
@@ -141,7 +141,7 @@ fn a_myid_that_says_nothing_of_use_is_refused() {
 }
 
 #[test]
-fn a_stranger_is_refused() {
+fn unlisted_server_id_is_rejected() {
     assert_eq!(
         wrong(LINES, "3"),
         ["flag --set server.id: server.id=3 is not among the configured server IDs (1 2 4 10); \
@@ -151,7 +151,7 @@ fn a_stranger_is_refused() {
 }
 
 #[test]
-fn members_that_cannot_be_told_apart_are_refused() {
+fn duplicate_server_ids_and_addresses_are_rejected() {
     assert_eq!(
         wrong("server.1=a:1:2\nserver.01=b:1:2\nserver.3=c:1:2", "1"),
         ["zoo.cfg:2: server.1=a:1:2 has the same server ID as server.01 (zoo.cfg:3); give each server a unique ID"]
@@ -178,7 +178,7 @@ fn members_that_cannot_be_told_apart_are_refused() {
 }
 
 #[test]
-fn numbers_from_0_to_255() {
+fn server_ids_0_and_255_are_valid_but_not_together() {
     let id = |lines: &str, id| ensemble(lines, id).0.ensemble.unwrap().id;
     assert_eq!(id("server.0=a:1:2\nserver.1=b:1:2\nserver.2=c:1:2", "0"), 0);
     assert_eq!(id("server.255=a:1:2\nserver.1=b:1:2\nserver.2=c:1:2", "255"), 255);
@@ -187,7 +187,7 @@ fn numbers_from_0_to_255() {
 }
 
 #[test]
-fn lines_that_cannot_be_read_are_refused_each() {
+fn each_malformed_server_entry_is_reported() {
     let said = wrong("server.1=a:1:2\nserver.2=b\nserver.x=c:1:2\nserver.3=c:1:2:boss", "1");
     assert_eq!(said.len(), 3, "{said:?}");
     assert_eq!(
@@ -198,7 +198,7 @@ fn lines_that_cannot_be_read_are_refused_each() {
 }
 
 #[test]
-fn numbers_of_voters_are_judged() {
+fn even_voter_counts_warn_and_zero_voters_is_an_error() {
     let lines = |voters: u16, observers: u16| -> String {
         let role = |n: u16| if n <= voters { "" } else { ":observer" };
         (1..=voters + observers).map(|n| format!("server.{n}=h{n}:1:2{}\n", role(n))).collect()
@@ -223,7 +223,7 @@ fn numbers_of_voters_are_judged() {
 }
 
 #[test]
-fn a_role_is_given_once_or_twice_the_same() {
+fn role_in_the_server_entry_overrides_peer_type() {
     ensemble(&format!("{LINES}peerType=observer\n"), "4");
     ensemble(&format!("{LINES}peerType=participant\n"), "1");
     ensemble(LINES, "4");
@@ -243,7 +243,7 @@ fn a_role_is_given_once_or_twice_the_same() {
 }
 
 #[test]
-fn addresses_of_one_machine_may_have_the_same_port() {
+fn client_and_quorum_port_may_be_equal_on_different_addresses() {
     let same = format!("{LINES}clientPort=2888\n");
     assert!(wrong(&same, "1")[0].contains("is the same as the quorum port"));
     ensemble(&format!("{same}clientPortAddress=10.0.0.1\n"), "1");
@@ -252,7 +252,7 @@ fn addresses_of_one_machine_may_have_the_same_port() {
 }
 
 #[test]
-fn the_client_address_of_its_own_line_holds() {
+fn client_address_comes_from_the_own_server_entry() {
     let clients = |id| ensemble(LINES, id).0.clients.address.to_string();
     assert_eq!([clients("1"), clients("2"), clients("4")], ["*:2181", "*:2199", "[::]:2181"]);
     assert_eq!(
@@ -271,7 +271,7 @@ fn the_client_address_of_its_own_line_holds() {
 }
 
 #[test]
-fn times_fit_together() {
+fn heartbeat_and_failure_detection_timeouts_must_be_consistent() {
     let said = |text: &str| wrong(&format!("{LINES}{text}\n"), "1");
     assert_eq!(
         said("ensemble.heartbeat.ms=86\nensemble.silence.min.ms=170"),
@@ -291,7 +291,7 @@ fn times_fit_together() {
 }
 
 #[test]
-fn names_are_plain() {
+fn ensemble_name_has_limited_characters_and_length() {
     for bad in ["a b", "ä", "a/b"] {
         let said = wrong(&format!("{LINES}ensemble.name={bad}\n"), "1");
         assert!(said[0].contains("characters other than letters"), "{said:?}");
@@ -302,7 +302,7 @@ fn names_are_plain() {
 }
 
 #[test]
-fn what_does_not_change_the_quorum_is_warned_about() {
+fn ensemble_settings_without_effect_cause_a_warning() {
     for text in ["oraclePath=/x", "syncLimit=7", "cnxTimeout=9", "electionAlg=2"] {
         let warnings = ensemble(&format!("{LINES}{text}\n"), "1").1;
         assert!(warnings.len() == 1 && warnings[0].contains("has no effect"), "{warnings:?}");
@@ -310,7 +310,7 @@ fn what_does_not_change_the_quorum_is_warned_about() {
 }
 
 #[test]
-fn addresses_to_listen_on_for_peers() {
+fn peer_listen_addresses_come_from_the_own_entry() {
     let listen = |own: &str, text: &str| {
         let text = format!("server.1={own}\nserver.2=b:1:2\nserver.3=c:1:2\n{text}");
         let ensemble = ensemble(&text, "1").0.ensemble.unwrap();
@@ -329,7 +329,7 @@ fn addresses_to_listen_on_for_peers() {
 }
 
 #[test]
-fn a_list_that_reconfig_accepts_is_never_refused() {
+fn members_that_reconfig_accepts_are_valid_at_startup() {
     let hosts = ["127.0.0.1", "localhost", "[::1]", "0.0.0.0", "h", "H", "10.0.0.1"];
     let clients = ["", ";1", ";5", ";h:1", ";127.0.0.1:1", ";0.0.0.0:5", ";10.0.0.1:5"];
     let mut accepted = 0;
@@ -349,7 +349,7 @@ fn a_list_that_reconfig_accepts_is_never_refused() {
 }
 
 #[test]
-fn with_reconfig_lines_must_fit_the_replicated_list() {
+fn reconfig_enabled_validates_server_entries_more_strictly() {
     let with = |line: &str| format!("{LINES}{line}\nreconfigEnabled=true\n");
     for (line, said) in [
         (
@@ -370,7 +370,7 @@ fn with_reconfig_lines_must_fit_the_replicated_list() {
 }
 
 #[test]
-fn a_joining_server_is_told_to_list_itself() {
+fn joining_server_without_its_own_entry_gets_a_hint() {
     let with = |lines: &str| wrong(&format!("{lines}reconfigEnabled=true\n"), "7")[0].clone();
     let remedy = "a joining server needs its own entry in addition to those of the members: add \
                   server.7=HOST:2888:3888;2181 to its configuration";
@@ -397,7 +397,7 @@ fn with_reconfig_a_client_port_without_a_host_is_on_all_addresses() {
 }
 
 #[test]
-fn a_change_that_zookeeper_has_not_completed_is_refused() {
+fn incomplete_zookeeper_reconfig_is_rejected() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("zoo.cfg");
     let load = |more: &str| {

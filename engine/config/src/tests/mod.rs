@@ -46,7 +46,7 @@ pub(super) fn refused(text: &str) -> Vec<String> {
 }
 
 #[test]
-fn zookeepers_sample_file() {
+fn zookeepers_sample_file_loads_without_warnings() {
     let (config, warnings) = valid(
         "# The number of milliseconds of each tick\ntickTime=2000\ninitLimit=10\nsyncLimit=5\ndataDir=/tmp/zookeeper\n\
          clientPort=2181\n#maxClientCnxns=60\n#autopurge.snapRetainCount=3\n",
@@ -63,7 +63,7 @@ fn zookeepers_sample_file() {
 }
 
 #[test]
-fn a_data_directory_is_enough() {
+fn data_dir_is_the_only_required_setting() {
     let inputs = Inputs { flags: vec![("dataDir".into(), "/d".into(), "--data-dir".into())], ..Inputs::default() };
     let (config, problems) = Config::load(&inputs, 8).unwrap();
     assert_eq!(problems, Problems::default());
@@ -95,7 +95,7 @@ fn flag_over_environment_over_file_over_default() {
 }
 
 #[test]
-fn wrong_values_are_refused_with_place_reason_and_remedy() {
+fn invalid_values_are_rejected_with_location_reason_and_hint() {
     let errors =
         refused("dataDir=/d\n\ntickTime=2.5\nclientPort=99999\nsslQuorum=1\nlog.durability=never\ndataLogDir=\n");
     assert_eq!(
@@ -121,7 +121,7 @@ fn wrong_values_are_refused_with_place_reason_and_remedy() {
 }
 
 #[test]
-fn unknown_names_are_warned_about_with_the_one_that_was_meant() {
+fn unknown_keys_cause_a_warning_with_a_suggestion() {
     let (_, warnings) = valid("dataDir=/d\nticktime=5\nzookeeper.snapcount=7\ncom.example.colour=red\n");
     assert_eq!(
         warnings,
@@ -138,7 +138,7 @@ fn unknown_names_are_warned_about_with_the_one_that_was_meant() {
 }
 
 #[test]
-fn the_prefix_of_java_properties_may_stand_or_not() {
+fn zookeeper_prefix_of_keys_is_optional() {
     let (config, warnings) = valid("dataDir=/d\nzookeeper.snapCount=7\nzookeeper.jute.maxbuffer=0x3fffff\n");
     assert_eq!(warnings, Vec::<String>::new());
     assert_eq!((config.snapshots.every_transactions, config.clients.max_frame), (7, 0x3f_ffff));
@@ -168,7 +168,7 @@ fn the_profile_decides_how_many_executors_serve_clients() {
 }
 
 #[test]
-fn settings_that_contradict_each_other() {
+fn contradictory_settings_are_rejected() {
     let check = |text: &str, said: &str| assert_eq!(refused(&format!("dataDir=/d\n{text}")), [said]);
     check("maxSessionTimeout=1000", {
         "zoo.cfg:2: minSessionTimeout=6000 is larger than maxSessionTimeout=1000; adjust one of the two settings"
@@ -228,7 +228,7 @@ fn session_limits_follow_the_tick_unless_given_and_must_not_cross() {
 }
 
 #[test]
-fn force_sync_is_durability_by_another_name() {
+fn force_sync_is_an_alias_for_log_durability() {
     let (config, warnings) = valid("dataDir=/d\nforceSync=no");
     assert_eq!(config.log.durability, Durability::Os);
     assert!(warnings[0].contains("lose acknowledged writes"), "{warnings:?}");
@@ -240,7 +240,7 @@ fn force_sync_is_durability_by_another_name() {
 }
 
 #[test]
-fn what_would_weaken_security_is_refused_and_the_rest_only_warned_about() {
+fn unsupported_security_settings_are_errors_and_others_are_warnings() {
     for text in ["authProvider.1=x", "ssl.context.supplier.class=x"] {
         assert!(refused(&format!("dataDir=/d\n{text}"))[0].contains("is not supported"), "{text}");
     }
@@ -301,7 +301,7 @@ fn zero_means_no_limit_where_zookeeper_says_so() {
 }
 
 #[test]
-fn addresses_to_listen_on() {
+fn client_listen_address_is_resolved() {
     let check = |text, shown: &str, expected: &[&str]| {
         let address = valid(&format!("dataDir=/d\n{text}")).0.clients.address;
         let resolved: Vec<String> = address.resolve().unwrap().iter().map(ToString::to_string).collect();
@@ -364,7 +364,7 @@ fn values_are_taken_as_zookeeper_takes_them() {
 }
 
 #[test]
-fn comments_and_quotes_are_told_of() {
+fn trailing_comments_and_quotes_in_values_are_reported() {
     let wrong = "has a trailing comment, which the properties format treats as part of the value; \
                  move the comment to its own line";
     let (config, warnings) = valid("dataDir=/data #the big disk");

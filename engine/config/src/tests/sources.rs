@@ -4,7 +4,7 @@
 use super::*;
 
 #[test]
-fn flags_for_java_count_less_than_the_file() {
+fn config_file_overrides_jvm_flags() {
     let flags = "-Xmx2g -Dzookeeper.snapCount=7 -Djute.maxbuffer=8192 '-Dzookeeper.4lw.commands.whitelist=ruok, stat' \
                  -Djava.security.auth.login.config=/x -Dcom.sun.management.jmxremote";
     let (config, warnings) = of("dataDir=/d\nzookeeper.snapCount=9\n", &[("SERVER_JVMFLAGS", flags)]);
@@ -33,7 +33,7 @@ fn the_later_of_two_flags_for_java_wins_as_in_zookeepers_scripts() {
 }
 
 #[test]
-fn members_from_the_environment() {
+fn members_are_read_from_the_environment() {
     let env = [
         ("RINGKEEPER_SERVER_1", "a:1:2"),
         ("RINGKEEPER_SERVER_2", "b:1:2"),
@@ -46,7 +46,7 @@ fn members_from_the_environment() {
 }
 
 #[test]
-fn members_in_a_file_of_their_own() {
+fn members_are_read_from_the_dynamic_config_file() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("zoo.cfg.dynamic");
     let data = format!("dataDir=/nowhere/of/ringkeeper\nserver.id=3\ndynamicConfigFile={}", path.display());
@@ -82,7 +82,7 @@ fn members_in_a_file_of_their_own() {
 }
 
 #[test]
-fn two_servers_of_one_number() {
+fn two_entries_with_the_same_server_id_are_rejected() {
     let wrong =
         "zoo.cfg:3: server.1=b:1:2 has the same server ID as another entry (zoo.cfg:2); give each server a unique ID";
     assert!(refused("dataDir=/d\nserver.1=a:1:2\nserver.1=b:1:2").iter().any(|said| said == wrong));
@@ -90,7 +90,7 @@ fn two_servers_of_one_number() {
 }
 
 #[test]
-fn files_that_are_no_text_and_files_of_another_encoding() {
+fn binary_files_are_rejected_and_other_encodings_are_decoded() {
     let read =
         |bytes: &[u8]| Config::load(&Inputs { file: Some(("zoo.cfg".into(), bytes.to_vec())), ..Inputs::default() }, 1);
     let errors = read(b"d\0a\0t\0a\0").unwrap_err().errors;
@@ -123,7 +123,7 @@ fn beside(scripts: &[(&str, &str)], env: &[(&str, &str)]) -> (Vec<String>, Vec<S
 }
 
 #[test]
-fn scripts_beside_the_configuration_are_read() {
+fn env_scripts_next_to_the_config_file_are_read() {
     let java_env = "# memory\nexport SERVER_JVMFLAGS=\"-Xmx2g -Djute.maxbuffer=0x300000 $SERVER_JVMFLAGS\"\n";
     let (given, warnings) = beside(&[("java.env", java_env)], &[("SERVER_JVMFLAGS", "-Dzookeeper.snapCount=7")]);
     assert_eq!(
@@ -163,7 +163,7 @@ fn a_jaas_file_in_a_script_is_used_or_is_a_failure() {
 }
 
 #[test]
-fn quotes_in_one_flag_leave_the_backslashes_of_another() {
+fn quotes_in_one_jvm_flag_preserve_backslashes_in_another() {
     let rule = r"RULE:[1:$1](\Qa.b\E)";
     let flags = format!("-Dx='a b' -Dzookeeper.security.auth_to_local={rule} -Dy=\"");
     let (config, _) = of("dataDir=/d", &[("JDK_JAVA_OPTIONS", &flags)]);
@@ -171,7 +171,7 @@ fn quotes_in_one_flag_leave_the_backslashes_of_another() {
 }
 
 #[test]
-fn flags_for_java_that_do_not_count_are_told_of() {
+fn jvm_flags_that_are_ignored_or_differ_from_zookeeper_cause_warnings() {
     let java_env = "JVMFLAGS=\"-DsnapCount=7 -Dzookeeper.ssl.keyStore.password=$(cat /secret) -Dzookeeper.tickTime=7\"";
     let (given, warnings) = beside(&[("zookeeper-env.sh", java_env)], &[]);
     assert_eq!(given, ["tickTime=7 (zookeeper-env.sh:1, -Dzookeeper.tickTime)"]);
@@ -193,7 +193,7 @@ fn image(env: &[(&str, &str)], flags: &[(&str, &str)]) -> Result<(Config, Proble
 }
 
 #[test]
-fn the_variables_of_zookeepers_images_stand_for_a_file() {
+fn zookeeper_image_variables_replace_a_config_file() {
     let official = [
         ("ZOO_MY_ID", "2"),
         ("ZOO_DATA_DIR", "/nowhere/of/ringkeeper"),
@@ -230,7 +230,7 @@ fn the_variables_of_zookeepers_images_stand_for_a_file() {
 }
 
 #[test]
-fn users_in_variables_can_log_in() {
+fn image_variables_define_sasl_users() {
     let env = [
         ("ZOO_DATA_DIR", "/nowhere/of/ringkeeper"),
         ("ZOO_ENABLE_AUTH", "yes"),
@@ -257,7 +257,7 @@ fn users_in_variables_can_log_in() {
 }
 
 #[test]
-fn lists_in_variables_are_taken_as_people_write_them() {
+fn list_variables_accept_common_separators_comments_and_quotes() {
     let with = |servers, extra| {
         let env = [("ZOO_DATA_DIR", "/nowhere/of/ringkeeper"), ("ZOO_MY_ID", "1"), ("ZOO_SERVERS", servers)];
         let (config, problems) = image(&[&env[..], &[("ZOO_CFG_EXTRA", extra)]].concat(), &[]).unwrap();
@@ -272,7 +272,7 @@ fn lists_in_variables_are_taken_as_people_write_them() {
 }
 
 #[test]
-fn what_bitnamis_image_has_of_its_own() {
+fn bitnami_image_variables_are_translated() {
     let dir = tempfile::tempdir().unwrap();
     let secret = dir.path().join("secret");
     std::fs::write(&secret, "no\n").unwrap();
@@ -303,7 +303,7 @@ fn what_bitnamis_image_has_of_its_own() {
 }
 
 #[test]
-fn beside_a_file_the_image_only_gives_the_number_and_the_level_of_the_log() {
+fn with_a_config_file_image_variables_set_only_server_id_and_log_level() {
     let dir = tempfile::tempdir().unwrap();
     let text = format!("dataDir={}\nserver.1=a:1:2\nserver.2=b:1:2\nserver.3=c:1:2", dir.path().display());
     let id = || {
@@ -318,7 +318,7 @@ fn beside_a_file_the_image_only_gives_the_number_and_the_level_of_the_log() {
 }
 
 #[test]
-fn what_kubernetes_sets_for_services_is_no_setting() {
+fn kubernetes_service_variables_are_ignored() {
     let env = [
         ("RINGKEEPER_SERVICE_HOST", "10.0.0.1"),
         ("RINGKEEPER_SERVICE_PORT", "2181"),

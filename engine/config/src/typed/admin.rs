@@ -101,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_served_unless_asked_for() {
+    fn admin_and_metrics_servers_are_off_by_default() {
         let (admin, warnings) = load("");
         assert_eq!((admin.listen, admin.metrics, warnings), (None, None, vec![]));
         assert_eq!(load("admin.enableServer=false\nadmin.serverPort=9999").0.listen, None);
@@ -128,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_is_said() {
+    fn invalid_admin_settings_are_reported() {
         let errors = refused("dataDir=/d\nadmin.commandURL=commands");
         assert!(errors[0].contains("is not a valid URL path"), "{errors:?}");
         let errors = refused("dataDir=/d\nadmin.allowedHosts=a, https://zk.example.com");

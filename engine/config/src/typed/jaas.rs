@@ -230,7 +230,7 @@ mod tests {
     }
 
     #[test]
-    fn files_as_people_have_them() {
+    fn jaas_files_are_parsed_with_comments_and_any_quoting() {
         let text = "// users\r\nServer {\r\n\torg.example.Digest REQUIRED\r\n  user_super=\"a;b}\" user_b = plain /* old */ ;\r\n};\r\n\
                     Client { a.B required useKeyTab=true\nkeyTab='/x/y' ; c.D optional; };";
         let sections = parse(text).unwrap();
@@ -248,7 +248,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_is_said_with_its_line_and_without_passwords() {
+    fn syntax_errors_name_the_line_and_omit_passwords() {
         assert_eq!(
             wrong("Server {\n a.B required\n user_a=\"secret\"\n};"),
             "line 4: ';' is missing after the last option"

@@ -256,7 +256,7 @@ mod tests {
     }
 
     #[test]
-    fn a_path_may_be_a_url() {
+    fn path_may_be_a_file_url() {
         for value in ["/a b/c", "=/a b/c", "file:/a%20b/c", "=file:///a%20b${/}c"] {
             assert_eq!(path_of(value, &JavaProperties::default()), Ok("/a b/c".into()));
         }

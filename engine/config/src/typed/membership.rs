@@ -237,7 +237,7 @@ mod tests {
     use crate::tests::load;
 
     #[test]
-    fn lines_as_administrators_write_them() {
+    fn server_entries_are_parsed_in_all_common_forms() {
         let check = |value: &str, votes, peer: &[(&str, u16)], client: Option<(Option<&str>, u16)>| {
             let client = client.map(|(host, port)| Address { host: host.map(str::to_owned), port });
             let elections = peer.iter().map(|(_, port)| port + 1000).collect();
@@ -257,7 +257,7 @@ mod tests {
     }
 
     #[test]
-    fn lines_as_zookeeper_shows_them() {
+    fn server_entries_are_formatted_as_in_zookeeper() {
         for (value, shown) in [
             ("zk1:2888:3888", "zk1:2888:3888:participant"),
             ("zk1:2888:3888:OBSERVER;2181", "zk1:2888:3888:observer;0.0.0.0:2181"),
@@ -271,7 +271,7 @@ mod tests {
     }
 
     #[test]
-    fn lines_that_are_refused() {
+    fn malformed_server_entries_are_rejected() {
         let peers = ["", "zk1", "zk1:2888", "zk1:2888:2888", "zk1:2888:99999", ":2888:3888", "::1:2888"];
         let behind = ["zk1:2888:3888:boss", "zk1:2888:3888:observer:1", "zk1:2888:3888 # the first"];
         let clients = ["zk1:2888:3888;client", "zk1:2888:3888;2181;2182"];
@@ -290,7 +290,7 @@ mod tests {
     }
 
     #[test]
-    fn groups_and_weights_that_are_majorities_are_taken_without_a_word() {
+    fn groups_and_weights_equivalent_to_a_majority_cause_no_warning() {
         for lines in [
             "group.1=1:2:3:4:5",
             "weight.1=1\nweight.2=1",
@@ -304,7 +304,7 @@ mod tests {
     }
 
     #[test]
-    fn others_are_told_of_once() {
+    fn groups_and_weights_that_are_not_plain_majorities_warn_once() {
         for lines in
             ["group.1=1:2:3\ngroup.2=4:5", "weight.1=5", "group.1=1:2:3:4:5\nweight.5=0", "group.1=1:2", "weight.1=x"]
         {

@@ -179,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn servers_log_in_as_the_file_says() {
+    fn peer_credentials_come_from_the_jaas_file() {
         let passwords = format!(
             "QuorumServer {{ {DIGEST} user_zk=\"s\"; }}; QuorumLearner {{ {DIGEST} username=\"zk\" password=\"s\"; }};"
         );

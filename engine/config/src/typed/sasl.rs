@@ -182,7 +182,7 @@ mod tests {
     const DIGEST: &str = "org.apache.zookeeper.server.auth.DigestLoginModule required";
 
     #[test]
-    fn users_are_those_of_the_section() {
+    fn digest_users_come_from_the_selected_jaas_section() {
         let text = format!(
             "Client {{ {DIGEST} user_other=\"x\"; }};\r\nServer {{\r\n {DIGEST} user_b\u{e4}r=\"s\u{fc}\" debug=true;\r\n}};"
         );
@@ -200,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn a_section_that_cannot_work_is_a_failure_and_a_missing_one_a_warning() {
+    fn unusable_jaas_section_is_a_failure_and_a_missing_one_a_warning() {
         let kerberos = "Server { com.sun.security.auth.module.Krb5LoginModule required principal=\"zookeeper/a@B\"; };";
         for (text, why) in [
             ("Server { a.B required; };", "uses the unsupported login module a.B"),
@@ -221,7 +221,7 @@ mod tests {
     }
 
     #[test]
-    fn tickets_are_read_with_the_key_of_the_section() {
+    fn kerberos_principal_and_keytab_come_from_the_jaas_section() {
         let text = "Server { com.sun.security.auth.module.Krb5LoginModule required useKeyTab=true storeKey=true\n\
                     keyTab=\"/etc/zk.keytab\" principal=\"zookeeper/zk1@HERE\"; };";
         let (config, warnings) = with(text.as_bytes(), "kerberos.removeHostFromPrincipal=true");
@@ -232,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn who_must_log_in_can() {
+    fn required_sasl_without_a_jaas_section_is_rejected() {
         for text in ["sessionRequireClientSASLAuth=true", "enforce.auth.enabled=true\nenforce.auth.schemes=digest,sasl"]
         {
             assert!(refused(&format!("dataDir=/d\n{text}"))[0].contains("would reject every client"), "{text}");

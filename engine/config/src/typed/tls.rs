@@ -369,13 +369,13 @@ mod tests {
     }
 
     #[test]
-    fn there_is_no_tls_unless_asked_for() {
+    fn tls_is_off_by_default() {
         let (config, _) = valid("dataDir=/d\nssl.keyStore.location=/k.pem\nclient.portUnification=false");
         assert_eq!((config.tls, config.clients.plain, config.clients.unified), (None, true, false));
     }
 
     #[test]
-    fn both_ports_and_one_port_for_both() {
+    fn tls_uses_a_separate_or_a_unified_client_port() {
         let (config, _) = valid(&format!("dataDir=/d\n{STORES}clientPort=2181"));
         assert!(config.clients.plain && !config.clients.unified);
         let stores = STORES.replace("secureClientPort=2281", "client.portUnification=true");
@@ -385,7 +385,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_missing_is_said() {
+    fn missing_key_store_and_trust_store_are_reported() {
         let errors = refused("dataDir=/d\nsecureClientPort=2281").join("; ");
         assert!(errors.contains("requires the server's key") && errors.contains("ssl.clientAuth=none"), "{errors}");
         let errors = refused("dataDir=/d\nsecureClientPort=2281\nssl.clientAuth=none");
@@ -393,7 +393,7 @@ mod tests {
     }
 
     #[test]
-    fn protocols_are_the_newest_or_a_list() {
+    fn tls_versions_follow_protocol_and_enabled_protocols() {
         let spoken = |text: &str| {
             let (tls, warnings) = tls(text);
             ((tls.v12, tls.v13), warnings.len())
@@ -408,7 +408,7 @@ mod tests {
     }
 
     #[test]
-    fn what_would_check_less_than_asked_for_is_refused() {
+    fn unsupported_tls_verification_settings_are_rejected() {
         let reverse = "ssl.allowReverseDnsLookup=true\nssl.clientHostnameVerification=true";
         assert!(tls("ssl.allowReverseDnsLookup=true").1[0].contains("has no effect"));
         for text in ["ssl.authProvider=mine", reverse, "ssl.context.supplier.class=x"] {
@@ -426,7 +426,7 @@ mod tests {
     }
 
     #[test]
-    fn revoked_certificates_are_looked_for_if_that_is_wanted() {
+    fn crl_and_ocsp_settings_enable_revocation_checks() {
         assert_eq!(tls("ssl.crl=false\nssl.crl.location=/lists.pem").0.revocation, None);
         assert_eq!(tls("ssl.crl=true").0.revocation.unwrap().file, None);
         assert!(tls("ssl.ocsp=true").0.revocation.unwrap().with_responders);
@@ -448,7 +448,7 @@ mod tests {
         ssl.quorum.keyStore.location=/k.pem\nssl.quorum.trustStore.location=/t.pem\n";
 
     #[test]
-    fn servers_have_settings_of_their_own() {
+    fn quorum_tls_has_its_own_settings() {
         let (peers, warnings) = peers(
             "sslQuorum=true\nssl.keyStore.location=/other\nssl.quorum.keyStore.password=hunter2\n\
              ssl.quorum.trustStore.passwordPath=/p\nsslQuorumReloadCertFiles=true\nssl.quorum.protocol=TLSv1.2\n\
@@ -465,7 +465,7 @@ mod tests {
     }
 
     #[test]
-    fn tls_between_servers_is_wanted_accepted_or_neither() {
+    fn ssl_quorum_and_port_unification_select_the_peer_tls_mode() {
         let spoken = |text: &str| {
             let (config, _) = valid(&format!("{ENSEMBLE}{text}"));
             let ensemble = config.ensemble.unwrap();
@@ -480,7 +480,7 @@ mod tests {
     }
 
     #[test]
-    fn names_of_servers_are_looked_at_unless_they_are_not_to_be() {
+    fn peer_hostname_verification_is_on_unless_disabled() {
         let looked_at = |text: &str| {
             let tls = peers(&format!("sslQuorum=true\n{text}")).0.tls;
             (tls.verify_connected, tls.verify_accepted)
@@ -494,7 +494,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_missing_between_servers_is_said() {
+    fn missing_quorum_key_store_and_trust_store_are_reported() {
         let without = |what: &str| {
             let text = ENSEMBLE.lines().filter(|line| !line.contains(what)).collect::<Vec<_>>().join("\n");
             refused(&format!("{text}\nportUnification=true")).join("; ")

@@ -153,7 +153,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn frontends_share_what_is_for_all() {
+    fn server_wide_limits_are_divided_among_frontends() {
         let limits = Limits {
             pending: 10,
             pending_bytes: 100,

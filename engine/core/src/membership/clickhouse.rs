@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn keepers_lines_are_stored_in_zookeepers_form() {
+    fn clickhouse_server_entries_are_stored_in_zookeeper_format() {
         for (line, stored, shown) in [
             ("server.3=c:9234", "server.3=c:9234:9235:participant", "server.3=c:9234;participant;1"),
             ("server.3=a:9235;learner", "server.3=a:9235:9236:observer", "server.3=a:9235;learner;1"),
@@ -146,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn zookeepers_requests_are_not_taken_for_keepers() {
+    fn clickhouse_and_zookeeper_reconfig_requests_are_distinguished() {
         for (joining, leaving, new_members, expected) in [
             (Some("server.3=c:1;participant;1"), Some(""), Some(""), true),
             (Some("server.3=c:1"), None, None, true),

@@ -376,7 +376,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_belongs_to_whoever_made_it_last() {
+    fn ephemeral_belongs_to_the_session_that_created_it_last() {
         let mut overlay = Overlay::default();
         overlay.put("/a", Zxid(1), record(7));
         overlay.put("/a", Zxid(2), None);

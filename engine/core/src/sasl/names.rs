@@ -211,13 +211,13 @@ mod tests {
     }
 
     #[test]
-    fn a_name_without_a_realm_is_itself() {
+    fn name_without_a_realm_is_unchanged() {
         let rules = NameRules::default();
         assert_eq!(["app", "app/host", "", "ü b"].map(|plain| name(&rules, plain)), ["app", "app/host", "", "ü b"]);
     }
 
     #[test]
-    fn host_and_realm_stay_or_go() {
+    fn host_and_realm_are_kept_or_removed_as_configured() {
         let realm = Some("EXAMPLE.COM".to_owned());
         let all = NameRules { default_realm: realm, ..NameRules::default() };
         let short = NameRules { with_host: false, with_realm: false, ..all.clone() };

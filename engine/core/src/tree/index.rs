@@ -427,7 +427,7 @@ mod tests {
     }
 
     #[test]
-    fn the_table_stays_filled_as_it_should_be() {
+    fn load_factor_stays_near_its_target_while_the_table_grows() {
         let mut index = PathIndex::new();
         for slot in 0..100_000_u32 {
             index.insert(super::super::path::child_hash(1, &slot.to_le_bytes()), slot);

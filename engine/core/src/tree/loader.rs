@@ -454,7 +454,7 @@ mod tests {
     }
 
     #[test]
-    fn a_tree_is_built_that_a_snapshot_brings_back() {
+    fn built_tree_round_trips_through_a_snapshot() {
         let mut builder = Builder::default();
         let acl = [Acl::new(perms::READ, "digest", "a:b")];
         let list = builder.list(&acl);
@@ -479,7 +479,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_tree_is_refused() {
+    fn builder_rejects_invalid_trees() {
         assert!(Builder::default().finish(Zxid(1)).is_err(), "no root");
         let mut orphan = Builder::default();
         orphan.node(0, &node("", 0)).unwrap();

@@ -534,7 +534,7 @@ mod tests {
     }
 
     #[test]
-    fn a_session_is_kept_where_children_would_be() {
+    fn ephemeral_owner_is_stored_in_the_child_fields() {
         let session = SessionId(0x8123_4567_89ab_cdef_u64 as i64);
         let record = NodeRecord::new("e", None, Kind::Ephemeral(session), 0);
         assert_eq!((record.session(), record.first_child(), record.child_count()), (Some(session), NONE, 0));
@@ -542,7 +542,7 @@ mod tests {
     }
 
     #[test]
-    fn lists_are_shared_counted_and_forgotten() {
+    fn acls_are_shared_reference_counted_and_freed() {
         let mut table = AclTable::new();
         let (a, b) = ([(1, "digest", "a:b")], [(1, "digest", "a:b"), (31, "world", "anyone")]);
         let first = table.acquire(a.into_iter());
@@ -561,7 +561,7 @@ mod tests {
     }
 
     #[test]
-    fn the_open_list_costs_nothing() {
+    fn open_acl_takes_no_table_slot() {
         let mut table = AclTable::new();
         assert_eq!(table.acquire([].into_iter()), OPEN);
         assert_eq!(table.acquire([(31, "world", "anyone")].into_iter()), OPEN);
@@ -571,7 +571,7 @@ mod tests {
     }
 
     #[test]
-    fn a_snapshot_numbers_a_list_once() {
+    fn acl_is_numbered_once_per_snapshot() {
         let mut table = AclTable::new();
         let slot = table.acquire([(2, "ip", "::1")].into_iter());
         assert_eq!(table.number_in(slot, 7, 1), (1, true));

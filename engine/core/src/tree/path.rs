@@ -265,7 +265,7 @@ mod tests {
     }
 
     #[test]
-    fn parts_of_paths() {
+    fn paths_split_into_parent_name_and_ancestors() {
         assert_eq!(["/a/b", "/a", "/"].map(parent), ["/a", "/", "/"]);
         assert_eq!(ancestors("/a/b/c").collect::<Vec<_>>(), ["/a/b", "/a", "/"]);
         assert_eq!(ancestors("/a").collect::<Vec<_>>(), ["/"]);
@@ -274,7 +274,7 @@ mod tests {
     }
 
     #[test]
-    fn hashes_fold_by_component_and_tell_paths_apart() {
+    fn path_hashes_fold_by_component_and_differ_between_paths() {
         let of = |path: &str| Hashed::new(path).unwrap().hash;
         assert_eq!(of("/a/b"), child_hash(of("/a"), b"b"));
         assert_eq!(Hashed::new("/a/b").unwrap().parent_hash, of("/a"));
@@ -303,7 +303,7 @@ mod tests {
     }
 
     #[test]
-    fn words_and_vectors_give_the_results_of_single_characters() {
+    fn vectorized_path_functions_match_the_scalar_reference() {
         const PIECES: [&str; 14] =
             ["/", "/", "/", ".", "a", "0", "name", "abcdefg", " ", "~", "\u{7f}", "\u{1f}", "\0", "é"];
         let mut rng = crate::testing::Rng(53);

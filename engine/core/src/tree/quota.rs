@@ -309,7 +309,7 @@ mod tests {
     }
 
     #[test]
-    fn leaves_are_told_by_place_and_name() {
+    fn quota_leaves_are_recognized_by_path_and_name() {
         assert_eq!(leaf_of("/zookeeper/quota/a/b/zookeeper_limits"), Some(("/a/b", LIMITS)));
         assert_eq!(leaf_of("/zookeeper/quota/a/zookeeper_stats"), Some(("/a", STATS)));
         for path in

@@ -141,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn the_nodes_that_a_transaction_touches_are_enough() {
+    fn incremental_digest_matches_a_full_recomputation() {
         let tree = Tree::new();
         let mut followed = Followed { digest: tree.zookeeper_digest(), tree };
         let create =

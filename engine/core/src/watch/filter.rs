@@ -63,7 +63,7 @@ mod tests {
     use std::sync::Arc;
 
     #[test]
-    fn the_filter_follows_the_table() {
+    fn filter_tracks_added_removed_and_fired_watches() {
         let (filter, mut table) = (Arc::new(WatchFilter::default()), WatchTable::default());
         table.set_filter(Arc::clone(&filter));
         let matching = || ["/", "/a", "/a/b", "/a/b/c", "/a/b/c/d", "/x"].map(|path| u8::from(filter.may_match(path)));

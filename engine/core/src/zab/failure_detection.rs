@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn a_gap_is_forgotten_in_the_same_time_whether_much_or_little_is_heard() {
+    fn timeout_recovers_after_a_gap_at_any_message_rate() {
         let timing = Timing::default();
         for step in [1, 5, 40] {
             let mut liveness = PeerLiveness::new(ms(0));

@@ -168,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn a_place_is_found_within_and_between_batches() {
+    fn zxid_position_is_found_within_and_between_batches() {
         let history = history();
         for n in 1..=9 {
             assert_eq!(history.position(z(n)), Position::Ours, "{n}");
@@ -179,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn what_follows_is_handed_out_from_anywhere() {
+    fn after_returns_the_batch_that_follows_any_zxid() {
         let history = history();
         let span = |after: Zxid| history.after(after).map(|b| (b.first().counter(), b.last().counter()));
         assert_eq!(span(Zxid::ZERO), Some((1, 3)));
@@ -190,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn cutting_back_keeps_the_beginning() {
+    fn truncate_keeps_the_prefix() {
         for to in 0..=9 {
             let mut history = history();
             let to = if to == 0 { Zxid::ZERO } else { z(to) };
@@ -202,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn only_so_much_is_kept_of_what_is_committed() {
+    fn only_committed_batches_are_evicted_at_the_size_limit() {
         let mut history = History::new(Zxid::ZERO, 64 * 6);
         for (first, last) in [(1, 3), (4, 4), (5, 9)] {
             history.append(batch(first, last));

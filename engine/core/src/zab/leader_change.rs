@@ -167,7 +167,7 @@ mod tests {
     use crate::ids::Epoch;
 
     #[test]
-    fn an_attempt_that_fails_is_part_of_the_change() {
+    fn failed_election_attempt_counts_as_part_of_the_leader_change() {
         let at = Instant;
         let leading = RoleChange::Leading { epoch: Epoch(2) };
         let mut change = LeaderChange::begins(at(1));

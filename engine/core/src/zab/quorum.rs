@@ -128,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn the_value_of_a_majority() {
+    fn reached_returns_the_highest_value_that_a_majority_has() {
         for (values, reached) in
             [(&[5][..], 5), (&[1, 9], 1), (&[1, 9, 9], 9), (&[1, 2, 3], 2), (&[4, 3, 2, 1], 2), (&[5, 4, 3, 2, 1], 3)]
         {
@@ -168,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn a_decision_takes_a_majority_of_each_list_in_force() {
+    fn quorum_needs_a_majority_of_each_active_voter_set() {
         let voter_sets = VoterSets::only(quorum(&[1, 2, 3]).voter_set());
         let growing = quorum(&[1, 2, 3, 4, 5]).and_of(voter_sets);
         let agree = |ids: &[u8]| growing.is_reached_by(|id| ids.contains(&id.0));

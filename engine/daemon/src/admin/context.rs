@@ -290,7 +290,7 @@ mod tests {
     }
 
     #[test]
-    fn the_list_must_name_who_asks() {
+    fn root_acl_must_grant_the_callers_identity() {
         let anna = DigestAlgorithm::Sha1.id(b"anna:secret");
         let check =
             |header: Option<&str>, root: &AclRef| check(header, &caller(Vec::new()), root, Some("super:x"), SHA1);
@@ -309,7 +309,7 @@ mod tests {
     }
 
     #[test]
-    fn the_super_user_may() {
+    fn super_user_is_authorized() {
         let digest = DigestAlgorithm::Sha1.id(b"super:admin");
         assert_eq!(check(Some("digest super:admin"), &caller(Vec::new()), &None, Some(&digest), SHA1), Ok(()));
         assert_eq!(check(Some("digest super:admin"), &caller(Vec::new()), &None, None, SHA1), Err(Denied::NotGranted));
@@ -320,7 +320,7 @@ mod tests {
     }
 
     #[test]
-    fn a_certificate_says_who_asks_if_that_is_wanted() {
+    fn x509_scheme_authorizes_by_client_certificate() {
         let check = |header, id: Id, root: &AclRef| check(Some(header), &caller(vec![id]), root, None, SHA1);
         let (me, root) = (Id::new("x509", "CN=me"), acl(&[(31, "x509", "CN=me")]));
         assert_eq!(check("x509", me.clone(), &root), Ok(()));
@@ -330,7 +330,7 @@ mod tests {
     }
 
     #[test]
-    fn the_place_is_free_again_after_the_interval() {
+    fn rate_limit_admits_again_after_the_interval() {
         let rate = Rate::new(Duration::from_secs(10));
         let start = Instant::now();
         assert!(rate.take(start));

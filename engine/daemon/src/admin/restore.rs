@@ -348,7 +348,7 @@ mod tests {
     use std::os::unix::net::UnixStream;
 
     #[test]
-    fn what_is_needed_must_be_free() {
+    fn restore_is_rejected_without_enough_free_memory() {
         let memory = |used, limit| MemoryUse { used, limit, short: false };
         assert!(has_room(400, memory(500, 1000), 90).is_ok());
         let refused = has_room(401, memory(500, 1000), 90).unwrap_err();
@@ -429,7 +429,7 @@ mod tests {
     }
 
     #[test]
-    fn a_snapshot_is_put_in_in_pieces_that_nobody_may_read_and_nothing_is_left_of_it() {
+    fn snapshot_is_staged_in_unreadable_chunks_and_cleaned_up() {
         let (ours, theirs) = UnixStream::pair().unwrap();
         // An earlier restore was interrupted, and a client has created nodes there.
         let left = ["", "/5", "/5/0000000000", "/a", "/a/b", "/a/b/c"].map(|below| format!("{RESTORE_PATH}{below}"));

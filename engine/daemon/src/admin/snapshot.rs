@@ -201,7 +201,7 @@ mod tests {
     use ringkeeper_status::{StorageStatus, TreeStatus};
 
     #[test]
-    fn an_older_snapshot_will_not_do() {
+    fn snapshot_older_than_the_request_is_not_accepted() {
         let at = |zxid, newest: Option<u64>| ServerStatus {
             tree: TreeStatus { zxid: Zxid(zxid), ..TreeStatus::default() },
             storage: StorageStatus { newest_snapshot: newest.map(Zxid), ..StorageStatus::default() },
@@ -214,7 +214,7 @@ mod tests {
     }
 
     #[test]
-    fn a_transaction_is_named_as_people_do() {
+    fn zxids_are_parsed_as_hex_or_decimal() {
         assert_eq!(["0x100000005", "17", "0"].map(zxid), [Some(Zxid(0x1_0000_0005)), Some(Zxid(17)), Some(Zxid::ZERO)]);
         assert_eq!(["", "0x", "-1", "newest"].map(zxid), [None; 4]);
     }

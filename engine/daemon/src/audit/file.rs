@@ -95,7 +95,7 @@ mod tests {
     }
 
     #[test]
-    fn full_files_are_put_aside_and_the_oldest_go() {
+    fn full_files_are_rotated_and_the_oldest_deleted() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("audit.log");
         let mut file = AuditFile::open(&path, 10, 2).unwrap();
@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn others_may_put_the_file_aside() {
+    fn file_is_reopened_after_external_rotation() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("audit.log");
         let mut file = AuditFile::open(&path, 1000, 2).unwrap();

@@ -67,7 +67,7 @@ mod tests {
     use ringkeeper_core::acl::Id;
 
     #[test]
-    fn a_record_is_a_line_whatever_is_in_it() {
+    fn record_is_one_line_despite_control_characters() {
         let who = [Id::new("ip", "10.0.0.7"), Id::new("digest", "app:aGFzaA=="), Id::new("super", "")];
         let record = AuditRecord {
             session: SessionId(0x10_2030),

@@ -162,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn a_directory_that_is_missing_or_empty_is_anybodys() {
+    fn empty_or_missing_directory_is_accepted_unless_autocreate_is_off() {
         let top = tempfile::tempdir().unwrap();
         assert_eq!(examine(&load(top.path(), "")), Ok(()));
         let missing = top.path().join("a/b");
@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_in_the_way_is_named() {
+    fn file_in_place_of_the_directory_is_reported() {
         let top = tempfile::tempdir().unwrap();
         let file = top.path().join("file");
         fs::write(&file, "").unwrap();
@@ -186,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn zookeepers_data_is_not_started_beside() {
+    fn directory_with_only_zookeeper_data_is_rejected() {
         let top = tempfile::tempdir().unwrap();
         let below = top.path().join(ZOOKEEPER);
         fs::create_dir(&below).unwrap();
@@ -201,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn the_owner_is_asked_for_in_both_directories() {
+    fn owner_is_checked_in_data_and_log_directory() {
         let top = tempfile::tempdir().unwrap();
         let (data, log) = (top.path().join("data"), top.path().join("log"));
         fs::create_dir(&data).unwrap();

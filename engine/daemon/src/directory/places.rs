@@ -434,7 +434,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_signal_waits_to_be_asked_for() {
+    fn blocked_signal_stays_pending_until_it_is_read() {
         let signals = Signals::hold();
         assert_eq!(signals.next(Duration::from_millis(1)), None);
         // SAFETY: signals this thread alone, which holds the signal.
@@ -450,7 +450,7 @@ mod tests {
 32 28 254:0 /var/lib/kubelet/pods/1/volumes/kubernetes.io~empty-dir/log /datalog rw - ext4 /dev/vda rw";
 
     #[test]
-    fn a_disk_that_should_be_there_and_is_not() {
+    fn unmounted_fstab_entry_is_detected() {
         let fstab = "# <file system> <mount point>\nUUID=1 / ext4 defaults 0 1\nUUID=2 none swap sw 0 0\n\
                      UUID=3 /srv/my\\040data ext4 nofail 0 2\n UUID=4\t/srv/log\text4 nofail 0 2\n";
         let missing = |dir: &str| missing(fstab, MOUNTED, Path::new(dir));
@@ -462,7 +462,7 @@ mod tests {
     }
 
     #[test]
-    fn volumes_that_live_no_longer_than_a_container() {
+    fn volatile_container_volumes_are_detected() {
         for (dir, volatile) in
             [("/datalog", true), ("/scratch", true), ("/scratch/log", false), ("/srv/my data", false)]
         {
@@ -471,7 +471,7 @@ mod tests {
     }
 
     #[test]
-    fn links_are_followed_as_far_as_there_is_something() {
+    fn symlinks_are_resolved_in_the_existing_part_of_a_path() {
         let top = tempfile::tempdir().unwrap();
         let real = top.path().canonicalize().unwrap();
         std::os::unix::fs::symlink(&real, real.join("link")).unwrap();

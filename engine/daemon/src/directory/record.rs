@@ -378,7 +378,7 @@ mod tests {
     }
 
     #[test]
-    fn each_start_is_recorded_in_both() {
+    fn each_start_is_recorded_in_data_and_log_directory() {
         let (data, log) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
         record_start(data.path(), log.path(), None).unwrap();
         let first = read(data.path(), DATA);
@@ -394,7 +394,7 @@ mod tests {
     }
 
     #[test]
-    fn an_interrupted_start_leaves_parts_that_fit_again_and_again() {
+    fn repeatedly_interrupted_starts_leave_matching_records() {
         let (data, log) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
         record_start(data.path(), log.path(), None).unwrap();
         for _ in 0..3 {
@@ -413,7 +413,7 @@ mod tests {
     }
 
     #[test]
-    fn a_digit_that_has_rotted_says_nothing() {
+    fn record_with_a_bad_checksum_is_ignored() {
         let text = ID.text("", "");
         assert_eq!(parse(LOG, text.as_bytes()), Ok(Some(ID)));
         assert_eq!(parse(LOG, text.replace("start=3", "start=1").as_bytes()), Ok(None));
@@ -425,7 +425,7 @@ mod tests {
     }
 
     #[test]
-    fn records_that_say_nothing() {
+    fn malformed_and_newer_records_are_rejected() {
         let status = |record: &[u8]| parse(LOG, record).map_err(|(status, ..)| status);
         assert_eq!(status(b"format=2\nanything"), Err(Status::Newer));
         for bad in [&b""[..], b"\0", b"format=1\nidentity=7", b"format=1\nidentity=x\nstart=1", b"format=1\nstart=1"] {
@@ -454,7 +454,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_release_with_records_has_left() {
+    fn directory_pairs_with_identity_records_are_validated() {
         let (id, nothing) = (Some(ID), Contents::default());
         let check_pair = |data: &Contents, log: &Contents| check_pair(data, Some(log));
         assert_eq!(check_pair(&data(id), &log(id)), Ok(Found::Tied(ID)));
@@ -472,7 +472,7 @@ mod tests {
     }
 
     #[test]
-    fn one_directory() {
+    fn single_directory_for_data_and_log_is_validated() {
         let (id, nothing) = (Some(ID), Contents::default());
         assert_eq!(check_pair(&both(id), None), Ok(Found::Tied(ID)));
         assert_eq!(check_pair(&nothing, None), Ok(Found::Nothing));
@@ -486,7 +486,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_release_without_records_has_left() {
+    fn directory_pairs_without_identity_records_are_validated() {
         let nothing = Contents::default();
         let check_pair = |data: &Contents, log: &Contents| check_pair(data, Some(log));
         assert_eq!(check_pair(&data(None), &log(None)), Ok(Found::Untied));
@@ -500,7 +500,7 @@ mod tests {
     }
 
     #[test]
-    fn a_first_start_that_was_interrupted_is_no_loss() {
+    fn interrupted_first_start_is_not_reported_as_data_loss() {
         let check_pair = |data: &Contents, log: &Contents| check_pair(data, Some(log));
         let mark = |identity| Part { files: false, identity: Some(identity) };
         let log_marked = Contents { log: mark(ID), ..Contents::default() };
@@ -519,7 +519,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_recorded_is_recognised_and_kept() {
+    fn owner_record_is_verified_and_never_overwritten() {
         let dir = tempfile::tempdir().unwrap();
         owner("blue", 2).record(dir.path()).unwrap();
         owner("red", 3).record(dir.path()).unwrap();

@@ -171,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn the_time_of_most_counts() {
+    fn clock_is_corrected_to_the_majority() {
         for way in [0, 1, 300] {
             let mut servers = Servers::new(&[0, 3_600_000, 20], way);
             servers.talk(&[0, 1, 2]);
@@ -192,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn a_clock_that_is_set_is_right_at_once() {
+    fn correction_is_dropped_as_soon_as_the_clock_is_fixed() {
         let mut servers = Servers::new(&[0, -60_000, 0], 2);
         servers.talk(&[0, 1, 2]);
         assert!(servers.clocks[1].news().is_some_and(|said| said.contains("60.0 s behind")));
@@ -205,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn messages_that_a_cut_has_held_back_say_nothing_about_the_clocks() {
+    fn messages_delayed_by_a_partition_do_not_count_as_clock_skew() {
         let mut servers = Servers::new(&[0, 0, 0], 2);
         servers.talk(&[0, 1, 2]);
         let held: Vec<_> = [1, 2].map(|from| (id(from), servers.clocks[from].message(id(0), servers.now))).into();
@@ -218,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn first_messages_that_are_late_are_soon_forgotten() {
+    fn late_first_messages_do_not_distort_the_round_trip_time() {
         let mut servers = Servers::new(&[0, 0], 2);
         // Both are on their way at the same time, so neither tells what its receiver has measured.
         let crossing = [0, 1].map(|from| (from, servers.clocks[from].message(id(1 - from), servers.now)));

@@ -415,7 +415,7 @@ mod tests {
     }
 
     #[test]
-    fn a_thread_is_woken_by_the_last_answer() {
+    fn last_response_wakes_the_waiting_thread() {
         let executors = Executors::new(1);
         let query = executors.query(Needs::default(), None);
         let answering = std::thread::spawn(move || {
@@ -427,7 +427,7 @@ mod tests {
     }
 
     #[test]
-    fn an_executor_that_does_not_turn_is_not_waited_for_for_ever() {
+    fn query_times_out_if_an_executor_is_stuck() {
         let executors = Executors::new(1);
         let query = executors.query(Needs::default(), None);
         executors.all[0].queries.pop().unwrap().answer([StatusPart::Replica(Box::default())]);

@@ -39,7 +39,7 @@ mod tests {
     use std::io;
 
     #[test]
-    fn messages_name_the_setting_and_the_remedy() {
+    fn io_uring_errors_name_the_setting_and_the_fix() {
         let unavailable =
             |cause| UringUnavailable { cause, setting: "runtime=io_uring".to_owned(), is_runtime: true }.to_string();
         let blocked = unavailable(Unavailable::Refused(io::Error::from_raw_os_error(libc::EPERM)));

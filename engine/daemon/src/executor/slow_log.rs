@@ -119,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn the_last_ones_are_kept_with_their_stages() {
+    fn most_recent_slow_requests_are_kept_with_their_stages() {
         let mut slow = SlowLog::default();
         let clocks = Clocks { now: Instant(1_000_000_000), wall: WallMs(50_000) };
         let stages = Stages { queue: Duration::from_millis(2), ..Stages::default() };
@@ -139,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn stages_are_told_in_order() {
+    fn stages_are_formatted_in_order() {
         let stages = Stages { quorum: Duration::from_micros(2500), ..Stages::default() };
         assert_eq!(in_words(&stages), "queue 0.0, prepare 0.0, quorum 2.5, apply 0.0, reply 0.0");
     }

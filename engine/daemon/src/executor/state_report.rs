@@ -100,7 +100,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_thread_is_told_by_name() {
+    fn threads_are_listed_with_their_names() {
         let line = "42 (a (b) c) S 1 42 42 0 -1 4194560 100 0 0 0 150 50 0 0 20 0 9 0 100 1000 10";
         let expected = Thread {
             name: "a (b) c".to_owned(),

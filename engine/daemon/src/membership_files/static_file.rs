@@ -69,7 +69,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_line_of_the_list_is_replaced_and_the_others_are_removed() {
+    fn first_member_line_becomes_dynamic_config_file_and_the_rest_are_removed() {
         let before = b"# Ours\ntickTime = 2000\n\n# Members\nserver.1=a:1:2\n  server.2 : b:1:2\n#server.3=c:1:2\ngroup.1=1:2\n\
                        weight.1=1\nclientPort=2181\nclientPortAddress=a\nclientPortListenBacklog=5\nserver.id=1\npeerType=participant";
         let kept = b"# Ours\ntickTime = 2000\n\n# Members\ndynamicConfigFile=/c/zoo.cfg.dynamic.a\n#server.3=c:1:2\n\
@@ -82,7 +82,7 @@ mod tests {
     }
 
     #[test]
-    fn line_ends_continued_lines_and_escapes() {
+    fn rewrite_handles_line_endings_continuations_and_escapes() {
         check(
             b"a=1\r\nserver.1=a:\\\r\n   1:2\r\nb=x\\\r\n  server.2=y\r\nserver\\.2=b:1:2\r\n",
             false,
@@ -112,7 +112,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pointer_that_is_right_stays_as_it_is_written() {
+    fn dynamic_config_file_line_is_rewritten_only_if_wrong() {
         check(
             b"dynamicConfigFile = /c/zoo.cfg.dynamic.a\nx=1\nserver.1=a:1:2\n",
             false,
@@ -122,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn all_other_settings_stay_whatever_is_around_them() {
+    fn rewrite_preserves_all_other_settings() {
         let parts = [
             "a=1",
             " b : 2 ",

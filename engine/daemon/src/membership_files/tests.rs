@@ -75,7 +75,7 @@ fn ids(config: &Config) -> Vec<u8> {
 }
 
 #[test]
-fn changed_members_are_in_a_file_that_the_configuration_names() {
+fn changed_members_are_written_to_the_dynamic_config_file() {
     let place = Place::new();
     let before = place.read("conf/zoo.cfg");
     place.writer().write(&members(NEW), Zxid(0x1_0000_0003));
@@ -119,7 +119,7 @@ fn the_server_starts_after_a_crash_at_any_step() {
 }
 
 #[test]
-fn owner_and_mode_of_the_configuration_stay() {
+fn written_files_have_the_mode_of_the_config_file() {
     let place = Place::new();
     fs::set_permissions(&place.config, fs::Permissions::from_mode(0o640)).unwrap();
     place.writer().write(&members(NEW), Zxid(7));
@@ -139,7 +139,7 @@ fn check_untouched(place: &Place, writer: &mut Writer, name: &str) {
 }
 
 #[test]
-fn a_configuration_that_must_not_be_changed_stays() {
+fn read_only_or_symlinked_config_file_is_not_rewritten() {
     let place = Place::new();
     fs::set_permissions(&place.config, fs::Permissions::from_mode(0o444)).unwrap();
     check_untouched(&place, &mut place.writer(), "zoo.cfg.dynamic.7");
@@ -178,7 +178,7 @@ fn a_server_with_members_in_flags_writes_to_its_data_directory() {
 }
 
 #[test]
-fn a_configuration_that_the_server_would_refuse_is_not_written() {
+fn config_that_would_be_invalid_is_not_written() {
     let place = Place::new();
     let (config, _) = place.load_with(&[("clientPort", "2181")]).unwrap();
     let other_port = NEW.replacen("2181", "2182", 1);
@@ -249,7 +249,7 @@ fn only_the_last_of_several_changes_is_written() {
 }
 
 #[test]
-fn members_are_passed_on_once_and_again_when_there_is_a_leader() {
+fn each_membership_is_forwarded_once_and_again_when_there_is_a_leader() {
     let (changes, changed) = channel();
     let files = MembershipFiles { changes, passed: Cell::new((Zxid(0), false)) };
     let current = |version| CurrentMembership { members: Arc::new(members(OLD)), version: Zxid(version) };

@@ -254,7 +254,7 @@ mod tests {
     }
 
     #[test]
-    fn a_path_ends_at_the_first_ancestor_that_the_viewer_may_not_list() {
+    fn path_is_truncated_at_the_first_ancestor_the_viewer_may_not_list() {
         let (tree, deep, long) = (tree(), "/d".repeat(100), format!("/open/{}", "n".repeat(MAX_BYTES)));
         let levels = "/d".repeat(MAX_LEVELS) + "/";
         for (path, anonymous, owner) in [
@@ -286,7 +286,7 @@ mod tests {
     }
 
     #[test]
-    fn a_message_ends_before_a_path() {
+    fn message_is_truncated_before_a_path_for_anonymous_viewers() {
         let [_, anonymous, _, admin] = viewers();
         for text in ["following zk1: znode /closed/a b: bad", "following zk1: znode \"/closed/a\" is bad"] {
             assert_eq!(anonymous.message(text), "following zk1: znode (authenticate to see the rest)");

@@ -97,7 +97,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn memory_that_was_short_is_so_until_well_below_the_bound() {
+    fn memory_pressure_clears_only_well_below_the_bound() {
         let meter = MemoryMeter::new();
         meter.set_bound(MemoryBound { limit: 1000, percent: 99 });
         for (used, short) in [(989, false), (990, true), (975, true), (900, false), (975, false)] {

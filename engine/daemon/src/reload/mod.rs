@@ -312,7 +312,7 @@ mod tests {
     use ringkeeper_core::memory::MemoryBound;
 
     #[test]
-    fn executors_hear_of_each_change_once() {
+    fn each_executor_applies_each_change_once() {
         let load = |line: &str| {
             let file = Some(("f".into(), format!("dataDir=/d\n{line}").into_bytes()));
             Current::of(&Config::load(&Inputs { file, ..Inputs::default() }, 1).unwrap().0)
@@ -342,7 +342,7 @@ mod tests {
     }
 
     #[test]
-    fn a_line_for_each_limit_that_has_acted() {
+    fn each_limit_that_was_hit_gets_a_log_line() {
         let before = LimitCounts { watches_refused: 5, ..LimitCounts::default() };
         let now = LimitCounts { watches_refused: 7, sessions_refused: 1, ..LimitCounts::default() };
         let told = limit_lines(&before, &now);
@@ -352,7 +352,7 @@ mod tests {
     }
 
     #[test]
-    fn a_client_that_is_ahead_is_named_with_what_it_has_seen() {
+    fn client_ahead_warning_has_its_address_and_zxids() {
         let last = ClientAhead { peer: "10.0.0.7:4711".parse().unwrap(), seen: Zxid(0x2_0000_0009), applied: Zxid(7) };
         let now = LimitCounts { clients_ahead: 3, last_ahead: Some(last), ..LimitCounts::default() };
         let told = limit_lines(&LimitCounts::default(), &now);
@@ -362,7 +362,7 @@ mod tests {
     }
 
     #[test]
-    fn what_follows_at_once_is_told_later() {
+    fn limit_warnings_are_rate_limited_and_accumulated() {
         let (warnings, start) = (LimitWarnings::default(), Instant::now());
         let counts = |n| LimitCounts { watches_refused: n, ..LimitCounts::default() };
         let due = |after, n| warnings.due(start + after, counts(n)).first().map(|line| line[..1].to_owned());

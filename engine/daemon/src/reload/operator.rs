@@ -201,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_is_let_in_without_a_descriptor() {
+    fn connection_limit_is_capped_by_file_descriptors() {
         let total = |lines, descriptors| connection_limits(&configured(lines).limits, descriptors).total;
         assert_eq!((total("", 100), total("maxCnxns=7", 100), total("maxCnxns=700", 100)), (100, 7, 100));
         assert_eq!(connection_limits(&configured("maxClientCnxns=0").limits, 100).per_address, 0, "no limit");

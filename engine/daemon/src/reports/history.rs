@@ -57,7 +57,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_last_hour_is_kept_and_told_once() {
+    fn history_keeps_the_last_hour_and_is_read_incrementally() {
         let mut history = History::default();
         (0..400).for_each(|at| history.add(Point { at, ..Point::default() }));
         let (first, points) = history.since(0);

@@ -300,7 +300,7 @@ mod tests {
     }
 
     #[test]
-    fn a_report_of_a_later_release_is_read_as_far_as_it_is_known() {
+    fn unknown_fields_in_a_report_of_a_later_release_are_ignored() {
         let known = Reports::default();
         let later = br#"report:1{"role":"observer","server":7,"mood":{"good":[true]}}"#;
         assert_eq!(later.len() % 2, 1);
@@ -312,7 +312,7 @@ mod tests {
     }
 
     #[test]
-    fn a_question_is_answered_to_the_one_who_waits() {
+    fn peer_response_reaches_the_waiting_caller() {
         let (one, other, executors) = (Arc::new(Reports::default()), Reports::default(), Executors::new(0));
         one.set_links(BTreeMap::from([(2, LinkState::Up(3)), (3, LinkState::Up(2))]));
         let asking = thread::spawn({
@@ -345,7 +345,7 @@ mod tests {
     }
 
     #[test]
-    fn other_messages_are_no_reports() {
+    fn other_messages_are_not_taken_for_reports() {
         let known = Reports::default();
         assert!(!deliver(&known, ServerId(2), b"report:1{}") && !deliver(&known, ServerId(2), &[0; 17]));
         assert!(deliver(&known, ServerId(2), b"report:1}"), "a report, but it says nothing");

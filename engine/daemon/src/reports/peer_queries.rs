@@ -146,7 +146,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_answer_of_a_server_that_counts_no_server_time_is_read() {
+    fn response_without_server_time_is_parsed() {
         let old = r#"{"number":1,"connected":1,"sessions":[{"id":"0x1","address":"10.0.0.1:7","secure":false,
             "timeoutMs":4000,"silentMs":1,"received":2,"waiting":0}],"names":[],"hot":[],"slow":[],"changes":null}"#;
         let answer: PeerResponse = serde_json::from_str(old).unwrap();
@@ -199,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_stays_short() {
+    fn response_is_limited_in_entries_and_bytes() {
         assert_eq!(shortened((0..500).map(|n| n.to_string())).len(), MOST);
         assert_eq!(shortened((0..500).map(|_| "a".repeat(10_000))).len(), 3);
     }

@@ -49,7 +49,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn most_of_many_are_only_counted() {
+    fn auth_failures_beyond_the_log_limit_are_only_counted() {
         let failures =
             |n| vec![AuthFailure { client: ([10, 0, 0, 1], 7).into(), scheme: "SASL", why: "wrong".to_owned() }; n];
         let (mut said, start) = (LoginFailures::default(), Instant::now());

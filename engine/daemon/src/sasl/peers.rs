@@ -118,7 +118,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_servers_are_servers() {
+    fn only_principals_of_member_hosts_are_accepted_as_peers() {
         let hosts = ["zk2.example.com".to_owned(), "10.0.0.2".to_owned()];
         let own = "learner/zk1.example.com@EXAMPLE.COM";
         for good in [

@@ -244,7 +244,7 @@ mod tests {
     use std::slice;
 
     #[test]
-    fn a_session_that_was_there_before_its_transaction_is_not_created_again() {
+    fn session_already_in_the_snapshot_is_not_created_again() {
         let (zxid, session) = (1_i64 << 32 | 1, 7_i64);
         let fields = [&session.to_be_bytes()[..], &1_i32.to_be_bytes(), &zxid.to_be_bytes(), &1_i64.to_be_bytes()];
         let payload = [&fields.concat()[..], &(-10_i32).to_be_bytes(), &4000_i32.to_be_bytes()].concat();

@@ -280,7 +280,7 @@ mod tests {
     }
 
     #[test]
-    fn the_start_of_an_epoch_is_the_end_of_the_one_before() {
+    fn epoch_start_follows_the_last_transaction_of_the_previous_epoch() {
         let quiet = equal(2, E2, &[E1 + 3]);
         assert_eq!((missing(&quiet, E2), missing(&quiet, E1 + 3)), (Ok(Vec::new()), Ok(vec![E2])));
         assert_eq!(missing(&equal(2, E2, &[E1 + 3, E2 + 1]), E2), Ok(vec![E2 + 1]));
@@ -288,7 +288,7 @@ mod tests {
     }
 
     #[test]
-    fn writes_that_a_later_leader_has_cut_off_stay_away() {
+    fn writes_truncated_by_a_later_leader_are_not_copied() {
         let mut receipts = equal(2, E1 + 1, &[E1 + 1, E1 + 2]);
         take(&mut receipts, &receipt(1, 1, E1 + 8, E1 + 1), E1 + 1..=E1 + 8);
         assert_eq!(missing(&receipts, E1 + 1), Ok(vec![E1 + 2, E2]));
@@ -303,7 +303,7 @@ mod tests {
     }
 
     #[test]
-    fn a_minority_may_be_gone_for_good() {
+    fn only_a_minority_of_voters_may_stay_unfenced() {
         let mut receipts = Receipts::default();
         let without = |server, gone: &[i64]| Receipt {
             without: gone.iter().copied().collect(),
@@ -332,7 +332,7 @@ mod tests {
     }
 
     #[test]
-    fn an_undone_fence_is_no_fence() {
+    fn undone_fence_does_not_count() {
         let (mut receipts, mut votes) = (equal(1, E1 + 1, &[E1 + 1]), Acceptor::default());
         let before = receipts.continuation(E1 + 1, &votes).unwrap().completion;
         votes.accept(1, &Proposal::Undo(2));
@@ -342,7 +342,7 @@ mod tests {
     }
 
     #[test]
-    fn nonsense_is_refused() {
+    fn truncated_and_non_voter_receipts_are_rejected() {
         let log = [payload(E1 + 1), payload(E1 + 2)];
         let good = receipt(1, 1, E1 + 2, E1).encode(log.iter().map(|payload| &**payload));
         assert!(Receipt::decode(&good).is_ok());

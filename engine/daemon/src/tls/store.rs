@@ -358,7 +358,7 @@ mod tests {
     }
 
     #[test]
-    fn what_keytool_writes_is_read_whatever_it_is_called() {
+    fn jks_and_pkcs12_stores_are_read_regardless_of_file_name() {
         for (bytes, owner) in [(JKS, "CN=jks"), (PKCS12, "CN=pkcs12")] {
             assert_eq!(Bench::new(bytes, is("changeit")).owner().as_deref(), Ok(owner));
             let wrong = Bench::new(bytes, is("wrong")).owner().unwrap_err();
@@ -372,7 +372,7 @@ mod tests {
     }
 
     #[test]
-    fn a_damaged_store_is_told_of_and_does_no_harm() {
+    fn corrupt_store_is_an_error_and_never_panics() {
         for at in 0..JKS.len() {
             let mut damaged = JKS.to_vec();
             damaged[at] ^= 0x41;
@@ -417,7 +417,7 @@ mod tests {
     }
 
     #[test]
-    fn pem_may_have_been_anywhere() {
+    fn pem_is_read_despite_encodings_line_endings_and_extra_text() {
         let ((own, key), (other, _)) = (pem("own"), pem("other"));
         let utf16 = |text: &str| format!("\u{feff}{text}").encode_utf16().flat_map(u16::to_le_bytes).collect();
         let files: [(&str, Vec<u8>); 8] = [

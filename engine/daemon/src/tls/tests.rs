@@ -87,7 +87,7 @@ fn server_name() -> DistinguishedName {
 }
 
 #[test]
-fn a_pem_store_is_chain_and_key_in_any_order() {
+fn pem_store_may_have_chain_and_key_in_any_order() {
     let bench = Bench::new();
     let (certificate, key) = bench.certificate(server_name(), 2040);
     for (at, text) in [format!("{certificate}{key}"), format!("{key}{certificate}")].iter().enumerate() {
@@ -99,7 +99,7 @@ fn a_pem_store_is_chain_and_key_in_any_order() {
 }
 
 #[test]
-fn what_is_wrong_with_files_is_said() {
+fn unusable_key_stores_get_specific_errors() {
     let bench = Bench::new();
     let (certificate, key) = bench.certificate(server_name(), 2040);
     let (_, other) = bench.certificate(server_name(), 2040);
@@ -121,7 +121,7 @@ fn what_is_wrong_with_files_is_said() {
 
 /// The other servers would refuse this one, although every server seems fine by itself.
 #[test]
-fn what_the_other_servers_will_refuse_is_said_before_they_do() {
+fn certificate_that_peers_would_reject_causes_a_warning() {
     let bench = Bench::new();
     let (certificate, key) = bench.certificate(server_name(), 2040);
     let key_store = bench.file("k.pem", &format!("{certificate}{key}"));
@@ -150,7 +150,7 @@ fn what_the_other_servers_will_refuse_is_said_before_they_do() {
 }
 
 #[test]
-fn certificates_that_end_are_warned_about() {
+fn expired_and_expiring_certificates_cause_warnings() {
     let bench = Bench::new();
     let warned = |until| {
         let (certificate, key) = bench.certificate(server_name(), until);
@@ -241,7 +241,7 @@ fn subjects_are_spelt_as_java_does() {
 }
 
 #[test]
-fn identities_are_the_subject_and_perhaps_super() {
+fn certificate_yields_the_subject_identity_and_super_if_it_matches() {
     let bench = Bench::new();
     let (pem, _) = bench.certificate(server_name(), 2040);
     let der = x509_parser::pem::parse_x509_pem(pem.as_bytes()).unwrap().1.contents;
@@ -288,7 +288,7 @@ fn an_alternative_name_is_an_identity_if_only_one_fits() {
 }
 
 #[test]
-fn servers_connect_and_have_to_know_whom_they_reach() {
+fn only_peer_tls_gets_a_client_config_and_it_verifies_the_server() {
     let bench = Bench::new();
     let (certificate, key) = bench.certificate(server_name(), 2040);
     let path = bench.file("k.pem", &format!("{certificate}{key}"));
@@ -329,7 +329,7 @@ fn certify(bench: &Bench, until: i32) {
 }
 
 #[test]
-fn all_is_renewed_or_nothing() {
+fn certificate_reload_is_all_or_nothing() {
     let bench = Bench::new();
     certify(&bench, 2040);
     let config = configured(&bench, "secureClientPort=2281\nsslQuorum=true");
@@ -346,7 +346,7 @@ fn all_is_renewed_or_nothing() {
 }
 
 #[test]
-fn ports_are_opened_and_closed_by_a_restart_alone() {
+fn enabling_or_disabling_tls_needs_a_restart() {
     let bench = Bench::new();
     certify(&bench, 2040);
     let with = |lines: &str| configured(&bench, lines);

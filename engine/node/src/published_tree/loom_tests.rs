@@ -23,7 +23,7 @@ fn model(reader: fn(&PublishedTree), writer: fn(&mut Publisher, loom::thread::Jo
 }
 
 #[test]
-fn a_writer_that_finds_a_reader_is_woken() {
+fn writer_blocked_by_a_reader_is_woken() {
     model(
         |published| drop(published.read()),
         |publisher, reader, wake_ups| {

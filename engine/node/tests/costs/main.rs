@@ -131,6 +131,6 @@ fn no_count_is_worse_than_recorded() {
 }
 
 #[test]
-fn one_more_allocation_is_noticed() {
+fn cost_regression_of_one_allocation_is_detected() {
     assert_eq!(worse("a 0 11 5\nb 0 9 5\nc 0 1 1\n", "a 0 10 5\nb 0 10 5\n"), ["a 0 11 5", "c 0 1 1"]);
 }

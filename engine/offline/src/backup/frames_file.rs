@@ -196,7 +196,7 @@ mod tests {
     use crate::backup::fixtures::{frame, frames_file};
 
     #[test]
-    fn what_is_written_is_read_and_a_flipped_bit_of_any_byte_is_noticed() {
+    fn frames_round_trip_and_any_corrupt_byte_is_detected() {
         let tmp = tempfile::tempdir().unwrap();
         let written = frames_file(tmp.path(), 7, 4, &[(5, 5000), (6, 6000), (7, 7000), (8, 8000)]);
         assert_eq!((written.frames, written.wall, written.last), (4, WallMs(8000), Zxid(8)));
@@ -223,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn a_gap_is_refused_and_nothing_new_is_no_file() {
+    fn gap_is_rejected_and_no_frames_create_no_file() {
         let tmp = tempfile::tempdir().unwrap();
         let mut writer = FramesWriter::new(tmp.path(), Zxid(3));
         assert!(writer.add(&Frame::parse(&frame(3, 4, 0)).unwrap()));

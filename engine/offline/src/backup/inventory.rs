@@ -220,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn chains_go_as_far_as_nothing_is_missing() {
+    fn chains_extend_to_the_first_gap() {
         assert!(ranges(&[], &[]).is_empty());
         assert_eq!(ranges(&[5], &[]), [(5, 5)]);
         assert_eq!(ranges(&[], &[(4, 9), (0, 4)]), [(0, 9)]);

@@ -285,7 +285,7 @@ mod tests {
     }
 
     #[test]
-    fn exactly_the_state_that_is_wanted_or_none() {
+    fn restore_gives_exactly_the_requested_state_or_fails() {
         let tmp = tempfile::tempdir().unwrap();
         let backup = backup(&tmp.path().join("backup"));
         let wanted = std::cell::Cell::new(0);
@@ -306,7 +306,7 @@ mod tests {
     }
 
     #[test]
-    fn pieces_that_overlap_and_pieces_that_are_missing() {
+    fn restore_accepts_overlapping_files_and_reports_gaps() {
         let tmp = tempfile::tempdir().unwrap();
         let restored = |target: Target, name: &str, pieces: &[(u64, &[(u64, i64)])]| {
             let dir = tmp.path().join(name);
@@ -346,7 +346,7 @@ mod tests {
     }
 
     #[test]
-    fn a_piece_that_has_rotted_costs_only_what_needs_it() {
+    fn corrupt_file_fails_only_the_restores_that_need_it() {
         let tmp = tempfile::tempdir().unwrap();
         let dir = tmp.path().join("backup");
         let backup = backup(&dir);
@@ -366,7 +366,7 @@ mod tests {
     }
 
     #[test]
-    fn a_piece_of_another_ensemble_or_name_is_refused() {
+    fn foreign_or_misnamed_frames_file_is_rejected() {
         let tmp = tempfile::tempdir().unwrap();
         let backup = backup(tmp.path());
         let said = || format!("{:#}", backup.contents().map(drop).unwrap_err());
@@ -392,7 +392,7 @@ mod tests {
     }
 
     #[test]
-    fn a_wrong_clock_is_outvoted() {
+    fn restore_to_a_time_ignores_a_minority_of_wrong_timestamps() {
         let found = |walls: &[i64], wanted: i64| {
             let states: Vec<(Zxid, WallMs)> = (1..).map(Zxid).zip(walls.iter().copied().map(WallMs)).collect();
             divide(&states, WallMs(wanted)).map_or((0, 0), |moment| (moment.zxid.0, moment.contradicting))

@@ -379,7 +379,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn flags_have_the_places_that_clickhouse_reads() {
+    fn feature_flags_have_the_bit_positions_that_clickhouse_reads() {
         let all: Features = Feature::ALL.into_iter().collect();
         assert_eq!(all.bytes(), [0xFF, 0xFE]);
         let some: Features = [Feature::FilteredList, Feature::TryRemove].into_iter().collect();

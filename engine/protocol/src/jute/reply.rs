@@ -447,7 +447,7 @@ mod tests {
     }
 
     #[test]
-    fn null_paths() {
+    fn null_paths_get_an_error_and_keep_the_connection() {
         let body = [0xFF; 64];
         assert_eq!(refusal(OpCode::GetData, &body), stays_open(ErrorCode::MarshallingError, false));
         assert_eq!(refusal(OpCode::SetData, &body), stays_open(ErrorCode::BadArguments, false));
@@ -457,7 +457,7 @@ mod tests {
     }
 
     #[test]
-    fn multis() {
+    fn malformed_multis_get_a_marshalling_error() {
         let delete_of_null = [0, 0, 0, 2, 0, 0, 0, 0, 0, 0xFF, 0xFF, 0xFF, 0xFF, 0, 0, 0, 0];
         let end = [0xFF, 0xFF, 0xFF, 0xFF, 1, 0xFF, 0xFF, 0xFF, 0xFF];
         let whole = [&delete_of_null[..], &end].concat();
@@ -469,7 +469,7 @@ mod tests {
     }
 
     #[test]
-    fn closing() {
+    fn malformed_auth_and_unknown_opcodes_close_the_connection() {
         let silent = Refusal { error: None, multi_end: false, close: true };
         assert_eq!(refusal(OpCode::Auth, &[0; 7]), silent);
         assert_eq!(refusal(OpCode::Sasl, &[]), silent);

@@ -321,7 +321,7 @@ mod tests {
 
     /// Another program computed the proofs, from the RFC's formulas.
     #[test]
-    fn whoever_knows_the_password_is_told_so() {
+    fn correct_password_authenticates_and_gets_rspauth() {
         let cases = [
             ("app", OF_APP, "850a13b88751a306003d052eb6392e70"),
             ("jürgen", "0de9955c9c660c9f5ad4712a0a7cbb1e", "7c74e8d94f263d32d609314467a21dc5"),
@@ -338,7 +338,7 @@ mod tests {
     }
 
     #[test]
-    fn a_client_and_a_server_understand_each_other() {
+    fn client_and_server_complete_an_exchange() {
         let log_in = |user: &str, password: &str| {
             let users =
                 DigestMd5::new([(r#"o"d\d"#, "x"), ("アプリ", "秘密")].map(|(u, p)| (u.to_owned(), p.to_owned())));
@@ -357,7 +357,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_else_is() {
+    fn wrong_credentials_and_malformed_responses_are_rejected() {
         let right = response("app", OF_APP);
         let wrong = |changed: String| challenged().take(changed.as_bytes()).unwrap_err();
         assert_eq!(wrong(response("app", &OF_APP.replace('1', "2"))), "wrong password, or no such user: \"app\"");
@@ -384,7 +384,7 @@ mod tests {
     }
 
     #[test]
-    fn an_exchange_is_good_for_one_attempt() {
+    fn exchange_allows_only_one_attempt() {
         let right = response("app", OF_APP);
         let mut exchange = challenged();
         exchange.take(right.as_bytes()).unwrap();

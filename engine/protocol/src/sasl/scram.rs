@@ -263,7 +263,7 @@ mod tests {
     }
 
     #[test]
-    fn whoever_knows_the_password_gets_in() {
+    fn only_the_correct_password_authenticates() {
         assert_eq!(log_in("zk", "secret").as_deref(), Ok("zk"));
         assert_eq!(log_in("a,b=c", "p=,ü").as_deref(), Ok("a,b=c"));
         for (name, password) in [("zk", "guess"), ("zk", ""), ("ZK", "secret"), ("", "")] {
@@ -273,7 +273,7 @@ mod tests {
 
     /// Example exchange of RFC 7677.
     #[test]
-    fn the_example_of_the_standard() {
+    fn exchange_matches_the_rfc_7677_example() {
         let nonce = "rOprNGfwEbeRWgbNEkqO";
         let mut client = ScramLogin::new("user", "pencil", nonce.to_owned());
         assert_eq!(client.answer(b"").unwrap(), format!("n,,n=user,r={nonce}").into_bytes());
@@ -292,7 +292,7 @@ mod tests {
     }
 
     #[test]
-    fn neither_side_believes_another_exchange() {
+    fn replayed_and_malformed_messages_are_rejected_by_both_sides() {
         let users = || Scram::new([("zk".to_owned(), "secret".to_owned())], [7; 32]);
         let mut client = ScramLogin::new("zk", "secret", "client".to_owned());
         let mut first = users().begin("one".to_owned());

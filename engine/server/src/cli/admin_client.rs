@@ -331,7 +331,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_asks_is_told_in_the_words_of_the_command_line() {
+    fn authorization_errors_name_the_auth_flag() {
         let unknown = refusal(401, Some("digest"), "Authorization: …");
         assert!(unknown.contains("--auth digest:user:password") && unknown.contains("expects digest"), "{unknown}");
         assert!(!unknown.contains("Authorization") && unknown.contains("superDigest"), "{unknown}");
@@ -342,7 +342,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_left_out_is_as_usual() {
+    fn omitted_port_and_path_get_their_defaults() {
         let parsed = |url| Address::parse(url, None, None).map(|address| (address.authority, address.commands)).ok();
         let expected = |authority: &str, commands: &str| Some((authority.to_owned(), commands.to_owned()));
         assert_eq!(parsed("http://zk1:9000/zk/"), expected("zk1:9000", "/zk"));
@@ -354,7 +354,7 @@ mod tests {
     }
 
     #[test]
-    fn who_asks_is_a_header() {
+    fn auth_flag_becomes_the_authorization_header() {
         let header = |auth| {
             Address::parse("a", Some(auth), None).map(|address| address.authorization.unwrap().expose().to_owned()).ok()
         };
@@ -364,7 +364,7 @@ mod tests {
     }
 
     #[test]
-    fn tls_needs_to_know_whom_to_trust() {
+    fn https_needs_a_readable_ca_file() {
         let said = |url, tls: Option<&ClientTls>| Address::parse(url, None, tls).unwrap_err().to_string();
         assert!(said("https://zk1", None).contains("--tls-ca FILE"));
         let nowhere = ClientTls::of_files("/nowhere/ca.pem".into(), None);

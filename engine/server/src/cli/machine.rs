@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn own_names_are_errors_and_those_of_others_warnings() {
+    fn unusable_host_is_an_error_for_this_server_and_a_warning_for_peers() {
         let load = |own: &str, other: &str| {
             let dir = std::env::temp_dir();
             let text = format!("dataDir={}\nserver.1={own}:1:2\nserver.2={other}:1:2\nserver.id=1\n", dir.display());

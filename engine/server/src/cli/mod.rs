@@ -359,7 +359,7 @@ mod tests {
     }
 
     #[test]
-    fn habits_from_other_commands_get_a_tip() {
+    fn common_command_line_mistakes_get_a_tip() {
         for (line, tip) in [("ringkeeper start", "'ringkeeper serve'"), ("ringkeeper members zk1", "'-s HOST'")] {
             let arguments: Vec<OsString> = line.split(' ').map(OsString::from).collect();
             let said = with_tip(command().try_get_matches_from(&arguments).unwrap_err(), &arguments).to_string();
@@ -368,7 +368,7 @@ mod tests {
     }
 
     #[test]
-    fn help_has_the_lines_that_it_means() {
+    fn help_reflows_paragraphs_and_wraps_long_commands() {
         let long = "    ringkeeper import /var/lib/zookeeper /var/lib/ringkeeper --zookeeper-log-dir /log/zookeeper --log-dir /log";
         let text = format!("Examples:\n  One:\n{long}\n\nA paragraph\nof two lines.\nExit status: 0 done.");
         let expected = "Examples:\n  One:\n    ringkeeper import /var/lib/zookeeper /var/lib/ringkeeper \\\n        \

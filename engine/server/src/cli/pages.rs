@@ -128,7 +128,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn examples_keep_their_lines() {
+    fn man_page_examples_keep_their_line_breaks() {
         let page = sections("Examples:\n  One:\n    rk -x 'a\\b'\n\n.Else\nmore\n\nExit status (of many):\n  0  done");
         let expected = ".SH EXAMPLES\n.nf\n  One:\n    rk \\-x \\(aqa\\eb\\(aq\n.PP\n.fi\n\\&.Else\nmore\n.PP\n\
                         .SH EXIT STATUS\n(of many)\n.nf\n  0  done\n.fi\n";

@@ -385,7 +385,7 @@ mod tests {
     }
 
     #[test]
-    fn the_log_is_told_as_it_was_written() {
+    fn server_log_lines_are_extracted_verbatim() {
         assert_eq!(lines(r#"{"lines": ["a \"b\"", "c"], "error": null}"#), "a \"b\"\nc\n");
     }
 }

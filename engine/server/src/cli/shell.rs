@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn flags_of_zookeepers_shell_get_a_second_dash() {
+    fn zkcli_single_dash_flags_become_long_flags() {
         assert_eq!(long("rk cli -server a:1 -r -timeout 5 ls -R /"), "rk cli --server a:1 -r --timeout 5 ls -R /");
         assert_eq!(long("rk cli -waitforconnection"), "rk cli --waitforconnection");
         // Flags of the shell's command, or of another subcommand, stay as they are.

@@ -313,7 +313,7 @@ mod tests {
     }
 
     #[test]
-    fn a_finding_says_what_why_and_what_to_do() {
+    fn finding_shows_result_reason_and_fix() {
         let result = CheckResult::warning("2 GiB").because("it is slow").remedy("swapoff -a");
         let text = said(&Finding { area: "memory", check: "swap", result });
         assert_eq!(text, "  warning  swap: 2 GiB\n           It is slow.\n           → swapoff -a\n");
@@ -327,7 +327,7 @@ mod tests {
     }
 
     #[test]
-    fn the_last_line_counts() {
+    fn summary_counts_findings_by_severity() {
         let of = |result| Finding { area: "a", check: "b", result };
         let findings = [
             of(CheckResult::error("x")),

@@ -184,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn profiles_by_usable_cores() {
+    fn profile_is_recommended_by_usable_cores() {
         let of = |facts: &Facts| (recommend(facts).profile, value(facts, "client.cores").unwrap());
         let small = machine(include_str!("fixtures/virtual-machine.txt"));
         assert_eq!(of(&small), ("shared", "0".to_owned()));
@@ -196,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn another_driver_only_if_it_is_clearly_faster() {
+    fn other_log_driver_is_recommended_only_if_clearly_faster() {
         let mut facts = machine(include_str!("fixtures/virtual-machine.txt"));
         assert_eq!(value(&facts, "log.driver").unwrap(), "auto", "nothing was measured");
         facts.log = vec![timed("uring-dsync", 200.0), timed("uring-fdatasync", 180.0), timed("thread", 250.0)];
@@ -211,7 +211,7 @@ mod tests {
     }
 
     #[test]
-    fn slow_disks_little_memory_and_far_servers() {
+    fn slow_disk_low_memory_and_high_latency_get_recommendations() {
         let mut facts = machine(include_str!("fixtures/virtual-machine.txt"));
         for key in ["snapshot.rate.bytes", "ensemble.history.bytes", "ensemble.silence.max.ms"] {
             assert_eq!(value(&facts, key), None);
@@ -227,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn what_differs_from_the_configuration_is_told() {
+    fn effective_value_is_shown_only_if_it_differs_from_the_recommendation() {
         let mut facts = machine(include_str!("fixtures/virtual-machine.txt"));
         facts.wanted.in_force.insert("client.cores".into(), "2".into());
         facts.wanted.in_force.insert("log.driver".into(), "auto".into());

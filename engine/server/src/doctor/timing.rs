@@ -225,7 +225,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn percentiles_are_times_that_were_seen() {
+    fn percentiles_are_actual_samples() {
         let times = (1..=200).rev().map(f64::from).collect();
         let expected = Percentiles { p50: 100.0, p90: 180.0, p99: 198.0, max: 200.0 };
         assert_eq!(Percentiles::of(times), Some(expected));
@@ -234,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn every_driver_is_timed_and_nothing_is_left() {
+    fn every_driver_is_timed_and_no_file_is_left() {
         let dir = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR")).unwrap();
         let mut last = (0, 0);
         let timings = measure(dir.path(), 13, &Arc::default(), |done, all| last = (done, all)).unwrap();
@@ -247,7 +247,7 @@ mod tests {
     }
 
     #[test]
-    fn a_directory_that_is_not_there_is_named() {
+    fn error_names_the_missing_directory() {
         let error = measure(Path::new("/nowhere/at all"), 1, &Arc::default(), |_, _| {}).unwrap_err();
         assert!(format!("{error:#}").contains("/nowhere/at all"), "{error:#}");
     }

@@ -75,7 +75,7 @@ fn a_backup_under_load_restores_to_exactly_the_transaction_that_is_wanted() {
 }
 
 #[test]
-fn a_moment_can_be_restored() {
+fn backup_restores_to_a_point_in_time() {
     let tmp = tempfile::tempdir().unwrap();
     let at = |name: &str| tmp.path().join(name);
     let mut server = Server::start(Target::Ringkeeper, &[]);
@@ -112,7 +112,7 @@ fn a_moment_can_be_restored() {
 }
 
 #[test]
-fn a_backup_whose_end_is_lost_says_so_and_is_completed_by_the_next_run() {
+fn lost_end_of_a_backup_is_reported_and_completed_by_the_next_run() {
     let tmp = tempfile::tempdir().unwrap();
     let at = |name: &str| tmp.path().join(name);
     let mut server = Server::start(Target::Ringkeeper, &[]);
@@ -144,7 +144,7 @@ fn a_backup_whose_end_is_lost_says_so_and_is_completed_by_the_next_run() {
 }
 
 #[test]
-fn what_is_not_known_to_be_committed_is_left_out() {
+fn backup_and_export_omit_uncommitted_transactions() {
     let tmp = tempfile::tempdir().unwrap();
     let at = |name: &str| tmp.path().join(name);
     let mut ensemble = Ensemble::of(&Plan::default());
@@ -168,7 +168,7 @@ fn what_is_not_known_to_be_committed_is_left_out() {
 }
 
 #[test]
-fn all_that_a_killed_server_has_acknowledged_is_taken_if_it_stood_alone() {
+fn backup_of_a_killed_standalone_server_has_all_acknowledged_writes() {
     let tmp = tempfile::tempdir().unwrap();
     let at = |name: &str| tmp.path().join(name);
     let mut server = Server::start(Target::Ringkeeper, &[]);
@@ -201,7 +201,7 @@ fn has_segments(dir: &Path) -> bool {
 }
 
 #[test]
-fn commands_find_the_log_where_it_is_said_to_be() {
+fn offline_commands_honor_a_separate_log_directory() {
     let tmp = tempfile::tempdir().unwrap();
     let at = |name: &str| tmp.path().join(name);
     let log = at("log");
@@ -261,8 +261,8 @@ fn commands_find_the_log_where_it_is_said_to_be() {
 
 /// ZooKeeper may have a separate log directory, too.
 #[test]
-fn zookeepers_log_is_found_where_it_is_said_to_be() {
-    if !Target::ZooKeeper.is_available("zookeepers_log_is_found_where_it_is_said_to_be") {
+fn import_honors_zookeepers_separate_log_directory() {
+    if !Target::ZooKeeper.is_available("import_honors_zookeepers_separate_log_directory") {
         return;
     }
     let tmp = tempfile::tempdir().unwrap();

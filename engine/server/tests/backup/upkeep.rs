@@ -85,7 +85,7 @@ fn a_large_backup_gets_its_new_snapshot_from_the_server() {
 }
 
 #[test]
-fn a_verification_finds_what_a_run_does_not_read_and_the_next_run_repairs_it() {
+fn verify_finds_corruption_in_old_files_and_the_next_run_repairs_it() {
     let (server, dir) = (start(&[]), scratch());
     let (backup, mut client) = (dir.path().join("backup"), nodes(&server, 20));
     for path in ["/a", "/b", "/c"] {
@@ -115,7 +115,7 @@ fn a_verification_finds_what_a_run_does_not_read_and_the_next_run_repairs_it() {
 }
 
 #[test]
-fn a_backup_that_ends_with_a_snapshot_notices_another_history() {
+fn backup_that_ends_with_a_snapshot_detects_a_diverged_history() {
     let (mut server, dir) = (start(&[("snapCount", "1000000")]), scratch());
     let (backup, image, data) = (dir.path().join("backup"), dir.path().join("image"), server.data_dir());
     let copy = |from: &Path, to: &Path| stdout_of(Command::new("cp").arg("-aT").args([from, to]));

@@ -91,7 +91,7 @@ fn an_observer_is_promoted_in_two_steps_where_its_vote_is_needed() {
 }
 
 #[test]
-fn a_server_that_cannot_lead_is_refused_with_the_reason() {
+fn leadership_transfer_to_an_unfit_server_is_rejected_with_the_reason() {
     let settings = [("audit.enable", "true"), SUPER];
     let mut ensemble =
         Ensemble::of(&Plan { voters: 3, observers: 1, client_ports: true, settings: &settings, ..Plan::default() });
@@ -121,7 +121,7 @@ fn a_server_that_cannot_lead_is_refused_with_the_reason() {
 }
 
 #[test]
-fn leaders_that_serve_no_clients_hand_over_as_well() {
+fn leadership_transfer_works_with_leader_serves_no() {
     let settings = [("leaderServes", "no"), SUPER];
     let mut ensemble = Ensemble::prepare(&Plan { client_ports: true, settings: &settings, ..Plan::default() });
     ensemble.iter_mut().for_each(Server::launch);
@@ -162,7 +162,7 @@ fn keep_sessions(servers: &[SocketAddr], stop: &AtomicBool) -> Vec<usize> {
 }
 
 #[test]
-fn clients_are_spread_without_a_lost_session() {
+fn balance_spreads_clients_without_losing_a_session() {
     let ensemble = Ensemble::of(&Plan { client_ports: true, settings: &[SUPER], ..Plan::default() });
     let (addrs, stop) = (ensemble.addrs(), AtomicBool::new(false));
     let connections = |list: &Value, at: usize| list["servers"][at]["connections"].as_u64().unwrap();

@@ -33,9 +33,9 @@ fn prints(server: SocketAddr, args: &[&str], out: &str) {
 }
 
 #[test]
-fn either_server_is_served_by_the_same_shell() {
+fn shell_works_against_ringkeeper_and_zookeeper() {
     for target in [Target::Ringkeeper, Target::ZooKeeper] {
-        if target.is_available("either_server_is_served_by_the_same_shell") {
+        if target.is_available("shell_works_against_ringkeeper_and_zookeeper") {
             let server = Server::start(target, &[]);
             // This test comes first: it needs a server without other nodes.
             terminal::a_person_at_a_terminal(server.addr());
@@ -183,7 +183,7 @@ fn a_root_is_put_before_every_path(server: SocketAddr) {
 }
 
 #[test]
-fn a_server_that_is_not_there_is_named_and_the_next_one_taken() {
+fn unreachable_server_is_reported_and_the_next_one_is_tried() {
     let nobody = SocketAddr::from((Ipv4Addr::LOCALHOST, free_port()));
     let ProgramOutput { out, err, status } = cli(nobody, &["ls", "/"]);
     assert_eq!((out.as_str(), status), ("", Some(3)));
@@ -194,7 +194,7 @@ fn a_server_that_is_not_there_is_named_and_the_next_one_taken() {
 }
 
 #[test]
-fn a_session_goes_on_after_a_restart_of_its_server() {
+fn shell_session_survives_a_server_restart() {
     let mut server = Server::start(Target::Ringkeeper, &[]);
     let mut shell = command(&[&"cli", &"-waitforconnection", &"-s", &server.addr().to_string()]);
     let mut child = shell.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();

@@ -92,7 +92,7 @@ fn normalize(line: &str, address: &str) -> String {
 }
 
 #[test]
-fn scripts_hear_what_zkcli_says() {
+fn zkcli_script_output_matches_the_recording() {
     let (before, runs) = recorded(&std::fs::read_to_string(RECORDING).unwrap());
     let server = Server::start(Target::Ringkeeper, &[]);
     let namesake = std::env::var_os("RINGKEEPER_ZKCLI").map(PathBuf::from);

@@ -196,7 +196,7 @@ pub fn a_server_is_seen(server: SocketAddr) {
 }
 
 #[test]
-fn an_ensemble_is_seen() {
+fn top_shows_an_ensemble() {
     let mut ensemble = Ensemble::of(&Plan { client_ports: true, ..Plan::default() });
     let (all, one) = (ensemble.hosts(), ensemble[0].addr().to_string());
     let mut client = Client::connect(ensemble[1].addr());
@@ -250,7 +250,7 @@ fn an_ensemble_is_seen() {
 }
 
 #[test]
-fn nobody_serves() {
+fn top_exits_with_status_3_if_no_server_is_serving() {
     let nobody = format!("127.0.0.1:{}", free_port());
     top(&["--only", &nobody], |output| {
         let whole = output.out.starts_with("0 of 1 servers serving, no leader\n- txn/s");

@@ -231,8 +231,8 @@ fn compare_shells(ensemble: &Ensemble) -> Transcript {
 }
 
 #[test]
-fn both_shells_say_the_same() {
-    if !Target::ZooKeeper.is_available("both_shells_say_the_same") {
+fn shell_output_matches_zkcli() {
+    if !Target::ZooKeeper.is_available("shell_output_matches_zkcli") {
         return;
     }
     let settings = &[("enforceQuota", "false")];

@@ -124,7 +124,7 @@ fn zookeeper_agrees_with_itself() {
 }
 
 #[test]
-fn a_planted_difference_is_found_and_made_small() {
+fn injected_difference_is_found_and_minimized() {
     let servers = start([Target::Ringkeeper, Target::Ringkeeper], "0");
     let [mut a, mut b] = sides(&servers);
     b.omit = Some(0);

@@ -70,7 +70,7 @@ fn servers_that_ran_standalone_form_an_ensemble_with_the_data_of_the_one_that_ha
 }
 
 #[test]
-fn status_says_to_choose_if_several_standalone_servers_have_data() {
+fn status_advises_to_choose_if_several_standalone_servers_have_data() {
     let mut servers = prepare(3, "false");
     for server in &mut servers[..2] {
         run_standalone(server, |client| _ = client.create("/kept", b"", 0).unwrap());
@@ -87,7 +87,7 @@ fn status_says_to_choose_if_several_standalone_servers_have_data() {
 }
 
 #[test]
-fn two_of_three_begin_with_the_command_that_both_name() {
+fn two_of_three_empty_servers_bootstrap_with_the_advised_command() {
     let mut servers = prepare(3, "true");
     servers[1..].iter_mut().for_each(Server::launch);
     let advice = "restart server 2 once with --bootstrap true";
@@ -152,7 +152,7 @@ fn stopped_servers_move_with_their_data() {
 }
 
 #[test]
-fn without_reconfig_the_files_decide_again() {
+fn disabling_reconfig_returns_to_the_members_in_the_config_files() {
     let mut servers = prepare(7, "true");
     let entries = |count: usize| (0..count).map(|at| servers.line(at) + "\n").collect::<String>();
     let [three, five, seven] = [3, 5, 7].map(entries);

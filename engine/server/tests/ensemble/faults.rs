@@ -40,7 +40,7 @@ fn without_its_leader<T>(
 }
 
 #[test]
-fn clients_of_the_others_do_not_notice_that_the_leader_is_killed() {
+fn leader_kill_causes_no_errors_for_clients_of_followers() {
     let mut ensemble = Ensemble::start();
     for round in 0..env_number("RINGKEEPER_LEADER_KILLS", 3) {
         let restart = |ensemble: &mut Ensemble, at: usize, ()| ensemble[at].restart();
@@ -49,7 +49,7 @@ fn clients_of_the_others_do_not_notice_that_the_leader_is_killed() {
 }
 
 #[test]
-fn what_was_acknowledged_survives_the_end_of_all_processes() {
+fn acknowledged_writes_survive_killing_all_servers() {
     let mut ensemble = Ensemble::start();
     let mut written: Vec<Written> = Vec::new();
     for round in 0..3 {
@@ -64,7 +64,7 @@ fn what_was_acknowledged_survives_the_end_of_all_processes() {
 }
 
 #[test]
-fn a_server_whose_disk_was_replaced_gets_everything_from_the_others() {
+fn server_with_a_replaced_disk_recovers_from_its_peers() {
     let mut ensemble = Ensemble::start();
     let follower = (ensemble.leader() + 1) % 3;
     let writers = Load::start(&ensemble.addrs_without(follower), 4, "");
@@ -146,10 +146,10 @@ fn reads_what_the_majority_wrote(witness: &mut Client) {
 
 /// A network between the servers that loses packets, while clients reach every server.
 #[test]
-fn a_leader_that_is_cut_off_acknowledges_nothing_while_the_others_go_on() {
+fn partitioned_leader_acknowledges_nothing_while_the_majority_continues() {
     let network = match Network::new(3) {
         Ok(network) => network,
-        Err(reason) => return skipped("a_leader_that_is_cut_off_acknowledges_nothing_while_the_others_go_on", &reason),
+        Err(reason) => return skipped("partitioned_leader_acknowledges_nothing_while_the_majority_continues", &reason),
     };
     let plan = Plan { steady: false, settings: HOLD, network: Some(&network), ..Plan::default() };
     let mut ensemble = Ensemble::of(&plan);
@@ -176,11 +176,11 @@ fn a_leader_that_is_cut_off_acknowledges_nothing_while_the_others_go_on() {
 
 /// Otherwise two clients could hold a lock: one at the follower that is partitioned, and one to which the majority has given it.
 #[test]
-fn the_client_of_a_follower_that_is_cut_off_is_let_go_before_its_session_ends() {
+fn client_of_a_partitioned_follower_is_disconnected_before_its_session_expires() {
     let network = match Network::new(3) {
         Ok(network) => network,
         Err(reason) => {
-            return skipped("the_client_of_a_follower_that_is_cut_off_is_let_go_before_its_session_ends", &reason);
+            return skipped("client_of_a_partitioned_follower_is_disconnected_before_its_session_expires", &reason);
         }
     };
     let plan = Plan { steady: false, settings: HOLD, network: Some(&network), ..Plan::default() };

@@ -29,7 +29,7 @@ const NO_LARGER_FILES: Option<u64> = Some(1 << 20);
 const LARGER_FILES: Settings<'static> = &[("log.segment.bytes", "2097152")];
 
 #[test]
-fn a_server_whose_disk_is_full_sends_its_clients_away_and_comes_back_with_the_space() {
+fn server_with_a_full_disk_disconnects_clients_and_rejoins_when_there_is_space() {
     let settings = [HOLD, SMALL_FILES, &[ADMIN]].concat();
     let mut ensemble = Ensemble::of(&Plan { settings: &settings, ..Plan::default() });
     for round in 0..env_number("RINGKEEPER_FULL_DISKS", 4) as usize {
@@ -77,7 +77,7 @@ fn full() -> (Server, Client, i32) {
 }
 
 #[test]
-fn a_server_that_stands_alone_reads_on_with_a_full_disk() {
+fn standalone_server_with_a_full_disk_still_serves_reads() {
     let (server, mut client, written) = full();
     assert_eq!(client.set("/a", b"", -1).err(), Some(Fault::Code(SYSTEM_ERROR)));
     assert_eq!(client.exists("/a", false).unwrap().version, written);
@@ -104,7 +104,7 @@ fn fill(client: &mut Client) -> i32 {
 }
 
 #[test]
-fn a_write_that_met_a_full_disk_is_answered_when_there_is_space() {
+fn write_blocked_by_a_full_disk_completes_when_there_is_space() {
     let server = Server::start(Target::Ringkeeper, SMALL_FILES);
     let (mut writer, mut reader) = (Client::connect(server.addr()), Client::connect(server.addr()));
     writer.create("/a", b"first", 0).unwrap();

@@ -204,15 +204,15 @@ fn without_upgrades_local_sessions_own_no_ephemeral_nodes() {
 }
 
 #[test]
-fn zookeeper_refuses_the_same_ephemeral_nodes() {
-    if Target::ZooKeeper.is_available("zookeeper_refuses_the_same_ephemeral_nodes") {
+fn zookeeper_rejects_the_same_ephemeral_nodes() {
+    if Target::ZooKeeper.is_available("zookeeper_rejects_the_same_ephemeral_nodes") {
         let ensemble = start(Target::ZooKeeper, 0, &[LOCAL]);
         assert_eq!(outcomes_without_upgrades(&ensemble[ensemble.leader()], 0), WITHOUT_UPGRADES);
     }
 }
 
 #[test]
-fn a_local_session_ends_when_its_client_is_silent_or_its_server_restarts() {
+fn local_session_expires_on_timeout_or_server_restart() {
     let mut ensemble = start(Target::Ringkeeper, 1, &[LOCAL, ("tickTime", "200"), ("minSessionTimeout", "400")]);
     let leader = ensemble.leader();
     for at in [leader, (leader + 1) % 3, 3] {

@@ -128,7 +128,7 @@ fn change_members(addrs: &[SocketAddr], joining: &str, leaving: &str) {
 }
 
 #[test]
-fn clients_write_on_while_all_servers_are_replaced() {
+fn writes_continue_while_all_servers_are_replaced() {
     let mut trial = Trial::start();
     trial.round();
     trial.report("the members change");
@@ -148,7 +148,7 @@ fn clients_write_on_while_all_servers_are_replaced() {
 }
 
 #[test]
-fn the_leadership_goes_round_without_an_error_at_any_client() {
+fn repeated_leadership_transfers_cause_no_client_errors() {
     let ensemble = Ensemble::of(&Plan { settings: &[SUPER], client_ports: true, ..Plan::default() });
     let load = Load::start(&ensemble.addrs(), 16, "moves");
     // One more client at each server measures the pauses.

@@ -34,7 +34,7 @@ use crate::support::{wait_for, wait_until};
 const THROTTLED: i32 = -127;
 
 #[test]
-fn what_grows_is_refused_by_a_leader_that_is_short_of_memory() {
+fn leader_under_memory_pressure_rejects_growing_writes_from_followers() {
     let mut ensemble = Ensemble::of(&Plan { settings: &[("client.cores", "2")], ..Plan::default() });
     let leader = ensemble.leader();
     let follower = (leader + 1) % 3;
@@ -73,7 +73,7 @@ fn sessions_and_ephemeral_nodes_outlive_their_server_and_move() {
 /// As in ZooKeeper: if each program's connection closed the other's at once, they would take the session from each
 /// other for ever.
 #[test]
-fn two_programs_share_a_session_as_long_as_one_of_them_only_reads() {
+fn two_connections_share_a_session_while_one_only_reads() {
     let ensemble = Ensemble::start();
     for leader_reads in [true, false] {
         let leader = ensemble.leader();
@@ -93,7 +93,7 @@ fn two_programs_share_a_session_as_long_as_one_of_them_only_reads() {
 }
 
 #[test]
-fn what_is_on_its_way_when_a_session_moves_is_executed_before_or_never() {
+fn requests_in_flight_run_before_a_session_moves_or_never() {
     let ensemble = Ensemble::start();
     let moving = Load::moving(&ensemble.addrs(), 6, "restless", 20);
     moving.progress(4_000);
@@ -125,7 +125,7 @@ fn with_leader_serves_set_to_no_the_followers_have_all_clients() {
 }
 
 #[test]
-fn servers_start_while_one_of_their_addresses_has_no_name() {
+fn servers_start_although_one_of_their_addresses_does_not_resolve() {
     let mut ensemble = Ensemble::prepare(&Plan::default());
     for server in ensemble.iter_mut() {
         let with_another = |line: &str| {

@@ -13,7 +13,7 @@ fn with_an_observer(steady: bool, settings: Settings<'_>) -> Ensemble {
 }
 
 #[test]
-fn clients_of_an_observer_read_and_write_whoever_leads() {
+fn observer_clients_read_and_write_across_leader_failures() {
     let mut ensemble = with_an_observer(false, HOLD);
     assert_eq!(ensemble[OBSERVER].mode().as_deref(), Some("observer"));
     let writers = Load::start(&[ensemble[OBSERVER].addr()], 4, "");
@@ -58,7 +58,7 @@ fn an_observer_does_not_elect_a_leader() {
 }
 
 #[test]
-fn an_observer_that_goes_and_comes_back_costs_nobody_a_write() {
+fn observer_restart_loses_no_write_and_causes_no_election() {
     let mut ensemble = with_an_observer(true, HOLD);
     let leader = ensemble.leader();
     let voters = ensemble.addrs_without(OBSERVER);

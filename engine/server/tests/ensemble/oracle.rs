@@ -21,7 +21,7 @@ fn pair() -> (Ensemble, [PathBuf; 2]) {
 }
 
 #[test]
-fn one_of_two_servers_goes_on_when_its_file_says_so() {
+fn one_of_two_servers_continues_when_its_oracle_file_permits_it() {
     let (mut ensemble, files) = pair();
     for (stays, stops) in [(0, 1), (1, 0)] {
         ensemble[stops].kill();

@@ -131,7 +131,7 @@ fn the_pattern_decides_for_members_and_unlisted_servers() {
 }
 
 #[test]
-fn a_link_ends_when_its_id_is_given_to_another_host() {
+fn link_is_closed_when_its_id_is_reassigned_to_another_host() {
     let tls_files = TlsFiles::new();
     let mut ensemble = start_with_tls(&tls_files, &[]);
     assert!(joins(&mut ensemble[UNLISTED], &[]));
@@ -149,7 +149,7 @@ fn only_members_may_use_plaintext_during_a_migration() {
 }
 
 #[test]
-fn the_password_of_a_client_makes_no_server() {
+fn client_password_does_not_authenticate_a_peer() {
     const MODULE: &str = "org.apache.zookeeper.server.auth.DigestLoginModule required";
     let files = tempfile::tempdir().unwrap();
     let jaas = |user: &str| {

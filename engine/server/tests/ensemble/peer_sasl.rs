@@ -22,7 +22,7 @@ fn write(path: &Path, own: &str, others: &[(&str, &str)]) {
 }
 
 #[test]
-fn an_ensemble_goes_over_to_logins_while_it_is_written_to() {
+fn rolling_migration_to_quorum_sasl_works_under_load() {
     let files = tempfile::tempdir().unwrap();
     let jaas = files.path().join("jaas.conf");
     write(&jaas, "zk:first", &[("zk", "first")]);
@@ -73,7 +73,7 @@ fn an_ensemble_goes_over_to_logins_while_it_is_written_to() {
 }
 
 #[test]
-fn servers_show_each_other_tickets() {
+fn peers_authenticate_with_kerberos() {
     let Some(realm) = Realm::start(&["zkquorum/127.0.0.1", "learner/127.0.0.1", "alice"]) else { return };
     let [server, learner] = ["zkquorum/127.0.0.1", "learner/127.0.0.1"].map(|principal| realm.module(principal));
     let section = |learner: &str| format!("QuorumServer {{ {server} }};\nQuorumLearner {{ {learner} }};\n");

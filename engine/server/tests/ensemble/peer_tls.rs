@@ -6,7 +6,7 @@ use crate::support::pki::{CertificateAuthority, TlsFiles};
 use crate::support::wait_until;
 
 #[test]
-fn an_ensemble_goes_over_to_tls_while_it_is_written_to() {
+fn rolling_migration_to_quorum_tls_works_under_load() {
     let tls_files = TlsFiles::new();
     let (key, trust) = (tls_files.path("server.pem"), tls_files.path("ca.pem"));
     let mut ensemble = Ensemble::start();
@@ -55,7 +55,7 @@ fn assert_rejected(
 }
 
 #[test]
-fn servers_that_are_not_taken_are_told_of_by_both_sides_until_they_have_what_they_need() {
+fn rejected_peer_certificates_are_logged_on_both_sides_until_replaced() {
     let tls_files = TlsFiles::new();
     let [good, trust, foreign, elsewhere] =
         ["server.pem", "ca.pem", "foreign.pem", "elsewhere.pem"].map(|name| tls_files.path(name));

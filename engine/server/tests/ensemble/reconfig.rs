@@ -66,7 +66,7 @@ fn done_in_time(client: &mut Client, change: &Reconfig<'_>) -> String {
 }
 
 #[test]
-fn servers_refuse_changes_that_are_not_enabled() {
+fn reconfig_is_rejected_unless_enabled() {
     for server in [Server::start(Target::Ringkeeper, &[]), Server::start(Target::Ringkeeper, &[SUPER])] {
         let mut client = operator(&server);
         for change in [add("nonsense"), remove("1")] {
@@ -78,7 +78,7 @@ fn servers_refuse_changes_that_are_not_enabled() {
 }
 
 #[test]
-fn answers_are_those_of_zookeeper() {
+fn reconfig_error_codes_match_zookeepers() {
     let ensemble = ensemble(3, &[]);
     let [mut guest, mut operator] = [Client::connect(ensemble[0].addr()), operator(&ensemble[1])];
     // Nothing listens there.
@@ -119,7 +119,7 @@ fn answers_are_those_of_zookeeper() {
 }
 
 #[test]
-fn every_server_shows_a_change_before_it_is_answered() {
+fn reconfig_is_visible_on_every_server_before_its_reply() {
     const PERSISTENT: i32 = 0;
     let ensemble = ensemble(3, &[]);
     let mut once = [0, 1, 2].map(|at| Client::connect(ensemble[at].addr()));
@@ -232,7 +232,7 @@ fn a_running_server_takes_over_changed_ports_and_keeps_its_clients() {
 }
 
 #[test]
-fn groups_and_weights_decide() {
+fn groups_and_weights_determine_the_quorum() {
     let mut ensemble = ensemble(3, &[]);
     let mut operator = operator(&ensemble[0]);
     let lines: String = (0..3).map(|at| ensemble.line(at) + "\n").collect();

@@ -299,7 +299,7 @@ fn nodes(client: &mut Client) -> Vec<String> {
 }
 
 #[test]
-fn a_server_that_stands_alone_opens_what_a_former_release_has_stored() {
+fn standalone_server_opens_data_of_a_former_release() {
     let stored = Stored::of("d23616a", "alone");
     let mut server = Server::prepare(Target::Ringkeeper, &[]);
     stored.unpack(&server);
@@ -312,7 +312,7 @@ fn a_server_that_stands_alone_opens_what_a_former_release_has_stored() {
 }
 
 #[test]
-fn an_ensemble_opens_what_a_former_release_has_stored() {
+fn ensemble_opens_data_of_a_former_release() {
     let stored = Stored::of("d23616a", "ensemble");
     let mut ensemble = Ensemble::prepare(&Plan::default());
     // The archive has the data of two servers; the third one starts empty.
@@ -413,7 +413,7 @@ fn pack(what: &str, server: &Server, names: &[&str], list: String) {
 
 #[test]
 #[ignore = "writes what the tests above read"]
-fn store_replicated_members() {
+fn store_replicated_members_fixtures() {
     let network = Network::new(3).unwrap();
     let mut ensemble = replicated(&network, 3);
     ensemble.launch_all();
@@ -440,7 +440,7 @@ fn store_replicated_members() {
 
 #[test]
 #[ignore = "writes what the tests above read"]
-fn store() {
+fn store_standalone_and_ensemble_fixtures() {
     let mut server = Server::start(Target::Ringkeeper, SMALL);
     let mut client = fill(server.addr(), 1, || {
         server.stop();

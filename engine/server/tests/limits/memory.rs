@@ -132,7 +132,7 @@ fn many_long_writes_at_once_are_delayed_and_all_succeed() {
 }
 
 #[test]
-fn fast_growth_of_the_tree_is_noticed_in_time() {
+fn fast_tree_growth_is_rejected_before_the_memory_limit() {
     within_the_limit(|server, client| {
         let create = &create_body("/n-", &vec![8; MEGABYTE], &open_acl(), 2).0;
         thread::scope(|scope| {
@@ -149,7 +149,7 @@ fn fast_growth_of_the_tree_is_noticed_in_time() {
 }
 
 #[test]
-fn watches_stop_before_the_memory_does() {
+fn watches_are_rejected_before_the_memory_limit() {
     within_the_limit(|_, client| {
         let name = "w".repeat(200_000);
         let first_error =

@@ -57,14 +57,14 @@ fn histories_with_faults_are_linearizable() {
 
 /// A leader that commits alone acknowledges writes while it is partitioned, and loses them afterwards.
 #[test]
-fn the_history_of_a_leader_that_commits_without_a_quorum_is_refused() {
+fn checker_detects_commits_without_a_quorum() {
     assert_detected("CommitWithoutQuorum", |rng| Plan::draw(rng, &[Kind::Isolate], LENGTH));
 }
 
 /// Followers that acknowledge writes before their slow disks have them lose these writes when all servers are killed,
 /// and continue without the leader.
 #[test]
-fn the_history_of_servers_that_acknowledge_what_is_not_durable_is_refused() {
+fn checker_detects_acknowledgements_before_fsync() {
     let faults = [(1_000, 3_000, Kind::SlowDisks), (3_900, 6_000, Kind::KillAll)];
     assert_detected("AckBeforeDurable", |rng| Plan::of(rng, &faults, LENGTH));
 }

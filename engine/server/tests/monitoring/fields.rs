@@ -271,7 +271,7 @@ impl Scenario {
 // Released names stay: commands, flags, exit statuses, configuration keys, four-letter words, routes, fields and metrics.
 
 #[test]
-fn nothing_released_disappears() {
+fn released_surface_is_still_present() {
     let mut all = command_line(&ringkeeper_binary());
     let table = stdout_of(&mut command(&[&"config", &"--docs"]));
     // The first column; settings that share a reason share a row.

@@ -42,7 +42,7 @@ impl TlsServer {
 }
 
 #[test]
-fn it_speaks_tls_alone_or_both_as_it_is_asked_to() {
+fn admin_port_serves_https_only_or_both_as_configured() {
     let secure = TlsServer::start(&[
         ("admin.forceHttps", "true"),
         ("admin.portUnification", "true"),
@@ -73,7 +73,7 @@ fn it_speaks_tls_alone_or_both_as_it_is_asked_to() {
 }
 
 #[test]
-fn a_certificate_says_who_asks() {
+fn client_certificate_authenticates_admin_requests() {
     let secure = TlsServer::start(&[("admin.forceHttps", "true"), ("admin.needClientAuth", "true")]);
     let mut client = Client::connect(secure.server.addr());
     // Random data, which a snapshot cannot compress.
@@ -95,7 +95,7 @@ fn a_certificate_says_who_asks() {
 }
 
 #[test]
-fn our_own_commands_speak_it() {
+fn backup_and_restore_commands_work_over_https() {
     let secure = TlsServer::start(&[("admin.forceHttps", "true"), ("admin.needClientAuth", "true")]);
     let tls_files = &secure.tls_files;
     tls_files.write("admin.pem", &tls_files.ca.issue("admin").pem);
@@ -131,7 +131,7 @@ fn certificates_are_renewed() {
 }
 
 #[test]
-fn metrics_have_a_port_with_tls() {
+fn metrics_are_served_over_https() {
     let (tls_files, port) = (TlsFiles::new(), free_port());
     let [key, trust] = ["server.pem", "ca.pem"].map(|name| tls_files.path(name));
     let settings = [

@@ -167,7 +167,7 @@ fn hot_paths_are_reported(server: &Server) {
 }
 
 #[test]
-fn closed_nodes_are_named_to_the_super_user_alone() {
+fn hot_paths_show_protected_znodes_only_to_the_super_user() {
     let server = Server::start(Target::Ringkeeper, &[ADMIN, SUPER]);
     let mut client = Client::connect(server.addr());
     client.auth("digest", b"owner:password").unwrap();
@@ -244,7 +244,7 @@ fn a_server_without_a_quorum_is_live_and_not_ready(ensemble: &mut Ensemble, lead
 }
 
 #[test]
-fn a_port_for_metrics_has_nothing_else() {
+fn metrics_port_serves_only_metrics() {
     let port = free_port();
     let settings = [
         ("metricsProvider.className", "org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider"),
@@ -261,7 +261,7 @@ fn a_port_for_metrics_has_nothing_else() {
 }
 
 #[test]
-fn clients_that_leave_and_the_start_are_measured() {
+fn dropped_connections_and_startup_are_measured() {
     let mut server = Server::start(Target::Ringkeeper, &[ADMIN]);
     let of = |server: &Server, name: &str| value(&scrape(server.admin()), name);
     assert_eq!(of(&server, "startup_txns_loaded_sum"), 0.0);

@@ -45,7 +45,7 @@ fn parse(text: &str) -> Metrics<'_> {
 }
 
 #[test]
-fn what_zookeepers_provider_tells_is_told_or_has_a_reason() {
+fn every_zookeeper_prometheus_metric_is_served_or_listed_as_absent() {
     let ensemble = Ensemble::of(&Plan { observers: 1, settings: &[ADMIN], ..Plan::default() });
     let mut client = Client::connect(ensemble[ensemble.leader()].addr());
     for (path, data) in [
@@ -82,7 +82,7 @@ fn what_zookeepers_provider_tells_is_told_or_has_a_reason() {
 
 /// The manual names each metric that is missing here.
 #[test]
-fn the_manual_has_what_is_not_told() {
+fn manual_lists_every_absent_metric() {
     let page = include_str!("../../../../docs/metrics.md");
     let missing: Vec<&str> = listed(false).into_keys().filter(|name| !page.contains(&format!("`{name}`"))).collect();
     assert_eq!(missing, Vec::<&str>::new(), "docs/metrics.md lacks them");

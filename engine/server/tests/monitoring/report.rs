@@ -27,7 +27,7 @@ fn unpack(archive: &Path) -> BTreeMap<String, String> {
 }
 
 #[test]
-fn a_report_has_all_that_the_servers_tell_and_names_the_rest() {
+fn report_collects_from_all_servers_and_lists_missing_parts() {
     let mut ensemble =
         Ensemble::of(&Plan { settings: &[ADMIN, SUPER, IGNORED], client_ports: true, ..Plan::default() });
     let dead = (ensemble.leader() + 1) % 3;

@@ -57,7 +57,7 @@ fn hash(server: &Server) -> Value {
 }
 
 #[test]
-fn the_whole_ensemble_is_as_the_snapshot_and_clients_know() {
+fn online_restore_resets_the_whole_ensemble_and_notifies_clients() {
     let mut ensemble = ensemble(&[]);
     let leader = ensemble.leader();
     let other = (leader + 1) % 3;
@@ -143,7 +143,7 @@ fn the_whole_ensemble_is_as_the_snapshot_and_clients_know() {
 }
 
 #[test]
-fn with_client_executors_a_large_tree_takes_the_place_of_another_while_others_write() {
+fn large_restore_works_with_client_executors_and_concurrent_writes() {
     // The snapshot is put into the tree by requests, which must obey `jute.maxbuffer`, too.
     let ensemble = ensemble(&[("client.cores", "1"), ("jute.maxbuffer", "100000")]);
     let leader = ensemble.leader();
@@ -178,7 +178,7 @@ fn with_client_executors_a_large_tree_takes_the_place_of_another_while_others_wr
 
 /// curl asks for this with more than a MiB.
 #[test]
-fn who_wants_to_be_told_before_the_snapshot_is_sent_is_told() {
+fn restore_honors_expect_100_continue() {
     let server = start(&[]);
     let bytes = snapshot(server.admin());
     let mut stream = TcpStream::connect(server.admin()).unwrap();
@@ -192,7 +192,7 @@ fn who_wants_to_be_told_before_the_snapshot_is_sent_is_told() {
 }
 
 #[test]
-fn from_the_command_line() {
+fn backup_and_restore_work_from_the_command_line() {
     let server = start(&[OFTEN]);
     let mut client = Client::connect(server.addr());
     client.create("/a", b"1", 0).unwrap();
@@ -307,7 +307,7 @@ fn with(snapshot: &[u8], at: usize, byte: u8) -> Vec<u8> {
 }
 
 #[test]
-fn what_is_no_older_snapshot_changes_nothing() {
+fn invalid_snapshot_is_rejected_and_changes_nothing() {
     let server = start(&[OFTEN]);
     let mut client = Client::connect(server.addr());
     client.create("/a", b"", 0).unwrap();
@@ -354,7 +354,7 @@ fn what_is_no_older_snapshot_changes_nothing() {
 }
 
 #[test]
-fn a_stream_that_ends_early_and_one_that_comes_meanwhile() {
+fn incomplete_upload_and_concurrent_restore_are_rejected() {
     let server = start(&[OFTEN, ("client.cores", "1")]);
     Client::connect(server.addr()).create("/a", b"", 0).unwrap();
     let (addr, bytes) = (server.admin(), snapshot(server.admin()));
@@ -403,7 +403,7 @@ fn written(nodes: &[NodeState<'_>]) -> Vec<u8> {
 }
 
 #[test]
-fn what_is_too_large_for_the_memory() {
+fn snapshot_too_large_for_the_memory_limit_is_rejected() {
     let (zeros, names) = (vec![0; 1 << 20], (0..40).map(|n| format!("n{n}")).collect::<Vec<_>>());
     let snapshot = written(&names.iter().map(|name| node(name, &zeros)).collect::<Vec<_>>());
     // Client executors have a second copy of the tree.

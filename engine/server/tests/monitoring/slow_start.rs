@@ -37,7 +37,7 @@ fn status_shows_a_slow_start_although_many_connections_wait_for_it() {
 }
 
 #[test]
-fn a_long_start_is_no_time_without_a_leader() {
+fn slow_start_is_not_logged_as_quorum_loss() {
     let mut ensemble = Ensemble::start();
     let follower = (ensemble.leader() + 1) % 3;
     let server = &mut ensemble[follower];

@@ -40,7 +40,7 @@ pub fn state_of(bytes: &[u8], zxid: &str) -> Tree {
 }
 
 #[test]
-fn only_who_may_gets_one() {
+fn snapshot_download_needs_authorization() {
     for cores in ["0", "1"] {
         let server = start(&[("client.cores", cores)]);
         let mut client = Client::connect(server.addr());
@@ -75,7 +75,7 @@ fn only_who_may_gets_one() {
 }
 
 #[test]
-fn without_streaming_it_is_only_taken() {
+fn snapshot_without_streaming_returns_only_a_status() {
     let response = request_snapshot(start(&[]).admin(), AUTHORIZATION, "?streaming=false");
     assert_eq!((response.status, response.json()["error"].is_null()), (200, true));
 }
@@ -111,7 +111,7 @@ fn write(server: &Server, name: &str, times: usize) -> Vec<i64> {
 }
 
 #[test]
-fn each_time_what_is_new_and_every_state_in_between() {
+fn remote_backup_is_incremental_and_restores_any_zxid() {
     let mut server = start(&[]);
     let tmp = tempfile::tempdir().unwrap();
     let at = |name: &str| tmp.path().join(name);
@@ -138,7 +138,7 @@ fn each_time_what_is_new_and_every_state_in_between() {
 }
 
 #[test]
-fn where_the_log_does_not_reach_back_a_snapshot_comes_first() {
+fn remote_backup_starts_with_a_snapshot_if_the_log_is_incomplete() {
     let mut server = start(&[]);
     write(&server, "a", 5);
     server.stop();
@@ -173,7 +173,7 @@ fn where_the_log_does_not_reach_back_a_snapshot_comes_first() {
 }
 
 #[test]
-fn a_gap_is_told_and_both_its_sides_can_be_restored() {
+fn backup_gap_is_reported_and_both_sides_can_be_restored() {
     let mut server = start(&[
         ("log.segment.bytes", "1048576"),
         ("snapCount", "20"),
@@ -212,7 +212,7 @@ fn a_gap_is_told_and_both_its_sides_can_be_restored() {
 
 /// An admin server that sends less than it has announced.
 #[test]
-fn what_was_not_received_as_a_whole_does_not_have_its_name() {
+fn incomplete_download_leaves_no_file_under_the_target_name() {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let url = format!("http://{}", listener.local_addr().unwrap());
     let server = std::thread::spawn(move || {

@@ -324,7 +324,7 @@ fn walk(settings: Settings<'_>, has_plain_port: bool, readers: &[Caller]) {
 }
 
 #[test]
-fn routes_show_what_the_acls_allow() {
+fn routes_show_only_data_that_the_acls_allow() {
     walk(&[], true, &[Caller::Digest, Caller::Sasl, Caller::X509, Caller::Super]);
 }
 

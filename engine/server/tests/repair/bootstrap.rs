@@ -34,7 +34,7 @@ fn check_kept(ensemble: &Ensemble) {
 }
 
 #[test]
-fn the_data_of_a_server_that_stood_alone_becomes_that_of_its_ensemble() {
+fn standalone_data_bootstraps_an_ensemble() {
     let mut ensemble = Ensemble::prepare(&Plan::default());
     run_standalone(&mut ensemble[0]);
     ensemble[..2].iter_mut().for_each(Server::launch);
@@ -72,7 +72,7 @@ fn data_of_another_ensemble_is_not_overwritten() {
 }
 
 #[test]
-fn a_directory_that_was_imported_founds_an_ensemble() {
+fn imported_directory_bootstraps_an_ensemble() {
     let mut ensemble = Ensemble::prepare(&Plan::default());
     let mut one = Server::prepare(Target::Ringkeeper, &[]);
     run_standalone(&mut one);
@@ -88,7 +88,7 @@ fn a_directory_that_was_imported_founds_an_ensemble() {
 }
 
 #[test]
-fn what_was_restored_is_a_stranger_to_the_ensemble_that_it_came_from() {
+fn restored_server_cannot_join_its_original_ensemble() {
     let mut ensemble = started(&[]);
     let mut client = Client::connect(ensemble[0].addr());
     client.create("/a", b"", 0).unwrap();
@@ -120,7 +120,7 @@ fn copy(from: &Path, to: &Path) {
 }
 
 #[test]
-fn directories_of_the_release_before_are_taken_up_whole() {
+fn directories_of_the_previous_release_are_adopted_without_loss() {
     let mut ensemble = Ensemble::prepare(&Plan::default());
     let log = |server: &Server| server.data_dir().with_extension("log-disk");
     for (at, server) in ensemble.iter_mut().enumerate() {

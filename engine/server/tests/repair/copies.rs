@@ -90,7 +90,7 @@ fn an_ensemble_starts_from_copies_whose_logs_are_older_than_their_data() {
 }
 
 #[test]
-fn a_member_whose_newest_log_files_were_removed_gets_them_from_the_others() {
+fn member_recovers_deleted_log_files_from_its_peers() {
     let mut ensemble = started(&[("log.segment.bytes", "1048576")]);
     let follower = (ensemble.leader() + 1) % 3;
     let writers = Load::start(&ensemble.addrs_without(follower), 4, "");
@@ -105,7 +105,7 @@ fn a_member_whose_newest_log_files_were_removed_gets_them_from_the_others() {
 }
 
 #[test]
-fn a_server_that_stands_alone_starts_from_such_copies_too() {
+fn standalone_server_starts_from_a_copy_whose_log_is_older_than_its_data() {
     let tmp = tempfile::tempdir().unwrap();
     let mut server = Server::start(Target::Ringkeeper, SHORT_LIVED);
     create_nodes(&server, "/before");
@@ -126,7 +126,7 @@ fn a_server_that_stands_alone_starts_from_such_copies_too() {
 }
 
 #[test]
-fn what_is_left_of_a_log_can_be_saved() {
+fn restore_salvages_a_log_with_missing_segments() {
     let tmp = tempfile::tempdir().unwrap();
     let mut server = Server::start(Target::Ringkeeper, &[("log.segment.bytes", "1048576")]);
     create_nodes(&server, "/before");
@@ -149,7 +149,7 @@ fn what_is_left_of_a_log_can_be_saved() {
 
 /// Cleanup jobs may remove the next log file: it is created ahead of need, and so looks oldest.
 #[test]
-fn a_log_file_that_is_removed_before_it_is_needed_is_made_again() {
+fn deleted_preallocated_segment_is_recreated() {
     for driver in ["auto", "thread"] {
         let mut server = Server::start(Target::Ringkeeper, &[("log.segment.bytes", "1048576"), ("log.driver", driver)]);
         wait_until("the next one is there", || log_files(&server).len() > 1);

@@ -40,7 +40,7 @@ fn flip_at(path: &Path, at: usize) {
 }
 
 #[test]
-fn a_log_that_is_damaged_in_the_middle_is_completed_by_the_others() {
+fn log_corrupted_in_the_middle_is_repaired_from_peers() {
     let mut ensemble = started(&[]);
     let follower = (ensemble.leader() + 1) % 3;
     let writers = Load::start(&ensemble.addrs_without(follower), 4, "");
@@ -86,7 +86,7 @@ const CORRUPTIONS: [Corruption; 3] = [
 ];
 
 #[test]
-fn a_server_whose_files_are_damaged_starts_over_if_it_must() {
+fn server_with_corrupt_files_moves_them_aside_and_rejoins() {
     let mut ensemble = started(SMALL_FILES);
     for (what, corrupt, message) in CORRUPTIONS {
         let follower = (ensemble.leader() + 1) % 3;
@@ -112,7 +112,7 @@ fn a_server_whose_files_are_damaged_starts_over_if_it_must() {
 
 /// The data is intact, and stays; only the server's accepted epochs are unknown.
 #[test]
-fn a_server_whose_epoch_record_is_damaged_keeps_its_data() {
+fn server_with_a_corrupt_epoch_record_keeps_its_data() {
     let mut ensemble = started(&[]);
     let follower = (ensemble.leader() + 1) % 3;
     let writers = Load::start(&ensemble.addrs_without(follower), 4, "");
@@ -128,7 +128,7 @@ fn a_server_whose_epoch_record_is_damaged_keeps_its_data() {
 }
 
 #[test]
-fn a_server_that_is_to_be_repaired_by_hand_does_not_start() {
+fn corrupt_server_does_not_start_if_automatic_repair_is_off() {
     let mut ensemble = started(&[("ensemble.repair", "refuse")]);
     let follower = (ensemble.leader() + 1) % 3;
     ensemble[follower].kill();
@@ -141,7 +141,7 @@ fn a_server_that_is_to_be_repaired_by_hand_does_not_start() {
 
 /// Writes that a majority acknowledged may be on the third server, or only on the two corrupt ones: no server can know.
 #[test]
-fn a_majority_that_has_lost_data_elects_nobody() {
+fn no_leader_is_elected_if_a_majority_has_lost_data() {
     // With one segment and no snapshot, the next start reads the corrupt part.
     let mut ensemble = started(&[]);
     let leader = ensemble.leader();
@@ -165,7 +165,7 @@ fn a_majority_that_has_lost_data_elects_nobody() {
 
 /// All three servers have put their files aside, and there is no leader. Their newest snapshots are intact.
 #[test]
-fn data_that_an_ensemble_has_given_up_can_be_saved() {
+fn restore_salvages_data_that_all_servers_have_moved_aside() {
     let tmp = tempfile::tempdir().unwrap();
     let mut ensemble = started(SMALL_FILES);
     let writers = Load::start(&ensemble.addrs(), 4, "");

@@ -68,7 +68,7 @@ fn written(ensemble: &Ensemble, name: &str) -> Vec<Written> {
 }
 
 #[test]
-fn disks_that_come_late_or_in_each_others_place_cost_nothing() {
+fn late_mounted_or_swapped_disks_lose_no_data() {
     let mut ensemble = started();
     for round in 0..env_number("RINGKEEPER_DISK_ROUNDS", 1) {
         late_at_all(&mut ensemble, &format!("log-{round}"), log);
@@ -140,7 +140,7 @@ fn exchanged(ensemble: &mut Ensemble, name: &str) {
 }
 
 #[test]
-fn a_disk_that_is_lost_for_good_is_given_up_when_the_operator_says_so() {
+fn initialize_file_lets_a_server_start_without_its_lost_disk() {
     let mut ensemble = started();
     for (name, lost) in [("log", log as fn(&Server) -> PathBuf), ("data", Server::data_dir)] {
         let written = written(&ensemble, name);
@@ -165,7 +165,7 @@ fn a_disk_that_is_lost_for_good_is_given_up_when_the_operator_says_so() {
 
 /// A log without its last transactions looks whole by itself.
 #[test]
-fn an_older_copy_of_a_log_is_noticed() {
+fn outdated_copy_of_the_log_is_detected() {
     let mut server = Server::prepare(Target::Ringkeeper, &[]);
     let (mount_point, old) = (log(&server), server.data_dir().with_extension("old"));
     server.configure(&[("dataLogDir", mount_point.to_str().unwrap())]);

@@ -22,7 +22,7 @@ fn no_state_was_sent(ensemble: &Ensemble, leader: usize) {
 }
 
 #[test]
-fn a_follower_that_missed_more_than_memory_keeps_is_fed_from_the_log_while_writes_go_on() {
+fn follower_behind_the_in_memory_history_catches_up_from_the_log_under_load() {
     let mut ensemble = started(&[("ensemble.history.bytes", "65536")]);
     let leader = ensemble.leader();
     let follower = (leader + 1) % 3;
@@ -40,7 +40,7 @@ fn a_follower_that_missed_more_than_memory_keeps_is_fed_from_the_log_while_write
 }
 
 #[test]
-fn a_follower_that_was_away_while_the_others_were_started_again_is_fed_from_the_log() {
+fn follower_catches_up_from_the_log_after_the_others_restarted() {
     let mut ensemble = started(&[]);
     let follower = (ensemble.leader() + 1) % 3;
     let writers = Load::start(&ensemble.addrs_without(follower), 4, "");

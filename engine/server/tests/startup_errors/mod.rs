@@ -61,7 +61,7 @@ fn each_kind_has_one_message_and_its_status() {
 }
 
 #[test]
-fn a_check_says_the_same_without_starting_and_changes_nothing() {
+fn config_check_gives_the_startup_exit_status_and_changes_no_files() {
     let mut checked = 0;
     for case in cases::all().into_iter().filter(|case| case.checkable) {
         let fixture = Fixture::new();
@@ -84,7 +84,7 @@ fn a_check_says_the_same_without_starting_and_changes_nothing() {
 }
 
 #[test]
-fn what_is_only_warned_about_fails_a_strict_check() {
+fn warnings_fail_a_strict_config_check() {
     let cases: [(&[u8], &str); 4] = [
         (b"ticktime=5\n", "DIR/zoo.cfg:2: ticktime is not a known setting; did you mean tickTime?"),
         (

@@ -60,7 +60,7 @@ impl DiskAndClock {
 }
 
 #[test]
-fn a_server_waits_for_the_slow_disk_and_believes_the_clock() {
+fn injected_disk_delay_and_clock_offset_affect_the_server() {
     const HOUR: i64 = 3_600;
     let (built, mut server) =
         (tempfile::tempdir().unwrap(), Server::prepare(Target::Ringkeeper, &[("log.driver", "thread")]));

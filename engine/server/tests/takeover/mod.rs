@@ -106,8 +106,8 @@ fn is_available(test: &str) -> bool {
 }
 
 #[test]
-fn sessions_data_and_numbers_go_on() {
-    if !is_available("sessions_data_and_numbers_go_on") {
+fn takeover_preserves_sessions_data_and_sequence_numbers() {
+    if !is_available("takeover_preserves_sessions_data_and_sequence_numbers") {
         return;
     }
     let mut ensembles = Takeover::begin();
@@ -201,8 +201,8 @@ fn assert_same(
 }
 
 #[test]
-fn a_copy_survives_what_happens_to_either_side() {
-    if !is_available("a_copy_survives_what_happens_to_either_side") {
+fn copy_survives_failures_of_either_ensemble() {
+    if !is_available("copy_survives_failures_of_either_ensemble") {
         return;
     }
     let mut ensembles = Takeover::begin();
@@ -259,8 +259,8 @@ fn a_copy_survives_what_happens_to_either_side() {
 
 /// The new servers have the settings of the old ones for TLS and logins, as in a copied `zoo.cfg`.
 #[test]
-fn servers_that_want_tls_and_a_login_are_copied() {
-    if !is_available("servers_that_want_tls_and_a_login_are_copied") {
+fn takeover_works_with_quorum_tls_and_sasl() {
+    if !is_available("takeover_works_with_quorum_tls_and_sasl") {
         return;
     }
     let tls_files = TlsFiles::new();
@@ -290,7 +290,7 @@ fn servers_that_want_tls_and_a_login_are_copied() {
 }
 
 #[test]
-fn what_cannot_be_fenced_says_why() {
+fn failed_fence_and_check_report_the_reason() {
     let mut standalone = Server::prepare(Target::Ringkeeper, &[]);
     standalone.restart();
     let to = "127.0.0.1:1";

@@ -146,8 +146,8 @@ fn succeeded(output: &ProgramOutput) {
 }
 
 #[test]
-fn no_write_and_no_session_is_lost_when_the_operator_slips() {
-    if !is_available("no_write_and_no_session_is_lost_when_the_operator_slips") {
+fn operator_mistakes_lose_no_write_and_no_session() {
+    if !is_available("operator_mistakes_lose_no_write_and_no_session") {
         return;
     }
     let mut rng = Rng::new(seed(54));
@@ -172,8 +172,8 @@ fn no_write_and_no_session_is_lost_when_the_operator_slips() {
 }
 
 #[test]
-fn servers_with_their_own_data_and_servers_of_another_ensemble_are_refused() {
-    if !is_available("servers_with_their_own_data_and_servers_of_another_ensemble_are_refused") {
+fn servers_with_their_own_data_and_servers_of_another_ensemble_are_rejected() {
+    if !is_available("servers_with_their_own_data_and_servers_of_another_ensemble_are_rejected") {
         return;
     }
     let mut ensembles = Takeover::begin();

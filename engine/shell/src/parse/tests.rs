@@ -29,7 +29,7 @@ fn create(data: Option<&str>, acl: Option<Vec<Acl>>, mode: CreateMode) -> Comman
 }
 
 #[test]
-fn commands_that_read() {
+fn read_commands_are_parsed() {
     let get = |watch, stat, form| Command::Get { path: path(), watch, stat, form };
     let ls = |watch, stat, recursive| Command::Ls { path: path(), watch, stat, recursive };
     let cases = [
@@ -60,7 +60,7 @@ fn commands_that_read() {
 }
 
 #[test]
-fn commands_that_write() {
+fn write_commands_are_parsed() {
     let set = |data: &str, version, stat| Command::Set { path: path(), data: data.as_bytes().to_vec(), version, stat };
     let ttl = Duration::from_millis(500);
     let acl = || vec![Acl { perms: 1, scheme: "world".to_owned(), id: "anyone".to_owned() }];
@@ -102,7 +102,7 @@ fn commands_that_write() {
 }
 
 #[test]
-fn commands_on_watches_the_session_and_the_ensemble() {
+fn watch_session_and_ensemble_commands_are_parsed() {
     let remove = |removal, local| Command::RemoveWatches { path: path(), removal, local };
     let step = |joining: Option<&str>, leaving: Option<&str>| Membership::Step {
         joining: joining.map(str::to_owned),
@@ -143,7 +143,7 @@ fn commands_on_watches_the_session_and_the_ensemble() {
 }
 
 #[test]
-fn what_is_wrong_is_said_in_zookeepers_words_where_it_has_some() {
+fn parse_errors_use_zookeepers_messages() {
     let cases = [
         ("create -c -e /a", "-c cannot be combined with -s or -e. Containers cannot be ephemeral or sequential."),
         ("create -t x /a", "-t argument must be a long value"),
@@ -167,7 +167,7 @@ fn what_is_wrong_is_said_in_zookeepers_words_where_it_has_some() {
 }
 
 #[test]
-fn what_is_missing_is_named_and_the_usage_shown() {
+fn missing_argument_is_named_with_the_usage() {
     for spec in COMMANDS.iter().filter(|spec| spec.synopsis.contains(" path") || spec.synopsis.starts_with("path")) {
         let error = given(spec.name).unwrap_err();
         assert!(error.to_string().starts_with(&format!("{} needs ", spec.name)), "{error}");
@@ -182,7 +182,7 @@ fn what_is_missing_is_named_and_the_usage_shown() {
 }
 
 #[test]
-fn no_word_is_left_out() {
+fn extra_arguments_are_errors() {
     let cases = [
         ("set /a hello world", "quote data that contains spaces: set /a 'hello world'"),
         ("set /a it's late", "set /a \"it's late\""),
@@ -219,7 +219,7 @@ fn no_word_is_left_out() {
 }
 
 #[test]
-fn as_zkcli_surplus_words_are_passed_over() {
+fn zkcli_mode_ignores_extra_arguments() {
     let given = |line: &str| parse(&flags::split(line).unwrap(), ExtraArguments::Ignore).unwrap().command;
     assert_eq!(given("set /a hello world"), command("set /a hello"));
     assert_eq!(given("set /a new 7 -v 3"), command("set /a new -v 3"));
@@ -228,7 +228,7 @@ fn as_zkcli_surplus_words_are_passed_over() {
 }
 
 #[test]
-fn slips_get_a_hint() {
+fn typos_and_common_mistakes_get_a_hint() {
     let hint = |line: &str| given(line).unwrap_err().hint();
     assert!(hint("getacl /a").starts_with("did you mean `getAcl`?"));
     assert!(hint("rm /a").starts_with("did you mean `delete`?"));
@@ -245,7 +245,7 @@ fn slips_get_a_hint() {
 }
 
 #[test]
-fn the_old_ways_are_understood_with_advice() {
+fn deprecated_syntax_is_accepted_with_a_notice() {
     for line in ["ls /a true", "get /a 1", "stat /a watch"] {
         let given = given(line).unwrap();
         assert!(given.notice.is_some_and(|notice| notice.contains("has been deprecated")), "{line}");

@@ -500,13 +500,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn users_are_found_by_number() {
+    fn user_names_are_looked_up_by_uid() {
         let users = "root:x:0:0:root:/root:/bin/sh\n\nbroken\nzk:x:107:110::/var/lib/zk:/bin/false\n";
         assert_eq!((named(users, "107"), named(users, "0"), named(users, "110")), (Some("zk"), Some("root"), None));
     }
 
     #[test]
-    fn this_machine_has_memory_and_a_kernel() {
+    fn environment_has_memory_kernel_and_user() {
         let environment = Environment::gather();
         assert!(environment.memory_total_mib > 0 && !environment.os_version.is_empty());
         assert!(!environment.user_name.is_empty());

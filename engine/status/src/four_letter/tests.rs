@@ -98,7 +98,7 @@ fn facts() -> ServerStatus {
 
 /// Answers whose lines have only one possible order must equal the recorded ones to the letter.
 #[test]
-fn answers_equal_the_recorded_ones() {
+fn responses_equal_the_recorded_ones() {
     let exact = [Word::Cons, Word::Crst, Word::Dirs, Word::Dump, Word::Gtmk, Word::Isro, Word::Ruok, Word::Srst];
     for word in exact.into_iter().chain([Word::Stmk, Word::Wchc, Word::Wchs]) {
         assert_eq!(ours(word, &facts()), recorded(word), "{}", word.name());
@@ -166,7 +166,7 @@ fn mntr_has_the_recorded_gauges() {
 }
 
 #[test]
-fn words_outside_the_whitelist_and_servers_that_do_not_serve() {
+fn non_whitelisted_commands_and_non_serving_servers_get_fixed_responses() {
     let admitted = Whitelist::parse("isro,ruok");
     let ask = |word, server: Option<&ServerStatus>| answer(word, 0, admitted, &Environment::default(), server);
     assert_eq!(ask(Word::Mntr, None), "mntr is not executed because it is not in the whitelist.\n");
@@ -177,7 +177,7 @@ fn words_outside_the_whitelist_and_servers_that_do_not_serve() {
 }
 
 #[test]
-fn read_only_servers_say_so_and_digests_are_listed() {
+fn srvr_shows_read_only_mode_and_hash_lists_digests() {
     let server = ServerStatus {
         mode: Mode::ReadOnly,
         tree: TreeStatus { digests: vec![(Zxid(0x1f), 42), (Zxid(0x20), u64::MAX)], ..facts().tree },
@@ -190,7 +190,7 @@ fn read_only_servers_say_so_and_digests_are_listed() {
 }
 
 #[test]
-fn hot_paths_are_lines_whatever_clients_ask_for() {
+fn hotp_escapes_control_characters_in_paths() {
     assert_eq!(ours(Word::Hotp, &ServerStatus::default()), "reads_per_second\twrites_per_second\tpath\n");
     let of_path = |path: &str, reads, writes| HotPath { path: path.into(), reads, writes, missed: 0 };
     let hot = HotPaths::new(
@@ -203,7 +203,7 @@ fn hot_paths_are_lines_whatever_clients_ask_for() {
 
 /// Answers that need no facts must have the same lines for every server.
 #[test]
-fn an_empty_server_answers_every_word() {
+fn empty_server_responds_to_every_four_letter_command() {
     for word in Word::ALL {
         let text = ours(word, &ServerStatus::default());
         assert!(word == Word::Hash || !text.is_empty(), "{}", word.name());
@@ -228,7 +228,7 @@ fn leader() -> ServerStatus {
 }
 
 #[test]
-fn members_of_an_ensemble_tell_who_else_is_in_it() {
+fn conf_mntr_and_srvr_include_ensemble_fields() {
     let conf = ours(Word::Conf, &leader());
     let expected = "serverId=1\ninitLimit=10\nsyncLimit=5\nelectionAlg=3\nelectionPort=3888\nquorumPort=2888\npeerType=0\n\
         membership: \nserver.1=a:2888:3888:participant\nserver.2=b:2888:3889:participant;0.0.0.0:2182\n\

@@ -233,7 +233,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_kind_has_its_form() {
+    fn each_metric_type_is_rendered_in_prometheus_format() {
         let mut seen = Histogram::default();
         [1, 2, 3, 900].into_iter().for_each(|value| seen.record(value));
         let families = [
@@ -256,7 +256,7 @@ mod tests {
     }
 
     #[test]
-    fn times_are_told_in_seconds() {
+    fn durations_are_exported_in_seconds() {
         let mut seen = Histogram::default();
         seen.record(1_500_000_000);
         let text = text(&[Family::histogram("t", "Times.", Unit::Seconds, &seen)]);
@@ -264,7 +264,7 @@ mod tests {
     }
 
     #[test]
-    fn a_quantile_of_nothing_is_not_a_number() {
+    fn quantile_of_an_empty_summary_is_nan() {
         let text = text(&[Family::summary("c", "", Unit::Plain, Depth::Basic, &Histogram::default())]);
         assert!(text.contains("c{quantile=\"0.5\"} NaN\nc_sum 0\n"), "{text}");
     }

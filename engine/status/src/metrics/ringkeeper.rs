@@ -468,7 +468,7 @@ mod tests {
     };
 
     #[test]
-    fn moments_become_a_time_of_day_and_durations() {
+    fn leader_change_is_exported_as_a_timestamp_and_durations() {
         let told = ChangeTimes::of(CHANGE, Instant(20_000_000), 1_000_000).unwrap();
         let lines: Vec<_> = lines(Some(told)).into_iter().map(|(_, value)| value).collect();
         assert_eq!(lines, [985_000, 2_000, 1_500, 500]);
@@ -478,7 +478,7 @@ mod tests {
     }
 
     #[test]
-    fn what_has_not_happened_is_not_told() {
+    fn unfinished_leader_change_phases_are_omitted() {
         let without_commit = ChangeTimes::of(LeaderChange { committed: None, ..CHANGE }, Instant(20_000_000), 1);
         assert_eq!(lines(without_commit).len(), 3);
         assert_eq!(ChangeTimes::of(LeaderChange { established: None, ..CHANGE }, Instant(20_000_000), 1), None);
@@ -486,7 +486,7 @@ mod tests {
     }
 
     #[test]
-    fn fields_are_counted_behind_the_name() {
+    fn proc_stat_fields_are_counted_after_the_command_name() {
         let own = "42 (a) b) S 1 2 3 4 5 6 7 8 9 10 150 50 13 14 20 0 7 0 1000 4096000 25 99";
         let process = Process::of(own, "cpu 1\nbtime 1700000000\n", 100.0, 4096.0);
         let expected = Process {

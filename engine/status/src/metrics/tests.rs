@@ -131,7 +131,7 @@ fn assert_values(text: &str, expected: &[(&str, f64)]) {
 }
 
 #[test]
-fn each_name_has_its_own_value() {
+fn each_metric_exports_the_right_value() {
     let text = text(Mode::Leader);
     let stage = |name: &str| format!("ringkeeper_write_stage_seconds_count{{stage=\"{name}\"}}");
     for (name, times) in
@@ -173,7 +173,7 @@ fn each_name_has_its_own_value() {
 }
 
 #[test]
-fn zookeepers_names_have_what_they_mean_there() {
+fn zookeeper_metric_names_keep_their_meaning() {
     let text = text(Mode::Leader);
     assert_values(
         &text,
@@ -216,7 +216,7 @@ fn zookeepers_names_have_what_they_mean_there() {
 }
 
 #[test]
-fn beans_attributes_have_the_gauges_values() {
+fn jmx_style_metrics_have_the_gauges_values() {
     let server = ServerStatus {
         answers: true,
         mode: Mode::Follower,
@@ -236,7 +236,7 @@ fn beans_attributes_have_the_gauges_values() {
 }
 
 #[test]
-fn mntr_has_the_limits_under_names_of_ours() {
+fn mntr_includes_ringkeepers_limit_metrics() {
     let server = ServerStatus { measures: Box::new(measures()), ..ServerStatus::default() };
     let lines = own_metrics(&server);
     let told: Vec<String> = lines.iter().take(10).map(|(name, count)| format!("{name} {count}")).collect();
@@ -258,7 +258,7 @@ fn mntr_has_the_limits_under_names_of_ours() {
 }
 
 #[test]
-fn names_are_unique_and_told_by_their_form() {
+fn metric_names_are_unique_and_follow_prometheus_conventions() {
     let mut seen = BTreeSet::new();
     for family in families(&leader()) {
         assert!(seen.insert(family.name), "{} twice", family.name);

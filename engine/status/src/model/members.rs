@@ -68,7 +68,7 @@ mod tests {
     use std::sync::Arc;
 
     #[test]
-    fn the_agreed_members_count_and_a_server_outside_them_has_its_own_line() {
+    fn replicated_members_override_the_config_and_a_non_member_keeps_its_own_entry() {
         let file = "dataDir=/nowhere\nserver.id=4\nserver.1=a:1:2\nserver.2=b:1:2\nserver.4=d:5:6:observer;7\n";
         let inputs = Inputs { file: Some(("zoo.cfg".into(), file.into())), ..Inputs::default() };
         let ensemble: Ensemble = Config::load(&inputs, 2).unwrap().0.ensemble.unwrap();

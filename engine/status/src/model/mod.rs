@@ -269,34 +269,34 @@ mod tests {
     const CLOCKS: Clocks = Clocks { now: Instant(5_000_000_000), wall: WallMs(1_000_000) };
 
     #[test]
-    fn moments_are_moved_to_the_wall() {
+    fn instants_are_converted_to_wall_clock_time() {
         assert_eq!(CLOCKS.wall_at(Instant(5_000_000_000)), WallMs(1_000_000));
         assert_eq!(CLOCKS.wall_at(Instant(3_000_000_000)), WallMs(998_000));
         assert_eq!(CLOCKS.wall_at(Instant(65_000_000_000)), WallMs(1_060_000));
     }
 
     #[test]
-    fn watches_are_turned_round_and_each_path_counts_once() {
+    fn watches_are_grouped_by_session_without_duplicate_paths() {
         let (a, b) = (SessionId(1), SessionId(2));
         let watches = Watches::of([("/x", vec![b, a]), ("/x", vec![a]), ("/y", vec![a])]);
         assert_eq!(watches.by_session, [(a, vec!["/x".to_owned(), "/y".to_owned()]), (b, vec!["/x".to_owned()])]);
     }
 
     #[test]
-    fn what_ends_in_the_same_second_ends_together() {
+    fn deadlines_are_grouped_by_second() {
         let ends = [(WallMs(1_999), 'a'), (WallMs(2_000), 'b'), (WallMs(1_001), 'c')];
         assert_eq!(Deadlines::by_second(ends).0, [(WallMs(2_000), vec!['a', 'c']), (WallMs(3_000), vec!['b'])]);
     }
 
     #[test]
-    fn averages_of_nothing_are_zero() {
+    fn latency_without_samples_is_zero() {
         assert_eq!(Latency::from(&CoreLatency::default()), Latency::default());
         let measured = CoreLatency { count: 4, total_ns: 10_000_000, min_ns: 1_000_000, max_ns: 4_999_999 };
         assert_eq!(Latency::from(&measured), Latency { min_us: 1000, avg_us: 2500.0, max_us: 4999 });
     }
 
     #[test]
-    fn directories_are_measured_with_all_that_is_below() {
+    fn directory_sizes_include_subdirectories() {
         let top = tempfile::tempdir().unwrap();
         fs::create_dir(top.path().join("below")).unwrap();
         fs::write(top.path().join("a"), [0; 10]).unwrap();
@@ -308,7 +308,7 @@ mod tests {
     }
 
     #[test]
-    fn this_process_has_descriptors() {
+    fn open_and_maximum_file_descriptors_are_counted() {
         let descriptors = Descriptors::gather();
         assert!(descriptors.open >= 3 && descriptors.max > descriptors.open, "{descriptors:?}");
     }

@@ -229,7 +229,7 @@ pub fn raw_snapshot(list: &[Acl], nodes: &[(&str, i64, &[u8])]) -> Vec<u8> {
 // An exported tree is the same after its import.
 
 #[test]
-fn what_is_exported_comes_back() {
+fn exported_tree_imports_unchanged() {
     for seed in 0..20 {
         let tree = tree(seed, 300);
         let files = Memory::with(&[("snapshot.300000123", &snapshot(&tree))]);
@@ -295,7 +295,7 @@ fn list() -> Vec<Acl> {
 }
 
 #[test]
-fn a_list_that_no_node_has_leaves_its_number() {
+fn acl_missing_from_the_snapshot_is_supplied_by_the_log() {
     // The one node had got the list as number 2 when it was written, after the last node that had it as number 1 was gone.
     let snapshot = raw_snapshot(&list(), &[("/a", 2, b"")]);
     let create = [string("/a"), string(""), acl(1, "digest", "a:b"), vec![0], int(1)].concat();
@@ -305,7 +305,7 @@ fn a_list_that_no_node_has_leaves_its_number() {
 }
 
 #[test]
-fn a_node_without_a_parent_is_damage() {
+fn snapshot_with_an_orphan_znode_is_skipped_as_corrupt() {
     let snapshot = raw_snapshot(&list(), &[("/a", -1, b""), ("/b/c", -1, b"")]);
     let files = Memory::with(&[("snapshot.0", &first_snapshot()), ("snapshot.5", &snapshot)]);
     let report = files.load().unwrap().report;
@@ -322,7 +322,7 @@ fn nodes_that_an_early_version_did_not_have_are_added() {
 }
 
 #[test]
-fn what_does_not_fit_in_is_named() {
+fn oversized_znode_or_missing_acl_is_reported_with_its_path() {
     let load = |list: i64, data: &[u8]| {
         let files = Memory::with(&[("snapshot.5", &raw_snapshot(&self::list(), &[("/a", list, data)]))]);
         into_tree(files.load().unwrap().tree).map(drop)
@@ -344,7 +344,7 @@ fn means_nothing(at: usize) -> bool {
 }
 
 #[test]
-fn every_flipped_bit_of_a_snapshot_is_noticed() {
+fn every_flipped_bit_of_a_snapshot_is_detected() {
     let tree = tree(3, 12);
     // Each part behind the nodes has a checksum of its own, and may be the last one.
     let mut short = Vec::new();
@@ -364,7 +364,7 @@ fn every_flipped_bit_of_a_snapshot_is_noticed() {
 }
 
 #[test]
-fn every_cut_of_a_snapshot_is_noticed_unless_it_is_where_older_ones_end() {
+fn every_snapshot_truncation_is_detected_except_where_older_formats_end() {
     let good = snapshot(&tree(4, 12));
     for len in 0..good.len() {
         let loaded = Memory::with(&[("snapshot.300000123", &good[..len])]).load();
@@ -374,7 +374,7 @@ fn every_cut_of_a_snapshot_is_noticed_unless_it_is_where_older_ones_end() {
 }
 
 #[test]
-fn flipped_bits_of_a_log_are_noticed_or_look_like_a_torn_end() {
+fn flipped_bits_of_a_log_are_detected_or_look_like_a_torn_tail() {
     let tree = tree(5, 12);
     let snapshot = snapshot(&tree);
     let payloads: Vec<Vec<u8>> = (0x3_0000_0124..0x3_0000_012a)
@@ -401,7 +401,7 @@ fn flipped_bits_of_a_log_are_noticed_or_look_like_a_torn_end() {
 }
 
 #[test]
-fn random_bytes_are_no_files() {
+fn randomly_corrupted_files_never_panic() {
     for seed in 0..2000 {
         eprintln!("seed {seed}");
         let mut rng = SplitMix64::new(seed);
@@ -421,7 +421,7 @@ fn random_bytes_are_no_files() {
 }
 
 #[test]
-fn lies_with_a_valid_checksum_are_refused() {
+fn malformed_transactions_with_a_valid_checksum_never_panic() {
     for seed in 0..3000 {
         eprintln!("seed {seed}");
         let mut rng = SplitMix64::new(seed);

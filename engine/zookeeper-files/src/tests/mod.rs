@@ -38,7 +38,7 @@ fn refused(result: Result<Loaded, FileError>) -> String {
 }
 
 #[test]
-fn a_torn_end_is_left_out_and_damage_in_the_middle_is_not() {
+fn torn_tail_is_dropped_and_corruption_in_the_middle_is_an_error() {
     let whole = log(&nodes(1..4));
     let last = whole.len() - entry(&nodes(3..4)[0]).len();
     for cut in last + 1..whole.len() {
@@ -71,7 +71,7 @@ fn a_transaction_behind_zeros_is_found_wherever_it_begins() {
 }
 
 #[test]
-fn a_whole_transaction_with_a_bad_checksum_is_damage_even_at_the_end() {
+fn complete_last_transaction_with_a_bad_checksum_is_corruption() {
     let mut bytes = log(&nodes(1..4));
     let at = bytes.len() - 10;
     bytes[at] ^= 1;
@@ -79,7 +79,7 @@ fn a_whole_transaction_with_a_bad_checksum_is_damage_even_at_the_end() {
 }
 
 #[test]
-fn what_is_missing_between_two_files_is_noticed() {
+fn gap_between_log_files_is_detected() {
     let torn = |mut bytes: Vec<u8>| {
         bytes.truncate(bytes.len() - 3);
         bytes
@@ -96,7 +96,7 @@ fn what_is_missing_between_two_files_is_noticed() {
 }
 
 #[test]
-fn an_older_snapshot_does_if_the_log_reaches_back_to_it() {
+fn load_falls_back_to_an_older_snapshot_if_the_log_reaches_back_to_it() {
     let mut all = files(&[("log.1", log(&nodes(1..4)))]);
     all.0.insert("snapshot.2".to_owned(), b"ZKSN\0\0\0\x02cut".to_vec());
     let loaded = all.load().unwrap();
@@ -116,7 +116,7 @@ fn an_older_snapshot_does_if_the_log_reaches_back_to_it() {
 }
 
 #[test]
-fn a_snapshot_that_has_seen_too_much_is_not_begun_with() {
+fn snapshot_newer_than_the_target_zxid_is_skipped() {
     let mut all = files(&[("log.1", log(&nodes(1..9)))]);
     let through = |all: &Memory, zxid| {
         let loaded = through(all, zxid).unwrap();
@@ -139,7 +139,7 @@ fn a_snapshot_that_has_seen_too_much_is_not_begun_with() {
 }
 
 #[test]
-fn a_log_that_ends_before_what_the_snapshot_has_seen_is_told() {
+fn log_that_ends_before_the_snapshot_is_reported() {
     let mut plain = Vec::new();
     write_snapshot(&tree(&nodes(1..5)), false, &mut plain).unwrap();
     let beyond = |snapshot: Vec<u8>, log_to: i64| {
@@ -167,7 +167,7 @@ fn the_digest_is_that_of_the_last_transaction_that_has_changed_something() {
 }
 
 #[test]
-fn transactions_that_no_zookeeper_writes_are_refused() {
+fn invalid_transactions_are_rejected() {
     let says = |kind: i32, body: &[u8]| refusal(&files(&[("log.1", log(&[payload(1, kind, body)]))]));
     for kind in [14, -10, -11, 7, 16_i32] {
         let step = [&int(1)[..], &kind.to_be_bytes(), &string("\0\0\0\0")].concat();
@@ -182,7 +182,7 @@ fn transactions_that_no_zookeeper_writes_are_refused() {
 }
 
 #[test]
-fn the_paths_of_a_closed_session_are_no_digest_even_if_they_are_as_long() {
+fn close_session_paths_are_not_mistaken_for_a_digest_of_equal_length() {
     let body = [&int(1)[..], &string("/abc")].concat();
     assert_eq!(body.len(), 12);
     let bytes = log(&[payload(1, -11, &body)]);
@@ -191,7 +191,7 @@ fn the_paths_of_a_closed_session_are_no_digest_even_if_they_are_as_long() {
 }
 
 #[test]
-fn transactions_do_what_they_did() {
+fn transactions_are_replayed_as_in_zookeeper() {
     let multi = |zxid: i64, steps: &[(i32, Vec<u8>)]| {
         let mut body = (steps.len() as i32).to_be_bytes().to_vec();
         for (kind, step) in steps {
@@ -237,7 +237,7 @@ fn transactions_do_what_they_did() {
 }
 
 #[test]
-fn a_closed_session_takes_its_nodes_with_it() {
+fn close_session_deletes_its_ephemerals() {
     let paths = [&int(1)[..], &string("/e")].concat();
     let digest = [&int(2)[..], &[7; 8]].concat();
     let bodies = [vec![], digest.clone(), paths.clone(), [paths, digest].concat()];
@@ -258,7 +258,7 @@ fn a_closed_session_takes_its_nodes_with_it() {
 }
 
 #[test]
-fn a_closed_session_leaves_what_is_no_longer_its_own() {
+fn close_session_spares_a_znode_recreated_at_an_ephemerals_path() {
     let tree = tree(&[
         payload(1, -10, &int(30_000)),
         payload(2, 1, &create("/e", true, 1)),
@@ -271,14 +271,14 @@ fn a_closed_session_leaves_what_is_no_longer_its_own() {
 }
 
 #[test]
-fn nodes_of_sessions_that_are_gone_go() {
+fn ephemerals_without_a_session_are_dropped() {
     let exists_after = |first: Vec<u8>| tree(&[first, payload(2, 1, &create("/e", true, 2))]).get("/e").is_some();
     assert!(exists_after(payload(1, -10, &int(30_000))), "with a session");
     assert!(!exists_after(payload(1, 1, &create("/other", false, 1))), "without one");
 }
 
 #[test]
-fn what_the_snapshot_has_seen_is_done_again_without_harm() {
+fn replaying_transactions_already_in_the_snapshot_is_idempotent() {
     let payloads = [
         payload(1, 1, &create("/a", false, 1)),
         payload(2, 1, &create("/a/b", false, 1)),
@@ -320,7 +320,7 @@ fn through(files: &Memory, zxid: i64) -> Result<Loaded, FileError> {
 }
 
 #[test]
-fn logs_without_a_snapshot_have_everything_if_they_begin_with_the_first_transaction() {
+fn logs_from_the_first_transaction_load_without_a_snapshot() {
     let epoch = 1 << 32;
     for first in [1, epoch + 1] {
         let name = format!("log.{first:x}");
@@ -372,7 +372,7 @@ fn transactions_that_stand_in_the_log_twice_are_applied_twice() {
 }
 
 #[test]
-fn damage_in_an_old_log_does_no_harm_if_the_snapshot_is_newer() {
+fn log_corruption_before_the_snapshot_is_ignored() {
     let all = nodes(1..=9);
     let whole = log(&all);
     let size = entry(&all[0]).len();
@@ -405,7 +405,7 @@ fn damage_in_an_old_log_does_no_harm_if_the_snapshot_is_newer() {
 }
 
 #[test]
-fn what_is_behind_the_last_one_that_is_wanted_may_be_damaged() {
+fn corruption_after_the_target_zxid_is_ignored() {
     let mut bytes = log(&nodes(1..=9));
     let size = entry(&nodes(1..=1)[0]).len();
     bytes[16 + 5 * size + 50] ^= 1;
@@ -417,7 +417,7 @@ fn what_is_behind_the_last_one_that_is_wanted_may_be_damaged() {
 }
 
 #[test]
-fn names_of_people_may_have_characters_beyond_the_first_65536() {
+fn acl_ids_may_have_supplementary_unicode_characters() {
     let javas = b"key\xED\xA0\xBD\xED\xB4\x91:hash";
     let list = [&int(1)[..], &int(31), &string("digest"), &int(javas.len() as i32), &javas[..]];
     let body = [string("/a"), string("x"), list.concat(), vec![0], int(1)].concat();
@@ -430,7 +430,7 @@ fn names_of_people_may_have_characters_beyond_the_first_65536() {
 }
 
 #[test]
-fn what_a_newer_zookeeper_adds_behind_the_nodes_is_passed_over() {
+fn unknown_trailing_snapshot_sections_are_skipped() {
     let tree = tree(&nodes(1..=4));
     let known = with_last_zxid(snapshot(&tree), 4);
     let newer = with_last_zxid(known.clone(), 77);

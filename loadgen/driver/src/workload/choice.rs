@@ -354,7 +354,7 @@ mod tests {
     }
 
     #[test]
-    fn one_key_and_the_largest_space_are_no_special_cases() {
+    fn distributions_stay_in_range_for_the_smallest_and_largest_key_space() {
         for text in ["uniform", "zipfian", "hot:1%:1%"] {
             for keys in [1, 2, 3, u64::from(u32::MAX)] {
                 let choice = Choice::new(text.parse().unwrap(), keys);
@@ -398,7 +398,7 @@ mod tests {
     }
 
     #[test]
-    fn values_have_the_sizes_that_were_asked_for() {
+    fn value_sizes_follow_the_configured_distribution() {
         let sizes: Sizes = "10=3,20..22=1".parse().unwrap();
         let mut random = Random::new(1);
         let values = Values::new(&sizes, &mut random);

@@ -341,7 +341,7 @@ mod tests {
     }
 
     #[test]
-    fn deletes_without_creates_are_stood_in_for() {
+    fn delete_only_mix_creates_its_own_znodes() {
         let mix: Mix = "delete=1".parse().unwrap();
         assert_eq!(mix.kinds(), [OpKind::Delete, OpKind::Create]);
         assert!(!mix.uses_keys());
@@ -352,7 +352,7 @@ mod tests {
     }
 
     #[test]
-    fn transactions_and_watches_are_what_they_are_called() {
+    fn multi_check_set_and_watch_operations_encode_the_right_requests() {
         let ask = |mix: &str| {
             let mut out = Vec::new();
             workload(&mix.parse().unwrap()).next(0, &mut out, 7);
@@ -371,7 +371,7 @@ mod tests {
     }
 
     #[test]
-    fn ephemeral_nodes_are_made_and_removed_in_turn() {
+    fn ephemeral_mix_alternates_create_and_release() {
         let mut work = workload(&"ephemeral=1".parse().unwrap());
         let kinds: Vec<_> = (0..3).map(|_| drawn(&mut work)).collect();
         assert_eq!(kinds, [OpKind::Ephemeral, OpKind::Release, OpKind::Ephemeral]);
@@ -410,7 +410,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_undone_is_recorded_and_only_some_need_keys() {
+    fn ephemeral_mix_records_releases_and_needs_no_keys() {
         let mix: Mix = "ephemeral=1".parse().unwrap();
         assert_eq!(mix.kinds(), [OpKind::Ephemeral, OpKind::Release]);
         assert!(!mix.uses_keys());

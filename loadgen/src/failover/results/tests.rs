@@ -52,7 +52,7 @@ fn record() -> Record {
 }
 
 #[test]
-fn a_round_tells_the_gap_of_all_from_that_of_each_client() {
+fn round_reports_the_overall_and_the_per_client_write_gap() {
     let found = RoundResults::of(&record(), &servers());
     assert_eq!((found.server.as_str(), found.led), ("127.0.0.1:1", true));
     // From 991 ms, the last acknowledgement before the fault, to 1,030 ms.
@@ -65,7 +65,7 @@ fn a_round_tells_the_gap_of_all_from_that_of_each_client() {
 }
 
 #[test]
-fn the_gap_around_the_change_is_divided_even_if_another_one_is_longer() {
+fn phases_describe_the_gap_around_the_leader_change_not_a_longer_one() {
     let phase_times = PhaseTimes { noticed: 4.0, synchronise: 10.0, first_commit: Some(3.0) };
     let mut record = Record { change: Some(Change { elect: 2.0, phase_times: Some(phase_times) }), ..record() };
     let divided = |record: &Record| {
@@ -85,7 +85,7 @@ fn the_gap_around_the_change_is_divided_even_if_another_one_is_longer() {
 }
 
 #[test]
-fn what_went_wrong_is_counted_for_the_group_of_the_client() {
+fn errors_are_counted_for_survivors_and_displaced_clients_separately() {
     let found = RoundResults::of(&record(), &servers());
     assert_eq!((found.displaced.connections_lost, found.survivors.connections_lost), (1, 0));
     assert_eq!(found.displaced.losses, [("connection lost", 1)].into());
@@ -96,7 +96,7 @@ fn what_went_wrong_is_counted_for_the_group_of_the_client() {
 }
 
 #[test]
-fn a_service_that_stays_away_has_an_open_gap() {
+fn gap_is_open_if_the_service_does_not_recover() {
     let mut record = record();
     record.recording.samples.retain(|sample| sample.answered < 1_000 * MS);
     record.returned = None;
@@ -115,7 +115,7 @@ fn latencies_count_from_the_intended_time_and_by_group() {
 }
 
 #[test]
-fn quantiles_are_metrics_that_were_measured() {
+fn quantiles_are_actual_samples() {
     let q = Quantiles::of((1..=30).map(f64::from));
     assert_eq!((q.count, q.p50, q.p90, q.p99, q.max), (30, 15.0, 27.0, 30.0, 30.0));
     assert_eq!(Quantiles::of([7.0]), Quantiles { count: 1, p50: 7.0, p90: 7.0, p99: 7.0, max: 7.0 });
@@ -123,7 +123,7 @@ fn quantiles_are_metrics_that_were_measured() {
 }
 
 #[test]
-fn rounds_are_gathered() {
+fn rounds_are_accumulated() {
     let mut accumulator = Accumulator::default();
     let mut late = record();
     late.recording.late = 3 * MS;
@@ -150,7 +150,7 @@ fn lost_writes_and_stale_reads_are_failures() {
 }
 
 #[test]
-fn the_course_of_a_round_is_cut_at_the_fault() {
+fn timeline_buckets_are_aligned_to_the_fault() {
     let timeline = RoundResults::of(&record(), &servers()).timeline;
     assert_eq!((timeline.from_ms, timeline.step_ms, timeline.undone_ms), (-1_000.0, 20.0, 1_000.0));
     assert_eq!(timeline.returned_ms, Some(1_150.0));

@@ -156,7 +156,7 @@ impl HistoryBuilder {
 }
 
 #[test]
-fn a_write_fits_what_was_there() {
+fn write_must_be_consistent_with_the_prior_state() {
     HistoryBuilder::new().done(2, node("/a", "a2"), 2, made("/a", 2)).breaks(FITS, "already existed");
     HistoryBuilder::new().done(2, set("/a", "a2"), 2, changed(2, 2)).breaks(FITS, "from version 0 to 2");
     let at_version = OpRequest::Delete { path: "/a".into(), version: 3 };
@@ -168,7 +168,7 @@ fn a_write_fits_what_was_there() {
 }
 
 #[test]
-fn a_set_and_a_delete_are_of_the_node_that_was_there() {
+fn set_and_delete_must_match_the_existing_znode() {
     for (request, response, why) in [
         (set_at(3), changed(2, 1), "/a was at version 0"),
         (set("/b", "b1"), changed(2, 1), "/b did not exist"),
@@ -181,7 +181,7 @@ fn a_set_and_a_delete_are_of_the_node_that_was_there() {
 }
 
 #[test]
-fn a_refusal_has_a_reason() {
+fn error_response_must_be_justified_by_the_state() {
     for (request, err) in
         [(delete("/a"), -101), (set_at(0), -103), (node("/b", "b1"), -110), (delete("/a"), -111), (set("/a", "a2"), -5)]
     {
@@ -192,7 +192,7 @@ fn a_refusal_has_a_reason() {
 }
 
 #[test]
-fn a_multi_is_refused_because_of_the_part_that_failed() {
+fn multi_error_must_be_justified_by_its_failed_operation() {
     let multi = |version| OpRequest::Multi(vec![node("/b", "b1"), OpRequest::Check { path: "/a".into(), version }]);
     let failed = || OpResponse::Results(vec![OpResponse::Error(0), OpResponse::Error(-103)]);
     let builder = HistoryBuilder::new().op(2, multi(4), Some((1, -103)), failed()).fine();
@@ -208,7 +208,7 @@ fn a_read_is_not_older_than_what_the_session_has_seen() {
 }
 
 #[test]
-fn an_acknowledged_write_that_is_gone_is_missed() {
+fn lost_acknowledged_write_is_a_violation() {
     // Without the sync, the server might not have had the write yet.
     HistoryBuilder::new()
         .done(2, sync(), 1, OpResponse::Nothing)
@@ -224,7 +224,7 @@ fn an_acknowledged_write_that_is_gone_is_missed() {
 }
 
 #[test]
-fn a_value_was_written_there_and_not_refused() {
+fn read_value_must_come_from_an_accepted_write_to_that_znode() {
     HistoryBuilder::new().done(2, get("/a", false), 1, data("never", 1, 0)).breaks(WRITTEN, "no client wrote");
     let refused = HistoryBuilder::new().refused(1, set_at(5), 1, -103);
     refused.done(2, get("/a", false), 2, data("a2", 2, 1)).breaks_also(WRITTEN, "whose write was rejected");
@@ -233,7 +233,7 @@ fn a_value_was_written_there_and_not_refused() {
 }
 
 #[test]
-fn a_stat_is_of_a_change_that_there_was() {
+fn stat_must_match_an_actual_change() {
     for (path, zxid, told, why) in [
         ("/a", 5, stat(1, 5, 1), "its mzxid 0x5 matches no change of this znode"),
         ("/a", 1, stat(7, 1, 0), "czxid 0x7 is not that of"),
@@ -250,7 +250,7 @@ fn a_stat_is_of_a_change_that_there_was() {
 }
 
 #[test]
-fn a_list_is_of_one_moment_that_the_session_may_see() {
+fn child_list_must_match_a_state_that_the_session_may_see() {
     for (session, zxid, response, why) in [
         (2, 2, listed(&["x", "y"], 2), "/a/y should not be listed"),
         (2, 1, listed(&["x"], 2), "the list is as of zxid 0x2, which is newer"),
@@ -268,7 +268,7 @@ fn a_list_is_of_one_moment_that_the_session_may_see() {
 }
 
 #[test]
-fn what_was_lost_may_have_been_done_or_not_but_not_twice_and_not_before_it_was_asked() {
+fn write_with_unknown_outcome_applies_at_most_once_and_not_before_it_was_sent() {
     let lost = HistoryBuilder::new().lost(1, set("/a", "a2"));
     lost.clone().done(2, get("/a", false), 2, data("a1", 1, 0)).fine();
     let seen = lost.done(2, get("/a", false), 2, data("a2", 2, 1)).fine();
@@ -278,7 +278,7 @@ fn what_was_lost_may_have_been_done_or_not_but_not_twice_and_not_before_it_was_a
 }
 
 #[test]
-fn ephemeral_nodes_go_with_their_session_and_not_before() {
+fn ephemerals_disappear_exactly_when_their_session_closes() {
     let held =
         HistoryBuilder::new().done(1, lock("e1"), 2, locked(1, 2)).done(2, get("/a", false), 2, data("a1", 1, 0));
     // The session may have ended by itself, unless a later operation of it proves that it had not.
@@ -292,7 +292,7 @@ fn ephemeral_nodes_go_with_their_session_and_not_before() {
 }
 
 #[test]
-fn a_set_that_was_lost_and_seen_leaves_an_ephemeral_node_ephemeral() {
+fn observed_set_with_unknown_outcome_keeps_a_znode_ephemeral() {
     let seen = OpResponse::Data("e2".into(), Stat { owner: 1, ..stat(2, 3, 1) });
     let builder = HistoryBuilder::new().done(1, lock("e1"), 2, locked(1, 2)).lost(3, set("/e", "e2"));
     let builder = builder.done(2, get("/e", false), 3, seen).done(1, OpRequest::Close, 4, OpResponse::Nothing);
@@ -301,7 +301,7 @@ fn a_set_that_was_lost_and_seen_leaves_an_ephemeral_node_ephemeral() {
 }
 
 #[test]
-fn the_end_of_a_session_is_no_news_of_a_node_that_may_be_gone() {
+fn session_close_need_not_fire_a_watch_on_a_possibly_deleted_ephemeral() {
     // The delete was done at 3: before the next write of its session.
     let builder = HistoryBuilder::new().done(1, lock("e1"), 2, locked(1, 2)).lost(3, delete("/e"));
     let builder = builder.done(3, set("/a", "a2"), 4, changed(4, 1)).refused(2, exists("/e", true), 4, -101);
@@ -309,7 +309,7 @@ fn the_end_of_a_session_is_no_news_of_a_node_that_may_be_gone() {
 }
 
 #[test]
-fn a_session_that_is_heard_does_not_expire() {
+fn session_must_not_expire_before_its_timeout() {
     let mut builder = HistoryBuilder::new();
     builder.entries.push(Entry::Session { client: 1, session: 1, at: 0, timeout_ms: 1_000, server: "s".into() });
     let mut early = builder.clone();
@@ -341,13 +341,13 @@ fn every(what: &str, share: f64, change: impl Fn(&mut Entry)) {
 }
 
 #[test]
-fn a_recorded_history_is_good() {
+fn recorded_history_has_no_violations() {
     let report = check(&good());
     assert!(report.violations.is_empty() && report.done > 100 && report.events > 10, "{report:?}");
 }
 
 #[test]
-fn changes_to_a_recorded_history_are_noticed() {
+fn mutations_of_a_recorded_history_are_detected() {
     every("a value that was read", 1.0, |entry| {
         if let Entry::Op(Op { response: OpResponse::Data(data, _), .. }) = entry {
             data.push('x');
@@ -396,7 +396,7 @@ fn zxids_of_a_session_do_not_go_back() {
 }
 
 #[test]
-fn a_write_comes_after_what_others_had_seen_before() {
+fn writes_must_be_in_real_time_order() {
     let builder = HistoryBuilder::new().done(1, node("/c", "c1"), 5, made("/c", 5));
     builder.done(2, node("/b", "b1"), 4, made("/b", 4)).breaks("writes are in real-time order", "create /b = b1");
 }
@@ -409,7 +409,7 @@ fn two_writes_do_not_share_a_zxid() {
 }
 
 #[test]
-fn a_sync_shows_what_was_done_before() {
+fn sync_must_catch_up_with_earlier_writes() {
     let builder =
         HistoryBuilder::new().done(1, set("/a", "a2"), 2, changed(2, 1)).done(2, sync(), 1, OpResponse::Nothing);
     assert!(super::check(&builder.entries, false).violations.is_empty());
@@ -441,7 +441,7 @@ fn writes_of_a_session_take_effect_in_the_order_in_which_they_were_asked() {
 }
 
 #[test]
-fn a_refusal_is_as_current_as_a_write() {
+fn error_response_must_be_as_current_as_a_write() {
     let builder =
         HistoryBuilder::new().done(1, set("/a", "a2"), 5, changed(5, 1)).refused(2, node("/a", "a3"), 5, -110).fine();
     let current = "refusals are as current as writes: client 2's create /a = a4";
@@ -449,7 +449,7 @@ fn a_refusal_is_as_current_as_a_write() {
 }
 
 #[test]
-fn a_session_that_has_ended_does_nothing_more() {
+fn operation_after_session_close_is_a_violation() {
     let builder = HistoryBuilder::new().done(1, OpRequest::Close, 2, OpResponse::Nothing).fine();
     let ended = "a session that has ended does nothing more";
     builder.done(1, get("/a", false), 2, data("a1", 1, 0)).breaks(ended, "get /a");
@@ -458,7 +458,7 @@ fn a_session_that_has_ended_does_nothing_more() {
 // Histories with wrong or missing watch events.
 
 #[test]
-fn a_watch_fires_before_what_follows_and_once() {
+fn watch_must_fire_once_and_before_newer_data_is_read() {
     let read = |builder: HistoryBuilder| builder.done(2, get("/a", false), 2, data("a2", 2, 1));
     let idle = HistoryBuilder::new().done(2, get("/a", true), 1, data("a1", 1, 0));
     let watched = idle.clone().done(1, set("/a", "a2"), 2, changed(2, 1));
@@ -469,7 +469,7 @@ fn a_watch_fires_before_what_follows_and_once() {
 }
 
 #[test]
-fn watches_of_children_and_of_nodes_that_are_not_there_fire_before_what_follows() {
+fn child_and_exists_watches_must_fire_before_newer_data_is_read() {
     let read = |builder: HistoryBuilder| builder.done(2, get("/a", false), 2, data("a1", 1, 0));
     let parent = HistoryBuilder::new().done(2, children(true), 1, listed(&[], 1)).done(
         1,
@@ -487,7 +487,7 @@ fn watches_of_children_and_of_nodes_that_are_not_there_fire_before_what_follows(
 }
 
 #[test]
-fn a_node_that_is_made_changes_its_parents_children_though_nobody_knows_when_it_had_gone() {
+fn recreating_a_child_after_a_delete_with_unknown_outcome_fires_the_child_watch() {
     // The delete was done at 3: before the next write of its session.
     let builder = HistoryBuilder::new().done(1, node("/a/x", "x1"), 2, made("/a/x", 2)).lost(2, delete("/a/x"));
     let builder = builder.done(2, node("/b", "b1"), 4, made("/b", 4)).done(3, children(true), 4, listed(&[], 3));
@@ -495,7 +495,7 @@ fn a_node_that_is_made_changes_its_parents_children_though_nobody_knows_when_it_
 }
 
 #[test]
-fn an_event_is_of_the_change_that_set_the_watch_off() {
+fn event_must_belong_to_the_first_change_after_the_watch() {
     let builder =
         HistoryBuilder::new().done(2, get("/a", true), 1, data("a1", 1, 0)).done(1, set("/a", "a2"), 2, changed(2, 1));
     let builder = builder.done(1, set("/a", "a3"), 3, changed(3, 2));
@@ -505,7 +505,7 @@ fn an_event_is_of_the_change_that_set_the_watch_off() {
 
 /// A server to which a client brings the watch of a missing node cannot know that the node came and went meanwhile.
 #[test]
-fn a_watch_that_is_taken_up_again_does_not_tell_of_a_node_that_came_and_went() {
+fn restored_exists_watch_may_miss_a_znode_created_and_deleted_meanwhile() {
     let read = |builder: HistoryBuilder, zxid| builder.done(2, get("/a", false), zxid, data("a1", 1, 0));
     let builder =
         HistoryBuilder::new().refused(2, exists("/b", true), 1, -101).done(1, node("/b", "b1"), 2, made("/b", 2));

@@ -15,7 +15,7 @@ fn restarted(bench: Bench) -> (u64, u64) {
 }
 
 #[test]
-fn what_nobody_has_called_committed_is_handed_out_as_the_tail() {
+fn uncommitted_transactions_are_recovered_as_the_tail() {
     let mut bench = Bench::with(5);
     bench.log.committed(Zxid(3));
     assert_eq!(last_batch(&bench).committed, Zxid(0), "nothing has been written since");
@@ -29,7 +29,7 @@ fn what_nobody_has_called_committed_is_handed_out_as_the_tail() {
 }
 
 #[test]
-fn a_batch_says_nothing_of_what_is_behind_it() {
+fn committed_zxid_in_a_header_is_capped_at_its_batch() {
     let mut bench = Bench::new(&config(64 << 10), 1);
     bench.log.committed(Zxid(9));
     bench.append(1, 1, 100);
@@ -60,7 +60,7 @@ fn an_idle_log_is_sealed_again_when_more_is_committed() {
 }
 
 #[test]
-fn a_log_that_is_closed_knows_everything() {
+fn clean_close_persists_the_committed_zxid() {
     let mut bench = Bench::with(5);
     bench.log.committed(Zxid(5));
     bench.log.finish();
@@ -70,14 +70,14 @@ fn a_log_that_is_closed_knows_everything() {
 }
 
 #[test]
-fn a_snapshot_is_of_what_is_committed() {
+fn snapshot_implies_that_its_zxid_is_committed() {
     let mut bench = Bench::with(5);
     bench.snapshot(3, Origin::Local);
     assert_eq!(restarted(bench), (3, 5));
 }
 
 #[test]
-fn what_is_cut_off_was_not_committed() {
+fn truncation_keeps_the_committed_zxid() {
     let mut bench = Bench::with(5);
     bench.log.committed(Zxid(3));
     bench.append(6, 8, 100);
@@ -88,14 +88,14 @@ fn what_is_cut_off_was_not_committed() {
 
 #[test]
 #[should_panic(expected = "is committed")]
-fn what_is_committed_is_not_cut_off() {
+fn truncating_committed_transactions_panics() {
     let mut bench = Bench::with(5);
     bench.log.committed(Zxid(3));
     let _ = bench.log.cut_back(Zxid(2));
 }
 
 #[test]
-fn an_installed_snapshot_begins_with_its_own() {
+fn committed_zxid_continues_from_an_installed_snapshot() {
     let mut bench = Bench::with(5);
     bench.hand_over(50, Origin::Installed);
     // The zxid of the tree that is being installed.

@@ -6,7 +6,7 @@ use super::*;
 const LATER: Instant = Instant(60_000_000_000);
 
 #[test]
-fn a_write_that_found_no_room_is_repeated_and_nothing_overtakes_it() {
+fn write_on_a_full_disk_is_retried_in_order() {
     for writes_in_flight in [1, 3] {
         let config = LogConfig { writes_in_flight, ..config(64 << 10) };
         let mut bench = Bench::new(&config, 1);
@@ -32,7 +32,7 @@ fn a_write_that_found_no_room_is_repeated_and_nothing_overtakes_it() {
 }
 
 #[test]
-fn a_disk_that_stays_full_is_told_of_once() {
+fn full_disk_is_reported_once() {
     let mut bench = Bench::new(&config(16 << 10), 1);
     bench.append(1, 2, 100);
     bench.disk.set_capacity(bench.disk.used());
@@ -46,7 +46,7 @@ fn a_disk_that_stays_full_is_told_of_once() {
 }
 
 #[test]
-fn a_log_is_closed_although_its_full_disk_has_no_room_for_the_rest() {
+fn log_closes_although_pending_writes_do_not_fit_on_the_disk() {
     for copies in [false, true] {
         let config = config(16 << 10);
         let mut bench = Bench::new(&config, 1);
@@ -70,7 +70,7 @@ fn a_log_is_closed_although_its_full_disk_has_no_room_for_the_rest() {
 
 /// The disk has a bad block where the next file would be, and none in this one.
 #[test]
-fn a_next_file_that_cannot_be_written_is_tried_again_elsewhere() {
+fn unwritable_next_segment_is_set_aside_and_another_is_created() {
     let mut bench = Bench::new(&config(16 << 10), 1);
     let mut appended = 0;
     for now in [Instant(1), LATER] {

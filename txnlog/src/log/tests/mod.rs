@@ -171,7 +171,7 @@ fn range(outcome: &ReadOutcome) -> (u64, u64) {
 }
 
 #[test]
-fn nothing_happens_before_the_device_is_stepped() {
+fn no_io_completes_before_the_device_is_stepped() {
     let mut bench = Bench::new(&config(64 << 10), 1);
     let epochs =
         Epochs { accepted: Epoch(3), current: Epoch(2), ensemble: 5, standing: Standing::Member, ..Epochs::default() };
@@ -190,7 +190,7 @@ fn nothing_happens_before_the_device_is_stepped() {
 }
 
 #[test]
-fn of_epoch_records_in_a_row_the_newest_is_saved_last() {
+fn queued_epoch_records_are_coalesced_and_the_newest_is_saved_last() {
     let mut bench = Bench::new(&config(64 << 10), 1);
     let records: [Epochs; 3] = [1, 2, 3].map(|accepted| Epochs { accepted: Epoch(accepted), ..Epochs::default() });
     records.into_iter().for_each(|epochs| bench.log.save_epochs(epochs));
@@ -202,7 +202,7 @@ fn of_epoch_records_in_a_row_the_newest_is_saved_last() {
 
 #[test]
 #[should_panic(expected = "one ensemble")]
-fn a_member_stays_with_its_ensemble() {
+fn changing_the_ensemble_id_of_a_member_panics() {
     let mut bench = Bench::new(&config(64 << 10), 1);
     let (accepted, current) = (Epoch(3), Epoch(2));
     let epochs =
@@ -212,7 +212,7 @@ fn a_member_stays_with_its_ensemble() {
 }
 
 #[test]
-fn a_snapshot_is_written_step_by_step_and_named_last() {
+fn snapshot_is_written_incrementally_and_renamed_last() {
     let mut bench = Bench::with(10);
     let head = SnapshotHead { zxid: Zxid(5), digest: 0, nodes: 0, sessions: 0, wall: WallMs(0) };
     bench.log.begin_snapshot(head, Origin::Local).unwrap();
@@ -238,7 +238,7 @@ fn a_snapshot_is_written_step_by_step_and_named_last() {
 }
 
 #[test]
-fn a_snapshot_of_what_is_cut_off_while_it_gets_its_name_does_not_count() {
+fn snapshot_is_discarded_if_the_log_is_truncated_during_its_rename() {
     let mut bench = Bench::with(5);
     bench.snapshot(5, Origin::Local);
     bench.append(6, 10, 100);
@@ -253,7 +253,7 @@ fn a_snapshot_of_what_is_cut_off_while_it_gets_its_name_does_not_count() {
 }
 
 #[test]
-fn what_is_cut_off_while_old_snapshots_are_removed_releases_nothing() {
+fn truncation_during_a_snapshot_purge_releases_no_segments() {
     let config = config(16 << 10);
     let mut bench = Bench::new(&config, 2);
     bench.append(1, 40, 1000);
@@ -272,7 +272,7 @@ fn what_is_cut_off_while_old_snapshots_are_removed_releases_nothing() {
 }
 
 #[test]
-fn an_installed_snapshot_that_may_have_its_name_is_not_gone_back_on() {
+fn installed_snapshot_cannot_be_undone_once_it_may_be_renamed() {
     let mut bench = Bench::with(10);
     bench.hand_over(50, Origin::Installed);
     bench.step_job("snapshot");
@@ -316,7 +316,7 @@ fn consecutive_reads_bring_the_whole_log_across_segments() {
 }
 
 #[test]
-fn a_read_sees_nothing_that_was_not_durable_when_it_was_asked_for() {
+fn read_returns_only_transactions_that_were_durable_when_it_was_requested() {
     let mut bench = Bench::with(5);
     let ticket = bench.log.read_after(&LogReader::default(), Zxid(2), 1 << 20);
     bench.log.append(Arc::new(batch(5, &[100])));
@@ -329,7 +329,7 @@ fn a_read_sees_nothing_that_was_not_durable_when_it_was_asked_for() {
 }
 
 #[test]
-fn the_next_read_does_not_search_from_the_beginning() {
+fn next_read_resumes_at_the_cached_position() {
     let mut bench = Bench::new(&config(8 << 20), 1);
     bench.append(1, 700, 7_000);
     let reader = LogReader::default();
@@ -343,7 +343,7 @@ fn the_next_read_does_not_search_from_the_beginning() {
 }
 
 #[test]
-fn of_what_is_no_transaction_of_the_log_the_one_before_is_told() {
+fn read_after_an_unknown_zxid_reports_the_divergence_point() {
     let config = config(16 << 10);
     let mut bench = Bench::new(&config, 1);
     bench.append(1, 30, 1000);
@@ -357,7 +357,7 @@ fn of_what_is_no_transaction_of_the_log_the_one_before_is_told() {
 }
 
 #[test]
-fn what_a_reader_would_have_to_read_is_known() {
+fn bytes_behind_estimates_a_readers_backlog() {
     let mut bench = Bench::new(&config(16 << 10), 1);
     bench.append(1, 30, 1000);
     let behind = |bench: &Bench, after| bench.log.bytes_behind(Zxid(after));
@@ -366,7 +366,7 @@ fn what_a_reader_would_have_to_read_is_known() {
 }
 
 #[test]
-fn the_next_segment_is_hurried_once_half_of_this_one_is_used() {
+fn next_segment_becomes_urgent_once_the_current_one_is_half_full() {
     let mut bench = Bench::new(&config(64 << 10), 1);
     // A header block, and a block for each batch; the next one goes into another segment.
     bench.append(1, 14, 100);
@@ -389,7 +389,7 @@ fn the_next_segment_is_hurried_once_half_of_this_one_is_used() {
 
 /// Segments are used again while a read has one open, and before it opens one.
 #[test]
-fn a_segment_used_again_under_a_read_is_gone() {
+fn read_of_a_recycled_segment_returns_gone() {
     for steps in 0..2 {
         let mut bench = Bench::new(&LogConfig { recycle: 100, ..config(16 << 10) }, 1);
         bench.append(1, 30, 1000);
@@ -420,7 +420,7 @@ fn a_segment_used_again_under_a_read_is_gone() {
 }
 
 #[test]
-fn damage_is_reported_with_its_place() {
+fn corruption_is_reported_with_file_and_offset() {
     let mut bench = Bench::new(&config(64 << 10), 1);
     bench.append(1, 8, 1000);
     // The first batch says that the log has begun; each of the others is one block.
@@ -456,7 +456,7 @@ fn a_log_is_not_finished_while_its_directories_are_checked() {
 
 /// Jobs that remove old files take the one that is written to, too.
 #[test]
-fn a_snapshot_takes_the_place_of_a_file_that_somebody_has_removed() {
+fn snapshot_compensates_for_a_deleted_active_segment() {
     let config = config(64 << 10);
     let mut bench = Bench::with(5);
     let epochs =
@@ -478,7 +478,7 @@ fn a_snapshot_takes_the_place_of_a_file_that_somebody_has_removed() {
 }
 
 #[test]
-fn a_read_from_before_a_cut_or_a_restart_is_gone() {
+fn read_across_a_truncation_or_snapshot_install_returns_gone() {
     let mut bench = Bench::with(10);
     let reader = LogReader::default();
     let ticket = bench.log.read_after(&reader, Zxid(2), 1 << 20);
@@ -525,7 +525,7 @@ fn started() -> Bench {
 }
 
 #[test]
-fn every_transaction_is_seen_and_what_is_committed() {
+fn all_transactions_are_listed_with_their_commit_status() {
     let mut bench = started();
     assert!(numbers(&bench, None).is_empty(), "there is none yet");
     bench.append(1, 9, 3000);
@@ -539,7 +539,7 @@ fn every_transaction_is_seen_and_what_is_committed() {
 }
 
 #[test]
-fn what_a_snapshot_has_made_superfluous_is_out_of_reach() {
+fn transactions_superseded_by_a_snapshot_are_unavailable() {
     let mut bench = started();
     bench.append(1, 12, 3000);
     bench.log.committed(Zxid(12));
@@ -570,7 +570,7 @@ fn taken_up(disk: &SimDisk) -> Result<(Option<Zxid>, Zxid), OpenError> {
 }
 
 #[test]
-fn only_damage_to_what_a_start_needs_is_damage() {
+fn only_corruption_of_data_needed_at_startup_fails_recovery() {
     let mut bench = Bench::new(&config(64 << 10), 2);
     let snapshot = Zxid(30);
     bench.append(1, 12, 3000);
@@ -612,7 +612,7 @@ fn only_damage_to_what_a_start_needs_is_damage() {
 /// A crash before the first batch of a new segment leaves a record that names it. The next start may make it again under
 /// another name, and crash there.
 #[test]
-fn a_segment_that_was_never_written_is_not_missed() {
+fn segment_that_was_never_written_is_not_reported_as_lost() {
     let config = config(16 << 10);
     let open = |disk: &SimDisk| {
         let dirs = Dirs::one(Arc::new(disk.clone()));

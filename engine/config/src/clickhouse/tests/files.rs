@@ -123,7 +123,7 @@ fn yaml_means_the_same_as_xml() {
 }
 
 #[test]
-fn files_are_read_as_people_save_them() {
+fn files_are_read_in_all_common_encodings() {
     let text = xml("<path>/d\u{e9}&amp;</path>", &raft("", ""));
     let expected = attempt(&text, &[]).unwrap();
     expected.assert_has("dataDir=/d\u{e9}&/snapshots/ringkeeper");

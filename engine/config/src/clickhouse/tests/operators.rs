@@ -50,7 +50,7 @@ fn charts_override_the_single_server_of_the_package() {
 }
 
 #[test]
-fn the_settings_of_an_embedding_server_take_one_line() {
+fn settings_of_an_embedding_clickhouse_server_cause_one_warning() {
     let server = "<clickhouse><tcp_port>9000</tcp_port><max_connections>9</max_connections><path>/ch/</path>\
         <prometheus><port>9363</port></prometheus><zookeeper incl='absent' optional='true'/>\
         <query_log><table>query_log</table></query_log><keeper_server><tcp_port>9181</tcp_port></keeper_server>\

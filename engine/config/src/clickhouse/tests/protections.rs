@@ -12,7 +12,7 @@ fn open_ssl(server: &str, client: &str) -> String {
 }
 
 #[test]
-fn a_loss_is_an_error_until_it_is_accepted_by_its_own_name() {
+fn lost_protection_is_an_error_until_accepted_by_name() {
     let (members, secure) = (raft("", ""), raft("<secure>1</secure>", ""));
     let disks = "<storage_configuration><disks><outer><type>cache</type><disk>inner</disk></outer>\
         <inner><type>encrypted</type><key>hunter2</key></inner></disks></storage_configuration>";

@@ -7,7 +7,7 @@ fn coordination(settings: &str) -> super::Translated {
 }
 
 #[test]
-fn keepers_defaults_are_written_out() {
+fn clickhouse_keeper_defaults_are_written_explicitly() {
     converted("", &raft("", "")).assert_has(
         "keeper.compatibility=true clientPortAddress=127.0.0.1 quorumListenOnAllIPs=true maxClientCnxns=0 \
          minSessionTimeout=10000 maxSessionTimeout=100000 jute.maxbuffer=33554432 reconfigEnabled= \
@@ -35,7 +35,7 @@ fn limits_are_translated() {
 }
 
 #[test]
-fn the_listen_address_is_never_more_open_than_keepers() {
+fn listen_address_is_never_more_open_than_in_clickhouse_keeper() {
     let cases = [
         (&["::", "0.0.0.0"][..], "", "0.0.0.0", false),
         (&["::"], "", "::", false),
@@ -60,7 +60,7 @@ fn the_listen_address_is_never_more_open_than_keepers() {
 }
 
 #[test]
-fn directories_stay_on_keepers_volumes() {
+fn data_directories_stay_on_the_clickhouse_keeper_volumes() {
     let top = "<path>/p/</path><storage_configuration><disks><a><type>local</type><path>/a/</path></a>\
         <s3><type>s3_plain</type></s3></disks></storage_configuration>";
     for (keeper_server, directory) in [
@@ -133,7 +133,7 @@ fn both_lists_of_four_letter_words_are_read() {
 }
 
 #[test]
-fn a_value_stays_one_value() {
+fn special_characters_in_a_value_cannot_inject_settings() {
     for zone in ["a\nskipACL=yes", "a\r#b", "c:\\new\\", "\\u0041 \u{e9}\u{1f600}", "${HOME} #1 = \"x\""] {
         let text = zone.replace('\r', "&#13;");
         let result = converted(&format!("<placement><availability_zone>{text}</availability_zone></placement>"), "");

@@ -306,7 +306,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn access_lists_are_shown_without_the_hashes_of_passwords() {
+    fn acls_are_shown_without_password_hashes() {
         for (entry, expected) in [
             (AclItem::new(perms::ALL, "world", "anyone"), "world:anyone:cdrwa"),
             (AclItem::new(perms::READ | perms::WRITE, "digest", "app:Zm9vYmFy="), "digest:app:x:rw"),

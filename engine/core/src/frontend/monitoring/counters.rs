@@ -243,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn totals_of_all_frontends() {
+    fn stats_of_all_frontends_are_merged() {
         let of = |ms: &[u64], connections| {
             let mut stats = FrontendStats { connections, auth_failed: 1, outstanding: 2, ..FrontendStats::default() };
             for ms in ms {
@@ -261,7 +261,7 @@ mod tests {
     }
 
     #[test]
-    fn of_clients_that_had_seen_more_any_is_shown() {
+    fn merged_counts_keep_the_last_client_that_was_ahead() {
         let peer = SocketAddr::from(([127, 0, 0, 1], 4711));
         let last_ahead = Some(ClientAhead { peer, seen: Zxid(9), applied: Zxid(8) });
         let mut all = LimitCounts::default();

@@ -166,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn the_frequent_ones_stay_however_many_others_come() {
+    fn hot_paths_are_not_evicted_by_many_rare_ones() {
         let mut seen = HotPaths::default();
         for n in 0..20_000 {
             seen.offer("/hot", n % 4 == 0);
@@ -180,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn what_two_have_seen_is_put_together() {
+    fn merging_hot_paths_adds_their_counts() {
         let (mut one, mut other) = (HotPaths::default(), HotPaths::default());
         one.offer("/a", true);
         other.offer("/a", false);
@@ -194,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn one_request_of_many_is_looked_at() {
+    fn sampler_records_every_nth_request() {
         let mut sampler = Sampler::default();
         for n in 0..64 * SAMPLE {
             sampler.request(if n < 60 * SAMPLE { OpCode::GetData } else { OpCode::SetData }, &body("/a"));
@@ -204,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn the_last_whole_period_is_told() {
+    fn sampler_reports_the_last_complete_period() {
         let mut sampler = Sampler::default();
         sampler.request(OpCode::GetData, &body("/a"));
         (1..SAMPLE).for_each(|_| sampler.request(OpCode::GetData, &body("/skipped")));

@@ -70,7 +70,7 @@ mod tests {
     use crate::jute::{ReplyFrame, append_notification};
 
     #[test]
-    fn replies_have_the_numbers_of_their_requests() {
+    fn replies_get_back_the_64_bit_xids_of_their_requests() {
         let mut xids = WideXids { has_sent_handshake: true, ..WideXids::default() };
         let sent = [3, i64::from(i32::MAX) + 7, -2, i64::MAX];
         let mut short = Vec::new();
@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn a_frame_that_is_too_short_stays_so() {
+    fn frame_too_short_for_a_wide_xid_narrows_to_nothing() {
         assert!(WideXids::default().narrow(&[0; 7]).is_empty());
     }
 }

@@ -183,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn the_window_fills_any_path_without_a_long_queue() {
+    fn window_saturates_the_link_without_a_long_queue() {
         let (mut window, mut now) = (WriteWindow::new(work::ITERATION), 0);
         // The same window goes through all changes of the path.
         for (base_ms, capacity) in [(1, 500_000), (200, 500_000), (2, 2_000_000), (30, 100_000), (1, 300_000)] {

@@ -285,7 +285,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn letters_arrive_as_they_were_written() {
+    fn replica_messages_round_trip() {
         let refusal = Refusal { error: None, multi_end: true, close: false };
         let decisions = [
             Outcome::Refused(ErrorCode::NoNode),

@@ -44,7 +44,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_client_is_sent_away_once_and_busy_ones_are_asked_again() {
+    fn each_client_is_disconnected_once_and_busy_ones_are_retried() {
         let mut rebalance = Rebalance::default();
         let all = || (1..=5).map(SessionId);
         assert_eq!(rebalance.choose(2, all()), [1, 2].map(SessionId));

@@ -552,7 +552,7 @@ mod tests {
     }
 
     #[test]
-    fn a_verdict_is_told_when_its_round_is_confirmed_and_its_state_reached() {
+    fn decision_is_released_once_its_round_is_confirmed_and_its_zxid_applied() {
         let (mut submitted, tag) = refused(zxid(1, 5));
         assert_eq!(submitted.next_decision(zxid(1, 5), None, false), None, "no quorum has confirmed the leader");
         submitted.confirm(1);
@@ -563,21 +563,21 @@ mod tests {
     }
 
     #[test]
-    fn a_verdict_is_told_before_anything_newer_than_its_state_is_applied() {
+    fn decision_is_released_before_a_newer_zxid_is_applied() {
         let (mut submitted, tag) = refused(zxid(1, 5));
         assert_eq!(submitted.next_decision(zxid(1, 4), Some(zxid(1, 5)), false), None, "its state is not reached");
         assert_eq!(submitted.next_decision(zxid(1, 5), Some(zxid(1, 6)), false), Some(tag));
     }
 
     #[test]
-    fn what_another_leader_has_proposed_confirms_nothing() {
+    fn proposal_of_another_leader_does_not_confirm_a_decision() {
         let (mut submitted, tag) = refused(zxid(1, 5));
         assert_eq!(submitted.next_decision(zxid(1, 5), Some(zxid(2, 1)), true), None);
         assert_eq!(submitted.next_decision(zxid(1, 5), Some(zxid(1, 6)), true), Some(tag), "proposed by the same one");
     }
 
     #[test]
-    fn rounds_and_verdicts_of_one_leader_mean_nothing_under_the_next() {
+    fn rounds_and_decisions_are_reset_by_a_leader_change() {
         let (mut submitted, tag) = refused(zxid(1, 5));
         submitted.confirm(2);
         submitted.start_over();

@@ -8,7 +8,7 @@ use crate::txn::{self, TxnType, v1};
 use crate::watch::EventType::{NodeCreated, NodeDataChanged, NodeDeleted};
 
 #[test]
-fn a_fresh_tree_has_four_nodes_whose_children_nobody_counted() {
+fn new_tree_has_four_znodes_with_zookeepers_initial_stats() {
     let tree = Tree::new();
     assert_eq!((tree.node_count(), tree.last_zxid(), tree.approximate_data_size()), (4, Zxid::ZERO, 44));
     assert_eq!(tree.get("/").unwrap().stat(), Stat { cversion: -1, num_children: 1, ..Stat::default() });
@@ -26,7 +26,7 @@ fn a_fresh_tree_has_four_nodes_whose_children_nobody_counted() {
 }
 
 #[test]
-fn creating_and_deleting_moves_the_parents_counts() {
+fn create_and_delete_update_the_parents_stat() {
     let mut w = Writer::new();
     w.create("/a", b"1").unwrap();
     w.create("/a/b", b"").unwrap();
@@ -53,7 +53,7 @@ fn creating_and_deleting_moves_the_parents_counts() {
 }
 
 #[test]
-fn what_is_told_of_a_multi_is_in_its_order() {
+fn multi_results_and_changes_are_in_operation_order() {
     let mut w = Writer::new();
     let ops = [
         v1::Op::Create { txn: w.next_create("/a", None), create2: true },
@@ -78,7 +78,7 @@ fn what_is_told_of_a_multi_is_in_its_order() {
 }
 
 #[test]
-fn closing_a_session_takes_its_ephemerals_the_oldest_first() {
+fn closing_a_session_deletes_its_ephemerals_oldest_first() {
     let mut w = Writer::new();
     w.open_session(7).unwrap();
     assert_eq!(w.out.results, [OpResult::SessionCreated { timeout_ms: 4000 }]);
@@ -110,7 +110,7 @@ fn closing_a_session_takes_its_ephemerals_the_oldest_first() {
 }
 
 #[test]
-fn a_list_is_told_as_it_was_before_and_after() {
+fn set_acl_bumps_aversion_and_changes_carry_the_acl() {
     let mut w = Writer::new();
     w.create("/a", b"").unwrap();
     w.set_acl("/a", READ_ONLY).unwrap();
@@ -128,7 +128,7 @@ fn a_list_is_told_as_it_was_before_and_after() {
 }
 
 #[test]
-fn the_count_of_creates_stays_at_its_maximum() {
+fn create_count_saturates_at_its_maximum() {
     let mut w = Writer::new();
     w.create("/a", b"").unwrap();
     let slot = w.tree.get("/a").unwrap().slot;
@@ -143,7 +143,7 @@ fn the_count_of_creates_stays_at_its_maximum() {
 }
 
 #[test]
-fn contradictions_are_named() {
+fn transactions_that_contradict_the_tree_fail_with_specific_errors() {
     let mut w = Writer::new();
     w.open_session(5).unwrap();
     w.create_all(&[("/a", "", 0), ("/a/b", "", 0), ("/e", "", 5)]);
@@ -176,7 +176,7 @@ fn contradictions_are_named() {
 }
 
 #[test]
-fn a_gap_or_a_repetition_in_the_order_is_refused() {
+fn skipped_or_repeated_zxid_is_rejected() {
     let mut w = Writer::new();
     w.create("/a", b"").unwrap();
     let again = w.last_frame().as_bytes().to_vec();
@@ -205,7 +205,7 @@ fn passwords_have_sixteen_bytes() {
 
 /// Each pair of histories differs in one thing that a client could see now or later.
 #[test]
-fn the_digest_tells_trees_apart() {
+fn different_trees_have_different_digests() {
     let tree_of = |history: &dyn Fn(&mut Writer)| {
         let mut w = Writer::new();
         w.open_session(6).unwrap();
@@ -252,7 +252,7 @@ fn with_quota() -> Writer {
 }
 
 #[test]
-fn the_stats_leaf_counts_from_its_creation_on() {
+fn quota_stats_track_usage_from_their_creation() {
     let mut w = with_quota();
     assert!(matches!(&w.out.results[0], OpResult::Created { stat, .. } if stat.data_length == 15), "as it was sent");
     assert_eq!(w.text(STATS), "count=2,bytes=10");
@@ -275,7 +275,7 @@ fn the_stats_leaf_counts_from_its_creation_on() {
 }
 
 #[test]
-fn the_deepest_quota_counts_alone_and_the_roots_not_at_all() {
+fn only_the_deepest_quota_counts_and_a_root_quota_is_ignored() {
     let mut w = with_quota();
     w.create("/zookeeper/quota/zookeeper_limits", b"count=1,bytes=1").unwrap();
     w.create("/zookeeper/quota/zookeeper_stats", b"count=0,bytes=0").unwrap();
@@ -296,7 +296,7 @@ fn the_deepest_quota_counts_alone_and_the_roots_not_at_all() {
 }
 
 #[test]
-fn ephemerals_that_go_with_their_session_are_counted() {
+fn session_close_subtracts_its_ephemerals_from_quota_usage() {
     let mut w = with_quota();
     w.open_session(4).unwrap();
     w.create_owned("/q/e", b"1234567", 4).unwrap();

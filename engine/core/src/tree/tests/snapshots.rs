@@ -92,7 +92,7 @@ fn a_snapshot_has_the_znodes_of_chunks_that_are_freed_meanwhile() {
 }
 
 #[test]
-fn a_quiet_tree_comes_back_whole_whatever_the_pieces() {
+fn snapshot_round_trips_with_any_chunk_size() {
     let mut w = some_tree();
     w.create_owned("/t", b"x", TTL_5).unwrap();
     w.set("/a/b", None).unwrap();
@@ -132,7 +132,7 @@ fn borders(bytes: &[u8]) -> Vec<usize> {
 }
 
 #[test]
-fn every_cut_is_noticed() {
+fn every_truncation_is_detected() {
     let bytes = take(&mut some_tree().tree, 100);
     for len in 0..bytes.len() {
         assert!(load(&bytes[..len], 7).is_err(), "{len} of {}", bytes.len());
@@ -141,7 +141,7 @@ fn every_cut_is_noticed() {
 }
 
 #[test]
-fn every_flipped_bit_is_noticed() {
+fn every_flipped_bit_is_detected() {
     let mut w = some_tree();
     let bytes = take(&mut w.tree, 100);
     for bit in 0..bytes.len() * 8 {
@@ -161,7 +161,7 @@ fn sealed(records: &[&[u8]]) -> Vec<u8> {
 
 /// If the end fits, only the digest detects the change.
 #[test]
-fn no_flipped_bit_under_a_fitting_end_makes_other_nodes() {
+fn flipped_bit_with_a_valid_checksum_never_loads_different_znodes() {
     let mut w = some_tree();
     let bytes = take(&mut w.tree, 100);
     let borders = borders(&bytes);
@@ -183,7 +183,7 @@ fn no_flipped_bit_under_a_fitting_end_makes_other_nodes() {
 }
 
 #[test]
-fn a_head_that_counts_otherwise_is_refused() {
+fn header_with_wrong_counts_is_rejected() {
     let mut w = some_tree();
     let bytes = take(&mut w.tree, 100);
     let borders = borders(&bytes);
@@ -199,7 +199,7 @@ fn a_head_that_counts_otherwise_is_refused() {
 }
 
 #[test]
-fn records_lost_doubled_or_swapped_are_noticed_unless_their_order_does_not_matter() {
+fn lost_duplicated_or_swapped_records_are_detected_unless_order_is_irrelevant() {
     let mut w = some_tree();
     let bytes = take(&mut w.tree, 100);
     let was = dump(&w.tree);
@@ -228,7 +228,7 @@ fn records_lost_doubled_or_swapped_are_noticed_unless_their_order_does_not_matte
 
 /// Bytes made up from scratch, with lengths and tags that are right more often than not.
 #[test]
-fn nonsense_is_refused() {
+fn loading_randomly_mutated_snapshots_never_panics() {
     let mut bytes = take(&mut some_tree().tree, 100);
     bytes.truncate(bytes.len() - 21);
     let mut rng = Rng(12345);
@@ -261,7 +261,7 @@ fn nonsense_is_refused() {
 
 /// Content that adds up but is no tree: made by hand, for the digest would hide the checks.
 #[test]
-fn nodes_that_are_no_tree_are_named() {
+fn znodes_that_form_no_tree_fail_with_specific_errors() {
     let node = |id: u32, parent: u32, name: &str, owner: i64| {
         let kind = Kind::from_owner(owner).unwrap();
         let mut record = NodeRecord::new(name, None, kind, 0);
@@ -311,7 +311,7 @@ fn nodes_that_are_no_tree_are_named() {
 }
 
 #[test]
-fn a_snapshot_that_is_not_begun_with_a_head_of_this_format_is_refused() {
+fn wrong_format_missing_header_and_trailing_data_are_rejected() {
     let bytes = take(&mut Tree::new(), 100);
     let mut other = bytes.clone();
     other[5] = 4;
@@ -339,7 +339,7 @@ fn the_format_is_frozen() {
 }
 
 #[test]
-fn slots_are_used_again_while_a_snapshot_runs() {
+fn slot_reuse_does_not_affect_a_running_snapshot() {
     let mut w = some_tree();
     let was = dump(&w.tree);
     w.tree.snapshot_begin();
@@ -452,7 +452,7 @@ fn told(out: &Applied) -> Vec<String> {
 }
 
 #[test]
-fn nodes_are_those_of_the_snapshot_and_sessions_go_on_or_end_or_come_back() {
+fn restore_replaces_znodes_and_keeps_closes_or_revives_sessions() {
     let mut w = old_tree();
     let (bytes, before, digest) = (take(&mut w.tree, 3), nodes(&w.tree), w.tree.nodes_digest());
     change(&mut w);
@@ -473,7 +473,7 @@ fn nodes_are_those_of_the_snapshot_and_sessions_go_on_or_end_or_come_back() {
 }
 
 #[test]
-fn every_difference_is_told_once() {
+fn restore_reports_each_changed_znode_once() {
     let mut w = old_tree();
     let bytes = take(&mut w.tree, 3);
     change(&mut w);
@@ -495,7 +495,7 @@ fn every_difference_is_told_once() {
 }
 
 #[test]
-fn a_snapshot_that_is_being_taken_stays_what_it_was() {
+fn restore_does_not_affect_a_running_snapshot() {
     let mut w = old_tree();
     let bytes = take(&mut w.tree, 3);
     change(&mut w);
@@ -517,7 +517,7 @@ fn a_snapshot_that_is_being_taken_stays_what_it_was() {
 }
 
 #[test]
-fn a_restored_tree_comes_back_from_its_own_snapshot() {
+fn restored_tree_round_trips_through_a_snapshot() {
     let mut w = old_tree();
     let bytes = take(&mut w.tree, 3);
     stage(&mut w, &bytes);
@@ -535,7 +535,7 @@ fn a_restored_tree_comes_back_from_its_own_snapshot() {
 }
 
 #[test]
-fn what_is_no_older_whole_snapshot_is_refused_and_changes_nothing() {
+fn restore_rejects_a_missing_truncated_or_newer_snapshot() {
     let mut w = old_tree();
     let bytes = take(&mut w.tree, 3);
     let next = Zxid(w.zxid().0 + 1);
@@ -559,7 +559,7 @@ fn what_is_no_older_whole_snapshot_is_refused_and_changes_nothing() {
 }
 
 #[test]
-fn a_node_newer_than_its_snapshot_is_refused() {
+fn znode_newer_than_its_snapshot_is_rejected() {
     let mut w = old_tree();
     w.tree.slab[ROOT].mzxid = 4000;
     let refused = w.tree.check_zxids().unwrap_err();
@@ -567,7 +567,7 @@ fn a_node_newer_than_its_snapshot_is_refused() {
 }
 
 #[test]
-fn a_server_that_finds_another_state_stops() {
+fn restore_fails_if_the_digest_differs() {
     let mut w = old_tree();
     let bytes = take(&mut w.tree, 3);
     stage(&mut w, &bytes);

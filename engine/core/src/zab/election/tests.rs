@@ -70,7 +70,7 @@ fn the_newest_leader_of_the_own_ensemble_is_joined() {
 }
 
 #[test]
-fn nobody_votes_for_a_shorter_history_than_its_own() {
+fn server_does_not_vote_for_a_shorter_history_than_its_own() {
     let withdrawn = |last| Status { candidacy: Candidacy::withdrawn(), ..status(1, last, &[]) };
     let peers = vec![(2, status(1, 5, &[1, 2, 3]))];
     assert_eq!(with_view(withdrawn(5), peers.clone(), |view| view.vote()), Some(ServerId(2)));
@@ -147,7 +147,7 @@ fn the_tally_is_unanimous_when_all_reachable_voters_agree() {
 }
 
 #[test]
-fn nobody_votes_for_a_candidate_that_cannot_have_a_quorum() {
+fn candidate_that_cannot_reach_a_quorum_gets_no_vote() {
     // A line of five: 1-2-3-4-5. The ends have the longest history but reach nobody.
     let own = status(1, 5, &[3, 4, 5]);
     let peers = vec![(3, status(1, 5, &[2, 3, 4])), (5, status(1, 5, &[4, 5]))];
@@ -155,7 +155,7 @@ fn nobody_votes_for_a_candidate_that_cannot_have_a_quorum() {
 }
 
 #[test]
-fn nobody_votes_for_a_candidate_whose_quorum_has_empty_disks() {
+fn candidate_whose_quorum_has_empty_disks_gets_no_vote() {
     // The fifth has the highest id, but of those that it reaches two have lost their disks.
     let own = status(1, 5, &[1, 2, 3, 4, 5]);
     let empty = Status { rights: EMPTY, ..status(0, 0, &[1, 2, 3, 4, 5]) };
@@ -187,7 +187,7 @@ fn vote_of_first(voters: &[u8], peers: &[(u8, VotingRights, &[u8])]) -> Option<S
 }
 
 #[test]
-fn a_new_voter_can_lead_those_who_have_not_heard_of_it() {
+fn new_voter_can_be_elected_by_servers_that_do_not_list_it() {
     let others = |joined| [(2, MEMBER, &[1, 2, 4][..]), (4, joined, &[1, 2, 4])];
     assert_eq!(vote_of_first(&[1, 2, 3], &others(MEMBER)), Some(ServerId(4)));
     assert_eq!(vote_of_first(&[1, 2, 3], &others(EMPTY)), Some(ServerId(2)));
@@ -200,7 +200,7 @@ fn a_new_voter_can_lead_those_who_have_not_heard_of_it() {
 }
 
 #[test]
-fn servers_with_a_leader_take_no_part() {
+fn servers_with_a_leader_do_not_take_part_in_an_election() {
     let own = status(1, 5, &[1, 2, 3]);
     let following = Status { role: RoleStatus::Following { leader: ServerId(3) }, ..status(1, 9, &[1, 2, 3]) };
     let leading = Status { role: RoleStatus::Leading, ..status(1, 9, &[1, 2, 3]) };
@@ -274,7 +274,7 @@ fn empty_servers_vote_for_a_seed_server() {
 }
 
 #[test]
-fn servers_that_lack_the_end_of_their_history_vote_when_all_are_there() {
+fn servers_that_lost_their_log_tail_vote_only_when_all_voters_are_reachable() {
     for (own, others) in [
         (LOST_TAIL, [(2, LOST_TAIL), (3, LOST_TAIL)]),
         (MEMBER, [(2, LOST_TAIL), (3, LOST_TAIL)]),

@@ -87,7 +87,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn committed_is_what_a_quorum_has() {
+    fn zxid_commits_when_a_quorum_has_acknowledged_it() {
         let ids = [ServerId(1), ServerId(2), ServerId(3)];
         let mut leader = Broadcast::new(Quorum::majority(ids), Epoch(2), Zxid::new(Epoch(1), 40), u32::MAX);
         let first = leader.next_zxid().unwrap();

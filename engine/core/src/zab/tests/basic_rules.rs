@@ -1,5 +1,5 @@
 //! The rules of ZAB itself. Each test breaks one with an injected bug, and shows that a run notices it;
-//! `agreement_holds_for_every_seed` shows that they pass otherwise.
+//! `consensus_holds_for_every_seed` shows that they pass otherwise.
 
 use super::schedules::tell_apart;
 use super::*;
@@ -44,7 +44,7 @@ fn an_epoch_is_durable_before_it_is_acknowledged() {
 }
 
 #[test]
-fn a_learner_drops_what_the_leader_lacks() {
+fn learner_truncates_transactions_that_the_leader_lacks() {
     assert_is_noticed(Defect::NoTruncation, 0..20);
 }
 

@@ -44,7 +44,7 @@ const MUST_HAPPEN: &str = "\
     truncated and synchronised from memory, truncated and synchronised from the log";
 
 #[test]
-fn agreement_holds_for_every_seed() {
+fn consensus_holds_for_every_seed() {
     if let Ok(seed) = std::env::var("ZAB_SEED") {
         let mut world = World::new(seed.parse().unwrap(), Defects::default());
         world.run();
@@ -61,7 +61,7 @@ fn agreement_holds_for_every_seed() {
                 }
             }
             Err(why) => panic!(
-                "seed {seed}: {why}\nreplay: ZAB_SEED={seed} cargo test -p ringkeeper-core --lib agreement_holds -- --nocapture"
+                "seed {seed}: {why}\nreplay: ZAB_SEED={seed} cargo test -p ringkeeper-core --lib consensus_holds -- --nocapture"
             ),
         }
     }

@@ -42,7 +42,7 @@ fn the_leader_sends_observers_no_transactions() {
 }
 
 #[test]
-fn observers_go_on_whichever_server_dies() {
+fn observers_continue_after_any_voter_crashes() {
     for dies in 0..3 {
         let mut world = quiet(5, dies, Defects::default());
         fed(&mut world);
@@ -76,7 +76,7 @@ fn an_observer_with_an_old_list_of_voters_follows_one_that_votes_now() {
 
 /// The leader does not hear that the observer has the history, so it never tells it that it is up to date.
 #[test]
-fn an_observer_whose_leader_does_not_answer_tries_again() {
+fn observer_retries_when_its_message_to_the_leader_is_lost() {
     let mut world = quiet(5, 1, Defects::default());
     let leader = fed(&mut world);
     let source = source_of(&mut world, 3);

@@ -21,7 +21,7 @@ impl World {
 }
 
 #[test]
-fn one_of_two_goes_on_while_the_oracle_permits_it() {
+fn one_of_two_voters_continues_while_the_oracle_permits_it() {
     let mut world = pair(1, Defects::default());
     for at in [0, 1] {
         world.crash(1 - at);
@@ -89,7 +89,7 @@ fn a_server_that_was_down_does_not_continue_alone() {
 /// The second server was cut off, not stopped, while the first one went on alone. Later the oracle permits the second
 /// one to do so, too.
 #[test]
-fn servers_that_have_both_gone_on_alone_say_so() {
+fn divergence_is_reported_if_both_servers_continued_alone() {
     let mut world = pair(3, Defects::default());
     world.cut_both_ways(0, 1);
     world.unlink(0, 1);

@@ -124,7 +124,7 @@ fn commits(seed: u64) -> usize {
 
 /// With `ZAB_FROM` and `ZAB_SEEDS` other seeds run.
 #[test]
-fn a_quorum_that_is_well_commits() {
+fn healthy_quorum_commits() {
     let number = |name: &str| std::env::var(name).ok().map(|n| n.parse::<u64>().unwrap());
     if let (Some(from), Some(count)) = (number("ZAB_FROM"), number("ZAB_SEEDS")) {
         let stuck: Vec<u64> = (from..from + count).filter(|seed| commits(*seed) < 50).collect();
@@ -139,7 +139,7 @@ fn a_quorum_that_is_well_commits() {
 /// The disk of one of five hangs. The last one, which leads, reaches a quorum only with that one. The first one may be
 /// far away.
 #[test]
-fn a_quorum_does_without_a_leader_that_needs_a_disk_that_hangs() {
+fn leader_whose_quorum_depends_on_a_hung_disk_does_not_block_commits() {
     for (everywhere, far, hung, unreached) in [(0, 250, 2, [1, 3]), (20, 100, 2, [0, 3]), (60, 250, 3, [1, 2])] {
         let mut world = quiet(5, 1, Defects::default());
         (world.everywhere, world.far) = (everywhere, far);
@@ -159,7 +159,7 @@ fn a_quorum_does_without_a_leader_that_needs_a_disk_that_hangs() {
 /// The disk of the server that the others would elect hangs for good: that of the leader, or that of a follower when
 /// the leader dies.
 #[test]
-fn a_server_whose_disk_hangs_gives_way_however_far_the_others_are() {
+fn server_with_a_hung_disk_yields_leadership_at_any_latency() {
     for (servers, ms) in [(3, 0), (3, 100), (3, 400), (5, 0), (5, 100), (5, 400)] {
         let mut world = quiet(servers, ms, Defects::default());
         world.everywhere = ms;

@@ -92,7 +92,7 @@ fn servers_without_data_wait_for_the_seed() {
 
 /// The founder dies when the others have its data, and its own disk does not know yet that it leads.
 #[test]
-fn whoever_has_the_founders_data_may_finish_what_it_began() {
+fn bootstrap_completes_after_the_seed_server_crashes() {
     for seed in 0..10 {
         let mut world = quiet(3, seed, Defects::default());
         world.stand_alone(0);
@@ -144,7 +144,7 @@ fn a_majority_of_each_active_voter_set_decides() {
 
 /// Links so long that the promises of an epoch take longer than a candidate waits at first.
 #[test]
-fn a_leader_is_found_however_far_the_servers_are() {
+fn leader_is_elected_over_high_latency_links() {
     tell_apart(Defect::FixedJoinTimeout, 3, 0..3, |world| {
         world.everywhere = [100, 300, 700][world.rng.0 as usize % 3];
         (0..3).for_each(|at| world.start(at));
@@ -249,7 +249,7 @@ fn a_member_that_continues_alone_is_a_new_ensemble() {
 }
 
 #[test]
-fn there_is_a_leader_however_long_a_sync_takes() {
+fn leader_is_elected_despite_slow_fsync() {
     tell_apart(Defect::FixedJoinTimeout, 3, 0..4, |world| {
         let leader = world.start_all();
         world.slow_ms = 520 + 100 * (world.rng.0 % 5);
@@ -264,7 +264,7 @@ fn there_is_a_leader_however_long_a_sync_takes() {
 /// Four of five reach each other. The fifth, which has logged one transaction more than they have, reaches one of them,
 /// and its disk is the quickest.
 #[test]
-fn a_longer_history_that_few_reach_does_not_end_every_attempt() {
+fn poorly_connected_server_with_a_longer_history_does_not_block_elections() {
     tell_apart(Defect::LongerHistoryDeposes, 5, 3..6, |world| {
         let (longer, only) = (3, 4);
         world.start_all();
@@ -293,7 +293,7 @@ fn a_longer_history_that_few_reach_does_not_end_every_attempt() {
 /// The learner that is asked whether the leader still leads dies before it answers; another follower is up to date a
 /// moment later.
 #[test]
-fn a_question_is_answered_by_whoever_becomes_up_to_date() {
+fn late_follower_confirms_a_pending_leadership_round() {
     tell_apart(Defect::LateLearnersNotAsked, 3, 0..4, |world| {
         let leader = world.start_all();
         let (first, late) = ((leader + 1) % 3, (leader + 2) % 3);
@@ -324,7 +324,7 @@ fn a_question_is_answered_by_whoever_becomes_up_to_date() {
 /// A follower that has deposed a leader loses its epoch record, and with it its promise, and meets the old leader
 /// again.
 #[test]
-fn a_damaged_epoch_record_is_a_forgotten_promise() {
+fn server_with_a_corrupt_epoch_record_does_not_help_a_deposed_leader() {
     tell_apart(Defect::RecoveringNotConfirmed, 3, 0..30, |world| {
         let old = world.start_all();
         let (lost, third) = ((old + 1) % 3, (old + 2) % 3);
@@ -346,7 +346,7 @@ fn a_damaged_epoch_record_is_a_forgotten_promise() {
 /// A follower shows a transaction that only it and the leader have. It loses that before the leader hears of it, is
 /// taken up again, and elects the next leader.
 #[test]
-fn what_a_follower_has_shown_outlives_the_loss_of_its_log() {
+fn transaction_that_a_follower_delivered_survives_the_loss_of_its_log() {
     tell_apart(Defect::RecoveryEndsEarly, 3, 0..20, |world| {
         let leader = world.start_all();
         world.idle = true;
@@ -435,7 +435,7 @@ fn one_intact_log_survives_when_the_others_lose_their_tail() {
 
 /// Only one server with data is left, and its operator wants the ensemble to have that data (`ensemble.bootstrap`).
 #[test]
-fn the_last_member_founds_the_ensemble_anew() {
+fn last_member_with_data_can_bootstrap_the_ensemble_again() {
     for seed in 0..10 {
         let mut world = quiet(3, seed, Defects::default());
         world.start_all();
@@ -458,7 +458,7 @@ fn the_last_member_founds_the_ensemble_anew() {
 /// An observer that had promised the epoch of a candidate which is never established could not follow the leader that
 /// there is instead.
 #[test]
-fn an_observer_promises_only_to_established_leaders() {
+fn observer_accepts_an_epoch_only_from_an_established_leader() {
     tell_apart(Defect::ObserversAcceptEarly, 4, 0..4, |world| {
         (0..4).for_each(|at| _ = world.voter_sets.insert(at, vec![0, 1, 2]));
         world.observers.insert(3);
@@ -478,7 +478,7 @@ fn an_observer_promises_only_to_established_leaders() {
 
 /// A leader loses its majority, and already has the votes for the next epoch: an observer must not wait in the old one.
 #[test]
-fn whoever_leads_anew_says_that_the_old_epoch_is_over() {
+fn reelected_leader_notifies_observers_that_the_old_epoch_is_over() {
     tell_apart(Defect::EpochEndNotSent, 4, 0..3, |world| {
         (0..4).for_each(|at| _ = world.voter_sets.insert(at, vec![0, 1, 2]));
         world.observers.insert(3);
@@ -569,7 +569,7 @@ fn an_epoch_that_was_lost_with_its_disk_does_not_count() {
 /// The leader of a new ensemble loses its disk when it has committed a transaction with a server that is no member yet.
 /// Then all three are reachable, and none is a member, as if there had never been any data.
 #[test]
-fn nothing_is_committed_before_a_majority_are_members() {
+fn first_commit_waits_until_a_majority_are_members() {
     tell_apart(Defect::CountedBeforeMember, 3, 0..10, |world| {
         world.idle = true;
         (0..3).for_each(|at| world.start(at));
@@ -606,7 +606,7 @@ fn nothing_is_committed_before_a_majority_are_members() {
 /// A server has promised epochs of another ensemble before its disk was damaged. An epoch that is newer than its
 /// promise must be found at once, not one by one: each attempt interrupts the ensemble.
 #[test]
-fn a_promise_from_elsewhere_costs_few_leaders() {
+fn accepted_epoch_from_another_ensemble_causes_few_elections() {
     for (seed, far) in [0, 0, 0, 12, 12, 40, 40, 100, 100].into_iter().enumerate() {
         let mut world = quiet(3, seed as u64, Defects::default());
         world.far = far;

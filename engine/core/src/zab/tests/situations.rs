@@ -5,7 +5,7 @@ use super::*;
 /// The leader tells the follower once which transactions are committed as soon as its own disk has them. If that disk
 /// hangs, the follower needs the commits of the others, too.
 #[test]
-fn a_follower_whose_disk_hangs_shows_what_the_others_have() {
+fn follower_with_a_hung_disk_delivers_what_the_others_committed() {
     for seed in 0..20 {
         let mut world = World::at_work(seed);
         if world.last_counter < u32::MAX {
@@ -28,7 +28,7 @@ fn a_follower_whose_disk_hangs_shows_what_the_others_have() {
 /// An up-to-date learner submits the requests again that it does not see proposed, whether its link was lost or not. So
 /// the loss must be reported after the requests that it had sent, and those still waiting can be dropped.
 #[test]
-fn a_learner_that_begins_anew_is_lost_after_what_it_had_sent() {
+fn restarted_learner_is_reported_lost_after_its_earlier_payloads() {
     let mut world = World::at_work(1);
     let leader = world.leader().expect("somebody has proposed that");
     let learner = World::id((leader + 1) % world.nodes.len());
@@ -62,7 +62,7 @@ fn a_learner_that_begins_anew_is_lost_after_what_it_had_sent() {
 /// The link and the leader's status may come in one iteration. A leader without the status of the new learner takes a
 /// member for a new server.
 #[test]
-fn a_server_says_who_it_is_before_it_asks_to_follow() {
+fn learner_sends_its_status_before_follower_info() {
     let mut world = World::at_work(1);
     let leader = world.leader().expect("somebody has proposed that");
     let learner = (leader + 1) % world.nodes.len();
@@ -207,7 +207,7 @@ impl Member {
 /// The only other reachable server lacks so much that it needs a full snapshot, and takes longer for it than a leader
 /// waits for silent servers.
 #[test]
-fn a_leader_waits_for_a_state_that_arrives_slowly() {
+fn leader_waits_for_a_slow_snapshot_transfer_while_it_progresses() {
     let (other, epoch) = (ServerId(2), Epoch(2));
     let mut leader = Member::new(1, Zxid::new(Epoch(1), 100), other);
     let votes = RoleStatus::Looking { vote: Some(ServerId(1)) };
@@ -235,7 +235,7 @@ fn a_leader_waits_for_a_state_that_arrives_slowly() {
 
 /// The pieces that the disk has not taken yet are in memory.
 #[test]
-fn a_learner_takes_no_more_of_a_state_than_its_disk_does() {
+fn learner_acknowledges_only_snapshot_bytes_that_are_stored() {
     let epoch = Epoch(2);
     let mut learner = Member::new(2, Zxid::new(Epoch(1), 5), ServerId(1));
     let head = StateHead { zxid: Zxid::new(Epoch(1), 100), ..StateHead::default() };
@@ -268,7 +268,7 @@ fn learner_from_another_ensemble(snapshot: Zxid) -> Member {
 
 /// Otherwise the server would not apply the leader's transactions until their zxids had passed its own old ones.
 #[test]
-fn commits_of_another_ensemble_end_with_its_snapshot() {
+fn snapshot_resets_the_committed_zxid_from_another_ensemble() {
     let snapshot = Zxid::new(Epoch(1), 5);
     let learner = learner_from_another_ensemble(snapshot);
     assert_eq!(learner.zab.shared.storage.committed(), snapshot);
@@ -291,7 +291,7 @@ fn an_epoch_of_another_ensemble_does_not_count_as_recorded() {
 }
 
 #[test]
-fn a_server_without_a_leader_says_what_it_lacks() {
+fn server_without_a_leader_explains_why() {
     let member = Epochs { ensemble: 7, standing: Standing::Member, ..Epochs::default() };
     let looking = RoleStatus::Looking { vote: None };
     let explain = |id: u8, own: Epochs, other: Option<(RoleStatus, Epochs)>| {
@@ -334,7 +334,7 @@ fn a_server_without_a_leader_says_what_it_lacks() {
 // Disks that are full, or do not keep up.
 
 #[test]
-fn a_leader_whose_disk_is_full_gives_way_and_is_not_elected_again_while_it_is() {
+fn leader_with_a_full_disk_steps_down_and_is_not_reelected_while_it_is_full() {
     for seed in 0..10 {
         let mut world = World::at_work(seed);
         world.until("a leader", |world| world.leader().is_some());
@@ -363,7 +363,7 @@ fn a_leader_whose_disk_is_full_gives_way_and_is_not_elected_again_while_it_is() 
 }
 
 #[test]
-fn where_nobody_could_write_the_leader_stays_or_is_replaced_by_another_full_one() {
+fn full_disks_on_a_majority_do_not_cause_elections_or_prevent_them() {
     for seed in 0..10 {
         let mut world = World::at_work(seed);
         world.idle = true;
@@ -391,7 +391,7 @@ fn where_nobody_could_write_the_leader_stays_or_is_replaced_by_another_full_one(
 }
 
 #[test]
-fn a_follower_that_its_leader_does_not_hear_is_no_place_for_clients() {
+fn follower_whose_messages_do_not_reach_the_leader_is_lagging() {
     for seed in 0..8 {
         let mut world = World::at_work(seed);
         let leader = world.leader().expect("nobody is disturbed");
@@ -423,7 +423,7 @@ fn a_follower_that_its_leader_does_not_hear_is_no_place_for_clients() {
 }
 
 #[test]
-fn a_follower_is_late_while_its_disk_lacks_what_is_committed() {
+fn follower_is_lagging_while_its_disk_lacks_committed_transactions() {
     for (seed, full) in (0..8).zip([false, true].into_iter().cycle()) {
         let mut world = World::at_work(seed);
         if world.last_counter < u32::MAX {

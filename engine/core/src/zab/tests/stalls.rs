@@ -136,7 +136,7 @@ fn a_stalling_leader_is_replaced_and_does_not_win_the_next_elections() {
 }
 
 #[test]
-fn a_stalling_leader_stays_until_the_others_can_do_better() {
+fn stalling_leader_stays_until_a_quorum_without_stalls_exists() {
     let (mut world, leader) = World::undisturbed(7);
     let others = [1, 2].map(|n| (leader + n) % 3);
     others.into_iter().for_each(|at| world.zab(at).set_stalling(true));

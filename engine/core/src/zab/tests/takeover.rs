@@ -94,7 +94,7 @@ impl World {
 }
 
 #[test]
-fn the_copy_is_whole_whatever_crashes() {
+fn takeover_copy_is_complete_despite_crashes() {
     for seed in 0..40 {
         let (mut world, origin) = World::copying(seed, Defects::default());
         world.take_over(&origin);
@@ -122,7 +122,7 @@ fn a_member_has_the_whole_copy_on_its_disk() {
 }
 
 #[test]
-fn a_copy_that_has_missed_the_end_is_replaced_by_a_snapshot() {
+fn incomplete_copy_is_replaced_by_a_snapshot() {
     let (mut world, origin) = World::copying(1, Defects::default());
     for at in 0..3 {
         world.copy(at, &origin, 10 + at);

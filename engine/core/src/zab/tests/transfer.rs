@@ -28,7 +28,7 @@ impl World {
 }
 
 #[test]
-fn the_named_server_leads_the_next_epoch_whatever_its_number_and_its_distance() {
+fn chosen_successor_leads_the_next_epoch_regardless_of_id_and_latency() {
     for (seed, (count, everywhere, far)) in
         (0..).zip([(3, 0, 0), (5, 0, 0), (5, 0, 60), (3, 40, 0), (5, 25, 0), (2, 0, 0)].repeat(5))
     {
@@ -67,7 +67,7 @@ fn a_successor_that_dies_meanwhile_is_replaced_by_an_ordinary_election() {
 }
 
 #[test]
-fn a_successor_that_cannot_lead_is_refused() {
+fn successor_that_cannot_lead_is_rejected() {
     let mut world = World::calm(5, 1);
     let leader = world.leader().expect("nothing disturbs them");
     let [full, away, lonely, fit] = [1, 2, 3, 4].map(|n| (leader + n) % 5);

@@ -66,7 +66,7 @@ fn saved_lists(defects: Defects) -> Option<VoterSets> {
 }
 
 #[test]
-fn former_voters_are_not_needed_once_another_server_goes_without_them() {
+fn former_voters_are_dropped_once_another_server_has_dropped_them() {
     assert_eq!(saved_lists(Defects::default()), Some(VoterSets::only(set(&[3, 4, 5]))));
     assert_eq!(saved_lists(Defects::injected(Defect::FormerVotersNeeded)), None);
 }

@@ -126,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn entries_are_read_as_they_are_shown() {
+    fn acl_entries_parse_from_their_display_form() {
         assert_eq!((letters(31).as_str(), letters(1).as_str()), ("cdrwa", "r"));
         assert_eq!(read("world", "anyone", "cdrwa"), Some(Acl::open()));
         assert_eq!(read("world", "anyone", "rr"), Some(Acl::new(perms::READ, "world", "anyone")));

@@ -193,7 +193,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_session_is_found_by_its_cookie_until_it_ends() {
+    fn session_is_found_by_its_cookie_until_logout() {
         let sessions = BrowserSessions::default();
         let session = sessions.begin(vec![Id::new("digest", "anna:x")]);
         let found = sessions.find(&session.key).unwrap();
@@ -220,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn an_address_has_some_attempts_a_minute() {
+    fn login_attempts_are_limited_per_address_and_minute() {
         let (sessions, start) = (BrowserSessions::default(), Instant::now());
         let [one, other] = [1, 2].map(|last| IpAddr::from([10, 0, 0, last]));
         let admitted = (0..20).filter(|_| sessions.admits_attempt(one, start)).count();

@@ -209,7 +209,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn no_change_goes_without_a_version() {
+    fn change_without_a_valid_version_is_rejected() {
         let read = |fields: &str| {
             let change: Change = parse(format!(r#"{{"path":"/a"{fields}}}"#).as_bytes()).ok()?;
             required(change.version).ok()

@@ -181,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn observers_give_no_headroom_and_a_heavy_voter_takes_it() {
+    fn headroom_ignores_observers_and_respects_weights() {
         let headroom = |lines, down| quorum::headroom(&voters(&members(lines)), |id| id.0 != down);
         assert_eq!([4, 3].map(|down| headroom("", down)), [Some(1), Some(0)]);
         let weighted = "reconfigEnabled=true\ngroup.1=1:2:3\nweight.1=3\n";

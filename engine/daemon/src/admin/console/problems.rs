@@ -95,7 +95,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_help_is_that_of_the_runbook() {
+    fn help_texts_are_quoted_from_the_runbook() {
         let runbook = include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/runbook.md"));
         let plain = runbook.replace(['`', '['], "").split_whitespace().collect::<Vec<_>>().join(" ");
         for sentence in help::ALL {
@@ -104,7 +104,7 @@ mod tests {
     }
 
     #[test]
-    fn the_worst_comes_first() {
+    fn problems_are_sorted_by_severity() {
         let server = |id, state, report| Server {
             id,
             name: format!("zk{id}:2888"),

@@ -93,13 +93,13 @@ mod tests {
     use ringkeeper_core::tree::{Builder, NodeState};
 
     #[test]
-    fn names_match_without_and_paths_with_a_slash() {
+    fn query_matches_names_or_with_a_slash_whole_paths() {
         assert!(is_match("/app/Config", "conf") && !is_match("/config/app", "conf"));
         assert!(is_match("/config/app", "/conf") && is_match("/config/app", "g/a"));
     }
 
     #[test]
-    fn nothing_is_found_below_a_closed_node() {
+    fn search_does_not_descend_into_unreadable_znodes() {
         let mut builder = Builder::default();
         let [everybody, somebody] =
             [Acl::open(), Acl::new(perms::ALL, "digest", "u:hash")].map(|entry| builder.list(&[entry]));

@@ -258,7 +258,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_last_lists_are_kept() {
+    fn only_the_most_recent_child_lists_are_cached() {
         let lists = Lists::default();
         for n in 0..20 {
             lists.keep(List { path: format!("/{n}"), at: (n, n), names: Arc::default() });

@@ -499,7 +499,7 @@ mod tests {
     }
 
     #[test]
-    fn a_plan_of_the_log_is_heeded_without_anything_else_happening() {
+    fn log_deadline_wakes_an_idle_executor() {
         on_both(|| async {
             assert!(ends(Some(Duration::from_micros(200)), LONG).await);
             assert!(ends(Some(Duration::ZERO), LONG).await, "what is overdue is due");
@@ -507,7 +507,7 @@ mod tests {
     }
 
     #[test]
-    fn far_plans_are_left_to_the_tick() {
+    fn deadlines_beyond_a_tick_set_no_timer() {
         on_both(|| async {
             assert!(!ends(Some(TICK), Duration::from_millis(40)).await);
             assert!(!ends(None, Duration::from_millis(40)).await);
@@ -515,7 +515,7 @@ mod tests {
     }
 
     #[test]
-    fn a_signal_ends_the_wait_for_a_plan() {
+    fn signal_interrupts_the_wait_for_a_deadline() {
         on_both(|| async {
             let due = Rc::new(Signal::default());
             let raised = Rc::clone(&due);

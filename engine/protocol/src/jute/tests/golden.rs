@@ -229,7 +229,7 @@ fn connection_records(golden: &mut BTreeMap<&'static str, Vec<u8>>) {
 }
 
 #[test]
-fn whole_frames() {
+fn whole_frames_have_zookeepers_bytes() {
     let mut out = Vec::new();
     append_request(&mut out, ReplyHeader::PING, &Request::Ping);
     append_request(&mut out, 3, &Request::CloseSession);

@@ -16,7 +16,7 @@ fn hex(text: &str) -> Vec<u8> {
 const BAD: DecodeError = DecodeError::Malformed(ReadError::Truncated);
 
 #[test]
-fn lengths_and_counts() {
+fn invalid_lengths_and_counts_are_rejected() {
     let get = |len: &str| Request::decode(4, &hex(&format!("{len} 2f61 00"))).map(|_| ());
     assert_eq!(get("00000002"), Ok(()));
     assert_eq!(get("ffffffff"), Err(DecodeError::Malformed(ReadError::Null)));
@@ -44,7 +44,7 @@ fn lengths_and_counts() {
 }
 
 #[test]
-fn nulls_within_vectors() {
+fn nulls_are_rejected_in_path_lists_and_accepted_in_acls() {
     let list = "00000001 ffffffff";
     let none = "00000000";
     for lists in [[list, none, none], [none, list, none], [none, none, list]] {
@@ -57,7 +57,7 @@ fn nulls_within_vectors() {
 }
 
 #[test]
-fn invalid_utf8() {
+fn invalid_utf8_is_decoded_with_replacement_characters() {
     let body = hex("00000003 2fff61 00");
     let Ok(Request::GetData { path, .. }) = Request::decode(4, &body) else { panic!("a path") };
     assert_eq!(path, "/\u{fffd}a");
@@ -65,7 +65,7 @@ fn invalid_utf8() {
 }
 
 #[test]
-fn multis() {
+fn multis_are_decoded_and_invalid_operations_rejected() {
     let end = "ffffffff 01 ffffffff";
     let delete = "00000002 00 ffffffff 00000002 2f61 00000001";
     let multi = |op: i32, body: &str| match Request::decode(op, &hex(body)) {
@@ -90,7 +90,7 @@ fn multis() {
 }
 
 #[test]
-fn payload_lengths() {
+fn first_payload_validates_the_frame_length() {
     let max = 1_048_575;
     assert_eq!(first_payload(&[0, 0, 0], max), Ok(None));
     assert_eq!(first_payload(&hex("00000002 aa"), max), Ok(None));
@@ -105,7 +105,7 @@ fn payload_lengths() {
 /// Overwrites every int of a record with each nasty value: it decodes to something or it does not, and lists that
 /// decode can be read to their end.
 #[test]
-fn every_overwritten_int() {
+fn overwriting_any_int_of_a_request_never_panics() {
     for (index, op) in OpCode::ALL.into_iter().enumerate() {
         for seed in 0..20 {
             let bytes = SplitMix64::new(seed << 8 | op.wire() as u64 & 0xFF).bytes(1500);
@@ -144,7 +144,7 @@ fn encoded(write: impl FnOnce(&mut Writer<'_>)) -> Vec<u8> {
 }
 
 #[test]
-fn requests() {
+fn requests_round_trip_and_truncation_is_detected() {
     let mut seen = 0;
     for_each(|op, parts| {
         parts.with_request(op, |request| {
@@ -164,7 +164,7 @@ fn requests() {
 }
 
 #[test]
-fn responses() {
+fn responses_round_trip_and_truncation_is_detected() {
     for_each(|op, parts| {
         parts.with_response(op, |response| {
             let body = encoded(|w| response.encode(w));
@@ -177,7 +177,7 @@ fn responses() {
 }
 
 #[test]
-fn records_of_the_connection() {
+fn truncated_connect_records_and_headers_are_rejected() {
     let passwd = [7; 16];
     for read_only in [None, Some(true)] {
         let request = ConnectRequest {
@@ -210,7 +210,7 @@ fn records_of_the_connection() {
 }
 
 #[test]
-fn opcodes() {
+fn opcodes_round_trip() {
     for op in OpCode::ALL {
         assert_eq!(OpCode::from_wire(op.wire()), Some(op));
         assert!(!op.short_name().is_empty());

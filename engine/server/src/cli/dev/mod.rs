@@ -307,7 +307,7 @@ mod tests {
     }
 
     #[test]
-    fn ports_that_cannot_be_had() {
+    fn unavailable_or_overlapping_ports_are_reported() {
         let said = |bases, free: bool| ports(3, bases, 0, &|_| free).unwrap_err().to_string();
         let taken = "port 2181 on 127.0.0.1 is in use; choose another --client-port, or omit the flag";
         assert_eq!(said(clients_from(2181), false), taken);
@@ -341,7 +341,7 @@ mod tests {
     }
 
     #[test]
-    fn the_welcome_has_what_one_needs() {
+    fn welcome_message_has_addresses_pids_and_examples() {
         let mut plan = plan(3);
         let text = welcome(&plan, &[(71, "follower"), (72, "leader"), (73, "follower")]);
         for part in [
@@ -360,13 +360,13 @@ mod tests {
     }
 
     #[test]
-    fn endings() {
+    fn exit_statuses_and_signals_are_described() {
         assert_eq!(ending(ExitStatus::from_raw(9)), "was killed by signal 9");
         assert_eq!(ending(ExitStatus::from_raw(2 << 8)), "exited with status 2");
     }
 
     #[test]
-    fn tails() {
+    fn tail_returns_the_last_lines() {
         assert_eq!(tail("a\nb\nc\n", 2), "b\nc");
         assert_eq!(tail("a", 2), "a");
         assert_eq!(tail("", 2), "");

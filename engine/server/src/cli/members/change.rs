@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn lines_have_a_number_and_a_client_port() {
+    fn entries_need_a_server_id_and_a_client_port() {
         assert_eq!(line("server.4=d:1:2;3"), line("4=d:1:2;3"));
         for (bad, why) in [
             ("d:1:2;3", "starting with the server ID"),
@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn each_wish_is_one_request_and_has_a_command_that_undoes_it() {
+    fn each_change_is_one_request_and_has_an_undo_command() {
         for (requested, joining, leaving, back) in [
             (
                 RequestedChange::Add(vec![line("4=d:1:2;3"), line("5=e:1:2;3")]),
@@ -221,7 +221,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_so_already_is_refused() {
+    fn changes_without_effect_are_rejected() {
         for (requested, why) in [
             (RequestedChange::Remove(vec![7]), "not a member; the members are 1 2 3"),
             (RequestedChange::Vote(vec![1], true), "already a participant"),

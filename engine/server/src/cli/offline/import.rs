@@ -258,7 +258,7 @@ mod tests {
     }
 
     #[test]
-    fn a_tree_is_told_by_its_subtrees() {
+    fn survey_summarizes_a_tree_by_subtree() {
         let survey = Survey::of(&tree(), 2, 2);
         let extent = |nodes, bytes| Extent { nodes, bytes };
         let expected =

@@ -96,7 +96,7 @@ mod tests {
     }
 
     #[test]
-    fn what_only_an_identity_of_sasl_may_do_is_counted_and_named() {
+    fn znodes_that_need_a_sasl_identity_are_counted_and_listed() {
         let sasl = Acl::new(perms::ALL, "sasl", "kafka");
         let reader = Acl::new(perms::READ, "world", "anyone");
         let all = Acl::new(perms::ALL, "digest", "a:b");
@@ -109,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn no_more_are_named_than_can_be_read() {
+    fn list_of_locked_out_znodes_is_truncated() {
         let list = [Acl::new(perms::ALL, "sasl", "kafka")];
         let names = lockout(&[&list[..]; 50]).names();
         assert_eq!((names.len(), names[20].as_str()), (21, "and 30 more"));

@@ -285,7 +285,7 @@ mod tests {
     }
 
     #[test]
-    fn a_time_without_a_zone_is_of_this_machine_and_that_is_said() {
+    fn time_without_a_zone_is_local_and_the_assumption_is_reported() {
         for text in ["2026-11-26T12:00:00", "2026-11-26 12:00"] {
             let when = parse_in(text, &berlin()).unwrap();
             let said = when.assumed.unwrap();
@@ -297,7 +297,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_time_is_refused() {
+    fn invalid_times_are_rejected() {
         for text in ["", "noon", "12:00", "26.11.2026", "2026-13-01T00:00:00Z", "1969-12-31T00:00:00Z"] {
             assert!(parse_in(text, &berlin()).is_err(), "{text:?}");
         }

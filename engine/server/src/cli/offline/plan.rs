@@ -110,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn what_comes_and_goes_is_counted() {
+    fn plan_counts_deleted_recreated_and_changed_znodes() {
         let found = Difference::between(&tree(&[("a", 1), ("b", 1), ("c", 5)]), &tree(&[("a", 1), ("c", 2), ("d", 1)]));
         assert_eq!((found.nodes_gone, found.nodes_back, found.nodes_changed), (1, 1, 1));
         let plan = Plan { zxid: Zxid(7), wall: None, newest: Some((Zxid(9), found)), undone: Some(2) };

@@ -252,7 +252,7 @@ mod tests {
     use ringkeeper_host::procfs::Host;
 
     #[test]
-    fn versions_of_all_distributions() {
+    fn kernel_versions_of_distributions_are_parsed() {
         assert_eq!(version("6.1.0-28-amd64"), Some((6, 1)));
         assert_eq!(version("4.18.0-553.el8_10.x86_64"), Some((4, 18)));
         assert_eq!(version("6.18.44-fc-v595"), Some((6, 18)));
@@ -260,7 +260,7 @@ mod tests {
     }
 
     #[test]
-    fn containers_by_their_traces() {
+    fn container_runtime_is_detected() {
         let kind = |text: &str| container(&Recorded::parse(text));
         assert_eq!(kind(""), None);
         assert_eq!(kind("@ /.dockerenv\n").as_deref(), Some("docker"));
@@ -270,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn this_machine_has_a_clock() {
+    fn clock_and_kernel_version_are_read_from_this_host() {
         let mut kernel = Kernel::read(&ringkeeper_host::procfs::Host);
         kernel.try_out();
         assert!(kernel.clock.read_ns.unwrap() > 0.0 && kernel.version.unwrap() >= (4, 0));
@@ -297,7 +297,7 @@ mod tests {
     }
 
     #[test]
-    fn a_unit_with_drop_ins() {
+    fn systemd_drop_ins_override_the_unit() {
         let files = Recorded::parse(
             "@ /lib/systemd/system/r.service\n[Unit]\nLimitNOFILE=1\n[Service]\n# LimitMEMLOCK=1\nLimitMEMLOCK = 64M\nLimitNOFILE=1024:65536\n\
              @ /etc/systemd/system/r.service.d/20.conf\n[Service]\nLimitNOFILE=infinity\n\
@@ -312,7 +312,7 @@ mod tests {
     }
 
     #[test]
-    fn limits_as_systemd_writes_them() {
+    fn systemd_limit_values_are_parsed() {
         let unit = |limits: &str| {
             let text = format!("@ /etc/systemd/system/r.service\n[Service]\n{limits}\n[Install]\nLimitNOFILE=3\n");
             Unit::read(&Recorded::parse(&text), "r.service").unwrap()

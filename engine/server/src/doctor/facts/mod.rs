@@ -363,14 +363,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lists_of_processors() {
+    fn cpu_lists_are_parsed() {
         assert_eq!(numbers("0-2,8\n"), [0, 1, 2, 8]);
         assert!(numbers("").is_empty() && numbers("x-y,-").is_empty());
         assert!(numbers("0-99999999999").len() <= 8192);
     }
 
     #[test]
-    fn the_share_of_the_hypervisor() {
+    fn steal_time_is_read_from_proc_stat() {
         assert_eq!(stolen("cpu  10 0 10 60 0 0 0 20 5 5\ncpu0 1\n"), Some(20.0));
         assert_eq!((stolen("cpu  0 0\n"), stolen("")), (None, None));
     }
@@ -384,13 +384,13 @@ mod tests {
     }
 
     #[test]
-    fn a_quota_makes_a_large_machine_small() {
+    fn cpu_quota_limits_the_usable_cores() {
         let with = |quota| Processors { allowed: (0..16).collect(), quota, ..Processors::default() }.usable();
         assert_eq!([with(None), with(Some(2.5)), with(Some(0.5))], [16, 2, 1]);
     }
 
     #[test]
-    fn the_smallest_limit_of_all_groups_above_counts() {
+    fn smallest_limit_of_all_ancestor_cgroups_applies() {
         let files = Recorded::parse(
             "@ /proc/self/cgroup\n0::/kubepods/pod1/c\n@ /sys/fs/cgroup/kubepods/pod1/c/cpu.max\nmax 100000\n\
              @ /sys/fs/cgroup/kubepods/pod1/cpu.max\n150000 100000\n@ /sys/fs/cgroup/kubepods/cpu.max\n400000 100000\n\
@@ -401,7 +401,7 @@ mod tests {
     }
 
     #[test]
-    fn version_1_has_a_tree_for_each_controller() {
+    fn cgroup_v1_limits_are_read_per_controller() {
         let files = Recorded::parse(
             "@ /proc/self/cgroup\n4:memory:/docker/x\n3:cpu,cpuacct:/docker/x\n0::/\n\
              @ /sys/fs/cgroup/cpu/docker/x/cpu.cfs_quota_us\n-1\n@ /sys/fs/cgroup/cpu/docker/x/cpu.cfs_period_us\n100000\n\
@@ -412,13 +412,13 @@ mod tests {
     }
 
     #[test]
-    fn no_groups_no_limits() {
+    fn no_cgroups_means_no_limits() {
         let files = Recorded::parse("");
         assert_eq!((quota(&files), memory(&files, &MEMORY), throttled(&files)), (None, None, None));
     }
 
     #[test]
-    fn the_smaller_of_machine_and_group() {
+    fn usable_memory_is_the_smaller_of_host_memory_and_cgroup_limit() {
         let text = "@ /proc/meminfo\nMemTotal:       8000000 kB\nMemAvailable:   4000000 kB\nSwapTotal:  0 kB\n\
                     @ /proc/self/cgroup\n0::/\n@ /sys/fs/cgroup/memory.max\n1073741824\n";
         let memory = Memory::read(&Recorded::parse(text));
@@ -427,7 +427,7 @@ mod tests {
     }
 
     #[test]
-    fn the_chosen_word_is_in_brackets() {
+    fn selected_sysfs_option_is_the_one_in_brackets() {
         assert_eq!(chosen("always [madvise] never").as_deref(), Some("madvise"));
         assert_eq!((chosen("none"), chosen("]x[")), (None, None));
     }

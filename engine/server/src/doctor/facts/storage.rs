@@ -352,7 +352,7 @@ mod tests {
                           24 22 253:1 /x /var/lib/zoo\\040keeper rw,noatime master:2 shared:3 - xfs /dev/mapper/vg-zk rw\n";
 
     #[test]
-    fn the_longest_mount_above_counts() {
+    fn longest_matching_mount_point_wins() {
         let mount = mount_of(MOUNTS, "/var/lib").unwrap();
         assert_eq!((mount.kind.as_str(), mount.point.as_str(), mount.number.as_str()), ("ext4", "/", "254:0"));
         assert_eq!(mount.options, ["rw", "relatime", "rw", "discard"]);
@@ -361,7 +361,7 @@ mod tests {
     }
 
     #[test]
-    fn devices_below_volumes_and_partitions() {
+    fn disks_are_found_below_volumes_and_partitions() {
         let files = Recorded::parse(
             "@ /sys/dev/block/253:1 -> /sys/devices/virtual/block/dm-1\n\
              @ /sys/devices/virtual/block/dm-1/queue/write_cache\nwrite back\n\
@@ -381,7 +381,7 @@ mod tests {
     }
 
     #[test]
-    fn a_device_that_is_only_named() {
+    fn device_is_found_by_mount_source_if_its_number_is_unknown() {
         let files =
             Recorded::parse("@ /sys/class/block/nvme0n1 -> /sys/x/nvme0n1\n@ /sys/x/nvme0n1/queue/rotational\n0\n");
         let mount = Mount { source: "/dev/nvme0n1".into(), number: "0:33".into(), ..Mount::default() };
@@ -390,14 +390,14 @@ mod tests {
     }
 
     #[test]
-    fn the_holder_of_a_lock() {
+    fn lock_holder_is_read_from_proc_locks() {
         let locks = "1: POSIX  ADVISORY  READ  812 fe:00:99 0 EOF\n2: FLOCK  ADVISORY  WRITE 4711 fe:00:1234 0 EOF\n";
         let device = rustix::fs::makedev(0xfe, 0);
         assert_eq!((holder(locks, device, 1234), holder(locks, device, 5)), (Some(4711), None));
     }
 
     #[test]
-    fn a_directory_is_tried_and_left_as_it_was() {
+    fn directory_probe_leaves_no_files() {
         let dir = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR")).unwrap();
         let mut storage = Storage::read(&Host, "data", &dir.path().join("not/yet"));
         storage.try_out(&Host);
@@ -408,7 +408,7 @@ mod tests {
     }
 
     #[test]
-    fn ports_of_outgoing_connections() {
+    fn ephemeral_and_reserved_ports_are_parsed() {
         let network = Network::read(&Recorded::parse(
             "@ /proc/sys/net/ipv4/ip_local_port_range\n1024\t60999\n@ /proc/sys/net/ipv4/ip_local_reserved_ports\n2181,2888-2889\n",
         ));
@@ -416,7 +416,7 @@ mod tests {
     }
 
     #[test]
-    fn a_port_that_is_taken_and_one_that_is_free() {
+    fn port_probe_distinguishes_used_and_free_ports() {
         // No other process uses this address, so the port is free again once it is closed.
         let taken = TcpListener::bind("127.0.0.9:0").unwrap();
         let address = taken.local_addr().unwrap();
@@ -437,7 +437,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_without_an_address() {
+    fn unresolvable_peer_is_reported() {
         let peer = Peer::try_out(3, "no such host", 1);
         assert!(matches!(peer.outcome, Reached::Unresolved(_)), "{peer:?}");
     }

@@ -44,7 +44,7 @@ fn says(facts: &Facts, check: &str) -> (Severity, String) {
 }
 
 #[test]
-fn machines_as_a_whole() {
+fn recorded_machines_get_the_expected_findings() {
     assert_eq!(concerns(&machine(VIRTUAL_MACHINE)), Vec::<String>::new());
     let wanted = Wanted { log_dir: "/srv/log".into(), ..Wanted::default() };
     assert_eq!(concerns(&of(&Recorded::parse(ARM), wanted)), Vec::<String>::new());
@@ -75,7 +75,7 @@ fn machines_as_a_whole() {
 }
 
 #[test]
-fn whatever_is_wrong_has_a_reason_and_mostly_a_remedy() {
+fn every_problem_has_a_reason_and_from_warning_on_a_fix() {
     for text in [VIRTUAL_MACHINE, METAL, POD, ARM] {
         for finding in findings(&machine(text)) {
             let result = &finding.result;
@@ -86,7 +86,7 @@ fn whatever_is_wrong_has_a_reason_and_mostly_a_remedy() {
 }
 
 #[test]
-fn a_machine_that_tells_nothing_is_not_complained_of() {
+fn missing_facts_cause_no_warnings() {
     let found = findings(&Facts::read(&Recorded::parse(""), Wanted::default(), UNIT));
     assert!(found.iter().all(|finding| finding.result.severity <= Note), "{found:#?}");
 }
@@ -110,7 +110,7 @@ fn an_active_tuned_profile_must_have_its_effect() {
 }
 
 #[test]
-fn why_a_ring_is_refused() {
+fn unavailable_io_uring_is_explained_by_cause() {
     let case = |errno: i32, disabled: Option<u64>, seccomp: bool, expected: &str| {
         let mut facts = machine(VIRTUAL_MACHINE);
         (facts.kernel.uring.refused, facts.kernel.uring.disabled) = (Some(errno), disabled);
@@ -135,7 +135,7 @@ fn on(runtime: &str) -> Wanted {
 }
 
 #[test]
-fn kernels_by_age() {
+fn kernel_version_severity_depends_on_the_runtime() {
     let with = |release: &str, runtime: &str| {
         let files = Recorded::parse(VIRTUAL_MACHINE).with("/proc/sys/kernel/osrelease", release);
         says(&of(&files, on(runtime)), "version").0
@@ -151,7 +151,7 @@ fn kernels_by_age() {
 }
 
 #[test]
-fn memory_by_what_is_kept_in_it() {
+fn memory_check_accounts_for_history_and_tree_copies() {
     let with = |limit: u64, client_cores: u16, history_bytes: u64| {
         let mut facts = machine(VIRTUAL_MACHINE);
         facts.memory.limit = Some(limit);
@@ -166,7 +166,7 @@ fn memory_by_what_is_kept_in_it() {
 }
 
 #[test]
-fn swap_unless_the_unit_keeps_the_server_out() {
+fn swap_warns_unless_swappiness_or_the_unit_prevents_it() {
     let mut facts = machine(METAL);
     assert_eq!(says(&facts, "swap").0, Warning);
     facts.memory.swappiness = Some(1);
@@ -178,7 +178,7 @@ fn swap_unless_the_unit_keeps_the_server_out() {
 }
 
 #[test]
-fn file_systems() {
+fn file_system_severity_depends_on_type_and_barriers() {
     let with = |kind: &str, options: &str, durable: bool| {
         let mount = format!("22 1 254:0 / / rw,{options} - {kind} /dev/vda rw\n");
         let files = Recorded::parse(VIRTUAL_MACHINE).with("/proc/self/mountinfo", &mount);
@@ -191,7 +191,7 @@ fn file_systems() {
 }
 
 #[test]
-fn directories() {
+fn directory_permissions_lock_and_direct_io_are_checked() {
     let mut facts = machine(VIRTUAL_MACHINE);
     facts.storage[0].not_writable = Some("Permission denied".into());
     let (severity, text) = says(&facts, "directory");
@@ -206,7 +206,7 @@ fn directories() {
 }
 
 #[test]
-fn space_for_the_log_and_for_snapshots() {
+fn free_space_is_checked_for_the_log_and_for_snapshots() {
     let with = |free: u64, size: u64, snapshot: Option<u64>, inodes: u64| {
         let mut facts = machine(VIRTUAL_MACHINE);
         let storage = &mut facts.storage[0];
@@ -227,7 +227,7 @@ fn timed(driver: &'static str, p50: f64, p99: f64, max: f64) -> Timing {
 }
 
 #[test]
-fn log_writes() {
+fn log_write_latency_and_stalls_are_checked() {
     let with = |p50: f64, p99: f64, max: f64, peers: usize| {
         let mut facts = machine(VIRTUAL_MACHINE);
         facts.wanted.peers = peers;
@@ -246,7 +246,7 @@ fn log_writes() {
 }
 
 #[test]
-fn a_driver_that_cannot_be_used_and_a_disk_that_hangs() {
+fn unavailable_driver_is_a_note_and_a_hung_disk_an_error() {
     let mut facts = machine(VIRTUAL_MACHINE);
     let unavailable = Some("no direct I/O".to_owned());
     facts.log = vec![Timing { unavailable, latency_us: None, ..timed("uring-dsync", 1.0, 1.0, 1.0) }];
@@ -256,7 +256,7 @@ fn a_driver_that_cannot_be_used_and_a_disk_that_hangs() {
 }
 
 #[test]
-fn own_ports() {
+fn listening_ports_are_checked_for_conflicts() {
     let own = |refused: Option<&str>, taken| Listening {
         purpose: "clients",
         address: "*:2181".into(),
@@ -281,7 +281,7 @@ fn own_ports() {
 }
 
 #[test]
-fn other_servers() {
+fn peers_are_checked_for_reachability_and_latency() {
     let with = |outcome: Reached, round_trip_us: Option<f64>, resolve_us: f64| {
         let mut facts = machine(VIRTUAL_MACHINE);
         facts.network.peers = vec![Peer { id: 2, address: "b:2888".into(), resolve_us, outcome, round_trip_us }];
@@ -299,7 +299,7 @@ fn other_servers() {
 }
 
 #[test]
-fn a_configuration_that_is_refused_is_a_finding() {
+fn invalid_configuration_is_an_error_finding() {
     let mut facts = machine(VIRTUAL_MACHINE);
     facts.wanted.refused = vec!["zoo.cfg:3: clientPort=x is no number".into()];
     facts.wanted.warned = vec!["zoo.cfg:4: foo is not a known setting".into()];
@@ -308,7 +308,7 @@ fn a_configuration_that_is_refused_is_a_finding() {
 }
 
 #[test]
-fn limits_of_the_process_or_of_the_unit() {
+fn memlock_and_open_file_limits_are_checked() {
     let mut facts = machine(VIRTUAL_MACHINE);
     facts.limits.unit = None;
     assert_eq!(says(&facts, "locked memory").0, Ok);
@@ -333,7 +333,7 @@ fn limits_of_the_process_or_of_the_unit() {
 }
 
 #[test]
-fn units_by_their_settings() {
+fn systemd_unit_settings_are_checked() {
     let with = |lines: &str| {
         let unit = format!("[Service]\nRestart=on-failure\n{lines}\n");
         let files = Recorded::parse(VIRTUAL_MACHINE).with("/etc/systemd/system/ringkeeper.service", &unit);
@@ -348,7 +348,7 @@ fn units_by_their_settings() {
 }
 
 #[test]
-fn quotas_and_interrupts() {
+fn cpu_quota_and_interrupt_balance_are_checked() {
     let mut facts = machine(VIRTUAL_MACHINE);
     let mut quota = |quota, throttled| {
         (facts.processors.quota, facts.processors.throttled) = (Some(quota), throttled);
