@@ -327,16 +327,9 @@ struct IpRange {
 
 impl IpRange {
     fn parse(text: &str) -> Option<IpRange> {
-        let (addr_text, bits_text) = match text.split_once('/') {
-            Some((addr, bits)) => (addr, Some(bits)),
-            None => (text, None),
-        };
-        let (addr, width, v6) = parse_addr(addr_text)?;
-        let bits = match bits_text {
-            Some(bits) => bits.parse().ok().filter(|bits| *bits <= width)?,
-            None => width,
-        };
-        Some(IpRange { addr, bits: width, v6 }.widened(bits))
+        let Some((addr, bits)) = text.split_once('/') else { return parse_addr(text) };
+        let (range, bits) = (parse_addr(addr)?, bits.parse::<u32>().ok()?);
+        (bits <= range.bits).then(|| range.widened(bits))
     }
 
     fn of_entry(entry: &Acl) -> Option<IpRange> {
@@ -346,8 +339,7 @@ impl IpRange {
     /// Returns the range that has only a client's address.
     fn of_client(held: &str) -> Option<IpRange> {
         // The zone names the network over which the client reaches this server; lists cannot name one.
-        let (addr, bits, v6) = parse_addr(held.split('%').next().unwrap_or_default())?;
-        Some(IpRange { addr, bits, v6 })
+        parse_addr(held.split('%').next().unwrap_or_default())
     }
 
     /// Returns the range of the first `bits` bits.
@@ -361,22 +353,20 @@ impl IpRange {
     }
 }
 
-/// Returns the address at the top end of 128 bits, its width in bits, and true for IPv6.
-fn parse_addr(text: &str) -> Option<(u128, u32, bool)> {
+/// Returns the range that has only this address, at the top end of its 128 bits.
+fn parse_addr(text: &str) -> Option<IpRange> {
     if text.contains(':') {
         // Java does not accept an IPv4 address at its end.
         let v6: Ipv6Addr = text.parse().ok().filter(|_| !text.contains('.'))?;
-        return Some((v6.to_bits(), 128, true));
+        return Some(IpRange { addr: v6.to_bits(), bits: 128, v6: true });
     }
     let mut octets = [0u8; 4];
     let mut parts = text.split('.');
     for octet in &mut octets {
         *octet = parts.next()?.parse().ok()?;
     }
-    if parts.next().is_some() {
-        return None;
-    }
-    Some((u128::from(u32::from_be_bytes(octets)) << 96, 32, false))
+    let addr = u128::from(u32::from_be_bytes(octets)) << 96;
+    parts.next().is_none().then_some(IpRange { addr, bits: 32, v6: false })
 }
 
 #[cfg(test)]

@@ -5,12 +5,13 @@ mod clickhouse;
 
 pub(crate) use clickhouse::has_clickhouse_form;
 
+use crate::acl::host_address;
 use crate::error_code::ErrorCode;
 use crate::ids::{ServerId, Zxid};
 use crate::server_line::ServerLine;
 use crate::voters::{ServerSet, VoterSet};
 use core::fmt;
-use core::net::{IpAddr, Ipv6Addr};
+use core::net::{IpAddr, Ipv6Addr, SocketAddr};
 use std::collections::BTreeMap;
 
 /// Members of an ensemble: the server lines that all servers agree on.
@@ -354,10 +355,7 @@ fn member(value: &str) -> Result<Member, ErrorCode> {
 /// Returns the host as ZooKeeper shows it: an IPv6 address with all its fields.
 fn canonical_host(host: &str) -> Result<String, ErrorCode> {
     if let Ok(address) = host.parse::<Ipv6Addr>() {
-        return Ok(match address.to_canonical() {
-            IpAddr::V4(address) => address.to_string(),
-            IpAddr::V6(address) => address.segments().map(|field| format!("{field:x}")).join(":"),
-        });
+        return Ok(host_address(SocketAddr::new(IpAddr::V6(address), 0)));
     }
     // Clients read the text as Java properties, where other characters may have a meaning.
     let is_plain = host.chars().all(|c| c.is_alphanumeric() || "-_.:%".contains(c));
