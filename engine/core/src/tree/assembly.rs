@@ -176,25 +176,19 @@ enum SlotsById {
 
 impl SlotsById {
     fn new(ids: &[u32]) -> Result<SlotsById, LoadError> {
-        let twice = |id| LoadError::Structure { what: "duplicate znode ID", id };
         let span = ids.iter().max().map_or(0, |max| *max as usize + 1);
-        let by_slot = ids.iter().enumerate().map(|(slot, id)| (*id, slot as Slot));
-        if span > ids.len().saturating_mul(8) {
-            let mut slots = BTreeMap::new();
-            for (id, slot) in by_slot {
-                if slots.insert(id, slot).is_some() {
-                    return Err(twice(id));
-                }
-            }
-            return Ok(SlotsById::Sparse(slots));
-        }
-        let mut slots = vec![NONE; span];
-        for (id, slot) in by_slot {
-            if std::mem::replace(&mut slots[id as usize], slot) != NONE {
-                return Err(twice(id));
+        let is_sparse = span > ids.len().saturating_mul(8);
+        let mut by_id = if is_sparse { SlotsById::Sparse(BTreeMap::new()) } else { SlotsById::Dense(vec![NONE; span]) };
+        for (slot, &id) in ids.iter().enumerate() {
+            let is_duplicate = match &mut by_id {
+                SlotsById::Dense(slots) => std::mem::replace(&mut slots[id as usize], slot as Slot) != NONE,
+                SlotsById::Sparse(slots) => slots.insert(id, slot as Slot).is_some(),
+            };
+            if is_duplicate {
+                return Err(LoadError::Structure { what: "duplicate znode ID", id });
             }
         }
-        Ok(SlotsById::Dense(slots))
+        Ok(by_id)
     }
 
     fn get(&self, id: u32) -> Option<Slot> {

@@ -5,7 +5,6 @@ use super::{Node, SessionEntry, Tree, name_of};
 use crate::ids::SessionId;
 use crate::listing::{Slice, path_work};
 use crate::work::{self, Budget};
-use std::collections::BTreeSet;
 
 /// Number of children that a cursor remembers. The listing restarts only if all of them are deleted between two slices.
 const ANCHORS: usize = 32;
@@ -64,8 +63,7 @@ impl Tree {
     /// Lists the sessions from the id `from` on, in the order of ids.
     pub fn list_sessions(&self, from: SessionId, budget: &mut Budget) -> Slice<ListedSession, SessionId> {
         let listed = |(id, entry): (&SessionId, &SessionEntry)| {
-            let ephemerals = self.ephemerals.get(id).map_or(0, BTreeSet::len);
-            (Some(ListedSession { id: *id, timeout_ms: entry.timeout_ms, ephemerals }), 0)
+            (Some(ListedSession { id: *id, timeout_ms: entry.timeout_ms, ephemerals: self.count_owned(*id) }), 0)
         };
         Slice::take(self.sessions.range(from..), budget, |(id, _)| *id, listed)
     }
@@ -109,10 +107,8 @@ impl Node<'_> {
         let children = core::iter::successors(record(first), |child| record(child.next));
         let slice = Slice::take(children, budget, drop, |child| {
             let name = name_of(child);
-            (
-                Some(ListedChild { name: name.to_owned(), has_children: child.child_count() > 0 }),
-                work::bytes(name.len()),
-            )
+            let listed = ListedChild { name: name.to_owned(), has_children: child.child_count() > 0 };
+            (Some(listed), work::bytes(name.len()))
         });
         let anchors = || slice.entries.iter().rev().take(ANCHORS).map(|child| child.name.clone()).collect();
         let next = slice.next.map(|()| ChildCursor { anchors: anchors() });

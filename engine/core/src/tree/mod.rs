@@ -362,21 +362,17 @@ impl Tree {
 
     /// Returns the node and all below it, parents first.
     fn subtree(&self, top: Slot) -> impl Iterator<Item = Slot> {
-        std::iter::successors(Some(top), move |slot| {
-            let child = self.slab[*slot].first_child();
-            if child != NONE {
-                return Some(child);
-            }
-            let mut at = *slot;
-            while at != top {
-                let node = &self.slab[at];
-                if node.next != NONE {
-                    return Some(node.next);
-                }
-                at = node.parent;
-            }
-            None
-        })
+        std::iter::successors(Some(top), move |slot| self.successor(*slot, top))
+    }
+
+    /// Returns the node after `slot` in a walk of the subtree of `top`, parents first.
+    fn successor(&self, mut slot: Slot, top: Slot) -> Option<Slot> {
+        let mut next = self.slab[slot].first_child();
+        while next == NONE && slot != top {
+            let node = &self.slab[slot];
+            (next, slot) = (node.next, node.parent);
+        }
+        (next != NONE).then_some(next)
     }
 
     /// Returns the direct children, the youngest first.
@@ -486,18 +482,10 @@ impl<'a> Node<'a> {
 
     /// Returns the stat as ZooKeeper stores it.
     pub fn stored_stat(&self) -> StoredStat {
-        let NodeRecord { ctime, mtime, version, aversion, .. } = *self.record;
-        StoredStat {
-            czxid: self.record.czxid as i64,
-            mzxid: self.record.mzxid as i64,
-            pzxid: self.record.pzxid as i64,
-            ctime,
-            mtime,
-            version,
-            cversion: self.create_count(),
-            aversion,
-            owner: self.owner(),
-        }
+        let NodeRecord { czxid, mzxid, pzxid, ctime, mtime, version, create_count, aversion, .. } = *self.record;
+        let [czxid, mzxid, pzxid] = [czxid, mzxid, pzxid].map(u64::cast_signed);
+        let (cversion, owner) = (create_count, self.owner());
+        StoredStat { czxid, mzxid, pzxid, ctime, mtime, version, cversion, aversion, owner }
     }
 
     /// Returns the time at which the data was last set.

@@ -117,12 +117,11 @@ pub(super) fn child_hash(parent: PathHash, name: &[u8]) -> PathHash {
 /// several times as long for short texts.
 #[inline]
 pub(super) fn as_name(bytes: &[u8]) -> Option<&str> {
-    const ONES: u64 = u64::MAX / 0xFF;
     // Sets the high bit of some byte if any is a slash or is not ASCII.
     let suspect = |word: u64| word | (word ^ (ONES * b'/' as u64)).wrapping_sub(ONES);
     let (words, rest) = bytes.as_chunks();
     let last = if rest.is_empty() { 0 } else { suspect(last_word(bytes, rest)) };
-    if words.iter().fold(last, |all, word| all | suspect(u64::from_le_bytes(*word))) & (ONES << 7) == 0 {
+    if words.iter().fold(last, |all, word| all | suspect(u64::from_le_bytes(*word))) & HIGH_BITS == 0 {
         // SAFETY: no byte has its high bit set, and ASCII is UTF-8.
         return Some(unsafe { str::from_utf8_unchecked(bytes) });
     }

@@ -159,13 +159,8 @@ impl Tree {
     pub fn quota_for(&self, path: &str) -> Option<QuotaUse<'_>> {
         let (root, quota) = self.quotas.by_root.get_key_value(self.quotas.deepest(path)?)?;
         quota.stats?;
-        Some(QuotaUse {
-            root,
-            count_hard: quota.limits.count_hard,
-            bytes_hard: quota.limits.bytes_hard,
-            count: quota.count,
-            bytes: quota.bytes,
-        })
+        let Track { count_hard, bytes_hard, .. } = quota.limits;
+        Some(QuotaUse { root, count_hard, bytes_hard, count: quota.count, bytes: quota.bytes })
     }
 
     pub(super) fn quota_created(&mut self, path: &str, slot: Slot, data_len: usize) {

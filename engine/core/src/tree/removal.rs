@@ -54,19 +54,8 @@ impl Tree {
         let top = self.get(top)?.slot;
         let mut slot = from.and_then(|from| self.get(&from.path)).map_or(top, |node| node.slot);
         for _ in 0..most {
-            let record = &self.slab[slot];
-            visit(Node { tree: self, slot, record });
-            if record.first_child() != NONE {
-                slot = record.first_child();
-                continue;
-            }
-            while slot != top && self.slab[slot].next == NONE {
-                slot = self.slab[slot].parent;
-            }
-            if slot == top {
-                return None;
-            }
-            slot = self.slab[slot].next;
+            visit(Node { tree: self, slot, record: &self.slab[slot] });
+            slot = self.successor(slot, top)?;
         }
         Some(Bookmark { path: self.path_of(slot), czxid: self.slab[slot].czxid })
     }

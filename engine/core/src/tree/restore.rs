@@ -190,9 +190,8 @@ fn twin(tree: &Tree, parent: Slot, hash: PathHash, node: &NodeRecord) -> Option<
 }
 
 fn push_deleted(old: &Tree, top: Slot, list_above: &AclRef, out: &mut Applied) {
-    let mut gone: Vec<Slot> = old.subtree(top).collect();
-    gone.reverse();
-    for slot in gone {
+    let gone: Vec<Slot> = old.subtree(top).collect();
+    for slot in gone.into_iter().rev() {
         let above = if slot == top { list_above.clone() } else { list(old, old.slab[slot].parent) };
         push(out, EventType::NodeDeleted, old, slot, above);
     }
