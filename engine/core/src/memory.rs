@@ -79,8 +79,7 @@ impl MemoryBound {
     /// Returns true if watches of so many bytes are about to cause memory pressure. They are refused before the writes of
     /// other clients are.
     pub fn is_filled_by_watches(&self, used: u64, watch_bytes: usize) -> bool {
-        let percent_of_limit = |percent: u64| self.limit / 100 * percent;
-        self.is_near(used) && watch_bytes as u64 >= percent_of_limit(WATCHES_PERCENT)
+        self.is_near(used) && watch_bytes as u64 >= self.limit / 100 * WATCHES_PERCENT
     }
 
     /// Returns true if memory pressure is near, or has begun.

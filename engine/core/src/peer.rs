@@ -255,12 +255,10 @@ fn status(fields: StatusFields, voters: Option<Voters>) -> Result<Message, BadMe
 
 /// Decodes the configured voter set, then the active ones; `None` if the voter sets are impossible.
 fn decode_voters(voter_sets: impl Iterator<Item = VoterBytes>) -> Option<Voters> {
-    let mut voter_sets = voter_sets.map(|(set, rule)| VoterSet::with_rule(ServerSet::from_bytes(set), rule));
-    let configured = voter_sets.next()?.filter(|voter_set| !voter_set.is_empty())?;
-    let active = voter_sets.try_fold(VoterSets::default(), |voter_sets, voter_set| {
-        let voter_set = voter_set.filter(|voter_set| !voter_set.is_empty())?;
-        voter_sets.and(voter_set)
-    })?;
+    let decoded = voter_sets.map(|(set, rule)| VoterSet::with_rule(ServerSet::from_bytes(set), rule));
+    let mut voter_sets = decoded.map(|voter_set| voter_set.filter(|voter_set| !voter_set.is_empty()));
+    let configured = voter_sets.next().flatten()?;
+    let active = voter_sets.try_fold(VoterSets::default(), |active, voter_set| active.and(voter_set?))?;
     Some(Voters::Known { configured, active })
 }
 

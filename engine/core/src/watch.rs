@@ -228,11 +228,10 @@ impl WatchTable {
     }
 
     fn drop_emptied(&mut self, slot: u32) {
-        let WatchTable { entries, by_conn, .. } = self;
-        let watchers = &mut entries[slot as usize].watchers;
+        let watchers = &mut self.entries[slot as usize].watchers;
         for at in (0..watchers.len()).rev() {
             if watchers[at].kinds == 0 {
-                remove_watcher(watchers, by_conn, slot, at);
+                remove_watcher(watchers, &mut self.by_conn, slot, at);
             }
         }
         self.drop_path_if_unwatched(slot);
