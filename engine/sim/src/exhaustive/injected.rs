@@ -29,25 +29,19 @@ const PROMPT: Bounds = Bounds {
     ..Bounds::FAULT_FREE
 };
 
+const NO_WRITES: Bounds = Bounds { transactions: 0, ..PROMPT };
+
 /// At least one mistake for each rule.
 pub fn injected_bugs() -> Vec<InjectedBug> {
     let found = |rule: Rule, defect: Defect, bounds: Bounds| InjectedBug { defect, rule, bounds };
     vec![
-        found(
-            Rule::OneLeader,
-            Defect::AcceptedEpochNotDurable,
-            Bounds { transactions: 0, crashes: 2, cuts: 1, ..PROMPT },
-        ),
+        found(Rule::OneLeader, Defect::AcceptedEpochNotDurable, Bounds { crashes: 2, cuts: 1, ..NO_WRITES }),
         found(Rule::OneTransaction, Defect::CommitWithoutQuorum, Bounds { transactions: 2, crashes: 1, ..PROMPT }),
         found(Rule::ShownStays, Defect::CommitWithoutQuorum, Bounds { crashes: 1, ..PROMPT }),
         found(Rule::SoundVoters, Defect::VotesAfterDataLoss, Bounds { losses: 1, ..PROMPT }),
         found(Rule::SoundVoters, Defect::RecoveryEndsEarly, Bounds { losses: 1, delays: None, ..PROMPT }),
-        found(Rule::PromiseKept, Defect::LostEpochIgnored, Bounds { cuts: 2, losses: 1, transactions: 0, ..PROMPT }),
-        found(
-            Rule::PromiseKept,
-            Defect::RecoveringNotConfirmed,
-            Bounds { cuts: 2, losses: 1, transactions: 0, ..PROMPT },
-        ),
+        found(Rule::PromiseKept, Defect::LostEpochIgnored, Bounds { cuts: 2, losses: 1, ..NO_WRITES }),
+        found(Rule::PromiseKept, Defect::RecoveringNotConfirmed, Bounds { cuts: 2, losses: 1, ..NO_WRITES }),
         found(Rule::DurableFirst, Defect::AckBeforeDurable, PROMPT),
         found(Rule::DurableFirst, Defect::AcceptedEpochNotDurable, PROMPT),
         found(Rule::WholeHistory, Defect::NewLeaderBeforeHistory, Bounds { crashes: 1, delays: Some(1), ..PROMPT }),
@@ -57,13 +51,9 @@ pub fn injected_bugs() -> Vec<InjectedBug> {
         found(
             Rule::FoundersData,
             Defect::SeedServerIgnored,
-            Bounds { start: Start::Founder, transactions: 0, timeouts: 1, delays: Some(1), ..PROMPT },
+            Bounds { start: Start::Founder, timeouts: 1, delays: Some(1), ..NO_WRITES },
         ),
-        found(
-            Rule::Confirmation,
-            Defect::OldConfirmationCounts,
-            Bounds { questions: 2, cuts: 2, transactions: 0, ..PROMPT },
-        ),
+        found(Rule::Confirmation, Defect::OldConfirmationCounts, Bounds { questions: 2, cuts: 2, ..NO_WRITES }),
         found(
             Rule::LeaderInTheEnd,
             Defect::StatusSentOnce,
@@ -72,9 +62,9 @@ pub fn injected_bugs() -> Vec<InjectedBug> {
         found(
             Rule::Answered,
             Defect::LateLearnersNotAsked,
-            Bounds { questions: 1, crashes: 1, cuts: 1, transactions: 0, recover_every: 1, ..PROMPT },
+            Bounds { questions: 1, crashes: 1, cuts: 1, recover_every: 1, ..NO_WRITES },
         ),
         found(Rule::Assertion, Defect::CommitWithoutQuorum, Bounds { crashes: 1, ..PROMPT }),
-        found(Rule::UpToDate, Defect::StaleSupport, Bounds { cuts: 2, recover_every: 1, transactions: 0, ..PROMPT }),
+        found(Rule::UpToDate, Defect::StaleSupport, Bounds { cuts: 2, recover_every: 1, ..NO_WRITES }),
     ]
 }

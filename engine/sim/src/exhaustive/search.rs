@@ -13,9 +13,10 @@ use std::rc::Rc;
 use std::time::{Duration, Instant};
 
 /// Reason for the end of a search.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub enum End {
     /// Every world within the bounds was visited.
+    #[default]
     Complete,
     Violated,
     States,
@@ -23,7 +24,7 @@ pub enum End {
 }
 
 /// Result of a search.
-#[derive(Clone, Debug)]
+#[derive(Clone, Default, Debug)]
 pub struct Report {
     pub end: End,
     pub states: u64,
@@ -96,7 +97,6 @@ impl Seen {
 }
 
 /// Predecessor of each world, and the action that led from there.
-#[derive(Default)]
 struct Origins {
     parents: Vec<u32>,
     actions: Vec<u8>,
@@ -116,16 +116,7 @@ struct Search<'a> {
 pub fn search(bounds: &Bounds, defects: Defects, progress: impl Fn(String)) -> Report {
     let began = Instant::now();
     let mut store = Store::new(Setup { voters: bounds.servers, defects, only: bounds.only });
-    let mut report = Report {
-        end: End::Complete,
-        states: 1,
-        steps: 0,
-        depth: 0,
-        took: Duration::ZERO,
-        servers: (0, 0),
-        recovered: 0,
-        violation: None,
-    };
+    let mut report = Report { states: 1, ..Report::default() };
     let begin = match World::begin(&mut store, bounds.start) {
         Ok(world) => world,
         Err(violation) => {

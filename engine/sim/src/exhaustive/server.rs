@@ -8,8 +8,7 @@ use super::clock::{self, Fingerprint};
 use super::rules::{Chain, Event, Rule, Violation};
 use crate::check::check_invariants;
 use ringkeeper_core::frame::{FrameBatch, FrameBuf, FrameHeader, encode};
-use ringkeeper_core::ids::Standing;
-use ringkeeper_core::ids::{Epoch, Instant, ServerId, SessionId, Tag, WallMs, Zxid};
+use ringkeeper_core::ids::{Epoch, Instant, ServerId, SessionId, Standing, Tag, WallMs, Zxid};
 use ringkeeper_core::zab::{self, Defects, Epochs, Message, Output, Quorum, RoleChange, Zab, ZabConfig};
 use std::collections::VecDeque;
 use std::hash::{Hash as _, Hasher as _};
@@ -74,7 +73,7 @@ pub(super) enum Effect<M> {
 }
 
 /// Settings that all servers of a world share.
-#[derive(Clone, Debug)]
+#[derive(Clone, Default, Debug)]
 pub(super) struct Setup {
     pub(super) voters: u8,
     pub(super) defects: Defects,

@@ -19,6 +19,7 @@ pub(super) struct Step {
     pub(super) effects: Rc<[Effect<u32>]>,
 }
 
+#[derive(Default)]
 pub(super) struct Store {
     pub(super) setup: Setup,
     servers: Vec<Server>,
@@ -40,21 +41,15 @@ fn hash_of(thing: &impl Hash) -> u64 {
     hasher.finish()
 }
 
+/// Appends a value, and returns its number.
+fn push<T>(values: &mut Vec<T>, value: T) -> u32 {
+    values.push(value);
+    values.len() as u32 - 1
+}
+
 impl Store {
     pub(super) fn new(setup: Setup) -> Store {
-        Store {
-            setup,
-            servers: Vec::new(),
-            facts: Vec::new(),
-            server_numbers: Table::default(),
-            steps: Table::default(),
-            messages: Vec::new(),
-            message_numbers: Table::default(),
-            lines: vec![(0, 0)],
-            line_numbers: Table::default(),
-            records: Vec::new(),
-            record_numbers: Table::default(),
-        }
+        Store { setup, lines: vec![(0, 0)], ..Store::default() }
     }
 
     /// Distinct servers, and inputs that were tried on them.
@@ -63,13 +58,10 @@ impl Store {
     }
 
     pub(super) fn add_server(&mut self, server: Server) -> u32 {
-        let next = self.servers.len() as u32;
-        let number = *self.server_numbers.entry(server.fingerprint()).or_insert(next);
-        if number == next {
+        *self.server_numbers.entry(server.fingerprint()).or_insert_with(|| {
             self.facts.push(server.facts());
-            self.servers.push(server);
-        }
-        number
+            push(&mut self.servers, server)
+        })
     }
 
     pub(super) fn facts(&self, server: u32) -> &Facts {
@@ -81,12 +73,7 @@ impl Store {
     }
 
     fn add_message(&mut self, message: Message) -> u32 {
-        let next = self.messages.len() as u32;
-        let number = *self.message_numbers.entry(hash_of(&message)).or_insert(next);
-        if number == next {
-            self.messages.push(message);
-        }
-        number
+        *self.message_numbers.entry(hash_of(&message)).or_insert_with(|| push(&mut self.messages, message))
     }
 
     /// The first message of a line, and the line behind it.
@@ -99,12 +86,7 @@ impl Store {
             None => (message, 0),
             Some((first, rest)) => (first, self.append(rest, message)),
         };
-        let next = self.lines.len() as u32;
-        let number = *self.line_numbers.entry(longer).or_insert(next);
-        if number == next {
-            self.lines.push(longer);
-        }
-        number
+        *self.line_numbers.entry(longer).or_insert_with(|| push(&mut self.lines, longer))
     }
 
     pub(super) fn record(&self, number: u32) -> &Record {
@@ -112,13 +94,7 @@ impl Store {
     }
 
     pub(super) fn add_record(&mut self, record: Record) -> u32 {
-        if let Some(number) = self.record_numbers.get(&record) {
-            return *number;
-        }
-        let number = self.records.len() as u32;
-        self.records.push(record.clone());
-        self.record_numbers.insert(record, number);
-        number
+        *self.record_numbers.entry(record).or_insert_with_key(|record| push(&mut self.records, record.clone()))
     }
 
     pub(super) fn step(&mut self, server: u32, input: Input) -> Result<Step, Rc<Violation>> {

@@ -4,8 +4,7 @@ use super::rules::{Event, Record, Violation, Voters};
 use super::server::{Effect, Input, Loss, Server, Setup, bit};
 use super::store::Store;
 use super::{Bounds, Start};
-use ringkeeper_core::ids::Standing;
-use ringkeeper_core::ids::{Epoch, ServerId, Zxid};
+use ringkeeper_core::ids::{Epoch, ServerId, Standing, Zxid};
 use ringkeeper_core::voters::{VoterSet, VoterSets};
 use ringkeeper_core::zab::{Epochs, Message, RoleStatus};
 use std::rc::Rc;
@@ -119,18 +118,13 @@ impl World {
         };
         let founder = start == Start::Founder;
         let record = if founder { Record::founded(7, Epoch(1), 1) } else { Record::default() };
-        let new = |store: &mut Store, id: ServerId| {
-            let server = match start {
-                Start::Blank => Server::new(&setup, id, Epochs::default(), 0, false),
-                Start::Founder if id.0 == 1 => Server::new(&setup, id, epochs(7, false), 1, true),
-                Start::Founder => Server::new(&setup, id, Epochs::default(), 0, false),
-                Start::Restarted | Start::Working => Server::new(&setup, id, epochs(7, true), 0, false),
-            };
-            store.add_server(server)
-        };
         let mut servers = [0; MOST];
         for id in voters(&setup) {
-            servers[at(id)] = new(store, id);
+            servers[at(id)] = store.add_server(match start {
+                Start::Founder if id.0 == 1 => Server::new(&setup, id, epochs(7, false), 1, true),
+                Start::Blank | Start::Founder => Server::new(&setup, id, Epochs::default(), 0, false),
+                Start::Restarted | Start::Working => Server::new(&setup, id, epochs(7, true), 0, false),
+            });
         }
         let record = store.add_record(record);
         let mut world = World { servers, lines: [[0; MOST]; MOST], record, spent: Spent::default(), held: 0 };
