@@ -78,6 +78,12 @@ pub fn at(plan: &mut Plan, ms: Time, fault: Fault) {
     plan.faults.push(Planned { at: ms * MS, fault });
 }
 
+/// Gives one of three servers, chosen by the seed, a permanent fault.
+fn for_good(plan: &mut Plan, fault: fn(usize) -> Permanent) {
+    plan.mode = Mode::Liveness;
+    plan.permanent = vec![fault((plan.seed % 3) as usize)];
+}
+
 const SOON: Time = 40 * MS;
 
 const fn force(name: &'static str, shows: &'static [&'static str], make: fn(&mut Plan)) -> Scenario {
@@ -150,13 +156,9 @@ pub const SCENARIOS: &[Scenario] = &[
     force("the leader is cut off with its clients", &["partition", "connection lost"], |plan| {
         (0..3).for_each(|n| at(plan, 200 + n * 400, Fault::Isolate(Who::Leader, 350 * MS)))
     }),
-    force("the leader is not heard, for good", &["leader established"], |plan| {
-        plan.mode = Mode::Liveness;
-        plan.permanent = vec![Permanent::Mute((plan.seed % 3) as usize)];
-    }),
+    force("the leader is not heard, for good", &["leader established"], |plan| for_good(plan, Permanent::Mute)),
     force("two servers do not see each other, for good", &["leader established"], |plan| {
-        plan.mode = Mode::Liveness;
-        plan.permanent = vec![Permanent::Cut((plan.seed % 3) as usize, ((plan.seed + 1) % 3) as usize)];
+        for_good(plan, |server| Permanent::Cut(server, (server + 1) % 3))
     }),
     force("five servers in a ring of majorities", &["leader established"], |plan| {
         plan.mode = Mode::Liveness;
@@ -266,14 +268,8 @@ pub const SCENARIOS: &[Scenario] = &[
             at(plan, 250 + n * 200, Fault::FailRead(Who::Server(n as usize % 3), (n * 7 + plan.seed) % 25));
         }
     }),
-    force("the disk of the leader hangs", &["leader established"], |plan| {
-        plan.mode = Mode::Liveness;
-        plan.permanent = vec![Permanent::HungDisk((plan.seed % 3) as usize)];
-    }),
-    force("a disk is full for good", &["full disk", "leader established"], |plan| {
-        plan.mode = Mode::Liveness;
-        plan.permanent = vec![Permanent::FullDisk((plan.seed % 3) as usize)];
-    }),
+    force("the disk of the leader hangs", &["leader established"], |plan| for_good(plan, Permanent::HungDisk)),
+    force("a disk is full for good", &["full disk", "leader established"], |plan| for_good(plan, Permanent::FullDisk)),
     force("disks are full for a while", &["full disk"], |plan| {
         for n in 0..3 {
             at(plan, 200 + n * 350, Fault::FullDisk(Who::Leader, n << 13, 250 * MS));
@@ -342,8 +338,7 @@ pub const SCENARIOS: &[Scenario] = &[
     ),
     force("each sync takes half a second, on all disks", &["leader established"], slow_syncs),
     force("a disk that syncs slowly for good", &["leader established"], |plan| {
-        plan.mode = Mode::Liveness;
-        plan.permanent = vec![Permanent::SlowSyncs((plan.seed % 3) as usize, 1_000 * MS)];
+        for_good(plan, |server| Permanent::SlowSyncs(server, 1_000 * MS))
     }),
     force(
         "a server with a new disk meets the leader that it had deposed",
@@ -545,7 +540,7 @@ pub fn run(plan: Plan, printed: bool) -> Result<Ended, String> {
         let mut world = World::new(plan);
         world.trace.printed = printed;
         world.run();
-        Ended { hash: world.trace.hash(), events: world.trace.events(), seen: world.seen }
+        Ended { hash: world.trace.hash, events: world.trace.events, seen: world.seen }
     })
 }
 

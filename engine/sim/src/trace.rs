@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 
 #[derive(Debug, Default)]
 pub struct Trace {
-    hash: u64,
+    pub(crate) hash: u64,
     pub printed: bool,
     /// Keeps the text for [`crate::protocol`].
     pub kept: Option<RefCell<Vec<(Time, String)>>>,
-    events: u64,
+    pub(crate) events: u64,
 }
 
 impl Trace {
@@ -40,14 +40,6 @@ impl Trace {
     // One round of a multiplicative hash. Any difference must show in the result.
     fn fold(&mut self, word: u64) {
         self.hash = (self.hash ^ word).wrapping_mul(0x9E37_79B9_7F4A_7C15).rotate_left(29);
-    }
-
-    pub fn hash(&self) -> u64 {
-        self.hash
-    }
-
-    pub fn events(&self) -> u64 {
-        self.events
     }
 }
 

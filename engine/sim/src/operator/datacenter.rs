@@ -47,8 +47,7 @@ pub(super) struct Datacenter {
 
 impl Datacenter {
     pub(super) fn new(plan: Plan, printed: bool) -> Datacenter {
-        let mut trace = Trace::default();
-        trace.printed = printed;
+        let trace = Trace { printed, ..Trace::default() };
         trace.say(0, || format!("{plan:?}"));
         Datacenter {
             rng: Rng::new(plan.seed),
@@ -304,10 +303,8 @@ impl Datacenter {
     fn dial(&mut self, at: usize) {
         let Some(process) = self.process(at) else { return };
         let peers = process.cable.state();
-        let wanted = peers
-            .listed
-            .iter()
-            .filter(|(id, _)| !peers.awaited.contains(**id) && !process.state.links.contains_key(id));
+        let lacks_link = |id: ServerId| !peers.awaited.contains(id) && !process.state.links.contains_key(&id);
+        let wanted = peers.listed.iter().filter(|(id, _)| lacks_link(**id));
         let wanted: Vec<(ServerId, usize)> =
             wanted.flat_map(|(id, address)| address.iter().map(|other| (*id, *other))).collect();
         drop(peers);
@@ -367,10 +364,8 @@ impl Datacenter {
             let state = state.or_else(|| machine.refusal.clone())?;
             let members = machine.process.as_ref().and_then(|process| process.replica().members_to_link());
             let members = members.map(|members| members.text(Zxid::ZERO).replace('\n', " ")).unwrap_or_default();
-            Some(format!(
-                "  machine {at}, server {} of deployment {}: {state} {members}\n",
-                machine.id.0, machine.deployment
-            ))
+            let (id, deployment) = (machine.id.0, machine.deployment);
+            Some(format!("  machine {at}, server {id} of deployment {deployment}: {state} {members}\n"))
         };
         self.machines.iter().enumerate().filter_map(line).collect()
     }

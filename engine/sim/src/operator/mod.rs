@@ -41,5 +41,5 @@ pub fn run(plan: Plan, printed: bool) -> Result<Seen, String> {
 
 /// Returns the actions that no run has had the conditions for.
 pub fn never_done(seen: &Seen) -> Vec<&'static str> {
-    plan::ACTIONS.iter().map(|(action, _)| action.name()).filter(|name| seen.times(name) == 0).collect()
+    plan::ACTIONS.into_iter().map(|(_, _, name)| name).filter(|name| seen.times(name) == 0).collect()
 }

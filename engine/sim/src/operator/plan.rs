@@ -60,55 +60,37 @@ pub(super) enum Action {
     HangFeeder,
 }
 
-/// Each action with its weight.
-pub(super) const ACTIONS: [(Action, u64); 18] = [
-    (Action::Clone, 12),
-    (Action::RestoreElsewhere, 6),
-    (Action::Wipe, 12),
-    (Action::ReuseNumber, 12),
-    (Action::MoveOne, 8),
-    (Action::MoveSeveral, 8),
-    (Action::MoveAll, 8),
-    (Action::OldCopy, 6),
-    (Action::LoseMounts, 3),
-    (Action::StaleFile, 8),
-    (Action::EmptyFile, 4),
-    (Action::ToggleReconfig, 10),
-    (Action::Resize, 10),
-    (Action::LoseQuorum, 8),
-    (Action::Oracle, 20),
-    (Action::AddFullDisk, 6),
-    (Action::UnreadableMembers, 2),
+/// Each action with its weight, and the name under which it is counted.
+pub(super) const ACTIONS: [(Action, u64, &str); 18] = [
+    (Action::Clone, 12, "volumes cloned"),
+    (Action::RestoreElsewhere, 6, "restored elsewhere"),
+    (Action::Wipe, 12, "disk wiped"),
+    (Action::ReuseNumber, 12, "server ID reused"),
+    (Action::MoveOne, 8, "one address changed"),
+    (Action::MoveSeveral, 8, "several addresses changed"),
+    (Action::MoveAll, 8, "all addresses changed"),
+    (Action::OldCopy, 6, "old copy started with the original's peers"),
+    (Action::LoseMounts, 3, "majority started without its disks"),
+    (Action::StaleFile, 8, "stale file"),
+    (Action::EmptyFile, 4, "empty file"),
+    (Action::ToggleReconfig, 10, "reconfig switched on or off"),
+    (Action::Resize, 10, "member added or removed"),
+    (Action::LoseQuorum, 8, "quorum lost permanently"),
+    (Action::Oracle, 20, "oracle used"),
+    (Action::AddFullDisk, 6, "server with a full disk added"),
+    (Action::UnreadableMembers, 2, "unreadable members requested"),
     // It writes megabytes.
-    (Action::HangFeeder, 2),
+    (Action::HangFeeder, 2, "disk of an observer's follower hung"),
 ];
 
 impl Action {
     pub(super) fn name(self) -> &'static str {
-        match self {
-            Action::Clone => "volumes cloned",
-            Action::RestoreElsewhere => "restored elsewhere",
-            Action::Wipe => "disk wiped",
-            Action::ReuseNumber => "server ID reused",
-            Action::MoveOne => "one address changed",
-            Action::MoveSeveral => "several addresses changed",
-            Action::OldCopy => "old copy started with the original's peers",
-            Action::LoseMounts => "majority started without its disks",
-            Action::MoveAll => "all addresses changed",
-            Action::StaleFile => "stale file",
-            Action::EmptyFile => "empty file",
-            Action::ToggleReconfig => "reconfig switched on or off",
-            Action::Resize => "member added or removed",
-            Action::LoseQuorum => "quorum lost permanently",
-            Action::Oracle => "oracle used",
-            Action::AddFullDisk => "server with a full disk added",
-            Action::UnreadableMembers => "unreadable members requested",
-            Action::HangFeeder => "disk of an observer's follower hung",
-        }
+        let (_, _, name) = ACTIONS.into_iter().find(|(action, ..)| *action == self).expect("every action is listed");
+        name
     }
 
     fn draw(rng: &mut Rng) -> Action {
-        ACTIONS[draw_weighted(rng, &ACTIONS.map(|(_, weight)| weight))].0
+        ACTIONS[draw_weighted(rng, &ACTIONS.map(|(_, weight, _)| weight))].0
     }
 }
 

@@ -166,24 +166,10 @@ impl Plan {
 
 impl fmt::Display for Plan {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        writeln!(
-            f,
-            "seed {} ({:?}), {} clients, faults stop at {} ms",
-            self.seed,
-            self.mode,
-            self.clients,
-            self.faults_end / MS
-        )?;
-        writeln!(
-            f,
-            "client loops: {}, clients reauthenticate and switch servers: {}",
-            self.client_loops, self.restless
-        )?;
-        writeln!(
-            f,
-            "local sessions: {}, followers replicate to observers: {}",
-            self.local_sessions, self.uses_observer_master
-        )?;
+        let Plan { seed, mode, clients, client_loops, restless, local_sessions, uses_observer_master, .. } = self;
+        writeln!(f, "seed {seed} ({mode:?}), {clients} clients, faults stop at {} ms", self.faults_end / MS)?;
+        writeln!(f, "client loops: {client_loops}, clients reauthenticate and switch servers: {restless}")?;
+        writeln!(f, "local sessions: {local_sessions}, followers replicate to observers: {uses_observer_master}")?;
         writeln!(f, "finalized: {}", self.finalizes)?;
         writeln!(f, "{:?}", self.limits)?;
         writeln!(f, "{:?}", self.budgets)?;
