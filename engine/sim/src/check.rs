@@ -109,7 +109,8 @@ impl Check {
 
     /// Checks a request of which a client was told that it has become this transaction.
     pub fn acknowledged(&mut self, zxid: Zxid, session: SessionId, cxid: i32) {
-        self.order.is(zxid, session, cxid);
+        let found = self.order.shown.get(&zxid);
+        assert_eq!(found, Some(&(session, cxid)), "request {cxid} of session {session} was answered with {zxid}");
         self.acknowledged = self.acknowledged.max(zxid);
     }
 
@@ -388,12 +389,6 @@ impl Order {
     /// Returns the transaction that this request of this session has become.
     pub fn transaction_of(&self, session: SessionId, cxid: i32) -> Option<Zxid> {
         self.shown.iter().rev().find(|(_, made_by)| **made_by == (session, cxid)).map(|(zxid, _)| *zxid)
-    }
-
-    /// Asserts that a transaction was this request of this session.
-    pub fn is(&self, zxid: Zxid, session: SessionId, cxid: i32) {
-        let found = self.shown.get(&zxid);
-        assert_eq!(found, Some(&(session, cxid)), "request {cxid} of session {session} was answered with {zxid}");
     }
 
     /// Notes the sessions that were ended or came back when the whole tree was replaced.

@@ -195,9 +195,7 @@ impl Client {
 
     /// Describes the client, for the report of a run that does not come to an end.
     pub fn describe(&self) -> String {
-        format!(
-            "client {} at server {}: {:?}, answered: {}, waits for {:?}",
-            self.name, self.at, self.phase, self.answered, self.waiting
-        )
+        let Client { name, at, phase, answered, waiting, .. } = self;
+        format!("client {name} at server {at}: {phase:?}, answered: {answered}, waits for {waiting:?}")
     }
 }

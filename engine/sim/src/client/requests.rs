@@ -99,7 +99,7 @@ impl Client {
     pub(super) fn follow_a_whim(&mut self, world: &mut World, wire: usize) {
         let is_in_flight = !self.waiting.is_empty() && !self.stopped;
         // While the run waits for it, it has to wait, too: disks may take seconds.
-        let may = is_in_flight && (self.answered || !world.is_fault_free());
+        let may = is_in_flight && (self.answered || !world.fault_free);
         match self.whims.as_mut().filter(|_| may).map(|whims| whims.below(1000)) {
             Some(0..LOGINS) => {
                 world.seen.note("authentication between requests");
@@ -136,7 +136,7 @@ impl Client {
         if let Some(members) = world.successors {
             return (!is_under_way && self.rng.percent(50)).then_some(What::Reconfigure(members));
         }
-        let begins = !is_under_way && !world.is_fault_free() && self.rng.percent(MEMBERS);
+        let begins = !is_under_way && !world.fault_free && self.rng.percent(MEMBERS);
         begins.then(|| What::Reconfigure(any_members(&mut self.rng, world.servers())))
     }
 

@@ -50,7 +50,7 @@ impl Client {
         self.session = Some(Session { id, passwd: response.passwd.to_vec(), read_only, local });
         self.phase = Phase::Open;
         let Some(wire) = self.wire else { return };
-        if !self.watching.is_empty() {
+        if !self.watching.armed.is_empty() {
             self.watching.replaying = Some(self.last_zxid);
             self.submit(world, wire, What::SetWatches);
         }
@@ -257,10 +257,11 @@ impl Client {
         }
     }
 
+    /// The session is gone, and all watches with it.
     pub(super) fn closed(&mut self) {
         self.session = None;
         self.closing = false;
-        self.watching.clear();
+        self.watching = Watching::default();
     }
 
     fn read_is_true(&mut self, world: &World, who: Arguments<'_>, what: &What, (zxid, err): (Zxid, i32), body: &[u8]) {
@@ -369,15 +370,6 @@ impl Watching {
             Kind::Child => None,
         };
         self.armed.insert((path.to_owned(), kind), at);
-    }
-
-    /// The session is gone, and all watches with it.
-    pub(super) fn clear(&mut self) {
-        *self = Watching::default();
-    }
-
-    pub(super) fn is_empty(&self) -> bool {
-        self.armed.is_empty()
     }
 
     pub(super) fn paths(&self, kind: Kind) -> Vec<Cow<'static, str>> {

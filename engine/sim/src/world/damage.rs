@@ -57,11 +57,8 @@ impl World {
     /// Damages one place of a server's files.
     fn damage_a_place(&mut self, at: usize) {
         let disk = &self.servers[at].disk;
-        let names: Vec<String> = disk
-            .names()
-            .into_iter()
-            .filter(|name| disk.content(name).is_some_and(|bytes| bytes.len() >= BLOCK))
-            .collect();
+        let has_a_block = |name: &String| disk.content(name).is_some_and(|bytes| bytes.len() >= BLOCK);
+        let names: Vec<String> = disk.names().into_iter().filter(has_a_block).collect();
         let name = names[self.rng.below(names.len() as u64) as usize].clone();
         let offset = self.rng.below(disk.content(&name).map_or(1, |bytes| bytes.len() as u64));
         let bit = self.rng.below(8) as u8;

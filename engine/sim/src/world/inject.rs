@@ -62,12 +62,6 @@ impl World {
             Fault::Clog(a, b, longer, time) => self.between(a, b, "clog", |world, a, b| {
                 world.net.lane(a, b).clog = (longer, world.now + time);
             }),
-            _ => self.inject_disk_fault(fault),
-        }
-    }
-
-    fn inject_disk_fault(&mut self, fault: Fault) {
-        match fault {
             Fault::SlowDisk(who, factor, time) => self.on(who, |world, at| {
                 world.servers[at].slow = (factor, world.now + time);
             }),
@@ -127,7 +121,6 @@ impl World {
                 let name = n % world.clients.len();
                 world.with_client(name, |client, world| client.ask_to_lead(world, at));
             }),
-            _ => unreachable!("{fault:?} is no fault of a disk or a client"),
         }
     }
 
@@ -219,9 +212,7 @@ impl World {
         self.trace.say(self.now, || format!("server {at}: bit rot in {name} at {offset}"));
         self.servers[at].sound = false;
     }
-}
 
-impl World {
     /// Returns true for a new voter, and for the others when all of them have everything: then those that have the new list need
     /// none of the new voters' data. If one of them was lost meanwhile, a majority of the new list must have everything.
     fn is_ready_to_grow(&self, at: usize) -> bool {

@@ -466,13 +466,9 @@ impl World {
             );
             self.run_until(self.now + found_out);
             // One whose syncs stay slow is near the limit of a disk that stands still, and may give way at any time.
-            let is_slow = |at: usize| {
-                self.plan
-                    .permanent
-                    .iter()
-                    .any(|permanent| matches!(permanent, Permanent::SlowSyncs(who, _) if *who == at))
-            };
-            if !leader.is_some_and(|(at, _)| is_slow(at)) {
+            let leads = |at: usize| leader.is_some_and(|(leader, _)| leader == at);
+            let slows_leader = |fault: &Permanent| matches!(fault, Permanent::SlowSyncs(at, _) if leads(*at));
+            if !self.plan.permanent.iter().any(slows_leader) {
                 assert_eq!(self.stable_leader(), leader, "the leader changes although a quorum is healthy");
             }
         }
@@ -494,9 +490,7 @@ impl World {
     /// Runs until there is a leader and all clients have been served by it.
     pub(super) fn settle(&mut self, when: &str) {
         let (since, until) = (self.now, self.now + SETTLES_WITHIN + self.delays());
-        for name in 0..self.clients.len() {
-            self.with_client(name, |client, _| client.wants_an_answer(since));
-        }
+        self.clients.iter_mut().flatten().for_each(|client| client.wants_an_answer(since));
         loop {
             self.run_until(self.now + LOOK);
             let led = self.leader().is_some_and(|leader| self.are_all_behind(leader));
@@ -533,9 +527,7 @@ impl World {
 
     /// Stops the clients, and runs until all requests have ended and all servers have the same state.
     pub(super) fn finish(&mut self) {
-        for name in 0..self.clients.len() {
-            self.with_client(name, |client, _| client.stopped = true);
-        }
+        self.clients.iter_mut().flatten().for_each(|client| client.stopped = true);
         let until = self.now + ENDS_WITHIN + self.delays();
         loop {
             self.run_until(self.now + LOOK);

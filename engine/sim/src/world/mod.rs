@@ -42,7 +42,7 @@ pub struct World {
     /// The founder is standalone, and the others were never started.
     alone: bool,
     /// No fault is injected any more.
-    fault_free: bool,
+    pub fault_free: bool,
     went_wrong: bool,
     /// A leader has been established since all servers have the list of all voters.
     grown: bool,
@@ -171,11 +171,6 @@ impl World {
                 others.get(n % others.len()).copied()
             }
         }
-    }
-
-    /// Returns true if no fault is injected any more.
-    pub fn is_fault_free(&self) -> bool {
-        self.fault_free
     }
 
     /// Returns true if the server's process runs.
