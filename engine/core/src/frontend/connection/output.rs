@@ -1,13 +1,14 @@
 //! The output of one connection. Replies and watch events leave in the order in which they were added here:
 //!
 //! - Replies are added in the order of their requests (`requests.rs`).
-//! - The events of a transaction are added when it is applied: before the reply to its write, and before any read can
-//!   show its change. So a client learns of a change before it sees the new data.
+//! - The events of a transaction are added when the replica reports it: before the reply to its write, and before any
+//!   read can show its change. So a client learns of a change before it sees the new data.
 //! - A long read takes its place when it begins. Events of later transactions follow its reply, which does not show
 //!   them. If it begins again, it moves behind them.
+//! - Events for changes that a new watch has missed go with a reply: before that of a setWatches, behind a long read's.
 //!
-//! Events are encoded only when they reach the front, and a long read runs only there. So replies that are added
-//! meanwhile wait behind them. The one exception is [`OutputQueue::overtake`], for a ping.
+//! Events are encoded only when they reach the front, and a long read continues only there; what is added meanwhile
+//! waits. The one exception is [`OutputQueue::overtake`]: a ping may pass queued output and unanswered requests.
 
 use crate::frontend::events::{EventStore, Position, QueuedEvents};
 use crate::frontend::monitoring::FrontendMeasures;

@@ -12,9 +12,12 @@
 //! | memory for a large response | [`Frontend::try_start`] | [`Frontend::serve_large_responses`] |
 //! | its client, which has too much unread output | [`Frontend::serve_backlog`] | the output being taken |
 //!
-//! A read is never answered before an earlier write of its connection. A few short reads may *start* behind one, so
-//! that later writes need not wait for them: they are deferred, and run right after that write (`replies.rs`). A long
-//! read may wait for memory between its slices (`long_reads.rs`). Handshakes never wait, and pings hardly.
+//! A read, even a ping, is not answered before an earlier write of its connection. A few short reads may *start* behind
+//! one, so that later writes need not wait for them: they are deferred, and run right after that write (`replies.rs`).
+//! Only while the backlog or a long read waits long for this server do pings pass ([`Frontend::overtake_with_ping`]).
+//!
+//! A request may also wait in its socket ([`Frontend::accepts_input`]), and a long read between its slices
+//! (`long_reads.rs`). Handshakes wait only for the replica.
 
 use super::Frontend;
 use crate::error_code::ErrorCode;

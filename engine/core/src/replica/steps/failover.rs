@@ -2,18 +2,19 @@
 //!
 //! A request stays in `Submitted` on its client's server until it is answered. When the leader is lost:
 //!
-//! 1. The role ends at once ([`Replica::role_changed`]). A former leader drops all that it had not proposed. Clients
-//!    keep their connections and can read, and their new writes queue up.
+//! 1. The role ends at once ([`Replica::role_changed`]). A former leader drops its work on all that it had not
+//!    proposed. Clients keep their connections, and new writes queue up. Reads and pings wait only behind a write.
 //! 2. The next role begins only when all that the new leader has committed is applied. A write that has survived in the
 //!    history is recognized there by its tag, and answered as usual (`apply.rs`). So it is not executed twice.
-//! 3. Every write that is still unanswered was lost, and is submitted to the new leader, in its old order
-//!    ([`Replica::begin_role`]). The client notices only the delay.
+//! 3. Every write that is still unanswered was lost, or its rejection was not confirmed. It is submitted to the new
+//!    leader, in its old order ([`Replica::begin_role`]). The client notices only the delay.
 //!
 //! A connection is closed instead, and its client must find out the outcome itself, if:
 //!
 //! - its request was in flight at two leaders that failed, and may be the cause ([`Replica::role_ended`]);
 //! - no leader is found in time, or its session could expire elsewhere first ([`Replica::hold_clients`]);
-//! - the new leader sends a snapshot, which has no tags;
+//! - the new leader sends a snapshot, which has no tags (`replica.rs`);
+//! - it upgrades a local session, and the new leader might store another password ([`Replica::resubmit`]);
 //! - a later write of it was committed, but the reason for rejecting this one was lost (`apply.rs`).
 
 use super::Replica;

@@ -227,7 +227,7 @@ impl Replica {
     /// Makes the decision on a request that does not become a transaction. Its answer is sent when a quorum has
     /// confirmed, after the request arrived, that this server still leads, and when everything that the decision was
     /// based on is applied. The decision itself is sent to the client's server before that: if this leader dies, that
-    /// server can answer should a later proposal iteration out to be committed.
+    /// server can answer should a later proposal turn out to be committed.
     pub(super) fn decision(&mut self, outcome: Outcome) -> Decision {
         Decision { outcome, released_by: self.proposed(), round: self.zab.confirm().unwrap_or(0) }
     }

@@ -1,6 +1,6 @@
 //! Path of a request: it gets a tag and its place in the queue, then goes to the leader, which prepares and proposes. A
-//! refused request keeps its place in the same queue as a proposed one, so that answers leave in the order of the
-//! requests.
+//! refused request keeps its place in the same queue as a proposed one, so that each connection's answers leave in the
+//! order of its requests.
 
 use super::Replica;
 use crate::exchange::FrontendRequest;

@@ -64,7 +64,7 @@ impl Replica {
     }
 
     /// Asks the leader for a session of the ensemble with the id of a local one. From now on the ensemble decides about
-    /// this session: if the request is lost with the leader, the session is over.
+    /// this session: if a failover drops the request instead of submitting it again, the session is over.
     pub(super) fn upgrade(&mut self, iteration: &mut Iteration<'_>, conn: ConnId, session: SessionId) {
         let may_have_old_leader = self.may_have_old_leader(&iteration.tree);
         let Some(table) = self.local.writable_mut().filter(|table| table.speaks_for(conn, session)) else { return };
