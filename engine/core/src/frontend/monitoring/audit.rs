@@ -171,10 +171,8 @@ fn node_type(create: &Create<'_>) -> Option<&'static str> {
 /// audit log need not have the right to read the node.
 fn shown(entry: &AclItem<'_>) -> String {
     let (scheme, id) = (entry.scheme.as_deref().unwrap_or_default(), entry.id.as_deref().unwrap_or_default());
-    let id = match scheme {
-        "digest" => format!("{}:x", id.split(':').next().unwrap_or_default()),
-        _ => id.to_owned(),
-    };
+    let user = id.split(':').next().unwrap_or_default();
+    let id = if scheme == "digest" { format!("{user}:x") } else { id.to_owned() };
     let letters =
         [(perms::CREATE, 'c'), (perms::DELETE, 'd'), (perms::READ, 'r'), (perms::WRITE, 'w'), (perms::ADMIN, 'a')];
     let granted: String = letters.iter().filter(|(bit, _)| entry.perms & bit != 0).map(|(_, letter)| letter).collect();

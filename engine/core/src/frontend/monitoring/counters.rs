@@ -120,9 +120,7 @@ impl Requests {
     }
 
     fn merge(&mut self, other: &Requests) {
-        for (mine, theirs) in self.0.iter_mut().zip(&other.0) {
-            *mine += theirs;
-        }
+        self.0.iter_mut().zip(&other.0).for_each(|(mine, theirs)| *mine += theirs);
     }
 }
 

@@ -17,10 +17,7 @@ pub struct Latency {
 impl Latency {
     pub fn record(&mut self, latency: Duration) {
         let ns = u64::try_from(latency.as_nanos()).unwrap_or(u64::MAX);
-        self.min_ns = if self.count == 0 { ns } else { self.min_ns.min(ns) };
-        self.max_ns = self.max_ns.max(ns);
-        self.total_ns = self.total_ns.saturating_add(ns);
-        self.count += 1;
+        self.merge(&Latency { count: 1, total_ns: ns, min_ns: ns, max_ns: ns });
     }
 
     pub fn merge(&mut self, other: &Latency) {

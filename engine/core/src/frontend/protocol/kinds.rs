@@ -21,7 +21,7 @@ pub fn is_ping(frame: &[u8]) -> bool {
 
 /// Returns true if a whole frame is a read that may take many slices.
 pub fn may_be_long(frame: &[u8]) -> bool {
-    op_of(frame).is_some_and(|op| is_local_read(op) && !is_short_read(op))
+    op_of(frame).is_some_and(is_sliced_read)
 }
 
 /// Returns true if a read concerns one znode at most, and so never takes more than one slice.
@@ -43,26 +43,20 @@ pub fn is_short_read(op: OpCode) -> bool {
 
 /// Returns true if a request is answered from this server's tree or watches, without the replica.
 pub fn is_local_read(op: OpCode) -> bool {
+    is_short_read(op) || is_sliced_read(op)
+}
+
+fn is_sliced_read(op: OpCode) -> bool {
     matches!(
         op,
-        OpCode::Exists
-            | OpCode::GetData
-            | OpCode::GetAcl
-            | OpCode::GetChildren
+        OpCode::GetChildren
             | OpCode::GetChildren2
-            | OpCode::Ping
             | OpCode::MultiRead
             | OpCode::SetWatches
             | OpCode::SetWatches2
-            | OpCode::AddWatch
-            | OpCode::RemoveWatches
-            | OpCode::CheckWatches
             | OpCode::GetEphemerals
             | OpCode::GetAllChildrenNumber
-            | OpCode::WhoAmI
             | OpCode::FilteredList
-            | OpCode::CheckNotExists
-            | OpCode::CheckStat
             | OpCode::ListWithStatsAndData
             | OpCode::ListRecursive
     )

@@ -143,18 +143,16 @@ pub fn clickhouse_members(text: &str) -> String {
 
 /// Returns the namespace in which each step of a write may exceed a quota.
 pub fn namespaces(op: i32, body: &[u8]) -> Box<[Box<str>]> {
-    let of = |path: Option<&str>| path.and_then(tree::namespace).unwrap_or_default().into();
+    let of = |path: Option<&str>| Box::<str>::from(path.and_then(tree::namespace).unwrap_or_default());
+    let of_step = |op: MultiOp<'_>| match op {
+        MultiOp::Create(create) => of(create.path.as_deref()),
+        MultiOp::SetData(set) => of(Some(&set.path)),
+        _ => of(None),
+    };
     match Request::decode(op, body) {
         Ok(Request::Create(create)) => [of(create.path.as_deref())].into(),
         Ok(Request::SetData(set)) => [of(Some(&set.path))].into(),
-        Ok(Request::Multi(ops)) => ops
-            .iter()
-            .map(|op| match op {
-                MultiOp::Create(create) => of(create.path.as_deref()),
-                MultiOp::SetData(set) => of(Some(&set.path)),
-                _ => of(None),
-            })
-            .collect(),
+        Ok(Request::Multi(ops)) => ops.iter().map(of_step).collect(),
         _ => Box::default(),
     }
 }

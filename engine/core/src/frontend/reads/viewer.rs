@@ -79,11 +79,8 @@ impl<'t, 'a> Viewer<'t, 'a> {
         let shown = |entry: &'t Acl| {
             // Only clients that may change the ACL see password hashes.
             let hidden = !whole && &*entry.scheme == "digest" && entry.id.contains(':');
-            let id = if hidden {
-                Cow::Owned(format!("{}:x", entry.id.split(':').next().unwrap_or_default()))
-            } else {
-                Cow::Borrowed(&*entry.id)
-            };
+            let user = hidden.then(|| entry.id.split(':').next().unwrap_or_default());
+            let id = user.map_or(Cow::Borrowed(&*entry.id), |user| Cow::Owned(format!("{user}:x")));
             AclItem { perms: entry.perms, scheme: Some(Cow::Borrowed(&entry.scheme)), id: Some(id) }
         };
         entries.iter().map(shown).collect()

@@ -162,9 +162,8 @@ impl Reader<'_> {
         reply: &mut ReplyFrame<'_>,
     ) -> Result<Step, ErrorCode> {
         let walk = walk.get_or_insert_with(|| Walk::new(Some(NodeId::FIRST), Pass::Names, reply.begin_vector()));
-        while let Some((node, next)) =
-            walk.next.and_then(|from| self.viewer.view.next_ephemeral(self.requester.session, from))
-        {
+        let session = self.requester.session;
+        while let Some((node, next)) = walk.next.and_then(|from| self.viewer.view.next_ephemeral(session, from)) {
             walk.next = Some(next);
             let path = node.map(|node| self.viewer.view.path_of(node));
             self.viewer.spend(10 * work::NODE + 4 * path.as_ref().map_or(0, String::len) as work::Work);

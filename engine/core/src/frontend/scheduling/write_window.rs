@@ -150,10 +150,8 @@ impl WriteWindow {
     }
 
     pub fn invariants(&self, conns: &Connections) -> Result<(), Violation> {
-        require(
-            self.in_flight == conns.iter().map(weight_in_flight).sum::<Work>(),
-            "the window counts all submitted writes",
-        )?;
+        let submitted: Work = conns.iter().map(weight_in_flight).sum();
+        require(self.in_flight == submitted, "the window counts all submitted writes")?;
         self.waiting.invariants(conns)
     }
 }

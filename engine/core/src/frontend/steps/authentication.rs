@@ -25,22 +25,19 @@ impl Frontend {
                 (Some(algorithm), Some(credential)) => Ok(algorithm.identities(credential, super_digest)),
                 _ => Err(ErrorCode::AuthFailed),
             },
-            "ensemble" => match (&config.ensemble_names, packet.auth.unwrap_or_default()) {
-                (None, _) => Err(ErrorCode::AuthFailed),
-                (Some(own), name)
-                    if name.is_empty() || own.is_empty() || own.iter().any(|own| own.as_bytes() == name) =>
-                {
-                    Ok(Vec::new())
+            "ensemble" => {
+                let name = packet.auth.unwrap_or_default();
+                match &config.ensemble_names {
+                    None => Err(ErrorCode::AuthFailed),
+                    Some(own) if name.is_empty() || own.is_empty() => Ok(Vec::new()),
+                    Some(own) if own.iter().any(|own| own.as_bytes() == name) => Ok(Vec::new()),
+                    Some(_) => {
+                        let name = String::from_utf8_lossy(&name[..name.len().min(REASON_BYTES)]);
+                        let why = format!("the client asked for another ensemble: {name:?}");
+                        return self.send_elsewhere(id, "ensemble", why);
+                    }
                 }
-                (Some(_), name) => {
-                    let name = String::from_utf8_lossy(&name[..name.len().min(REASON_BYTES)]);
-                    return self.send_elsewhere(
-                        id,
-                        "ensemble",
-                        format!("the client asked for another ensemble: {name:?}"),
-                    );
-                }
-            },
+            }
             scheme => authenticate(scheme, packet.auth, super_digest),
         };
         match proved {
@@ -109,11 +106,8 @@ impl Frontend {
             if login.tolerates_unused_token() {
                 return self.send_token(id, xid, None, ErrorCode::Ok);
             }
-            self.note_failure(
-                id,
-                "SASL",
-                "this server has no users configured (java.security.auth.login.config)".into(),
-            );
+            let why = "this server has no users configured (java.security.auth.login.config)";
+            self.note_failure(id, "SASL", why.into());
             return self.send_token(id, xid, None, ErrorCode::AuthFailed);
         };
         let number = [self.config.index.into(), self.sasl_steps.count_token()];

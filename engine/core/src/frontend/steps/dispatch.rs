@@ -136,12 +136,8 @@ impl Frontend {
         }
         // Only the leader needs the hash, but a client executor has time to spare.
         let path_hash = if self.config.with_replica { None } else { hash_of_path(op, body) };
-        self.to_replica.push_request(
-            id,
-            session,
-            arrived_at,
-            Request { attached, cxid: xid, op, auth, path_hash, body },
-        );
+        let request = Request { attached, cxid: xid, op, auth, path_hash, body };
+        self.to_replica.push_request(id, session, arrived_at, request);
     }
 
     /// Moves the requests for the replica to the end of `inbox`.

@@ -176,10 +176,8 @@ impl Frontend {
         // If the replica runs on another executor, one batch can answer writes before and behind a ready reply.
         while self.send_ready_reply(id) {}
         let is_answered = |front: &Pending| matches!(front, Pending::Submitted(submission) if submission.xid == cxid);
-        let Some(Pending::Submitted(submission)) = self.conns[id].requests.pop_if(&mut self.pending, is_answered)
-        else {
-            return self.close_mismatched(id);
-        };
+        let oldest = self.conns[id].requests.pop_if(&mut self.pending, is_answered);
+        let Some(Pending::Submitted(submission)) = oldest else { return self.close_mismatched(id) };
         let Submission { xid, operation, arrived_at, submitted_at, bytes, .. } = submission;
         self.write_window.answered(bytes, self.now.since(submitted_at));
         let bytes = self.write_reply(id, |out, dialect| write(out, &operation, dialect));

@@ -119,9 +119,8 @@ impl LeaderState {
 
     /// Notifies the servers that wait for it that a quorum has answered the rounds through `round`.
     pub fn write_confirmed(&mut self, round: u64) {
-        let decisions = &mut self.decisions;
         self.unconfirmed.retain(|to, newest| {
-            decisions.entry(*to).or_default().confirmed = round;
+            self.decisions.entry(*to).or_default().confirmed = round;
             *newest > round
         });
     }

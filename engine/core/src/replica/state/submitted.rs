@@ -86,9 +86,8 @@ impl<B> RequestKind<B> {
     pub fn bytes(&self) -> Option<&B> {
         match self {
             RequestKind::Open { .. } => None,
-            RequestKind::Resume { passwd: bytes, .. } | RequestKind::Request(Request { body: bytes, .. }) => {
-                Some(bytes)
-            }
+            RequestKind::Resume { passwd, .. } => Some(passwd),
+            RequestKind::Request(request) => Some(&request.body),
         }
     }
 
@@ -223,7 +222,11 @@ impl Submitted {
 
     /// As [`Submitted::hand_over`], for a leader on another server.
     pub fn hand_over_entry(&mut self) -> Option<&Entry> {
-        self.skip_done();
+        // Executed entries are not sent to the leader. After a change of leaders they can be anywhere.
+        let is_executed = |entry: &Entry| matches!(entry.state, State::Done | State::Applied);
+        while self.entries.get(self.handed_over).is_some_and(is_executed) {
+            self.handed_over += 1;
+        }
         let entry = self.entries.get(self.handed_over)?;
         self.handed_over += 1;
         Some(entry)
@@ -237,14 +240,6 @@ impl Submitted {
     /// Returns true if there may be requests that are not with the leader.
     pub fn has_more(&self) -> bool {
         self.handed_over < self.entries.len()
-    }
-
-    /// Skips executed entries, which are not sent to the leader. (After a change of leaders they can be anywhere.)
-    fn skip_done(&mut self) {
-        let is_executed = |entry: &Entry| matches!(entry.state, State::Done | State::Applied);
-        while self.entries.get(self.handed_over).is_some_and(is_executed) {
-            self.handed_over += 1;
-        }
     }
 
     /// Notes that the leader has failed with the requests that were handed over.
@@ -315,7 +310,7 @@ impl Submitted {
 
     /// Returns the request, unless it is answered already.
     pub fn get(&self, tag: Tag) -> Option<&Entry> {
-        self.at(tag).map(|at| &self.entries[at]).filter(|entry| !matches!(entry.state, State::Done))
+        self.at(tag).map(|at| &self.entries[at]).filter(|entry| !entry.is_done())
     }
 
     /// Returns the opcode and the body of a request, also right after its answer.
@@ -373,9 +368,7 @@ impl Submitted {
     }
 
     pub fn decide(&mut self, tag: Tag, decision: Decision) {
-        if let Some(at) = self.at(tag)
-            && self.entries[at].is_waiting()
-        {
+        if let Some(at) = self.at(tag).filter(|at| self.entries[*at].is_waiting()) {
             self.entries[at].state = State::Decided(decision);
             self.decided.push_back(tag);
         }
@@ -433,9 +426,7 @@ impl Submitted {
                     }
                     at += 1;
                 }
-                _ => {
-                    self.decided.remove(at);
-                }
+                _ => _ = self.decided.remove(at),
             }
         }
         None
@@ -443,16 +434,9 @@ impl Submitted {
 
     /// Takes out all unanswered requests, in order.
     pub fn take_all(&mut self) -> Vec<Entry> {
-        let mut all = Vec::new();
         self.decided.clear();
         (self.unanswered, self.unanswered_bytes) = (0, 0);
-        while !self.entries.is_empty() {
-            let entry = self.pop();
-            if !matches!(entry.state, State::Done) {
-                all.push(entry);
-            }
-        }
-        all
+        std::iter::from_fn(|| self.pop_if(|_| true)).filter(|entry| !entry.is_done()).collect()
     }
 
     /// Takes out the requests for a session, and returns their connections, in order.
@@ -469,9 +453,7 @@ impl Submitted {
     }
 
     fn drop_done(&mut self) {
-        while self.entries.front().is_some_and(Entry::is_done) {
-            self.pop();
-        }
+        while self.pop_if(Entry::is_done).is_some() {}
         if self.entries.len() > 2 * self.unanswered + SLACK_ENTRIES
             || self.kept_bytes > 2 * self.unanswered_bytes + SLACK_BYTES
         {
@@ -501,14 +483,14 @@ impl Submitted {
         }
     }
 
-    fn pop(&mut self) -> Entry {
-        let entry = self.entries.pop_front().expect("only what is there is taken");
+    fn pop_if(&mut self, condition: impl FnOnce(&Entry) -> bool) -> Option<Entry> {
+        let entry = self.entries.pop_front_if(|entry| condition(entry))?;
         if entry.is_newest {
             self.newest.remove(&entry.session);
         }
         self.handed_over = self.handed_over.saturating_sub(1);
         self.kept_bytes -= entry.body_len();
-        entry
+        Some(entry)
     }
 
     /// Returns the number of requests that are not answered.

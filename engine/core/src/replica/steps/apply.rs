@@ -97,12 +97,8 @@ impl Replica {
             + work::bytes(frame.as_bytes().len() + applied.text.len())
             + work::NODE * iteration.tree.visited_for_quotas().saturating_sub(visited);
         self.budgets.apply.charge(work);
-        self.budgets.total.blame(work, || Cause {
-            what: "applying a transaction",
-            peer: None,
-            session: frame.session(),
-            work,
-        });
+        let cause = || Cause { what: "applying a transaction", peer: None, session: frame.session(), work };
+        self.budgets.total.blame(work, cause);
         self.snapshots.applied(frame, &applied);
         self.measures.applied += 1;
         if let Some(leader) = self.role.leader_mut() {
@@ -112,16 +108,14 @@ impl Replica {
         let entry = self.submitted.get(tag);
         let is_upgrade = entry.is_some_and(|entry| entry.upgraded().is_some());
         let requester = entry.map(|entry| (entry.conn, entry.cxid(), entry.kind.wants_session()));
-        let origin = match requester {
-            Some((conn, cxid, false)) => Some(Origin { conn, cxid }),
-            _ => None,
-        };
         // The client that has changed the members is answered later.
         let changes_members = frame.txn_type() == TxnType::Reconfig as i32;
-        let origin = origin.filter(|_| !changes_members);
-        iteration
-            .clients
-            .committed(&iteration.tree, &Committed { zxid: frame.zxid(), origin, frame: *frame, applied: &applied });
+        let origin = match requester {
+            Some((conn, cxid, false)) if !changes_members => Some(Origin { conn, cxid }),
+            _ => None,
+        };
+        let committed = Committed { zxid: frame.zxid(), origin, frame: *frame, applied: &applied };
+        iteration.clients.committed(&iteration.tree, &committed);
         let conn = requester.map(|(conn, ..)| conn);
         match applied.results.first() {
             Some(OpResult::SessionCreated { timeout_ms }) => {
@@ -191,8 +185,7 @@ impl Replica {
         }
         if let (Some(conn), Some(entry)) = (conn, iteration.tree.session(session)) {
             let passwd = entry.passwd;
-            let connected = Answer::Connected { conn, session, timeout_ms, passwd, attached: tag, read_only: false };
-            iteration.answer(connected);
+            iteration.answer(Answer::Connected { conn, session, timeout_ms, passwd, attached: tag, read_only: false });
         }
     }
 
@@ -205,11 +198,8 @@ impl Replica {
         if let Some(leader) = self.role.leader_mut() {
             for (session, timeout_ms) in &restored.back {
                 let Some(entry) = iteration.tree.session(*session) else { continue };
-                leader.adopt(
-                    iteration.now,
-                    *session,
-                    &SessionEntry { timeout_ms: *timeout_ms, owner: Tag::NONE, ..*entry },
-                );
+                let entry = SessionEntry { timeout_ms: *timeout_ms, owner: Tag::NONE, ..*entry };
+                leader.adopt(iteration.now, *session, &entry);
             }
             leader.reaper.clear();
         }
@@ -223,9 +213,8 @@ impl Replica {
         if let Some(leader) = self.role.leader_mut() {
             leader.sessions.forget(session);
         }
-        iteration.close(
-            self.clients.session_closed(session).filter(|conn| origin.is_none_or(|origin| origin.conn != *conn)),
-        );
+        let conn = self.clients.session_closed(session);
+        iteration.close(conn.filter(|conn| origin.is_none_or(|origin| origin.conn != *conn)));
     }
 
     /// Answers earlier requests of a connection before one of its requests, which was committed, is applied. They were
@@ -269,8 +258,8 @@ impl Replica {
         }
         let upgrade = self.submitted.get(tag).and_then(|entry| entry.upgraded());
         let Some(outcome) = self.submitted.take_outcome(tag) else { return false };
-        if let Some((session, timeout_ms, password)) = upgrade {
-            self.upgrade_refused(iteration, session, timeout_ms, password);
+        if let Some(upgrade) = upgrade {
+            self.upgrade_refused(iteration, upgrade);
         }
         self.measures.refused += u64::from(!matches!(outcome, Outcome::Synced | Outcome::Fulfilled));
         // The operator's own connection is not among those that leave: its answer is not sent yet.

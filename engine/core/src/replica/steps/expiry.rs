@@ -65,11 +65,9 @@ impl Replica {
             let (header, config) = (self.header(iteration.wall, SessionId::NONE, 0, Tag::NONE), self.config.prepare);
             let ((), work) = self.measure(SessionId::NONE, "reaping", path.len(), |this| {
                 let leader = this.leader();
+                let prepare = Prepare::new(&config, &iteration.tree, &mut leader.overlay, header);
                 // Losing the race against a client that used or removed the znode is normal.
-                if Prepare::new(&config, &iteration.tree, &mut leader.overlay, header)
-                    .reap(&path, &mut leader.batch)
-                    .is_ok()
-                {
+                if prepare.reap(&path, &mut leader.batch).is_ok() {
                     leader.reaper.proposed(header.zxid);
                     this.zab.proposed_next(header.zxid);
                 }

@@ -75,8 +75,8 @@ impl Replica {
         if self.may_have_old_leader(&iteration.tree) {
             // That leader would store other passwords than the clients have. They resume their local sessions, and try
             // again.
-            for (session, timeout_ms, password) in self.submitted.cancel_random_upgrades() {
-                self.upgrade_refused(iteration, session, timeout_ms, password);
+            for upgrade in self.submitted.cancel_random_upgrades() {
+                self.upgrade_refused(iteration, upgrade);
             }
         }
         for (conn, session) in self.submitted.start_over() {

@@ -51,7 +51,7 @@ impl Replica {
 
     /// Handles an operator's request to finalize the upgrade. The answer waits until the transaction is applied.
     pub(super) fn finalize(&mut self, iteration: &Iteration<'_>, auth: &[Id]) -> Outcome {
-        if let Err(error) = self.check_right_to_reconfigure(iteration, auth) {
+        if let Err(error) = self.check_right_to_reconfigure(&iteration.tree, auth) {
             return error.into();
         }
         if !self.all_can_finalize() && !self.zab.is_finalized() {

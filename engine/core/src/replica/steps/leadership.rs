@@ -24,7 +24,7 @@ impl Replica {
         auth: &[Id],
         (to, seen): (ServerId, Zxid),
     ) -> Result<(), Outcome> {
-        self.check_right_to_reconfigure(iteration, auth)?;
+        self.check_right_to_reconfigure(&iteration.tree, auth)?;
         if to == self.config.id {
             return Err(Outcome::Fulfilled);
         }

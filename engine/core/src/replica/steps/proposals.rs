@@ -121,7 +121,7 @@ impl Replica {
         let decoded = jute::Request::decode(op, body).map_err(|error| Outcome::Malformed(error.refusal(op)))?;
         if let jute::Request::Reconfig(change) = &decoded {
             if change.clients_to_move().is_some() {
-                self.check_right_to_reconfigure(iteration, &auth)?;
+                self.check_right_to_reconfigure(&iteration.tree, &auth)?;
                 return Err(Outcome::Fulfilled);
             }
             if change.finalizes() {
@@ -211,13 +211,11 @@ impl Replica {
 
     /// Proposes the transactions of this iteration as one batch.
     pub(super) fn seal(&mut self) {
-        let Some(leader) = self.role.leader_mut() else { return };
-        if !leader.batch.is_empty() {
-            // The next batch is often as large.
-            let next = FrameBuf::with_capacity(leader.batch.len().min(BATCH_BYTES));
-            let batch = core::mem::replace(&mut leader.batch, next);
-            self.zab.propose(Arc::new(FrameBatch::new(batch)));
-        }
+        let Some(leader) = self.role.leader_mut().filter(|leader| !leader.batch.is_empty()) else { return };
+        // The next batch is often as large.
+        let next = FrameBuf::with_capacity(leader.batch.len().min(BATCH_BYTES));
+        let batch = core::mem::replace(&mut leader.batch, next);
+        self.zab.propose(Arc::new(FrameBatch::new(batch)));
     }
 
     pub(super) fn leader(&mut self) -> &mut LeaderState {

@@ -16,7 +16,7 @@ use crate::membership::{Member, Membership, has_clickhouse_form};
 use crate::replica::iteration::Iteration;
 use crate::replica::leader::TreeReplacement;
 use crate::replica::state::CurrentMembership;
-use crate::tree::CONFIG_PATH;
+use crate::tree::{CONFIG_PATH, Tree};
 use crate::txn::{self, TxnType, v1};
 use crate::zab::RoleChange;
 
@@ -47,7 +47,7 @@ impl Replica {
         // Clients depend on ZooKeeper's order: version, arguments, quorum, and only then the permission. The limits
         // that ZooKeeper does not have come after the permission, so that an unauthorized client gets the same error
         // from both.
-        let permission = self.check_right_to_reconfigure(iteration, auth);
+        let permission = self.check_right_to_reconfigure(&iteration.tree, auth);
         let beyond_own_limit = permission.err().unwrap_or(ErrorCode::BadArguments);
         // The tree gets its membership as soon as all reachable servers can read it.
         let Some(CurrentMembership { members, version }) = self.members.current().cloned() else {
@@ -84,13 +84,9 @@ impl Replica {
     }
 
     /// Rejects clients that may not write `/zookeeper/config`.
-    pub(super) fn check_right_to_reconfigure(
-        &mut self,
-        iteration: &Iteration<'_>,
-        auth: &[Id],
-    ) -> Result<(), ErrorCode> {
+    pub(super) fn check_right_to_reconfigure(&mut self, tree: &Tree, auth: &[Id]) -> Result<(), ErrorCode> {
         let skip_acl = self.config.prepare.skip_acl;
-        let record = self.leader().overlay.record(&iteration.tree, CONFIG_PATH).ok_or(ErrorCode::NoNode)?;
+        let record = self.leader().overlay.record(tree, CONFIG_PATH).ok_or(ErrorCode::NoNode)?;
         if skip_acl || allows(&record.acl, perms::WRITE, auth) { Ok(()) } else { Err(ErrorCode::NoAuth) }
     }
 
@@ -103,9 +99,8 @@ impl Replica {
     ) {
         let zxid = self.zab.next_zxid().expect("admission stops when the epoch is exhausted");
         let text = next.map(|next| next.text(zxid)).unwrap_or_default();
-        self.propose(iteration, request, TxnType::Reconfig, |buf| {
-            txn::write_reconfig(buf, &v1::Reconfig { text: &text })
-        });
+        let txn = v1::Reconfig { text: &text };
+        self.propose(iteration, request, TxnType::Reconfig, |buf| txn::write_reconfig(buf, &txn));
         self.leader().replacement = TreeReplacement::Proposed(zxid);
     }
 

@@ -1,6 +1,6 @@
 //! The parts of a replica, and the order in which an iteration works on them.
 
-use super::startup::Startup;
+use super::startup::start;
 use crate::exchange::{ClientSink, Inbox};
 use crate::frame::FrameBatch;
 use crate::ids::{Instant, ServerId, Tag, WallMs, Zxid};
@@ -60,7 +60,7 @@ impl Replica {
         tail: Vec<Arc<FrameBatch>>,
         replayed: LogSinceSnapshot,
     ) -> Replica {
-        let Startup { zab, members } = Startup::of(&config, epochs, tree, &tail);
+        let (zab, members) = start(&config, epochs, tree, &tail);
         Replica {
             comparison: zab.copy_status().map_or_else(Comparison::default, |_| Comparison::begin(tree)),
             zab,
@@ -122,11 +122,8 @@ impl Replica {
     ) {
         if !self.is_halted {
             let tree = tree.into();
-            self.run_step(
-                &mut Iteration { now, wall, has_tick: false, can_write: true, tree, clients, effects },
-                inbox,
-                inputs,
-            );
+            let mut iteration = Iteration { now, wall, has_tick: false, can_write: true, tree, clients, effects };
+            self.run_step(&mut iteration, inbox, inputs);
         }
     }
 

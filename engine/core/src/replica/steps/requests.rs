@@ -93,11 +93,8 @@ impl Replica {
         if self.role.is_pending() {
             return;
         }
-        for outcome in &message.decisions {
-            if let Some(decision) = outcome.decision() {
-                self.submitted.decide(Tag(outcome.tag), decision);
-            }
-        }
+        let decisions = message.decisions.iter().filter_map(|one| Some((Tag(one.tag), one.decision()?)));
+        decisions.for_each(|(tag, decision)| self.submitted.decide(tag, decision));
         self.submitted.confirm(message.confirmed);
     }
 }

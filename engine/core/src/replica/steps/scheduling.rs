@@ -166,11 +166,8 @@ impl Replica {
         }
         // A client that reconnects does not wait for the requests of its former connection, which are rejected after
         // that. It does wait for the end of its session, so that it finds the ephemeral znodes gone.
-        let reconnects = || {
-            matches!(request.kind, RequestKind::Resume { .. })
-                && leader.sessions.knows(session)
-                && !leader.sessions.is_closing(session)
-        };
+        let resumes = matches!(request.kind, RequestKind::Resume { .. });
+        let reconnects = || resumes && leader.sessions.knows(session) && !leader.sessions.is_closing(session);
         let is_next = !leader.parked.holds(session) || reconnects();
         if is_next && weight == Weight::Ordinary {
             let (decision, work) = self.run(iteration, request);
@@ -189,17 +186,12 @@ impl Replica {
 
     fn weight(&mut self, iteration: &Iteration<'_>, request: &SubmittedRequest<&[u8]>) -> Weight {
         let RequestKind::Request(write) = &request.kind else { return Weight::Ordinary };
-        if write.body.len() > ORDINARY_BYTES || write.auth.len() > ORDINARY_COUNT {
-            Weight::Large
-        } else if write.op == OpCode::Multi.wire()
-            || write.op == OpCode::RemoveRecursive.wire()
-            || sets_quota(write.body)
-        {
-            Weight::Unknown
-        } else if write.op == OpCode::CloseSession.wire() && self.owns_many(iteration, request.session) {
-            Weight::Large
-        } else {
-            Weight::Ordinary
+        match OpCode::from_wire(write.op) {
+            _ if write.body.len() > ORDINARY_BYTES || write.auth.len() > ORDINARY_COUNT => Weight::Large,
+            Some(OpCode::Multi | OpCode::RemoveRecursive) => Weight::Unknown,
+            _ if sets_quota(write.body) => Weight::Unknown,
+            Some(OpCode::CloseSession) if self.owns_many(iteration, request.session) => Weight::Large,
+            _ => Weight::Ordinary,
         }
     }
 
@@ -208,14 +200,11 @@ impl Replica {
         iteration.tree.count_owned(session) + self.leader().overlay.owned_by(session).len() > ORDINARY_COUNT
     }
 
-    fn park(&mut self, iteration: &Iteration<'_>, request: SubmittedRequest<&[u8]>, mut weight: Weight) {
+    fn park(&mut self, iteration: &Iteration<'_>, request: SubmittedRequest<&[u8]>, weight: Weight) {
         let SubmittedRequest { tag, session, kind } = request;
         // The requests before a close may give the session many ephemeral znodes.
-        if weight == Weight::Ordinary
-            && matches!(&kind, RequestKind::Request(write) if write.op == OpCode::CloseSession.wire())
-        {
-            weight = Weight::Unknown;
-        }
+        let closes = matches!(&kind, RequestKind::Request(write) if write.op == OpCode::CloseSession.wire());
+        let weight = if closes && weight == Weight::Ordinary { Weight::Unknown } else { weight };
         let is_own = tag.server() == self.config.id;
         let copied = kind.bytes().filter(|_| !is_own).map_or(0, |bytes| bytes.len());
         self.budgets.ordinary.charge(work::EVENT + work::bytes(copied));
@@ -257,20 +246,13 @@ impl Replica {
                 (tag, self.run(iteration, SubmittedRequest { tag, session, kind: kind.with(bytes) }))
             }
             Task::Close(closing) => {
-                let tag = closing.tag;
-                (
-                    tag,
-                    self.measure(session, "session close", 0, |this| this.continue_close(iteration, session, closing)),
-                )
+                let close = |this: &mut Replica| this.continue_close(iteration, session, closing);
+                (closing.tag, self.measure(session, "session close", 0, close))
             }
             Task::Remove(removing) => {
                 let tag = removing.tag;
-                (
-                    tag,
-                    self.measure(session, "recursive delete", 0, |this| {
-                        this.continue_removal(iteration, session, removing)
-                    }),
-                )
+                let remove = |this: &mut Replica| this.continue_removal(iteration, session, removing);
+                (tag, self.measure(session, "recursive delete", 0, remove))
             }
         };
         if let Some(decision) = decision {

@@ -42,9 +42,8 @@ impl Replica {
 
     fn is_for_local_session(&self, session: SessionId) -> bool {
         let may_open = || self.role() == RoleChange::Looking || self.zab.leader_takes_local_sessions();
-        self.local
-            .writable()
-            .is_some_and(|table| session == SessionId::NONE && may_open() || table.sessions().knows(session))
+        let Some(table) = self.local.writable() else { return false };
+        session == SessionId::NONE && may_open() || table.sessions().knows(session)
     }
 
     fn connect_local(&mut self, iteration: &mut Iteration<'_>, who: SessionRequest) {
@@ -85,13 +84,8 @@ impl Replica {
     /// Takes a session back that the leader could not create, as all disks are full, or must not be asked to create.
     /// Its connection is closed, since the create behind the upgrade is refused for the wrong reason; the client may
     /// come back.
-    pub(super) fn upgrade_refused(
-        &mut self,
-        iteration: &Iteration<'_>,
-        session: SessionId,
-        timeout_ms: i32,
-        password: Password,
-    ) {
+    pub(super) fn upgrade_refused(&mut self, iteration: &Iteration<'_>, upgrade: (SessionId, i32, Password)) {
+        let (session, timeout_ms, password) = upgrade;
         if let Some(table) = self.local.writable_mut().filter(|_| iteration.tree.session(session).is_none()) {
             table.track(iteration.now, session, timeout_ms, password);
         }

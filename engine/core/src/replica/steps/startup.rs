@@ -11,58 +11,51 @@ use crate::voters::{VoterSet, VoterSets};
 use crate::zab::{Quorum, Zab, ZabConfig};
 use std::sync::Arc;
 
-pub(super) struct Startup {
-    pub(super) zab: Zab,
-    pub(super) members: Members,
-}
-
-impl Startup {
-    pub(super) fn of(config: &ReplicaConfig, epochs: Epochs, tree: &Tree, tail: &[Arc<FrameBatch>]) -> Startup {
-        let HistorySummary { admissions, has_members, members_dropped } =
-            HistorySummary::of(tree, tail.iter().flat_map(|batch| batch.frames()));
-        let mut keeps_foreign = false;
-        inject_bug!(config.defects, ForeignMembersKept => keeps_foreign = true);
-        // Without an ensemble, the data is the beginning of a history, and its members are former ones.
-        let has_own_members = has_members
-            && config.reconfig.is_some()
-            && config.reconfig_enabled
-            && epochs.ensemble != 0
-            && config.leave != Some(epochs.ensemble)
-            && (!epochs.has_no_voters() || keeps_foreign);
-        let mut members = Members::default();
-        members.set_dropped_by(members_dropped);
-        if has_own_members {
-            members.load(tree);
-        }
-        let replicated = members.current().is_some() || has_own_members && are_recorded(&epochs, tail);
-        // The tree may lack the newest membership, which is not known to be committed, or have one that no leader has
-        // begun an epoch with. The epoch record has the voters that decide, unless an oracle has let this server
-        // continue alone.
-        let alone: VoterSet = [config.id].into_iter().collect();
-        let by_oracle = epochs.shared && epochs.voter_sets == VoterSets::only(alone);
-        let voters = match by_oracle {
-            true => members.voters(),
-            false => epochs.voter_sets.iter().last().filter(|_| replicated),
-        };
-        let consensus = ZabConfig {
-            id: config.id,
-            replicated,
-            reconfigurable: config.reconfig.is_some() && config.reconfig_enabled,
-            quorum: voters.map_or_else(|| config.quorum.clone(), Quorum::of),
-            uses_observer_master: config.uses_observer_master,
-            timing: config.timing,
-            last_counter: config.last_counter,
-            history_bytes: config.history_bytes,
-            new_ensemble_id: config.seed | 1,
-            bootstrap: config.bootstrap,
-            copies: config.copies,
-            defects: config.defects,
-        };
-        let mut zab = Zab::new(consensus, epochs, tree.last_zxid(), tail);
-        zab.identify(config.quorum.clone(), config.leave);
-        zab.set_history_summary(admissions, has_members && !keeps_foreign);
-        Startup { zab, members }
+pub(super) fn start(config: &ReplicaConfig, epochs: Epochs, tree: &Tree, tail: &[Arc<FrameBatch>]) -> (Zab, Members) {
+    let HistorySummary { admissions, has_members, members_dropped } =
+        HistorySummary::of(tree, tail.iter().flat_map(|batch| batch.frames()));
+    let mut keeps_foreign = false;
+    inject_bug!(config.defects, ForeignMembersKept => keeps_foreign = true);
+    // Without an ensemble, the data is the beginning of a history, and its members are former ones.
+    let has_own_members = has_members
+        && config.reconfig.is_some()
+        && config.reconfig_enabled
+        && epochs.ensemble != 0
+        && config.leave != Some(epochs.ensemble)
+        && (!epochs.has_no_voters() || keeps_foreign);
+    let mut members = Members::default();
+    members.set_dropped_by(members_dropped);
+    if has_own_members {
+        members.load(tree);
     }
+    let replicated = members.current().is_some() || has_own_members && are_recorded(&epochs, tail);
+    // The tree may lack the newest membership, which is not known to be committed, or have one that no leader has
+    // begun an epoch with. The epoch record has the voters that decide, unless an oracle has let this server
+    // continue alone.
+    let alone: VoterSet = [config.id].into_iter().collect();
+    let by_oracle = epochs.shared && epochs.voter_sets == VoterSets::only(alone);
+    let voters = match by_oracle {
+        true => members.voters(),
+        false => epochs.voter_sets.iter().last().filter(|_| replicated),
+    };
+    let consensus = ZabConfig {
+        id: config.id,
+        replicated,
+        reconfigurable: config.reconfig.is_some() && config.reconfig_enabled,
+        quorum: voters.map_or_else(|| config.quorum.clone(), Quorum::of),
+        uses_observer_master: config.uses_observer_master,
+        timing: config.timing,
+        last_counter: config.last_counter,
+        history_bytes: config.history_bytes,
+        new_ensemble_id: config.seed | 1,
+        bootstrap: config.bootstrap,
+        copies: config.copies,
+        defects: config.defects,
+    };
+    let mut zab = Zab::new(consensus, epochs, tree.last_zxid(), tail);
+    zab.identify(config.quorum.clone(), config.leave);
+    zab.set_history_summary(admissions, has_members && !keeps_foreign);
+    (zab, members)
 }
 
 /// Returns true if this server has recorded the voters of an ensemble whose members may be those of a transaction in
