@@ -1,6 +1,6 @@
 //! Summary of a measurement for people.
 
-use crate::results::{Cost, KindResult, Measured, ServerCost, Status};
+use crate::results::{Cost, FillResult, KindResult, Measured, ServerCost, Status};
 use crate::server_metrics::Fsyncs;
 use crate::units::{bytes, count, duration, exact};
 use std::collections::BTreeMap;
@@ -23,19 +23,10 @@ pub fn summary(title: &str, measured: &Measured) -> String {
         let _ = writeln!(text, "offered {}/s, achieved {}/s", exact(offered), count(measured.rate));
     }
     let _ = writeln!(text, "{}", errors(&measured.all.errors));
-    for failure in &measured.failures {
-        let _ = writeln!(text, "FAILED: {failure}");
-    }
-    remarks(&mut text, measured);
-    if let Some(server) = &measured.server {
-        server_lines(&mut text, server);
-    }
-    if let Some(fsync) = &measured.fsync {
-        fsync_line(&mut text, fsync);
-    }
-    if let Some(own) = cost(&measured.loadgen) {
-        let _ = writeln!(text, "loadgen's own CPU time: {own}");
-    }
+    text.extend(measured.failures.iter().map(|failure| format!("FAILED: {failure}\n")));
+    text += &ending(measured.status, &[]);
+    text.extend(measured.warnings.iter().map(|warning| format!("WARNING: {warning}\n")));
+    text.extend(remarks(measured).map(|line| line + "\n"));
     text
 }
 
@@ -67,52 +58,45 @@ pub fn errors(errors: &BTreeMap<String, u64>) -> String {
     format!("errors: {}", kinds.join(", "))
 }
 
-fn remarks(text: &mut String, measured: &Measured) {
-    *text += &ending(measured.status, &[]);
-    for warning in &measured.warnings {
-        let _ = writeln!(text, "WARNING: {warning}");
-    }
-    if measured.unsent > 0 {
-        let unsent = count(measured.unsent as f64);
-        let _ = writeln!(text, "{unsent} scheduled operations were never sent. The latencies are lower bounds.");
-    }
-    if let Some(warm_up) = measured.warm_up.as_ref().filter(|warm_up| warm_up.steady) {
-        let _ = writeln!(text, "{} was steady after a warm-up of {:.1} s", warm_up.basis.name(), warm_up.seconds);
-    }
-    if measured.reconnections > 0 {
-        let reconnections = count(measured.reconnections as f64);
-        let _ = writeln!(text, "Sessions lost their connection and reconnected {reconnections} times.");
-    }
-    if measured.unanswered > 0 {
-        let _ = writeln!(text, "{} operations were sent but received no response.", count(measured.unanswered as f64));
-    }
-    if let Some(saturation) = &measured.saturation {
-        let _ = writeln!(text, "{}", saturation.describe());
-    }
-    if measured.events > 0 {
-        let _ = writeln!(text, "{} watch events received", count(measured.events as f64));
-    }
-    if let Some(fill) = measured.fill {
-        let _ = write!(text, "{} znodes created", count(fill.created as f64));
-        if fill.existed > 0 {
-            let _ = write!(text, ", {} already existed", count(fill.existed as f64));
-        }
-        if let Some(bytes) = fill.rss_bytes_per_node {
-            let _ = write!(text, ", {bytes:.0} bytes of server memory each");
-        }
-        text.push('\n');
-    }
+/// Returns the lines that only some measurements have.
+fn remarks(measured: &Measured) -> impl Iterator<Item = String> {
+    let if_any = |n: u64| (n > 0).then(|| count(n as f64));
+    let steady = measured.warm_up.as_ref().filter(|warm_up| warm_up.steady);
+    let server = measured.server.as_ref();
+    let lines = [
+        if_any(measured.unsent).map(|n| n + " scheduled operations were never sent. The latencies are lower bounds."),
+        steady
+            .map(|warm_up| format!("{} was steady after a warm-up of {:.1} s", warm_up.basis.name(), warm_up.seconds)),
+        if_any(measured.reconnections).map(|n| format!("Sessions lost their connection and reconnected {n} times.")),
+        if_any(measured.unanswered).map(|n| n + " operations were sent but received no response."),
+        measured.saturation.as_ref().map(|saturation| saturation.describe()),
+        if_any(measured.events).map(|n| n + " watch events received"),
+        measured.fill.map(fill_line),
+        server.and_then(|server| cost(&server.cost)).map(|cost| format!("server CPU time: {cost}")),
+        server.map(memory_line),
+        measured.fsync.map(fsync_line),
+        cost(&measured.loadgen).map(|cost| format!("loadgen's own CPU time: {cost}")),
+    ];
+    lines.into_iter().flatten()
 }
 
-fn server_lines(text: &mut String, server: &ServerCost) {
-    if let Some(cost) = cost(&server.cost) {
-        let _ = writeln!(text, "server CPU time: {cost}");
-    }
+fn fill_line(fill: FillResult) -> String {
+    let existed = (fill.existed > 0).then(|| format!(", {} already existed", count(fill.existed as f64)));
+    let memory = fill.rss_bytes_per_node.map(|bytes| format!(", {bytes:.0} bytes of server memory each"));
+    format!(
+        "{} znodes created{}{}",
+        count(fill.created as f64),
+        existed.unwrap_or_default(),
+        memory.unwrap_or_default()
+    )
+}
+
+fn memory_line(server: &ServerCost) -> String {
     let growth = server.rss_bytes_after as f64 - server.rss_bytes_before as f64;
     let sign = if growth < 0.0 { "-" } else { "+" };
     let (resident, growth) = (bytes(server.rss_bytes_after as f64), bytes(growth.abs()));
     let threads = if server.threads > 0 { format!(", {} threads", server.threads) } else { String::new() };
-    let _ = writeln!(text, "server memory: {resident} resident ({sign}{growth} in the window){threads}");
+    format!("server memory: {resident} resident ({sign}{growth} in the window){threads}")
 }
 
 fn cost(cost: &Cost) -> Option<String> {
@@ -121,15 +105,10 @@ fn cost(cost: &Cost) -> Option<String> {
     Some(format!("{:.2} µs per operation{modes}, {:.2} cores", cost.cpu_us_per_op?, cost.cores))
 }
 
-fn fsync_line(text: &mut String, fsync: &Fsyncs) {
-    let _ = write!(text, "fsync: {}/s per server", count(fsync.per_second));
-    if let Some(writes) = fsync.writes_per_fsync {
-        let _ = write!(text, ", {writes:.1} writes per fsync");
-    }
-    if let Some(us) = fsync.p99_us {
-        let _ = write!(text, ", p99 {}", duration(us * 1e3));
-    }
-    text.push('\n');
+fn fsync_line(fsync: Fsyncs) -> String {
+    let writes = fsync.writes_per_fsync.map_or_else(String::new, |writes| format!(", {writes:.1} writes per fsync"));
+    let p99 = fsync.p99_us.map_or_else(String::new, |us| format!(", p99 {}", duration(us * 1e3)));
+    format!("fsync: {}/s per server{writes}{p99}", count(fsync.per_second))
 }
 
 /// Returns the last lines of every summary: the interruption, and the failures.
