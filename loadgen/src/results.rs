@@ -37,7 +37,7 @@ pub struct Document<Settings, Results> {
     command: &'static str,
     started_ms: u64,
     settings: Settings,
-    environment: Environment,
+    pub environment: Environment,
     pub result: Results,
 }
 
@@ -50,10 +50,6 @@ impl<Settings: Serialize, Results: Serialize> Document<Settings, Results> {
     /// Describes the disk of this directory, which is the one that was measured.
     pub fn on_disk_of(self, directory: &Path) -> Self {
         Document { environment: Environment::probe(Some(directory)), ..self }
-    }
-
-    pub fn environment(&self) -> &Environment {
-        &self.environment
     }
 
     /// As [`Document::publish_log`], for latencies that were recorded as one interval.
@@ -84,13 +80,16 @@ impl<Settings: Serialize, Results: Serialize> Document<Settings, Results> {
 
     /// Writes the document to a file, or to standard output if the path is `-`.
     pub fn write(&self, path: &Path) -> Result<()> {
-        let mut text = serde_json::to_string_pretty(self)?;
-        text.push('\n');
-        if path == Path::new("-") {
-            return std::io::stdout().lock().write_all(text.as_bytes()).context("standard output");
-        }
-        std::fs::write(path, text).with_context(|| format!("cannot write {}", path.display()))
+        write_output(path, &(serde_json::to_string_pretty(self)? + "\n"))
     }
+}
+
+/// Writes a text to a file, or to standard output if the path is `-`.
+pub fn write_output(path: &Path, text: &str) -> Result<()> {
+    if path == Path::new("-") {
+        return std::io::stdout().lock().write_all(text.as_bytes()).context("standard output");
+    }
+    std::fs::write(path, text).with_context(|| format!("cannot write {}", path.display()))
 }
 
 /// For `serialize_with`: writes a list on a single line, even in an indented document, because only programs read it.

@@ -6,7 +6,7 @@ use crate::cli::resolve_one;
 use crate::faults::send_command;
 use anyhow::{Context, Result, bail, ensure};
 use ringkeeper_protocol::text::PRODUCT;
-use serde::{Serialize, Serializer};
+use serde::Serialize;
 use std::collections::HashMap;
 use std::fmt;
 use std::io::Read;
@@ -21,10 +21,11 @@ const LONGEST: u64 = 8 << 20;
 const FSYNC_BUCKET: &str = "ringkeeper_log_sync_seconds_bucket";
 
 /// Where one server's metrics are read.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+#[serde(untagged)]
 pub enum Source {
-    /// Prometheus' text format.
-    Http { authority: String, path: String },
+    /// URL of a page in Prometheus' text format.
+    Http(String),
     /// The four-letter command `mntr` on the client port.
     Mntr(String),
 }
@@ -46,22 +47,14 @@ impl FromStr for Source {
         if rest.contains(char::is_whitespace) || authority.is_empty() {
             return Err(format!("{text:?} is not a URL"));
         }
-        Ok(Source::Http { authority: authority.into(), path: path.into() })
+        Ok(Source::Http(format!("http://{authority}{path}")))
     }
 }
 
 impl fmt::Display for Source {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Source::Http { authority, path } => write!(f, "http://{authority}{path}"),
-            Source::Mntr(server) => f.write_str(server),
-        }
-    }
-}
-
-impl Serialize for Source {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.collect_str(self)
+        let (Source::Http(place) | Source::Mntr(place)) = self;
+        f.write_str(place)
     }
 }
 
@@ -72,7 +65,7 @@ impl Source {
 
     fn read(&self) -> Result<Scrape> {
         let text = match self {
-            Source::Http { .. } => get(&self.to_string())?,
+            Source::Http(url) => get(url)?,
             Source::Mntr(server) => send_command(resolve_one(server)?, "mntr")?,
         };
         let scrape = Scrape::parse(&text, Instant::now());

@@ -3,7 +3,7 @@
 //! Servers only warn about most of these, and a comparison of such variants would compare nothing.
 
 use super::variant::{Settings, Software, System, Variant, find, own_build};
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 use ringkeeper_protocol::text::Risk;
 use ringkeeper_protocol::zookeeper_settings::{self, SettingLocation, ValueSyntax};
 use std::io::Write;
@@ -49,9 +49,7 @@ pub fn check_settings(variants: &[Variant], common: &Settings, servers: usize) -
             messages.push(format!("[settings]: {}", reasons[0]));
         }
     }
-    if !messages.is_empty() {
-        bail!("nothing was run; correct or remove these settings:\n  {}", messages.join("\n  "));
-    }
+    ensure!(messages.is_empty(), "nothing was run; correct or remove these settings:\n  {}", messages.join("\n  "));
     Ok(ignored)
 }
 

@@ -3,9 +3,11 @@
 use super::workload::{Setting, Workload};
 use crate::engine::Stop;
 use crate::faults::signal;
+use crate::results::write_output;
 use anyhow::{Context, Result};
 use rustix::process::Signal;
 use serde_json::Value;
+use std::ffi::OsStr;
 use std::fs::{self, File};
 use std::os::unix::process::CommandExt;
 use std::path::Path;
@@ -27,15 +29,9 @@ pub fn run(workload: &Workload, setting: &Setting<'_>, path: &Path, stop: &Stop)
     let arguments = workload.arguments(setting);
     let program = std::env::current_exe().context("cannot find the loadgen executable")?;
     let said = path.with_extension("txt");
-    let cannot = || format!("cannot write {}", said.display());
     let line = shlex::try_join(arguments.iter().map(String::as_str)).unwrap_or_else(|_| arguments.join(" "));
-    fs::write(&said, format!("$ loadgen {line}\n")).with_context(cannot)?;
-    let out = File::options().append(true).open(&said).with_context(cannot)?;
-    let err = out.try_clone().with_context(cannot)?;
-    let mut command = Command::new(program);
-    // A process group of its own: loadgen passes an interrupt on, once, so that the run ends with its metrics.
-    command.args(&arguments).stdin(Stdio::null()).stdout(out).stderr(err).process_group(0);
-    let child = command.spawn().context("cannot start a loadgen child process")?;
+    write_output(&said, &format!("$ loadgen {line}\n"))?;
+    let child = logged_command(program, &arguments, &said)?.spawn().context("cannot start a loadgen child process")?;
     let status = wait(child, stop)?;
     Ok(match status.code() {
         // Error replies and thresholds are findings, not failures of the measurement.
@@ -43,6 +39,17 @@ pub fn run(workload: &Workload, setting: &Setting<'_>, path: &Path, stop: &Stop)
         _ if stop.is_set() => Outcome::Interrupted,
         _ => Outcome::Failed(last_line(&fs::read_to_string(&said).unwrap_or_default())),
     })
+}
+
+/// Returns a command that appends its output to `log`. It has a process group of its own, so Ctrl-C goes only to
+/// loadgen, which passes it on to a run once (the run then ends with its metrics) and ends servers when it is done.
+pub fn logged_command(program: impl AsRef<OsStr>, arguments: &[String], log: &Path) -> Result<Command> {
+    let cannot = || format!("cannot write {}", log.display());
+    let out = File::options().create(true).append(true).open(log).with_context(cannot)?;
+    let err = out.try_clone().with_context(cannot)?;
+    let mut command = Command::new(program);
+    command.args(arguments).stdin(Stdio::null()).stdout(out).stderr(err).process_group(0);
+    Ok(command)
 }
 
 fn wait(mut child: Child, stop: &Stop) -> Result<ExitStatus> {

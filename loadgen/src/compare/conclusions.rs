@@ -4,6 +4,7 @@ use super::cells::Cell;
 use super::definition::Definition;
 use super::metric::{Metric, of_command, primary};
 use crate::noise::{Difference, Variance, pool};
+use itertools::Itertools;
 use serde::Serialize;
 
 /// Up to this many variants are named in one list; more are counted.
@@ -88,11 +89,7 @@ fn pairs(definition: &Definition) -> Vec<(usize, usize)> {
         let same_matrix = !a.0.is_empty() && definition.variants[one].axes.0 == definition.variants[other].axes.0;
         !same_matrix || a.0.iter().filter(|(key, value)| b.0.get(*key) != Some(value)).count() == 1
     };
-    all_pairs(count).filter(comparable).collect()
-}
-
-fn all_pairs(count: usize) -> impl Iterator<Item = (usize, usize)> {
-    (0..count).flat_map(move |one| (one + 1..count).map(move |other| (one, other)))
+    (0..count).tuple_combinations().filter(comparable).collect()
 }
 
 /// One metric of all variants under one workload.
@@ -105,7 +102,8 @@ struct Column<'c> {
 impl<'c> Column<'c> {
     fn new(metric: &'c Metric, cells: &'c [&'c Cell]) -> Column<'c> {
         let mut column = Column { metric, cells, pooled: None };
-        let differences: Vec<_> = all_pairs(cells.len()).filter_map(|(a, b)| column.difference(a, b)).collect();
+        let pairs = (0..cells.len()).tuple_combinations();
+        let differences: Vec<_> = pairs.filter_map(|(a, b)| column.difference(a, b)).collect();
         column.pooled = pool(&differences, column.measured().count());
         column
     }
@@ -135,11 +133,8 @@ impl<'c> Column<'c> {
     }
 
     fn direction(&self, difference: &Difference) -> ComparisonOutcome {
-        if (difference.mean > 0.0) == self.metric.more_is_better() {
-            ComparisonOutcome::Better
-        } else {
-            ComparisonOutcome::Worse
-        }
+        let is_better = (difference.mean > 0.0) == self.metric.more_is_better();
+        if is_better { ComparisonOutcome::Better } else { ComparisonOutcome::Worse }
     }
 
     fn comparison(&self, first: usize, second: usize) -> Option<Comparison> {

@@ -3,10 +3,10 @@
 use super::variant::{Settings, Software, Variant, VariantFile, expand};
 use super::workload::{Workload, WorkloadFile};
 use crate::units::parse_duration;
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 use clap::Args;
+use itertools::Itertools;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -92,9 +92,7 @@ impl Definition {
         }
         let baseline = args.baseline.as_ref().or(file.baseline.as_ref());
         let baseline = baseline.map(|name| position(&variants, name)).transpose()?;
-        if args.fail_if_worse && baseline.is_none() {
-            bail!("--fail-if-worse needs a --baseline");
-        }
+        ensure!(!args.fail_if_worse || baseline.is_some(), "--fail-if-worse needs a --baseline");
         let definition = Definition {
             title: file.title.unwrap_or_else(|| "Comparison".into()),
             servers: args.servers.or(file.servers).unwrap_or(SERVERS),
@@ -112,15 +110,14 @@ impl Definition {
 
     /// Returns the emulated disks, each of which needs a start of every variant. `None` is the real disk.
     pub fn disks(&self) -> Vec<Option<u64>> {
-        let mut disks: Vec<_> = self.workloads.iter().map(|workload| workload.sync_delay_us).collect();
-        disks.dedup();
-        disks
+        self.workloads.iter().map(|workload| workload.sync_delay_us).dedup().collect()
     }
 
     /// Returns a variant as it is started on one of the [`Definition::disks`].
     pub fn on_disk(&self, variant: usize, disk: Option<u64>) -> Variant {
-        let variant = &self.variants[variant];
-        disk.map_or_else(|| variant.clone(), |us| variant.with_setting(SYNC_DELAY, us.to_string()))
+        let mut variant = self.variants[variant].clone();
+        variant.settings.0.extend(disk.map(|us| (SYNC_DELAY.into(), us.to_string())));
+        variant
     }
 
     fn check(&self) -> Result<()> {
@@ -145,15 +142,9 @@ impl Definition {
                     variant.name
                 );
             }
-            let servers = variant.servers(self.servers);
-            for workload in self.workloads.iter().filter(|workload| workload.breaks) {
-                if servers < 3 {
-                    bail!(
-                        "{}: a failover needs at least three servers, but {} has {servers}",
-                        workload.name,
-                        variant.name
-                    );
-                }
+            let (name, servers) = (&variant.name, variant.servers(self.servers));
+            if let Some(Workload { name: workload, .. }) = self.workloads.iter().find(|workload| workload.breaks) {
+                ensure!(servers >= 3, "{workload}: a failover needs at least three servers, but {name} has {servers}");
             }
         }
         Ok(())
@@ -179,20 +170,15 @@ fn shorten(variants: &mut [Variant]) {
 }
 
 fn position(variants: &[Variant], name: &str) -> Result<usize> {
-    let names = || variants.iter().map(|variant| variant.name.as_str()).collect::<Vec<_>>().join("; ");
+    let names = || variants.iter().map(|variant| &variant.name).join("; ");
     let found = variants.iter().position(|variant| variant.name == name);
     found.with_context(|| format!("the baseline {name:?} is not one of the variants: {}", names()))
 }
 
 /// Checks that names stay distinct as parts of file names.
 fn distinct<'a>(what: &str, names: impl Iterator<Item = &'a str>) -> Result<()> {
-    let mut seen = BTreeSet::new();
-    for name in names {
-        if !seen.insert(file_name(name)) {
-            bail!("two {what} are named {name:?}, or nearly so: their file names would collide");
-        }
-    }
-    Ok(())
+    let Some(name) = names.duplicates_by(|name| file_name(name)).next() else { return Ok(()) };
+    bail!("two {what} are named {name:?}, or nearly so: their file names would collide")
 }
 
 /// Returns a name as a part of a file name.

@@ -1,15 +1,17 @@
 //! The servers of a variant while they run.
 
+use super::child::logged_command;
 use super::launch::Plan;
 use super::variant::{Commands, System, Variant};
 use crate::cli::{resolve, resolve_one};
 use crate::engine::{Failure, Stop};
 use crate::faults::{Role, is_gone, listening_on, role, send_command, signal};
 use crate::server_metrics::{Source, scrape_all};
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
+use itertools::Itertools;
 use ringkeeper_client::four_letter::Fields;
 use rustix::process::{Pid, Signal, kill_process_group, set_parent_process_death_signal};
-use std::fs::{self, File};
+use std::fs;
 use std::net::{SocketAddr, TcpStream};
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::process::CommandExt;
@@ -38,7 +40,7 @@ impl<'a> Ensemble<'a> {
     pub fn start(variant: &'a Variant, plan: Plan, stop: &Stop) -> Result<Ensemble<'a>> {
         let servers = resolve(&plan.addresses)?;
         let mut ensemble = Ensemble { variant, plan, servers, children: Vec::new() };
-        for (line, log) in ensemble.plan.commands.iter().zip(&ensemble.plan.logs) {
+        for (line, log) in &ensemble.plan.commands {
             let child = spawn(line, log).with_context(|| format!("cannot start {}", variant.name))?;
             ensemble.children.push(child);
         }
@@ -47,28 +49,17 @@ impl<'a> Ensemble<'a> {
     }
 
     fn await_all(&mut self, stop: &Stop) -> Result<()> {
-        let began = Instant::now();
+        let (began, name) = (Instant::now(), &self.variant.name);
         loop {
             let roles: Vec<Role> = self.servers.iter().map(|server| role(*server)).collect();
             if roles.iter().all(|role| role.serves() || *role == Role::Forbidden) {
                 return Ok(());
             }
-            if stop.is_set() {
-                return Err(Failure::Interrupted.into());
-            }
-            if self.some_ended() {
-                bail!("{} did not start: a server exited\n{}", self.variant.name, self.log_tail());
-            }
+            ensure!(!stop.is_set(), Failure::Interrupted);
+            ensure!(!self.some_ended(), "{name} did not start: a server exited\n{}", self.log_tail());
             if began.elapsed() > START_TIMEOUT {
-                let said: Vec<String> =
-                    self.servers.iter().zip(&roles).map(|(server, role)| format!("{server} {role}")).collect();
-                bail!(
-                    "{} did not start within {} s: {}\n{}",
-                    self.variant.name,
-                    START_TIMEOUT.as_secs(),
-                    said.join("; "),
-                    self.log_tail()
-                );
+                let said = self.servers.iter().zip(&roles).map(|(server, role)| format!("{server} {role}")).join("; ");
+                bail!("{name} did not start within {} s: {said}\n{}", START_TIMEOUT.as_secs(), self.log_tail());
             }
             std::thread::sleep(POLL_INTERVAL);
         }
@@ -82,13 +73,13 @@ impl<'a> Ensemble<'a> {
     }
 
     fn log_tail(&self) -> String {
-        let tails = self.plan.logs.iter().filter_map(|log| {
+        let mut tails = self.plan.commands.iter().filter_map(|(_, log)| {
             let text = String::from_utf8_lossy(&fs::read(log).unwrap_or_default()).into_owned();
             let lines: Vec<&str> = text.lines().collect();
             let last = &lines[lines.len().saturating_sub(LAST_LINES)..];
             (!last.is_empty()).then(|| format!("--- {}\n{}", log.display(), last.join("\n")))
         });
-        tails.collect::<Vec<_>>().join("\n")
+        tails.join("\n")
     }
 
     pub fn addresses(&self) -> &[String] {
@@ -126,11 +117,8 @@ impl<'a> Ensemble<'a> {
             return Vec::new();
         }
         let found: Result<Vec<u32>> = self.servers.iter().map(|server| listening_on(*server)).collect();
-        let mut pids = found.unwrap_or_default();
         // Several servers may be one process.
-        pids.sort_unstable();
-        pids.dedup();
-        pids
+        found.unwrap_or_default().into_iter().sorted().dedup().collect()
     }
 
     /// Returns the sources of the servers' metrics: the configured ones, or else `mntr` if all servers allow it.
@@ -197,20 +185,17 @@ impl Drop for Ensemble<'_> {
         // A stopped process handles no other signal before SIGCONT.
         self.send(Signal::CONT);
         self.send(Signal::TERM);
-        while self.running() && began.elapsed() < STOP_TIMEOUT {
-            std::thread::sleep(POLL_INTERVAL);
-        }
+        wait_while(began + STOP_TIMEOUT, || self.running());
         self.send(Signal::KILL);
-        while self.running() && began.elapsed() < 2 * STOP_TIMEOUT {
-            std::thread::sleep(POLL_INTERVAL);
-        }
+        wait_while(began + 2 * STOP_TIMEOUT, || self.running());
         // A stop command may return before its server has exited.
-        while !self.plan.stop_commands.is_empty()
-            && check_vacant(self.variant).is_err()
-            && began.elapsed() < STOP_TIMEOUT
-        {
-            std::thread::sleep(POLL_INTERVAL);
-        }
+        wait_while(began + STOP_TIMEOUT, || !self.plan.stop_commands.is_empty() && check_vacant(self.variant).is_err());
+    }
+}
+
+fn wait_while(deadline: Instant, mut condition: impl FnMut() -> bool) {
+    while condition() && Instant::now() < deadline {
+        std::thread::sleep(POLL_INTERVAL);
     }
 }
 
@@ -231,13 +216,7 @@ pub fn version(address: &str) -> Option<String> {
 }
 
 fn spawn(line: &[String], log: &Path) -> Result<Child> {
-    let cannot = || format!("cannot write {}", log.display());
-    let out = File::options().create(true).append(true).open(log).with_context(cannot)?;
-    let err = out.try_clone().with_context(cannot)?;
-    let mut command = Command::new(&line[0]);
-    command.args(&line[1..]).stdin(Stdio::null()).stdout(out).stderr(err);
-    // A process group of its own: Ctrl-C goes to loadgen, which ends the servers when it needs them no more.
-    command.process_group(0);
+    let mut command = logged_command(&line[0], &line[1..], log)?;
     // SAFETY: between fork and exec only a system call is made, which touches no memory.
     unsafe {
         command.pre_exec(|| {

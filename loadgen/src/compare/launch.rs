@@ -41,10 +41,8 @@ pub struct Plan {
     pub metrics: Vec<Source>,
     pub stop_commands: Vec<String>,
     pub addresses: Vec<String>,
-    /// The commands: a program and its arguments.
-    pub commands: Vec<Vec<String>>,
-    /// Log file for the output of each command.
-    pub logs: Vec<PathBuf>,
+    /// The start commands: a program with its arguments, and the log file for its output.
+    pub commands: Vec<(Vec<String>, PathBuf)>,
 }
 
 impl Plan {
@@ -79,8 +77,8 @@ impl Plan {
             }
             let config = dir.join(format!("{}.cfg", at + 1));
             fs::write(&config, settings.file())?;
-            plan.commands.push(command(&variant.system, config.display().to_string()));
-            plan.logs.push(log_of(log, &(at + 1).to_string()));
+            let line = command(&variant.system, config.display().to_string());
+            plan.commands.push((line, log_of(log, &(at + 1).to_string())));
         }
         Ok(plan)
     }
@@ -108,7 +106,7 @@ impl Plan {
             set("metricsProvider.className", PROMETHEUS.into());
             set("metricsProvider.httpHost", "127.0.0.1".into());
             set("metricsProvider.httpPort", metrics.to_string());
-            self.metrics.push(Source::Http { authority: format!("127.0.0.1:{metrics}"), path: "/metrics".into() });
+            self.metrics.push(Source::Http(format!("http://127.0.0.1:{metrics}/metrics")));
         }
         Ok(settings)
     }
@@ -133,9 +131,8 @@ impl Plan {
         let starts: Vec<String> = commands.start.iter().chain(&start_each).map(filled).collect();
         self.stop_commands = stop_each.iter().chain(&commands.stop).map(filled).collect();
         for (at, start) in starts.into_iter().enumerate() {
-            self.commands.push(vec!["sh".into(), "-c".into(), start]);
             let name = if commands.start.is_some() { "command".into() } else { (at + 1).to_string() };
-            self.logs.push(log_of(log, &name));
+            self.commands.push((vec!["sh".into(), "-c".into(), start], log_of(log, &name)));
         }
         Ok(())
     }

@@ -28,14 +28,16 @@ pub use variant::{Settings, Variant, VariantFile, expand};
 use crate::engine::{Failure, Stop};
 use crate::probe;
 use crate::report::ReportArgs;
-use crate::results::{Document, Status};
+use crate::results::{Document, Status, write_output};
 use crate::run::Exit;
 use crate::units::duration;
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, ensure};
 use cells::Cell;
 use child::Outcome;
 use conclusions::{ComparisonOutcome, Conclusions};
 use definition::Definition;
+use itertools::Itertools;
+use metric::Metric;
 use ringkeeper_protocol::text::PRODUCT;
 use schedule::{Progress, WarmUpTimes};
 use serde::Serialize;
@@ -56,7 +58,7 @@ const DOCUMENT: &str = "compare.json";
 /// Writes by each method, to measure the floor of the machine.
 const FLOOR_WRITES: u32 = 500;
 
-#[derive(Debug, Serialize)]
+#[derive(Debug, Default, Serialize)]
 pub struct CompareResults {
     pub status: Status,
     /// Failures outside of the cells.
@@ -100,22 +102,14 @@ pub fn compare(args: &CompareArgs, stop: &Stop) -> Result<Exit> {
         return Ok(Exit::Fine);
     }
     let output = &args.output;
-    if output.join(DOCUMENT).exists() {
-        bail!("{} already contains results: choose another directory", output.display());
-    }
+    let is_unused = !output.join(DOCUMENT).exists();
+    ensure!(is_unused, "{} already contains results: choose another directory", output.display());
     for dir in [&output.join("runs"), &output.join("logs"), &args.dir] {
         fs::create_dir_all(dir).with_context(|| format!("cannot create {}", dir.display()))?;
     }
-    let mut comparison = ComparisonRun {
-        args,
-        definition: &definition,
-        stop,
-        cells: cells::cells(&definition),
-        versions: BTreeMap::new(),
-        hosts: BTreeMap::new(),
-        warm_ups: Vec::new(),
-        progress: Progress::new(&definition),
-    };
+    let found = CompareResults { cells: cells::cells(&definition), ..CompareResults::default() };
+    let mut comparison =
+        ComparisonRun { args, definition: &definition, stop, found, progress: Progress::new(&definition) };
     let is_local = definition.variants.iter().any(Variant::uses_local_disk);
     let floor = is_local.then(|| probe::measure(&args.dir, FLOOR_WRITES, stop)).transpose();
     let ended = comparison.repetitions();
@@ -129,8 +123,8 @@ fn publish(args: &CompareArgs, definition: &Definition, started: SystemTime, fou
         document = document.on_disk_of(&args.dir);
     }
     let found = &document.result;
-    let (page, file) = (page::page(definition, found, document.environment()), args.output.join("compare.md"));
-    fs::write(&file, &page).with_context(|| format!("cannot write {}", file.display()))?;
+    let page = page::page(definition, found, &document.environment);
+    write_output(&args.output.join("compare.md"), &page)?;
     println!("{page}");
     for failure in &found.failures {
         eprintln!("loadgen: {failure}");
@@ -161,10 +155,7 @@ struct ComparisonRun<'a> {
     args: &'a CompareArgs,
     definition: &'a Definition,
     stop: &'a Stop,
-    cells: Vec<Cell>,
-    versions: BTreeMap<String, String>,
-    hosts: BTreeMap<String, Vec<String>>,
-    warm_ups: Vec<InitialWarmUp>,
+    found: CompareResults,
     progress: Progress,
 }
 
@@ -225,32 +216,29 @@ impl ComparisonRun<'_> {
         let version = ensemble.addresses().first().and_then(|address| ensemble::version(address));
         let mut is_ringkeeper = matches!(variant.system, System::Ringkeeper { .. });
         if let System::Command(_) = variant.system {
-            self.hosts.insert(variant.name.clone(), ensemble.hosts());
+            self.found.hosts.insert(variant.name.clone(), ensemble.hosts());
             is_ringkeeper = version.as_ref().is_some_and(|version| version.contains(PRODUCT));
         }
-        self.versions.extend(version.map(|version| (variant.name.clone(), version)));
+        self.found.versions.extend(version.map(|version| (variant.name.clone(), version)));
         if is_ringkeeper { WarmUpTimes::RINGKEEPER } else { WarmUpTimes::OTHER }
     }
 
     /// Warms freshly started servers up with a mixed load, before the workload of `cell`. Returns false if the load failed.
     fn warm_up(&mut self, ensemble: &Ensemble<'_>, cell: usize, repetition: u32, minimum: Duration) -> Result<bool> {
-        let (variant, before) = (self.cells[cell].label.clone(), &self.cells[cell].workload);
-        self.say(&format!(
-            "{} warming up {variant}, for at least {}",
-            self.progress.mark(),
-            duration(minimum.as_nanos() as f64)
-        ));
+        let (variant, before) = (self.found.cells[cell].label.clone(), &self.found.cells[cell].workload);
+        let at_least = duration(minimum.as_nanos() as f64);
+        self.say(&format!("{} warming up {variant}, for at least {at_least}", self.progress.mark()));
         let name = format!("{}-warm-up-for-{}-{repetition}", file_name(&variant), file_name(before));
         let workload = WorkloadFile::of_flag("run", WARM_UP).expand(&[])?.remove(0);
         match self.run(ensemble, &workload, ("logs", &name), repetition, Some(minimum))? {
             Outcome::Measured(mut result) => {
                 let warnings = result["warnings"].as_array().into_iter().flatten().filter_map(Value::as_str);
-                self.cells[cell].warnings.extend(warnings.map(str::to_owned));
-                self.warm_ups.push(InitialWarmUp { variant, repetition, result: result["warm_up"].take() });
+                self.found.cells[cell].warnings.extend(warnings.map(str::to_owned));
+                self.found.warm_ups.push(InitialWarmUp { variant, repetition, result: result["warm_up"].take() });
                 Ok(true)
             }
             Outcome::Failed(why) => {
-                self.cells[cell].warnings.push(format!("the initial warm-up failed: {why}"));
+                self.found.cells[cell].warnings.push(format!("the initial warm-up failed: {why}"));
                 Ok(false)
             }
             Outcome::Interrupted => Err(Failure::Interrupted.into()),
@@ -288,15 +276,13 @@ impl ComparisonRun<'_> {
     }
 
     fn take(&mut self, cell: usize, repetition: u32, outcome: Outcome) -> Result<()> {
-        let cell = &mut self.cells[cell];
+        let cell = &mut self.found.cells[cell];
         match outcome {
             Outcome::Measured(result) => {
-                let shown: Vec<String> = metric::of_command(cell.command)
-                    .iter()
-                    .filter_map(|metric| Some(format!("{} {}", metric.label, metric.show(metric.of(&result)?))))
-                    .collect();
+                let show = |metric: &Metric| Some(format!("{} {}", metric.label, metric.show(metric.of(&result)?)));
+                let shown = metric::of_command(cell.command).iter().filter_map(show).join(", ");
                 cell.add(repetition, result);
-                self.say(&format!("    {}", shown.join(", ")));
+                self.say(&format!("    {shown}"));
             }
             Outcome::Failed(why) => {
                 cell.failures.push(why.clone());
@@ -316,36 +302,27 @@ impl ComparisonRun<'_> {
     /// Draws the conclusions from the completed cells.
     fn conclude(self, ended: Result<()>, floor: Result<Option<probe::ProbeResults>>) -> Result<CompareResults> {
         let interrupted = self.stop.is_set();
-        let (conclusions, cells) = (conclusions::conclude(&self.cells, self.definition), self.cells);
-        let measured = cells.iter().any(|cell| !cell.repetitions.is_empty());
-        let mut failures = Vec::new();
+        let mut found = self.found;
+        found.conclusions = conclusions::conclude(&found.cells, self.definition);
+        let measured = found.cells.iter().any(|cell| !cell.repetitions.is_empty());
         match ended {
             Err(error) if !measured => return Err(error),
             // The interrupt is the cause of this error.
             Err(_) if interrupted => {}
-            Err(error) => failures.push(format!("{error:#}")),
+            Err(error) => found.failures.push(format!("{error:#}")),
             Ok(()) => {}
         }
-        let floor = floor
-            .map_err(|error| failures.push(format!("cannot measure the machine's baseline latencies: {error:#}")))
-            .ok()
-            .flatten();
-        let failed = cells.iter().flat_map(|cell| &cell.failures).chain(&failures).next().is_some();
-        let status = match (interrupted, failed) {
+        match floor {
+            Ok(floor) => found.floor = floor,
+            Err(error) => found.failures.push(format!("cannot measure the machine's baseline latencies: {error:#}")),
+        }
+        let failed = !found.failures.is_empty() || found.cells.iter().any(|cell| !cell.failures.is_empty());
+        found.status = match (interrupted, failed) {
             (true, _) => Status::Interrupted,
             (false, true) => Status::Failed,
             (false, false) => Status::Complete,
         };
-        Ok(CompareResults {
-            status,
-            failures,
-            versions: self.versions,
-            hosts: self.hosts,
-            warm_ups: self.warm_ups,
-            cells,
-            conclusions,
-            floor,
-        })
+        Ok(found)
     }
 }
 

@@ -7,9 +7,10 @@ use super::definition::Definition;
 use super::metric::{Metric, of_command};
 use super::variant::System;
 use crate::cpu::Environment;
-use crate::failover::{PARTS, Phases, phases_of};
-use crate::units::{bytes, duration};
+use crate::failover::{PARTS, Phases, Quantiles, phases_of};
+use crate::units::{bytes, duration_ms};
 use crate::{noise, probe};
+use itertools::Itertools;
 use std::fmt::Write as _;
 
 /// Findings that are shown at once. If there are more, those on pairs are folded.
@@ -23,9 +24,7 @@ pub fn page(definition: &Definition, found: &CompareResults, environment: &Envir
     for warning in &definition.warnings {
         let _ = writeln!(text, "**Warning:** {}\n", cell_text(warning));
     }
-    for verdict in &found.conclusions.verdicts {
-        let _ = writeln!(text, "- {}", cell_text(verdict));
-    }
+    list(&mut text, &found.conclusions.verdicts);
     text.push('\n');
     setup(&mut text, definition, found, environment);
     for workload in &definition.workloads {
@@ -34,7 +33,7 @@ pub fn page(definition: &Definition, found: &CompareResults, environment: &Envir
         let cells: Vec<&Cell> = found.cells.iter().filter(|cell| cell.workload == workload.name).collect();
         table(&mut text, workload.command, &cells);
     }
-    findings(&mut text, found);
+    findings(&mut text, &found.conclusions);
     text
 }
 
@@ -76,44 +75,41 @@ fn table(text: &mut String, command: &str, cells: &[&Cell]) {
     if metrics.is_empty() {
         text.push_str("Nothing was measured.\n");
     } else {
-        rows(text, &metrics, cells);
+        let heads = metrics.iter().map(|metric| metric.label).collect_vec();
+        rows(text, &heads, cells, |cell| metrics.iter().map(|metric| show(metric, cell)).collect());
     }
     text.push('\n');
     phases(text, cells);
-    let remarks = cells.iter().flat_map(|cell| cell.remarks().into_iter().map(|remark| (&cell.label, remark)));
-    let remarks: Vec<String> =
-        remarks.map(|(label, remark)| format!("- {}: {}\n", cell_text(label), cell_text(&remark))).collect();
+    let remarks = |cell: &&Cell| cell.remarks().iter().map(|remark| format!("{}: {remark}", cell.label)).collect_vec();
+    let remarks = cells.iter().flat_map(remarks).collect_vec();
     if !remarks.is_empty() {
-        let _ = writeln!(text, "{}", remarks.concat());
+        list(text, &remarks);
+        text.push('\n');
     }
 }
 
-fn rows(text: &mut String, metrics: &[&Metric], cells: &[&Cell]) {
-    let heads: Vec<&str> = metrics.iter().map(|metric| metric.label).collect();
-    let _ = writeln!(text, "| | {} |\n|---|{}", heads.join(" | "), "---|".repeat(metrics.len()));
+/// Appends a table with a row for each cell.
+fn rows(text: &mut String, heads: &[&str], cells: &[&Cell], row: impl Fn(&Cell) -> Vec<String>) {
+    let _ = writeln!(text, "| | {} |\n|---|{}", heads.join(" | "), "---|".repeat(heads.len()));
     for cell in cells {
-        let row: Vec<String> = metrics.iter().map(|metric| show(metric, cell)).collect();
-        let _ = writeln!(text, "| {} | {} |", cell_text(&cell.label), row.join(" | "));
+        let _ = writeln!(text, "| {} | {} |", cell_text(&cell.label), row(cell).join(" | "));
     }
+}
+
+fn list(text: &mut String, items: &[String]) {
+    text.extend(items.iter().map(|item| format!("- {}\n", cell_text(item))));
 }
 
 /// Appends the phases of the failovers, over all rounds of all repetitions, if any server reports them.
 fn phases(text: &mut String, cells: &[&Cell]) {
-    let told = |cell: &&Cell| cell.repetitions.iter().flat_map(phases_of).collect::<Vec<_>>();
-    let parts: Vec<_> = cells.iter().map(|cell| Phases::of_rounds(&told(cell))).collect();
-    if parts.iter().all(|parts| parts.get("elect").is_none()) {
+    let parts = |cell: &Cell| Phases::of_rounds(&cell.repetitions.iter().flat_map(phases_of).collect_vec());
+    if cells.iter().all(|cell| parts(cell).get("elect").is_none()) {
         return;
     }
-    let heads = PARTS.map(|(_, name)| name);
     let _ = writeln!(text, "Phases of the write downtime: p50 / p90 / max of all rounds.\n");
-    let _ = writeln!(text, "| | {} |\n|---|{}", heads.join(" | "), "---|".repeat(heads.len()));
-    for (cell, parts) in cells.iter().zip(&parts) {
-        let shown = parts.0.map(|quantiles| {
-            let shown = quantiles.map(|q| [q.p50, q.p90, q.max].map(|ms| duration(ms * 1e6)).join(" / "));
-            shown.unwrap_or_else(|| "-".to_owned())
-        });
-        let _ = writeln!(text, "| {} | {} |", cell_text(&cell.label), shown.join(" | "));
-    }
+    let shown =
+        |part: Option<Quantiles>| part.map_or("-".into(), |q| [q.p50, q.p90, q.max].map(duration_ms).join(" / "));
+    rows(text, &PARTS.map(|(_, name)| name), cells, |cell| parts(cell).0.map(shown).into());
     text.push('\n');
 }
 
@@ -125,24 +121,19 @@ fn show(metric: &Metric, cell: &Cell) -> String {
     }
 }
 
-fn findings(text: &mut String, found: &CompareResults) {
-    let Conclusions { best, findings: pairs, .. } = &found.conclusions;
+fn findings(text: &mut String, conclusions: &Conclusions) {
+    let Conclusions { best, findings: pairs, .. } = conclusions;
     if pairs.is_empty() {
         return;
     }
     text.push_str("## All comparisons\n\n");
-    for finding in best {
-        let _ = writeln!(text, "- {}", cell_text(finding));
-    }
-    let fold = pairs.len() > UNFOLDED;
-    if fold {
+    list(text, best);
+    if pairs.len() > UNFOLDED {
         let _ = writeln!(text, "\n<details><summary>{} pairs</summary>\n", pairs.len());
-    }
-    for finding in pairs {
-        let _ = writeln!(text, "- {}", cell_text(finding));
-    }
-    if fold {
+        list(text, pairs);
         text.push_str("\n</details>\n");
+    } else {
+        list(text, pairs);
     }
     let _ = writeln!(text, "\nVariants are compared in pairs of the same repetition. {}", noise::RULE);
 }

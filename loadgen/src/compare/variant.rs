@@ -2,7 +2,8 @@
 
 use crate::cli::resolve;
 use crate::server_metrics::Source;
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
+use itertools::Itertools;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -85,12 +86,8 @@ impl Commands {
     }
 
     fn check(&self) -> Result<()> {
-        if self.start.is_some() == self.start_each.is_some() {
-            bail!("either start or start_each is needed");
-        }
-        if self.addresses.is_empty() {
-            bail!("addresses are missing");
-        }
+        ensure!(self.start.is_some() != self.start_each.is_some(), "either start or start_each is needed");
+        ensure!(!self.addresses.is_empty(), "addresses are missing");
         resolve(&self.addresses)?;
         self.metrics_sources().map(drop)
     }
@@ -106,9 +103,7 @@ impl Commands {
     pub fn metrics_sources(&self) -> Result<Vec<Source>> {
         let Some(template) = &self.metrics else { return Ok(Vec::new()) };
         let urls = self.for_each_server(template)?;
-        if urls.iter().collect::<std::collections::BTreeSet<_>>().len() < urls.len() {
-            bail!("metrics is the same for several servers: use {{host}} or {{id}} in it");
-        }
+        ensure!(urls.iter().all_unique(), "metrics is the same for several servers: use {{host}} or {{id}} in it");
         urls.iter().map(|url| url.parse().map_err(anyhow::Error::msg).context("metrics")).collect()
     }
 }
@@ -158,15 +153,14 @@ impl Settings {
     }
 
     pub fn line(&self) -> String {
-        self.0.iter().map(|(key, value)| format!("{key}={value}")).collect::<Vec<_>>().join(" ")
+        self.0.iter().map(|(key, value)| format!("{key}={value}")).join(" ")
     }
 }
 
 /// A server would read other keys as comments, or split them.
 fn check_key(key: &str) -> Result<()> {
-    if key.is_empty() || key.contains(|c: char| !c.is_alphanumeric() && !"._-".contains(c)) {
-        bail!("{key:?} is not the name of a setting");
-    }
+    let is_allowed = |c: char| c.is_alphanumeric() || "._-".contains(c);
+    ensure!(!key.is_empty() && key.chars().all(is_allowed), "{key:?} is not the name of a setting");
     Ok(())
 }
 
@@ -199,9 +193,7 @@ pub fn expand(file: VariantFile, common: &Settings) -> Result<Vec<Variant>> {
 }
 
 fn expand_named(file: VariantFile, common: &Settings) -> Result<Vec<Variant>> {
-    if file.name.trim().is_empty() {
-        bail!("it needs a name");
-    }
+    ensure!(!file.name.trim().is_empty(), "it needs a name");
     let own = Settings::flatten(&file.settings).context("settings")?;
     let mut combinations = vec![Settings::default()];
     for (key, value) in leaves(&file.matrix) {
@@ -262,9 +254,7 @@ impl VariantFile {
         for word in words {
             let (key, value) =
                 word.split_once('=').with_context(|| format!("{word:?} is not of the form KEY=VALUE"))?;
-            if file.settings.insert(key.into(), Value::String(value.into())).is_some() {
-                bail!("{key} is given twice");
-            }
+            ensure!(file.settings.insert(key.into(), value.into()).is_none(), "{key} is given twice");
         }
         Ok(file)
     }
@@ -297,16 +287,25 @@ impl System {
             System::Command(commands) => commands.software,
         }
     }
+
+    fn check(&self) -> Result<()> {
+        match self {
+            System::Ringkeeper { binary } => find(binary),
+            System::ZooKeeper { java, class_path, .. } => {
+                find(java)?;
+                let there = |part: &str| Path::new(part.trim_end_matches('*')).exists();
+                let Some(part) = class_path.split(':').find(|part| !there(part)) else { return Ok(()) };
+                bail!(
+                    "class path entry {part} does not exist: install Debian's libzookeeper-java, or set class_path or \
+                     {CLASS_PATH_VARIABLE}"
+                )
+            }
+            System::Command(commands) => commands.check(),
+        }
+    }
 }
 
 impl Variant {
-    /// Returns this variant with one more setting.
-    pub fn with_setting(&self, key: &str, value: String) -> Variant {
-        let mut variant = self.clone();
-        variant.settings.0.insert(key.into(), value);
-        variant
-    }
-
     /// Returns true if the servers keep their data below `--dir`.
     pub fn uses_local_disk(&self) -> bool {
         let System::Command(commands) = &self.system else { return true };
@@ -322,35 +321,18 @@ impl Variant {
     }
 
     pub fn check(&self) -> Result<()> {
-        let named = || format!("variant {:?}", self.name);
-        match &self.system {
-            System::Ringkeeper { binary } => find(binary).with_context(named),
-            System::ZooKeeper { java, class_path, .. } => {
-                find(java).with_context(named)?;
-                let there = |part: &str| Path::new(part.trim_end_matches('*')).exists();
-                match class_path.split(':').find(|part| !there(part)) {
-                    Some(part) => Err(anyhow::anyhow!(
-                        "class path entry {part} does not exist: install Debian's libzookeeper-java, or set \
-                         class_path or {CLASS_PATH_VARIABLE}"
-                    ))
-                    .with_context(named),
-                    None => Ok(()),
-                }
-            }
-            System::Command(commands) => commands.check().with_context(named),
-        }
+        self.system.check().with_context(|| format!("variant {:?}", self.name))
     }
 }
 
 /// Checks that the program exists, by its path or on the PATH.
 pub fn find(program: &Path) -> Result<()> {
-    let by_path = program.components().count() > 1;
-    let path = std::env::var_os("PATH").unwrap_or_default();
-    let found =
-        if by_path { program.is_file() } else { std::env::split_paths(&path).any(|dir| dir.join(program).is_file()) };
-    match found {
-        true => Ok(()),
-        false if by_path => bail!("cannot find the program {}", program.display()),
-        false => bail!("cannot find the program {} on the PATH", program.display()),
+    if program.components().count() > 1 {
+        ensure!(program.is_file(), "cannot find the program {}", program.display());
+    } else {
+        let path = std::env::var_os("PATH").unwrap_or_default();
+        let is_on_path = std::env::split_paths(&path).any(|dir| dir.join(program).is_file());
+        ensure!(is_on_path, "cannot find the program {} on the PATH", program.display());
     }
+    Ok(())
 }

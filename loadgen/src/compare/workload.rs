@@ -4,8 +4,9 @@ use crate::cli::{Cli, Command, error_message};
 use crate::report::CurvePosition;
 use crate::server_metrics::Source;
 use crate::units::exact;
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 use clap::Parser;
+use itertools::Itertools;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -44,7 +45,7 @@ pub struct WorkloadFile {
 }
 
 /// Arguments of a run in addition to the workload's own options.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Setting<'a> {
     pub addresses: &'a [String],
     pub pids: &'a [u32],
@@ -84,7 +85,6 @@ impl WorkloadFile {
 impl Workload {
     /// `of_run` are further options if the command is `run`.
     fn new(file: WorkloadFile, of_run: &[String]) -> Result<Workload> {
-        let name = file.name.clone();
         let known = |command: &String| COMMANDS.into_iter().find(|known| known == command);
         let given = file.commands.iter().map(|(command, options)| Some((known(command)?, options)));
         let [(command, options)] = given.collect::<Option<Vec<_>>>().context(ONE_COMMAND)?[..] else {
@@ -92,23 +92,14 @@ impl Workload {
         };
         let mut options = shlex::split(options).context("unterminated quote")?;
         options.extend(of_run.iter().filter(|_| command == "run").cloned());
-        let mut workload = Workload { name, command, options, ..Workload::default() };
+        let mut workload = Workload { name: file.name, command, options, ..Workload::default() };
         let addresses = ["127.0.0.1:1", "127.0.0.1:2", "127.0.0.1:3"].map(str::to_owned);
-        let setting = Setting {
-            addresses: &addresses,
-            pids: &[1],
-            metrics: &[],
-            steady_warmup: None,
-            json: "-",
-            hdr_log: "-",
-            seed: 1,
-        };
+        let setting =
+            Setting { addresses: &addresses, pids: &[1], json: "-", hdr_log: "-", seed: 1, ..Setting::default() };
         let line = std::iter::once("loadgen".to_owned()).chain(workload.arguments(&setting));
         let cli = Cli::try_parse_from(line).map_err(|error| anyhow::anyhow!("{}", error_message(&error)))?;
         let (servers, planned, breaks) = scope(&cli.command)?;
-        if servers != addresses.len() {
-            bail!("remove -s: the variants determine the servers");
-        }
+        ensure!(servers == addresses.len(), "remove -s: the variants determine the servers");
         (workload.planned, workload.breaks) = (planned + PREPARING, breaks);
         if let Command::Run(args) = &cli.command {
             let plan = args.plan().map_err(anyhow::Error::msg)?;
@@ -135,8 +126,7 @@ impl Workload {
         let mut line = vec![self.command.to_owned(), "-s".into(), setting.addresses.join(",")];
         line.extend(self.options.iter().cloned());
         if ["run", "watch", "sessions"].contains(&self.command) && !setting.pids.is_empty() {
-            let pids: Vec<String> = setting.pids.iter().map(ToString::to_string).collect();
-            line.extend(["--server-pid".into(), pids.join(",")]);
+            line.extend(["--server-pid".into(), setting.pids.iter().join(",")]);
         }
         if self.command == "run" {
             let sources = setting.metrics.iter().filter(|_| !self.has_option("--server-metrics"));
