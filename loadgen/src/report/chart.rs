@@ -2,9 +2,10 @@
 
 use super::draw::{Anchor, Axis, Canvas, Chart, Panel, Svg, WIDTH, fill, fitted, width_of};
 use super::page::{Section, System};
-use super::report_data::{Curve, Measurement, RoundTimeline, TimePoint};
+use super::report_data::{Curve, Point, RoundTimeline};
 use super::subject::{Better, Metric, Unit};
 use crate::spread::Spread;
+use itertools::Itertools;
 
 /// Returns all charts for which a section has the data.
 pub fn charts(section: &Section, number: usize) -> Vec<Chart> {
@@ -30,9 +31,13 @@ fn name(number: usize, section: &Section, what: &str) -> String {
     parts.join("-")
 }
 
-/// Joins sentences to a description for readers who cannot see the chart.
-fn sentences(told: impl Iterator<Item = String>) -> String {
-    told.collect::<Vec<_>>().join(" ")
+/// Returns the systems that have at least `fewest` items to draw, each with its items.
+fn by_system<'s, T>(
+    section: &'s Section,
+    fewest: usize,
+    of: impl Fn(&'s System) -> Vec<T>,
+) -> Vec<(&'s System, Vec<T>)> {
+    section.systems.iter().map(|system| (system, of(system))).filter(|(_, items)| items.len() >= fewest).collect()
 }
 
 // Metrics of several systems side by side, with the range over the repetitions.
@@ -64,7 +69,7 @@ pub fn draw_bars(section: &Section, name: String) -> Option<Chart> {
             let left = 8.0 + column as f64 * WIDTH / columns as f64;
             grid.panel(&mut svg, left, metric, &section.systems);
         }
-        svg.take(height);
+        svg.bottom += height;
     }
     Some(svg.finish(name, describe_bars(&metrics, &section.systems)))
 }
@@ -86,15 +91,15 @@ pub fn draw_overview(sections: &[Section], title: &str) -> Option<Chart> {
         let headlines = section.headlines();
         let second = headlines[1..].iter().find(|metric| metric.name.contains("p99")).or(headlines.get(1));
         let metrics: Vec<&Metric> = [headlines[0]].into_iter().chain(second.copied()).collect();
-        let heading = (8.0, svg.bottom() + 14.0);
+        let heading = (8.0, svg.bottom + 14.0);
         svg.canvas.text("head", heading, Anchor::Start, &fitted(&section.title, WIDTH * 0.85));
-        svg.take(18.0);
+        svg.bottom += 18.0;
         let grids =
             [(8.0, Grid { label, width: label + column }), (8.0 + label + column, Grid { label: 0.0, width: column })];
         for (metric, (left, grid)) in metrics.iter().zip(grids) {
             grid.panel(&mut svg, left, metric, &section.systems);
         }
-        svg.take(CAPTION + ROW * section.systems.len() as f64 + 4.0);
+        svg.bottom += CAPTION + ROW * section.systems.len() as f64 + 4.0;
         described.push(format!("{}. {}", section.title, describe_bars(&metrics, &section.systems)));
     }
     Some(svg.finish("00-overview".into(), described.join(" ")))
@@ -108,7 +113,7 @@ struct Grid {
 
 impl Grid {
     fn panel(&self, svg: &mut Svg, left: f64, metric: &Metric, systems: &[System]) {
-        let top = svg.bottom();
+        let top = svg.bottom;
         let spreads: Vec<Option<Spread>> = systems.iter().map(|system| system.spread(&metric.name)).collect();
         let axis = Axis::from_zero("", metric.unit, spreads.iter().flatten().map(|spread| spread.max));
         let (from, length) = (left + self.label, self.width - self.label - NUMBER);
@@ -158,93 +163,71 @@ fn range(metric: &Metric, spread: &Spread) -> String {
 }
 
 fn describe_bars(metrics: &[&Metric], systems: &[System]) -> String {
-    let told = metrics.iter().map(|metric| {
-        let each = systems.iter().filter_map(|system| {
+    let mut sentences = metrics.iter().map(|metric| {
+        let mut each = systems.iter().filter_map(|system| {
             let spread = system.spread(&metric.name)?;
             Some(format!("{} {}{}", system.label, metric.unit.exact(spread.median), range(metric, &spread)))
         });
-        format!("{}: {}.", metric.name, each.collect::<Vec<_>>().join(", "))
+        format!("{}: {}.", metric.name, each.join(", "))
     });
-    sentences(told)
+    sentences.join(" ")
 }
 
 // Throughput and latency over time.
 
-/// Timeline of a system: its series, its label and the seconds of its middle repetition.
-type Timeline<'s> = (usize, &'s str, &'s [TimePoint]);
-
-/// Draws throughput and latency in two panels, one above the other; `None` if there is no timeline of two points.
+/// Draws throughput and latency of each system's middle repetition in two panels, one above the other; `None` if there
+/// is no timeline of two points.
 pub fn draw_timeline(section: &Section, name: String) -> Option<Chart> {
-    let timelines: Vec<Timeline<'_>> = section
-        .systems
-        .iter()
-        .filter_map(|system| Some((system.style, system.label.as_str(), system.middle()?.timeline.as_slice())))
-        .filter(|(_, _, timeline)| timeline.len() > 1)
-        .collect();
-    let moments = || timelines.iter().flat_map(|(_, _, timeline)| timeline.iter());
+    let timelines =
+        by_system(section, 2, |system| system.middle().map_or(Vec::new(), |middle| middle.timeline.clone()));
+    let moments = || timelines.iter().flat_map(|(_, timeline)| timeline);
     moments().next()?;
     let mut svg = Svg::new("Throughput and latency over time", &section.title);
-    svg.legend(&timelines.iter().map(|(series, label, _)| (*series, (*label).to_owned())).collect::<Vec<_>>());
-    let ends = || moments().map(|moment| moment.at).chain([0.0]);
-    let time = || Axis::spanning("time since the load began", Unit::Time, ends());
+    svg.legend(timelines.iter().map(|(system, _)| (system.style, &system.label)));
+    let time = Axis::spanning("time since the load began", Unit::Time, moments().map(Point::at).chain([0.0]));
+    let warmup_end = moments().filter(|moment| moment.is_warmup()).map(Point::at).fold(0.0, f64::max);
     let rates = moments().map(|moment| moment.rate);
-    let throughput = svg.panel(170.0, time(), Axis::from_zero("replies per second", Unit::Rate, rates));
-    warmup(&mut svg.canvas, &throughput, &timelines);
-    for (series, label, timeline) in &timelines {
-        rate(&mut svg.canvas, &throughput, (*series, label), timeline);
+    let throughput = svg.panel(170.0, time.clone(), Axis::from_zero("replies per second", Unit::Rate, rates));
+    throughput.shade(&mut svg.canvas, 0.0, warmup_end, "warm-up");
+    for (system, timeline) in &timelines {
+        rate(&mut svg.canvas, &throughput, system, timeline);
     }
-    let latencies: Vec<f64> = moments().flat_map(|moment| [moment.p50, moment.p99]).flatten().collect();
+    let latencies: Vec<f64> = moments().flat_map(Point::latencies).flatten().collect();
     if !latencies.is_empty() {
-        let latency = svg.panel(190.0, time(), Axis::log("latency: p50 thick, p99 thin", Unit::Time, latencies));
-        warmup(&mut svg.canvas, &latency, &timelines);
-        for (series, _, timeline) in &timelines {
-            let mut add = |metric: fn(&TimePoint) -> Option<f64>, kind: &str| {
-                let path = latency.path(timeline.iter().filter_map(|moment| Some((moment.at, metric(moment)?))));
-                svg.canvas.trace(*series, kind, &path);
-            };
-            add(|moment| moment.p50, "main");
-            add(|moment| moment.p99, "light");
+        let latency = svg.panel(190.0, time, Axis::log("latency: p50 thick, p99 thin", Unit::Time, latencies));
+        latency.shade(&mut svg.canvas, 0.0, warmup_end, "warm-up");
+        for (system, timeline) in &timelines {
+            for (percentile, kind) in ["main", "light"].into_iter().enumerate() {
+                let points = timeline.iter().filter_map(|moment| Some((moment.at(), moment.latencies()[percentile]?)));
+                svg.canvas.trace(system.style, kind, &latency.path(points));
+            }
         }
     }
-    Some(svg.finish(name, describe_timeline(&timelines)))
+    Some(svg.finish(name, timelines.iter().map(|(system, timeline)| describe_timeline(system, timeline)).join(" ")))
 }
 
-fn warmup(canvas: &mut Canvas, panel: &Panel, timelines: &[Timeline<'_>]) {
-    let warm = |timeline: &[TimePoint]| {
-        timeline.iter().filter(|moment| moment.warmup).map(|moment| moment.at).fold(0.0, f64::max)
-    };
-    let end = timelines.iter().map(|(_, _, timeline)| warm(timeline)).fold(0.0, f64::max);
-    panel.shade(canvas, 0.0, end, "warm-up");
-}
-
-fn rate(canvas: &mut Canvas, panel: &Panel, (series, label): (usize, &str), timeline: &[TimePoint]) {
-    let path = panel.path(timeline.iter().map(|moment| (moment.at, moment.rate)));
-    canvas.trace(series, "main", &path);
+fn rate(canvas: &mut Canvas, panel: &Panel, system: &System, timeline: &[Point]) {
+    let path = panel.path(timeline.iter().map(|moment| (moment.at(), moment.rate)));
+    canvas.trace(system.style, "main", &path);
     // At most ten marks, and one at each point with errors.
     let every = timeline.len().div_ceil(10);
     for (at, (moment, place)) in timeline.iter().zip(path).enumerate() {
-        let when = Unit::Time.short(moment.at);
+        let when = format!("{}, {}", system.label, Unit::Time.short(moment.at()));
         if moment.errors > 0 {
-            let errors = Unit::Count.exact(moment.errors as f64);
-            let tip = format!("{label}, {when}: {errors} errors");
+            let tip = format!("{when}: {} errors", Unit::Count.exact(moment.errors as f64));
             canvas.mark("mark-warn", place, &[(-5.0, -5.0), (5.0, -5.0), (0.0, 4.0)], &tip);
         } else if at % every == every / 2 {
-            let tip = format!("{label}, {when}: {}", Unit::Rate.exact(moment.rate));
-            canvas.point(series, place, &tip);
+            canvas.point(system.style, place, &format!("{when}: {}", Unit::Rate.exact(moment.rate)));
         }
     }
 }
 
-fn describe_timeline(timelines: &[Timeline<'_>]) -> String {
-    let told = timelines.iter().map(|(_, label, timeline)| {
-        let rates = || timeline.iter().filter(|moment| !moment.warmup).map(|moment| moment.rate);
-        let (low, high) =
-            rates().fold((f64::MAX, 0.0), |(low, high): (f64, f64), rate| (low.min(rate), high.max(rate)));
-        let errors: u64 = timeline.iter().map(|moment| moment.errors).fold(0, u64::saturating_add);
-        let (low, high) = (Unit::Rate.exact(if low <= high { low } else { high }), Unit::Rate.exact(high));
-        format!("{label}: between {low} and {high}, {errors} errors.")
-    });
-    sentences(told)
+fn describe_timeline(system: &System, timeline: &[Point]) -> String {
+    let rates = timeline.iter().filter(|moment| !moment.is_warmup()).map(|moment| moment.rate);
+    let (low, high) = rates.fold((f64::MAX, 0.0_f64), |(low, high), rate| (low.min(rate), high.max(rate)));
+    let errors: u64 = timeline.iter().map(|moment| moment.errors).fold(0, u64::saturating_add);
+    let (low, high) = (Unit::Rate.exact(if low <= high { low } else { high }), Unit::Rate.exact(high));
+    format!("{}: between {low} and {high}, {errors} errors.", system.label)
 }
 
 // Latency by percentile.
@@ -264,16 +247,12 @@ struct Line<'s> {
 
 /// Draws a chart for each kind of operation if several systems are compared, or one chart with all kinds.
 pub fn draw_curves(section: &Section, name: &dyn Fn(&str) -> String) -> Vec<Chart> {
-    let mut kinds: Vec<&str> = Vec::new();
-    for curve in measurements(section).flat_map(|m| &m.curves) {
-        if !kinds.contains(&curve.name.as_str()) {
-            kinds.push(&curve.name);
-        }
-    }
     if let [system] = section.systems.as_slice() {
         let lines = of_one(system);
         return curves_chart(&lines, "Latency by percentile", section, name("latency")).into_iter().collect();
     }
+    let curves = section.measurements().flat_map(|measurement| &measurement.curves);
+    let mut kinds = curves.map(|curve| curve.name.as_str()).unique().collect_vec();
     let single = kinds.iter().filter(|kind| **kind != "all").count();
     if single > MOST_KINDS {
         kinds.retain(|kind| *kind == "all");
@@ -289,14 +268,9 @@ pub fn draw_curves(section: &Section, name: &dyn Fn(&str) -> String) -> Vec<Char
     kinds.iter().enumerate().filter_map(of_kind).collect()
 }
 
-fn measurements(section: &Section) -> impl Iterator<Item = &Measurement> {
-    section.systems.iter().flat_map(|system| &system.measurements)
-}
-
 /// Returns the curves of one system, one for each kind.
 fn of_one(system: &System) -> Vec<Line<'_>> {
-    let middle = system.middle();
-    let curves = middle.into_iter().flat_map(|m| &m.curves).enumerate();
+    let curves = system.middle().into_iter().flat_map(|m| &m.curves).enumerate();
     curves.map(|(series, curve)| Line { series, label: curve.name.clone(), main: true, curve }).collect()
 }
 
@@ -318,10 +292,8 @@ fn compared<'s>(section: &'s Section, kind: &str) -> Vec<Line<'s>> {
 fn curves_chart(lines: &[Line<'_>], title: &str, section: &Section, name: String) -> Option<Chart> {
     let most = lines.iter().map(|line| count(line.curve)).max()?;
     let mut svg = Svg::new(title, &section.title);
-    let mut legend: Vec<(usize, String)> =
-        lines.iter().filter(|line| line.main).map(|l| (l.series, l.label.clone())).collect();
-    legend.dedup();
-    svg.legend(&legend);
+    let legend = lines.iter().filter(|line| line.main).map(|line| (line.series, &line.label)).dedup().collect_vec();
+    svg.legend(legend.into_iter());
     let times = lines.iter().flat_map(|line| &line.curve.points).map(|point| point.1);
     let x = Axis::nines("fraction of operations at or below this latency", most);
     let panel = svg.panel(300.0, x, Axis::log("latency", Unit::Time, times));
@@ -331,17 +303,15 @@ fn curves_chart(lines: &[Line<'_>], title: &str, section: &Section, name: String
         let points = panel.path(line.curve.points.iter().map(|(q, ns)| (q.min(furthest), *ns)));
         let kind = if line.main { "main" } else { "faint" };
         svg.canvas.trace(line.series, kind, &points);
-        if line.main {
-            for (&(q, ns), place) in line.curve.points.iter().zip(points) {
-                if q >= 1.0 || MARKED.iter().any(|marked| (q - marked).abs() < 1e-9) {
-                    let at = if q >= 1.0 { "maximum".to_owned() } else { format!("{} %", (q * 1e7).round() / 1e5) };
-                    let tip = format!("{}: {at} {}", line.label, Unit::Time.exact(ns));
-                    svg.canvas.point(line.series, place, &tip);
-                }
+        for (&(q, ns), place) in line.curve.points.iter().zip(points) {
+            if line.main && (q >= 1.0 || MARKED.iter().any(|marked| (q - marked).abs() < 1e-9)) {
+                let at = if q >= 1.0 { "maximum".to_owned() } else { format!("{} %", (q * 1e7).round() / 1e5) };
+                let tip = format!("{}: {at} {}", line.label, Unit::Time.exact(ns));
+                svg.canvas.point(line.series, place, &tip);
             }
         }
     }
-    Some(svg.finish(name, describe_curves(lines)))
+    Some(svg.finish(name, lines.iter().filter(|line| line.main).map(describe_curve).join(" ")))
 }
 
 /// Returns the number of values of a curve. If it is not known, it is estimated from the last quantile.
@@ -350,49 +320,33 @@ fn count(curve: &Curve) -> u64 {
     curve.count.unwrap_or((1.0 / beyond).round() as u64 * 10)
 }
 
-fn describe_curves(lines: &[Line<'_>]) -> String {
-    let main = lines.iter().filter(|line| line.main);
-    let told = main.map(|line| {
-        let at = |wanted: f64| line.curve.points.iter().find(|(q, _)| *q >= wanted - 1e-9).map_or(0.0, |point| point.1);
-        let [p50, p99, max] = [0.5, 0.99, 1.0].map(|q| Unit::Time.exact(at(q)));
-        format!("{}: p50 {p50}, p99 {p99}, max {max}.", line.label)
-    });
-    sentences(told)
+fn describe_curve(line: &Line<'_>) -> String {
+    let at = |wanted: f64| line.curve.points.iter().find(|(q, _)| *q >= wanted - 1e-9).map_or(0.0, |point| point.1);
+    let [p50, p99, max] = [0.5, 0.99, 1.0].map(|q| Unit::Time.exact(at(q)));
+    format!("{}: p50 {p50}, p99 {p99}, max {max}.", line.label)
 }
 
 // Times without an answer around a fault, as a cumulative distribution.
 
 /// Draws one chart for each group of clients.
 pub fn draw_gaps(section: &Section, name: &dyn Fn(&str) -> String) -> Vec<Chart> {
-    let names = section.systems.iter().flat_map(|system| &system.measurements).find(|m| !m.gaps.is_empty());
-    let names: Vec<&str> = names.into_iter().flat_map(|measurement| &measurement.gaps).map(|gaps| gaps.name).collect();
-    let each = names.iter().enumerate();
-    each.filter_map(|(at, whose)| gaps_chart(section, whose, name(&format!("gaps-{at}")))).collect()
+    let first = section.measurements().find(|measurement| !measurement.gaps.is_empty());
+    let groups = first.into_iter().flat_map(|measurement| &measurement.gaps).enumerate();
+    groups.filter_map(|(at, (whose, _))| gaps_chart(section, whose, name(&format!("gaps-{at}")))).collect()
 }
 
 /// Returns the lengths of the gaps in all rounds of all repetitions, ascending.
 fn lengths(system: &System, whose: &str) -> Vec<f64> {
-    let gaps = system.measurements.iter().flat_map(|m| &m.gaps).filter(|gaps| gaps.name == whose);
-    let mut lengths: Vec<f64> =
-        gaps.flat_map(|gaps| gaps.lengths.iter().copied()).filter(|ns| ns.is_finite()).collect();
-    lengths.sort_by(f64::total_cmp);
-    lengths
+    let gaps = system.measurements.iter().flat_map(|m| &m.gaps).filter(|(group, _)| *group == whose);
+    gaps.flat_map(|(_, lengths)| lengths).copied().filter(|ns| ns.is_finite()).sorted_by(f64::total_cmp).collect()
 }
 
 fn gaps_chart(section: &Section, whose: &str, name: String) -> Option<Chart> {
-    let lines: Vec<(&System, Vec<f64>)> = section
-        .systems
-        .iter()
-        .map(|system| (system, lengths(system, whose)))
-        .filter(|(_, lengths)| !lengths.is_empty())
-        .collect();
+    let lines = by_system(section, 1, |system| lengths(system, whose));
     let all = || lines.iter().flat_map(|(_, lengths)| lengths.iter().copied());
     all().next()?;
     let mut svg = Svg::new(&format!("Write downtime seen by {whose}"), &section.title);
-    let entry = |(system, lengths): &(&System, Vec<f64>)| {
-        (system.style, format!("{} ({} samples)", system.label, lengths.len()))
-    };
-    svg.legend(&lines.iter().map(entry).collect::<Vec<_>>());
+    svg.legend(lines.iter().map(|(system, gaps)| (system.style, format!("{} ({} samples)", system.label, gaps.len()))));
     let x = Axis::log("write downtime around the fault", Unit::Time, all());
     let panel =
         svg.panel(230.0, x, Axis::from_zero("fraction of samples at or below this downtime", Unit::Share, [1.0]));
@@ -408,12 +362,16 @@ fn gaps_chart(section: &Section, whose: &str, name: String) -> Option<Chart> {
             svg.canvas.point(system.style, panel.at(ns, share(rank)), &tip);
         }
     }
-    let told = lines.iter().filter_map(|(system, lengths)| {
-        let [median, longest] =
-            [lengths.get((lengths.len() - 1) / 2)?, lengths.last()?].map(|ns| Unit::Time.exact(*ns));
-        Some(format!("{}: median {median}, max {longest}.", system.label))
+    let mut sentences = lines.iter().map(|(system, lengths)| {
+        let [median, longest] = [*middle(lengths), lengths[lengths.len() - 1]].map(|ns| Unit::Time.exact(ns));
+        format!("{}: median {median}, max {longest}.", system.label)
     });
-    Some(svg.finish(name, sentences(told)))
+    Some(svg.finish(name, sentences.join(" ")))
+}
+
+/// Returns the middle item of a list that is not empty, or the first of the two middle ones.
+fn middle<T>(sorted: &[T]) -> &T {
+    &sorted[(sorted.len() - 1) / 2]
 }
 
 // Acknowledged writes around a fault, over time.
@@ -423,16 +381,14 @@ const MOST_FAINT: usize = 30;
 
 /// Draws the rounds; the middle one of each system stands out. `None` if the documents have no timelines.
 pub fn draw_rounds(section: &Section, name: String) -> Option<Chart> {
-    let lines: Vec<(&System, Vec<&RoundTimeline>)> = section
-        .systems
-        .iter()
-        .map(|system| (system, ordered(system)))
-        .filter(|(_, rounds)| !rounds.is_empty())
-        .collect();
+    let lines = by_system(section, 1, |system| {
+        let rounds = system.measurements.iter().flat_map(|measurement| &measurement.rounds);
+        rounds.sorted_by(|a, b| a.gap.total_cmp(&b.gap)).collect()
+    });
     let points = || lines.iter().flat_map(|(_, rounds)| rounds).flat_map(|round| round.writes.iter().copied());
     points().next()?;
     let mut svg = Svg::new("Acknowledged writes around the fault", &section.title);
-    svg.legend(&lines.iter().map(|(system, _)| (system.style, system.label.clone())).collect::<Vec<_>>());
+    svg.legend(lines.iter().map(|(system, _)| (system.style, &system.label)));
     let x = Axis::spanning("time from the fault", Unit::Time, points().map(|point| point.0));
     // The scale is limited: delayed writes are acknowledged in a burst that would flatten the rest of the curve.
     let rates: Vec<f64> = points().map(|point| point.1).filter(|rate| *rate > 0.0).collect();
@@ -440,38 +396,29 @@ pub fn draw_rounds(section: &Section, name: String) -> Option<Chart> {
     let y = Axis::from_zero("writes per second (bursts are clipped)", Unit::Rate, [most]);
     let panel = svg.panel(240.0, x, y);
     for (system, rounds) in &lines {
-        let middle = rounds[(rounds.len() - 1) / 2];
+        let middle = *middle(rounds);
         for round in rounds.iter().take(MOST_FAINT).filter(|round| !std::ptr::eq(**round, middle)) {
             svg.canvas.trace(system.style, "faint", &panel.path(round.writes.iter().copied()));
         }
         svg.canvas.trace(system.style, "main", &panel.path(middle.writes.iter().copied()));
     }
     events(&mut svg.canvas, &panel, &lines);
-    let told = lines.iter().map(|(system, rounds)| {
-        let gap = rounds[(rounds.len() - 1) / 2].gap;
-        format!("{}: write downtime of {} in the median round.", system.label, Unit::Time.exact(gap))
+    let mut sentences = lines.iter().map(|(system, rounds)| {
+        format!("{}: write downtime of {} in the median round.", system.label, Unit::Time.exact(middle(rounds).gap))
     });
-    Some(svg.finish(name, sentences(told)))
+    Some(svg.finish(name, sentences.join(" ")))
 }
 
 /// Marks the fault; for a single system, also the end of the fault and the server's return.
 fn events(canvas: &mut Canvas, panel: &Panel, lines: &[(&System, Vec<&RoundTimeline>)]) {
     panel.event(canvas, 0.0, Anchor::Start, "fault");
     if let [(_, rounds)] = lines {
-        let middle = rounds[(rounds.len() - 1) / 2];
+        let middle = *middle(rounds);
         panel.event(canvas, middle.undone, Anchor::End, "fault undone");
         if let Some(returned) = middle.returned {
             panel.event(canvas, returned, Anchor::Start, "recovered");
         }
     }
-}
-
-/// Returns the rounds, sorted by the length of the gap.
-fn ordered(system: &System) -> Vec<&RoundTimeline> {
-    let mut rounds: Vec<&RoundTimeline> =
-        system.measurements.iter().flat_map(|measurement| &measurement.rounds).collect();
-    rounds.sort_by(|a, b| a.gap.total_cmp(&b.gap));
-    rounds
 }
 
 #[cfg(test)]

@@ -1,6 +1,7 @@
 //! Drawing: SVG, axes and style, independent of the contents.
 
 use crate::report::subject::Unit;
+use itertools::Itertools;
 use std::fmt::Write as _;
 
 // Style: colours for light and dark mode, with dashes and marks for readers who cannot distinguish the colours.
@@ -97,27 +98,17 @@ impl Canvas {
     }
 
     pub fn rect(&mut self, class: &str, (x, y): (f64, f64), (width, height): (f64, f64), tip: &str) {
-        let _ =
-            write!(self.0, r#"<rect class="{class}" x="{x:.1}" y="{y:.1}" width="{width:.1}" height="{height:.1}">"#);
-        self.tip(tip);
-        self.0.push_str("</rect>\n");
+        let place = format!(r#"x="{x:.1}" y="{y:.1}" width="{width:.1}" height="{height:.1}""#);
+        let _ = writeln!(self.0, r#"<rect class="{class}" {place}>{}</rect>"#, tooltip(tip));
     }
 
-    /// Draws a line through points; nothing if there are less than two.
-    fn polyline(&mut self, class: &str, points: &[(f64, f64)]) {
-        if points.len() < 2 {
-            return;
-        }
-        let _ = write!(self.0, r#"<polyline class="{class}" points=""#);
-        for (at, (x, y)) in points.iter().enumerate() {
-            let _ = write!(self.0, "{}{x:.1},{y:.1}", if at == 0 { "" } else { " " });
-        }
-        self.0.push_str("\"/>\n");
-    }
-
-    /// Draws a line of a series; `kind` is `main` (dashed as the series is), `light` or `faint`.
+    /// Draws a line of a series, if there are at least two points. `kind` is `main` (dashed as the series is), `light`
+    /// or `faint`.
     pub fn trace(&mut self, series: usize, kind: &str, points: &[(f64, f64)]) {
-        self.polyline(&format!("l{} {kind}", series % SERIES), points);
+        if points.len() >= 2 {
+            let points = points.iter().map(|(x, y)| format!("{x:.1},{y:.1}")).join(" ");
+            let _ = writeln!(self.0, r#"<polyline class="l{} {kind}" points="{points}"/>"#, series % SERIES);
+        }
     }
 
     /// Draws the mark of a series.
@@ -130,15 +121,10 @@ impl Canvas {
         let _ = writeln!(self.0, r#"<circle class="l{} light" cx="{x:.1}" cy="{y:.1}" r="8"/>"#, series % SERIES);
     }
 
-    /// Draws a closed metric through points, each relative to `(x, y)`.
+    /// Draws a polygon through points, each relative to `(x, y)`.
     pub fn mark(&mut self, class: &str, (x, y): (f64, f64), outline: &[(f64, f64)], tip: &str) {
-        let _ = write!(self.0, r#"<polygon class="{class}" points=""#);
-        for (at, (dx, dy)) in outline.iter().enumerate() {
-            let _ = write!(self.0, "{}{:.1},{:.1}", if at == 0 { "" } else { " " }, x + dx, y + dy);
-        }
-        self.0.push_str("\">");
-        self.tip(tip);
-        self.0.push_str("</polygon>\n");
+        let points = outline.iter().map(|(dx, dy)| format!("{:.1},{:.1}", x + dx, y + dy)).join(" ");
+        let _ = writeln!(self.0, r#"<polygon class="{class}" points="{points}">{}</polygon>"#, tooltip(tip));
     }
 
     pub fn text(&mut self, class: &str, (x, y): (f64, f64), anchor: Anchor, text: &str) {
@@ -150,17 +136,10 @@ impl Canvas {
         let text = escape(text);
         let _ = writeln!(self.0, r#"<text class="{class}" x="{x:.1}" y="{y:.1}" text-anchor="{anchor}">{text}</text>"#);
     }
+}
 
-    /// Adds a tooltip to an element.
-    fn tip(&mut self, tip: &str) {
-        if !tip.is_empty() {
-            let _ = write!(self.0, "<title>{}</title>", escape(tip));
-        }
-    }
-
-    pub fn into_inner(self) -> String {
-        self.0
-    }
+fn tooltip(text: &str) -> String {
+    if text.is_empty() { String::new() } else { format!("<title>{}</title>", escape(text)) }
 }
 
 /// Estimates the width of a text: fonts differ, and the layout needs no more.
@@ -225,7 +204,8 @@ impl Chart {
 pub struct Svg {
     pub canvas: Canvas,
     title: String,
-    bottom: f64,
+    /// End of the parts so far. A caller that draws a part itself adds its height.
+    pub bottom: f64,
     /// There is only one series, which needs no dashes.
     is_lone: bool,
 }
@@ -239,28 +219,19 @@ impl Svg {
         Svg { canvas, title: format!("{title}: {circumstances}"), bottom: HEAD, is_lone: false }
     }
 
-    pub fn bottom(&self) -> f64 {
-        self.bottom
-    }
-
-    /// Reserves height for a part that the caller draws.
-    pub fn take(&mut self, height: f64) {
-        self.bottom += height;
-    }
-
     /// Draws the legend of colours, dashes and marks.
-    pub fn legend(&mut self, entries: &[(usize, String)]) {
+    pub fn legend(&mut self, entries: impl ExactSizeIterator<Item = (usize, impl AsRef<str>)>) {
         self.is_lone = entries.len() == 1;
         let mut x = 8.0;
         for (series, text) in entries {
-            let text = fitted(text, WIDTH - 60.0);
+            let text = fitted(text.as_ref(), WIDTH - 60.0);
             let width = 38.0 + width_of(&text) + 14.0;
             if x > 8.0 && x + width > WIDTH {
                 (x, self.bottom) = (8.0, self.bottom + LEGEND_ROW);
             }
             let y = self.bottom + 8.0;
-            self.canvas.trace(*series, "main", &[(x, y), (x + 30.0, y)]);
-            self.canvas.point(*series, (x + 15.0, y), "");
+            self.canvas.trace(series, "main", &[(x, y), (x + 30.0, y)]);
+            self.canvas.point(series, (x + 15.0, y), "");
             self.canvas.text("", (x + 36.0, y + 4.0), Anchor::Start, &text);
             x += width;
         }
@@ -277,7 +248,7 @@ impl Svg {
 
     /// Returns the chart. The description is for readers who cannot see it.
     pub fn finish(self, name: String, description: String) -> Chart {
-        let drawn = self.canvas.into_inner();
+        let Canvas(drawn) = self.canvas;
         let body = if self.is_lone { drawn.replace(" main\"", " main lone\"") } else { drawn };
         Chart { name, title: self.title, description, height: self.bottom + 6.0, body }
     }
@@ -391,11 +362,8 @@ impl Axis {
     pub fn spanning(title: &str, unit: Unit, values: impl IntoIterator<Item = f64>) -> Axis {
         let finite = values.into_iter().filter(|v| v.is_finite());
         let (low, high) = finite.fold((f64::MAX, f64::MIN), |(low, high), v| (low.min(v), high.max(v)));
-        if low < high {
-            Axis::linear(title, unit, low, high, false)
-        } else {
-            Axis::linear(title, unit, 0.0, 1.0, false)
-        }
+        let (low, high) = if low < high { (low, high) } else { (0.0, 1.0) };
+        Axis::linear(title, unit, low, high, false)
     }
 
     /// Makes a linear axis. With `round`, it continues to the next round number.
@@ -509,7 +477,7 @@ mod tests {
         let mut canvas = Canvas::default();
         canvas.text("t", (0.0, 0.0), Anchor::Start, "</text><script>");
         canvas.rect("r", (0.0, 0.0), (1.0, 1.0), "</title><img src=x>");
-        let drawn = canvas.into_inner();
+        let Canvas(drawn) = canvas;
         assert!(!drawn.contains("<script") && !drawn.contains("<img"), "{drawn}");
     }
 

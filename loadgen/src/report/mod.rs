@@ -15,6 +15,7 @@ mod throughput;
 
 pub use throughput::CurvePosition;
 
+use crate::results::write_output;
 use crate::run::Exit;
 use anyhow::{Context, Result};
 use clap::Args;
@@ -22,7 +23,6 @@ use draw::Chart;
 use page::Source;
 use report_data::Conclusions;
 use std::fs;
-use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
 use std::time::Duration;
@@ -50,7 +50,10 @@ pub fn report(args: &ReportArgs) -> Result<Exit> {
     }
     if let Some(file) = args.html.clone().or_else(|| args.svg_dir.is_none().then(|| "report.html".into())) {
         let page = page::page(&args.title, &sources, &sections, (&opening, &charts), &conclusions);
-        write_page(&file, &page)?;
+        write_output(&file, &page)?;
+        if file != Path::new("-") {
+            println!("{}", file.display());
+        }
     }
     Ok(Exit::Fine)
 }
@@ -62,28 +65,26 @@ fn gather(args: &ReportArgs) -> Result<(Vec<Source>, Conclusions)> {
     let (mut sources, mut conclusions) = (Vec::new(), Conclusions::default());
     for (file, label) in labelled.chain(plain) {
         let document = subject::read(file)?;
-        let extract = report_data::extract(file, &document)?;
-        conclusions.verdicts.extend(extract.conclusions.verdicts);
-        conclusions.findings.extend(extract.conclusions.findings);
-        sources.push(Source { file: file.clone(), label, document, measurements: extract.measurements });
+        let measurements = report_data::extract(file, &document, &mut conclusions)?;
+        sources.push(Source { file: file.clone(), label, document, measurements });
     }
     Ok((sources, conclusions))
 }
 
-fn write_page(file: &Path, page: &str) -> Result<()> {
-    if file == Path::new("-") {
-        return std::io::stdout().lock().write_all(page.as_bytes()).context("standard output");
-    }
-    fs::write(file, page).with_context(|| format!("cannot write {}", file.display()))?;
-    println!("{}", file.display());
-    Ok(())
+/// Returns the index of the item that has the key of `new`, which is appended if there is none.
+fn find_or_push<T, K: PartialEq>(items: &mut Vec<T>, new: T, key: impl Fn(&T) -> &K) -> usize {
+    let found = items.iter().position(|item| key(item) == key(&new));
+    found.unwrap_or_else(|| {
+        items.push(new);
+        items.len() - 1
+    })
 }
 
 fn write_charts<'p>(directory: &Path, charts: impl Iterator<Item = &'p Chart>) -> Result<()> {
     fs::create_dir_all(directory).with_context(|| format!("cannot create {}", directory.display()))?;
     for chart in charts {
         let file = directory.join(format!("{}.svg", chart.name));
-        fs::write(&file, chart.standalone()).with_context(|| format!("cannot write {}", file.display()))?;
+        write_output(&file, &chart.standalone())?;
         println!("{}", file.display());
     }
     Ok(())

@@ -3,9 +3,10 @@
 use super::draw::{CHARTS, Chart, DARK_VARIABLES, VARIABLES, escape, series};
 use super::report_data::{Conclusions, Measurement};
 use super::subject::{self, Document, Metric, value};
-use super::table::{self, Contrast};
+use super::{find_or_push, table};
 use crate::noise;
 use crate::spread::Spread;
+use itertools::Itertools;
 use serde_json::{Map, Value};
 use std::fmt::Write as _;
 use std::path::PathBuf;
@@ -41,10 +42,8 @@ pub fn page(
     for (at, (section, charts)) in sections.iter().zip(charts).enumerate() {
         let _ = writeln!(html, "<section id=\"s{}\">\n<h2>{}</h2>", at + 1, escape(&heading(section)));
         remarks(&mut html, section);
-        html.extend(table::summary(section).iter().map(table::Table::html));
-        html.push_str(&table::kinds(section).html());
-        html.push_str(&table::phases(section).html());
-        metrics(&mut html, charts);
+        html.extend([table::summary(section), table::kinds(section), table::phases(section)]);
+        figures(&mut html, charts);
         html.push_str("</section>\n");
     }
     circumstances(&mut html, sources);
@@ -52,7 +51,7 @@ pub fn page(
     html
 }
 
-fn metrics(html: &mut String, charts: &[Chart]) {
+fn figures(html: &mut String, charts: &[Chart]) {
     for chart in charts {
         let _ = write!(html, "<figure>\n{}</figure>\n", chart.inline());
     }
@@ -62,14 +61,14 @@ fn metrics(html: &mut String, charts: &[Chart]) {
 fn top(html: &mut String, opening: &[Chart], verdicts: &[String]) {
     let (first, others) = opening.split_at(opening.len().min(1));
     html.push_str("<div class=\"top\">\n");
-    metrics(html, first);
+    figures(html, first);
     if !verdicts.is_empty() {
         html.push_str("<div><h3>Verdict</h3>\n");
         list(html, verdicts);
         let _ = writeln!(html, "<small>{}</small></div>", noise::RULE);
     }
     html.push_str("</div>\n");
-    metrics(html, others);
+    figures(html, others);
 }
 
 /// Warns of runs that overlap in time: as repetitions, each would show only a part of the load.
@@ -80,8 +79,7 @@ fn simultaneous(html: &mut String, sources: &[Source]) {
         Some((run.started_ms as f64, run.started_ms as f64 + seconds * 1e3, run.settings.get("servers")?.clone()))
     };
     let spans: Vec<(f64, f64, Value)> = runs.filter_map(span).collect();
-    let overlaps = |at: usize| spans[..at].iter().any(|a| a.2 == spans[at].2 && a.0 < spans[at].1 && spans[at].0 < a.1);
-    if (0..spans.len()).any(overlaps) {
+    if spans.iter().tuple_combinations().any(|(a, b)| a.2 == b.2 && a.0 < b.1 && b.0 < a.1) {
         html.push_str(
             "<p class=\"remark\">Some runs loaded the same servers at the same time. Their rates are not added here: use \
              loadgen run --generator for one result from several load machines.</p>\n",
@@ -95,11 +93,9 @@ fn head(title: &str) -> String {
          <meta http-equiv=\"Content-Security-Policy\" content=\"default-src 'none'; style-src 'unsafe-inline'\">\n\
          <meta name=\"viewport\" content=\"width=device-width, initial-scale=1\">\n\
          <meta name=\"color-scheme\" content=\"light dark\">\n<title>{}</title>\n\
-         <style>:root{}@media(prefers-color-scheme:dark){{:root{}}}{STYLE}{}{}</style>\n</head>\n<body>\n",
+         <style>:root{VARIABLES}@media(prefers-color-scheme:dark){{:root{DARK_VARIABLES}}}\
+         {STYLE}{CHARTS}{}</style>\n</head>\n<body>\n",
         escape(title),
-        VARIABLES,
-        DARK_VARIABLES,
-        CHARTS,
         series()
     )
 }
@@ -114,15 +110,13 @@ fn heading(section: &Section) -> String {
 
 /// Returns a sentence on the contents of the page.
 fn lead(sources: &[Source]) -> String {
-    let mut commands: Vec<&str> = sources.iter().map(|source| source.document.command.as_str()).collect();
-    commands.sort_unstable();
-    commands.dedup();
+    let commands = sources.iter().map(|source| &source.document.command).sorted().dedup().join(", ");
     let times = || sources.iter().map(|source| source.document.started_ms);
     let (first, last) = (moment(times().min().unwrap_or(0)), moment(times().max().unwrap_or(0)));
     let when = if first == last { first } else { format!("{first} to {last}") };
     let n = sources.len();
     let files = if n == 1 { "1 file".to_owned() } else { format!("{n} files") };
-    format!("{files} of loadgen {}, measured {when}", commands.join(", "))
+    format!("{files} of loadgen {commands}, measured {when}")
 }
 
 /// Formats milliseconds since 1970 as a date and time in UTC.
@@ -174,35 +168,16 @@ fn remarks(html: &mut String, section: &Section) {
 
 /// Appends the settings and machines.
 fn circumstances(html: &mut String, sources: &[Source]) {
-    let mut commands: Vec<&str> = Vec::new();
-    for source in sources {
-        if !commands.contains(&source.document.command.as_str()) {
-            commands.push(&source.document.command);
-        }
-    }
     html.push_str("<section>\n<h2>How it was measured</h2>\n<h3>Machine that loadgen ran on</h3>\n");
     let (all, machines) = (sources.iter().collect::<Vec<_>>(), "Differences between the machines");
-    contrast(html, &table::contrast(&all, |source| &source.document.environment, machines));
-    for command in commands {
+    html.push_str(&table::contrast(&all, |source| &source.document.environment, machines));
+    for command in sources.iter().map(|source| source.document.command.as_str()).unique() {
         let of_command: Vec<&Source> = sources.iter().filter(|source| source.document.command == command).collect();
         let _ = writeln!(html, "<h3>Settings of {}</h3>", escape(command));
         let settings = "Differences between the settings";
-        contrast(html, &table::contrast(&of_command, |source| &source.document.settings, settings));
+        html.push_str(&table::contrast(&of_command, |source| &source.document.settings, settings));
     }
     html.push_str("</section>\n");
-}
-
-fn contrast(html: &mut String, contrast: &Contrast) {
-    html.push_str("<dl>\n");
-    for (name, value) in &contrast.common {
-        let (name, value) = match (name.strip_suffix("_bytes"), value.parse()) {
-            (Some(name), Ok(bytes)) => (name, crate::units::bytes(bytes)),
-            _ => (name.as_str(), value.clone()),
-        };
-        let _ = writeln!(html, "<dt>{}</dt><dd>{}</dd>", escape(&name.replace('_', " ")), escape(&value));
-    }
-    html.push_str("</dl>\n");
-    html.push_str(&contrast.differing.html());
 }
 
 // Sections: measurements of one workload, grouped by label.
@@ -247,9 +222,8 @@ impl System {
         let rank = |m: &Measurement| {
             m.metrics.iter().find(|metric| metric.headline).and_then(Metric::spread).map_or(0.0, |spread| spread.median)
         };
-        let mut sorted: Vec<&Measurement> = self.measurements.iter().collect();
-        sorted.sort_by(|a, b| rank(a).total_cmp(&rank(b)));
-        sorted.get(sorted.len().saturating_sub(1) / 2).copied()
+        let mut sorted = self.measurements.iter().sorted_by(|a, b| rank(a).total_cmp(&rank(b)));
+        sorted.nth(self.measurements.len().saturating_sub(1) / 2)
     }
 
     fn metrics(&self) -> impl Iterator<Item = &Metric> {
@@ -258,15 +232,13 @@ impl System {
 }
 
 impl Section {
+    pub fn measurements(&self) -> impl Iterator<Item = &Measurement> {
+        self.systems.iter().flat_map(|system| &system.measurements)
+    }
+
     /// Returns the metrics that any system has, each once, in order.
     pub fn metrics(&self) -> Vec<&Metric> {
-        let mut metrics: Vec<&Metric> = Vec::new();
-        for metric in self.systems.iter().flat_map(System::metrics) {
-            if !metrics.iter().any(|known| known.name == metric.name) {
-                metrics.push(metric);
-            }
-        }
-        metrics
+        self.systems.iter().flat_map(System::metrics).unique_by(|metric| &metric.name).collect()
     }
 
     pub fn headlines(&self) -> Vec<&Metric> {
@@ -285,11 +257,10 @@ pub fn sections(sources: &[Source]) -> Vec<Section> {
                 (Some(own), None) => own.clone(),
                 (None, _) => file_label.clone(),
             };
-            let style = order.iter().position(|known| *known == label).unwrap_or_else(|| {
-                order.push(label.clone());
-                order.len() - 1
-            });
-            place(&mut sections, source, measurement).add(label, style, measurement);
+            let style = find_or_push(&mut order, label.clone(), |label| label);
+            let systems = &mut place(&mut sections, source, measurement).systems;
+            let at = find_or_push(systems, System { label, style, measurements: Vec::new() }, |system| &system.label);
+            systems[at].measurements.push(measurement.clone());
         }
     }
     tell_apart(&mut sections);
@@ -297,17 +268,11 @@ pub fn sections(sources: &[Source]) -> Vec<Section> {
 }
 
 fn labels(sources: &[Source]) -> Vec<String> {
-    let stems: Vec<String> = sources
-        .iter()
-        .map(|source| source.file.file_stem().unwrap_or_default().to_string_lossy().into_owned())
-        .collect();
-    let workload = |source: &Source| Value::Object(subject::workload(&source.document.settings)).to_string();
-    let keyed: Vec<((&str, String), &str)> = sources
-        .iter()
-        .zip(&stems)
-        .map(|(source, stem)| ((source.document.command.as_str(), workload(source)), stem.as_str()))
-        .collect();
-    let derived = table::derive(&keyed);
+    let keyed = sources.iter().map(|Source { file, document, .. }| {
+        let workload = Value::Object(subject::workload(&document.settings)).to_string();
+        ((&document.command, workload), file.file_stem().unwrap_or_default().to_string_lossy())
+    });
+    let derived = table::derive(&keyed.collect_vec());
     sources.iter().zip(derived).map(|(source, derived)| source.label.clone().unwrap_or(derived)).collect()
 }
 
@@ -320,32 +285,17 @@ fn place<'s>(sections: &'s mut Vec<Section>, source: &Source, measurement: &Meas
         }
         None => ((command.clone(), subject::workload(settings)), subject::title(command, settings)),
     };
-    let at = sections.iter().position(|section| section.key == key).unwrap_or_else(|| {
-        sections.push(Section { command: command.clone(), title, systems: Vec::new(), key });
-        sections.len() - 1
-    });
+    let section = Section { command: command.clone(), title, systems: Vec::new(), key };
+    let at = find_or_push(sections, section, |section| &section.key);
     &mut sections[at]
-}
-
-impl Section {
-    fn add(&mut self, label: String, style: usize, measurement: &Measurement) {
-        match self.systems.iter_mut().find(|system| system.label == label) {
-            Some(system) => system.measurements.push(measurement.clone()),
-            None => self.systems.push(System { label, style, measurements: vec![measurement.clone()] }),
-        }
-    }
 }
 
 /// Adds the differing settings to sections with the same title.
 fn tell_apart(sections: &mut [Section]) {
-    let titles: Vec<String> = sections.iter().map(|section| section.title.clone()).collect();
-    let keys: Vec<Map<String, Value>> = sections.iter().map(|section| section.key.1.clone()).collect();
-    for (at, section) in sections.iter_mut().enumerate() {
-        let twins: Vec<&Map<String, Value>> = (0..keys.len())
-            .filter(|other| *other != at && titles[*other] == titles[at])
-            .map(|other| &keys[other])
-            .collect();
-        let differs = |name: &String, own: &Value| twins.iter().any(|twin| twin.get(name) != Some(own));
+    let all = sections.iter().map(|section| (section.title.clone(), section.key.1.clone())).collect_vec();
+    for section in sections {
+        let twins = || all.iter().filter(|(title, _)| *title == section.title);
+        let differs = |name: &String, own: &Value| twins().any(|(_, settings)| settings.get(name) != Some(own));
         let own = section.key.1.iter().filter(|(name, own)| differs(name, own));
         let told: Vec<String> = own.map(|(name, own)| format!("{name} {}", value(own))).collect();
         if !told.is_empty() {

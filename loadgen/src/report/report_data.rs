@@ -6,9 +6,9 @@ use crate::failover::{Phases, phases_of};
 use crate::results::Percentiles;
 use crate::spread::Spread;
 use crate::verify::with_display_names;
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, ensure};
 use serde::Deserialize;
-use serde_json::{Map, Value};
+use serde_json::Value;
 use std::collections::BTreeMap;
 use std::path::Path;
 
@@ -26,9 +26,9 @@ pub struct Measurement {
     pub kinds: Vec<(String, Vec<Metric>)>,
     /// Latencies by quantile: of all operations and of each kind.
     pub curves: Vec<Curve>,
-    pub timeline: Vec<TimePoint>,
-    /// Times without an answer, by group of clients.
-    pub gaps: Vec<Gaps>,
+    pub timeline: Vec<Point>,
+    /// Times without an answer in nanoseconds, by group of clients.
+    pub gaps: Vec<(&'static str, Vec<f64>)>,
     /// Phases of the failovers, round by round.
     pub phases: Vec<Phases<f64>>,
     /// Timelines of the rounds of a failover.
@@ -68,25 +68,6 @@ pub struct Curve {
     pub points: Vec<(f64, f64)>,
 }
 
-#[derive(Clone, Copy, PartialEq, Debug)]
-pub struct TimePoint {
-    pub warmup: bool,
-    /// End of the interval, in nanoseconds from the start of the load.
-    pub at: f64,
-    pub rate: f64,
-    /// Median latency in nanoseconds; `None` if there were no answers.
-    pub p50: Option<f64>,
-    pub p99: Option<f64>,
-    pub errors: u64,
-}
-
-#[derive(Clone, PartialEq, Debug)]
-pub struct Gaps {
-    pub name: &'static str,
-    /// Lengths in nanoseconds.
-    pub lengths: Vec<f64>,
-}
-
 #[derive(Clone, PartialEq, Debug)]
 pub struct RoundTimeline {
     /// Write downtime in nanoseconds, by which rounds are sorted.
@@ -98,29 +79,22 @@ pub struct RoundTimeline {
     pub writes: Vec<(f64, f64)>,
 }
 
-/// Extracts the contents of a document: one measurement, or several.
-pub fn extract(file: &Path, document: &Document) -> Result<ReportData> {
+/// Extracts the measurements of a document, and adds its conclusions to `conclusions`.
+pub fn extract(file: &Path, document: &Document, conclusions: &mut Conclusions) -> Result<Vec<Measurement>> {
     let command = document.command.as_str();
     let extracted = match command {
         "run" | "fill" => {
             let position = (command == "run").then(|| CurvePosition::of(&document.settings));
-            of_load(&document.result).map(|load| ReportData::one(Measurement { position, ..load }))
+            of_load(&document.result).map(|load| vec![Measurement { position, ..load }])
         }
-        "failover" => of_failover(&document.result).map(ReportData::one),
-        "compare" => of_comparison(&document.result),
-        _ => Ok(ReportData::one(of_other(&document.result))),
+        "failover" => of_failover(&document.result).map(|failover| vec![failover]),
+        "compare" => of_comparison(&document.result, conclusions),
+        _ => Ok(vec![of_other(&document.result)]),
     };
-    let extract = extracted.with_context(|| malformed(file, command))?;
-    if extract.measurements.iter().all(|measurement| measurement.metrics.is_empty()) {
-        bail!("{}: the output of `loadgen {command}` has no results to show", file.display());
-    }
-    Ok(extract)
-}
-
-#[derive(Clone, Debug, Default)]
-pub struct ReportData {
-    pub measurements: Vec<Measurement>,
-    pub conclusions: Conclusions,
+    let measurements = extracted.with_context(|| malformed(file, command))?;
+    let has_results = measurements.iter().any(|measurement| !measurement.metrics.is_empty());
+    ensure!(has_results, "{}: the output of `loadgen {command}` has no results to show", file.display());
+    Ok(measurements)
 }
 
 /// Conclusions that a comparison has drawn itself. Older documents lack some.
@@ -133,14 +107,8 @@ pub struct Conclusions {
     pub findings: Vec<String>,
 }
 
-impl ReportData {
-    fn one(measurement: Measurement) -> ReportData {
-        ReportData { measurements: vec![measurement], conclusions: Conclusions::default() }
-    }
-}
-
 /// Returns the status of a measurement that did not complete, and its failures.
-fn remarks(result: &Map<String, Value>) -> Vec<String> {
+fn remarks(result: &Value) -> Vec<String> {
     let status = result.get("status").and_then(Value::as_str).filter(|status| *status != "complete");
     let failures = result.get("failures").and_then(Value::as_array).into_iter().flatten();
     let failures = failures.filter_map(Value::as_str).map(with_display_names);
@@ -216,16 +184,17 @@ struct Fill {
     rss_bytes_per_node: Option<f64>,
 }
 
-#[derive(Deserialize)]
-struct Point {
+/// An interval of the timeline.
+#[derive(Clone, Debug, Deserialize)]
+pub struct Point {
     #[serde(default)]
     phase: String,
     at_s: f64,
-    rate: f64,
+    pub rate: f64,
     p50_us: f64,
     p99_us: f64,
     #[serde(default)]
-    errors: u64,
+    pub errors: u64,
 }
 
 pub fn of_load(result: &Value) -> Result<Measurement, serde_json::Error> {
@@ -240,20 +209,14 @@ pub fn of_load(result: &Value) -> Result<Measurement, serde_json::Error> {
         Vec::new()
     };
     Ok(Measurement {
-        remarks: result.as_object().map(|result| load.remarks(result)).unwrap_or_default(),
+        remarks: load.remarks(result),
         metrics: load.metrics(),
         kinds,
         curves,
-        timeline: load.timeline.iter().map(Point::moment).collect(),
         load_points: load.points(),
+        timeline: load.timeline,
         ..Measurement::default()
     })
-}
-
-/// Reads the timeline, second by second; empty if it is malformed.
-pub fn timeline(points: &Value) -> Vec<TimePoint> {
-    let points: Vec<Point> = Vec::deserialize(points).unwrap_or_default();
-    points.iter().map(Point::moment).collect()
 }
 
 impl Load {
@@ -292,7 +255,7 @@ impl Load {
         metrics
     }
 
-    fn remarks(&self, result: &Map<String, Value>) -> Vec<String> {
+    fn remarks(&self, result: &Value) -> Vec<String> {
         let mut remarks = remarks(result);
         remarks.extend(self.warnings.iter().cloned());
         let counted = |n: u64, what: &str| (n > 0).then(|| format!("{} {what}", Unit::Count.exact(n as f64)));
@@ -340,16 +303,18 @@ fn points_of(t: Percentiles) -> Vec<(f64, f64)> {
 }
 
 impl Point {
-    fn moment(&self) -> TimePoint {
-        let time = |us: f64| (self.rate > 0.0 && us > 0.0).then_some(us * US);
-        TimePoint {
-            warmup: self.phase == "warmup",
-            at: self.at_s * SECOND,
-            rate: self.rate,
-            p50: time(self.p50_us),
-            p99: time(self.p99_us),
-            errors: self.errors,
-        }
+    pub fn is_warmup(&self) -> bool {
+        self.phase == "warmup"
+    }
+
+    /// Returns the end of the interval, in nanoseconds from the start of the load.
+    pub fn at(&self) -> f64 {
+        self.at_s * SECOND
+    }
+
+    /// Returns p50 and p99 in nanoseconds; `None` if there were no answers.
+    pub fn latencies(&self) -> [Option<f64>; 2] {
+        [self.p50_us, self.p99_us].map(|us| (self.rate > 0.0 && us > 0.0).then_some(us * US))
     }
 }
 
@@ -400,35 +365,32 @@ struct Timeline {
 
 pub fn of_failover(result: &Value) -> Result<Measurement, serde_json::Error> {
     let found = Failover::deserialize(result)?;
-    let each = |metric: fn(&Round) -> Option<f64>| found.rounds.iter().filter_map(metric).collect::<Vec<f64>>();
-    let all = |metrics: fn(&Round) -> &Vec<f64>| found.rounds.iter().flat_map(metrics).copied().collect::<Vec<f64>>();
-    let gaps: Vec<Gaps> = [
-        ("any client", each(|round| Some(round.write_gap_ms))),
-        ("a client of a surviving server", all(|round| &round.survivor_gap_ms)),
-        ("a client of the failed server", all(|round| &round.displaced_gap_ms)),
-    ]
-    .into_iter()
-    .map(|(name, ms)| Gaps { name, lengths: ms.into_iter().map(|ms| ms * MS).collect() })
-    .collect();
-    let mut metrics: Vec<Metric> = gaps
-        .iter()
-        .zip(["write downtime", "downtime of a surviving server's client", "downtime of the failed server's client"])
-        .map(|(gaps, name)| times(name, gaps.lengths.clone()).headline())
-        .collect();
-    let longest = Spread::of(gaps[0].lengths.iter().copied());
-    metrics.extend(longest.map(|gaps| Metric::new("write downtime max", Unit::Time, Better::Less, gaps.max)));
-    let plain = |name, ms: Vec<f64>| times(name, ms.into_iter().map(|ms| ms * MS).collect());
-    metrics.push(plain("write gap before the fault", each(|round| Some(round.steady_gap_ms))));
-    metrics.push(plain("write gap while the server rejoined", each(|round| round.return_gap_ms)));
-    metrics.push(plain("server recovery time", each(|round| round.back_ms)));
+    let rounds = || found.rounds.iter();
+    let each = |ms: fn(&Round) -> Option<f64>| rounds().filter_map(ms).map(|ms| ms * MS).collect::<Vec<_>>();
+    let all = |ms: fn(&Round) -> &Vec<f64>| rounds().flat_map(ms).map(|ms| ms * MS).collect::<Vec<_>>();
+    let downtimes = each(|round| Some(round.write_gap_ms));
+    let (surviving, displaced) = (all(|round| &round.survivor_gap_ms), all(|round| &round.displaced_gap_ms));
+    let mut metrics = vec![
+        times("write downtime", downtimes.clone()).headline(),
+        times("downtime of a surviving server's client", surviving.clone()).headline(),
+        times("downtime of the failed server's client", displaced.clone()).headline(),
+        times("write downtime max", Spread::of(downtimes.clone()).iter().map(|spread| spread.max).collect()),
+        times("write gap before the fault", each(|round| Some(round.steady_gap_ms))),
+        times("write gap while the server rejoined", each(|round| round.return_gap_ms)),
+        times("server recovery time", each(|round| round.back_ms)),
+    ];
     metrics.retain(|metric| !metric.values.is_empty());
     metrics.extend(found.counts());
     Ok(Measurement {
-        remarks: result.as_object().map(remarks).unwrap_or_default(),
+        remarks: remarks(result),
         metrics,
-        gaps,
+        gaps: vec![
+            ("any client", downtimes),
+            ("a client of a surviving server", surviving),
+            ("a client of the failed server", displaced),
+        ],
         phases: phases_of(result),
-        rounds: found.rounds.iter().filter_map(Round::timeline).collect(),
+        rounds: rounds().filter_map(Round::timeline).collect(),
         ..Measurement::default()
     })
 }
@@ -490,8 +452,10 @@ struct Cell {
 }
 
 /// Reads a result of `compare`: every repetition is a measurement.
-pub fn of_comparison(result: &Value) -> Result<ReportData, serde_json::Error> {
+fn of_comparison(result: &Value, conclusions: &mut Conclusions) -> Result<Vec<Measurement>, serde_json::Error> {
     let comparison = Comparison::deserialize(result)?;
+    conclusions.verdicts.extend(comparison.conclusions.verdicts);
+    conclusions.findings.extend(comparison.conclusions.findings);
     let mut measurements = Vec::new();
     for cell in comparison.cells {
         let mut failures = [cell.failures, cell.warnings].concat();
@@ -508,7 +472,7 @@ pub fn of_comparison(result: &Value) -> Result<ReportData, serde_json::Error> {
             measurements.push(Measurement { label, workload, remarks, position: cell.curve.clone(), ..measured });
         }
     }
-    Ok(ReportData { measurements, conclusions: comparison.conclusions })
+    Ok(measurements)
 }
 
 // Unknown commands: each number is shown as a metric.
@@ -519,10 +483,10 @@ pub fn of_comparison(result: &Value) -> Result<ReportData, serde_json::Error> {
 const MOST_METRICS: usize = 40;
 
 pub fn of_other(result: &Value) -> Measurement {
-    let mut found =
-        Measurement { remarks: result.as_object().map(remarks).unwrap_or_default(), ..Measurement::default() };
+    let mut found = Measurement { remarks: remarks(result), ..Measurement::default() };
     gather(&mut found, "", result);
-    found.timeline = result.get("course").map(timeline).unwrap_or_default();
+    // A malformed timeline is left out.
+    found.timeline = Vec::deserialize(&result["course"]).unwrap_or_default();
     found.metrics.truncate(MOST_METRICS);
     found
 }

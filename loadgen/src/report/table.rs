@@ -6,79 +6,58 @@ use super::subject::{Better, INCIDENTAL, Metric, Unit, value};
 use crate::failover::{PARTS, Phases};
 use crate::noise::{Difference, Volatility};
 use crate::spread::Spread;
+use crate::units::bytes;
+use itertools::Itertools;
 use serde_json::{Map, Value};
-use std::collections::BTreeMap;
 use std::fmt::Write as _;
+use std::hash::Hash;
 
-/// A table: the first column heads the rows.
-pub struct Table {
-    pub caption: String,
-    pub head: Vec<String>,
-    pub rows: Vec<Vec<String>>,
+/// Returns a table as HTML; empty if there are no rows. The first column heads the rows.
+fn table(caption: &str, head: &[String], rows: &[Vec<String>]) -> String {
+    if rows.is_empty() {
+        return String::new();
+    }
+    let caption = escape(caption);
+    let head = head.iter().map(|head| format!("<th scope=\"col\">{}</th>", escape(head))).join("");
+    let mut html = format!("<div class=\"wide\"><table><caption>{caption}</caption>\n<thead><tr>{head}</tr></thead>\n");
+    html.push_str("<tbody>\n");
+    for row in rows {
+        let _ = writeln!(html, "<tr>{}</tr>", row.iter().enumerate().map(|(at, text)| cell_html(at, text)).join(""));
+    }
+    html + "</tbody></table></div>\n"
 }
 
-impl Table {
-    /// Returns the table as HTML; empty if there are no rows.
-    pub fn html(&self) -> String {
-        if self.rows.is_empty() {
-            return String::new();
-        }
-        let mut html = format!("<div class=\"wide\"><table><caption>{}</caption>\n<thead><tr>", escape(&self.caption));
-        for head in &self.head {
-            let _ = write!(html, "<th scope=\"col\">{}</th>", escape(head));
-        }
-        html.push_str("</tr></thead>\n<tbody>\n");
-        for row in &self.rows {
-            html.push_str("<tr>");
-            for (at, cell) in row.iter().enumerate() {
-                // Text after a line break is a note to the text before it.
-                let cell = match cell.split_once('\n') {
-                    Some((cell, note)) => format!("{}<small>{}</small>", escape(cell), escape(note)),
-                    None => escape(cell),
-                };
-                let _ = if at == 0 {
-                    write!(html, "<th scope=\"row\">{cell}</th>")
-                } else {
-                    write!(html, "<td>{cell}</td>")
-                };
-            }
-            html.push_str("</tr>\n");
-        }
-        html.push_str("</tbody></table></div>\n");
-        html
-    }
+fn cell_html(column: usize, text: &str) -> String {
+    // Text after a line break is a note to the text before it.
+    let html = match text.split_once('\n') {
+        Some((text, note)) => format!("{}<small>{}</small>", escape(text), escape(note)),
+        None => escape(text),
+    };
+    if column == 0 { format!("<th scope=\"row\">{html}</th>") } else { format!("<td>{html}</td>") }
 }
 
 /// Maximum number of metrics in a table that fits the page.
 const COLUMNS: usize = 7;
 
 /// Returns the metrics of a section, with a row for each system, in as many tables as their width needs.
-pub fn summary(section: &Section) -> Vec<Table> {
+pub fn summary(section: &Section) -> String {
     let metrics = section.metrics();
     let columns = metrics.len().div_ceil(metrics.len().div_ceil(COLUMNS).max(1)).max(1);
     metrics.chunks(columns).enumerate().map(|(at, metrics)| part_of_summary(section, metrics, at == 0)).collect()
 }
 
-fn part_of_summary(section: &Section, metrics: &[&Metric], is_first: bool) -> Table {
+fn part_of_summary(section: &Section, metrics: &[&Metric], is_first: bool) -> String {
     let mut head = vec![String::new()];
     head.extend(is_first.then(|| "repetitions".to_owned()));
     head.extend(metrics.iter().map(|metric| metric.name.clone()));
-    let row = |system: &super::page::System| {
+    let row = |system: &System| {
         let mut row = vec![system.label.clone()];
         row.extend(is_first.then(|| system.measurements.len().to_string()));
         row.extend(metrics.iter().map(|metric| cell(metric, system.spread(&metric.name))));
         row
     };
-    Table {
-        caption: if is_first {
-            "Medians with their range; maxima and losses are from the worst repetition"
-        } else {
-            ""
-        }
-        .into(),
-        head,
-        rows: section.systems.iter().map(row).collect(),
-    }
+    let caption = "Medians with their range; maxima and losses are from the worst repetition";
+    table(if is_first { caption } else { "" }, &head, &section.systems.iter().map(row).collect_vec())
 }
 
 fn cell(metric: &Metric, spread: Option<Spread>) -> String {
@@ -100,7 +79,7 @@ fn cell(metric: &Metric, spread: Option<Spread>) -> String {
 }
 
 /// Returns the metrics of each kind of operation, from the middle repetition of each system.
-pub fn kinds(section: &Section) -> Table {
+pub fn kinds(section: &Section) -> String {
     let mut head = vec![String::new(), "operation".to_owned()];
     let mut rows = Vec::new();
     for system in &section.systems {
@@ -114,11 +93,11 @@ pub fn kinds(section: &Section) -> Table {
             rows.push(row);
         }
     }
-    Table { caption: "By operation type, from the median repetition".into(), head, rows }
+    table("By operation type, from the median repetition", &head, &rows)
 }
 
 /// Returns the phases of the failovers, over all rounds of all repetitions of each system.
-pub fn phases(section: &Section) -> Table {
+pub fn phases(section: &Section) -> String {
     let mut rows = Vec::new();
     for system in &section.systems {
         let rounds: Vec<_> = system.measurements.iter().flat_map(|measurement| measurement.phases.clone()).collect();
@@ -129,41 +108,34 @@ pub fn phases(section: &Section) -> Table {
             rows.push([system.label.clone(), (*name).to_owned()].into_iter().chain(cells).collect());
         }
     }
-    let head = ["", "phase", "p50", "p90", "max"].map(str::to_owned).into();
-    Table { caption: "Phases of the write downtime, as the new leader reports them".into(), head, rows }
+    let head = ["", "phase", "p50", "p90", "max"].map(str::to_owned);
+    table("Phases of the write downtime, as the new leader reports them", &head, &rows)
 }
 
-/// Common and differing values of settings or environments.
-pub struct Contrast {
-    pub common: Vec<(String, String)>,
-    /// Table of the differing values: a column for each, a row for each file.
-    pub differing: Table,
-}
-
-/// Compares the settings of files, or their machines.
-pub fn contrast(sources: &[&Source], of: impl Fn(&Source) -> &Map<String, Value>, caption: &str) -> Contrast {
-    let mut names: Vec<&String> = Vec::new();
-    for name in sources.iter().flat_map(|source| of(source).keys()) {
-        if !names.contains(&name) && !INCIDENTAL.contains(&name.as_str()) {
-            names.push(name);
-        }
-    }
+/// Compares the settings of files, or their machines. Returns a list of the common values, and a table with a column
+/// for each value that differs and a row for each file.
+pub fn contrast(sources: &[&Source], of: impl Fn(&Source) -> &Map<String, Value>, caption: &str) -> String {
+    let names = sources.iter().flat_map(|source| of(source).keys()).map(String::as_str).unique();
+    let is_common = |name: &&str| sources.iter().map(|source| of(source).get(*name)).all_equal();
+    let (common, differing): (Vec<_>, Vec<_>) = names.filter(|name| !INCIDENTAL.contains(name)).partition(is_common);
     let shown = |source: &Source, name: &str| of(source).get(name).map_or_else(|| "–".into(), value);
-    let same = |name: &&String| {
-        let mut all = sources.iter().map(|source| of(source).get(name.as_str()));
-        let first = all.next();
-        all.all(|other| Some(other) == first)
-    };
-    let (common, differing): (Vec<&String>, Vec<&String>) = names.into_iter().partition(same);
-    let common = sources.first().map(|first| common.iter().map(|name| ((*name).clone(), shown(first, name))).collect());
-    let mut head = vec!["file".to_owned()];
-    head.extend(differing.iter().map(|name| (*name).clone()));
+    let common = common.iter().map(|name| definition(name, &shown(sources[0], name))).join("");
+    let head = ["file"].iter().chain(&differing).map(|name| (*name).to_owned()).collect_vec();
     let row = |source: &&Source| {
         let file = source.file.file_name().unwrap_or_default().to_string_lossy().into_owned();
         [file].into_iter().chain(differing.iter().map(|name| shown(source, name))).collect()
     };
     let rows = if differing.is_empty() { Vec::new() } else { sources.iter().map(row).collect() };
-    Contrast { common: common.unwrap_or_default(), differing: Table { caption: caption.into(), head, rows } }
+    format!("<dl>\n{common}</dl>\n{}", table(caption, &head, &rows))
+}
+
+/// Returns an entry of a definition list. A number of bytes gets its unit.
+fn definition(name: &str, value: &str) -> String {
+    let (name, value) = match (name.strip_suffix("_bytes"), value.parse()) {
+        (Some(name), Ok(size)) => (name, bytes(size)),
+        _ => (name, value.to_owned()),
+    };
+    format!("<dt>{}</dt><dd>{}</dd>\n", escape(&name.replace('_', " ")), escape(&value))
 }
 
 // Findings in words: the differences between two systems, their size, and whether they exceed the noise.
@@ -274,8 +246,7 @@ fn significance(a: &[f64], b: &[f64], volatility: Volatility) -> Significance {
 
 /// Mann-Whitney test: compares the probability that a value of `a` is below one of `b` with one half, in standard deviations.
 fn ranks_differ(a: &[f64], b: &[f64]) -> bool {
-    let mut sorted = b.to_vec();
-    sorted.sort_by(f64::total_cmp);
+    let sorted = b.iter().copied().sorted_by(f64::total_cmp).collect_vec();
     let below = |value: f64| sorted.partition_point(|other| *other < value) as f64;
     let up_to = |value: f64| sorted.partition_point(|other| *other <= value) as f64;
     let u: f64 = a.iter().map(|value| f64::midpoint(below(*value), up_to(*value))).sum();
@@ -290,12 +261,9 @@ fn ranks_differ(a: &[f64], b: &[f64]) -> bool {
 ///
 /// `ringkeeper-writes-1`, `ringkeeper-writes-2` and `zookeeper-writes-1` of one workload are two repetitions of `ringkeeper`
 /// and one of `zookeeper`: a number at the end counts repetitions, and words that all files of the workload share are left out.
-pub fn derive<W: Ord>(files: &[(W, &str)]) -> Vec<String> {
-    let mut stems: BTreeMap<&W, Vec<Vec<&str>>> = BTreeMap::new();
-    for (workload, stem) in files {
-        stems.entry(workload).or_default().push(words(stem));
-    }
-    files.iter().map(|(workload, stem)| differing(&words(stem), &stems[workload])).collect()
+pub fn derive<W: Eq + Hash>(files: &[(W, impl AsRef<str>)]) -> Vec<String> {
+    let stems = files.iter().map(|(workload, stem)| (workload, words(stem.as_ref()))).into_group_map();
+    files.iter().map(|(workload, stem)| differing(&words(stem.as_ref()), &stems[workload])).collect()
 }
 
 /// Splits a name into words, without the number of the repetition.

@@ -1,10 +1,12 @@
 //! Throughput/latency curves: p50 and p99 against the achieved rate, over measurements that differ only in their load.
 
 use super::draw::{Axis, Chart, Svg};
+use super::find_or_push;
 use super::page::Section;
-use super::report_data::{LoadPoint, Measurement};
+use super::report_data::LoadPoint;
 use super::subject::{self, Unit};
 use crate::spread::Spread;
+use itertools::Itertools;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 use std::collections::BTreeMap;
@@ -64,28 +66,20 @@ pub fn charts(sections: &[Section]) -> Vec<Chart> {
     for system in sections.iter().flat_map(|section| &section.systems) {
         for measurement in &system.measurements {
             let Some(position) = &measurement.position else { continue };
-            let at = families.iter().position(|known| known.position.family == position.family).unwrap_or_else(|| {
-                families.push(Curves { position, lines: Vec::new() });
-                families.len() - 1
-            });
-            families[at].add(system.style, &system.label, position.level, measurement);
+            let at =
+                find_or_push(&mut families, Curves { position, lines: Vec::new() }, |known| &known.position.family);
+            let lines = &mut families[at].lines;
+            let at = find_or_push(lines, (system.style, &system.label, Levels::new()), |(style, ..)| style);
+            for point in &measurement.load_points {
+                lines[at].2.entry(point.offered.unwrap_or(position.level).abs().to_bits()).or_default().push(*point);
+            }
         }
     }
     let drawn = families.iter().filter(|curves| curves.has_enough_levels());
     drawn.enumerate().map(|(at, curves)| curves.draw(format!("00-throughput-latency-{}", at + 1))).collect()
 }
 
-impl<'s> Curves<'s> {
-    fn add(&mut self, style: usize, label: &'s str, level: f64, measurement: &Measurement) {
-        let at = self.lines.iter().position(|(known, ..)| *known == style).unwrap_or_else(|| {
-            self.lines.push((style, label, Levels::new()));
-            self.lines.len() - 1
-        });
-        for point in &measurement.load_points {
-            self.lines[at].2.entry(point.offered.unwrap_or(level).abs().to_bits()).or_default().push(*point);
-        }
-    }
-
+impl Curves<'_> {
     fn has_enough_levels(&self) -> bool {
         let is_open = |levels: &Levels| levels.values().flatten().any(|point| point.offered.is_some());
         let fewest = |levels: &Levels| if is_open(levels) { FEWEST_RATES } else { FEWEST_CONCURRENCIES };
@@ -96,17 +90,14 @@ impl<'s> Curves<'s> {
         let lines: Vec<_> = self.lines.iter().map(|(style, label, levels)| (*style, *label, medians(levels))).collect();
         let points = || lines.iter().flat_map(|(_, _, points)| points);
         let mut svg = Svg::new("Throughput/latency curve", &self.position.title);
-        svg.legend(&lines.iter().map(|(style, label, _)| (*style, (*label).to_owned())).collect::<Vec<_>>());
+        svg.legend(lines.iter().map(|(style, label, _)| (*style, label)));
         let rates = || points().map(|point| point.achieved);
         let is_wide = Spread::of(rates()).is_some_and(|rates| rates.min > 0.0 && rates.max > WIDE * rates.min);
         let overload =
             if points().any(LoadPoint::is_overloaded) { " (circled: the offered rate was not reached)" } else { "" };
         let x_title = format!("achieved operations per second{overload}");
-        let x = if is_wide {
-            Axis::log(&x_title, Unit::Rate, rates())
-        } else {
-            Axis::from_zero(&x_title, Unit::Rate, rates())
-        };
+        let axis = if is_wide { Axis::log } else { Axis::from_zero };
+        let x = axis(&x_title, Unit::Rate, rates());
         let percentiles: [(&str, Latency); 2] = [("p50", |point| point.p50), ("p99", |point| point.p99)];
         for (percentile, latency) in percentiles {
             let y = Axis::log(&format!("{percentile} latency"), Unit::Time, points().map(latency));
@@ -122,10 +113,9 @@ impl<'s> Curves<'s> {
                 }
             }
         }
-        let each = lines.iter().map(|(_, label, points)| {
-            format!("{label}: {}.", points.iter().map(describe).collect::<Vec<_>>().join("; "))
-        });
-        svg.finish(name, each.collect::<Vec<_>>().join(" "))
+        let each =
+            |(_, label, points): &(_, _, Vec<_>)| format!("{label}: {}.", points.iter().map(describe).join("; "));
+        svg.finish(name, lines.iter().map(each).join(" "))
     }
 }
 
@@ -152,7 +142,7 @@ fn describe(point: &LoadPoint) -> String {
 
 /// Returns true if all measurements belong to the same curve.
 pub fn is_one_family(sections: &[Section]) -> bool {
-    let measurements = sections.iter().flat_map(|section| &section.systems).flat_map(|system| &system.measurements);
+    let measurements = sections.iter().flat_map(Section::measurements);
     let mut families = measurements.map(|measurement| Some(&measurement.position.as_ref()?.family));
-    families.next().is_some_and(|first| first.is_some() && families.all(|family| family == first))
+    matches!(families.all_equal_value(), Ok(Some(_)))
 }
