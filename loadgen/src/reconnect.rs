@@ -22,15 +22,23 @@ pub trait SessionHandler {
 
     fn send_requests(&mut self, _: &mut Connection, _: Nanos, _: &mut Self::Observations) {}
 
-    /// Handles a reply, an event, or the beginning or end of a session.
-    fn received(&mut self, _: &Connection, _: ConnectionEvent<'_>, _: Nanos, _: &mut Self::Observations)
-    -> CheckResult;
+    /// Handles the beginning of a session, or its continuation on a new connection.
+    fn established(&mut self, _: &Connection, _: Nanos, _: &mut Self::Observations) {}
+
+    /// Handles a reply, an event, or the end of a session.
+    fn received(&mut self, _: ConnectionEvent<'_>, _: Nanos, _: &mut Self::Observations) -> CheckResult;
 
     /// Handles the loss of a connection with a session. Operations in flight have an unknown outcome.
     fn lost(&mut self, _: &Connection, _: &Failure, _: Nanos, _: &mut Self::Observations) {}
 
     /// Handles the expiry of the session. The next one is new.
     fn expired(&mut self, _: Nanos, _: &mut Self::Observations) {}
+}
+
+/// Parts of a pool that all its sessions use.
+struct Shared<'a, T: SessionHandler> {
+    connect_options: &'a ConnectOptions,
+    observations: &'a mut T::Observations,
 }
 
 #[derive(Debug)]
@@ -120,24 +128,18 @@ impl<T: SessionHandler> ReconnectingSession<T> {
     }
 
     /// Connects, sends waiting requests, and keeps the session alive.
-    fn drive(
-        &mut self,
-        connect_options: &ConnectOptions,
-        at: (&Registry, Token),
-        now: Nanos,
-        observations: &mut T::Observations,
-    ) -> Result<()> {
-        let Some(mut connection) = self.connection.take() else {
+    fn drive(&mut self, shared: &mut Shared<'_, T>, at: (&Registry, Token), now: Nanos) -> Result<()> {
+        let Some(connection) = &mut self.connection else {
             let is_due = self.reconnector.next_attempt() <= now;
-            return if is_due { self.connect(connect_options, at, now) } else { Ok(()) };
+            return if is_due { self.connect(shared.connect_options, at, now) } else { Ok(()) };
         };
         let mut sent = Ok(());
         if connection.state == State::Ready {
-            self.handler.send_requests(&mut connection, now, observations);
+            self.handler.send_requests(connection, now, shared.observations);
             sent = connection.flush().map_err(|cause| connection.ended(Some(cause)));
         }
-        let outcome = sent.and_then(|()| connection.check_liveness(now, connect_options.connect_timeout, true));
-        self.keep(connection, outcome, connect_options, now, observations)
+        let outcome = sent.and_then(|()| connection.check_liveness(now, shared.connect_options.connect_timeout, true));
+        outcome.or_else(|failure| self.lose(failure, shared, now))
     }
 
     fn connect(&mut self, connect_options: &ConnectOptions, at: (&Registry, Token), now: Nanos) -> Result<()> {
@@ -148,61 +150,46 @@ impl<T: SessionHandler> ReconnectingSession<T> {
         Ok(())
     }
 
-    fn serve(
-        &mut self,
-        connect_options: &ConnectOptions,
-        scratch: &mut [u8],
-        ended: bool,
-        clock: Clock,
-        observations: &mut T::Observations,
-    ) -> Result<()> {
-        let Some(mut connection) = self.connection.take() else { return Ok(()) };
+    fn serve(&mut self, shared: &mut Shared<'_, T>, scratch: &mut [u8], ended: bool, clock: Clock) -> Result<()> {
+        let Some(connection) = &mut self.connection else { return Ok(()) };
         let handled = connection.handle_io(scratch, clock, ended, |connection, arrived, now| {
             let Some(arrived) = arrived else { return Ok(()) };
             match arrived {
-                ConnectionEvent::Session => self.reconnector.on_connected(),
+                ConnectionEvent::Session => {
+                    self.reconnector.on_connected();
+                    self.handler.established(connection, now, shared.observations);
+                    return Ok(());
+                }
                 ConnectionEvent::SessionClosed { .. } => connection.state = State::Closed,
                 _ => {}
             }
-            self.handler
-                .received(connection, arrived, now, observations)
-                .map_err(|what| connection.protocol_violation(what))
+            self.handler.received(arrived, now, shared.observations).map_err(|what| connection.protocol_violation(what))
         });
-        self.keep(connection, handled, connect_options, clock.now(), observations)
+        handled.or_else(|failure| self.lose(failure, shared, clock.now()))
     }
 
-    /// Keeps the connection, unless it failed. Operations in flight then have an unknown outcome; those not sent yet continue
-    /// to wait.
-    fn keep(
-        &mut self,
-        connection: Connection,
-        outcome: Result<()>,
-        connect_options: &ConnectOptions,
-        now: Nanos,
-        observations: &mut T::Observations,
-    ) -> Result<()> {
-        let Err(failure) = outcome else {
-            self.connection = Some(connection);
-            return Ok(());
-        };
+    /// Drops the connection after its failure. Operations in flight have an unknown outcome; those not sent yet
+    /// continue to wait.
+    fn lose(&mut self, failure: Failure, shared: &mut Shared<'_, T>, now: Nanos) -> Result<()> {
+        let Some(connection) = self.connection.take() else { return Ok(()) };
         if matches!(connection.state, State::Closing | State::Closed) {
             if connection.state == State::Closing {
-                self.handler.lost(&connection, &failure, now, observations);
+                self.handler.lost(&connection, &failure, now, shared.observations);
             }
             self.reconnector.stop();
             return Ok(());
         }
         if connection.state == State::Ready {
             self.reconnector.resume(connection.identity().clone());
-            self.handler.lost(&connection, &failure, now, observations);
+            self.handler.lost(&connection, &failure, now, shared.observations);
             if !T::SURVIVES {
                 return Err(failure);
             }
         }
         if matches!(failure, Failure::SessionExpired { .. }) {
-            self.handler.expired(now, observations);
+            self.handler.expired(now, shared.observations);
         }
-        self.retry(failure, connect_options, now)
+        self.retry(failure, shared.connect_options, now)
     }
 
     /// Schedules the next attempt to connect. Returns the failure if it is fatal.
@@ -295,6 +282,7 @@ impl<T: SessionHandler> SessionPool<T> {
     pub fn pass(&mut self, until: Nanos) -> Result<()> {
         let (now, mut wake) = (self.clock.now(), until);
         let mut connecting = self.clients.iter().filter(|c| c.is(&[State::Connecting, State::Handshaking])).count();
+        let mut shared = Shared { connect_options: &self.connect_options, observations: &mut self.observations };
         for (number, client) in self.clients.iter_mut().enumerate() {
             if client.wake() <= now {
                 if connecting >= self.handshakes {
@@ -302,19 +290,13 @@ impl<T: SessionHandler> SessionPool<T> {
                 }
                 connecting += 1;
             }
-            client.drive(&self.connect_options, (self.poll.registry(), Token(number)), now, &mut self.observations)?;
+            client.drive(&mut shared, (self.poll.registry(), Token(number)), now)?;
             wake = wake.min(client.wake());
         }
         self.sleep(wake)?;
+        let mut shared = Shared { connect_options: &self.connect_options, observations: &mut self.observations };
         for event in self.events.iter().filter(|event| event.token() != TIMER) {
-            let client = &mut self.clients[event.token().0];
-            client.serve(
-                &self.connect_options,
-                &mut self.scratch,
-                event.is_read_closed(),
-                self.clock,
-                &mut self.observations,
-            )?;
+            self.clients[event.token().0].serve(&mut shared, &mut self.scratch, event.is_read_closed(), self.clock)?;
         }
         Ok(())
     }

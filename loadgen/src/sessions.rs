@@ -182,19 +182,14 @@ struct Observations {
 impl SessionHandler for IdleSession {
     type Observations = Observations;
 
-    fn received(
-        &mut self,
-        _: &Connection,
-        event: ConnectionEvent<'_>,
-        now: Nanos,
-        observations: &mut Observations,
-    ) -> CheckResult {
+    fn established(&mut self, _: &Connection, now: Nanos, observations: &mut Observations) {
+        self.lost_at.take().into_iter().for_each(|lost| observations.gaps.record(now - lost));
+    }
+
+    fn received(&mut self, event: ConnectionEvent<'_>, now: Nanos, observations: &mut Observations) -> CheckResult {
         match event {
-            ConnectionEvent::Session => {
-                self.lost_at.take().into_iter().for_each(|lost| observations.gaps.record(now - lost))
-            }
             ConnectionEvent::Pong { sent } => observations.pings.record(now.saturating_sub(sent)),
-            ConnectionEvent::SessionClosed { .. } => {}
+            ConnectionEvent::Session | ConnectionEvent::SessionClosed { .. } => {}
             ConnectionEvent::Reply { .. } | ConnectionEvent::Event { .. } => {
                 return Err("reply to a request that was not sent".into());
             }

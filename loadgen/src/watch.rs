@@ -159,9 +159,12 @@ impl SessionHandler for Watcher {
         }
     }
 
-    fn received(&mut self, _: &Connection, arrived: ConnectionEvent<'_>, now: Nanos, _: &mut String) -> CheckResult {
+    fn established(&mut self, _: &Connection, _: Nanos, _: &mut String) {
+        self.to_do = !self.changes;
+    }
+
+    fn received(&mut self, arrived: ConnectionEvent<'_>, now: Nanos, _: &mut String) -> CheckResult {
         match arrived {
-            ConnectionEvent::Session => self.to_do = !self.changes,
             ConnectionEvent::Reply { err: 0, .. } => self.ready_at = Some(now),
             ConnectionEvent::Reply { err, .. } => {
                 return Err(format!("setting a watch returned {}", error_name(err)));
@@ -175,7 +178,7 @@ impl SessionHandler for Watcher {
                     (self.ready_at, self.to_do) = (None, true);
                 }
             }
-            ConnectionEvent::Pong { .. } | ConnectionEvent::SessionClosed { .. } => {}
+            ConnectionEvent::Session | ConnectionEvent::Pong { .. } | ConnectionEvent::SessionClosed { .. } => {}
         }
         Ok(())
     }

@@ -71,13 +71,7 @@ impl SessionHandler for Client {
         }
     }
 
-    fn received(
-        &mut self,
-        _: &Connection,
-        arrived: ConnectionEvent<'_>,
-        now: Nanos,
-        observations: &mut Observations,
-    ) -> CheckResult {
+    fn received(&mut self, arrived: ConnectionEvent<'_>, now: Nanos, observations: &mut Observations) -> CheckResult {
         match arrived {
             ConnectionEvent::Reply { op, zxid, err, body } => {
                 check_body(op.kind, err, body)?;

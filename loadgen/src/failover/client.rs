@@ -91,13 +91,7 @@ impl SessionHandler for Worker {
         }
     }
 
-    fn received(
-        &mut self,
-        _: &Connection,
-        arrived: ConnectionEvent<'_>,
-        now: Nanos,
-        observations: &mut Observations,
-    ) -> CheckResult {
+    fn received(&mut self, arrived: ConnectionEvent<'_>, now: Nanos, observations: &mut Observations) -> CheckResult {
         match arrived {
             ConnectionEvent::Reply { op, err, body, .. } => {
                 check_body(op.kind, err, body)?;

@@ -224,13 +224,7 @@ impl SessionHandler for Client {
         }
     }
 
-    fn received(
-        &mut self,
-        _: &Connection,
-        event: ConnectionEvent<'_>,
-        now: Nanos,
-        replies: &mut Replies,
-    ) -> CheckResult {
+    fn received(&mut self, event: ConnectionEvent<'_>, now: Nanos, replies: &mut Replies) -> CheckResult {
         let ConnectionEvent::Reply { op, zxid, err, body } = event else { return Ok(()) };
         let step = self.in_flight.pop_front().expect("the connection has the same requests in flight");
         (replies.zxid, replies.last_at) = (zxid, now);

@@ -142,13 +142,7 @@ impl SessionHandler for Session {
         }
     }
 
-    fn received(
-        &mut self,
-        _: &Connection,
-        event: ConnectionEvent<'_>,
-        now: Nanos,
-        samples: &mut Samples,
-    ) -> CheckResult {
+    fn received(&mut self, event: ConnectionEvent<'_>, now: Nanos, samples: &mut Samples) -> CheckResult {
         let ConnectionEvent::Reply { op, err, body, .. } = event else { return Ok(()) };
         match err {
             0 => samples.latencies.push((op.kind, op.intended, now - op.intended)),

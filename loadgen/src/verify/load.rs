@@ -238,6 +238,10 @@ impl Client {
             }
         }
     }
+}
+
+impl SessionHandler for Client {
+    type Observations = History;
 
     fn established(&mut self, connection: &Connection, now: Nanos, history: &mut History) {
         if self.session != connection.session() {
@@ -253,10 +257,6 @@ impl Client {
             server: connection.server.to_string(),
         });
     }
-}
-
-impl SessionHandler for Client {
-    type Observations = History;
 
     fn send_requests(&mut self, connection: &mut Connection, now: Nanos, _: &mut History) {
         if std::mem::take(&mut self.watches_lost) {
@@ -275,15 +275,8 @@ impl SessionHandler for Client {
         }
     }
 
-    fn received(
-        &mut self,
-        connection: &Connection,
-        arrived: ConnectionEvent<'_>,
-        now: Nanos,
-        history: &mut History,
-    ) -> CheckResult {
+    fn received(&mut self, arrived: ConnectionEvent<'_>, now: Nanos, history: &mut History) -> CheckResult {
         match arrived {
-            ConnectionEvent::Session => self.established(connection, now, history),
             ConnectionEvent::Reply { zxid, err, body, .. } => {
                 let Some((called, request)) = self.in_flight.pop_front() else {
                     return Err("reply to a request that was not sent".into());
@@ -315,7 +308,7 @@ impl SessionHandler for Client {
                     self.note(called, request, Some((now, zxid, 0, OpResponse::Nothing)), history);
                 }
             }
-            ConnectionEvent::Pong { .. } => {}
+            ConnectionEvent::Session | ConnectionEvent::Pong { .. } => {}
         }
         Ok(())
     }
