@@ -13,7 +13,7 @@ use crate::run::RunArgs;
 use crate::self_test::SelfTestArgs;
 use crate::sessions::SessionsArgs;
 use crate::threshold::Limits;
-use crate::tls::{Tls, TlsArgs};
+use crate::tls::TlsArgs;
 pub(crate) use crate::units::value_size;
 use crate::units::{parse_count, parse_duration};
 use crate::verify::VerifyArgs;
@@ -175,19 +175,20 @@ pub struct TargetArgs {
 }
 
 impl TargetArgs {
+    /// Makes the settings for sessions without TLS.
+    pub fn plain(servers: &[SocketAddr], session_timeout: Duration, connect_timeout: Duration) -> TargetArgs {
+        let servers = servers.iter().map(ToString::to_string).collect();
+        TargetArgs { servers, session_timeout, connect_timeout, tls: TlsArgs::default() }
+    }
+
     pub fn options(&self, depth: usize) -> Options {
         Options { depth, connect_options: self.connect_options(Vec::new()) }
     }
 
-    fn tls(&self) -> Option<Tls> {
-        self.tls.with(self.servers.iter().filter_map(|server| host_and_port(server.trim()).ok()))
-    }
-
     /// Returns the settings for sessions that move to another server when they lose theirs.
     pub fn connect_options(&self, servers: Vec<SocketAddr>) -> ConnectOptions {
-        let mut connect_options = ConnectOptions::new(servers, self.session_timeout, self.connect_timeout);
-        connect_options.tls = self.tls();
-        connect_options
+        let tls = self.tls.with(self.servers.iter().filter_map(|server| host_and_port(server.trim()).ok()));
+        ConnectOptions { tls, ..ConnectOptions::new(servers, self.session_timeout, self.connect_timeout) }
     }
 }
 

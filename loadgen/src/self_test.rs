@@ -14,7 +14,6 @@ use crate::run::Exit;
 use crate::stats::{Times, Totals};
 use crate::summary::ending;
 use crate::threshold::{Limits, Metrics};
-use crate::tls::TlsArgs;
 use crate::units::{count, parse_duration};
 use crate::workers::{LoadSpec, Span};
 use crate::workload::{Distribution, Mix, Nodes, Sizes, Workload};
@@ -167,9 +166,7 @@ impl Server {
     fn measure(&self, args: &SelfTestArgs, rate: Option<f64>, stop: &Stop) -> Result<(Measured, Totals)> {
         let (connections, depth) = (usize::from(args.connections), usize::from(args.depth));
         let (mix, keys, sizes) = (Mix::reads(0.5), KeySpace::new("/loadgen", KEYS, 100)?, Sizes::fixed(100));
-        let (session_timeout, connect_timeout) = (Duration::from_secs(30), Duration::from_secs(10));
-        let (servers, tls) = (vec![self.address.to_string()], TlsArgs::default());
-        let target = TargetArgs { servers, session_timeout, connect_timeout, tls };
+        let target = TargetArgs::plain(&[self.address], Duration::from_secs(30), Duration::from_secs(10));
         let load_spec = LoadSpec {
             servers: vec![self.address; connections],
             threads: 1,

@@ -10,7 +10,7 @@ use crate::keyspace::Random;
 use crate::live::Progress;
 use crate::reconnect::{ReconnectingSession, SessionHandler, SessionPool};
 use crate::results::{Document, Status};
-use crate::run::{Exit, check_means};
+use crate::run::{Exit, check_interrupt, check_means};
 use crate::stats::Times;
 use crate::summary::ending;
 use crate::threshold::{Limits, Metrics};
@@ -30,8 +30,7 @@ pub fn sessions(args: &SessionsArgs, stop: &Stop) -> Result<Exit> {
     let servers = faults::number(&args.servers);
     let clock = Clock::start();
     let injector = FaultInjector::new(&servers, &args.faults, clock, stop)?;
-    let addresses = servers.iter().map(|server| server.address).collect();
-    let connect_options = ConnectOptions::new(addresses, args.session_timeout, args.connect_timeout);
+    let connect_options = ConnectOptions::new(faults::addresses(&servers), args.session_timeout, args.connect_timeout);
     let idle_session = |at: usize| {
         ReconnectingSession::new(IdleSession::default(), at % servers.len(), Random::of_party(1, at as u64))
     };
@@ -115,9 +114,7 @@ fn open(pool: &mut SessionPool<IdleSession>, timeout: Nanos, stop: &Stop, quiet:
 }
 
 fn check_time(pool: &SessionPool<IdleSession>, deadline: Nanos, timeout: Nanos, stop: &Stop) -> Result<()> {
-    if stop.is_set() {
-        bail!(Failure::Interrupted);
-    }
+    check_interrupt(stop)?;
     if pool.now() > deadline {
         let missing: Vec<_> = pool.clients.iter().filter(|client| !client.is_connected()).collect();
         let why = missing.first().map_or("", |client| client.last_error());

@@ -2,15 +2,13 @@
 
 use crate::cli::{OutputArgs, TargetArgs, positive_count, prefix, resolve};
 use crate::cpu;
-use crate::engine::{
-    CheckResult, Clock, Connection, ConnectionEvent, Failure, HANDSHAKES, InFlight, Nanos, SECOND, Stop,
-};
+use crate::engine::{CheckResult, Clock, Connection, ConnectionEvent, HANDSHAKES, InFlight, Nanos, SECOND, Stop};
 use crate::keyspace::{KeySpace, Random};
 use crate::live::Progress;
 use crate::prepare::Bench;
 use crate::reconnect::{ReconnectingSession, SessionHandler, SessionPool};
 use crate::results::{Document, OpKind, Status, error_name};
-use crate::run::{Exit, check_means, seed_from};
+use crate::run::{Exit, check_interrupt, check_means, seed_from};
 use crate::stats::Times;
 use crate::summary::ending;
 use crate::threshold::{Limits, Metrics};
@@ -116,9 +114,7 @@ fn until(
     so: impl Fn(&ReconnectingSession<Watcher>) -> bool,
 ) -> Result<()> {
     if !pool.await_all(pool.now() + ROUND_TIMEOUT, stop, &so)? {
-        if stop.is_set() {
-            bail!(Failure::Interrupted);
-        }
+        check_interrupt(stop)?;
         let n = pool.clients.iter().filter(|client| !so(client)).count();
         let why = pool.clients.iter().map(ReconnectingSession::last_error).find(|why| !why.is_empty());
         bail!("{what}: {n} sessions are still waiting after {} s {}", ROUND_TIMEOUT / SECOND, why.unwrap_or(""));

@@ -2,7 +2,7 @@
 
 use crate::engine::{
     Arrival, CheckResult, Clock, ConnectOptions, Connection, ConnectionEvent, Failure, InFlight, Nanos, Pacer, Result,
-    SECOND, State, Stop, nanos,
+    SECOND, State, Stop,
 };
 use crate::keyspace::Random;
 use crate::reconnect::{ReconnectingSession, SessionHandler, SessionPool};
@@ -102,7 +102,7 @@ impl SessionHandler for Client {
 
 /// All clients, with the schedule of each.
 pub struct Clients {
-    pool: SessionPool<Client>,
+    pub pool: SessionPool<Client>,
     pacers: Vec<Pacer>,
 }
 
@@ -119,30 +119,11 @@ impl Clients {
         Ok(Clients { pool, pacers: Vec::new() })
     }
 
-    /// Waits until all clients have a session. Returns false if it was too late, or interrupted.
-    pub fn connect(&mut self, timeout: Duration, stop: &Stop) -> Result<bool> {
-        let deadline = self.now() + nanos(timeout);
-        self.pool.await_all(deadline, stop, ReconnectingSession::is_connected)
-    }
-
-    /// Returns the reason why the first client without a session has none.
-    pub fn last_error(&self) -> &str {
-        self.pool.clients.iter().find(|client| !client.is_connected()).map_or("", |client| client.last_error())
-    }
-
     /// Starts the load: from now on each client writes, or reads, `rate` times a second.
     pub fn begin_load(&mut self, rate: f64) {
-        let (clients, now) = (self.pool.clients.len(), self.now());
+        let (clients, now) = (self.pool.clients.len(), self.pool.now());
         let pacer = |number| Pacer::new(Arrival::Fixed, rate * clients as f64, number, clients, now, Random::new(0));
         self.pacers = (0..clients).map(pacer).collect();
-    }
-
-    pub fn now(&self) -> Nanos {
-        self.pool.now()
-    }
-
-    pub fn observations(&self) -> &Observations {
-        &self.pool.observations
     }
 
     /// Lets the clients work until the condition holds, `deadline` has passed or an interrupt came. Returns true if the
@@ -154,8 +135,8 @@ impl Clients {
         so: impl Fn(&Observations, Nanos) -> bool,
     ) -> Result<bool> {
         loop {
-            let now = self.now();
-            if so(self.observations(), now) {
+            let now = self.pool.now();
+            if so(&self.pool.observations, now) {
                 return Ok(true);
             }
             if now >= deadline || stop.is_set() {
@@ -170,11 +151,5 @@ impl Clients {
             }
             self.pool.pass(wake)?;
         }
-    }
-
-    /// Closes all sessions. Servers that do not answer are left alone.
-    pub fn close(mut self) {
-        // Errors of a session that is being given up do not count.
-        let _ = self.pool.close(SECOND);
     }
 }

@@ -46,8 +46,7 @@ pub fn distance(args: &DistanceArgs, stop: &Stop) -> Result<Exit> {
             }
             match run::run(args, &topology, variant, repetition, stop) {
                 Ok((result, version)) => {
-                    let failure = result.failure.iter().map(|why| format!("{}: {why}", variant.name));
-                    failures.extend(failure);
+                    failures.extend(result.failure.iter().map(|why| format!("{}: {why}", variant.name)));
                     system.add(result, version);
                 }
                 Err(_) if stop.is_set() => break 'all,
@@ -58,7 +57,7 @@ pub fn distance(args: &DistanceArgs, stop: &Stop) -> Result<Exit> {
             }
         }
     }
-    if systems.iter().all(System::is_empty) {
+    if systems.iter().all(|system| system.runs.is_empty()) {
         if stop.is_set() {
             return Err(Failure::Interrupted.into());
         }

@@ -10,10 +10,10 @@ use crate::engine::{Clock, Nanos, SECOND, Timer};
 use crate::keyspace::Random;
 use anyhow::{Context, Result};
 use mio::net::{TcpListener, TcpStream};
-use mio::{Events, Interest, Poll, Token, Waker};
+use mio::{Events, Interest, Poll, Registry, Token, Waker};
 use std::collections::{BTreeMap, VecDeque};
 use std::io::{self, ErrorKind, Read, Write};
-use std::net::{Ipv4Addr, Shutdown, SocketAddr};
+use std::net::{Ipv4Addr, Shutdown};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread::JoinHandle;
@@ -138,6 +138,14 @@ struct End {
     writable: bool,
 }
 
+impl End {
+    fn new(mut socket: TcpStream, registry: &Registry, token: Token) -> io::Result<End> {
+        registry.register(&mut socket, token, Interest::READABLE | Interest::WRITABLE)?;
+        socket.set_nodelay(true)?;
+        Ok(End { socket, readable: false, writable: false })
+    }
+}
+
 #[derive(Debug)]
 struct Connection {
     route: usize,
@@ -162,11 +170,6 @@ pub struct Commands {
 }
 
 impl Commands {
-    pub fn new(registry: &mio::Registry, token: Token) -> io::Result<Commands> {
-        let waker = Waker::new(registry, token)?;
-        Ok(Commands { cut_off: AtomicUsize::new(NOWHERE), ended: AtomicBool::new(false), waker })
-    }
-
     pub fn has_ended(&self) -> bool {
         self.ended.load(Ordering::Acquire)
     }
@@ -213,46 +216,25 @@ pub struct Network {
 }
 
 impl Network {
-    pub fn open(routes: Routes, properties: LinkProperties, clock: Clock, seed: u64) -> Result<Network> {
-        let poll = Poll::new().context("epoll")?;
-        let timer = Timer::new(poll.registry(), TIMER).context("timer")?;
-        let commands = Arc::new(Commands::new(poll.registry(), WAKER).context("epoll")?);
-        let mut forwarder = Forwarder {
-            poll,
-            timer,
-            clock,
-            routes,
-            properties,
-            commands: Arc::clone(&commands),
-            cut_off: None,
-            connections: BTreeMap::new(),
-            random: Random::new(seed),
-            scratch: vec![0; SCRATCH],
-        };
-        forwarder.listen().context("epoll")?;
-        Network::start(commands, move || forwarder.carry())
-    }
-
-    /// Starts the thread of a network: `carry` handles the commands until it is to end.
-    pub fn start(commands: Arc<Commands>, carry: impl FnOnce() -> Result<()> + Send + 'static) -> Result<Network> {
-        let thread =
-            std::thread::Builder::new().name("network".into()).spawn(carry).context("cannot start a thread")?;
-        Ok(Network { commands, thread: Some(thread) })
+    pub fn open(mut routes: Routes, properties: LinkProperties, clock: Clock, seed: u64) -> Result<Network> {
+        let carrier = Carrier::new(properties, clock, seed)?;
+        // The listening sockets have the first tokens.
+        for (at, route) in routes.0.iter_mut().enumerate() {
+            carrier.poll.registry().register(&mut route.listener, Token(at), Interest::READABLE).context("epoll")?;
+        }
+        let (connections, scratch) = (BTreeMap::new(), vec![0; SCRATCH]);
+        carrier.start(|carrier| Forwarder { carrier, routes, cut_off: None, connections, scratch }.carry())
     }
 
     /// Cuts off a region: no data gets in or out. Connections stay open, as when a cable is cut.
     pub fn cut_off(&self, region: usize) -> Result<()> {
-        self.order(region)
+        self.commands.cut_off.store(region, Ordering::Release);
+        self.commands.waker.wake().context("the emulated network")
     }
 
     /// Reconnects all regions. Data that was held arrives as if it had been sent now.
     pub fn heal(&self) -> Result<()> {
-        self.order(NOWHERE)
-    }
-
-    fn order(&self, region: usize) -> Result<()> {
-        self.commands.cut_off.store(region, Ordering::Release);
-        self.commands.waker.wake().context("the emulated network")
+        self.cut_off(NOWHERE)
     }
 }
 
@@ -268,43 +250,62 @@ impl Drop for Network {
     }
 }
 
+/// Event loop of a network's thread, whether it carries bytes or packets.
+pub struct Carrier {
+    pub poll: Poll,
+    timer: Timer,
+    pub clock: Clock,
+    pub properties: LinkProperties,
+    pub commands: Arc<Commands>,
+    pub random: Random,
+}
+
+impl Carrier {
+    pub fn new(properties: LinkProperties, clock: Clock, seed: u64) -> Result<Carrier> {
+        let poll = Poll::new().context("epoll")?;
+        let timer = Timer::new(poll.registry(), TIMER).context("timer")?;
+        let waker = Waker::new(poll.registry(), WAKER).context("epoll")?;
+        let commands = Arc::new(Commands { cut_off: AtomicUsize::new(NOWHERE), ended: AtomicBool::new(false), waker });
+        Ok(Carrier { poll, timer, clock, properties, commands, random: Random::new(seed) })
+    }
+
+    /// Starts the thread of a network: `carry` handles the commands until it is to end.
+    pub fn start(self, carry: impl FnOnce(Carrier) -> Result<()> + Send + 'static) -> Result<Network> {
+        let commands = Arc::clone(&self.commands);
+        let thread = std::thread::Builder::new().name("network".into()).spawn(move || carry(self));
+        Ok(Network { commands, thread: Some(thread.context("cannot start a thread")?) })
+    }
+
+    /// Waits for events or a command, until `wake` at the latest. After a signal there are no events.
+    pub fn wait(&mut self, events: &mut Events, wake: Nanos) -> Result<()> {
+        if wake != Nanos::MAX {
+            self.timer.set(self.clock.now(), wake).context("timer")?;
+        }
+        match self.poll.poll(events, None) {
+            Err(error) if error.kind() == ErrorKind::Interrupted => Ok(()),
+            other => other.context("epoll"),
+        }
+    }
+}
+
 /// State of the network's thread.
 struct Forwarder {
-    poll: Poll,
-    timer: Timer,
-    clock: Clock,
+    carrier: Carrier,
     routes: Routes,
-    properties: LinkProperties,
-    commands: Arc<Commands>,
     cut_off: Option<usize>,
     /// Connections by the token of the connecting server's socket, which is even; the other socket has the next one.
     connections: BTreeMap<usize, Connection>,
-    random: Random,
     scratch: Vec<u8>,
 }
 
 impl Forwarder {
-    /// Registers the listening sockets, with the first tokens.
-    fn listen(&mut self) -> io::Result<()> {
-        let routes = self.routes.0.iter_mut().enumerate();
-        routes.into_iter().try_for_each(|(at, route)| {
-            self.poll.registry().register(&mut route.listener, Token(at), Interest::READABLE)
-        })
-    }
-
     fn carry(&mut self) -> Result<()> {
         let mut events = Events::with_capacity(EVENTS);
         let mut next_token = self.routes.0.len().next_multiple_of(2);
-        while !self.commands.has_ended() {
+        while !self.carrier.commands.has_ended() {
             self.handle_commands();
             let wake = self.pass();
-            if wake != Nanos::MAX {
-                self.timer.set(self.clock.now(), wake).context("timer")?;
-            }
-            match self.poll.poll(&mut events, None) {
-                Err(error) if error.kind() == ErrorKind::Interrupted => continue,
-                other => other.context("epoll")?,
-            }
+            self.carrier.wait(&mut events, wake)?;
             for event in events.iter().filter(|event| ![TIMER, WAKER].contains(&event.token())) {
                 let token = event.token().0;
                 if token < self.routes.0.len() {
@@ -323,7 +324,7 @@ impl Forwarder {
 
     fn accept(&mut self, route: usize, next_token: &mut usize) -> Result<()> {
         loop {
-            let mut socket = match self.routes.0[route].listener.accept() {
+            let socket = match self.routes.0[route].listener.accept() {
                 Ok((socket, _)) => socket,
                 Err(error) if error.kind() == ErrorKind::WouldBlock => return Ok(()),
                 // The client gave the connection up before it was accepted.
@@ -332,13 +333,12 @@ impl Forwarder {
             };
             let token = *next_token;
             *next_token += 2;
-            let registered = self.poll.registry().register(&mut socket, Token(token), EVERYTHING);
-            registered.and_then(|()| socket.set_nodelay(true)).context("proxied connection between two servers")?;
-            let near = End { socket, readable: false, writable: false };
+            let near = End::new(socket, self.carrier.poll.registry(), Token(token));
+            let near = near.context("proxied connection between two servers")?;
             let Route { from, to, .. } = self.routes.0[route];
             // The connecting server sends nothing until the handshake is complete: its first data arrives after three one-way
             // delays.
-            let heard = self.clock.now() + self.properties.topology.round_trip(from, to) / 2 * 3;
+            let heard = self.carrier.clock.now() + self.carrier.properties.topology.round_trip(from, to) / 2 * 3;
             let (there, back) = (Lane::default(), Lane::default());
             self.connections.insert(token, Connection { route, near, far: None, heard, there, back, fresh: true });
         }
@@ -347,15 +347,15 @@ impl Forwarder {
     /// Applies a change of the cut-off region. Data that was in transit at the cut has the whole distance to go when
     /// the region is back.
     fn handle_commands(&mut self) {
-        let now_cut_off = self.commands.cut_off();
+        let now_cut_off = self.carrier.commands.cut_off();
         if now_cut_off == self.cut_off {
             return;
         }
-        let (before, now) = (std::mem::replace(&mut self.cut_off, now_cut_off), self.clock.now());
+        let (before, now) = (std::mem::replace(&mut self.cut_off, now_cut_off), self.carrier.clock.now());
         for connection in self.connections.values_mut() {
             let Route { from, to, .. } = self.routes.0[connection.route];
             if [from, to].map(Some).contains(&before) {
-                let one_way = self.properties.topology.round_trip(from, to) / 2;
+                let one_way = self.carrier.properties.topology.round_trip(from, to) / 2;
                 connection.heard = connection.heard.max(now + one_way * 3);
                 connection.there.hold_until(now + one_way);
                 connection.back.hold_until(now + one_way);
@@ -372,16 +372,17 @@ impl Forwarder {
             if [from, to].map(Some).contains(&self.cut_off) {
                 continue;
             }
-            let now = self.clock.now();
+            let now = self.carrier.clock.now();
             if connection.far.is_none() && connection.heard <= now {
-                match connect(port, self.poll.registry(), Token(token + 1)) {
+                let socket = TcpStream::connect((Ipv4Addr::LOCALHOST, port).into());
+                match socket.and_then(|socket| End::new(socket, self.carrier.poll.registry(), Token(token + 1))) {
                     Ok(far) => connection.far = Some(far),
                     Err(_) => over.push(*token),
                 }
             }
-            let mut arrival = |now| now + self.properties.delivery(from, to, &mut self.random);
+            let mut arrival = |now| now + self.carrier.properties.delivery(from, to, &mut self.carrier.random);
             let Connection { near, far, there, back, fresh, route, .. } = connection;
-            take(near, there, &mut self.scratch, self.clock, &mut arrival, |bytes| {
+            take(near, there, &mut self.scratch, self.carrier.clock, &mut arrival, |bytes| {
                 if std::mem::take(fresh) {
                     self.routes.translate(*route, bytes);
                 }
@@ -390,9 +391,9 @@ impl Forwarder {
                 wake = wake.min(connection.heard);
                 continue;
             };
-            take(far, back, &mut self.scratch, self.clock, &mut arrival, |_| {});
-            hand_over(there, far, self.clock.now());
-            hand_over(back, near, self.clock.now());
+            take(far, back, &mut self.scratch, self.carrier.clock, &mut arrival, |_| {});
+            hand_over(there, far, self.carrier.clock.now());
+            hand_over(back, near, self.carrier.clock.now());
             for (lane, end) in [(&*there, &*far), (&*back, &*near)] {
                 // If the socket is full, an event will report room.
                 wake = if end.writable { wake.min(lane.next()) } else { wake };
@@ -411,15 +412,6 @@ impl Forwarder {
         }
         wake
     }
-}
-
-const EVERYTHING: Interest = Interest::READABLE.add(Interest::WRITABLE);
-
-fn connect(port: u16, registry: &mio::Registry, token: Token) -> io::Result<End> {
-    let mut socket = TcpStream::connect(SocketAddr::from((Ipv4Addr::LOCALHOST, port)))?;
-    registry.register(&mut socket, token, EVERYTHING)?;
-    socket.set_nodelay(true)?;
-    Ok(End { socket, readable: false, writable: false })
 }
 
 /// Reads the data that a server has sent, and queues it with its arrival time.

@@ -5,12 +5,11 @@
 //! address that leads to a TUN device. The network's thread reads the packets from this device, and returns them in time, with
 //! addresses at which the receiver can answer.
 
-use super::network::{Commands, LinkProperties, Network};
-use crate::engine::{Clock, Nanos, Timer};
-use crate::keyspace::Random;
+use super::network::{Carrier, LinkProperties, Network};
+use crate::engine::{Clock, Nanos};
 use anyhow::{Context, Result, bail};
 use mio::unix::SourceFd;
-use mio::{Events, Interest, Poll, Token};
+use mio::{Events, Interest, Token};
 use std::collections::VecDeque;
 use std::fs::{File, OpenOptions};
 use std::io::{self, ErrorKind, Read, Write};
@@ -18,7 +17,6 @@ use std::net::Ipv4Addr;
 use std::os::fd::AsRawFd;
 use std::os::unix::fs::OpenOptionsExt;
 use std::process::{Command, Stdio};
-use std::sync::Arc;
 
 const DEVICE: &str = "places";
 /// Address of all servers, in the range that is reserved for benchmarks.
@@ -67,26 +65,12 @@ impl Device {
 
     /// Starts to carry packets.
     pub fn carry(self, properties: LinkProperties, clock: Clock, seed: u64) -> Result<Network> {
-        let poll = Poll::new().context("epoll")?;
-        let timer = Timer::new(poll.registry(), Token(0)).context("timer")?;
-        let commands = Arc::new(Commands::new(poll.registry(), Token(1)).context("epoll")?);
-        let device = self.0;
-        poll.registry().register(&mut SourceFd(&device.as_raw_fd()), Token(2), Interest::READABLE).context("epoll")?;
-        let regions = properties.topology.regions.len();
+        let (regions, device) = (properties.topology.regions.len(), self.0);
+        let carrier = Carrier::new(properties, clock, seed)?;
+        let registry = carrier.poll.registry();
+        registry.register(&mut SourceFd(&device.as_raw_fd()), Token(0), Interest::READABLE).context("epoll")?;
         let lanes = Lanes { regions, queues: vec![VecDeque::new(); regions * regions] };
-        let (random, cut_off) = (Random::new(seed), None);
-        let mut forwarder = Forwarder {
-            poll,
-            timer,
-            clock,
-            device,
-            properties,
-            commands: Arc::clone(&commands),
-            cut_off,
-            lanes,
-            random,
-        };
-        Network::start(commands, move || forwarder.carry())
+        carrier.start(|carrier| Forwarder { carrier, device, lanes }.carry())
     }
 }
 
@@ -142,40 +126,28 @@ impl Lanes {
 
 /// State of the network's thread.
 struct Forwarder {
-    poll: Poll,
-    timer: Timer,
-    clock: Clock,
+    carrier: Carrier,
     device: File,
-    properties: LinkProperties,
-    commands: Arc<Commands>,
-    cut_off: Option<usize>,
     lanes: Lanes,
-    random: Random,
 }
 
 impl Forwarder {
     fn carry(&mut self) -> Result<()> {
         let (mut events, mut packet) = (Events::with_capacity(8), vec![0; LARGEST]);
-        while !self.commands.has_ended() {
-            self.cut_off = self.commands.cut_off();
+        while !self.carrier.commands.has_ended() {
             self.take(&mut packet).context("read from the TUN device")?;
-            while let Some(packet) = self.lanes.arrived(self.clock.now()) {
+            while let Some(packet) = self.lanes.arrived(self.carrier.clock.now()) {
                 self.device.write_all(&packet).context("write to the TUN device")?;
             }
-            let next = self.lanes.next();
-            if next != Nanos::MAX {
-                self.timer.set(self.clock.now(), next).context("timer")?;
-            }
-            match self.poll.poll(&mut events, None) {
-                Err(error) if error.kind() == ErrorKind::Interrupted => {}
-                other => other.context("epoll")?,
-            }
+            self.carrier.wait(&mut events, self.lanes.next())?;
         }
         Ok(())
     }
 
     /// Reads the packets that servers have sent. Those of a region that is cut off are lost, and some others.
     fn take(&mut self, packet: &mut [u8]) -> io::Result<()> {
+        let Carrier { clock, properties, commands, random, .. } = &mut self.carrier;
+        let cut_off = commands.cut_off();
         loop {
             let length = match self.device.read(packet) {
                 Ok(length) => length,
@@ -185,9 +157,9 @@ impl Forwarder {
             };
             let packet = &mut packet[..length];
             let Some((from, to)) = redirect(packet) else { continue };
-            let is_cut_off = self.cut_off.is_some_and(|region| [from, to].contains(&region));
-            if !is_cut_off && !self.properties.loses(&mut self.random) {
-                let arrival = self.clock.now() + self.properties.route(from, to, &mut self.random);
+            let is_cut_off = cut_off.is_some_and(|region| [from, to].contains(&region));
+            if !is_cut_off && !properties.loses(random) {
+                let arrival = clock.now() + properties.route(from, to, random);
                 self.lanes.send((from, to), arrival, packet);
             }
         }

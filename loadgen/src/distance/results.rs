@@ -2,7 +2,7 @@
 
 use super::DistanceArgs;
 use super::run::{Partition, RegionResult, RunResult};
-use crate::results::{Percentiles, Status};
+use crate::results::Status;
 use crate::spread::Spread;
 use crate::stats::Times;
 use crate::summary::{ending, errors};
@@ -26,7 +26,7 @@ impl MedianRange {
     }
 }
 
-#[derive(Clone, Debug, Serialize)]
+#[derive(Clone, Debug, Default, Serialize)]
 pub struct System {
     pub name: String,
     pub version: String,
@@ -52,11 +52,7 @@ pub struct RegionSpread {
 
 impl System {
     pub fn new(name: &str) -> System {
-        System { name: name.to_owned(), version: String::new(), regions: Vec::new(), runs: Vec::new() }
-    }
-
-    pub fn is_empty(&self) -> bool {
-        self.runs.is_empty()
+        System { name: name.to_owned(), ..System::default() }
     }
 
     pub fn add(&mut self, result: RunResult, version: String) {
@@ -170,8 +166,7 @@ impl Metrics for DistanceResults {
         let regions = || system.runs.iter().flat_map(|run| &run.regions);
         let longest = |of_leader| greatest(system.cuts(of_leader).iter().map(|cut| cut.others_without_write_ms * 1e6));
         let latency = |of: fn(&RegionResult) -> &Times| {
-            let found: Vec<Percentiles> = regions().filter_map(|region| of(region).percentiles()).collect();
-            greatest(found.iter().filter_map(|found| found.at(percentile)))
+            greatest(regions().filter_map(|region| of(region).percentiles()?.at(percentile)))
         };
         match name {
             "without-leader" => longest(true),
@@ -204,7 +199,7 @@ fn format_median(spread: Option<MedianRange>, show: impl Fn(f64) -> String) -> S
 
 pub fn summary(args: &DistanceArgs, found: &DistanceResults) -> String {
     let (rtt, jitter, loss, rate) =
-        (args.rtt.describe(), args.jitter.describe(), exact(args.loss * 100.0), exact(args.rate));
+        (args.rtt.describe(), &args.jitter.text, exact(args.loss * 100.0), exact(args.rate));
     let mut text = format!(
         "round-trip times: {rtt}; jitter {jitter}, {loss}% packet loss; {rate} writes and reads per second offered \
          in each region"
@@ -213,7 +208,7 @@ pub fn summary(args: &DistanceArgs, found: &DistanceResults) -> String {
         let _ = write!(text, "; median of {} runs (range)", count(f64::from(args.repetitions)));
     }
     text.push('\n');
-    for system in found.systems.iter().filter(|system| !system.is_empty()) {
+    for system in found.systems.iter().filter(|system| !system.runs.is_empty()) {
         // The date of the build follows the version.
         let version = system.version.split(',').next().unwrap_or_default();
         let _ = writeln!(text, "\n{} ({version})", system.name);
@@ -290,12 +285,9 @@ fn push_ratios(text: &mut String, found: &DistanceResults) {
     for other in found.systems.iter().skip(1) {
         let ratios: Vec<&Ratio> = found.ratios.iter().filter(|ratio| ratio.to == other.name).collect();
         let Some(first) = ratios.first() else { continue };
-        let _ = write!(text, "\n{} / {}, writes p50:", first.system, first.to);
-        for (at, ratio) in ratios.iter().enumerate() {
-            let comma = if at > 0 { "," } else { "" };
-            let _ = write!(text, "{comma} {} {:.2}", ratio.region, ratio.writes_p50);
-        }
-        text.push('\n');
+        let each: Vec<String> =
+            ratios.iter().map(|ratio| format!("{} {:.2}", ratio.region, ratio.writes_p50)).collect();
+        let _ = writeln!(text, "\n{} / {}, writes p50: {}", first.system, first.to, each.join(", "));
     }
 }
 

@@ -7,17 +7,19 @@ use super::packets::{self, Device};
 use super::topology::Topology;
 use crate::cli::TargetArgs;
 use crate::compare::{Ensemble, Plan, Variant, file_name, fresh_dir, version};
-use crate::engine::{Clock, Failure, Nanos, SECOND, Stop, millis, nanos};
-use crate::faults::{Server, await_leader, number, outcome};
+use crate::engine::{Clock, Nanos, SECOND, Stop, millis, nanos};
+use crate::faults::{self, Server, await_leader, number, outcome};
 use crate::keyspace::KeySpace;
 use crate::prepare::Bench;
+use crate::reconnect::ReconnectingSession;
 use crate::results::OpKind;
+use crate::run::check_interrupt;
 use crate::stats::Times;
-use crate::tls::TlsArgs;
-use anyhow::{Context, Result, bail};
+use anyhow::{Result, bail};
 use serde::Serialize;
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
+use std::ops::Range;
 use std::time::Duration;
 
 /// Load between two disturbances.
@@ -104,23 +106,18 @@ pub fn run(
     let version = ensemble.addresses().first().and_then(|address| version(address)).unwrap_or_default();
     let leader = await_leader(&servers, args.timeout, stop)?;
     make_nodes(args, &servers, clock, stop)?;
-    let addresses = servers.iter().map(|server| server.address).collect();
-    let clients = Clients::new(addresses, args.session_timeout, clock)?;
-    let mut experiment = Experiment { args, topology, servers, network, clients, stop };
+    let clients = Clients::new(faults::addresses(&servers), args.session_timeout, clock)?;
+    let mut experiment = Experiment { args, topology, servers, network, clients, clock, stop };
     let result = experiment.run(leader)?;
-    experiment.clients.close();
+    // Errors of a session that is being given up do not count.
+    let _ = experiment.clients.pool.close(SECOND);
     Ok((result, version))
 }
 
 /// Makes the nodes that clients write and read, and waits until all servers have them.
 fn make_nodes(args: &DistanceArgs, servers: &[Server], clock: Clock, stop: &Stop) -> Result<()> {
-    let target = TargetArgs {
-        servers: servers.iter().map(ToString::to_string).collect(),
-        session_timeout: args.session_timeout,
-        connect_timeout: args.timeout,
-        tls: TlsArgs::default(),
-    };
-    let addresses: Vec<_> = servers.iter().map(|server| server.address).collect();
+    let addresses = faults::addresses(servers);
+    let target = TargetArgs::plain(&addresses, args.session_timeout, args.timeout);
     let keys = KeySpace::new(PREFIX, 1, 1)?;
     let bench = Bench { target: &target, servers: &addresses, keys: &keys, clock, quiet: true };
     bench.prepare(stop, |tree| {
@@ -137,32 +134,30 @@ struct Experiment<'a> {
     servers: Vec<Server>,
     network: Network,
     clients: Clients,
+    clock: Clock,
     stop: &'a Stop,
 }
 
 impl Experiment<'_> {
     fn run(&mut self, leader: usize) -> Result<RunResult> {
-        if !self.clients.connect(self.args.timeout, self.stop)? {
-            self.check_interrupt()?;
-            bail!(
-                "clients could not establish a session within {} s: {}",
-                self.args.timeout.as_secs(),
-                self.clients.last_error()
-            );
+        let (pool, seconds) = (&mut self.clients.pool, self.args.timeout.as_secs());
+        if !pool.await_all(self.clock.now() + nanos(self.args.timeout), self.stop, ReconnectingSession::is_connected)? {
+            check_interrupt(self.stop)?;
+            let why =
+                pool.clients.iter().find(|client| !client.is_connected()).map_or("", |client| client.last_error());
+            bail!("clients could not establish a session within {seconds} s: {why}");
         }
         self.clients.begin_load(self.args.rate);
         self.work_for(self.args.warmup)?;
         // Without a warm-up there may be no answer yet, and so no epoch.
-        let deadline = self.clients.now() + nanos(self.args.timeout);
+        let deadline = self.clock.now() + nanos(self.args.timeout);
         self.clients.work_until(deadline, self.stop, |observations, _| observations.epoch > 0)?;
-        let (from, epoch) = (self.clients.now(), self.clients.observations().epoch);
+        let (from, epoch) = (self.clock.now(), self.clients.pool.observations.epoch);
         self.work_for(self.args.duration)?;
-        let until = self.clients.now();
+        let measured = from..self.clock.now();
         self.settle()?;
-        let observations = self.clients.observations();
-        let regions = (0..self.topology.regions.len())
-            .map(|region| self.region_result(region, leader, &observations.samples, from, until));
-        let (regions, leader_changes) = (regions.collect(), observations.epoch - epoch);
+        let regions = (0..self.topology.regions.len()).map(|region| self.region_result(region, leader, &measured));
+        let (regions, leader_changes) = (regions.collect(), self.clients.pool.observations.epoch - epoch);
         let leader = self.name(leader);
         let mut result =
             RunResult { leader, leader_changes, regions, cuts: Vec::new(), errors: BTreeMap::new(), failure: None };
@@ -177,7 +172,7 @@ impl Experiment<'_> {
                 }
             }
         }
-        result.errors.clone_from(&self.clients.observations().errors);
+        result.errors.clone_from(&self.clients.pool.observations.errors);
         Ok(result)
     }
 
@@ -185,25 +180,21 @@ impl Experiment<'_> {
         self.topology.regions[region].clone()
     }
 
-    fn check_interrupt(&self) -> Result<()> {
-        if self.stop.is_set() { Err(Failure::Interrupted.into()) } else { Ok(()) }
-    }
-
     fn work_for(&mut self, time: Duration) -> Result<()> {
-        let deadline = self.clients.now() + nanos(time);
+        let deadline = self.clock.now() + nanos(time);
         self.clients.work_until(deadline, self.stop, |_, _| false)?;
-        self.check_interrupt()
+        Ok(check_interrupt(self.stop)?)
     }
 
     /// Continues the load until all operations that are due by now are answered, and a little longer.
     fn settle(&mut self) -> Result<()> {
-        let (now, regions, timeout) = (self.clients.now(), 0..self.topology.regions.len(), self.args.timeout);
+        let (now, regions, timeout) = (self.clock.now(), 0..self.topology.regions.len(), self.args.timeout);
         let answered = self.clients.work_until(now + nanos(timeout), self.stop, |observations, _| {
             regions
                 .clone()
                 .all(|region| [OpKind::Set, OpKind::Get].iter().all(|kind| observations.has_answer(region, *kind, now)))
         })?;
-        self.check_interrupt()?;
+        check_interrupt(self.stop)?;
         if !answered {
             bail!(
                 "not all clients received a response within {} s, although there was no network partition",
@@ -213,17 +204,11 @@ impl Experiment<'_> {
         self.work_for(SETTLED)
     }
 
-    fn region_result(
-        &self,
-        region: usize,
-        leader: usize,
-        samples: &[Sample],
-        from: Nanos,
-        until: Nanos,
-    ) -> RegionResult {
+    fn region_result(&self, region: usize, leader: usize, period: &Range<Nanos>) -> RegionResult {
         let times = |kind| {
             let mut times = Times::default();
-            let measured = samples.iter().filter(|sample| (from..until).contains(&sample.intended));
+            let measured =
+                self.clients.pool.observations.samples.iter().filter(|sample| period.contains(&sample.intended));
             let own = measured.filter(|sample| (sample.region, sample.kind) == (region, kind));
             own.for_each(|sample| times.record(sample.answered.saturating_sub(sample.intended)));
             times
@@ -247,10 +232,10 @@ impl Experiment<'_> {
         let (servers, timeout, stop) = (self.servers.clone(), self.args.timeout, self.stop.clone());
         let asked = std::thread::spawn(move || await_leader(&servers, timeout, &stop));
         while !asked.is_finished() {
-            let soon = self.clients.now() + SECOND / 100;
+            let soon = self.clock.now() + SECOND / 100;
             self.clients.work_until(soon, &Stop::default(), |_, _| false)?;
         }
-        self.check_interrupt()?;
+        check_interrupt(self.stop)?;
         outcome(asked)
     }
 
@@ -258,37 +243,29 @@ impl Experiment<'_> {
     fn cut_off(&mut self, of_leader: bool) -> Result<Partition> {
         let leader = self.leader()?;
         let region = if of_leader { leader } else { self.topology.nearest(leader) };
-        let (at, timeout) = (self.clients.now(), nanos(self.args.timeout));
+        let (at, timeout) = (self.clock.now(), nanos(self.args.timeout));
         self.network.cut_off(region)?;
         let others: Vec<usize> = (0..self.topology.regions.len()).filter(|other| *other != region).collect();
         let long_enough = at + nanos(self.args.cut);
         let others_write = self.clients.work_until(at + timeout, self.stop, |observations, now| {
             now >= long_enough && others.iter().all(|other| observations.has_answer(*other, OpKind::Set, at))
         })?;
-        let healed = self.clients.now();
+        let healed = self.clock.now();
         self.network.heal()?;
-        self.check_interrupt()?;
-        let name = self.name(region);
+        check_interrupt(self.stop)?;
+        let (name, seconds) = (self.name(region), self.args.timeout.as_secs());
         if !others_write {
-            bail!(
-                "{name} was partitioned, and not all other regions could write within {} s",
-                self.args.timeout.as_secs()
-            );
+            bail!("{name} was partitioned, and not all other regions could write within {seconds} s");
         }
-        let is_back = self.clients.work_until(healed + timeout, self.stop, |observations, _| {
-            observations.written_at(region, healed).is_some()
-        })?;
-        self.check_interrupt()?;
-        let back = self.clients.observations().written_at(region, healed).filter(|_| is_back);
-        let back = back.with_context(|| {
-            format!(
-                "{name} could not write within {} s after its network partition was healed",
-                self.args.timeout.as_secs()
-            )
-        })?;
+        let is_back = |observations: &Observations, _| observations.written_at(region, healed).is_some();
+        self.clients.work_until(healed + timeout, self.stop, is_back)?;
+        check_interrupt(self.stop)?;
+        let Some(back) = self.clients.pool.observations.written_at(region, healed) else {
+            bail!("{name} could not write within {seconds} s after its network partition was healed");
+        };
         self.settle()?;
         let leader_afterwards = self.leader()?;
-        let observations = self.clients.observations();
+        let observations = &self.clients.pool.observations;
         let last_read = observations.samples.iter().rev().find(|sample| {
             (sample.region, sample.kind) == (region, OpKind::Get) && (at..healed).contains(&sample.answered)
         });

@@ -36,7 +36,7 @@ pub enum Regions {
 #[derive(Clone, Debug, Serialize)]
 #[serde(transparent)]
 pub struct Jitter {
-    text: String,
+    pub text: String,
     #[serde(skip)]
     amount: Amount,
 }
@@ -121,21 +121,15 @@ fn name(text: &str) -> Result<String, String> {
 impl Regions {
     /// Parses the number of regions (`5`) or their names (`eu,us,asia`).
     pub fn parse(text: &str) -> Result<Regions, String> {
-        let regions = match text.trim().parse() {
-            Ok(count) => Regions::Count(count),
-            Err(_) => Regions::Names(text.split(',').map(name).collect::<Result<_, String>>()?),
-        };
-        let count = match &regions {
-            Regions::Count(count) => *count,
-            Regions::Names(names) => names.len(),
-        };
-        check_count(count)?;
-        if let Regions::Names(names) = &regions
-            && let Some(twice) = names.iter().enumerate().find(|(at, name)| names[..*at].contains(name))
-        {
-            return Err(format!("{:?} is named twice", twice.1));
+        if let Ok(count) = text.trim().parse() {
+            return check_count(count).map(|()| Regions::Count(count));
         }
-        Ok(regions)
+        let names: Vec<String> = text.split(',').map(name).collect::<Result<_, String>>()?;
+        check_count(names.len())?;
+        match names.iter().enumerate().find(|(at, name)| names[..*at].contains(name)) {
+            Some((_, twice)) => Err(format!("{twice:?} is named twice")),
+            None => Ok(Regions::Names(names)),
+        }
     }
 }
 
@@ -154,12 +148,8 @@ fn check_count(count: usize) -> Result<(), String> {
 /// Reads `25%`. Returns `None` if there is no percent sign.
 fn share(text: &str, most: f64) -> Option<Result<f64, String>> {
     let percent = text.trim().strip_suffix('%')?.trim().parse().ok();
-    let percent = percent.filter(|percent| (0.0..=most).contains(percent));
-    Some(
-        percent
-            .map(|percent: f64| percent / 100.0)
-            .ok_or_else(|| format!("{text:?} is not a percentage between 0% and {most}%")),
-    )
+    let share = percent.filter(|percent| (0.0..=most).contains(percent)).map(|percent: f64| percent / 100.0);
+    Some(share.ok_or_else(|| format!("{text:?} is not a percentage between 0% and {most}%")))
 }
 
 /// Reads the share of lost data: `0.1%`.
@@ -183,10 +173,6 @@ impl Jitter {
             None => Amount::Time(time(text)?),
         };
         Ok(Jitter { text: text.trim().to_owned(), amount })
-    }
-
-    pub fn describe(&self) -> &str {
-        &self.text
     }
 
     /// Returns the largest delay that is added to this one-way delay.

@@ -24,7 +24,6 @@ use crate::reconnect::{ReconnectingSession, SessionPool};
 use crate::results::Document;
 use crate::run::{Exit, seed_from};
 use crate::threshold::Limits;
-use crate::tls::TlsArgs;
 use crate::units::parse_duration;
 use anyhow::Result;
 use clap::Args;
@@ -87,12 +86,8 @@ impl<'a> FailoverRun<'a> {
         let clock = Clock::start();
         let clients = args.clients * servers.len();
         let history = WriteHistory::new(&args.prefix, run, clients, args.value_size);
-        let plain = TargetArgs {
-            servers: servers.iter().map(ToString::to_string).collect(),
-            session_timeout: args.session_timeout.max(Duration::from_secs(10)),
-            connect_timeout: Duration::from_secs(10),
-            tls: TlsArgs::default(),
-        };
+        let (addresses, timeout) = (faults::addresses(&servers), Duration::from_secs(10));
+        let plain = TargetArgs::plain(&addresses, args.session_timeout.max(timeout), timeout);
         let leader = &[servers[leader].address];
         let bench = Bench { target: &plain, servers: leader, keys: &keys, clock, quiet: args.output.quiet };
         bench.prepare(&Stop::default(), |tree| {
@@ -100,7 +95,6 @@ impl<'a> FailoverRun<'a> {
             tree.make(&[history.root().to_owned()])?;
             tree.make(&history.parents())
         })?;
-        let addresses: Vec<_> = servers.iter().map(|server| server.address).collect();
         let connect_options = ConnectOptions::new(addresses, args.session_timeout, args.connect_timeout);
         let client = |number: usize| {
             ReconnectingSession::new(Worker::new(number), number % servers.len(), Random::of_party(seed, number as u64))

@@ -1,6 +1,6 @@
 //! Checks that a fault had an effect. A fault command that does nothing would otherwise look like an excellent result.
 
-use super::{Role, Server, send_command};
+use super::{Role, Server, addresses, send_command};
 use anyhow::{Result, bail};
 use ringkeeper_client::four_letter::Fields;
 use std::net::SocketAddr;
@@ -48,7 +48,7 @@ pub struct StateBeforeFault {
 
 impl StateBeforeFault {
     pub fn take(servers: &[Server], leader: usize, target: usize) -> StateBeforeFault {
-        let servers: Vec<SocketAddr> = servers.iter().map(|server| server.address).collect();
+        let servers = addresses(servers);
         let states = servers.iter().map(|server| State::of(*server)).collect();
         StateBeforeFault { servers, leader, target, states }
     }

@@ -77,6 +77,10 @@ pub fn number(servers: &[Server]) -> Vec<Server> {
     servers.iter().enumerate().map(|(at, server)| Server { id: id(at, &server.id), ..server.clone() }).collect()
 }
 
+pub fn addresses(servers: &[Server]) -> Vec<SocketAddr> {
+    servers.iter().map(|server| server.address).collect()
+}
+
 /// Lists the servers for people.
 pub fn names(servers: &[Server]) -> String {
     servers.iter().map(ToString::to_string).collect::<Vec<_>>().join(",")

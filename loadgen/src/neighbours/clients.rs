@@ -5,10 +5,12 @@ use crate::engine::{
     CheckResult, Clock, ConnectOptions, Connection, ConnectionEvent, Failure, HANDSHAKES, InFlight, Nanos, OpKind,
     SECOND, Stop, nanos,
 };
+use crate::faults;
 use crate::keyspace::Random;
 use crate::prepare::{NO_NODE, NODE_EXISTS, NOT_EMPTY};
 use crate::reconnect::{ReconnectingSession, SessionHandler, SessionPool};
 use crate::results::error_name;
+use crate::run::check_interrupt;
 use crate::stats::Times;
 use crate::workload::create;
 use anyhow::{Result, bail};
@@ -48,10 +50,9 @@ impl Target<'_> {
         handlers: impl Iterator<Item = T>,
         timeout: Duration,
     ) -> Result<SessionPool<T>> {
-        let addresses = self.args.servers.iter().map(|server| server.address).collect();
         let sessions =
             handlers.zip(0..).map(|(handler, n)| ReconnectingSession::new(handler, server, Random::of_party(1, n)));
-        let connect_options = ConnectOptions::new(addresses, timeout, CONNECT_TIMEOUT);
+        let connect_options = ConnectOptions::new(faults::addresses(&self.args.servers), timeout, CONNECT_TIMEOUT);
         let mut pool = SessionPool::new(connect_options, sessions, T::Observations::default(), self.clock)?;
         pool.handshakes = HANDSHAKES;
         if let Err(error) = self.connect(&mut pool, server) {
@@ -66,7 +67,7 @@ impl Target<'_> {
     fn connect<T: SessionHandler>(&self, pool: &mut SessionPool<T>, server: usize) -> Result<()> {
         let (server, deadline) = (&self.args.servers[server], pool.now() + nanos(self.args.timeout));
         while let Some(last) = pool.clients.iter().filter(|c| !c.is_connected()).max_by_key(|c| c.attempts()) {
-            self.check_interrupt()?;
+            check_interrupt(self.stop)?;
             let (open, all) = (pool.clients.iter().filter(|client| client.is_connected()).count(), pool.clients.len());
             if last.attempts() >= ATTEMPTS && open > 0 {
                 bail!(
@@ -81,10 +82,6 @@ impl Target<'_> {
             pool.pass(pool.now() + POLL)?;
         }
         Ok(())
-    }
-
-    pub fn check_interrupt(&self) -> Result<(), Failure> {
-        if self.stop.is_set() { Err(Failure::Interrupted) } else { Ok(()) }
     }
 }
 
@@ -324,7 +321,7 @@ impl<'a> Clients<'a> {
 
     /// Sends due requests and handles replies, waiting for at most `timeout`.
     pub fn poll(&mut self, timeout: Nanos) -> Result<()> {
-        self.target.check_interrupt()?;
+        check_interrupt(self.target.stop)?;
         Ok(self.pool.pass(self.pool.now() + timeout)?)
     }
 

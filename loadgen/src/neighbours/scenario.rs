@@ -8,6 +8,7 @@ use crate::cpu;
 use crate::engine::{Nanos, OpKind, SECOND, Stop, nanos};
 use crate::faults::await_leader;
 use crate::results::error_name;
+use crate::run::check_interrupt;
 use crate::units::{count, duration};
 use anyhow::{Context, Result, bail};
 use std::cell::Cell;
@@ -112,7 +113,7 @@ impl<'a> Scenario<'a> {
         let Outcome { period, heavy: achieved, gone_ms, failure } = outcome?;
         let loadgen_cores = cpu::own().since(&cpu_before).total_us() * 1e3 / (clock.now() - began) as f64;
         let samples = light.finish()?;
-        self.target.check_interrupt()?;
+        check_interrupt(stop)?;
 
         let mut errors = BTreeMap::new();
         for (code, n) in heavy.replies().errors.iter().chain(&samples.errors) {

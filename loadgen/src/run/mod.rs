@@ -211,6 +211,10 @@ pub fn check_means(connections: usize, output: &OutputArgs) -> Result<()> {
     Ok(())
 }
 
+pub fn check_interrupt(stop: &Stop) -> Result<(), Failure> {
+    if stop.is_set() { Err(Failure::Interrupted) } else { Ok(()) }
+}
+
 /// Removes the nodes of the run. A failure is reported, but does not change the exit status.
 fn clean_up(bench: &Bench<'_>, exit: Exit) {
     if exit == Exit::Failed {
