@@ -18,13 +18,16 @@ pub const NOT_EMPTY: i32 = -111;
 const SESSIONS: usize = 4;
 const DEPTH: usize = 64;
 
-/// Requests numbered `0..total`, pipelined over all connections, with a check of each answer.
-struct Batch<Append, Check> {
+/// Requests of one kind, numbered `0..total`, pipelined over all connections, with a check of each answer.
+struct Batch<'v, Path, Check> {
     kind: OpKind,
     total: u64,
     sent: u64,
-    /// Appends the request with this number, with an xid.
-    append: Append,
+    /// Writes the path of the request with this number.
+    path: Path,
+    path_buffer: String,
+    /// Source of the data of creates and sets; without it, the data is empty.
+    values: Option<(&'v Values, &'v mut Random)>,
     /// Checks the answer to the request with this number. Returns a description of the request if the answer is an error.
     check: Check,
     progress: Progress,
@@ -32,9 +35,9 @@ struct Batch<Append, Check> {
     refused: Option<(String, i32)>,
 }
 
-impl<Append, Check> Job for Batch<Append, Check>
+impl<Path, Check> Job for Batch<'_, Path, Check>
 where
-    Append: FnMut(u64, &mut Vec<u8>, i32),
+    Path: Fn(u64, &mut String),
     Check: FnMut(u64, i32, &[u8]) -> Option<String>,
 {
     fn next(&mut self, _: usize, out: &mut Vec<u8>, xid: i32) -> Next {
@@ -43,7 +46,17 @@ where
         }
         let number = self.sent;
         self.sent += 1;
-        (self.append)(number, out, xid);
+        (self.path)(number, &mut self.path_buffer);
+        let path = Cow::Borrowed(self.path_buffer.as_str());
+        let data = self.values.as_mut().map_or(&[][..], |(values, random)| values.draw(random));
+        let request = match self.kind {
+            OpKind::Create => create(path, data),
+            OpKind::Set => Request::SetData(SetData { path, data: Some(data), version: -1 }),
+            OpKind::Delete => Request::Delete { path, version: -1 },
+            OpKind::Exists => Request::Exists { path, watch: false },
+            _ => Request::GetChildren { path, watch: false },
+        };
+        append_request(out, xid, &request);
         Next::Request(self.kind, number as u32)
     }
 
@@ -90,11 +103,13 @@ impl Preparation<'_> {
     fn batch(
         &mut self,
         (kind, total, title): (OpKind, u64, &str),
-        append: impl FnMut(u64, &mut Vec<u8>, i32),
+        path: impl Fn(u64, &mut String),
+        values: Option<(&Values, &mut Random)>,
         check: impl FnMut(u64, i32, &[u8]) -> Option<String>,
     ) -> Result<()> {
         let progress = Progress::new(title, total, self.bench.quiet);
-        let mut batch = Batch { kind, total, sent: 0, append, check, progress, refused: None };
+        let mut batch =
+            Batch { kind, total, sent: 0, path, path_buffer: String::new(), values, check, progress, refused: None };
         let ended = self.engine.drive(Drive::all(&mut batch), None)?;
         batch.progress.finish();
         match batch.refused {
@@ -113,16 +128,6 @@ impl Preparation<'_> {
         path: impl Fn(u64, &mut String),
         accepted: &[i32],
     ) -> Result<()> {
-        let mut buffer = String::new();
-        let append = |number, out: &mut Vec<u8>, xid| {
-            path(number, &mut buffer);
-            let path = Cow::Borrowed(buffer.as_str());
-            let request = match kind {
-                OpKind::Create => create(path, &[]),
-                _ => Request::Delete { path, version: -1 },
-            };
-            append_request(out, xid, &request);
-        };
         let check = |number, err, _: &[u8]| {
             let mut refused = String::new();
             unless(accepted, err, || {
@@ -130,19 +135,17 @@ impl Preparation<'_> {
                 format!("{} {refused}", kind.name())
             })
         };
-        self.batch((kind, total, title), append, check)
+        self.batch((kind, total, title), &path, None, check)
     }
 
     /// Creates nodes without data. Their parents must exist.
     pub fn make(&mut self, paths: &[String]) -> Result<()> {
-        let path = |number: u64, path: &mut String| path.clone_from(&paths[number as usize]);
-        self.each((OpKind::Create, paths.len() as u64, ""), path, &[NODE_EXISTS])
+        self.each((OpKind::Create, paths.len() as u64, ""), listed(paths), &[NODE_EXISTS])
     }
 
     /// Removes nodes, except those that have children.
     pub fn remove(&mut self, paths: &[String], title: &str) -> Result<()> {
-        let path = |number: u64, path: &mut String| path.clone_from(&paths[number as usize]);
-        self.each((OpKind::Delete, paths.len() as u64, title), path, &[NO_NODE, NOT_EMPTY])
+        self.each((OpKind::Delete, paths.len() as u64, title), listed(paths), &[NO_NODE, NOT_EMPTY])
     }
 
     pub fn make_prefix(&mut self) -> Result<()> {
@@ -173,11 +176,6 @@ impl Preparation<'_> {
     fn survey(&mut self, sizes: &Sizes) -> Result<(Vec<u32>, Vec<u32>)> {
         let keys = self.bench.keys;
         let (mut missing, mut other) = (Vec::new(), Vec::new());
-        let mut path = String::new();
-        let append = |number, out: &mut Vec<u8>, xid| {
-            keys.key(number, &mut path);
-            append_request(out, xid, &Request::Exists { path: Cow::Borrowed(&path), watch: false });
-        };
         let check = |number, err, body: &[u8]| {
             match Response::decode(OpCode::Exists, body) {
                 _ if err == NO_NODE => missing.push(number as u32),
@@ -186,27 +184,17 @@ impl Preparation<'_> {
             }
             unless(&[NO_NODE], err, || "exists".into())
         };
-        self.batch((OpKind::Exists, keys.keys(), ""), append, check)?;
+        self.batch((OpKind::Exists, keys.keys(), ""), |number, path| keys.key(number, path), None, check)?;
         Ok((missing, other))
     }
 
     fn write_keys(&mut self, kind: OpKind, which: &[u32], values: &Values, random: &mut Random) -> Result<()> {
         let title = if kind == OpKind::Create { "creating keys" } else { "resizing keys" };
         let keys = self.bench.keys;
-        let mut path = String::new();
-        let append = |number: u64, out: &mut Vec<u8>, xid| {
-            keys.key(u64::from(which[number as usize]), &mut path);
-            let path = Cow::Borrowed(path.as_str());
-            let data = values.draw(random);
-            let request = match kind {
-                OpKind::Create => create(path, data),
-                _ => Request::SetData(SetData { path, data: Some(data), version: -1 }),
-            };
-            append_request(out, xid, &request);
-        };
+        let path = |number: u64, path: &mut String| keys.key(u64::from(which[number as usize]), path);
         // `NodeExists` is accepted: the server that was asked for missing keys may have been behind.
         let check = |_, err, _: &[u8]| unless(&[NODE_EXISTS], err, || format!("{} a key", kind.name()));
-        self.batch((kind, which.len() as u64, title), append, check)
+        self.batch((kind, which.len() as u64, title), path, Some((values, random)), check)
     }
 
     /// Removes all nodes that loadgen made under the prefix, and the prefix if it is empty then. Returns the number of removed
@@ -240,10 +228,6 @@ impl Preparation<'_> {
     /// Returns the paths of all children of the given nodes.
     fn list(&mut self, parents: &[String]) -> Result<Vec<String>> {
         let mut found = Vec::new();
-        let append = |number: u64, out: &mut Vec<u8>, xid| {
-            let path = Cow::Borrowed(parents[number as usize].as_str());
-            append_request(out, xid, &Request::GetChildren { path, watch: false });
-        };
         let check = |number: u64, err, body: &[u8]| {
             let parent = &parents[number as usize];
             if err == 0
@@ -253,9 +237,14 @@ impl Preparation<'_> {
             }
             unless(&[NO_NODE], err, || format!("list {parent}"))
         };
-        self.batch((OpKind::Children, parents.len() as u64, ""), append, check)?;
+        self.batch((OpKind::Children, parents.len() as u64, ""), listed(parents), None, check)?;
         Ok(found)
     }
+}
+
+/// Returns the function that writes the paths of a batch from a list.
+fn listed(paths: &[String]) -> impl Fn(u64, &mut String) {
+    |number, path| path.clone_from(&paths[number as usize])
 }
 
 /// Returns a description of the refused request, unless the error code is accepted.
