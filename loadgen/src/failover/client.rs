@@ -47,9 +47,8 @@ impl Worker {
         let id = WriteId { client, number: op.tag };
         match op.kind {
             OpKind::Create => {
-                observations
-                    .history
-                    .settle(id, if err == 0 { WriteOutcome::Acknowledged } else { WriteOutcome::Refused(err) });
+                let outcome = if err == 0 { WriteOutcome::Acknowledged } else { WriteOutcome::Refused(err) };
+                observations.history.settle(id, outcome);
                 if err == 0 {
                     self.newest = Some((op.tag, op.sent));
                 }
@@ -177,10 +176,6 @@ impl Fleet {
         Fleet { pool, schedules: Vec::new() }
     }
 
-    pub fn now(&self) -> Nanos {
-        self.pool.now()
-    }
-
     /// Starts the load at `origin`, with these rates per second over all clients.
     pub fn begin_load(&mut self, writes: f64, reads: f64, origin: Nanos) {
         let pacer = |rate, origin| Pacer::new(Arrival::Fixed, rate, 0, 1, origin, Random::new(0));
@@ -196,11 +191,11 @@ impl Fleet {
     pub fn end_load(&mut self, deadline: Nanos) -> Result<()> {
         self.schedules.clear();
         while !self.pool.all(|client| client.handler.waiting.is_empty() && client.in_flight() == 0)
-            && self.now() < deadline
+            && self.pool.now() < deadline
         {
             self.pass(deadline)?;
         }
-        let now = self.now();
+        let now = self.pool.now();
         for client in &mut self.pool.clients {
             client.handler.waiting.clear();
             client.abandon_in_flight(now, &mut self.pool.observations);
@@ -215,7 +210,7 @@ impl Fleet {
 
     /// Hands operations that are due to their clients, connected or not, and runs the clients, at most until `until`.
     pub fn pass(&mut self, until: Nanos) -> Result<()> {
-        let (now, mut wake) = (self.now(), until);
+        let (now, mut wake) = (self.pool.now(), until);
         for schedule in &mut self.schedules {
             while schedule.pacer.next() <= now {
                 let intended = schedule.pacer.take();

@@ -17,7 +17,7 @@ pub use results::{FailoverResults, Quantiles};
 use crate::cli::{SummaryArgs, TargetArgs, prefix, rate, seconds, value_size, within};
 use crate::cpu;
 use crate::engine::{Clock, ConnectOptions, Failure, Stop};
-use crate::faults::{self, FaultArgs, Server};
+use crate::faults::{self, FaultArgs, Server, Settings};
 use crate::keyspace::{KeySpace, Random};
 use crate::prepare::Bench;
 use crate::reconnect::{ReconnectingSession, SessionPool};
@@ -37,14 +37,6 @@ use verify::{Verification, WriteHistory};
 /// Operations in flight while writes are read back.
 const DEPTH: usize = 64;
 
-#[derive(Serialize)]
-struct Settings<'a> {
-    #[serde(flatten)]
-    args: &'a FailoverArgs,
-    fault: faults::Kind,
-    seed: u64,
-}
-
 pub fn failover(args: &FailoverArgs, stop: &Stop) -> Result<Exit> {
     let started = SystemTime::now();
     let seed = args.seed.unwrap_or_else(|| seed_from(started));
@@ -53,7 +45,7 @@ pub fn failover(args: &FailoverArgs, stop: &Stop) -> Result<Exit> {
     let began = SystemTime::now() - Duration::from_nanos(run.clock.now());
     let failures: Vec<String> = run.rounds().err().iter().map(|error| format!("{error:#}")).collect();
     let found = run.end(failures);
-    let document = Document::new("failover", started, Settings { args, fault: args.faults.kind(), seed }, found);
+    let document = Document::new("failover", started, Settings { args, fault: Some(args.faults.kind()), seed }, found);
     let found = &document.result;
     document.publish_log(&args.output.files, &report::summary(args, found), began, &found.log)?;
     Ok(args.limits.check(found.status, found))

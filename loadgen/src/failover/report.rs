@@ -12,11 +12,8 @@ use std::fmt::Write as _;
 pub fn line(number: u32, of: u32, round: &RoundResults) -> String {
     let led = if round.led { "leader" } else { "follower" };
     let worst = |gaps: &[f64]| duration_ms(gaps.iter().copied().fold(0.0, f64::max));
-    let gap = if round.write_gap_open {
-        format!("write downtime {}, until the round ended", duration_ms(round.write_gap_ms))
-    } else {
-        format!("write downtime {}", duration_ms(round.write_gap_ms))
-    };
+    let until = if round.write_gap_open { ", until the round ended" } else { "" };
+    let gap = format!("write downtime {}{until}", duration_ms(round.write_gap_ms));
     let back = round
         .back_ms
         .map_or("server not recovered".into(), |back| format!("server recovered after {}", duration_ms(back)));
@@ -66,11 +63,7 @@ pub fn summary(args: &FailoverArgs, found: &FailoverResults) -> String {
 }
 
 fn row(text: &mut String, name: &str, cells: [String; 5]) {
-    let _ = write!(text, "{name:<38}");
-    for cell in cells {
-        let _ = write!(text, "{cell:>10}");
-    }
-    text.push('\n');
+    let _ = writeln!(text, "{name:<38}{}", cells.map(|cell| format!("{cell:>10}")).concat());
 }
 
 fn gaps(text: &mut String, found: &FailoverResults) {

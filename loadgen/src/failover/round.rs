@@ -53,18 +53,18 @@ impl FailoverRun<'_> {
         let ensemble = self.meanwhile(spawn(move || Ok(StateBeforeFault::take(&servers, leader, target))))?;
         self.gather()?;
         let lost_between = self.fleet.take_recording().losses.len() as u64;
-        let began = self.fleet.now() + START_DELAY;
+        let began = self.clock.now() + START_DELAY;
         self.fleet.begin_load(self.args.write_rate, self.args.read_rate, began);
         let lead = nanos(self.args.lead);
         let lead = lead + self.random.below(lead.max(1));
         self.pass_until(began + lead)?;
         if self.stop.is_set() {
-            self.fleet.end_load(self.fleet.now() + DRAIN_TIMEOUT)?;
+            self.fleet.end_load(self.clock.now() + DRAIN_TIMEOUT)?;
             return Ok(None);
         }
         let mut record = Record { target, leader, began, lost_between, ..Record::default() };
         record.placed = self.fleet.pool.clients.iter().map(ReconnectingSession::at).collect();
-        (record.fault, record.fault_us) = (self.fleet.now(), phases::wall_us());
+        (record.fault, record.fault_us) = (self.clock.now(), phases::wall_us());
         let watch = (target != leader && self.args.faults.needs_effect_watch()).then(|| ensemble.clone().watch());
         let under_way = fault.inject()?;
         let mut failure = self.recover(under_way, &mut record).err();
@@ -75,13 +75,13 @@ impl FailoverRun<'_> {
             None if !cut_short => self.meanwhile(spawn(move || watch.map_or(Ok(()), EffectWatch::finish))),
             _ => Ok(()),
         };
-        record.undone = self.fleet.now();
+        record.undone = self.clock.now();
         match fault.undo(self.stop.clone()).and_then(|returning| self.meanwhile(returning)) {
             Ok(process) => {
                 self.processes.extend(process);
                 // A leader that was paused or partitioned claims to serve until it learns of its successor.
                 match self.await_leader() {
-                    Ok(_) => record.returned = Some(self.fleet.now()),
+                    Ok(_) => record.returned = Some(self.clock.now()),
                     Err(_) if self.stop.is_set() => {}
                     Err(error) => failure = failure.or(Some(error)),
                 }
@@ -89,9 +89,9 @@ impl FailoverRun<'_> {
             Err(error) => failure = failure.or(Some(error)),
         }
         if failure.is_none() {
-            self.pass_until(self.fleet.now() + nanos(self.args.settle))?;
+            self.pass_until(self.clock.now() + nanos(self.args.settle))?;
         }
-        record.ended = self.fleet.now();
+        record.ended = self.clock.now();
         self.fleet.end_load(record.ended + DRAIN_TIMEOUT)?;
         record.recording = self.fleet.take_recording();
         if cut_short && failure.is_none() {
@@ -111,7 +111,7 @@ impl FailoverRun<'_> {
 
     fn gather(&mut self) -> Result<()> {
         self.fleet.pool.clients.iter_mut().for_each(ReconnectingSession::pin_to_home);
-        let deadline = self.fleet.now() + nanos(self.args.faults.timeout);
+        let deadline = self.clock.now() + nanos(self.args.faults.timeout);
         if !self.fleet.pool.await_all(deadline, self.stop, ReconnectingSession::is_at_home)? && !self.stop.is_set() {
             let lost = self.fleet.pool.clients.iter().find(|client| !client.is_at_home());
             bail!("a client cannot connect: {}", lost.map_or("", |client| client.last_error()));
@@ -121,7 +121,7 @@ impl FailoverRun<'_> {
     }
 
     fn pass_until(&mut self, when: Nanos) -> Result<()> {
-        while self.fleet.now() < when && !self.stop.is_set() {
+        while self.clock.now() < when && !self.stop.is_set() {
             self.fleet.pass(when)?;
         }
         Ok(())
@@ -130,7 +130,7 @@ impl FailoverRun<'_> {
     /// Keeps the sessions alive until a task is done.
     fn meanwhile<T>(&mut self, task: Task<T>) -> Result<T> {
         while !task.is_finished() {
-            self.fleet.pass(self.fleet.now() + POLL_INTERVAL)?;
+            self.fleet.pass(self.clock.now() + POLL_INTERVAL)?;
         }
         faults::outcome(task)
     }
@@ -146,18 +146,18 @@ impl FailoverRun<'_> {
             if self.stop.is_set() {
                 return Ok(());
             }
-            self.fleet.pass(self.fleet.now() + POLL_INTERVAL)?;
+            self.fleet.pass(self.clock.now() + POLL_INTERVAL)?;
         }
         faults::outcome(under_way).context("injecting the fault")?;
-        record.effective = self.fleet.now();
+        record.effective = self.clock.now();
         let since = record.effective;
         let recovered = |client: &ReconnectingSession<Worker>| client.handler.has_written_since(since);
         let back_at = record.fault + nanos(self.args.faults.downtime);
-        while !self.fleet.pool.all(recovered) || self.fleet.now() < back_at {
+        while !self.fleet.pool.all(recovered) || self.clock.now() < back_at {
             if self.stop.is_set() {
                 return Ok(());
             }
-            if self.fleet.now() > record.fault + nanos(self.args.faults.timeout) {
+            if self.clock.now() > record.fault + nanos(self.args.faults.timeout) {
                 let clients = &self.fleet.pool.clients;
                 let lost: Vec<_> = clients.iter().filter(|client| !recovered(client)).collect();
                 let apart = lost.first().filter(|client| !client.is_connected());
@@ -168,7 +168,7 @@ impl FailoverRun<'_> {
                      {why}"
                 );
             }
-            self.fleet.pass(self.fleet.now() + POLL_INTERVAL)?;
+            self.fleet.pass(self.clock.now() + POLL_INTERVAL)?;
         }
         Ok(())
     }

@@ -1,6 +1,7 @@
 //! Reads every write back from every server, after a `sync` brought the server up to date.
 
 use crate::engine::{CheckResult, Clock, Drive, Engine, Job, Next, Options, Result, Stop};
+use crate::prepare::NO_NODE;
 use crate::results::{OpKind, error_name};
 use crate::workload::check_body;
 use ringkeeper_protocol::jute::{OpCode, Request, Response, append_request};
@@ -55,8 +56,7 @@ impl Verification {
         for (server, stored) in servers {
             verification.lost += stored.lost.len() as u64;
             verification.complain(history, server, "acknowledged writes are lost", &stored.lost);
-            let done = &stored.done_though_refused;
-            verification.complain(history, server, "rejected writes were applied", done);
+            verification.complain(history, server, "rejected writes were applied", &stored.done_though_refused);
         }
         if let Some((first, stored)) = servers.first() {
             verification.unknown = stored.unknown.len() as u64;
@@ -127,8 +127,6 @@ impl Job for ReadBack<'_> {
         Ok(())
     }
 }
-
-const NO_NODE: i32 = -101;
 
 // History of all writes, with their outcomes.
 //
@@ -216,10 +214,7 @@ impl WriteHistory {
 
     pub fn writes(&self) -> impl Iterator<Item = (WriteId, WriteOutcome)> + '_ {
         self.outcomes.iter().enumerate().flat_map(|(client, outcomes)| {
-            outcomes
-                .iter()
-                .enumerate()
-                .map(move |(number, outcome)| (WriteId { client, number: number as u32 }, *outcome))
+            (0..).zip(outcomes).map(move |(number, outcome)| (WriteId { client, number }, *outcome))
         })
     }
 }

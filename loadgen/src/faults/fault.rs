@@ -71,7 +71,7 @@ impl Fault {
             process::signal(pid, signal)?;
             return Ok(spawn(move || if kind == Kind::Pause { Ok(()) } else { await_end(pid, timeout) }));
         }
-        let command = self.command(self.args.fault_command.as_deref().unwrap_or_default());
+        let command = self.server.fill_in(self.args.fault_command.as_deref().unwrap_or_default(), self.pid);
         Ok(spawn(move || run_to_its_end(&command, timeout)))
     }
 
@@ -91,7 +91,7 @@ impl Fault {
     fn restore(&self, stop: &Stop) -> Result<Option<Child>> {
         let (began, address) = (Instant::now(), self.server.address);
         let is_somebody_there = || process::listening_on(address).is_ok();
-        let command = self.args.start_command.as_deref().map(|template| self.command(template));
+        let command = self.args.start_command.as_deref().map(|template| self.server.fill_in(template, self.pid));
         // The command may be the server itself, which must not hold loadgen's standard error open after loadgen has ended.
         let mut child = command.as_ref().map(|command| shell(command, Stdio::null())).transpose()?;
         let mut said = 0;
@@ -123,10 +123,6 @@ impl Fault {
             std::thread::sleep(POLL_INTERVAL);
         }
         Ok(child)
-    }
-
-    fn command(&self, template: &str) -> String {
-        self.server.fill_in(template, self.pid)
     }
 }
 

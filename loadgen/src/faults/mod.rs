@@ -99,6 +99,15 @@ impl Server {
     }
 }
 
+/// Settings of a command with faults, as its JSON document has them.
+#[derive(Serialize)]
+pub struct Settings<'a, Args> {
+    #[serde(flatten)]
+    pub args: &'a Args,
+    pub fault: Option<Kind>,
+    pub seed: u64,
+}
+
 /// Time for an ensemble to show that it is healthy, before a command begins.
 pub const HEALTH_CHECK_TIMEOUT: Duration = Duration::from_secs(5);
 

@@ -27,12 +27,9 @@ pub fn listening_on(server: SocketAddr) -> Result<u32> {
     if inodes.is_empty() {
         bail!("nothing is listening on {server} in this network namespace");
     }
-    for pid in processes()? {
-        if sockets(pid).any(|inode| inodes.contains(&inode)) {
-            return Ok(pid);
-        }
-    }
-    bail!("the process that listens on {server} is not visible to this user")
+    let listens = |pid: &u32| sockets(*pid).any(|inode| inodes.contains(&inode));
+    let found = processes()?.into_iter().find(listens);
+    found.with_context(|| format!("the process that listens on {server} is not visible to this user"))
 }
 
 /// Returns the inode from a line of `/proc/net/tcp`, if it is a socket that listens on this address or on all.
@@ -53,11 +50,8 @@ fn address(hex: &str) -> Option<IpAddr> {
     match hex.len() {
         8 => Some(Ipv4Addr::from(word(0)?).into()),
         32 => {
-            let mut bytes = [0; 16];
-            for at in 0..4 {
-                bytes[at * 4..at * 4 + 4].copy_from_slice(&word(at)?);
-            }
-            Some(IpAddr::from(Ipv6Addr::from(bytes)).to_canonical())
+            let bytes: [u8; 16] = [word(0)?, word(1)?, word(2)?, word(3)?].concat().try_into().ok()?;
+            Some(Ipv6Addr::from(bytes).to_canonical())
         }
         _ => None,
     }

@@ -91,14 +91,11 @@ pub fn await_leader(servers: &[Server], timeout: Duration, stop: &Stop) -> Resul
 /// Returns the index of the leader, if one of the servers leads and all others follow.
 fn leader_of(servers: &[Server], roles: &[Role]) -> Result<usize, String> {
     let leaders: Vec<usize> = (0..roles.len()).filter(|&at| roles[at] == Role::Leader).collect();
-    match leaders[..] {
-        [leader] if roles.iter().all(Role::serves) => Ok(leader),
-        _ => {
-            let said: Vec<String> =
-                servers.iter().zip(roles).map(|(server, role)| format!("{server} {role}")).collect();
-            Err(said.join("; "))
-        }
+    if leaders.len() == 1 && roles.iter().all(Role::serves) {
+        return Ok(leaders[0]);
     }
+    let said: Vec<String> = servers.iter().zip(roles).map(|(server, role)| format!("{server} {role}")).collect();
+    Err(said.join("; "))
 }
 
 #[cfg(test)]

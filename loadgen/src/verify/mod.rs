@@ -12,7 +12,7 @@ pub use check::with_display_names;
 
 use crate::cli::{SummaryArgs, prefix, rate, seconds, within};
 use crate::engine::{Clock, ConnectOptions, Nanos, SECOND, Stop, nanos};
-use crate::faults::{self, FaultArgs, FaultInjector, HEALTH_CHECK_TIMEOUT, Server};
+use crate::faults::{self, FaultArgs, FaultInjector, HEALTH_CHECK_TIMEOUT, Server, Settings};
 use crate::keyspace::{KeySpace, Random};
 use crate::latency_log::LatencyLog;
 use crate::results::{Document, Status};
@@ -58,14 +58,6 @@ pub struct FaultRecord {
     led: bool,
     at_s: f64,
     back_s: f64,
-}
-
-#[derive(Serialize)]
-struct Settings<'a> {
-    #[serde(flatten)]
-    args: &'a VerifyArgs,
-    fault: Option<faults::Kind>,
-    seed: u64,
 }
 
 pub fn verify(args: &VerifyArgs, stop: &Stop) -> Result<Exit> {
@@ -122,8 +114,8 @@ impl<'a> Run<'a> {
         let servers = faults::number(&args.servers);
         let clock = Clock::start();
         let injector = FaultInjector::new(&servers, &args.faults, clock, stop)?;
-        let addresses = servers.iter().map(|server| server.address).collect();
-        let connect_options = ConnectOptions::new(addresses, args.session_timeout, args.connect_timeout);
+        let connect_options =
+            ConnectOptions::new(faults::addresses(&servers), args.session_timeout, args.connect_timeout);
         let mut history = History::new(args.history.as_deref())?;
         let root = format!("{}/verify-{:08x}", args.prefix, (seed_from(started) >> 8) as u32);
         let keys = KeySpace::new(&args.prefix, 1, 1)?;
