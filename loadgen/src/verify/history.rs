@@ -76,15 +76,13 @@ pub enum OpRequest {
 }
 
 impl OpRequest {
+    /// Makes the create of a persistent node.
+    pub fn create(path: String, data: String) -> OpRequest {
+        OpRequest::Create { path, data, ephemeral: false, sequential: false }
+    }
+
     pub fn is_write(&self) -> bool {
-        matches!(
-            self,
-            OpRequest::Create { .. }
-                | OpRequest::Set { .. }
-                | OpRequest::Delete { .. }
-                | OpRequest::Multi(_)
-                | OpRequest::Close
-        )
+        matches!(self, Self::Create { .. } | Self::Set { .. } | Self::Delete { .. } | Self::Multi(_) | Self::Close)
     }
 
     pub const fn name(&self) -> &'static str {
@@ -143,13 +141,9 @@ impl fmt::Display for OpRequest {
         let any = |version: &i32| if *version < 0 { String::new() } else { format!(" at version {version}") };
         match self {
             OpRequest::Create { path, data, ephemeral, sequential } => {
-                let kind = match (ephemeral, sequential) {
-                    (false, false) => "",
-                    (true, false) => " ephemeral",
-                    (false, true) => " sequential",
-                    (true, true) => " ephemeral sequential",
-                };
-                write!(f, "create{kind} {path} = {data}")
+                let ephemeral = if *ephemeral { " ephemeral" } else { "" };
+                let sequential = if *sequential { " sequential" } else { "" };
+                write!(f, "create{ephemeral}{sequential} {path} = {data}")
             }
             OpRequest::Set { path, data, version } => write!(f, "set {path} = {data}{}", any(version)),
             OpRequest::Delete { path, version } => write!(f, "delete {path}{}", any(version)),

@@ -181,25 +181,16 @@ impl Client {
         self.waiting.len() + self.in_flight.len()
     }
 
-    fn note(
-        &self,
-        called: Nanos,
-        request: OpRequest,
-        answered: Option<(Nanos, i64, i32, OpResponse)>,
-        history: &mut History,
-    ) {
+    /// Returns the record of an operation without a response.
+    fn unanswered(&self, called: Nanos, request: OpRequest) -> Op {
         let (client, session) = (self.number, self.session);
-        let (returned, zxid, err, response) = match answered {
-            Some((at, zxid, err, response)) => (Some(at), zxid, err, response),
-            None => (None, 0, 0, OpResponse::Nothing),
-        };
-        history.note(Entry::Op(Op { client, session, called, returned, zxid, err, request, response }));
+        Op { client, session, called, returned: None, zxid: 0, err: 0, request, response: OpResponse::Nothing }
     }
 
     /// Records the operations in flight with an unknown outcome.
     fn forget(&mut self, history: &mut History) {
         while let Some((called, request)) = self.in_flight.pop_front() {
-            self.note(called, request, None, history);
+            history.note(Entry::Op(self.unanswered(called, request)));
         }
     }
 
@@ -290,7 +281,8 @@ impl SessionHandler for Client {
                 }
                 self.newest_zxid = self.newest_zxid.max(zxid);
                 self.learn(&request, err, &response);
-                self.note(called, request, Some((now, zxid, err, response)), history);
+                let op = Op { returned: Some(now), zxid, err, response, ..self.unanswered(called, request) };
+                history.note(Entry::Op(op));
             }
             ConnectionEvent::Event { zxid, event } => {
                 let (path, kind) = (event.path.into_owned(), event.kind);
@@ -305,7 +297,7 @@ impl SessionHandler for Client {
             // Events may still arrive.
             ConnectionEvent::SessionClosed { zxid } => {
                 if let Some((called, request)) = self.in_flight.pop_front() {
-                    self.note(called, request, Some((now, zxid, 0, OpResponse::Nothing)), history);
+                    history.note(Entry::Op(Op { returned: Some(now), zxid, ..self.unanswered(called, request) }));
                 }
             }
             ConnectionEvent::Session | ConnectionEvent::Pong { .. } => {}

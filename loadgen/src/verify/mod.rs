@@ -119,8 +119,7 @@ impl<'a> Run<'a> {
         let mut history = History::new(args.history.as_deref())?;
         let root = format!("{}/verify-{:08x}", args.prefix, (seed_from(started) >> 8) as u32);
         let keys = KeySpace::new(&args.prefix, 1, 1)?;
-        let node = |path: String| OpRequest::Create { path, data: String::new(), ephemeral: false, sequential: false };
-        let above = keys.ancestry().into_iter().map(node).collect();
+        let above = keys.ancestry().into_iter().map(|path| OpRequest::create(path, String::new())).collect();
         // The prefix may exist already, so it is no part of the history.
         for (requests, history) in [(above, &mut History::default()), (Script::beginning(&root), &mut history)] {
             let client = Client::with_list(0, 0, requests, false);

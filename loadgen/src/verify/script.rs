@@ -16,6 +16,7 @@
 use super::history::{OpRequest, OpResponse, Stat};
 use crate::engine::{Nanos, SECOND};
 use crate::keyspace::Random;
+use ringkeeper_protocol::error_code::ErrorCode;
 use ringkeeper_protocol::jute::{
     Create, List, MultiOp, MultiResult, OPEN_ACL, OpCode, ReadError, Request, Response, SetData, SetWatches,
     append_request,
@@ -65,12 +66,7 @@ impl Script {
 
     /// Returns the creates of the nodes that all scripts need.
     pub fn beginning(root: &str) -> Vec<OpRequest> {
-        let node = |path: String| OpRequest::Create {
-            data: format!("begin {path}"),
-            path,
-            ephemeral: false,
-            sequential: false,
-        };
+        let node = |path: String| OpRequest::create(path.clone(), format!("begin {path}"));
         vec![node(root.to_owned()), node(format!("{root}/q"))]
     }
 
@@ -119,7 +115,7 @@ impl Script {
                 let version = self.versions.get(&path).copied().unwrap_or(0);
                 vec![OpRequest::Set { data: self.value(), path, version }]
             }
-            50..60 => vec![OpRequest::Create { data: self.value(), path, ephemeral: false, sequential: false }],
+            50..60 => vec![OpRequest::create(path, self.value())],
             60..64 => vec![OpRequest::Delete { version: self.version(&path), path }],
             64..70 => vec![OpRequest::Get { path, watch: false }],
             _ => vec![OpRequest::Sync { path: path.clone() }, OpRequest::Get { path, watch: false }],
@@ -144,8 +140,7 @@ impl Script {
     }
 
     fn any(&mut self) -> String {
-        let keys = self.keys;
-        if self.random.below(4) == 0 { self.pick('e', 3) } else { self.pick('k', keys) }
+        if self.random.below(4) == 0 { self.pick('e', 3) } else { self.pick('k', self.keys) }
     }
 
     fn set(&mut self) -> OpRequest {
@@ -178,9 +173,9 @@ impl Script {
         let branch = self.pick('b', 2);
         let leaf = format!("{branch}/x{}", self.random.below(2));
         match self.random.below(8) {
-            0..2 => OpRequest::Create { path: branch, data: self.value(), ephemeral: false, sequential: false },
+            0..2 => OpRequest::create(branch, self.value()),
             2 => OpRequest::Delete { path: branch, version: -1 },
-            3..5 => OpRequest::Create { path: leaf, data: self.value(), ephemeral: false, sequential: false },
+            3..5 => OpRequest::create(leaf, self.value()),
             5..7 => OpRequest::Delete { path: leaf, version: -1 },
             _ => OpRequest::Children { path: branch, watch },
         }
@@ -193,7 +188,7 @@ impl Script {
         let [first, second] = [first, second].map(|key| format!("{}/k{key}", self.root));
         let version = self.version(&first);
         let other = match self.random.below(3) {
-            0 => OpRequest::Create { path: second, data: self.value(), ephemeral: false, sequential: false },
+            0 => OpRequest::create(second, self.value()),
             1 => OpRequest::Delete { path: second, version: -1 },
             _ => OpRequest::Set { path: second, data: self.value(), version: -1 },
         };
@@ -267,13 +262,11 @@ pub fn code(err: i32, response: &OpResponse) -> i32 {
     let OpResponse::Results(results) = response else { return err };
     let failed = results.iter().find_map(|result| match result {
         // Operations after the failed one have this code.
-        OpResponse::Error(err) if *err != RUNTIME_INCONSISTENCY => Some(*err),
+        OpResponse::Error(err) if *err != ErrorCode::RuntimeInconsistency.wire() => Some(*err),
         _ => None,
     });
     failed.unwrap_or(err)
 }
-
-const RUNTIME_INCONSISTENCY: i32 = -2;
 
 /// Translates a reply.
 pub fn response(request: &OpRequest, err: i32, body: &[u8]) -> Result<OpResponse, ReadError> {

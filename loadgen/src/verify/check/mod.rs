@@ -267,11 +267,7 @@ fn sequences(case: &Case<'_>, report: &mut CheckReport) {
 
 /// Returns the creates of an operation, with the paths of the new nodes.
 pub fn created(op: &Op) -> impl Iterator<Item = (&OpRequest, &str)> {
-    let responses = match &op.response {
-        OpResponse::Results(results) => results.as_slice(),
-        one => std::slice::from_ref(one),
-    };
-    op.request.parts().iter().zip(responses).filter_map(|(request, response)| match response {
+    op.request.parts().iter().zip(model::responses(op)).filter_map(|(request, response)| match response {
         OpResponse::Created(path, _) => Some((request, path.as_str())),
         _ => None,
     })

@@ -143,19 +143,17 @@ fn read(case: &Case<'_>, path: &Path, at: usize, stat: &Stat, report: &mut Check
 fn refusal(case: &Case<'_>, model: &Model<'_>, at: usize, report: &mut CheckReport) {
     let op = case.ops[at];
     let low = if op.request.is_write() { case.low(at) } else { case.seen[at] };
-    let (request, err) = match (&op.request, responses(op)) {
-        (OpRequest::Multi(parts), results) => {
-            let failed = results.iter().position(|result| matches!(result, OpResponse::Error(err) if *err == op.err));
-            match failed.and_then(|failed| parts.get(failed)) {
-                Some(part) => (part, op.err),
-                None => return,
-            }
+    let request = match &op.request {
+        OpRequest::Multi(parts) => {
+            let failed = parts.iter().zip(responses(op)).find(|(_, result)| **result == OpResponse::Error(op.err));
+            let Some((part, _)) = failed else { return };
+            part
         }
-        (request, _) => (request, op.err),
+        request => request,
     };
     let so = |path: &str, so: &dyn Fn(Option<Node>) -> bool| model.path(path).may_be(low, op.zxid, so);
     let absent = |path: &str| so(path, &|node| node.is_none());
-    let (justified, whose) = match (err, request) {
+    let (justified, whose) = match (op.err, request) {
         (NO_NODE, OpRequest::Create { path, .. }) => {
             let above = parent(path).unwrap_or("/");
             (absent(above), above)

@@ -36,19 +36,19 @@ struct Waiting<'h> {
     due: BinaryHeap<Reverse<(i64, &'h str, Kind, i64)>>,
 }
 
-pub fn check<'h>(case: &Case<'h>, model: &Model<'h>, report: &mut CheckReport) {
+pub fn check<'h>(case: &Case<'h>, model: &'h Model<'h>, report: &mut CheckReport) {
     let mut sessions: HashMap<i64, Waiting<'h>> = HashMap::new();
-    let lists = ChildChanges::new(model);
+    let changes = Changes::new(model);
     for (entry, &at) in case.entries.iter().zip(&case.op_of) {
         match entry {
             Entry::Op(op) if op.returned.is_some() => {
                 let waiting = sessions.entry(op.session).or_default();
                 waiting.answered(case, at, report);
-                waiting.left(op, at, model, &lists);
+                waiting.left(op, at, &changes);
             }
             Entry::Event { session, zxid, kind, path, client, at: when } => {
                 let waiting = sessions.entry(*session).or_default();
-                if let Err(why) = waiting.fired(path, *kind, *zxid, model, &lists) {
+                if let Err(why) = waiting.fired(path, *kind, *zxid, &changes) {
                     report.broken(ONCE, || {
                         format!(
                             "client {client} (session 0x{session:x}) was notified at {:.6} s that {path} {}: {why}",
@@ -73,13 +73,15 @@ fn describe_event(kind: i32) -> &'static str {
     }
 }
 
-/// Zxids at which the children of each node changed.
-struct ChildChanges<'h> {
+/// Changes that fire watches.
+struct Changes<'h> {
+    model: &'h Model<'h>,
+    /// Zxids at which the children of each node changed.
     zxids: HashMap<&'h str, Vec<i64>>,
 }
 
-impl<'h> ChildChanges<'h> {
-    fn new(model: &Model<'h>) -> ChildChanges<'h> {
+impl<'h> Changes<'h> {
+    fn new(model: &'h Model<'h>) -> Changes<'h> {
         let mut zxids: HashMap<&'h str, Vec<i64>> = HashMap::new();
         for (&parent, children) in &model.children {
             let zxids = zxids.entry(parent).or_default();
@@ -89,12 +91,12 @@ impl<'h> ChildChanges<'h> {
             }
             zxids.sort_unstable();
         }
-        ChildChanges { zxids }
+        Changes { model, zxids }
     }
 
     /// Returns the first change after a zxid that fires a watch of this kind.
-    fn next(&self, model: &Model<'h>, path: &str, kind: Kind, since: i64) -> Option<i64> {
-        let own = model.path(path);
+    fn next(&self, path: &str, kind: Kind, since: i64) -> Option<i64> {
+        let own = self.model.path(path);
         match kind {
             Kind::Data => own.after(since).map(|change| change.zxid),
             Kind::Child => {
@@ -107,13 +109,13 @@ impl<'h> ChildChanges<'h> {
     }
 
     /// Returns true if an operation of unknown outcome may have fired the watch.
-    fn is_uncertain(&self, model: &Model<'h>, path: &str, kind: Kind, since: i64) -> bool {
-        let unknown = |path: &str| model.path(path).maybes.iter().any(|maybe| maybe.high > since);
-        let mut children = model.children.get(path).into_iter().flatten();
+    fn is_uncertain(&self, path: &str, kind: Kind, since: i64) -> bool {
+        let unknown = |path: &str| self.model.path(path).maybes.iter().any(|maybe| maybe.high > since);
+        let mut children = self.model.children.get(path).into_iter().flatten();
         unknown(path)
             || kind == Kind::Child
                 && (children.any(|child| unknown(child))
-                    || model.stray.keys().any(|stray| super::model::parent(stray) == Some(path)))
+                    || self.model.stray.keys().any(|stray| super::model::parent(stray) == Some(path)))
     }
 }
 
@@ -143,7 +145,7 @@ impl<'h> Waiting<'h> {
     }
 
     /// Sets the watch that a read left.
-    fn left(&mut self, op: &'h Op, at: usize, model: &Model<'h>, changes: &ChildChanges<'h>) {
+    fn left(&mut self, op: &'h Op, at: usize, changes: &Changes<'h>) {
         let (path, kind) = match &op.request {
             OpRequest::Get { path, watch: true } if op.err == 0 => (path, Kind::Data),
             OpRequest::Exists { path, watch: true } => (path, Kind::Data),
@@ -152,7 +154,7 @@ impl<'h> Waiting<'h> {
                 let taken_up: Vec<(&str, Kind, i64)> =
                     self.watches.iter().filter(|(_, w)| !w.existed).map(|((p, k), w)| (*p, *k, w.since)).collect();
                 for (path, kind, since) in taken_up {
-                    self.expect(path, kind, since, model, changes);
+                    self.expect(path, kind, since, changes);
                 }
                 return;
             }
@@ -162,24 +164,17 @@ impl<'h> Waiting<'h> {
         let known = self.watches.entry(key).or_insert(Watch { since: op.zxid, op: at, existed: op.err == 0 });
         known.existed = op.err == 0;
         let since = known.since;
-        self.expect(path, kind, since, model, changes);
+        self.expect(path, kind, since, changes);
     }
 
-    fn expect(&mut self, path: &'h str, kind: Kind, since: i64, model: &Model<'h>, changes: &ChildChanges<'h>) {
-        if let Some(zxid) = changes.next(model, path, kind, since) {
+    fn expect(&mut self, path: &'h str, kind: Kind, since: i64, changes: &Changes<'h>) {
+        if let Some(zxid) = changes.next(path, kind, since) {
             self.due.push(Reverse((zxid, path, kind, since)));
         }
     }
 
     /// Handles an event. Returns an error if no change explains it.
-    fn fired(
-        &mut self,
-        path: &'h str,
-        kind: i32,
-        zxid: i64,
-        model: &Model<'h>,
-        changes: &ChildChanges<'h>,
-    ) -> Result<(), String> {
+    fn fired(&mut self, path: &'h str, kind: i32, zxid: i64, changes: &Changes<'h>) -> Result<(), String> {
         let kinds: &[Kind] = match kind {
             WatcherEvent::CREATED | WatcherEvent::DATA_CHANGED => &[Kind::Data],
             WatcherEvent::DELETED => &[Kind::Data, Kind::Child],
@@ -192,10 +187,10 @@ impl<'h> Waiting<'h> {
             return Err("it had set no watch on that path, or the watch had already fired".into());
         }
         for (kind, watch) in left {
-            let next = changes.next(model, path, kind, watch.since);
+            let next = changes.next(path, kind, watch.since);
             // Some servers send the zxid of the change, others -1.
             let fits = next.is_some_and(|next| zxid <= 0 || next == zxid);
-            if fits || changes.is_uncertain(model, path, kind, watch.since) {
+            if fits || changes.is_uncertain(path, kind, watch.since) {
                 return Ok(());
             }
         }
