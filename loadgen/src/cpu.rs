@@ -148,7 +148,7 @@ impl Environment {
             loadgen: env!("CARGO_PKG_VERSION"),
             kernel: fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default().trim().to_owned(),
             cpu: field(&cpuinfo, "model name").unwrap_or("unknown").to_owned(),
-            cores: std::thread::available_parallelism().map_or(0, usize::from),
+            cores: machine.cores,
             memory_bytes: kib.unwrap_or(0) * 1024,
             virtual_machine: machine.virtual_machine,
             clock_source: machine.clock_source,

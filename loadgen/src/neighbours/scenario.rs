@@ -167,9 +167,8 @@ impl<'a> Scenario<'a> {
 
     fn create_ephemerals(&self, heavy: &mut Clients<'_>) -> Result<()> {
         heavy.run(1, |session| self.creates(session as u32))?;
-        // Every session sends this request, so all session timeouts start together.
-        heavy.run(1, |_| vec![Step::Stat(self.parent.clone())])?;
-        let (found, created) = (heavy.replies().children, self.load.znodes(self.target.args.scale));
+        // Every session reads the number, so all session timeouts start together.
+        let (found, created) = (self.children(heavy)?, self.load.znodes(self.target.args.scale));
         if found != created {
             bail!("only {found} of {created} ephemeral znodes exist: sessions expired while they were created");
         }

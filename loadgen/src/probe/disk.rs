@@ -87,23 +87,17 @@ impl Writer {
 
     fn write(&mut self, block: &Block, at: u64) -> io::Result<()> {
         let offset = at % BLOCKS * BLOCK as u64;
-        match &mut self.ring {
-            Some(ring) => ring.write(&self.file, &block.0, offset)?,
-            None => self.file.write_all_at(&block.0, offset)?,
+        if let Some(ring) = &mut self.ring {
+            ring.write(&self.file, &block.0, offset)?;
+            return if self.method.syncs { ring.sync(&self.file) } else { Ok(()) };
         }
-        match &mut self.ring {
-            _ if !self.method.syncs => Ok(()),
-            Some(ring) => ring.sync(&self.file),
-            None => self.file.sync_data(),
-        }
+        self.file.write_all_at(&block.0, offset)?;
+        if self.method.syncs { self.file.sync_data() } else { Ok(()) }
     }
 
     fn turn(&mut self, writes: u32, from: u64, stop: &Stop, deadline: Instant) -> io::Result<()> {
         let mut block = Box::new(Block([0; BLOCK]));
-        for n in 0..u64::from(writes) {
-            if stop.is_set() || Instant::now() > deadline {
-                break;
-            }
+        for n in (0..u64::from(writes)).take_while(|_| !stop.is_set() && Instant::now() <= deadline) {
             block.0[..8].copy_from_slice(&n.to_le_bytes());
             let began = Instant::now();
             self.write(&block, from + n)?;
@@ -175,9 +169,8 @@ impl Ring {
         unsafe { self.0.submission().push(entry) }.map_err(io::Error::other)?;
         loop {
             match self.0.submit_and_wait(1) {
-                Err(e) if e.kind() == io::ErrorKind::Interrupted => {}
-                Err(e) => return Err(e),
-                Ok(_) => {}
+                Err(e) if e.kind() != io::ErrorKind::Interrupted => return Err(e),
+                _ => {}
             }
             if let Some(done) = self.0.completion().next() {
                 let result = done.result();

@@ -55,10 +55,7 @@ fn half_trips((here, there): (usize, usize), trips: u32, stop: &Stop) -> Option<
                 answer(turn, &me, OVER);
             });
             let mut times = Times::default();
-            for trip in 0..trips {
-                if stop.is_set() {
-                    break;
-                }
+            for trip in (0..trips).take_while(|_| !stop.is_set()) {
                 let began = Instant::now();
                 turn.store(2 * trip + 1, Ordering::Release);
                 other.thread().unpark();
@@ -205,10 +202,7 @@ fn frame(stream: &mut TcpStream, body: &mut Vec<u8>) -> io::Result<()> {
 
 fn many(trips: u32, stop: &Stop, mut once: impl FnMut() -> io::Result<()>) -> io::Result<WakeLatency> {
     let mut times = Times::default();
-    for _ in 0..trips {
-        if stop.is_set() {
-            break;
-        }
+    for _ in (0..trips).take_while(|_| !stop.is_set()) {
         let began = Instant::now();
         once()?;
         times.record(nanos(began.elapsed()));

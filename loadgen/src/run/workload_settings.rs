@@ -7,7 +7,7 @@ use crate::tls::TlsArgs;
 use crate::units::{exact, parse_duration};
 use crate::workers::{LoadSpec, Span};
 use crate::workload::{Distribution, Mix, Sizes};
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, bail};
 use clap::{Args, ValueEnum};
 use serde::de::Error;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
@@ -102,18 +102,15 @@ pub struct WorkloadSettings {
 
 impl WorkloadSettings {
     pub fn read(path: &Path) -> Result<WorkloadSettings> {
-        let text = std::fs::read_to_string(path).with_context(|| format!("workload {}", path.display()))?;
-        let settings: WorkloadSettings =
-            toml::from_str(&text).with_context(|| format!("workload {}", path.display()))?;
-        let both = |a: bool, b: bool, what: &str| {
-            if a && b {
-                Err(anyhow::Error::msg(format!("workload {}: {what}: use only one of them", path.display())))
-            } else {
-                Ok(())
-            }
-        };
-        both(settings.mix.is_some(), settings.read_ratio.is_some(), "it has both mix and read-ratio")?;
-        both(settings.ops.is_some(), settings.duration.is_some(), "it has both ops and duration")?;
+        let name = format!("workload {}", path.display());
+        let text = std::fs::read_to_string(path).context(name.clone())?;
+        let settings: WorkloadSettings = toml::from_str(&text).context(name.clone())?;
+        if settings.mix.is_some() && settings.read_ratio.is_some() {
+            bail!("{name}: it has both mix and read-ratio: use only one of them");
+        }
+        if settings.ops.is_some() && settings.duration.is_some() {
+            bail!("{name}: it has both ops and duration: use only one of them");
+        }
         Ok(settings)
     }
 
