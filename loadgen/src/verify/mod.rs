@@ -18,6 +18,7 @@ use crate::latency_log::LatencyLog;
 use crate::results::{Document, Status};
 use crate::run::{Exit, seed_from};
 use crate::stats::Times;
+use crate::summary::ending;
 use crate::units::{count, duration, parse_duration};
 use anyhow::{Context, Result};
 use check::CheckReport;
@@ -253,12 +254,8 @@ fn summary(args: &VerifyArgs, found: &VerifyResults) -> String {
     let (lost, expired) = (number(found.connections_lost), number(found.sessions_expired));
     let time = duration(found.check_seconds * 1e9);
     let _ = writeln!(text, "{lost} connections lost, {expired} sessions expired; checked in {time}");
-    if found.status == Status::Interrupted {
-        text.push_str("Interrupted: results are partial.\n");
-    }
-    for failure in &found.failures {
-        let _ = writeln!(text, "FAILED: {}", with_display_names(failure));
-    }
+    let failures: Vec<String> = found.failures.iter().map(|failure| with_display_names(failure)).collect();
+    text += &ending(found.status, &failures);
     if report.counts.is_empty() && found.failures.is_empty() {
         text.push_str("No consistency violations found.\n");
     } else {
