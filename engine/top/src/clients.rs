@@ -1,19 +1,10 @@
 //! The busiest client addresses: parsed from `hotc`, which only Ringkeeper answers, and summed over all servers.
 
-use ringkeeper_client::four_letter;
+use crate::ranking::{Entry, Ranking};
 use serde_json::{Value, json};
+use std::cmp::Ordering;
 
-/// A server's response to `hotc`, or the sum of several.
-#[derive(Clone, PartialEq, Debug, Default)]
-pub enum Clients {
-    /// The server does not know the word.
-    #[default]
-    Unknown,
-    /// The server's whitelist does not have the word.
-    NotAllowed,
-    /// Addresses, the busiest first.
-    Ranked(Vec<ClientLoad>),
-}
+pub type Clients = Ranking<ClientLoad>;
 
 /// The load that the clients of one address cause.
 #[derive(Clone, PartialEq, Debug)]
@@ -24,73 +15,38 @@ pub struct ClientLoad {
     pub load: f64,
 }
 
-impl Clients {
-    pub(crate) fn parse(response: &str) -> Clients {
-        if four_letter::is_not_allowed(response) {
-            return Clients::NotAllowed;
-        }
-        let mut lines = response.lines();
-        if lines.next().is_none_or(|names| !names.starts_with("estimated_load\t")) {
-            return Clients::Unknown;
-        }
-        let of_line = |line: &str| {
-            let mut fields = line.split('\t');
-            let load = fields.next()?.parse::<f64>().ok().filter(|load| load.is_finite())?;
-            Some(ClientLoad { load, connections: fields.next()?.parse().ok()?, address: fields.next()?.to_owned() })
-        };
-        Clients::Ranked(lines.filter_map(of_line).collect())
+impl Entry for ClientLoad {
+    const HEADER: &str = "estimated_load\t";
+    const TITLE: &str = "   LOAD     CONN  BUSIEST CLIENT (estimated server time; 100% is one core)";
+    const UNKNOWN: Option<&str> = None;
+    const NOT_ALLOWED: &str = "busiest clients: add hotc to 4lw.commands.whitelist on each server";
+    const EMPTY: &str = "busiest clients: none in the last 10 s";
+
+    fn parse(line: &str) -> Option<ClientLoad> {
+        let mut fields = line.split('\t');
+        let load = fields.next()?.parse::<f64>().ok().filter(|load| load.is_finite())?;
+        Some(ClientLoad { load, connections: fields.next()?.parse().ok()?, address: fields.next()?.to_owned() })
     }
 
-    /// Sums the addresses of all servers that rank theirs.
-    pub(crate) fn merge<'a>(servers: impl Iterator<Item = &'a Clients>) -> Clients {
-        servers.fold(Clients::Unknown, |sum, clients| match (sum, clients) {
-            (Clients::Ranked(mut sum), Clients::Ranked(more)) => {
-                for client in more {
-                    match sum.iter_mut().find(|known| known.address == client.address) {
-                        Some(known) => {
-                            known.load += client.load;
-                            known.connections = known.connections.saturating_add(client.connections);
-                        }
-                        None => sum.push(client.clone()),
-                    }
-                }
-                sum.sort_by(|a, b| b.load.total_cmp(&a.load));
-                Clients::Ranked(sum)
-            }
-            (sum @ Clients::Ranked(_), _) | (sum, Clients::Unknown) => sum,
-            (_, clients) => clients.clone(),
-        })
+    fn key(&self) -> &str {
+        &self.address
     }
 
-    /// Returns a title and at most `limit` addresses, or one line with the reason for having none.
-    pub(crate) fn lines(&self, limit: usize) -> Vec<String> {
-        match self {
-            Clients::Unknown => Vec::new(),
-            Clients::NotAllowed => {
-                vec!["busiest clients: add hotc to 4lw.commands.whitelist on each server".to_owned()]
-            }
-            Clients::Ranked(clients) if clients.is_empty() => vec!["busiest clients: none in the last 10 s".to_owned()],
-            Clients::Ranked(clients) => {
-                let line = |client: &ClientLoad| {
-                    format!("{:>6.1}% {:>8}  {}", client.load * 100.0, client.connections, client.address)
-                };
-                let title =
-                    format!("{:>7} {:>8}  BUSIEST CLIENT (estimated server time; 100% is one core)", "LOAD", "CONN");
-                std::iter::once(title).chain(clients.iter().take(limit).map(line)).collect()
-            }
-        }
+    fn add(&mut self, other: &ClientLoad) {
+        self.load += other.load;
+        self.connections = self.connections.saturating_add(other.connections);
     }
 
-    /// Returns true if the first of [`Clients::lines`] is a title.
-    pub(crate) fn has_title(&self) -> bool {
-        matches!(self, Clients::Ranked(clients) if !clients.is_empty())
+    fn rank(&self, other: &ClientLoad) -> Ordering {
+        other.load.total_cmp(&self.load)
     }
 
-    /// Returns `null` if no server ranks its clients.
-    pub(crate) fn json(&self, limit: usize) -> Value {
-        let Clients::Ranked(clients) = self else { return Value::Null };
-        let fields = |client: &ClientLoad| json!({"address": client.address, "connections": client.connections, "estimatedLoad": client.load});
-        clients.iter().take(limit).map(fields).collect()
+    fn line(&self) -> String {
+        format!("{:>6.1}% {:>8}  {}", self.load * 100.0, self.connections, self.address)
+    }
+
+    fn json(&self) -> Value {
+        json!({"address": self.address, "connections": self.connections, "estimatedLoad": self.load})
     }
 }
 

@@ -40,7 +40,7 @@ pub fn check(servers: &HostList, discover: bool, tls: Option<&Tls>, timeout: Dur
         if discover && tls.is_none() { Discovery::run(servers).servers() } else { named() };
     let poll = |(name, id): &(String, Option<u64>)| {
         let result = sample::poll(name, tls, timeout);
-        let id = id.filter(|_| matches!(result, PollResult::Serving(_)));
+        let id = id.filter(|_| result.sample().is_some());
         match id.and_then(|id| Some((id, id_in_conf(name, tls, timeout)?))) {
             Some((id, other)) if id != other => {
                 PollResult::Unreachable(format!("this address belongs to server {other}, not server {id}"))
@@ -58,13 +58,8 @@ pub fn check(servers: &HostList, discover: bool, tls: Option<&Tls>, timeout: Dur
 
 impl Health {
     pub fn from_results(servers: Vec<(String, PollResult)>) -> Health {
-        let serving: Vec<(&str, &Sample)> = servers
-            .iter()
-            .filter_map(|(name, result)| match result {
-                PollResult::Serving(sample) => Some((&**name, &**sample)),
-                _ => None,
-            })
-            .collect();
+        let serving: Vec<(&str, &Sample)> =
+            servers.iter().filter_map(|(name, result)| Some((name.as_str(), result.sample()?))).collect();
         let role = |wanted: &[&str]| {
             let has = |sample: &Sample| sample.role.as_deref().is_some_and(|role| wanted.contains(&role));
             serving.iter().find(|(_, sample)| has(sample)).map(|(name, _)| *name)
@@ -92,13 +87,8 @@ impl Health {
         let leaders = serving.iter().filter(|(_, sample)| sample.role.as_deref() == Some("leader"));
         let leaders: Vec<&str> = leaders.map(|(name, _)| *name).collect();
         if leaders.len() > 1 {
-            next.insert(
-                0,
-                format!(
-                    "multiple leaders ({}): unless an election has just finished, they belong to different ensembles",
-                    leaders.join(", ")
-                ),
-            );
+            let hint = "unless an election has just finished, they belong to different ensembles";
+            next.insert(0, format!("multiple leaders ({}): {hint}", leaders.join(", ")));
         }
         let of = format!("{} of {} servers serving", serving.len(), servers.len());
         let (status, summary) = match (leader, servers.len()) {
@@ -118,16 +108,8 @@ impl Health {
         Health { status, summary, next, servers }
     }
 
-    fn is_upgrade_pending(&self) -> bool {
-        self.servers
-            .iter()
-            .any(|(_, result)| matches!(result, PollResult::Serving(sample) if sample.is_upgrade_pending))
-    }
-
-    fn is_takeover_pending(&self) -> bool {
-        self.servers
-            .iter()
-            .any(|(_, result)| matches!(result, PollResult::Serving(sample) if sample.is_takeover_pending))
+    fn samples(&self) -> impl Iterator<Item = &Sample> {
+        self.servers.iter().filter_map(|(_, result)| result.sample())
     }
 
     /// Returns the verdict as text for people.
@@ -142,10 +124,10 @@ impl Health {
         for (name, result) in &self.servers {
             let _ = writeln!(text, "  {name:width$}  {}", state(result));
         }
-        if self.is_takeover_pending() {
+        if self.samples().any(|sample| sample.is_takeover_pending) {
             text += "takeover: not finalized, so a rollback keeps every session; `ringkeeper members finalize` ends that, and \
                      makes session passwords random\n";
-        } else if self.is_upgrade_pending() {
+        } else if self.samples().any(|sample| sample.is_upgrade_pending) {
             text += "upgrade: not finalized, so a downgrade is possible; `ringkeeper members finalize`, as the \
                      super user, enables the new formats\n";
         }
@@ -157,14 +139,12 @@ impl Health {
 
     pub fn json(&self) -> Value {
         let server = |(name, result): &(String, PollResult)| {
-            let (serves, zxid) = match result {
-                PollResult::Serving(sample) => (true, sample.zxid.map(|zxid| format!("{zxid:#x}"))),
-                _ => (false, None),
-            };
+            let sample = result.sample();
+            let zxid = sample.and_then(|sample| sample.zxid).map(|zxid| format!("{zxid:#x}"));
             // The JSON value of a server without a known role differs from the displayed one.
-            let has_no_role = matches!(result, PollResult::Serving(sample) if sample.role.is_none());
+            let has_no_role = sample.is_some_and(|sample| sample.role.is_none());
             let state = if has_no_role { "serves".to_owned() } else { state(result) };
-            json!({"server": name, "serves": serves, "state": state, "zxid": zxid})
+            json!({"server": name, "serves": sample.is_some(), "state": state, "zxid": zxid})
         };
         json!({
             "health": match self.status {
@@ -175,8 +155,8 @@ impl Health {
             "summary": self.summary,
             "servers": self.servers.iter().map(server).collect::<Vec<_>>(),
             "next": self.next,
-            "upgradePending": self.is_upgrade_pending(),
-            "takeoverPending": self.is_takeover_pending(),
+            "upgradePending": self.samples().any(|sample| sample.is_upgrade_pending),
+            "takeoverPending": self.samples().any(|sample| sample.is_takeover_pending),
         })
     }
 }
@@ -257,14 +237,12 @@ fn next_step(name: &str, result: &PollResult) -> Option<String> {
     Some(match result {
         PollResult::Serving(sample) if !sample.warnings.is_empty() => format!("{name}: {}", sample.warnings.join("; ")),
         // Servers of earlier releases report figures without warnings.
+        PollResult::Serving(sample) if sample.memory_usage.is_some_and(|memory_usage| memory_usage.short) => {
+            format!("{name} is under memory pressure: delete znodes, or give it more memory (memory.limit.bytes)")
+        }
         PollResult::Serving(sample) => {
-            if sample.memory_usage.is_some_and(|memory_usage| memory_usage.short) {
-                format!("{name} is under memory pressure: delete znodes, or give it more memory (memory.limit.bytes)")
-            } else if let Some(ms) = sample.clock_ms.filter(|ms| ms.abs() > 1_000) {
-                format!("synchronize the clock of {name}: it differs from most other servers by {ms} ms")
-            } else {
-                return None;
-            }
+            let ms = sample.clock_ms.filter(|ms| ms.abs() > 1_000)?;
+            format!("synchronize the clock of {name}: it differs from most other servers by {ms} ms")
         }
         PollResult::Unavailable(ProbeError::NotServing(reason)) => match NotServing::parse(reason) {
             NotServing::DiskFull => format!("free up disk space on {name}; the server then resumes automatically"),

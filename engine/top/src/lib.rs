@@ -15,8 +15,9 @@ pub mod clients;
 pub mod discovery;
 pub mod health;
 pub mod model;
+pub mod ranking;
 mod run;
 pub mod sample;
 mod screen;
 
-pub use run::{Format, Options, run};
+pub use run::{Options, run};

@@ -1,9 +1,13 @@
 //! An ensemble as its servers' samples show it: rates out of two samples, lags out of two servers.
 
 use crate::clients::Clients;
+use crate::ranking::{Entry, Ranking};
 use crate::sample::Sample;
-use ringkeeper_client::{ProbeError, four_letter};
+use crate::screen;
+use ringkeeper_client::ProbeError;
 use ringkeeper_protocol::text::{Cause, NotServing};
+use serde_json::{Value, json};
+use std::cmp::Ordering;
 use std::collections::VecDeque;
 use std::time::Duration;
 
@@ -21,6 +25,10 @@ pub enum PollResult {
 }
 
 impl PollResult {
+    pub fn sample(&self) -> Option<&Sample> {
+        if let PollResult::Serving(sample) = self { Some(sample) } else { None }
+    }
+
     /// Returns the cause that a running server gives for having no leader for its clients.
     pub fn cause(&self) -> Option<Cause<'_>> {
         let PollResult::Unavailable(ProbeError::NotServing(reason)) = self else { return None };
@@ -29,25 +37,19 @@ impl PollResult {
 }
 
 /// The servers, with their last two answers.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct Model {
     servers: Vec<Server>,
     transactions: VecDeque<f64>,
 }
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 struct Server {
     name: String,
     last: Option<(Duration, PollResult)>,
     before: Option<(Duration, Sample)>,
     /// The ensemble has removed it.
     removed: bool,
-}
-
-impl Server {
-    fn new(name: &str) -> Server {
-        Server { name: name.to_owned(), last: None, before: None, removed: false }
-    }
 }
 
 /// Table row of one server.
@@ -109,8 +111,9 @@ pub struct Summary {
 impl Model {
     /// Returns a model of these servers, without any answers yet.
     pub fn new(servers: &[String]) -> Model {
-        let servers = servers.iter().map(|name| Server::new(name)).collect();
-        Model { servers, transactions: VecDeque::new() }
+        let mut model = Model::default();
+        model.set_servers(servers);
+        model
     }
 
     /// Shows the servers in this list, and no others. Returns those that are new, with their numbers.
@@ -120,9 +123,9 @@ impl Model {
         }
         let known = self.servers.len();
         let is_new = |name: &&String| self.servers.iter().all(|server| server.name != **name);
-        let new: Vec<Server> = servers.iter().filter(is_new).map(|name| Server::new(name)).collect();
-        self.servers.extend(new);
-        self.servers.iter().enumerate().skip(known).map(|(number, server)| (number, server.name.clone())).collect()
+        let new: Vec<String> = servers.iter().filter(is_new).cloned().collect();
+        self.servers.extend(new.iter().map(|name| Server { name: name.clone(), ..Server::default() }));
+        (known..).zip(new).collect()
     }
 
     fn shown(&self) -> impl Iterator<Item = &Server> {
@@ -157,8 +160,7 @@ impl Model {
     pub fn rows(&self) -> Vec<Row> {
         let newest = self.leader().and_then(Server::zxid);
         let others = self.shown().count().saturating_sub(1) as u64;
-        let row = |server: &Server| Row { others, ..server.row(newest) };
-        self.shown().map(row).collect()
+        self.shown().map(|server| server.row(newest, others)).collect()
     }
 
     pub fn summary(&self) -> Summary {
@@ -195,19 +197,18 @@ impl Model {
 
     /// Returns the leader or standalone server; if several claim to lead, the one with the newest transaction.
     fn leader(&self) -> Option<&Server> {
-        let leads = |server: &&Server| {
-            matches!(server.sample().and_then(|sample| sample.role.as_deref()), Some("leader" | "standalone"))
-        };
+        let leads = |server: &&Server| matches!(server.role(), Some("leader" | "standalone"));
         self.shown().filter(leads).max_by_key(|server| server.zxid())
     }
 }
 
 impl Server {
     fn sample(&self) -> Option<&Sample> {
-        match &self.last {
-            Some((_, PollResult::Serving(sample))) => Some(sample),
-            _ => None,
-        }
+        self.last.as_ref()?.1.sample()
+    }
+
+    fn role(&self) -> Option<&str> {
+        self.sample()?.role.as_deref()
     }
 
     fn zxid(&self) -> Option<u64> {
@@ -229,7 +230,7 @@ impl Server {
         (seconds > 0.0).then(|| grown as f64 / seconds)
     }
 
-    fn row(&self, newest: Option<u64>) -> Row {
+    fn row(&self, newest: Option<u64>, others: u64) -> Row {
         let sample = self.sample().cloned();
         let (state, label) = match &self.last {
             None => ("asking".to_owned(), Some("connecting")),
@@ -242,12 +243,12 @@ impl Server {
             }
         };
         Row {
-            others: 0,
+            others,
             server: self.name.clone(),
             serves: sample.is_some(),
             state,
             label,
-            behind: match self.sample().and_then(|sample| sample.role.as_deref()) {
+            behind: match self.role() {
                 // A standalone server is never behind, even if it was named beside an ensemble.
                 Some("standalone") => Some(Lag::Transactions(0)),
                 _ => newest.zip(self.zxid()).map(|(newest, own)| behind(newest, own)),
@@ -278,17 +279,7 @@ fn behind(newest: u64, own: u64) -> Lag {
 
 // Hottest paths: parsed from `hotp`, which only Ringkeeper answers, and summed over all servers.
 
-/// A server's answer to `hotp`.
-#[derive(Clone, PartialEq, Debug, Default)]
-pub enum HotPaths {
-    /// The server does not know the word.
-    #[default]
-    Unknown,
-    /// The server's whitelist does not have the word.
-    NotAllowed,
-    /// Paths, the hottest first.
-    Ranked(Vec<HotPath>),
-}
+pub type HotPaths = Ranking<HotPath>;
 
 /// A path with its reads and writes per second.
 #[derive(Clone, PartialEq, Debug)]
@@ -298,53 +289,40 @@ pub struct HotPath {
     pub writes: f64,
 }
 
-impl HotPaths {
-    pub(crate) fn parse(response: &str) -> HotPaths {
-        if four_letter::is_not_allowed(response) {
-            return HotPaths::NotAllowed;
-        }
-        let mut lines = response.lines();
-        if lines.next().is_none_or(|names| !names.starts_with("reads_per_second\t")) {
-            return HotPaths::Unknown;
-        }
-        let of_line = |line: &str| {
-            let mut fields = line.splitn(3, '\t');
-            let mut rate = || fields.next()?.parse::<f64>().ok().filter(|rate| rate.is_finite());
-            let (reads, writes) = (rate()?, rate()?);
-            Some(HotPath { reads, writes, path: fields.next()?.to_owned() })
-        };
-        HotPaths::Ranked(lines.filter_map(of_line).collect())
+impl Entry for HotPath {
+    const HEADER: &str = "reads_per_second\t";
+    const TITLE: &str = "READS/S WRITES/S  HOTTEST PATH";
+    const UNKNOWN: Option<&str> = Some("hottest paths: only Ringkeeper servers report them");
+    const NOT_ALLOWED: &str = "hottest paths: unavailable; add hotp to 4lw.commands.whitelist on each server \
+                               (and mntr and conf to fill the empty columns)";
+    const EMPTY: &str = "hottest paths: none yet (1 in 32 requests is sampled)";
+
+    fn parse(line: &str) -> Option<HotPath> {
+        let mut fields = line.splitn(3, '\t');
+        let mut rate = || fields.next()?.parse::<f64>().ok().filter(|rate| rate.is_finite());
+        let (reads, writes) = (rate()?, rate()?);
+        Some(HotPath { reads, writes, path: fields.next()?.to_owned() })
     }
 
-    /// Sums the paths of all servers. If only some servers refuse `hotp`, the requests of their clients are missing.
-    pub(crate) fn merge<'a>(servers: impl Iterator<Item = &'a HotPaths>) -> HotPaths {
-        servers.fold(HotPaths::Unknown, |sum, hot| match (sum, hot) {
-            (HotPaths::Ranked(mut sum), HotPaths::Ranked(more)) => {
-                more.iter().for_each(|path| add(&mut sum, path));
-                sum.sort_by(|a, b| b.rate().total_cmp(&a.rate()).then_with(|| a.path.cmp(&b.path)));
-                HotPaths::Ranked(sum)
-            }
-            (HotPaths::Ranked(paths), _) => HotPaths::Ranked(paths),
-            (_, HotPaths::Ranked(paths)) => HotPaths::Ranked(paths.clone()),
-            (HotPaths::NotAllowed, _) | (_, HotPaths::NotAllowed) => HotPaths::NotAllowed,
-            (HotPaths::Unknown, HotPaths::Unknown) => HotPaths::Unknown,
-        })
+    fn key(&self) -> &str {
+        &self.path
     }
-}
 
-impl HotPath {
-    fn rate(&self) -> f64 {
-        self.reads + self.writes
+    fn add(&mut self, other: &HotPath) {
+        self.reads += other.reads;
+        self.writes += other.writes;
     }
-}
 
-fn add(sum: &mut Vec<HotPath>, more: &HotPath) {
-    match sum.iter_mut().find(|known| known.path == more.path) {
-        Some(known) => {
-            known.reads += more.reads;
-            known.writes += more.writes;
-        }
-        None => sum.push(more.clone()),
+    fn rank(&self, other: &HotPath) -> Ordering {
+        (other.reads + other.writes).total_cmp(&(self.reads + self.writes)).then_with(|| self.path.cmp(&other.path))
+    }
+
+    fn line(&self) -> String {
+        format!("{:>7} {:>8}  {}", screen::rate(self.reads), screen::rate(self.writes), self.path)
+    }
+
+    fn json(&self) -> Value {
+        json!({"path": self.path, "readsPerSecond": self.reads, "writesPerSecond": self.writes})
     }
 }
 

@@ -1,8 +1,8 @@
 //! A run of the view: live on the terminal, or printed.
 
 use crate::discovery::Discovery;
-use crate::model::{HotPath, HotPaths, Lag, Model, Row, Summary};
-use crate::sample::{Polled, Poller, Update};
+use crate::model::{Lag, Model, Row, Summary};
+use crate::sample::{Poller, Update};
 use crate::screen::{self, ViewState};
 use ratatui::DefaultTerminal;
 use ratatui::crossterm::event::{self, Event, KeyCode, KeyEventKind, KeyModifiers};
@@ -21,19 +21,11 @@ pub struct Options {
     /// True if the other servers of the ensemble are looked up in its configuration.
     pub discover: bool,
     pub interval: Duration,
-    pub format: Format,
+    /// True for one JSON object a line. Otherwise the view is drawn on the terminal, or printed as text without one.
+    pub json: bool,
     pub once: bool,
     /// TLS settings, if any. With TLS, only the named servers are polled.
     pub tls: Option<Tls>,
-}
-
-/// Output format of the view.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Format {
-    /// On the terminal; as text where there is none.
-    Screen,
-    /// One JSON object a line.
-    Json,
 }
 
 /// Shows the view. Returns true if at least one server is serving.
@@ -51,10 +43,13 @@ pub fn run(options: &Options) -> io::Result<bool> {
         poller.follow_members(&options.servers);
     }
     let view = View { model: Model::new(&servers), updates, poller };
-    if options.format == Format::Screen && !options.once && io::stdout().is_terminal() {
-        return live(view, options);
+    if options.json || options.once || !io::stdout().is_terminal() {
+        return print_loop(view, options);
     }
-    print_loop(view, options)
+    let mut terminal = ratatui::try_init()?;
+    let result = event_loop(&mut terminal, view, options);
+    ratatui::restore();
+    result
 }
 
 /// The servers of the view, and what their threads send.
@@ -69,7 +64,7 @@ impl View {
     fn collect(&mut self, deadline: Instant) {
         while let Ok(update) = self.updates.recv_timeout(deadline.saturating_duration_since(Instant::now())) {
             match update {
-                Update::Polled(Polled { server, at, result }) => self.model.record(server, at, result),
+                Update::Polled { server, at, result } => self.model.record(server, at, result),
                 Update::Servers(servers) => {
                     for (number, server) in self.model.set_servers(&servers) {
                         self.poller.start(number, &server);
@@ -86,10 +81,7 @@ fn print_loop(mut view: View, options: &Options) -> io::Result<bool> {
     loop {
         view.collect(next);
         view.model.end_interval();
-        let text = match options.format {
-            Format::Screen => text(&view.model),
-            Format::Json => format!("{}\n", json(&view.model)),
-        };
+        let text = if options.json { format!("{}\n", json(&view.model)) } else { text(&view.model) };
         let serves = view.model.summary().serving > 0;
         match io::stdout().write_all(text.as_bytes()) {
             // A reader that went away, as `| head` does, is no failure.
@@ -101,13 +93,6 @@ fn print_loop(mut view: View, options: &Options) -> io::Result<bool> {
         }
         next += options.interval;
     }
-}
-
-fn live(view: View, options: &Options) -> io::Result<bool> {
-    let mut terminal = ratatui::try_init()?;
-    let result = event_loop(&mut terminal, view, options);
-    ratatui::restore();
-    result
 }
 
 fn event_loop(terminal: &mut DefaultTerminal, mut view: View, options: &Options) -> io::Result<bool> {
@@ -170,43 +155,16 @@ pub(crate) fn headlines(summary: &Summary) -> [String; 2] {
         None => "no leader".to_owned(),
     };
     let epoch = summary.epoch.map_or_else(String::new, |epoch| format!(", epoch {epoch}"));
-    let rate = |rate: Option<f64>| rate.map_or_else(|| "-".to_owned(), screen::rate);
     [
         format!("{} of {} servers serving, {leader}{epoch}", summary.serving, summary.servers),
         format!(
             "{} txn/s, {} req/s, {} connections{}",
-            rate(summary.transactions),
+            summary.transactions.map_or_else(|| "-".to_owned(), screen::rate),
             screen::rate(summary.requests),
             summary.connections,
             summary.wrong_clock.as_ref().map_or_else(String::new, wrong_clock)
         ),
     ]
-}
-
-/// Returns a title and at most `limit` of the hottest paths, or one line with the reason for having none.
-pub(crate) fn hottest(hot: Option<&HotPaths>, limit: usize) -> Vec<String> {
-    match hot {
-        None => Vec::new(),
-        Some(HotPaths::Unknown) => vec!["hottest paths: only Ringkeeper servers report them".to_owned()],
-        Some(HotPaths::NotAllowed) => {
-            vec![
-                "hottest paths: unavailable; add hotp to 4lw.commands.whitelist on each server \
-                 (and mntr and conf to fill the empty columns)"
-                    .to_owned(),
-            ]
-        }
-        Some(HotPaths::Ranked(paths)) if paths.is_empty() => {
-            vec!["hottest paths: none yet (1 in 32 requests is sampled)".to_owned()]
-        }
-        Some(HotPaths::Ranked(paths)) => {
-            let line = |path: &HotPath| {
-                let [reads, writes] = [path.reads, path.writes].map(screen::rate);
-                format!("{reads:>7} {writes:>8}  {}", path.path)
-            };
-            let title = format!("{:>7} {:>8}  HOTTEST PATH", "READS/S", "WRITES/S");
-            std::iter::once(title).chain(paths.iter().take(limit).map(line)).collect()
-        }
-    }
 }
 
 /// Returns the view as text.
@@ -217,7 +175,7 @@ pub(crate) fn text(model: &Model) -> String {
         text += &(screen::line(cells, at.checked_sub(1).and_then(|at| rows.get(at))) + "\n");
     }
     text.extend(model.clients().lines(CLIENTS).into_iter().map(|line| line + "\n"));
-    text.extend(hottest(model.hot().as_ref(), PATHS).into_iter().map(|line| line + "\n"));
+    text.extend(model.hot().iter().flat_map(|hot| hot.lines(PATHS)).map(|line| line + "\n"));
     text
 }
 
@@ -232,17 +190,9 @@ pub(crate) fn json(model: &Model) -> Value {
         "requestsPerSecond": summary.requests,
         "connections": summary.connections,
         "busiestClients": model.clients().json(CLIENTS),
-        "hottestPaths": hottest_paths(model.hot().as_ref()),
+        "hottestPaths": model.hot().map(|hot| hot.json(PATHS)),
         "servers": model.rows().iter().map(server).collect::<Vec<_>>(),
     })
-}
-
-/// `null` if no server tells them.
-fn hottest_paths(hot: Option<&HotPaths>) -> Value {
-    let Some(HotPaths::Ranked(paths)) = hot else { return Value::Null };
-    let path =
-        |path: &HotPath| json!({"path": path.path, "readsPerSecond": path.reads, "writesPerSecond": path.writes});
-    paths.iter().take(PATHS).map(path).collect()
 }
 
 fn server(row: &Row) -> Value {

@@ -193,21 +193,15 @@ pub(crate) fn clients_by_id(config: &str, port: u16) -> BTreeMap<u64, String> {
 
 // Polling: one thread per server, so that a server that hangs delays no other.
 
-/// Answer of the server at index `server`.
 pub(crate) enum Update {
-    Polled(Polled),
+    /// Answer of the server at index `server`.
+    Polled { server: usize, at: Duration, result: PollResult },
     /// The known servers, and the present members of the ensemble.
     Servers(Vec<String>),
 }
 
-/// Answer of a server.
-pub(crate) struct Polled {
-    pub server: usize,
-    pub at: Duration,
-    pub result: PollResult,
-}
-
 /// Polls servers on threads of their own, until the receiver of the news is dropped.
+#[derive(Clone)]
 pub(crate) struct Poller {
     pub(crate) tls: Option<Tls>,
     pub(crate) started: Instant,
@@ -218,14 +212,12 @@ pub(crate) struct Poller {
 impl Poller {
     /// Starts to poll a server, which has this number in the view.
     pub(crate) fn start(&self, number: usize, address: &str) {
-        let Poller { tls, started, interval, updates } = self;
-        let (address, tls, started, interval, updates) =
-            (address.to_owned(), tls.clone(), *started, *interval, updates.clone());
+        let (Poller { tls, started, interval, updates }, address) = (self.clone(), address.to_owned());
         let poll_loop = move || {
             let mut next = started;
             loop {
                 let result = poll(&address, tls.as_ref(), interval.max(Duration::from_secs(1)));
-                if updates.send(Update::Polled(Polled { server: number, at: started.elapsed(), result })).is_err() {
+                if updates.send(Update::Polled { server: number, at: started.elapsed(), result }).is_err() {
                     return;
                 }
                 // A slow server is polled at the next full interval, not at once.
@@ -308,10 +300,8 @@ fn fetch_responses(tls: Option<&Tls>, server: (&str, SocketAddr), timeout: Durat
 }
 
 fn resolve(server: &str) -> std::io::Result<SocketAddr> {
-    server
-        .to_socket_addrs()?
-        .next()
-        .ok_or_else(|| std::io::Error::other("the host name does not resolve to an address"))
+    let address = server.to_socket_addrs()?.next();
+    address.ok_or_else(|| std::io::Error::other("the host name does not resolve to an address"))
 }
 
 #[cfg(test)]

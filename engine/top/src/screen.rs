@@ -1,8 +1,8 @@
 //! Draws the screen: headlines, the table of servers, details of the selected server, the hottest paths, the
 //! busiest clients, and transactions per second over time.
 
-use crate::clients::Clients;
-use crate::model::{HotPaths, Lag, Model, Row, counter, epoch};
+use crate::model::{Lag, Model, Row, counter, epoch};
+use crate::ranking::{Entry, Ranking};
 use crate::run;
 use crate::sample::{MemoryUsage, Sample};
 use ratatui::Frame;
@@ -32,8 +32,8 @@ const CLIENTS: usize = 5;
 
 pub(crate) fn draw(frame: &mut Frame<'_>, model: &Model, view_state: &ViewState) {
     let rows = model.rows();
-    let paths = hottest(model.hot().as_ref());
-    let clients = busiest(&model.clients());
+    let paths = model.hot().map(|hot| ranked(&hot, PATHS)).unwrap_or_default();
+    let clients = ranked(&model.clients(), CLIENTS);
     let lines = |n: usize| u16::try_from(n).unwrap_or(u16::MAX);
     let (head, table, detail, keys) = (3, lines(rows.len() + 2), 5, 1);
     let left = frame.area().height.saturating_sub(head + detail + keys).saturating_sub(table);
@@ -65,21 +65,10 @@ pub(crate) fn draw(frame: &mut Frame<'_>, model: &Model, view_state: &ViewState)
     frame.render_widget(Paragraph::new("q quit   ↑ ↓ select server   space pause"), keys);
 }
 
-/// Returns the hottest paths under a title, or the reason for having none.
-fn hottest(hot: Option<&HotPaths>) -> Vec<Line<'static>> {
-    let mut lines: Vec<Line<'_>> = run::hottest(hot, PATHS).into_iter().map(Line::from).collect();
-    if let (Some(HotPaths::Ranked(paths)), Some(title)) = (hot, lines.first_mut())
-        && !paths.is_empty()
-    {
-        *title = std::mem::take(title).style(Style::new().add_modifier(Modifier::UNDERLINED));
-    }
-    lines
-}
-
-/// Returns the busiest clients under a title, or the reason for having none.
-fn busiest(clients: &Clients) -> Vec<Line<'static>> {
-    let mut lines: Vec<Line<'_>> = clients.lines(CLIENTS).into_iter().map(Line::from).collect();
-    if let Some(title) = lines.first_mut().filter(|_| clients.has_title()) {
+/// Returns the entries of a ranking under an underlined title, or the reason for having none.
+fn ranked<T: Entry>(ranking: &Ranking<T>, limit: usize) -> Vec<Line<'static>> {
+    let mut lines: Vec<Line<'_>> = ranking.lines(limit).into_iter().map(Line::from).collect();
+    if let [title, _, ..] = &mut lines[..] {
         *title = std::mem::take(title).style(Style::new().add_modifier(Modifier::UNDERLINED));
     }
     lines
@@ -125,33 +114,22 @@ fn alarm(view_state: &ViewState) -> Style {
 fn details(row: &Row) -> Vec<Line<'static>> {
     let version = row.sample.as_ref().and_then(|sample| sample.version.clone()).unwrap_or_default();
     let mut lines = vec![Line::from(format!("{}  {version}", row.server))];
-    if !row.serves {
+    let Some(sample) = &row.sample else {
         lines.push(Line::from(format!("  {}", row.state_label())));
         return lines;
-    }
+    };
     let named = |title: &str| {
         let column = COLUMNS.iter().find(|column| column.title == title);
         let value = column.map_or_else(|| "-".to_owned(), |column| column.value(row));
         format!("{} {value}", title.to_lowercase())
     };
-    let told = |name: &str, value: Option<u64>| {
-        format!("{name} {}", value.map_or_else(|| "-".to_owned(), |value| value.to_string()))
-    };
-    let sample = row.sample.clone().unwrap_or_default();
-    let line = |parts: [String; 4]| Line::from(format!("  {}", parts.join("   ")));
-    lines.push(line(["ROLE", "ZXID", "BEHIND", "SYNC"].map(named)));
-    lines.push(line([
-        named("NODES"),
-        named("WATCHES"),
-        told("ephemerals", sample.ephemerals),
-        told("sessions", sample.sessions),
-    ]));
-    lines.push(line([
-        named("DATA"),
-        memory(&named("MEMORY"), &sample),
-        told("descriptors", sample.descriptors),
-        named("UP"),
-    ]));
+    let told = |name: &str, value: Option<u64>| value.map_or(format!("{name} -"), |value| format!("{name} {value}"));
+    let parts = [
+        ["ROLE", "ZXID", "BEHIND", "SYNC"].map(named),
+        [named("NODES"), named("WATCHES"), told("ephemerals", sample.ephemerals), told("sessions", sample.sessions)],
+        [named("DATA"), memory(&named("MEMORY"), sample), told("descriptors", sample.descriptors), named("UP")],
+    ];
+    lines.extend(parts.map(|parts| Line::from(format!("  {}", parts.join("   ")))));
     lines
 }
 
@@ -169,8 +147,7 @@ fn draw_history(frame: &mut Frame<'_>, model: &Model, area: Rect, view_state: &V
     }
     let [title, graph] = Layout::vertical([Constraint::Length(1), Constraint::Min(1)]).areas(area);
     let shown = usize::from(graph.width).min(model.transactions().len());
-    let rates: Vec<u64> = model.transactions().rev().take(shown).map(|rate| rate as u64).collect();
-    let rates: Vec<u64> = rates.into_iter().rev().collect();
+    let rates: Vec<u64> = model.transactions().rev().take(shown).rev().map(|rate| rate as u64).collect();
     let limit = rates.iter().copied().max().unwrap_or(0);
     frame.render_widget(
         Paragraph::new(format!("transactions per second (newest on the right), peak {}", rate(limit as f64))),
@@ -215,7 +192,7 @@ pub const COLUMNS: [Column; 19] = [
     column("DATA", 6, false, |row| row.sample.as_ref()?.data_bytes.map(bytes)),
     column("MEMORY", 6, false, |row| row.sample.as_ref()?.memory_bytes.map(bytes)),
     column("MEM%", 5, false, |row| row.sample.as_ref()?.memory_usage.map(share)),
-    column("SYNC", 12, true, |row| row.sample.as_ref().map(|_| sync(row))),
+    column("SYNC", 12, true, |row| row.sample.as_ref().map(|sample| sync(row, sample))),
     column("UP", 6, false, |row| row.sample.as_ref()?.uptime_ms.map(uptime)),
     column("CLOCK s", 7, false, |row| row.sample.as_ref()?.clock_ms.map(|ms| format!("{:+.1}", ms as f64 / 1_000.0))),
 ];
@@ -269,14 +246,12 @@ fn aligned(text: &str, left: bool, width: usize) -> String {
 /// A lag: transactions, or epochs if it is of an older one.
 fn lag(behind: Lag) -> String {
     match behind {
-        Lag::Transactions(0) => "0".to_owned(),
         Lag::Transactions(n) => count(n),
         Lag::Epochs(n) => format!("{n} ep."),
     }
 }
 
-fn sync(row: &Row) -> String {
-    let Some(sample) = &row.sample else { return String::new() };
+fn sync(row: &Row, sample: &Sample) -> String {
     match (sample.followers, row.behind) {
         // The leader reports only connected learners.
         (Some(followers), _) => format!("{} of {} synced", followers.synced, followers.learners.max(row.others)),
@@ -329,6 +304,7 @@ fn uptime(ms: u64) -> String {
 #[cfg(test)]
 pub(crate) mod tests {
     use super::*;
+    use crate::clients::Clients;
     use crate::model::{HotPath, HotPaths};
     use crate::model::{Model, PollResult};
     use crate::sample::{Followers, Latency, Sample};

@@ -4,7 +4,7 @@ use super::client_settings::PropertiesFile;
 use super::ensemble::{Ensemble, Targets, seconds};
 use clap::Args;
 use ringkeeper_config::exit::Status;
-use ringkeeper_top::{Format, Options};
+use ringkeeper_top::Options;
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -57,8 +57,8 @@ pub(super) fn run(arguments: &Arguments) -> ExitCode {
         Ok(targets) => targets,
         Err(code) => return code,
     };
-    let format = if arguments.json { Format::Json } else { Format::Screen };
-    let options = Options { servers, discover, interval: arguments.interval, format, once: arguments.once, tls };
+    let Arguments { interval, once, json, .. } = *arguments;
+    let options = Options { servers, discover, interval, json, once, tls };
     match ringkeeper_top::run(&options) {
         Ok(true) => ExitCode::SUCCESS,
         Ok(false) => ExitCode::from(NONE_SERVES),
