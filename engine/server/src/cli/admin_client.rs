@@ -54,25 +54,14 @@ impl Body {
         Body { length: bytes.len() as u64, from: Box::new(io::Cursor::new(bytes)) }
     }
 
-    fn file(file: File) -> io::Result<Body> {
+    pub(super) fn file(file: File) -> io::Result<Body> {
         Ok(Body { length: file.metadata()?.len(), from: Box::new(file) })
     }
 }
 
-/// Sends a command with this method, and a file as its body if there is one. `progress` gets the number of bytes sent so far.
+/// Sends a command with this method, and a body if there is one. `progress` gets the number of bytes sent so far.
 /// Errors: the connection fails. A refusal by the server is an answer.
 pub(super) fn request(
-    to: &Address,
-    method: &str,
-    command: &str,
-    file: Option<File>,
-    progress: &mut dyn FnMut(u64),
-) -> anyhow::Result<HttpResponse> {
-    send_body(to, method, command, file.map(Body::file).transpose()?, progress)
-}
-
-/// As [`request`], with any body.
-pub(super) fn send_body(
     to: &Address,
     method: &str,
     command: &str,
@@ -115,7 +104,7 @@ fn identify(to: &Address) -> anyhow::Result<()> {
         let Address { authority, commands, .. } = to;
         format!("{authority}{commands} does not respond like an admin server, so the password was not sent")
     };
-    let answer = request(to, "GET", PROBE, None, &mut |_| {})?;
+    let answer = to.get(PROBE)?;
     let fields = answer.or_refusal().and_then(HttpResponse::json).with_context(not_sent)?;
     anyhow::ensure!(fields["command"] == PROBE, not_sent());
     to.is_identified.store(true, Ordering::Relaxed);
@@ -123,17 +112,11 @@ fn identify(to: &Address) -> anyhow::Result<()> {
 }
 
 fn connect(to: &Address) -> anyhow::Result<Box<dyn Stream>> {
-    let (mut stream, mut failure) = (None, io::Error::other("the host name resolves to no address"));
+    let mut stream = Err(io::Error::other("the host name resolves to no address"));
     for address in to.authority.to_socket_addrs()? {
-        match TcpStream::connect_timeout(&address, to.timeout.min(CONNECTS_WITHIN)) {
-            Ok(connected) => {
-                stream = Some(connected);
-                break;
-            }
-            Err(error) => failure = error,
-        }
+        stream = stream.or_else(|_| TcpStream::connect_timeout(&address, to.timeout.min(CONNECTS_WITHIN)));
     }
-    let stream = stream.ok_or(failure)?;
+    let stream = stream?;
     stream.set_read_timeout(Some(to.timeout))?;
     stream.set_write_timeout(Some(to.timeout))?;
     let Some((config, name)) = &to.tls else { return Ok(Box::new(stream)) };
@@ -217,11 +200,15 @@ impl HttpResponse {
         io::Cursor::new(self.begun).chain(self.stream)
     }
 
-    /// Returns the body as JSON.
-    pub(super) fn json(mut self) -> anyhow::Result<Value> {
+    /// Returns the whole body.
+    pub(super) fn bytes(mut self) -> anyhow::Result<Vec<u8>> {
         let mut body = Vec::new();
-        self.save(&mut body, &mut |_| {})?;
-        serde_json::from_slice(&body).context("the response is not valid JSON")
+        self.save(&mut body, &mut |_| {}).map(|_| body)
+    }
+
+    /// Returns the body as JSON.
+    pub(super) fn json(self) -> anyhow::Result<Value> {
+        serde_json::from_slice(&self.bytes()?).context("the response is not valid JSON")
     }
 
     /// Returns the answer if the server did what it was asked for, otherwise the server's message as an error.
@@ -231,9 +218,9 @@ impl HttpResponse {
         }
         let mut body = Vec::new();
         self.save(&mut body, &mut |_| {}).unwrap_or_default();
-        let told = serde_json::from_slice::<serde_json::Value>(&body).ok();
-        let told = told.as_ref().and_then(|json| json["error"].as_str());
-        let text = told.map_or_else(|| String::from_utf8_lossy(&body).trim().to_owned(), str::to_owned);
+        let json: Value = serde_json::from_slice(&body).unwrap_or_default();
+        let text =
+            json["error"].as_str().map_or_else(|| String::from_utf8_lossy(&body).trim().to_owned(), str::to_owned);
         anyhow::bail!(refusal(self.status, self.header("www-authenticate"), &text))
     }
 }
@@ -282,6 +269,11 @@ pub(super) struct Address {
 }
 
 impl Address {
+    /// Sends a command with the method GET; see [`request`].
+    pub(super) fn get(&self, command: &str) -> anyhow::Result<HttpResponse> {
+        request(self, "GET", command, None, &mut |_| {})
+    }
+
     /// Parses `http://host:port/commands`, in which only the host is required, and the credentials `scheme:credential`. `tls` is
     /// for `https://`.
     /// Errors: the address or the credentials are malformed, or the files of `tls` cannot be used.
@@ -292,7 +284,7 @@ impl Address {
         let fits = secure.is_some() || tls.is_none();
         anyhow::ensure!(fits, "{url}: --tls-ca requires an https:// URL");
         let rest = secure.or_else(|| url.strip_prefix("http://")).unwrap_or(url).trim_end_matches('/');
-        let (authority, path) = rest.split_once('/').map_or((rest, ""), |(authority, path)| (authority, path));
+        let (authority, path) = rest.split_once('/').unwrap_or((rest, ""));
         let is_usable = !authority.is_empty() && !authority.contains([' ', '?', '#']);
         anyhow::ensure!(is_usable, "{url}: expected an address such as http://host:8080");
         let has_port = authority.rsplit_once(':').is_some_and(|(_, port)| port.parse::<u16>().is_ok());

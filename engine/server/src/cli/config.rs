@@ -1,7 +1,7 @@
 //! `ringkeeper config`: prints the effective settings with their sources, or checks whether a server would start with
 //! them.
 
-use super::{ConfigFile, MORE_HELP, SettingFlag, load, machine, print, refused};
+use super::{ConfigFile, Failure, MORE_HELP, SettingFlag, load, machine, print};
 use clap::builder::PossibleValue;
 use clap::{Arg, ArgAction, Args};
 use ringkeeper_config::clickhouse::{self, ClickHouseConfigError, Loss};
@@ -60,26 +60,21 @@ fn exclude_conversion(argument: Arg) -> Arg {
     if CONVERSION.contains(&argument.get_id().as_str()) { argument } else { argument.conflicts_with_all(CONVERSION) }
 }
 
-pub(super) fn run(arguments: &Arguments, flags: &[SettingFlag]) -> ExitCode {
+pub(super) fn run(arguments: &Arguments, flags: &[SettingFlag]) -> Result<ExitCode, Failure> {
     if arguments.docs {
-        return print(&page::text());
+        return Ok(print(&page::text()));
     }
     if !arguments.from_keeper.is_empty() {
         let is_accepted = |loss: &Loss| arguments.accept_loss.iter().any(|name| name == loss.name());
         return from_clickhouse(&arguments.from_keeper, &Loss::ALL.into_iter().filter(is_accepted).collect::<Vec<_>>());
     }
-    let (config, problems) = match load(&arguments.file, flags) {
-        Ok(loaded) => loaded,
-        Err(refusal) => return refused(&refusal),
-    };
+    let (config, problems) = load(&arguments.file, flags)?;
     eprint!("{problems}");
     if !arguments.check {
-        config
-            .access
-            .sasl_failure
-            .iter()
-            .for_each(|failure| eprintln!("warning: the server would not start: {failure}"));
-        return print(&table(&config));
+        if let Some(failure) = &config.access.sasl_failure {
+            eprintln!("warning: the server would not start: {failure}");
+        }
+        return Ok(print(&table(&config)));
     }
     // `doctor` has its own finding for this. The probe forks, so it comes before any thread.
     let runtime = start::check_runtime(&config).err().map(|error| (error.status(), error.to_string()));
@@ -87,34 +82,26 @@ pub(super) fn run(arguments: &Arguments, flags: &[SettingFlag]) -> ExitCode {
     findings.errors.extend(runtime);
     findings.warnings.iter().for_each(|warning| eprintln!("warning: {warning}"));
     if let Some((status, error)) = findings.errors.into_iter().next() {
-        eprintln!("error: {error}");
-        return status.into();
+        return Err(Failure::new(status, error));
     }
     if arguments.strict && !(problems.warnings.is_empty() && findings.warnings.is_empty()) {
-        eprintln!("error: there are warnings, and --strict treats them as errors");
-        return Status::Configuration.into();
+        return Err(Failure::new(Status::Configuration, "there are warnings, and --strict treats them as errors"));
     }
-    print("the configuration is valid\n")
+    Ok(print("the configuration is valid\n"))
 }
 
-fn from_clickhouse(files: &[PathBuf], accepted: &[Loss]) -> ExitCode {
-    let read = |path: &PathBuf| match fs::read(path) {
-        Ok(bytes) => Ok((path.display().to_string(), bytes)),
-        Err(error) => {
-            Err(ClickHouseConfigError::Unreadable { file: path.display().to_string(), why: error.to_string() })
-        }
+fn from_clickhouse(files: &[PathBuf], accepted: &[Loss]) -> Result<ExitCode, Failure> {
+    let read = |path: &PathBuf| match (path.display().to_string(), fs::read(path)) {
+        (file, Ok(bytes)) => Ok((file, bytes)),
+        (file, Err(error)) => Err(ClickHouseConfigError::Unreadable { file, why: error.to_string() }),
     };
     let files: Result<Vec<_>, ClickHouseConfigError> = files.iter().map(read).collect();
-    match files.and_then(|files| clickhouse::translate(&files, accepted)) {
-        Ok(translated) => {
-            translated.warnings().for_each(|warning| eprintln!("warning: {warning}"));
-            print(&translated.text)
-        }
-        Err(error) => {
-            error.to_string().lines().for_each(|line| eprintln!("error: {line}"));
-            Status::Configuration.into()
-        }
-    }
+    let translated = files.and_then(|files| clickhouse::translate(&files, accepted)).map_err(|error| Failure {
+        status: Status::Configuration,
+        lines: error.to_string().lines().map(|line| format!("error: {line}")).collect(),
+    })?;
+    translated.warnings().for_each(|warning| eprintln!("warning: {warning}"));
+    Ok(print(&translated.text))
 }
 
 fn table(config: &Config) -> String {

@@ -1,10 +1,10 @@
 //! `ringkeeper doctor`: the command line of [`crate::doctor`].
 
 use super::offline::Progress;
-use super::{ConfigFile, SettingFlag, inputs, print, refused};
+use super::{ConfigFile, Failure, SettingFlag, inputs, print};
 use crate::doctor::{DoctorOptions, Severity, examine};
+use anyhow::Context as _;
 use clap::{Args, value_parser};
-use ringkeeper_config::exit::Status;
 use ringkeeper_config::{Config, Inputs, Problems, Settings, keys};
 use signal_hook::consts::{SIGINT, SIGTERM};
 use signal_hook::flag;
@@ -71,33 +71,25 @@ pub(super) struct Arguments {
     unit: String,
 }
 
-pub(super) fn run(arguments: &Arguments, flags: &[SettingFlag]) -> ExitCode {
-    let inputs = match inputs(&arguments.file, flags) {
-        Ok(inputs) => inputs,
-        Err(refusal) => return refused(&refusal),
-    };
+pub(super) fn run(arguments: &Arguments, flags: &[SettingFlag]) -> Result<ExitCode, Failure> {
+    let inputs = inputs(&arguments.file, flags)?;
     let stop = Arc::new(AtomicBool::new(false));
-    if let Err(error) = heed_signals(&stop) {
-        eprintln!("error: cannot install signal handlers: {error}");
-        return Status::Failed.into();
-    }
+    heed_signals(&stop).context("cannot install signal handlers")?;
     let mut progress = Progress::new("");
     let say = |done: u32, all: u32| progress.say(&format!("timing log writes: {done} of {all}"));
     let report = examine(&order(arguments, inputs, &stop), say);
     drop(progress);
     if stop.load(Ordering::Relaxed) {
         eprintln!("interrupted");
-        return ExitCode::from(INTERRUPTED);
+        return Ok(ExitCode::from(INTERRUPTED));
     }
     let printed = print(&if arguments.json { report.json() } else { report.text() });
-    if printed != ExitCode::SUCCESS {
-        return printed;
-    }
-    match report.worst() {
+    Ok(match report.worst() {
+        _ if printed != ExitCode::SUCCESS => printed,
         Severity::Error => ExitCode::from(UNFIT),
         Severity::Warning if arguments.fail_if == "warning" => ExitCode::from(WARNED),
         _ => ExitCode::SUCCESS,
-    }
+    })
 }
 
 fn order(arguments: &Arguments, mut inputs: Inputs, stop: &Arc<AtomicBool>) -> DoctorOptions {

@@ -1,5 +1,6 @@
 //! Arguments of the commands that examine a whole ensemble: its servers, and the way to reach them.
 
+use super::Failure;
 use super::client_settings::{ClientSettings, PropertiesFile, TlsFiles};
 use clap::builder::TypedValueParser;
 use clap::{Args, value_parser};
@@ -8,7 +9,7 @@ use ringkeeper_config::exit::Status;
 use ringkeeper_config::properties;
 use ringkeeper_top::sample::clients;
 use std::path::{Path, PathBuf};
-use std::process::ExitCode;
+use std::thread;
 use std::time::Duration;
 
 #[derive(Args)]
@@ -44,17 +45,23 @@ pub(super) struct Targets {
 }
 
 impl Targets {
-    /// Errors: the TLS files cannot be used; the message is already printed.
-    pub(super) fn of(ensemble: &Ensemble, properties: &PropertiesFile) -> Result<Targets, ExitCode> {
+    /// Errors: the TLS files cannot be used.
+    pub(super) fn of(ensemble: &Ensemble, properties: &PropertiesFile) -> Result<Targets, Failure> {
         let tls = ClientSettings::read(properties, false).and_then(|settings| settings.tls(&ensemble.tls));
-        let tls = tls.map_err(|error| {
-            eprintln!("error: {error}");
-            Status::Usage
-        })?;
+        let tls = tls.map_err(|error| Failure::new(Status::Usage, error))?;
         let (servers, path) = ensemble.servers.clone().unzip();
         let servers = servers.unwrap_or_else(|| ensemble.server.clone());
         Ok(Targets { servers, file: path.filter(|path| path.is_file()), discover: !ensemble.only, tls })
     }
+}
+
+/// Asks all at the same time, so that one that hangs delays no other.
+pub(super) fn together<T: Send, R: Send>(all: impl IntoIterator<Item = T>, ask: impl Fn(T) -> R + Sync) -> Vec<R> {
+    let ask = &ask;
+    thread::scope(|scope| {
+        let asked: Vec<_> = all.into_iter().map(|one| scope.spawn(move || ask(one))).collect();
+        asked.into_iter().map(|thread| thread.join().expect("a question does not panic")).collect()
+    })
 }
 
 /// Parses a connect string, or reads the servers from a configuration file.

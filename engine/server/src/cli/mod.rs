@@ -25,6 +25,7 @@ use ringkeeper_daemon::start::{self, RuntimeControls};
 use ringkeeper_daemon::{logging, sasl};
 use ringkeeper_status::version;
 use std::ffi::OsString;
+use std::fmt::Display;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -75,7 +76,7 @@ pub fn main() -> ExitCode {
     let words = shell::with_long_flags(std::env::args_os());
     let matches = command().try_get_matches_from(&words).unwrap_or_else(|error| with_tip(error, &words).exit());
     let (_, own) = matches.subcommand().expect("clap demands a subcommand");
-    match Invocation::from_arg_matches(&matches).unwrap_or_else(|error| error.exit()) {
+    let outcome = match Invocation::from_arg_matches(&matches).unwrap_or_else(|error| error.exit()) {
         Invocation::Serve(file) => serve(file, given(own)),
         Invocation::Config(arguments) => config::run(&arguments, &given(own)),
         Invocation::Doctor(arguments) => doctor::run(&arguments, &given(own)),
@@ -88,17 +89,37 @@ pub fn main() -> ExitCode {
         Invocation::Report(arguments) => report::run(&arguments),
         Invocation::Offline(tool) => offline::run(&tool),
         Invocation::Man(arguments) => pages::manual(&arguments),
-        Invocation::Completions(arguments) => pages::completions(&arguments),
+        Invocation::Completions(arguments) => Ok(pages::completions(&arguments)),
+    };
+    outcome.unwrap_or_else(|Failure { status, lines }| {
+        lines.iter().for_each(|line| eprintln!("{line}"));
+        status.into()
+    })
+}
+
+/// Reason why a command has failed.
+struct Failure {
+    status: Status,
+    /// Message for standard error.
+    lines: Vec<String>,
+}
+
+impl Failure {
+    fn new(status: Status, error: impl Display) -> Failure {
+        Failure { status, lines: vec![format!("error: {error}")] }
+    }
+}
+
+impl From<anyhow::Error> for Failure {
+    fn from(error: anyhow::Error) -> Failure {
+        Failure::new(Status::Failed, format!("{error:#}"))
     }
 }
 
 /// Adds a tip for mistakes that come from habits with other commands.
 fn with_tip(mut error: clap::Error, arguments: &[OsString]) -> clap::Error {
-    let tip = match arguments
-        .get(1)
-        .and_then(|name| name.to_str())
-        .filter(|_| error.kind() == ErrorKind::InvalidSubcommand)
-    {
+    let command = arguments.get(1).and_then(|name| name.to_str());
+    let tip = match command.filter(|_| error.kind() == ErrorKind::InvalidSubcommand) {
         Some("start" | "start-foreground" | "run") => {
             error.remove(ContextKind::SuggestedSubcommand);
             "to run a server, use 'ringkeeper serve'"
@@ -158,23 +179,14 @@ struct ConfigFile {
     path: Option<PathBuf>,
 }
 
-fn serve(file: ConfigFile, flags: Vec<SettingFlag>) -> ExitCode {
-    let (config, problems) = match load(&file, &flags) {
-        Ok(loaded) => loaded,
-        Err(refusal) => return refused(&refusal),
-    };
+fn serve(file: ConfigFile, flags: Vec<SettingFlag>) -> Result<ExitCode, Failure> {
+    let (config, problems) = load(&file, &flags)?;
     let kerberos_warning = configure_kerberos(&config);
-    let logging = match logging::start(&config.logging) {
-        Ok(handle) => handle,
-        Err(error) => {
-            eprintln!("error: {error:#}");
-            return Status::Failed.into();
-        }
-    };
+    let logging = logging::start(&config.logging)?;
     for warning in problems.warnings.iter().map(ToString::to_string).chain(kerberos_warning) {
         tracing::warn!("{warning}");
     }
-    let reload = Box::new(move || load(&file, &flags).map_err(|refusal| refusal.lines()));
+    let reload = Box::new(move || load(&file, &flags).map_err(|failure| failure.lines));
     let status = match start::run(config, RuntimeControls { reload, logging }) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
@@ -183,7 +195,7 @@ fn serve(file: ConfigFile, flags: Vec<SettingFlag>) -> ExitCode {
         }
     };
     logging::flush();
-    status
+    Ok(status)
 }
 
 /// Prints to standard output. A reader that closes the pipe, as `| head` does, is not a failure.
@@ -194,42 +206,11 @@ fn print(text: &str) -> ExitCode {
     }
 }
 
-fn refused(refusal: &Refusal) -> ExitCode {
-    refusal.lines().iter().for_each(|line| eprintln!("{line}"));
-    match refusal {
-        Refusal::Unreadable(..) => Status::File.into(),
-        Refusal::Configuration(problems) => problems.status().into(),
-    }
-}
-
-fn unreadable(error: &io::Error) -> &'static str {
-    match error.kind() {
-        io::ErrorKind::NotFound => "correct the path, or omit it and pass --data-dir DIR",
-        io::ErrorKind::IsADirectory => "pass the path of the file, not of its directory",
-        io::ErrorKind::PermissionDenied => "make it readable by the user that the server runs as",
-        _ => "pass a readable file",
-    }
-}
-
-enum Refusal {
-    Unreadable(PathBuf, io::Error),
-    Configuration(Problems),
-}
-
-impl Refusal {
-    fn lines(&self) -> Vec<String> {
-        match self {
-            Refusal::Unreadable(path, error) => {
-                let (path, remedy) = (path.display(), unreadable(error));
-                vec![format!("error: {path}: the configuration file cannot be read: {error}; {remedy}")]
-            }
-            Refusal::Configuration(problems) => problems.to_string().lines().map(str::to_owned).collect(),
-        }
-    }
-}
-
-fn load(file: &ConfigFile, flags: &[SettingFlag]) -> Result<(Config, Problems), Refusal> {
-    Config::load(&inputs(file, flags)?, cores()).map_err(Refusal::Configuration)
+fn load(file: &ConfigFile, flags: &[SettingFlag]) -> Result<(Config, Problems), Failure> {
+    Config::load(&inputs(file, flags)?, cores()).map_err(|problems| Failure {
+        status: problems.status(),
+        lines: problems.to_string().lines().map(str::to_owned).collect(),
+    })
 }
 
 /// Returns the number of cores that this process may use.
@@ -237,7 +218,7 @@ fn cores() -> usize {
     std::thread::available_parallelism().map_or(1, usize::from)
 }
 
-fn inputs(file: &ConfigFile, flags: &[SettingFlag]) -> Result<Inputs, Refusal> {
+fn inputs(file: &ConfigFile, flags: &[SettingFlag]) -> Result<Inputs, Failure> {
     let file = file.path.as_deref().map(read).transpose()?;
     Ok(Inputs { file, env: environment(), flags: flags.to_vec() })
 }
@@ -252,11 +233,17 @@ fn configure_kerberos(config: &Config) -> Option<String> {
     sasl::use_configuration(Path::new(config.settings.text(&keys::KERBEROS_FILE)?)).err()
 }
 
-fn read(path: &Path) -> Result<(PathBuf, Vec<u8>), Refusal> {
-    match std::fs::read(path) {
-        Ok(bytes) => Ok((path.to_owned(), bytes)),
-        Err(error) => Err(Refusal::Unreadable(path.to_owned(), error)),
-    }
+fn read(path: &Path) -> Result<(PathBuf, Vec<u8>), Failure> {
+    std::fs::read(path).map(|bytes| (path.to_owned(), bytes)).map_err(|error| {
+        let remedy = match error.kind() {
+            io::ErrorKind::NotFound => "correct the path, or omit it and pass --data-dir DIR",
+            io::ErrorKind::IsADirectory => "pass the path of the file, not of its directory",
+            io::ErrorKind::PermissionDenied => "make it readable by the user that the server runs as",
+            _ => "pass a readable file",
+        };
+        let path = path.display();
+        Failure::new(Status::File, format!("{path}: the configuration file cannot be read: {error}; {remedy}"))
+    })
 }
 
 // Defines one flag for each setting, from the table of settings.

@@ -1,10 +1,10 @@
 //! `ringkeeper man` and `ringkeeper completions`: generate manual pages and completions from the definition of the command line.
 
-use super::print;
+use super::{Failure, print};
+use anyhow::Context as _;
 use clap::{Args, Command};
 use clap_complete::Shell;
 use clap_mangen::Man;
-use ringkeeper_config::exit::Status;
 use ringkeeper_status::version;
 use std::fs::File;
 use std::io::{self, BufWriter, Write};
@@ -57,17 +57,12 @@ fn shown(command: &Command) -> Command {
         .subcommands(command.get_subcommands().filter(|command| !command.is_hide_set()).map(shown))
 }
 
-pub(super) fn manual(Manual { directory }: &Manual) -> ExitCode {
+pub(super) fn manual(Manual { directory }: &Manual) -> Result<ExitCode, Failure> {
     let mut command = super::command().disable_help_subcommand(true);
     command.build();
     let written = std::fs::create_dir_all(directory).and_then(|()| write_pages(&command, directory));
-    match written {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(error) => {
-            eprintln!("error: cannot write the pages to {}: {error}", directory.display());
-            Status::Failed.into()
-        }
-    }
+    written.with_context(|| format!("cannot write the pages to {}", directory.display()))?;
+    Ok(ExitCode::SUCCESS)
 }
 
 /// Writes the manual page of a command, and those of its subcommands.

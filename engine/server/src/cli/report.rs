@@ -1,16 +1,15 @@
 //! `ringkeeper report`: one archive with the settings, logs, metrics and slow requests of all servers.
 
-use super::admin_client::{self, Address};
+use super::admin_client::Address;
 use super::client_settings::PropertiesFile;
-use super::ensemble::{Ensemble, Targets, seconds};
-use super::print;
+use super::ensemble::{Ensemble, Targets, seconds, together};
+use super::{Failure, print};
 use anyhow::Context as _;
 use clap::{Args, value_parser};
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use regex::Regex;
 use ringkeeper_client::{Tls, address_name, four_letter, io_error_message};
-use ringkeeper_config::exit::Status;
 use ringkeeper_config::secret::{Secret, redact};
 use ringkeeper_config::{Inputs, Problems, Settings, keys, masked_file};
 use ringkeeper_core::ids::WallMs;
@@ -27,7 +26,6 @@ use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{self, ExitCode};
 use std::sync::LazyLock;
-use std::thread;
 use std::time::{Duration, SystemTime};
 
 const EXAMPLES: &str = "\
@@ -65,21 +63,8 @@ pub(super) struct Arguments {
     timeout: Duration,
 }
 
-pub(super) fn run(arguments: &Arguments) -> ExitCode {
-    let targets = match Targets::of(&arguments.ensemble, &PropertiesFile::default()) {
-        Ok(targets) => targets,
-        Err(code) => return code,
-    };
-    match report(&targets, arguments) {
-        Ok(text) => print(&text),
-        Err(error) => {
-            eprintln!("error: {error:#}");
-            Status::Failed.into()
-        }
-    }
-}
-
-fn report(targets: &Targets, arguments: &Arguments) -> anyhow::Result<String> {
+pub(super) fn run(arguments: &Arguments) -> Result<ExitCode, Failure> {
+    let targets = Targets::of(&arguments.ensemble, &PropertiesFile::default())?;
     let (timeout, auth) = (arguments.timeout, arguments.auth.as_deref());
     let admin = AdminPorts {
         auth: auth.map(Secret::from),
@@ -91,12 +76,7 @@ fn report(targets: &Targets, arguments: &Arguments) -> anyhow::Result<String> {
     // Check the form of the credentials before asking any server.
     Address::parse("localhost", auth, None)?;
     let health = health::check(&targets.servers, targets.discover, targets.tls.as_ref(), timeout);
-    let (tls, admin) = (targets.tls.as_ref(), &admin);
-    let collected = thread::scope(|scope| {
-        let asked: Vec<_> =
-            health.servers.iter().map(|(name, _)| scope.spawn(move || of_server(name, tls, admin, timeout))).collect();
-        asked.into_iter().map(|thread| thread.join().expect("a question does not panic")).collect::<Vec<_>>()
-    });
+    let collected = together(&health.servers, |(name, _)| of_server(name, targets.tls.as_ref(), &admin));
     let mut all = Collected::default();
     collected.into_iter().for_each(|one| all.append(one));
     all.append(of_this_machine(targets.file.as_deref()));
@@ -110,7 +90,7 @@ fn report(targets: &Targets, arguments: &Arguments) -> anyhow::Result<String> {
     let to = arguments.to.clone().unwrap_or_else(|| PathBuf::from(format!("{name}.tar.gz")));
     write(&to, &name, &all.files, now).with_context(|| to.display().to_string())?;
     let _ = writeln!(summary, "\nwritten: {} ({} files)", to.display(), all.files.len());
-    Ok(summary)
+    Ok(print(&summary))
 }
 
 /// Files of the archive, and a list of the missing ones.
@@ -188,12 +168,12 @@ struct AdminPorts {
     timeout: Duration,
 }
 
-fn of_server(name: &str, tls: Option<&Tls>, admin: &AdminPorts, timeout: Duration) -> Collected {
+fn of_server(name: &str, tls: Option<&Tls>, admin: &AdminPorts) -> Collected {
     let (mut collected, mut conf, mut refused) = (Collected::default(), String::new(), Vec::new());
     let mut is_reachable = false;
     let folder = name.replace(['[', ']'], "").replace(':', "_");
     for word in WORDS {
-        let answer = sample::send_command(name, tls, word, timeout);
+        let answer = sample::send_command(name, tls, word, admin.timeout);
         is_reachable |= answer.is_ok();
         match answer {
             Ok(answer) if four_letter::is_not_allowed(&answer) => refused.push(word),
@@ -247,10 +227,7 @@ fn has_client_port(server: &Address, port: &str) -> Option<bool> {
     ];
     let mut is_same = None;
     for (command, names) in sources {
-        let Some(fields) = fetch(server, command).ok().and_then(|text| serde_json::from_str::<Value>(&text).ok())
-        else {
-            continue;
-        };
+        let fields: Value = fetch(server, command).ok().and_then(|text| text.parse().ok()).unwrap_or_default();
         for value in names.iter().filter_map(|name| fields.get(name)) {
             if value.to_string().trim_matches('"') == port {
                 return Some(true);
@@ -302,11 +279,8 @@ fn of_admin_server(name: &str, port: Port, folder: &str, admin: &AdminPorts, col
 
 /// Returns the text of an answer. Errors: there is no answer, or it contains an error.
 fn fetch(server: &Address, command: &str) -> anyhow::Result<String> {
-    let mut text = Vec::new();
-    admin_client::request(server, "GET", command, None, &mut |_| {})?.or_refusal()?.save(&mut text, &mut |_| {})?;
-    let text = String::from_utf8_lossy(&text).into_owned();
-    let told = serde_json::from_str::<Value>(&text).ok();
-    match told.as_ref().and_then(|told| told["error"].as_str()) {
+    let text = String::from_utf8_lossy(&server.get(command)?.or_refusal()?.bytes()?).into_owned();
+    match text.parse::<Value>().unwrap_or_default()["error"].as_str() {
         Some(error) => anyhow::bail!("{error}"),
         None => Ok(text),
     }

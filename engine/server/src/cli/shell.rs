@@ -1,9 +1,11 @@
 //! `ringkeeper cli`: the command line of the shell.
 
+use super::Failure;
 use super::client_settings::{ClientSettings, LoginFile, PropertiesFile, TlsFiles};
 use clap::{Args, value_parser};
 use ringkeeper_client::HostList;
-use ringkeeper_shell::{EXIT_STATUSES, Format, Settings, Source, status};
+use ringkeeper_config::exit::Status;
+use ringkeeper_shell::{EXIT_STATUSES, Format, Settings, Source};
 use ringkeeper_status::version;
 use std::ffi::OsString;
 use std::fs::File;
@@ -102,11 +104,8 @@ pub fn with_long_flags(arguments: impl Iterator<Item = OsString>) -> Vec<OsStrin
     arguments
 }
 
-pub(super) fn run(arguments: &Arguments) -> ExitCode {
-    ExitCode::from(try_run(arguments).unwrap_or_else(|error| {
-        eprintln!("error: {error}");
-        status::USAGE
-    }))
+pub(super) fn run(arguments: &Arguments) -> Result<ExitCode, Failure> {
+    try_run(arguments).map(ExitCode::from).map_err(|error| Failure::new(Status::Usage, error))
 }
 
 /// Returns the shell's exit status. Errors: a file that the command line names cannot be used.

@@ -1,5 +1,6 @@
 //! `ringkeeper status`: reports whether an ensemble serves, and what to do if it does not.
 
+use super::Failure;
 use super::client_settings::PropertiesFile;
 use super::ensemble::{Ensemble, Targets, seconds};
 use clap::Args;
@@ -43,17 +44,14 @@ pub(super) struct Arguments {
     json: bool,
 }
 
-pub(super) fn run(arguments: &Arguments) -> ExitCode {
-    let Targets { servers, discover, tls, .. } = match Targets::of(&arguments.ensemble, &arguments.properties) {
-        Ok(targets) => targets,
-        Err(code) => return code,
-    };
+pub(super) fn run(arguments: &Arguments) -> Result<ExitCode, Failure> {
+    let Targets { servers, discover, tls, .. } = Targets::of(&arguments.ensemble, &arguments.properties)?;
     let health = health::check(&servers, discover, tls.as_ref(), arguments.timeout);
     let text = if arguments.json { format!("{}\n", health.json()) } else { health.text() };
     let printed = super::print(&text);
-    match health.status {
+    Ok(match health.status {
         HealthStatus::Healthy => printed,
         HealthStatus::Impaired => ExitCode::from(IMPAIRED),
         HealthStatus::Down => ExitCode::from(NONE_SERVES),
-    }
+    })
 }

@@ -1,9 +1,10 @@
 //! `ringkeeper top`: the command line of the live view.
 
+use super::Failure;
 use super::client_settings::PropertiesFile;
 use super::ensemble::{Ensemble, Targets, seconds};
+use anyhow::Context as _;
 use clap::Args;
-use ringkeeper_config::exit::Status;
 use ringkeeper_top::Options;
 use std::process::ExitCode;
 use std::time::Duration;
@@ -52,19 +53,10 @@ pub(super) struct Arguments {
     json: bool,
 }
 
-pub(super) fn run(arguments: &Arguments) -> ExitCode {
-    let Targets { servers, discover, tls, .. } = match Targets::of(&arguments.ensemble, &PropertiesFile::default()) {
-        Ok(targets) => targets,
-        Err(code) => return code,
-    };
+pub(super) fn run(arguments: &Arguments) -> Result<ExitCode, Failure> {
+    let Targets { servers, discover, tls, .. } = Targets::of(&arguments.ensemble, &PropertiesFile::default())?;
     let Arguments { interval, once, json, .. } = *arguments;
     let options = Options { servers, discover, interval, json, once, tls };
-    match ringkeeper_top::run(&options) {
-        Ok(true) => ExitCode::SUCCESS,
-        Ok(false) => ExitCode::from(NONE_SERVES),
-        Err(error) => {
-            eprintln!("error: cannot display the live view: {error}");
-            Status::Failed.into()
-        }
-    }
+    let serves = ringkeeper_top::run(&options).context("cannot display the live view")?;
+    Ok(if serves { ExitCode::SUCCESS } else { ExitCode::from(NONE_SERVES) })
 }

@@ -2,6 +2,7 @@
 
 mod fleet;
 
+use super::Failure;
 use anyhow::bail;
 use clap::{Args, value_parser};
 use fleet::Fleet;
@@ -57,15 +58,8 @@ pub(super) struct Arguments {
 }
 
 /// Runs until a signal stops it.
-pub(super) fn run(arguments: &Arguments) -> ExitCode {
-    match try_run(arguments) {
-        Ok(true) => ExitCode::SUCCESS,
-        Ok(false) => Status::Failed.into(),
-        Err(error) => {
-            eprintln!("error: {error:#}");
-            Status::Failed.into()
-        }
-    }
+pub(super) fn run(arguments: &Arguments) -> Result<ExitCode, Failure> {
+    Ok(if try_run(arguments)? { ExitCode::SUCCESS } else { Status::Failed.into() })
 }
 
 /// Returns true if the ensemble ended as the user wished.
@@ -186,9 +180,8 @@ fn ports(servers: u8, bases: Bases, seed: u32, is_free: &dyn Fn(u16) -> bool) ->
     if let Some(port) = clients.iter().find(|port| admins.contains(port)) {
         bail!("port {port} would be both a client port and an admin port; choose base ports at least {servers} apart");
     }
-    let start = u16::try_from(seed.wrapping_mul(7919) % u32::from(PORTS)).expect("smaller than the number of ports");
-    let candidates =
-        (0..PORTS).map(|n| FIRST_PORT + (u32::from(start) + u32::from(n)).rem_euclid(u32::from(PORTS)) as u16);
+    let start = seed.wrapping_mul(7919) % u32::from(PORTS);
+    let candidates = (0..PORTS).map(|n| FIRST_PORT + ((start + u32::from(n)) % u32::from(PORTS)) as u16);
     let mut free = candidates.filter(|port| !clients.contains(port) && !admins.contains(port) && is_free(*port));
     let mut ports = Vec::new();
     for n in 0..usize::from(servers) {

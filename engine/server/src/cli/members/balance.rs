@@ -31,7 +31,7 @@ pub(super) fn balance(access: &Access) -> Result<Report, String> {
         least = least.min(all);
         if all == 0 || in_vain == IN_VAIN {
             let connections = Some(survey.all_connections());
-            return Ok(Report { survey, undo: Vec::new(), others: None, connections });
+            return Ok(Report { survey, connections, ..Report::default() });
         }
         for (server, surplus) in surplus.into_iter().filter(|(_, surplus)| *surplus > 0) {
             let clients: u64 = surplus.min(server.connections().unwrap_or_default().div_ceil(PART));

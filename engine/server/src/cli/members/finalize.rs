@@ -4,7 +4,6 @@ use super::access::Access;
 use super::survey::Survey;
 use super::{Report, current, refusal};
 use ringkeeper_client::{Client, Error, code};
-use ringkeeper_top::model::PollResult;
 use ringkeeper_top::sample::Sample;
 
 pub(super) fn finalize(access: &Access) -> Result<Report, String> {
@@ -14,13 +13,13 @@ pub(super) fn finalize(access: &Access) -> Result<Report, String> {
         Err(_) if any_server(access, |sample| sample.is_takeover_pending) => None,
         // There is nothing to finalize, or an earlier run has done it. The transaction would only prevent a downgrade.
         Err(_) if any_server(access, |sample| sample.role.as_deref() == Some("standalone")) => {
-            return Ok(Report { survey: Survey::default(), undo: Vec::new(), others: None, connections: None });
+            return Ok(Report::default());
         }
         now => Some(now?),
     };
     let survey = || now.as_ref().map_or_else(Survey::default, |now| Survey::of(access, now));
     match client.finalize_upgrade() {
-        Ok(()) => Ok(Report { survey: survey(), undo: Vec::new(), others: None, connections: None }),
+        Ok(()) => Ok(Report { survey: survey(), ..Report::default() }),
         Err(Error::Refused { code: code::NO_NODE, .. }) => Err(format!(
             "every member must run this release and be connected to the leader: upgrade, start or remove those that \
              do not\n{}",
@@ -31,6 +30,5 @@ pub(super) fn finalize(access: &Access) -> Result<Report, String> {
 }
 
 fn any_server(access: &Access, holds: impl Fn(&Sample) -> bool) -> bool {
-    let names = access.servers.names();
-    names.iter().any(|name| matches!(access.poll(name), PollResult::Serving(sample) if holds(&sample)))
+    access.servers.names().iter().any(|name| access.poll(name).sample().is_some_and(&holds))
 }

@@ -2,15 +2,12 @@
 
 use super::access::{Access, Current};
 use super::survey::Survey;
-use super::{PAUSE, Report, current, refusal, survey_until};
+use super::{Report, current, refusal, retry_while};
 use ringkeeper_client::{Client, Error, code};
-use std::thread;
-use std::time::Instant;
 
 /// Has this member lead, and waits until it does.
 pub(super) fn lead(access: &Access, id: u8) -> Result<Report, String> {
-    let in_words = |error: Error| refusal::words(&error);
-    let now: Current = current(&access.session().map_err(in_words)?)?;
+    let now: Current = current(&access.session().map_err(|error| refusal::words(&error))?)?;
     let before = Survey::of(access, &now);
     before.check_voter(id)?;
     if let Err(error) = request(access, id) {
@@ -20,28 +17,21 @@ pub(super) fn lead(access: &Access, id: u8) -> Result<Report, String> {
             return Err(refusal::words_for_leader(&error, id, &survey));
         }
     }
-    let survey: Survey = survey_until(access, &now, |survey| survey.leader() == Some(id));
+    let survey: Survey = retry_while(access, || Survey::of(access, &now), |survey| survey.leader() != Some(id));
     let former: Option<u8> = before.leader().filter(|former| *former != id);
     let undo = former.map(|former| vec!["lead".to_owned(), former.to_string()]);
-    Ok(Report { survey, undo: undo.into_iter().collect(), others: None, connections: None })
+    Ok(Report { survey, undo: undo.into_iter().collect(), ..Report::default() })
 }
 
 /// Sends the request, again if the leader has changed or the connection was lost: a leader with `leaderServes=no` closes those of
 /// its clients. Each attempt begins a session, and so learns of the newest epoch.
 fn request(access: &Access, id: u8) -> Result<(), Error> {
-    let deadline: Instant = Instant::now() + access.timeout;
-    loop {
-        let answer: Result<(), Error> = access.session().and_then(|client: Client| {
-            client.sync("/")?;
-            client.transfer_leadership(id)
-        });
-        match answer {
-            Err(Error::Refused { code: code::BAD_VERSION, .. } | Error::ConnectionLost { .. })
-                if Instant::now() < deadline =>
-            {
-                thread::sleep(PAUSE);
-            }
-            answer => return answer,
-        }
-    }
+    let attempt = || {
+        let client: Client = access.session()?;
+        client.sync("/")?;
+        client.transfer_leadership(id)
+    };
+    retry_while(access, attempt, |answer| {
+        matches!(answer, Err(Error::Refused { code: code::BAD_VERSION, .. } | Error::ConnectionLost { .. }))
+    })
 }

@@ -12,7 +12,7 @@ mod survey;
 
 use super::client_settings::{ClientSettings, LoginFile, PropertiesFile, TlsFiles};
 use super::ensemble::seconds;
-use super::print;
+use super::{Failure, print};
 use access::{Access, Current};
 use change::{Change, Line, RequestedChange, undo};
 use clap::parser::ValueSource;
@@ -130,14 +130,8 @@ struct Selection {
 }
 
 /// `server_source` says whether `--server` was given: only then do the commands that undo a change repeat it.
-pub(super) fn run(arguments: &Arguments, server_source: Option<ValueSource>) -> ExitCode {
-    let access: Access = match access(arguments) {
-        Ok(access) => access,
-        Err(error) => {
-            eprintln!("error: {error}");
-            return Status::Usage.into();
-        }
-    };
+pub(super) fn run(arguments: &Arguments, server_source: Option<ValueSource>) -> Result<ExitCode, Failure> {
+    let access: Access = access(arguments).map_err(|error| Failure::new(Status::Usage, error))?;
     let change = |requested, Checks { force }| change_members(&access, requested, force);
     let done: Result<Report, String> = match arguments.action.clone() {
         None => list(&access),
@@ -151,28 +145,20 @@ pub(super) fn run(arguments: &Arguments, server_source: Option<ValueSource>) -> 
         Some(Action::Finalize) => finalize::finalize(&access),
     };
     let named = (server_source != Some(ValueSource::DefaultValue)).then_some(&arguments.server);
-    match done {
-        Ok(report) if arguments.json => print(&report.json()),
-        Ok(report) => print(&report.text(named)),
-        Err(error) => {
-            eprintln!("error: {error}");
-            Status::Failed.into()
-        }
-    }
+    let report = done.map_err(|error| Failure::new(Status::Failed, error))?;
+    Ok(print(&if arguments.json { report.json() } else { report.text(named) }))
 }
 
 fn access(arguments: &Arguments) -> Result<Access, String> {
     let settings = ClientSettings::read(&PropertiesFile::default(), false)?;
-    let auth = match arguments.auth.as_ref().map(|auth| auth.split_once(':')) {
-        None => None,
-        Some(Some((scheme, credential))) => Some((scheme.to_owned(), credential.into())),
-        Some(None) => return Err("--auth: expected digest:user:password".to_owned()),
-    };
+    let auth = arguments.auth.as_ref().map(|auth| auth.split_once(':').ok_or("--auth: expected digest:user:password"));
+    let auth = auth.transpose()?.map(|(scheme, credential)| (scheme.to_owned(), credential.into()));
     let (tls, login) = (settings.tls(&arguments.tls)?, settings.login(&arguments.login)?);
     Ok(Access { servers: arguments.server.clone(), tls, login, auth, timeout: arguments.timeout })
 }
 
 /// Output of the command.
+#[derive(Default)]
 struct Report {
     survey: Survey,
     /// Commands that undo a change: the words behind `ringkeeper members`.
@@ -207,7 +193,7 @@ impl Report {
 
 fn list(access: &Access) -> Result<Report, String> {
     let client: Client = access.session().map_err(|error| refusal::words(&error))?;
-    Ok(Report { survey: Survey::of(access, &current(&client)?), undo: Vec::new(), others: None, connections: None })
+    Ok(Report { survey: Survey::of(access, &current(&client)?), ..Report::default() })
 }
 
 fn current(client: &Client) -> Result<Current, String> {
@@ -235,7 +221,7 @@ fn change_members(access: &Access, requested: RequestedChange, force: bool) -> R
     };
     let others: Option<String> = survey.others_than(&change.leaving, &access.servers);
     // Other voters have to elect a leader.
-    let survey: Survey = survey_until(access, &done, Survey::has_leader);
+    let survey: Survey = retry_while(access, || Survey::of(access, &done), |survey| !survey.has_leader());
     let undo = undo(&before, &survey.lines());
     Ok(Report { survey, undo, others, connections: None })
 }
@@ -277,35 +263,25 @@ fn request(client: &Client, change: &Change, now: &Current) -> Result<Current, E
 fn in_two_steps(access: &Access, client: &Client, change: &Change, now: &Current) -> Result<Current, String> {
     let Some([leave, join]) = change.in_two_steps(&now.members) else { return Err(String::new()) };
     let without: Current = request(client, &leave, now).map_err(|error| refusal::words(&error))?;
-    let deadline: Instant = Instant::now() + access.timeout;
-    loop {
-        match request(client, &join, &without) {
-            // The leader has to notice that they follow it as before.
-            Err(Error::Refused { code: code::NEW_CONFIG_NO_QUORUM, .. }) if Instant::now() < deadline => {
-                thread::sleep(PAUSE)
-            }
-            done => {
-                let lines: Vec<String> = join.joining.iter().map(|(id, line)| format!("'{id}={line}'")).collect();
-                return done.map_err(|error| {
-                    let why: String = refusal::words(&error);
-                    format!(
-                        "{why}; the observers have been removed and are not members now: run `ringkeeper members add \
-                         {}` to complete the change",
-                        lines.join(" ")
-                    )
-                });
-            }
-        }
-    }
+    // The leader has to notice that they follow it as before.
+    let is_early = |done: &Result<_, _>| matches!(done, Err(Error::Refused { code: code::NEW_CONFIG_NO_QUORUM, .. }));
+    retry_while(access, || request(client, &join, &without), is_early).map_err(|error| {
+        let lines: Vec<String> = join.joining.iter().map(|(id, line)| format!("'{id}={line}'")).collect();
+        let (why, lines) = (refusal::words(&error), lines.join(" "));
+        format!(
+            "{why}; the observers have been removed and are not members now: run `ringkeeper members add {lines}` to \
+             complete the change"
+        )
+    })
 }
 
-/// Queries all servers repeatedly, until `is_done` accepts the result or the timeout has passed.
-fn survey_until(access: &Access, now: &Current, is_done: impl Fn(&Survey) -> bool) -> Survey {
+/// Repeats an attempt while `is_pending` holds for its result, at most until the timeout has passed.
+fn retry_while<T>(access: &Access, attempt: impl Fn() -> T, is_pending: impl Fn(&T) -> bool) -> T {
     let deadline: Instant = Instant::now() + access.timeout;
     loop {
-        let survey = Survey::of(access, now);
-        if is_done(&survey) || Instant::now() >= deadline {
-            return survey;
+        let result = attempt();
+        if !is_pending(&result) || Instant::now() >= deadline {
+            return result;
         }
         thread::sleep(PAUSE);
     }

@@ -2,6 +2,7 @@
 
 use super::access::{Access, Current, server_of};
 use super::change::{Lines, present};
+use crate::cli::ensemble::together;
 use ringkeeper_client::{HostList, address_name};
 use ringkeeper_core::ids::Zxid;
 use ringkeeper_core::membership::{ClientAddress, Member};
@@ -12,7 +13,6 @@ use ringkeeper_top::sample::Sample;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr, ToSocketAddrs as _};
-use std::thread;
 
 /// State of an ensemble's servers.
 #[derive(Default)]
@@ -24,6 +24,7 @@ pub(super) struct Survey {
 }
 
 /// A server, and what it says.
+#[derive(Default)]
 pub(super) struct Server {
     pub(super) id: u8,
     /// `None`: the server follows without being a member.
@@ -40,7 +41,7 @@ impl Survey {
     /// Asks the members, and the servers of the command line.
     pub(super) fn of(access: &Access, current: &Current) -> Survey {
         let members: Vec<(u8, &Member)> = current.members.members().map(|(id, member)| (id.0, member)).collect();
-        let addresses: BTreeMap<u8, String> = client_addresses(&members, access);
+        let mut addresses: BTreeMap<u8, String> = client_addresses(&members, access);
         let known: BTreeSet<SocketAddr> = addresses.values().flat_map(|address| resolved(address)).collect();
         // A server with another address, for TLS or outside the list, says in a session which one it is.
         let unknown = |name: &String| !resolved(name).iter().any(|address| known.contains(address));
@@ -54,17 +55,10 @@ impl Survey {
             answered.into_iter().filter_map(|(id, other)| Some((id, other.filter(|other| other % 255 != id % 255)?)));
         let misled: BTreeMap<u8, u8> = misled.collect();
         answers.retain(|id, _| !misled.contains_key(id));
-        let addresses: BTreeMap<u8, String> =
-            addresses.into_iter().filter(|(id, _)| !misled.contains_key(id)).collect();
+        addresses.retain(|id, _| !misled.contains_key(id));
         let others: Vec<Option<Server>> = together(&others, |name| {
             let id: u8 = server_of(&access.session_at(name).ok()?);
-            Some(Server {
-                id,
-                member: None,
-                address: Some(name.clone()),
-                answer: Some(access.poll(name)),
-                answered_by: None,
-            })
+            Some(Server { id, address: Some(name.clone()), answer: Some(access.poll(name)), ..Server::default() })
         });
         let server = |(id, member): &(u8, &Member)| Server {
             id: *id,
@@ -178,10 +172,7 @@ impl Survey {
 
 impl Server {
     fn sample(&self) -> Option<&Sample> {
-        match &self.answer {
-            Some(PollResult::Serving(sample)) => Some(sample),
-            _ => None,
-        }
+        self.answer.as_ref()?.sample()
     }
 
     /// Returns the number of connections of clients, if the server is serving.
@@ -257,15 +248,6 @@ impl Server {
 
 fn resolved(name: &str) -> Vec<SocketAddr> {
     name.to_socket_addrs().map(Iterator::collect).unwrap_or_default()
-}
-
-/// Asks all at the same time, so that one that hangs delays no other.
-fn together<T: Send, R: Send>(all: impl IntoIterator<Item = T>, ask: impl Fn(T) -> R + Sync) -> Vec<R> {
-    let ask = &ask;
-    thread::scope(|scope| {
-        let asked: Vec<_> = all.into_iter().map(|one| scope.spawn(move || ask(one))).collect();
-        asked.into_iter().map(|thread| thread.join().expect("a question does not panic")).collect()
-    })
 }
 
 /// Returns the address for clients of a server, if its line has one. A server that listens on every address is asked at that for

@@ -3,7 +3,7 @@
 use super::download::{RemoteSource, save_snapshot};
 use super::remote::Remote;
 use super::{JSON_HELP, LOG_DIR_HELP, counted, locate, tell};
-use crate::cli::admin_client::{self, Address};
+use crate::cli::admin_client::Address;
 use anyhow::Context as _;
 use clap::Args;
 use ringkeeper_config::units;
@@ -109,7 +109,7 @@ fn to_file(server: &Address, arguments: &Arguments) -> anyhow::Result<ExitCode> 
         "{} is an incremental backup directory: use --into instead of --to, or pass a file name",
         to.display()
     );
-    let mut response = admin_client::request(server, "GET", "snapshot", None, &mut |_| {})?.or_refusal()?;
+    let mut response = server.get("snapshot")?.or_refusal()?;
     let zxid = response.last_zxid()?;
     let to = if to.is_dir() { to.join(snapshot_name(zxid)) } else { to.to_owned() };
     let bytes = save_snapshot(&to, |file| super::download::receive(&mut response, file))?;

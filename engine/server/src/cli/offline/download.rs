@@ -1,7 +1,7 @@
 //! Downloads snapshots and transactions from an admin server.
 
 use super::Progress;
-use crate::cli::admin_client::{self, Address, HttpResponse};
+use crate::cli::admin_client::{Address, HttpResponse};
 use anyhow::Context as _;
 use ringkeeper_core::frame::Frame;
 use ringkeeper_core::ids::Zxid;
@@ -21,15 +21,9 @@ pub(super) const TOO_SOON: u16 = 429;
 
 pub(super) struct RemoteSource<'a>(pub(super) &'a Address);
 
-impl RemoteSource<'_> {
-    fn get(&self, command: &str) -> anyhow::Result<HttpResponse> {
-        admin_client::request(self.0, "GET", command, None, &mut |_| {})
-    }
-}
-
 impl Source for RemoteSource<'_> {
     fn state(&mut self) -> anyhow::Result<ServerState> {
-        let response = self.get("hash")?;
+        let response = self.0.get("hash")?;
         // A proxy may allow only the commands that download data.
         let is_denied = (400..500).contains(&response.status);
         let hash = response.json().unwrap_or_default();
@@ -42,7 +36,7 @@ impl Source for RemoteSource<'_> {
     }
 
     fn transactions(&mut self, after: Zxid, each: &mut dyn FnMut(&Frame<'_>) -> bool) -> anyhow::Result<Fetched> {
-        let response = self.get(&format!("transactions?after={after}"))?;
+        let response = self.0.get(&format!("transactions?after={after}"))?;
         let ensemble = response.header("ensemble").and_then(|text| u64::from_str_radix(text, 16).ok());
         if response.status == GONE {
             return Ok(Fetched { ensemble, reach: Reach::Gone });
@@ -64,7 +58,7 @@ impl Source for RemoteSource<'_> {
     }
 
     fn snapshot(&mut self, after: Zxid, to: &BackupDir) -> anyhow::Result<Zxid> {
-        let response = self.get("snapshot")?;
+        let response = self.0.get("snapshot")?;
         let is_too_soon = response.status == TOO_SOON;
         let later = |error: anyhow::Error| if is_too_soon { NoNewerSnapshot(error.to_string()).into() } else { error };
         let mut response = response.or_refusal().map_err(later)?;

@@ -1,7 +1,7 @@
 //! `ringkeeper import`: converts a ZooKeeper data directory to one of Ringkeeper's.
 
 use super::lockout::Lockout;
-use super::{JSON_HELP, Progress, TARGET_HELP, TARGET_LOG_HELP, kinds, locate, tell, tree_facts};
+use super::{JSON_HELP, Progress, TARGET_HELP, TARGET_LOG_HELP, absolute, kinds, locate, tell, tree_facts};
 use anyhow::Context as _;
 use clap::Args;
 use ringkeeper_core::ids::Zxid;
@@ -70,10 +70,7 @@ pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
     let report = loaded.report;
     let (mut tree, dropped) = files::into_tree(loaded.tree).with_context(|| from.describe())?;
     if tree.last_zxid() == Zxid::ZERO {
-        anyhow::bail!(
-            "{}: there are no transactions to import: start Ringkeeper with an empty directory",
-            from.describe()
-        );
+        anyhow::bail!("{described}: there are no transactions to import: start Ringkeeper with an empty directory");
     }
     progress.say("writing");
     let epoch = from.accepted_epoch().max(tree.last_zxid().epoch());
@@ -184,7 +181,7 @@ impl Survey {
             let (len, children) = (node.data().map_or(0, <[u8]>::len) as u64, u64::from(node.child_count()));
             let level = path.matches('/').count();
             for at in ends(&path).take(depth + 1) {
-                let extent = survey.subtrees.entry(shown(&path[..at]).to_owned()).or_default();
+                let extent = survey.subtrees.entry(absolute(&path[..at]).to_owned()).or_default();
                 extent.nodes += 1;
                 extent.bytes += path.len() as u64 + len;
             }
@@ -217,7 +214,7 @@ impl Survey {
             "largest_subtrees": subtrees,
             "largest_nodes": list(&self.largest, "length"),
             "widest_nodes": list(&self.widest, "children"),
-            "deepest": {"depth": self.deepest.0, "path": shown(&self.deepest.1)},
+            "deepest": {"depth": self.deepest.0, "path": absolute(&self.deepest.1)},
         })
     }
 }
@@ -227,15 +224,11 @@ fn ends(path: &str) -> impl Iterator<Item = usize> {
     path.match_indices('/').map(|(at, _)| at).chain(std::iter::once(path.len()))
 }
 
-fn shown(path: &str) -> &str {
-    if path.is_empty() { "/" } else { path }
-}
-
 /// Inserts a node into a list of the `top` largest; among equal ones the first are kept.
 fn keep(list: &mut Vec<(u64, String)>, top: usize, n: u64, path: &str) {
     let place = list.partition_point(|(other, _)| *other >= n);
     if n > 0 && place < top {
-        list.insert(place, (n, shown(path).to_owned()));
+        list.insert(place, (n, absolute(path).to_owned()));
         list.truncate(top);
     }
 }

@@ -4,7 +4,6 @@ use anyhow::Context as _;
 use ringkeeper_config::{Inputs, Problems, Settings, keys};
 use ringkeeper_offline::Directories;
 use ringkeeper_offline::source::is_snapshot_file;
-use std::ffi::OsString;
 use std::fs::File;
 use std::io::Read as _;
 use std::path::Path;
@@ -15,8 +14,7 @@ const MAX_CONFIGURATION: u64 = 1 << 20;
 /// Returns the directories of a Ringkeeper server. `log` is the directory of the log, if the command line has one.
 pub(super) fn ringkeeper(path: &Path, log: Option<&Path>) -> anyhow::Result<Directories> {
     // The environment overrides the file, as it does for the server.
-    let text = |(name, value): (OsString, OsString)| name.into_string().ok().zip(value.into_string().ok());
-    let found = locate(path, log, std::env::vars_os().filter_map(text).collect())?;
+    let found = locate(path, log, crate::cli::environment())?;
     if locate(path, log, Vec::new()).is_ok_and(|in_file| in_file != found) {
         let dirs: Vec<String> = found.each().map(|dir| dir.display().to_string()).collect();
         eprintln!(

@@ -36,7 +36,7 @@ impl Lockout {
                 *count += 1;
                 let named = &mut lockout.named[usize::from(usable != 0)];
                 if named.len() < NAMED {
-                    let path = if path.is_empty() { "/" } else { &path };
+                    let path = super::absolute(&path);
                     named.push(format!("{path} {}", describe::acl_of(list.as_deref()).as_str().unwrap_or_default()));
                 }
             }

@@ -75,7 +75,7 @@ pub(super) fn run(action: &Action) -> anyhow::Result<ExitCode> {
 
 fn dump(input: &Input, from: u64, through: u64) -> anyhow::Result<ExitCode> {
     let mut out = BufWriter::new(io::stdout().lock());
-    let read = read(input, |zxid, describe| {
+    let read = read(input, &mut |zxid, describe| {
         if zxid < from || zxid > through {
             return Ok(());
         }
@@ -91,7 +91,7 @@ fn dump(input: &Input, from: u64, through: u64) -> anyhow::Result<ExitCode> {
 
 fn check(input: &Input) -> anyhow::Result<ExitCode> {
     let mut progress = Progress::new("checking transactions:");
-    let found = read(input, |_, _| {
+    let found = read(input, &mut |_, _| {
         progress.step();
         Ok(())
     });
@@ -134,8 +134,11 @@ impl Found {
     }
 }
 
-/// Calls `each` with the zxid of every transaction and a function that describes it.
-fn read(input: &Input, mut each: impl FnMut(u64, &dyn Fn() -> Object) -> io::Result<()>) -> anyhow::Result<Found> {
+/// Receives the zxid of a transaction, and a function that describes it.
+type Visitor<'a> = &'a mut dyn FnMut(u64, &dyn Fn() -> Object) -> io::Result<()>;
+
+/// Calls `each` for every transaction.
+fn read(input: &Input, each: Visitor<'_>) -> anyhow::Result<Found> {
     let (path, data) = (input.source.as_path(), input.data_dir.as_deref());
     let configured = locate::is_configuration(path).then(|| locate::ringkeeper(path, None)).transpose()?;
     let (path, data) = configured.as_ref().map_or((path, data), |dirs| (&dirs.log, data.or(Some(&dirs.data))));
@@ -143,27 +146,22 @@ fn read(input: &Input, mut each: impl FnMut(u64, &dyn Fn() -> Object) -> io::Res
     let mut found = Found::default();
     if path.is_file() && log_zxid(&name).is_some() {
         let file = std::fs::File::open(path).with_context(|| path.display().to_string())?;
-        read_zookeepers(&path.display().to_string(), file, &mut found, &mut each)?;
+        read_zookeepers(&path.display().to_string(), file, &mut found, each)?;
     } else if zookeeper::is_one(path) {
         let dirs = ZooKeeperDirs::find(path, None)?;
         let mut names = dirs.names()?;
         names.retain(|name| log_zxid(name).is_some());
         names.sort_by_key(|name| log_zxid(name));
         for name in names {
-            read_zookeepers(&name, dirs.open(&name)?, &mut found, &mut each)?;
+            read_zookeepers(&name, dirs.open(&name)?, &mut found, each)?;
         }
     } else {
-        read_ours(path, data, &mut found, &mut each)?;
+        read_ours(path, data, &mut found, each)?;
     }
     Ok(found)
 }
 
-fn read_zookeepers(
-    name: &str,
-    file: impl io::Read,
-    found: &mut Found,
-    each: &mut impl FnMut(u64, &dyn Fn() -> Object) -> io::Result<()>,
-) -> anyhow::Result<()> {
+fn read_zookeepers(name: &str, file: impl io::Read, found: &mut Found, each: Visitor<'_>) -> anyhow::Result<()> {
     let mut reader = LogReader::open(name, io::BufReader::with_capacity(1 << 20, file))?;
     while let Some(entry) = reader.next_entry()? {
         let zxid = entry.header.zxid as u64;
@@ -176,12 +174,7 @@ fn read_zookeepers(
     Ok(())
 }
 
-fn read_ours(
-    log: &Path,
-    data: Option<&Path>,
-    found: &mut Found,
-    each: &mut impl FnMut(u64, &dyn Fn() -> Object) -> io::Result<()>,
-) -> anyhow::Result<()> {
+fn read_ours(log: &Path, data: Option<&Path>, found: &mut Found, each: Visitor<'_>) -> anyhow::Result<()> {
     let directories = Directories { data: data.unwrap_or(log).to_owned(), log: log.to_owned() };
     let dirs = directories.look_at()?;
     let context = || log.display().to_string();
@@ -191,11 +184,7 @@ fn read_ours(
     let read = recovery.frames(None, |frame, committed| {
         let committed = committed || whole_log;
         found.count(frame.zxid().0);
-        each(frame.zxid().0, &|| describe::frame(frame, committed)).map_err(|error| {
-            let text = error.to_string();
-            stopped = Some(error);
-            text
-        })
+        each(frame.zxid().0, &|| describe::frame(frame, committed)).map_err(|error| stopped.insert(error).to_string())
     });
     if let Some(error) = stopped {
         return Err(error.into());

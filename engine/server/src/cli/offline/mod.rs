@@ -12,9 +12,9 @@ mod remote;
 mod restore;
 mod snapshot;
 
+use super::Failure;
 use clap::Subcommand;
 pub(super) use lockout::Lockout;
-use ringkeeper_config::exit::Status;
 use ringkeeper_core::tree::Tree;
 use ringkeeper_offline::describe;
 use ringkeeper_txnlog::error::OpenError;
@@ -30,6 +30,10 @@ const TARGET_HELP: &str = "Target directory, or a zoo.cfg that names it; must be
 const TARGET_LOG_HELP: &str = "Target directory for the transaction log [default: the data directory]";
 const LOG_DIR_HELP: &str = "dataLogDir of the server [default: its dataDir]";
 const JSON_HELP: &str = "Print JSON instead of text, one object per line";
+const LOG_DIR_HINT: &str =
+    "hint: if the server has a dataLogDir, pass its zoo.cfg instead of the directory, or also pass --log-dir";
+const CORRUPTION_HINT: &str = "hint: import from another server of the ensemble; if there is none, use --through \
+                               ZXID to stop before the corruption";
 
 #[derive(Subcommand)]
 pub(super) enum Tool {
@@ -43,7 +47,7 @@ pub(super) enum Tool {
     Log(log::Action),
 }
 
-pub(super) fn run(tool: &Tool) -> ExitCode {
+pub(super) fn run(tool: &Tool) -> Result<ExitCode, Failure> {
     let done = match tool {
         Tool::Import(arguments) => import::run(arguments),
         Tool::Export(arguments) => export::run(arguments),
@@ -52,38 +56,34 @@ pub(super) fn run(tool: &Tool) -> ExitCode {
         Tool::Snapshot(action) => snapshot::run(action),
         Tool::Log(action) => log::run(action),
     };
-    match done {
-        Ok(code) => code,
-        // The reader of a listing has closed the pipe. In the other commands, that is a connection or a target that failed.
-        Err(error) if matches!(tool, Tool::Log(_) | Tool::Snapshot(_)) && is_broken_pipe(&error) => ExitCode::SUCCESS,
-        Err(error) => {
-            eprintln!("error: {error:#}");
-            if !matches!(tool, Tool::Log(_)) && matches!(error.downcast_ref(), Some(OpenError::Incomplete(_))) {
-                eprintln!(
-                    "hint: if the server has a dataLogDir, pass its zoo.cfg instead of the directory, or also pass --log-dir"
-                );
-            }
-            if matches!(tool, Tool::Import(_)) && matches!(error.downcast_ref(), Some(FileError::Damaged { .. })) {
-                eprintln!(
-                    "hint: import from another server of the ensemble; if there is none, use --through ZXID to stop \
-                     before the corruption"
-                );
-            }
-            Status::Failed.into()
-        }
+    let error = match done {
+        Ok(code) => return Ok(code),
+        Err(error) => error,
+    };
+    // The reader of a listing has closed the pipe. In the other commands, that is a connection or a target that failed.
+    if matches!(tool, Tool::Log(_) | Tool::Snapshot(_)) && is_io_error(&error, io::ErrorKind::BrokenPipe) {
+        return Ok(ExitCode::SUCCESS);
     }
+    let lacks_log = !matches!(tool, Tool::Log(_)) && matches!(error.downcast_ref(), Some(OpenError::Incomplete(_)));
+    let is_corrupt = matches!(tool, Tool::Import(_)) && matches!(error.downcast_ref(), Some(FileError::Damaged { .. }));
+    let mut failure = Failure::from(error);
+    failure.lines.extend(lacks_log.then(|| LOG_DIR_HINT.to_owned()));
+    failure.lines.extend(is_corrupt.then(|| CORRUPTION_HINT.to_owned()));
+    Err(failure)
 }
 
-fn is_broken_pipe(error: &anyhow::Error) -> bool {
-    error.downcast_ref::<io::Error>().is_some_and(|error| error.kind() == io::ErrorKind::BrokenPipe)
+pub(super) fn is_io_error(error: &anyhow::Error, kind: io::ErrorKind) -> bool {
+    error.downcast_ref::<io::Error>().is_some_and(|error| error.kind() == kind)
+}
+
+/// Returns a path as clients write it: when a tree is traversed, the path of the root is empty.
+fn absolute(path: &str) -> &str {
+    if path.is_empty() { "/" } else { path }
 }
 
 /// Parses a zxid: `0x100000005`, or a decimal number.
 fn zxid(text: &str) -> Result<u64, String> {
-    let parsed = match text.strip_prefix("0x") {
-        Some(hex) => u64::from_str_radix(hex, 16),
-        None => text.parse(),
-    };
+    let parsed = text.strip_prefix("0x").map_or_else(|| text.parse(), |hex| u64::from_str_radix(hex, 16));
     let parsed = parsed.ok().filter(|zxid| i64::try_from(*zxid).is_ok());
     parsed.ok_or_else(|| "expected a zxid, for example 0x100000005".to_owned())
 }

@@ -1,5 +1,6 @@
 //! The plan of a restore. It is shown before anything changes, and at a terminal the user must confirm it.
 
+use super::absolute;
 use ringkeeper_core::ids::{WallMs, Zxid};
 use ringkeeper_core::tree::Tree;
 use ringkeeper_offline::describe::moment;
@@ -22,7 +23,7 @@ impl Difference {
     pub(super) fn between(present: &Tree, restored: &Tree) -> Difference {
         let mut found = Difference::default();
         for (path, node) in nodes(present) {
-            match restored.get(root_or(&path)) {
+            match restored.get(absolute(&path)) {
                 None => found.nodes_gone += 1,
                 Some(other) => {
                     let (now, then) = (node.stat(), other.stat());
@@ -31,17 +32,13 @@ impl Difference {
                 }
             }
         }
-        found.nodes_back = nodes(restored).filter(|(path, _)| present.get(root_or(path)).is_none()).count();
+        found.nodes_back = nodes(restored).filter(|(path, _)| present.get(absolute(path)).is_none()).count();
         let sessions = |tree: &Tree| tree.sessions().map(|(id, _)| id).collect::<BTreeSet<_>>();
         let (now, then) = (sessions(present), sessions(restored));
         found.sessions_gone = now.difference(&then).count();
         found.sessions_back = then.difference(&now).count();
         found
     }
-}
-
-fn root_or(path: &str) -> &str {
-    if path.is_empty() { "/" } else { path }
 }
 
 impl fmt::Display for Difference {

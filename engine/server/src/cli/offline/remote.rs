@@ -4,7 +4,7 @@ use super::download::{MIB, RemoteSource, TOO_SOON, receive, save_snapshot};
 use super::plan::{Difference, Plan, agree};
 use super::restore::{Arguments, warn_of};
 use super::{Progress, counted, tell};
-use crate::cli::admin_client::{self, Address};
+use crate::cli::admin_client::{self, Address, Body};
 use crate::cli::client_settings::TlsFiles;
 use anyhow::Context as _;
 use clap::Args;
@@ -41,38 +41,38 @@ impl Remote {
     }
 }
 
+/// Path of a snapshot, and the time of its last transaction if that is known.
+type Snapshot = (PathBuf, Option<WallMs>);
+
 /// Replaces the state of an ensemble.
 pub(super) fn restore(server: &Address, arguments: &Arguments, target: Target) -> anyhow::Result<ExitCode> {
     let from = arguments.from.as_deref().context("no source: pass --from SNAPSHOT or --from BACKUP_DIR")?;
     let scratch;
-    let (snapshot, wall) = if from.is_dir() {
+    let snapshot = if from.is_dir() {
         scratch = private_dir(&std::env::temp_dir(), "ringkeeper-restore")?;
         match rebuilt(from, target, scratch.path()) {
             Err(error) if error.is::<BackupTooShort>() => with_the_rest(server, from, target, scratch.path())?,
             rebuilt => rebuilt?,
         }
     } else {
-        let is_newest = target == Target::Newest;
         anyhow::ensure!(
-            is_newest,
+            target == Target::Newest,
             "{} is a single snapshot: --to-zxid and --to-time require a backup directory",
             from.display()
         );
         (from.to_owned(), None)
     };
-    plan(server, (&snapshot, wall), from, arguments)?;
+    plan(server, &snapshot, from, arguments)?;
     let mut progress = Progress::new("");
-    let file = File::open(&snapshot).with_context(|| snapshot.display().to_string())?;
+    let file = File::open(&snapshot.0).with_context(|| snapshot.0.display().to_string())?;
     let size = file.metadata()?.len();
     let mut say = |done: u64| {
         let text = if done < size { "sent" } else { "the tree is being replaced; sent" };
         progress.say(&format!("{text} {} of {} MiB", done / MIB, size / MIB));
     };
-    let mut answer = admin_client::request(server, "POST", "restore", Some(file), &mut say)?.or_refusal()?;
-    let mut body = Vec::new();
-    answer.save(&mut body, &mut |_| {})?;
+    let answer = admin_client::request(server, "POST", "restore", Some(Body::file(file)?), &mut say)?;
+    let mut told: Value = answer.or_refusal()?.json()?;
     drop(progress);
-    let mut told: Value = serde_json::from_slice(&body).context("the response is not valid JSON")?;
     let told = told.as_object_mut().context("the response is not a JSON object")?;
     told.retain(|name, _| name != "command" && name != "error");
     for (_, value) in told.iter_mut().filter(|(name, _)| name.ends_with("zxid")) {
@@ -83,8 +83,8 @@ pub(super) fn restore(server: &Address, arguments: &Arguments, target: Target) -
     tell([json!({"restored": from.display().to_string()}), json!(told)], arguments.json)
 }
 
-/// Writes a state of a backup as a snapshot into `dir`. Returns its path, and the time of its last transaction.
-fn rebuilt(from: &Path, target: Target, dir: &Path) -> anyhow::Result<(PathBuf, Option<WallMs>)> {
+/// Writes a state of a backup as a snapshot into `dir`.
+fn rebuilt(from: &Path, target: Target, dir: &Path) -> anyhow::Result<Snapshot> {
     let from = BackupDir::open(from)?;
     let mut restored = counted("reading:", |step| backup::rebuild(&from, target, step))?;
     warn_of(&restored);
@@ -96,12 +96,7 @@ fn rebuilt(from: &Path, target: Target, dir: &Path) -> anyhow::Result<(PathBuf, 
 }
 
 /// As [`rebuilt`], for a time after the end of the backup: first adds the transactions that the ensemble has since.
-fn with_the_rest(
-    server: &Address,
-    from: &Path,
-    target: Target,
-    dir: &Path,
-) -> anyhow::Result<(PathBuf, Option<WallMs>)> {
+fn with_the_rest(server: &Address, from: &Path, target: Target, dir: &Path) -> anyhow::Result<Snapshot> {
     let now = WallMs(SystemTime::now().duration_since(UNIX_EPOCH)?.as_millis() as i64);
     let is_future = matches!(target, Target::Time(wanted) if wanted > now);
     anyhow::ensure!(!is_future, "nothing was changed: --to-time is in the future; check its date and its time zone");
@@ -116,14 +111,9 @@ fn with_the_rest(
 
 /// Shows the consequences of a restore, and saves the present state so that a mistake can be undone. At a terminal the user must
 /// confirm.
-fn plan(
-    server: &Address,
-    (snapshot, wall): (&Path, Option<WallMs>),
-    from: &Path,
-    arguments: &Arguments,
-) -> anyhow::Result<()> {
+fn plan(server: &Address, (snapshot, wall): &Snapshot, from: &Path, arguments: &Arguments) -> anyhow::Result<()> {
     let restored = read_snapshot(snapshot, &mut || ())?;
-    let mut plan = Plan { zxid: restored.last_zxid(), wall, newest: None, undone: None };
+    let mut plan = Plan { zxid: restored.last_zxid(), wall: *wall, newest: None, undone: None };
     if arguments.no_safety_copy {
         eprintln!("warning: the current state is not saved, so the changes cannot be listed");
     } else {
@@ -146,7 +136,7 @@ fn plan(
 fn keep_present(server: &Address, from: &Path) -> anyhow::Result<PathBuf> {
     let dir = from.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."));
     let named = |zxid: Zxid| dir.join(format!("before-restore.{:016x}", zxid.0));
-    let answer = admin_client::request(server, "GET", "snapshot", None, &mut |_| {})?;
+    let answer = server.get("snapshot")?;
     // The backup may have used up the server's snapshot. Transactions have no such limit.
     if answer.status == TOO_SOON && from.is_dir() {
         let kept = named(grow_to_present(server, from)?);

@@ -1,7 +1,7 @@
 //! `ringkeeper snapshot`: summarises, prints, checks and compares stored state.
 
 use super::import::Survey;
-use super::{JSON_HELP, LOG_DIR_HELP, counted, tell, tree_facts};
+use super::{JSON_HELP, LOG_DIR_HELP, absolute, counted, tell, tree_facts};
 use clap::{Args, Subcommand};
 use ringkeeper_core::tree::{Node, Tree};
 use ringkeeper_offline::describe;
@@ -210,7 +210,7 @@ fn diff(left: &Tree, right: &Tree, json: bool) -> anyhow::Result<ExitCode> {
     let mut same = true;
     let mut say = |sign: &str, path: &str, changes: Vec<Value>| {
         same = false;
-        let path = if path.is_empty() { "/" } else { path };
+        let path = absolute(path);
         match json {
             true => writeln!(out, "{}", json!({"change": sign, "path": path, "fields": changes})),
             false => {
@@ -227,15 +227,14 @@ fn diff(left: &Tree, right: &Tree, json: bool) -> anyhow::Result<ExitCode> {
     for (sign, these, others) in [("-", &before, &after), ("+", &after, &before)] {
         these.keys().filter(|name| !others.contains_key(*name)).try_for_each(|name| say(sign, name, Vec::new()))?;
     }
-    let at = |path: &str| if path.is_empty() { "/".to_owned() } else { path.to_owned() };
     for (path, node) in nodes(left) {
-        match right.get(&at(&path)).map(|other| changes(&node, &other)) {
+        match right.get(absolute(&path)).map(|other| changes(&node, &other)) {
             None => say("-", &path, Vec::new())?,
             Some(changes) if changes.is_empty() => {}
             Some(changes) => say("~", &path, changes)?,
         }
     }
-    for (path, _) in nodes(right).filter(|(path, _)| left.get(&at(path)).is_none()) {
+    for (path, _) in nodes(right).filter(|(path, _)| left.get(absolute(path)).is_none()) {
         say("+", &path, Vec::new())?;
     }
     out.flush()?;

@@ -201,7 +201,7 @@ fn report_differences(tree: &Tree) {
 fn state(from: &Address, is_rehearsal: bool) -> anyhow::Result<Tree> {
     let scratch = private_dir(&std::env::temp_dir(), "ringkeeper-back")?;
     let command = if is_rehearsal { "takeover?state&rehearsal" } else { "takeover?state" };
-    let mut answer = admin_client::request(from, "GET", command, None, &mut |_| {})?.or_refusal()?;
+    let mut answer = from.get(command)?.or_refusal()?;
     let path = scratch.path().join(snapshot_name(answer.last_zxid()?));
     answer.save(&mut File::create(&path)?, &mut |_| {})?;
     let mut tree = read_snapshot(&path, &mut || ())?;

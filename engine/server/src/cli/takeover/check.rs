@@ -81,22 +81,12 @@ pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
     state.adopt_orphans(ORPHAN_TIMEOUT_MS);
     let (tree, _) = into_tree(*state).context("Ringkeeper cannot load this tree")?;
     let (facts, seconds) = (tree_facts(&tree), begun.elapsed().as_secs_f64());
-    let number = |name: &str| facts[name].as_u64().unwrap_or_default();
-    let mib = number("bytes_of_paths_and_data") as f64 / f64::from(1 << 20);
+    let [nodes, sessions, bytes] = ["nodes", "sessions", "bytes_of_paths_and_data"].map(|name| &facts[name]);
+    let [ephemeral, containers, with_ttl] = ["ephemeral_nodes", "containers", "ttl_nodes"].map(|name| &facts[name]);
+    let mib = bytes.as_f64().unwrap_or_default() / f64::from(1 << 20);
     println!("{:<10} {leader}, epoch {epoch}", "source");
-    println!(
-        "{:<10} {} znodes, {} sessions, {mib:.1} MiB in {seconds:.1} s",
-        "copy",
-        number("nodes"),
-        number("sessions")
-    );
-    println!(
-        "{:<10} {} ephemeral, {} containers, {} with a TTL",
-        "",
-        number("ephemeral_nodes"),
-        number("containers"),
-        number("ttl_nodes")
-    );
+    println!("{:<10} {nodes} znodes, {sessions} sessions, {mib:.1} MiB in {seconds:.1} s", "copy");
+    println!("{:<10} {ephemeral} ephemeral, {containers} containers, {with_ttl} with a TTL", "");
     let is_same = tree.zookeeper_digest() == digest.value;
     anyhow::ensure!(is_same, "the copy differs from what the leader sent: please report this");
     let schemes = schemes(&tree);

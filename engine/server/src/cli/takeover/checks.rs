@@ -20,12 +20,8 @@ pub(super) fn new_servers(survey: &Survey) -> anyhow::Result<String> {
     let name = names.first().with_context(|| {
         format!("no Ringkeeper server is replicating a ZooKeeper ensemble (takeover.from){}", survey.silence())
     })?;
-    for NewServer { address, facts, .. } in &survey.servers {
-        let at = &address.authority;
-        anyhow::ensure!(
-            facts["has_ended"] != true,
-            "{at} was rolled back: empty its data directory for a new takeover"
-        );
+    if let Some(server) = survey.servers.iter().find(|server| server.facts["has_ended"] == true) {
+        anyhow::bail!("{} was rolled back: empty its data directory for a new takeover", server.address.authority);
     }
     survey.check_release()?;
     if survey.decided().is_none() {

@@ -8,11 +8,11 @@ mod status;
 mod survey;
 mod undo;
 
-use super::admin_client::{self, Address};
+use super::Failure;
+use super::admin_client::Address;
 use super::client_settings::TlsFiles;
 use anyhow::Context as _;
 use clap::{Args, Subcommand};
-use ringkeeper_config::exit::Status;
 use ringkeeper_config::{Config, Inputs};
 use serde_json::Value;
 use std::path::Path;
@@ -71,17 +71,14 @@ impl Credentials {
     }
 }
 
-pub(super) fn run(action: &Action) -> ExitCode {
+pub(super) fn run(action: &Action) -> Result<ExitCode, Failure> {
     let done = match action {
         Action::Check(arguments) => check::run(arguments),
         Action::Status(arguments) => status::run(arguments),
         Action::Fence(arguments) => fence::run(arguments),
         Action::Back(arguments) => back::run(arguments),
     };
-    done.unwrap_or_else(|error| {
-        eprintln!("error: {error:#}");
-        Status::Failed.into()
-    })
+    Ok(done?)
 }
 
 fn configuration(file: &Path) -> anyhow::Result<Config> {
@@ -100,7 +97,7 @@ fn pause() {
 
 /// Asks a server how far its takeover is.
 fn facts(server: &Address) -> anyhow::Result<Value> {
-    admin_client::request(server, "GET", "takeover", None, &mut |_| {})?.or_refusal()?.json()
+    server.get("takeover")?.or_refusal()?.json()
 }
 
 /// Reads a zxid as the admin server writes it.

@@ -2,6 +2,7 @@
 
 use super::zxid;
 use crate::cli::admin_client::{self, Address, Body};
+use crate::cli::offline::is_io_error;
 use ringkeeper_core::takeover::{Ballot, Blocked, Fences, Goal, Proposal, Reply, Round};
 use ringkeeper_core::text::ErrorPhrase;
 use ringkeeper_daemon::takeover::fence::Fence;
@@ -70,6 +71,7 @@ impl NewServer {
     }
 }
 
+#[derive(Default)]
 pub(super) struct Survey {
     addresses: Vec<Address>,
     pub(super) servers: Vec<NewServer>,
@@ -87,14 +89,7 @@ type Request = (String, Option<Vec<u8>>);
 
 impl Survey {
     pub(super) fn of(servers: Vec<NewServer>) -> Survey {
-        Survey {
-            addresses: Vec::new(),
-            servers,
-            silent: Vec::new(),
-            late: None,
-            waits_for_all: false,
-            is_starting: false,
-        }
+        Survey { servers, ..Survey::default() }
     }
 
     /// Asks these admin servers.
@@ -102,7 +97,7 @@ impl Survey {
     /// # Errors
     /// The servers do not accept the credentials.
     pub(super) fn take(addresses: Vec<Address>) -> anyhow::Result<Survey> {
-        let mut survey = Survey { addresses, ..Survey::of(Vec::new()) };
+        let mut survey = Survey { addresses, ..Survey::default() };
         let begun = Instant::now();
         survey.refresh("check")?;
         while survey.is_starting && !survey.is_majority(|_| true) && begun.elapsed() < STARTS_WITHIN {
@@ -137,13 +132,8 @@ impl Survey {
 
     /// Returns an error if a server does not know this release's way to decide.
     pub(super) fn check_release(&self) -> anyhow::Result<()> {
-        match self.servers.iter().find(|server| server.facts["ensemble_id"].is_null()) {
-            Some(old) => anyhow::bail!(
-                "{} runs an older release: upgrade it, or use its program for this",
-                old.address.authority
-            ),
-            None => Ok(()),
-        }
+        let Some(old) = self.servers.iter().find(|server| server.facts["ensemble_id"].is_null()) else { return Ok(()) };
+        anyhow::bail!("{} runs an older release: upgrade it, or use its program for this", old.address.authority)
     }
 
     /// Sends a request to each server for which there is one.
@@ -288,11 +278,9 @@ fn post_all(requests: Vec<(Address, Request)>, grace: Option<Duration>) -> Round
 /// Sends one request. An error comes with the HTTP status, if the server has responded.
 fn post(to: &Address, (query, body): Request) -> Result<NewServer, (Option<u16>, anyhow::Error)> {
     let (command, name) = (format!("takeover?{query}"), || to.authority.clone());
-    let answer = match admin_client::send_body(to, "POST", &command, body.map(Body::bytes), &mut |_| {}) {
+    let answer = match admin_client::request(to, "POST", &command, body.map(Body::bytes), &mut |_| {}) {
         Ok(answer) => answer,
-        Err(error)
-            if error.downcast_ref::<io::Error>().is_some_and(|error| error.kind() == io::ErrorKind::WouldBlock) =>
-        {
+        Err(error) if is_io_error(&error, io::ErrorKind::WouldBlock) => {
             return Err((None, anyhow::anyhow!("{}: no response in time", name())));
         }
         Err(error) => return Err((None, error)),
