@@ -11,6 +11,9 @@ use std::collections::BTreeMap;
 /// Receives the output of a command. Returns an error if the output can no longer be written.
 pub type Sink<'t> = &'t mut dyn FnMut(Output) -> Result<(), Failure>;
 
+/// Receives the path of each node of a subtree.
+type Visitor<'t> = &'t mut dyn FnMut(&str) -> Result<(), Failure>;
+
 /// Executes a command that needs a session; commands that concern the shell itself do nothing here.
 pub fn run(client: &Client, command: &Command, emit: Sink<'_>) -> Result<(), Failure> {
     let explain = |error| failure::for_command(command, error);
@@ -29,9 +32,7 @@ pub fn run(client: &Client, command: &Command, emit: Sink<'_>) -> Result<(), Fai
         Command::Delete { path, version } => client.delete(path, *version).map_err(explain),
         Command::DeleteAll { path, batch } => delete_all(client, path, *batch, emit),
         Command::DeleteAtOnce { path, limit } => {
-            if client.exists(path, false)?.is_none() {
-                return Err(Error::refused(code::NO_NODE, Some(path)).into());
-            }
+            stat_of(client, path, false)?;
             client.delete_recursive(path, *limit).map_err(explain)
         }
         Command::DelQuota { path, limit } => quotas::delete(client, path, *limit, emit),
@@ -73,10 +74,9 @@ pub fn run(client: &Client, command: &Command, emit: Sink<'_>) -> Result<(), Fai
             if *stat { emit(Output::Stat { path: path.clone(), stat: its_stat }) } else { Ok(()) }
         }
         Command::SetQuota { path, limit, value } => quotas::set(client, path, *limit, *value, emit),
-        Command::Stat { path, watch } => match client.exists(path, *watch)? {
-            Some(stat) => emit(Output::Stat { path: path.clone(), stat }),
-            None => Err(Error::refused(code::NO_NODE, Some(path)).into()),
-        },
+        Command::Stat { path, watch } => {
+            emit(Output::Stat { path: path.clone(), stat: stat_of(client, path, *watch)? })
+        }
         Command::Sync { path } => {
             client.sync(path)?;
             emit(Output::Synced { path: path.clone() })
@@ -91,6 +91,11 @@ pub fn run(client: &Client, command: &Command, emit: Sink<'_>) -> Result<(), Fai
         | Command::Redo { .. }
         | Command::Version => Ok(()),
     }
+}
+
+/// Returns the stat of a node that must exist.
+fn stat_of(client: &Client, path: &str, watch: bool) -> Result<Stat, Error> {
+    client.exists(path, watch)?.ok_or_else(|| Error::refused(code::NO_NODE, Some(path)))
 }
 
 fn config(data: Option<Vec<u8>>, stat: Stat, connect: bool, with_stat: bool, emit: Sink<'_>) -> Result<(), Failure> {
@@ -108,33 +113,21 @@ fn config(data: Option<Vec<u8>>, stat: Stat, connect: bool, with_stat: bool, emi
 fn delete_all(client: &Client, path: &str, batch: usize, emit: Sink<'_>) -> Result<(), Failure> {
     path::validate(path).map_err(Error::from)?;
     let deletion = client.delete_subtree(path, batch)?;
-    match deletion.refused {
-        None => emit(Output::Deleted { path: path.to_owned(), nodes: deletion.found }),
-        Some(error) => {
-            let why = Failure::from(error);
-            Err(Failure {
-                message: "Failed to delete some node(s) in the subtree!".to_owned(),
-                hint: Some(format!(
-                    "{}: a znode was created concurrently or is protected; `ls -R {path}` shows what is left",
-                    why.message
-                )),
-                ..why
-            })
-        }
-    }
+    let Some(error) = deletion.refused else {
+        return emit(Output::Deleted { path: path.to_owned(), nodes: deletion.found });
+    };
+    let why = Failure::from(error);
+    let hint =
+        format!("{}: a znode was created concurrently or is protected; `ls -R {path}` shows what is left", why.message);
+    Err(Failure { message: "Failed to delete some node(s) in the subtree!".to_owned(), hint: Some(hint), ..why })
 }
 
 /// Visits a node and everything below it, in the order of zkCli.sh: the children of a node, then everything below each of them.
-fn walk(
-    client: &Client,
-    root: &str,
-    watch: bool,
-    visit: &mut dyn FnMut(&str) -> Result<(), Failure>,
-) -> Result<(), Failure> {
+fn walk(client: &Client, root: &str, watch: bool, visit: Visitor<'_>) -> Result<(), Failure> {
     if watch {
         client.get_data(root, true)?;
-    } else if client.exists(root, false)?.is_none() {
-        return Err(Error::refused(code::NO_NODE, Some(root)).into());
+    } else {
+        stat_of(client, root, false)?;
     }
     visit(root)?;
     let mut left = vec![root.to_owned()];
@@ -177,22 +170,18 @@ fn reconfigure(
     with_stat: bool,
     emit: Sink<'_>,
 ) -> Result<(), Failure> {
-    let of_file = match change {
-        Membership::File(file) => {
-            let text = std::fs::read_to_string(file).map_err(|error| {
-                let hint = Some("the file must contain the server.N entries of all members, as in zoo.cfg");
-                Failure::new(status::USAGE, format!("Error processing {file}: {error}"), hint)
-            })?;
-            members(&text)
-        }
-        _ => String::new(),
-    };
     let change = match change {
         Membership::Step { joining, leaving } => {
             Change { joining: joining.as_deref(), leaving: leaving.as_deref(), members: None }
         }
         Membership::Members(members) => Change { members: Some(members), ..Change::default() },
-        Membership::File(_) => Change { members: Some(&of_file), ..Change::default() },
+        Membership::File(file) => {
+            let text = std::fs::read_to_string(file).map_err(|error| {
+                let hint = Some("the file must contain the server.N entries of all members, as in zoo.cfg");
+                Failure::new(status::USAGE, format!("Error processing {file}: {error}"), hint)
+            })?;
+            return reconfigure(client, &Membership::Members(members(&text)), version, with_stat, emit);
+        }
     };
     let (data, stat) = client.reconfigure(&change, version)?;
     let text = String::from_utf8_lossy(&data.unwrap_or_default()).into_owned();

@@ -2,7 +2,7 @@
 
 use crate::parse::ParseError;
 use crate::table::Command;
-use ringkeeper_client::{Error, code};
+use ringkeeper_client::{CreateMode, Error, code};
 
 pub mod status {
     /// The server refused for a reason that has no status of its own, or the shell itself failed.
@@ -54,10 +54,7 @@ impl Failure {
 
 impl From<ParseError> for Failure {
     fn from(error: ParseError) -> Failure {
-        let status = match &error {
-            ParseError::Unknown(_) => status::UNKNOWN_COMMAND,
-            _ => status::USAGE,
-        };
+        let status = if matches!(error, ParseError::Unknown(_)) { status::UNKNOWN_COMMAND } else { status::USAGE };
         Failure { message: error.to_string(), hint: Some(error.hint()), code: None, status }
     }
 }
@@ -176,30 +173,26 @@ fn hint_for_code(code: i32, path: &str) -> Option<String> {
 pub fn for_command(command: &Command, error: Error) -> Failure {
     let code = error.code();
     let mut failure = Failure::from(error);
-    match (command, code) {
+    failure.hint = Some(match (command, code) {
         (Command::Create { path, .. }, Some(code::NO_NODE)) => {
-            failure.hint = Some(format!("its parent does not exist: `create {}` first", parent(path)));
+            format!("its parent does not exist: `create {}` first", parent(path))
         }
         (Command::DeleteAtOnce { path, .. }, Some(code::NOT_EMPTY)) => {
             failure.message = format!("Too many znodes to delete in one request: {path}");
-            failure.hint = Some(format!("nothing was deleted; without -n, `deleteall {path}` deletes them in batches"));
+            format!("nothing was deleted; without -n, `deleteall {path}` deletes them in batches")
         }
         (Command::DeleteAtOnce { path, .. }, Some(code::UNIMPLEMENTED)) => {
-            failure.hint = Some(format!(
+            format!(
                 "this server cannot delete a subtree in one request; without -n, `deleteall {path}` deletes in batches"
-            ));
+            )
         }
-        (Command::Create { mode, .. }, Some(code::UNIMPLEMENTED))
-            if *mode != ringkeeper_client::CreateMode::Persistent =>
-        {
-            failure.hint = Some(
-                "this server does not support this znode type: a TTL requires zookeeper.extendedTypesEnabled=true \
-                 on every server"
-                    .to_owned(),
-            );
+        (Command::Create { mode, .. }, Some(code::UNIMPLEMENTED)) if *mode != CreateMode::Persistent => {
+            "this server does not support this znode type: a TTL requires zookeeper.extendedTypesEnabled=true \
+             on every server"
+                .to_owned()
         }
-        _ => {}
-    }
+        _ => return failure,
+    });
     failure
 }
 
@@ -213,7 +206,6 @@ fn parent(path: &str) -> &str {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use ringkeeper_client::CreateMode;
 
     fn of(code: i32) -> Failure {
         Failure::from(Error::refused(code, Some("/a/b")))

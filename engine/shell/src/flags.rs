@@ -1,6 +1,7 @@
 //! Parser for flags and operands, by the rules of the library that zkCli.sh uses: flags may stand anywhere after the command,
 //! `-sw` is `-s -w`, a value may be attached (`-v3`, `-v=3`), and all words after `--` are operands.
 
+use std::slice::Iter;
 use thiserror::Error;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -21,10 +22,13 @@ pub enum FlagError {
     NoValue(String),
 }
 
+/// Name and value of a flag.
+pub type GivenFlag = (&'static str, Option<String>);
+
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub struct Parsed {
-    /// Names and values, in order.
-    pub flags: Vec<(&'static str, Option<String>)>,
+    /// In the order of the command.
+    pub flags: Vec<GivenFlag>,
     pub operands: Vec<String>,
 }
 
@@ -51,7 +55,7 @@ pub fn parse(known: &[Flag], words: &[String]) -> Result<Parsed, FlagError> {
         match word.strip_prefix('-') {
             // A negative number is a value, not a flag.
             Some(rest) if !rest.is_empty() && rest.parse::<f64>().is_err() => {
-                one(known, word, rest, &mut words, &mut parsed)?;
+                parsed.flags.extend(one(known, rest, &mut words)?);
             }
             _ => parsed.operands.push(word.clone()),
         }
@@ -59,45 +63,29 @@ pub fn parse(known: &[Flag], words: &[String]) -> Result<Parsed, FlagError> {
     Ok(parsed)
 }
 
-/// Parses one word with a dash: a flag, a flag with its value, or several flags.
-fn one<'w>(
-    known: &[Flag],
-    word: &str,
-    rest: &str,
-    words: &mut impl Iterator<Item = &'w String>,
-    parsed: &mut Parsed,
-) -> Result<(), FlagError> {
+/// Parses what follows the dash of one word: a flag, a flag with its value, or several flags.
+fn one(known: &[Flag], rest: &str, words: &mut Iter<'_, String>) -> Result<Vec<GivenFlag>, FlagError> {
     let find = |name: &str| known.iter().find(|flag| flag.name == name);
+    let mut value_of = |flag: &Flag| words.next().cloned().ok_or_else(|| FlagError::NoValue(flag.name.to_owned()));
     if let Some(flag) = find(rest) {
-        let value = match flag.value {
-            None => None,
-            Some(_) => Some(words.next().cloned().ok_or_else(|| FlagError::NoValue(flag.name.to_owned()))?),
-        };
-        parsed.flags.push((flag.name, value));
-        return Ok(());
+        return Ok(vec![(flag.name, flag.value.map(|_| value_of(flag)).transpose()?)]);
     }
     if let Some((flag, value)) = rest.split_once('=').and_then(|(name, value)| Some((find(name)?, value)))
         && flag.value.is_some()
     {
-        parsed.flags.push((flag.name, Some(value.to_owned())));
-        return Ok(());
+        return Ok(vec![(flag.name, Some(value.to_owned()))]);
     }
-    let mut letters = rest.char_indices();
     let mut several = Vec::new();
-    while let Some((at, letter)) = letters.next() {
-        let flag = find(&rest[at..at + letter.len_utf8()]).ok_or_else(|| FlagError::Unknown(word.to_owned()))?;
+    for (at, letter) in rest.char_indices() {
+        let (name, attached) = rest[at..].split_at(letter.len_utf8());
+        let flag = find(name).ok_or_else(|| FlagError::Unknown(format!("-{rest}")))?;
         if flag.value.is_some() {
-            let attached = letters.as_str();
-            let attached = (!attached.is_empty()).then(|| attached.to_owned());
-            let value =
-                attached.or_else(|| words.next().cloned()).ok_or_else(|| FlagError::NoValue(flag.name.into()))?;
-            several.push((flag.name, Some(value)));
+            several.push((flag.name, Some(if attached.is_empty() { value_of(flag)? } else { attached.to_owned() })));
             break;
         }
         several.push((flag.name, None));
     }
-    parsed.flags.extend(several);
-    Ok(())
+    Ok(several)
 }
 
 // Splits a line into words, by the rule of `zkCli.sh`.

@@ -1,9 +1,8 @@
 //! Interactive shell at a terminal: line editing, a persistent history, completion, and events above the prompt.
 
 use crate::flags;
-use crate::shell::{self, Next, Sessions, Settings, Shell};
+use crate::shell::{self, Next, Sessions, Shell};
 use crate::table::{self, COMMANDS};
-use crate::text::Screen;
 use rustyline::completion::{Completer, Pair};
 use rustyline::error::ReadlineError;
 use rustyline::highlight::Highlighter;
@@ -19,20 +18,20 @@ const HISTORY_LEN: usize = 1000;
 type Lines = Editor<Completion, FileHistory>;
 
 /// Runs until the user leaves; returns the status of the last command.
-pub(crate) fn run(shell: &mut Shell, screen: &Screen, settings: &Settings) -> u8 {
+pub(crate) fn run(shell: &mut Shell) -> u8 {
     let mut editor = match editor(shell) {
         Ok(editor) => editor,
         Err(error) => {
-            screen.notice(&format!("cannot use the terminal: {error}"));
+            shell.screen.notice(&format!("cannot use the terminal: {error}"));
             return crate::status::FAILED;
         }
     };
     if let Ok(mut printer) = editor.create_external_printer() {
-        screen.print_above(Box::new(move |text| drop(printer.print(text))));
+        shell.screen.print_above(Box::new(move |text| drop(printer.print(text))));
     }
-    println!("Connecting to {}", settings.servers);
+    println!("Connecting to {}", shell.settings.servers);
     if let Err(failure) = shell.connect() {
-        screen.failure(&failure);
+        shell.screen.failure(&failure);
         return failure.status;
     }
     shell.try_connect();
@@ -49,7 +48,7 @@ pub(crate) fn run(shell: &mut Shell, screen: &Screen, settings: &Settings) -> u8
             Err(ReadlineError::Interrupted) => continue,
             Err(ReadlineError::Eof) => break,
             Err(error) => {
-                screen.notice(&format!("cannot read from the terminal: {error}"));
+                shell.screen.notice(&format!("cannot read from the terminal: {error}"));
                 return crate::status::FAILED;
             }
         };
@@ -57,7 +56,7 @@ pub(crate) fn run(shell: &mut Shell, screen: &Screen, settings: &Settings) -> u8
             continue;
         }
         remember(&mut editor, &line, file.as_ref());
-        let (next, status) = shell::report_result(screen, shell.line(&line));
+        let (next, status) = shell.line(&line);
         last = status;
         if next == Next::Quit {
             break;
@@ -74,7 +73,7 @@ fn editor(shell: &Shell) -> rustyline::Result<Lines> {
         .auto_add_history(false)
         .build();
     let mut editor = Editor::with_config(config)?;
-    editor.set_helper(Some(Completion { sessions: shell.sessions() }));
+    editor.set_helper(Some(Completion { sessions: shell.sessions.clone() }));
     Ok(editor)
 }
 
@@ -140,19 +139,14 @@ fn completions(line: &str, children: impl FnOnce(&str) -> Vec<String>) -> (usize
         line.rfind(char::is_whitespace).map_or(0, |at| at + line[at..].chars().next().map_or(1, char::len_utf8));
     let (before, prefix) = line.split_at(start);
     let mut earlier = before.split_whitespace();
-    let (command, last) = (earlier.next().map(table::find), earlier.next_back());
+    let (command, last) = (earlier.next(), earlier.next_back());
     let owned = |words: &[&str]| words.iter().map(|word| (*word).to_owned()).collect();
-    let words: Vec<String> = match command {
-        None => COMMANDS.iter().map(|spec| spec.name.to_owned()).collect(),
-        Some(Some(spec)) if spec.name == "help" => COMMANDS.iter().map(|spec| spec.name.to_owned()).collect(),
-        Some(Some(spec)) if spec.name == "addWatch" && last == Some("-m") => {
-            owned(&["PERSISTENT", "PERSISTENT_RECURSIVE"])
-        }
-        Some(Some(spec)) if spec.name == "printwatches" => owned(&["on", "off"]),
-        Some(Some(spec)) if prefix.starts_with('-') => {
-            spec.flags.iter().map(|flag| format!("-{}", flag.name)).collect()
-        }
-        Some(Some(spec)) if prefix.is_empty() && spec.synopsis.contains("path") => owned(&["/"]),
+    let words: Vec<String> = match (command, command.and_then(table::find)) {
+        (None | Some("help"), _) => COMMANDS.iter().map(|spec| spec.name.to_owned()).collect(),
+        (Some("addWatch"), _) if last == Some("-m") => owned(&["PERSISTENT", "PERSISTENT_RECURSIVE"]),
+        (Some("printwatches"), _) => owned(&["on", "off"]),
+        (_, Some(spec)) if prefix.starts_with('-') => spec.flags.iter().map(|flag| format!("-{}", flag.name)).collect(),
+        (_, Some(spec)) if prefix.is_empty() && spec.synopsis.contains("path") => owned(&["/"]),
         _ if prefix.starts_with('/') => {
             let (parent, _) = prefix.rsplit_once('/').unwrap_or(("", prefix));
             let names = children(if parent.is_empty() { "/" } else { parent });

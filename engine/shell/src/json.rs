@@ -88,10 +88,7 @@ fn with_stat(mut object: Value, stat: Option<&Stat>) -> Value {
 }
 
 fn limits_json(quota: &Quota) -> Value {
-    let limit = |limit| match quota.get(limit) {
-        -1 => Value::Null,
-        value => value.into(),
-    };
+    let limit = |limit| Some(quota.get(limit)).filter(|value| *value != -1);
     json!({
         "count": limit(Limit::Count),
         "bytes": limit(Limit::Bytes),

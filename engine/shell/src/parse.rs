@@ -37,19 +37,14 @@ pub enum ExtraArguments {
 
 /// Parses a command with its flags and operands. The first word is the command.
 pub fn parse(words: &[String], extra: ExtraArguments) -> Result<ParsedCommand, ParseError> {
-    let Some((name, rest)) = words.split_first() else {
-        return Err(ParseError::Unknown(String::new()));
-    };
+    let (name, rest) = words.split_first().ok_or_else(|| ParseError::Unknown(String::new()))?;
     let spec = table::find(name).ok_or_else(|| ParseError::Unknown(name.clone()))?;
     let mut parsed = flags::parse(spec.flags, rest).map_err(|error| ParseError::Flag(spec.name, error))?;
     let max_operands = max_operands(spec.name);
-    match extra {
-        ExtraArguments::Reject if parsed.operands.len() > max_operands => {
-            return Err(extra_arguments_error(spec, &parsed.operands, max_operands));
-        }
-        ExtraArguments::Reject => {}
-        ExtraArguments::Ignore => parsed.operands.truncate(max_operands),
+    if extra == ExtraArguments::Reject && parsed.operands.len() > max_operands {
+        return Err(extra_arguments_error(spec, &parsed.operands, max_operands));
     }
+    parsed.operands.truncate(max_operands);
     let arguments = Arguments { spec, parsed, extra };
     let notice = arguments.outdated().or_else(|| arguments.without_effect());
     Ok(ParsedCommand { command: arguments.command()?, notice })
@@ -151,20 +146,7 @@ impl Arguments {
         if container && (ephemeral || sequential) {
             return Err(self.bad("-c cannot be combined with -s or -e. Containers cannot be ephemeral or sequential."));
         }
-        let ttl = match self.value("t")? {
-            None => None,
-            Some(text) => {
-                let ttl: i64 = text.parse().map_err(|_| self.bad("-t argument must be a long value"))?;
-                if ephemeral {
-                    return Err(self.bad("TTLs cannot be used with Ephemeral znodes"));
-                } else if container {
-                    return Err(self.bad("TTLs cannot be used with Container znodes"));
-                }
-                let range = || self.bad(&format!("ttl must be positive and cannot be larger than: {MAX_TTL}"));
-                Some(u64::try_from(ttl).ok().filter(|_| (1..=MAX_TTL).contains(&ttl)).ok_or_else(range)?)
-            }
-        };
-        let mode = match (ttl.map(Duration::from_millis), ephemeral, sequential) {
+        let mode = match (self.ttl()?, ephemeral, sequential) {
             (Some(ttl), _, false) => CreateMode::Ttl(ttl),
             (Some(ttl), _, true) => CreateMode::SequentialTtl(ttl),
             (None, true, true) => CreateMode::EphemeralSequential,
@@ -175,6 +157,17 @@ impl Arguments {
         };
         let acl = self.optional(2).map(|text| text::parse(&text)).transpose()?;
         Ok(Command::Create { path: self.path()?, data: self.optional(1).map(String::into_bytes), acl, mode })
+    }
+
+    fn ttl(&self) -> Result<Option<Duration>, ParseError> {
+        let Some(text) = self.value("t")? else { return Ok(None) };
+        match text.parse::<i64>() {
+            Err(_) => Err(self.bad("-t argument must be a long value")),
+            Ok(_) if self.has("e") => Err(self.bad("TTLs cannot be used with Ephemeral znodes")),
+            Ok(_) if self.has("c") => Err(self.bad("TTLs cannot be used with Container znodes")),
+            Ok(millis @ 1..=MAX_TTL) => Ok(Some(Duration::from_millis(millis.unsigned_abs()))),
+            Ok(_) => Err(self.bad(&format!("ttl must be positive and cannot be larger than: {MAX_TTL}"))),
+        }
     }
 
     fn reconfig(&self) -> Result<Command, ParseError> {

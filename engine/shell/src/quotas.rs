@@ -42,8 +42,13 @@ pub(crate) fn set(client: &Client, path: &str, limit: Limit, value: i64, emit: S
     if present {
         client.set_data(&limits_at, text.as_bytes(), -1)?;
     } else {
-        client.create(&limits_at, Some(text.as_bytes()), &open(), CreateMode::Persistent)?;
-        client.create(&stats_at, Some(Quota::new(0, 0).to_string().as_bytes()), &open(), CreateMode::Persistent)?;
+        client.create(&limits_at, Some(text.as_bytes()), &[Acl::open()], CreateMode::Persistent)?;
+        client.create(
+            &stats_at,
+            Some(Quota::new(0, 0).to_string().as_bytes()),
+            &[Acl::open()],
+            CreateMode::Persistent,
+        )?;
     }
     let used = read(client, &stats_at)?;
     limits.exceeded(&used).into_iter().try_for_each(|what| emit(Output::QuotaExceeded { what, used: used.clone() }))
@@ -70,8 +75,7 @@ pub(crate) fn delete(client: &Client, path: &str, limit: Option<Limit>, emit: Si
 }
 
 /// Deletes the parent nodes of a removed quota that have no other children.
-fn trim(client: &Client, node: &str) -> Result<(), Failure> {
-    let mut node = node;
+fn trim(client: &Client, mut node: &str) -> Result<(), Failure> {
     while node != ROOT && client.children(node, false)?.0.is_empty() {
         client.delete(node, -1).or_else(gone)?;
         node = node.rsplit_once('/').map_or(ROOT, |(parent, _)| parent);
@@ -86,7 +90,7 @@ fn make(client: &Client, path: &str) -> Result<String, Failure> {
         nodes.push(path::child(&nodes[nodes.len() - 1], part));
     }
     for node in nodes {
-        match client.create(&node, None, &open(), CreateMode::Persistent) {
+        match client.create(&node, None, &[Acl::open()], CreateMode::Persistent) {
             Err(Error::Refused { code: code::NODE_EXISTS, .. }) => {}
             other => drop(other?),
         }
@@ -126,12 +130,9 @@ fn read(client: &Client, node: &str) -> Result<Quota, Error> {
 fn none(path: &str, error: Error) -> Failure {
     match error {
         Error::Refused { code: code::NO_NODE, .. } => Failure {
-            code: Some(code::NO_NODE),
-            ..Failure::new(
-                status::NO_NODE,
-                format!("quota for {path} does not exist."),
-                Some("`setquota -n 1000 path` creates one"),
-            )
+            message: format!("quota for {path} does not exist."),
+            hint: Some("`setquota -n 1000 path` creates one".to_owned()),
+            ..Failure::from(error)
         },
         other => other.into(),
     }
@@ -142,10 +143,6 @@ fn gone(error: Error) -> Result<(), Error> {
         Error::Refused { code: code::NO_NODE, .. } => Ok(()),
         other => Err(other),
     }
-}
-
-fn open() -> Vec<Acl> {
-    vec![Acl::open()]
 }
 
 // Format of quotas in the nodes below `/zookeeper/quota`.

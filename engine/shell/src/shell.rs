@@ -6,7 +6,7 @@ use crate::table::Command;
 use crate::text::{Format, Output, Screen};
 use crate::{execute, failure, flags, interactive, table};
 use ringkeeper_client::{Client, CreateMode, Error, EventKind, HostList, Login, Options, Tls};
-use std::cell::{Ref, RefCell};
+use std::cell::RefCell;
 use std::io::BufRead;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -28,10 +28,9 @@ pub(crate) enum Next {
 }
 
 pub(crate) struct Shell {
-    settings: Settings,
-    screen: Arc<Screen>,
-    sessions: Sessions,
-    servers: HostList,
+    pub(crate) settings: Settings,
+    pub(crate) screen: Arc<Screen>,
+    pub(crate) sessions: Sessions,
     history: Vec<String>,
     print_watches: Arc<AtomicBool>,
     /// True if events of the session itself are printed.
@@ -41,12 +40,11 @@ pub(crate) struct Shell {
 }
 
 impl Shell {
-    pub(crate) fn new(settings: &Settings, screen: &Arc<Screen>, interactive: bool) -> Shell {
+    pub(crate) fn new(settings: &Settings, interactive: bool) -> Shell {
         Shell {
             settings: settings.clone(),
-            screen: Arc::clone(screen),
+            screen: Arc::new(Screen::new(settings.format)),
             sessions: Rc::new(RefCell::new(None)),
-            servers: settings.servers.clone(),
             history: Vec::new(),
             print_watches: Arc::new(AtomicBool::new(true)),
             session_events: interactive || settings.format == Format::ZkCli,
@@ -58,7 +56,7 @@ impl Shell {
     pub(crate) fn connect(&self) -> Result<(), Failure> {
         // There is only one session at a time: the former one closes first.
         self.sessions.replace(None);
-        let mut options = Options::new(self.servers.clone())
+        let mut options = Options::new(self.settings.servers.clone())
             .with_session_timeout(self.settings.timeout)
             .with_connection_timeout(CONNECTION_TIMEOUT.min(self.settings.timeout));
         options.tls.clone_from(&self.settings.tls);
@@ -78,30 +76,23 @@ impl Shell {
 
     /// Tries all servers once, so that the first prompt shows whether there is a connection.
     pub(crate) fn try_connect(&self) {
-        if let Some(client) = &*self.session() {
+        if let Some(client) = &*self.sessions.borrow() {
             // If there is none, the first command reports it.
             let _ = client.wait_connected(Duration::ZERO);
         }
     }
 
-    pub(crate) fn sessions(&self) -> Sessions {
-        Rc::clone(&self.sessions)
-    }
-
-    fn session(&self) -> Ref<'_, Option<Client>> {
-        self.sessions.borrow()
-    }
-
     pub(crate) fn prompt(&self) -> String {
-        let state = self.session().as_ref().map_or_else(|| "CLOSED".to_owned(), |client| client.state().to_string());
-        format!("[zk: {}({state}) {}] ", self.servers, self.history.len())
+        let state =
+            self.sessions.borrow().as_ref().map_or_else(|| "CLOSED".to_owned(), |client| client.state().to_string());
+        format!("[zk: {}({state}) {}] ", self.settings.servers, self.history.len())
     }
 
-    /// Executes a line, and adds it to the history, whatever its result.
-    pub(crate) fn line(&mut self, line: &str) -> Result<Next, Failure> {
+    /// Executes a line, and adds it to the history, whatever its result. Returns whether to go on, and the status.
+    pub(crate) fn line(&mut self, line: &str) -> (Next, u8) {
         let result = self.line_at(line, self.history.len());
         self.history.push(self.redone(line));
-        result
+        self.report(result)
     }
 
     /// Returns the history's entry for a line: for a redo the line that it repeats.
@@ -139,9 +130,9 @@ impl Shell {
         lines.join("\n")
     }
 
-    pub(crate) fn run_words(&mut self, words: &[String]) -> Result<Next, Failure> {
-        let command = self.read(words)?;
-        self.command(&command)
+    fn run_words(&mut self, words: &[String]) -> u8 {
+        let result = self.read(words).and_then(|command| self.command(&command));
+        self.report(result).1
     }
 
     fn read(&self, words: &[String]) -> Result<Command, Failure> {
@@ -172,7 +163,7 @@ impl Shell {
             Command::Close => drop(self.sessions.replace(None)),
             Command::Connect { servers } => {
                 if let Some(servers) = servers {
-                    self.servers = HostList::parse(servers).map_err(Error::from)?;
+                    self.settings.servers = HostList::parse(servers).map_err(Error::from)?;
                 }
                 self.connect()?;
             }
@@ -182,9 +173,7 @@ impl Shell {
                 let state = if self.print_watches.load(Ordering::Relaxed) { "on" } else { "off" };
                 return self.emit(Output::Text(format!("printwatches is {state}")));
             }
-            Command::Version => {
-                return self.emit(Output::Text(self.settings.version.clone()));
-            }
+            Command::Version => return self.emit(Output::Text(self.settings.version.clone())),
             Command::Redo { .. } | Command::History => {
                 let hint = Some("there is no history when the command is given on the command line");
                 return Err(Failure::new(status::USAGE, "Command index out of range", hint));
@@ -199,7 +188,7 @@ impl Shell {
     }
 
     fn on_session(&self, command: &Command) -> Result<(), Failure> {
-        let session = self.session();
+        let session = self.sessions.borrow();
         // zkCli.sh prints the same for every session that has ended; this shell gives the reason.
         let is_usable = |client: &&Client| self.settings.format != Format::ZkCli || client.state().is_alive();
         let client = session.as_ref().filter(is_usable).ok_or(Error::Closed)?;
@@ -208,17 +197,15 @@ impl Shell {
 
     /// Handles results that are failures here but answers in zkCli.sh: scripts that end at the first failure depend on that.
     fn apply_zkcli_leniency(&self, command: &Command, done: Result<(), Failure>) -> Result<Next, Failure> {
+        let is_listquota = matches!(command, Command::ListQuota { .. });
         match done {
-            Err(failure) if self.settings.format == Format::ZkCli => {
-                if failure == Error::Closed.into() {
-                    return self.emit(Output::Text(failure.message));
-                }
-                if matches!(command, Command::ListQuota { .. }) && failure.status == status::NO_NODE {
-                    return self.emit(Output::Notice(failure.message));
-                }
-                Err(failure)
+            Ok(()) => Ok(Next::Continue),
+            Err(failure) if self.settings.format != Format::ZkCli => Err(failure),
+            Err(failure) if failure == Error::Closed.into() => self.emit(Output::Text(failure.message)),
+            Err(failure) if is_listquota && failure.status == status::NO_NODE => {
+                self.emit(Output::Notice(failure.message))
             }
-            done => done.map(|()| Next::Continue),
+            Err(failure) => Err(failure),
         }
     }
 
@@ -232,11 +219,22 @@ impl Shell {
     }
 
     fn help(&self, name: Option<&str>) -> Result<Next, Failure> {
-        let spec = match name {
-            None => None,
-            Some(name) => Some(table::find(name).ok_or_else(|| parse::ParseError::Unknown(name.to_owned()))?),
-        };
+        let find = |name: &str| table::find(name).ok_or_else(|| ParseError::Unknown(name.to_owned()));
+        let spec = name.map(find).transpose()?;
         self.emit(Output::Text(table::help(spec)))
+    }
+
+    /// Prints a failure; returns whether to go on, and the status.
+    fn report(&self, result: Result<Next, Failure>) -> (Next, u8) {
+        match result {
+            Ok(next) => (next, 0),
+            // A reader that has gone away, such as `| head`, is no failure.
+            Err(_) if self.screen.is_closed() => (Next::Quit, 0),
+            Err(failure) => {
+                self.screen.failure(&failure);
+                (Next::Continue, failure.status)
+            }
+        }
     }
 
     fn emit(&self, output: Output) -> Result<Next, Failure> {
@@ -289,36 +287,25 @@ pub fn run(settings: &Settings, source: Source) -> u8 {
         Source::Terminal => {
             // Remedies help a user at a terminal more than zkCli.sh's exact output.
             let format = if settings.format == Format::ZkCli { Format::Text } else { settings.format };
-            let settings = Settings { format, ..settings.clone() };
-            let screen = Arc::new(Screen::new(format));
-            interactive::run(&mut Shell::new(&settings, &screen, true), &screen, &settings)
+            interactive::run(&mut Shell::new(&Settings { format, ..settings.clone() }, true))
         }
-        Source::Words(words) => {
-            run_noninteractive(settings, None, |shell, screen| report_result(screen, shell.run_words(&words)).1)
-        }
-        Source::Lines(lines) => run_noninteractive(settings, Some("Welcome to ZooKeeper!\n"), |shell, screen| {
-            script(shell, screen, lines, settings.stop)
-        }),
+        Source::Words(words) => run_noninteractive(settings, "", |shell| shell.run_words(&words)),
+        Source::Lines(lines) => run_noninteractive(settings, "Welcome to ZooKeeper!\n", |shell| script(shell, lines)),
     }
 }
 
 /// Executes commands that no user types. `welcome` is the greeting that zkCli.sh prints before the commands of a pipe.
-fn run_noninteractive(
-    settings: &Settings,
-    welcome: Option<&str>,
-    commands: impl FnOnce(&mut Shell, &Screen) -> u8,
-) -> u8 {
-    let screen = Arc::new(Screen::new(settings.format));
-    let mut shell = Shell::new(settings, &screen, false);
+fn run_noninteractive(settings: &Settings, welcome: &str, commands: impl FnOnce(&mut Shell) -> u8) -> u8 {
+    let mut shell = Shell::new(settings, false);
     let zkcli = settings.format == Format::ZkCli;
     if zkcli {
         // If the output has no reader, the first result will show it.
-        let _ = screen.print(format!("Connecting to {}\n{}", settings.servers, welcome.unwrap_or_default()).as_bytes());
+        let _ = shell.screen.print(format!("Connecting to {}\n{welcome}", settings.servers).as_bytes());
     }
     if let Err(failure) = shell.connect() {
-        return report_result(&screen, Err(failure)).1;
+        return shell.report(Err(failure)).1;
     }
-    let status = commands(&mut shell, &screen);
+    let status = commands(&mut shell);
     if zkcli {
         shell.leave();
         return failure::zkcli_status(status);
@@ -328,16 +315,16 @@ fn run_noninteractive(
 
 /// Executes a script. Returns the status of the first command that failed, so that no failure goes unnoticed; in the manner of
 /// zkCli.sh, that of the last command.
-fn script(shell: &mut Shell, screen: &Screen, lines: Box<dyn BufRead>, stop: bool) -> u8 {
+fn script(shell: &mut Shell, lines: Box<dyn BufRead>) -> u8 {
     let zkcli = shell.settings.format == Format::ZkCli;
     let echo = |shell: &Shell, line: &str| {
         if zkcli {
-            let _ = screen.print(format!("{}{line}", shell.prompt()).as_bytes());
+            let _ = shell.screen.print(format!("{}{line}", shell.prompt()).as_bytes());
         }
     };
     if zkcli {
         shell.try_connect();
-        let _ = screen.print(b"JLine support is enabled\n");
+        let _ = shell.screen.print(b"JLine support is enabled\n");
     }
     let mut status = 0;
     for (number, line) in lines.lines().enumerate() {
@@ -347,7 +334,7 @@ fn script(shell: &mut Shell, screen: &Screen, lines: Box<dyn BufRead>, stop: boo
             Ok(line) => line,
             Err(error) => {
                 let hint = Some("commands must be UTF-8 text, one per line");
-                screen.failure(&Failure::new(status::FAILED, format!("cannot read the commands: {error}"), hint));
+                shell.screen.failure(&Failure::new(status::FAILED, format!("cannot read the commands: {error}"), hint));
                 return if status == 0 { status::FAILED } else { status };
             }
         };
@@ -355,14 +342,14 @@ fn script(shell: &mut Shell, screen: &Screen, lines: Box<dyn BufRead>, stop: boo
         if is_blank_or_comment(&line) {
             continue;
         }
-        let (next, its_status) = report_result(screen, shell.line(&line));
+        let (next, its_status) = shell.line(&line);
         if next == Next::Quit {
             return status;
         }
         if status == 0 || zkcli {
             status = its_status;
         }
-        if screen.is_closed() || (stop && its_status != 0) {
+        if shell.screen.is_closed() || (shell.settings.stop && its_status != 0) {
             return status;
         }
     }
@@ -373,17 +360,4 @@ fn script(shell: &mut Shell, screen: &Screen, lines: Box<dyn BufRead>, stop: boo
 /// Returns true if a line is empty or a comment.
 pub(crate) fn is_blank_or_comment(line: &str) -> bool {
     line.trim().is_empty() || line.trim_start().starts_with('#')
-}
-
-/// Prints a failure; returns whether to go on, and the status.
-pub(crate) fn report_result(screen: &Screen, result: Result<Next, Failure>) -> (Next, u8) {
-    match result {
-        Ok(next) => (next, 0),
-        // A reader that has gone away, such as `| head`, is no failure.
-        Err(_) if screen.is_closed() => (Next::Quit, 0),
-        Err(failure) => {
-            screen.failure(&failure);
-            (Next::Continue, failure.status)
-        }
-    }
 }

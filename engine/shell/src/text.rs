@@ -2,7 +2,7 @@
 
 use crate::failure::{Failure, status};
 use crate::quotas::Quota;
-use crate::table::DataFormat;
+use crate::table::{DataFormat, Limit};
 use crate::{json, text};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -24,55 +24,46 @@ pub struct Style {
 
 /// Returns the text of an output, each line with its end. The text need not be UTF-8: data is passed on unchanged.
 pub fn render(output: &Output, style: &Style) -> Vec<u8> {
-    let mut text = String::new();
-    match output {
+    let stat_of = |stat: &Option<Stat>| stat.as_ref().map_or_else(String::new, |stat| stat_lines(stat, style));
+    let text = match output {
         Output::Data { data, form, stat, .. } => {
-            let mut bytes = data_as(data.as_deref().unwrap_or(b"null"), *form, style);
-            bytes.push(b'\n');
-            append_stat(&mut text, stat.as_ref(), style);
-            bytes.extend_from_slice(text.as_bytes());
-            return bytes;
+            let data = data_as(data.as_deref().unwrap_or(b"null"), *form, style);
+            return [data, format!("\n{}", stat_of(stat)).into_bytes()].concat();
         }
-        Output::Created { path } => line(&mut text, &format!("Created {path}")),
-        Output::Children { names, stat, .. } => {
-            line(&mut text, &list(names));
-            append_stat(&mut text, stat.as_ref(), style);
-        }
-        Output::Listing { children, .. } => append_listing(&mut text, children, style),
-        Output::Node { path } => line(&mut text, path),
-        Output::Stat { stat, .. } => append_stat(&mut text, Some(stat), style),
+        Output::Created { path } => format!("Created {path}\n"),
+        Output::Children { names, stat, .. } => format!("[{}]\n{}", names.join(", "), stat_of(stat)),
+        Output::Listing { children, .. } => listing(children, style),
+        Output::Node { path } => format!("{path}\n"),
+        Output::Stat { stat, .. } => stat_lines(stat, style),
         Output::Acl { acl, stat, .. } => {
-            for entry in acl {
-                // The end of line in the middle is zkCli.sh's.
-                line(&mut text, &format!("'{},'{}\n: {}", entry.scheme, jute_csv(&entry.id), letters(entry.perms)));
-            }
-            append_stat(&mut text, stat.as_ref(), style);
+            // The end of line in the middle is zkCli.sh's.
+            let line =
+                |entry: &Acl| format!("'{},'{}\n: {}\n", entry.scheme, jute_csv(&entry.id), letters(entry.perms));
+            acl.iter().map(line).chain([stat_of(stat)]).collect()
         }
-        Output::Count { count, .. } => line(&mut text, &count.to_string()),
-        Output::Ephemerals { paths } => line(&mut text, &list(paths)),
+        Output::Count { count, .. } => format!("{count}\n"),
+        Output::Ephemerals { paths } => format!("[{}]\n", paths.join(", ")),
         Output::Quota { path, limits, used } => {
-            line(&mut text, &format!("Output quota for {path} {limits}\nOutput stat for {path} {used}"));
+            format!("Output quota for {path} {limits}\nOutput stat for {path} {used}\n")
         }
-        Output::NoQuota { path } => line(&mut text, &format!("Quota does not exist for {path}")),
+        Output::NoQuota { path } => format!("Quota does not exist for {path}\n"),
         Output::QuotaExceeded { what, used } => {
-            let limit = if *what == "count" { crate::table::Limit::Count } else { crate::table::Limit::Bytes };
-            let used = used.get(limit);
-            line(&mut text, &format!("[Warning]: the {what} quota you create is less than the existing {what}:{used}"));
+            let used = used.get(if *what == "count" { Limit::Count } else { Limit::Bytes });
+            format!("[Warning]: the {what} quota you create is less than the existing {what}:{used}\n")
         }
         Output::Identities { identities } => {
-            line(&mut text, "Auth scheme: User");
-            identities.iter().for_each(|(scheme, user)| line(&mut text, &format!("{scheme}: {user}")));
+            let lines: String = identities.iter().map(|(scheme, user)| format!("{scheme}: {user}\n")).collect();
+            format!("Auth scheme: User\n{lines}")
         }
-        Output::Synced { .. } => line(&mut text, "Sync is OK"),
-        Output::Config { text: config, stat, committed } => {
+        Output::Synced { .. } => "Sync is OK\n".to_owned(),
+        Output::Config { text, stat, committed } => {
             let title = if *committed { "Committed new configuration:\n" } else { "" };
-            line(&mut text, &format!("{title}{config}"));
-            append_stat(&mut text, stat.as_ref(), style);
+            format!("{title}{text}\n{}", stat_of(stat))
         }
-        Output::Connect { version, servers } => line(&mut text, &format!("{version} {servers}")),
-        Output::Deleted { .. } => {}
-        Output::Notice(words) | Output::Text(words) => line(&mut text, words),
-    }
+        Output::Connect { version, servers } => format!("{version} {servers}\n"),
+        Output::Deleted { .. } => String::new(),
+        Output::Notice(words) | Output::Text(words) => format!("{words}\n"),
+    };
     text.into_bytes()
 }
 
@@ -80,40 +71,34 @@ pub fn render_event(event: &Event) -> String {
     format!("\nWATCHER::\n\n{event}\n")
 }
 
-fn line(text: &mut String, words: &str) {
-    text.push_str(words);
-    text.push('\n');
-}
-
-fn list(names: &[String]) -> String {
-    format!("[{}]", names.join(", "))
-}
-
-/// Appends a table of children. Names come last, since they may have any length.
-fn append_listing(text: &mut String, children: &[Child], style: &Style) {
-    line(text, &format!("{:>7} {:>8} {:>8}  {:28}  {:18}  name", "version", "bytes", "children", "modified", "owner"));
+/// Returns a table of children. Names come last, since they may have any length.
+fn listing(children: &[Child], style: &Style) -> String {
+    let mut text =
+        format!("{:>7} {:>8} {:>8}  {:28}  {:18}  name\n", "version", "bytes", "children", "modified", "owner");
     for Child { name, stat, .. } in children {
         let owner = if stat.ephemeral_owner == 0 { "-".to_owned() } else { format!("{:#x}", stat.ephemeral_owner) };
         let (version, bytes, below) = (stat.version, stat.data_length, stat.num_children);
         let time = date(stat.mtime, &style.zone);
-        line(text, &format!("{version:>7} {bytes:>8} {below:>8}  {time:28}  {owner:18}  {name}"));
+        let _ = writeln!(text, "{version:>7} {bytes:>8} {below:>8}  {time:28}  {owner:18}  {name}");
     }
+    text
 }
 
-fn append_stat(text: &mut String, stat: Option<&Stat>, style: &Style) {
-    let Some(stat) = stat else { return };
-    let time = |millis: i64| date(millis, &style.zone);
-    line(text, &format!("cZxid = {:#x}", stat.czxid));
-    line(text, &format!("ctime = {}", time(stat.ctime)));
-    line(text, &format!("mZxid = {:#x}", stat.mzxid));
-    line(text, &format!("mtime = {}", time(stat.mtime)));
-    line(text, &format!("pZxid = {:#x}", stat.pzxid));
-    line(text, &format!("cversion = {}", stat.cversion));
-    line(text, &format!("dataVersion = {}", stat.version));
-    line(text, &format!("aclVersion = {}", stat.aversion));
-    line(text, &format!("ephemeralOwner = {:#x}", stat.ephemeral_owner));
-    line(text, &format!("dataLength = {}", stat.data_length));
-    line(text, &format!("numChildren = {}", stat.num_children));
+fn stat_lines(stat: &Stat, style: &Style) -> String {
+    let lines = [
+        format!("cZxid = {:#x}\n", stat.czxid),
+        format!("ctime = {}\n", date(stat.ctime, &style.zone)),
+        format!("mZxid = {:#x}\n", stat.mzxid),
+        format!("mtime = {}\n", date(stat.mtime, &style.zone)),
+        format!("pZxid = {:#x}\n", stat.pzxid),
+        format!("cversion = {}\n", stat.cversion),
+        format!("dataVersion = {}\n", stat.version),
+        format!("aclVersion = {}\n", stat.aversion),
+        format!("ephemeralOwner = {:#x}\n", stat.ephemeral_owner),
+        format!("dataLength = {}\n", stat.data_length),
+        format!("numChildren = {}\n", stat.num_children),
+    ];
+    lines.concat()
 }
 
 /// Formats a time as Java does: `Thu Nov 26 12:50:18 UTC 2026`.
@@ -161,14 +146,8 @@ fn hex_dump(data: &[u8]) -> String {
 ///
 /// Source: `ToStringOutputArchive`
 fn jute_csv(text: &str) -> String {
-    let mut out = String::with_capacity(text.len());
-    for c in text.chars() {
-        match c {
-            '\0' | '\n' | '\r' | '%' | ',' | '}' => out.push_str(&format!("%{:02X}", c as u32)),
-            c => out.push(c),
-        }
-    }
-    out
+    let is_special = |c: char| matches!(c, '\0' | '\n' | '\r' | '%' | ',' | '}');
+    text.chars().map(|c| if is_special(c) { format!("%{:02X}", c as u32) } else { c.to_string() }).collect()
 }
 
 // Output of commands, before it is formatted.
@@ -249,22 +228,15 @@ impl Screen {
     }
 
     pub(crate) fn result(&self, output: &Output) -> Result<(), Failure> {
-        if let Output::Notice(words) = output {
+        match (self.format, output) {
             // Programs have no use for notices.
-            if self.format != Format::Json {
-                self.notice(words);
-            }
-            return Ok(());
+            (Format::Json, Output::Notice(_)) => {}
+            (_, Output::Notice(words)) => self.notice(words),
+            (Format::ZkCli, Output::Created { path }) => self.notice(&format!("Created {path}")),
+            (Format::Json, _) => self.print(format!("{}\n", json::render(output)).as_bytes())?,
+            _ => self.print(&text::render(output, &self.style))?,
         }
-        let bytes = match (self.format, output) {
-            (Format::Json, _) => format!("{}\n", json::render(output)).into_bytes(),
-            (Format::ZkCli, Output::Created { path }) => {
-                self.notice(&format!("Created {path}"));
-                return Ok(());
-            }
-            _ => text::render(output, &self.style),
-        };
-        self.print(&bytes)
+        Ok(())
     }
 
     /// Prints bytes to standard output.
