@@ -177,6 +177,11 @@ impl CheckResult {
         self.remedy.push(step.into());
         self
     }
+
+    /// Returns this result if there is a problem, otherwise only its value, as ok.
+    fn only_if(self, is_problem: bool) -> CheckResult {
+        if is_problem { self } else { CheckResult::ok(self.found) }
+    }
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]

@@ -41,11 +41,8 @@ pub(super) fn recommend(facts: &Facts) -> Recommendation {
     let mut settings = vec![log_driver(facts)];
     settings.extend(batching());
     if profile == "dedicated" {
-        settings.push(advice(
-            "profile",
-            profile,
-            "pins each executor to a CPU; use it only if no other process needs them",
-        ));
+        let why = "pins each executor to a CPU; use it only if no other process needs them";
+        settings.push(advice("profile", profile, why));
     }
     settings.push(client_cores(facts));
     settings.extend(history(facts).into_iter().chain(snapshot_rate(facts)).chain(silence(facts)));
@@ -118,22 +115,17 @@ fn batching() -> [Advice; 2] {
 fn client_cores(facts: &Facts) -> Advice {
     let usable = facts.processors.usable();
     let has_room = facts.memory.usable().is_none_or(|bytes| bytes >= MUCH_MEMORY);
-    let (value, why) = match usable {
-        n if n < DEDICATED_CORES => {
-            (0, "with few cores, passing requests between threads costs more than it gains".to_owned())
-        }
-        _ if !has_room => {
-            (0, "client executors need about 150 more bytes per znode, and this host has too little memory".to_owned())
-        }
-        n => {
-            let value = ((n - 2) / 2).min(MOST_CLIENT_CORES);
-            let why = "this leaves cores to order and log writes, for peer connections and for the kernel. The value \
-                       is an estimate, not measured on this kind of machine: verify it with loadgen compare, and use 0 if \
-                       there are few clients";
-            (value, why.to_owned())
-        }
-    };
-    advice("client.cores", value, why)
+    let cores = |value: usize, why: &str| advice("client.cores", value, why);
+    if usable < DEDICATED_CORES {
+        return cores(0, "with few cores, passing requests between threads costs more than it gains");
+    }
+    if !has_room {
+        return cores(0, "client executors need about 150 more bytes per znode, and this host has too little memory");
+    }
+    let why = "this leaves cores to order and log writes, for peer connections and for the kernel. The value is an \
+               estimate, not measured on this kind of machine: verify it with loadgen compare, and use 0 if there are \
+               few clients";
+    cores(((usable - 2) / 2).min(MOST_CLIENT_CORES), why)
 }
 
 fn history(facts: &Facts) -> Option<Advice> {

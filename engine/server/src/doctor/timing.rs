@@ -2,6 +2,7 @@
 //! beside the server's files, with one small transaction at a time, as a single client sees it.
 
 use anyhow::{Context, Result, bail};
+use ringkeeper_config::driver_name;
 use ringkeeper_core::frame::{FrameBatch, FrameBuf, FrameHeader, encode};
 use ringkeeper_core::ids::{Epoch, Instant, SessionId, Tag, WallMs, Zxid};
 use ringkeeper_daemon::executor;
@@ -19,11 +20,7 @@ use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
 use std::time::Duration;
 
 /// The drivers; `auto` is the first or the last of them.
-const DRIVERS: [(DriverKind, &str); 3] = [
-    (DriverKind::UringDsync, "uring-dsync"),
-    (DriverKind::UringFdatasync, "uring-fdatasync"),
-    (DriverKind::Thread, "thread"),
-];
+const DRIVERS: [DriverKind; 3] = [DriverKind::UringDsync, DriverKind::UringFdatasync, DriverKind::Thread];
 /// Number of turns that each driver gets. The drivers alternate, so that a machine whose speed drifts affects all alike.
 const TURNS: u32 = 6;
 /// Limit on the time for all drivers together, for slow disks.
@@ -87,11 +84,8 @@ pub(super) fn measure(
             // The thread has ended, well or not.
             Err(RecvTimeoutError::Disconnected) => break,
             Err(RecvTimeoutError::Timeout) => {
-                bail!(
-                    "a write to {} did not complete within {} s: the disk is not responding",
-                    dir.display(),
-                    TIMEOUT.as_secs()
-                )
+                let (dir, seconds) = (dir.display(), TIMEOUT.as_secs());
+                bail!("a write to {dir} did not complete within {seconds} s: the disk is not responding")
             }
         }
     }
@@ -104,7 +98,8 @@ pub(super) fn measure(
 async fn time_all(dir: &Path, writes: u32, stop: &AtomicBool, tell: &Sender<u32>) -> Vec<Timing> {
     let began = std::time::Instant::now();
     let mut timed = Vec::new();
-    for (kind, name) in DRIVERS {
+    for kind in DRIVERS {
+        let name = driver_name(kind);
         timed.push((name, TimedLog::open(&dir.join(name), kind).await));
     }
     let mut done = 0;
@@ -238,7 +233,7 @@ mod tests {
         let dir = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR")).unwrap();
         let mut last = (0, 0);
         let timings = measure(dir.path(), 13, &Arc::default(), |done, all| last = (done, all)).unwrap();
-        assert_eq!(timings.iter().map(|timing| timing.driver).collect::<Vec<_>>(), DRIVERS.map(|(_, name)| name));
+        assert_eq!(timings.iter().map(|timing| timing.driver).collect::<Vec<_>>(), DRIVERS.map(driver_name));
         for timing in &timings {
             assert_eq!((timing.writes, timing.unavailable.as_deref()), (13, None), "{timing:?}");
         }

@@ -9,6 +9,7 @@ use rustix::process::{Resource, getrlimit};
 use serde::Serialize;
 use std::collections::BTreeMap;
 use std::hint::black_box;
+use std::path::Path;
 use std::time::Instant;
 
 #[derive(Clone, Debug, Default, Serialize)]
@@ -137,17 +138,9 @@ fn synchronised() -> Option<bool> {
 
 /// Returns the nearest existing directory: `dir` itself, or one above it.
 pub(in crate::doctor) fn existing(files: &dyn Files, dir: &str) -> Option<String> {
-    let mut path = std::path::Path::new(dir);
-    loop {
-        if let Some(found) = path.to_str().filter(|text| !text.is_empty()).and_then(|text| files.resolve(text)) {
-            return Some(found);
-        }
-        match path.parent() {
-            Some(parent) if !parent.as_os_str().is_empty() => path = parent,
-            // A relative path of which no part exists is below the current directory.
-            _ => return files.resolve("."),
-        }
-    }
+    let mut paths = Path::new(dir).ancestors().filter_map(Path::to_str).filter(|path| !path.is_empty());
+    // A relative path of which no part exists is below the current directory.
+    paths.find_map(|path| files.resolve(path)).or_else(|| files.resolve("."))
 }
 
 // Limits of processes: those of this one, and those that a systemd unit gives to the server.

@@ -292,11 +292,8 @@ fn interrupts(text: &str) -> Vec<u64> {
     let mut lines = text.lines();
     let processors = lines.next().map_or(0, |head| head.split_ascii_whitespace().count());
     let mut sums = vec![0; processors];
-    for line in lines {
-        let Some((name, counts)) = line.split_once(':') else { continue };
-        if name.trim().parse::<u32>().is_err() {
-            continue;
-        }
+    let named = lines.filter_map(|line| line.split_once(':'));
+    for (_, counts) in named.filter(|(name, _)| name.trim().parse::<u32>().is_ok()) {
         for (sum, count) in sums.iter_mut().zip(counts.split_ascii_whitespace()) {
             *sum += count.parse().unwrap_or(0);
         }

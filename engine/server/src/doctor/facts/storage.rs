@@ -3,7 +3,7 @@
 use super::kernel::existing;
 use super::{Wanted, chosen, numbers};
 use ringkeeper_config::address::address;
-use ringkeeper_config::{Address, Config, Ensemble};
+use ringkeeper_config::{Config, Ensemble};
 use ringkeeper_daemon::directory::Mount;
 use ringkeeper_host::procfs::Files;
 use ringkeeper_host::scratch::private_dir;
@@ -143,12 +143,8 @@ fn collect(files: &dyn Files, dir: &str, depth: u32, found: &mut Vec<Device>) {
 
 /// Returns the directory of a device; for a partition, that of its whole device.
 fn whole(files: &dyn Files, dir: &str) -> Option<String> {
-    let has_queue = |dir: &str| !files.names(&format!("{dir}/queue")).is_empty();
-    if has_queue(dir) {
-        return Some(dir.to_owned());
-    }
-    let (parent, _) = dir.rsplit_once('/')?;
-    has_queue(parent).then(|| parent.to_owned())
+    let candidates = [Some(dir), dir.rsplit_once('/').map(|(parent, _)| parent)];
+    candidates.into_iter().flatten().find(|dir| !files.names(&format!("{dir}/queue")).is_empty()).map(str::to_owned)
 }
 
 fn largest_snapshot(dir: &Path) -> Option<u64> {
@@ -245,15 +241,14 @@ impl Network {
 
     /// Tries to listen on the server's own addresses, and to connect to all other servers at once.
     pub(super) fn try_out(&mut self, config: &Config) {
-        let clients = &config.clients;
-        if clients.plain {
-            self.listening.push(Listening::try_address("clients", &clients.address));
-        }
-        if let Some(secure) = &clients.secure {
-            self.listening.push(Listening::try_address("clients with TLS", secure));
-        }
-        for (purpose, http) in [("the admin server", &config.admin.listen), ("metrics", &config.admin.metrics)] {
-            self.listening.extend(http.as_ref().map(|http| Listening::try_address(purpose, http)));
+        let addresses = [
+            ("clients", config.clients.plain.then_some(&config.clients.address)),
+            ("clients with TLS", config.clients.secure.as_ref()),
+            ("the admin server", config.admin.listen.as_ref()),
+            ("metrics", config.admin.metrics.as_ref()),
+        ];
+        for (purpose, address) in addresses {
+            self.listening.extend(address.map(|at| Listening::try_out(purpose, at.to_string(), at.port, at.resolve())));
         }
         let Some(ensemble) = &config.ensemble else { return };
         let port = ensemble.me().peer.first().map_or(0, |(_, port)| *port);
@@ -269,10 +264,6 @@ impl Network {
 }
 
 impl Listening {
-    fn try_address(purpose: &'static str, address: &Address) -> Listening {
-        Listening::try_out(purpose, address.to_string(), address.port, address.resolve())
-    }
-
     fn try_out(purpose: &'static str, address: String, port: u16, resolved: io::Result<Vec<SocketAddr>>) -> Listening {
         // One usable address is enough, as when the server starts.
         let tried = resolved.and_then(|addresses| {

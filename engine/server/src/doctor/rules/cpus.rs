@@ -15,29 +15,18 @@ pub(super) fn cores(facts: &Facts) -> Vec<CheckResult> {
         return Vec::new();
     }
     let of = if usable < cpus.online.len() { format!(" of {} online", cpus.online.len()) } else { String::new() };
-    let mut results = vec![match usable {
-        1 => CheckResult::note(format!("1{of}")).because(
-            "the server, disk I/O completions and interrupts compete for one core; at least two cores are recommended",
-        ),
-        n => CheckResult::ok(format!("{n}{of}")),
-    }];
-    if !cpus.isolated.is_empty() && !cpus.isolated.iter().any(|core| cpus.allowed.contains(core)) {
-        results.push(
-            CheckResult::note(format!(
-                "isolated cores ({}) are outside the CPU affinity of this process",
-                list(&cpus.isolated)
-            ))
-            .because(
-                "isolated cores give the most consistent latency, but a process runs on them only if it is assigned \
-                 to them",
-            )
-            .remedy(format!(
-                "set CPUAffinity={} in the systemd unit if these cores are meant for this server",
-                list(&cpus.isolated)
-            )),
-        );
+    let why = "the server, disk I/O completions and interrupts compete for one core; at least two cores are \
+               recommended";
+    let count = CheckResult::note(format!("{usable}{of}")).because(why).only_if(usable == 1);
+    if cpus.isolated.is_empty() || cpus.isolated.iter().any(|core| cpus.allowed.contains(core)) {
+        return vec![count];
     }
-    results
+    let isolated = cpus.isolated.iter().map(ToString::to_string).collect::<Vec<_>>().join(",");
+    let found = format!("isolated cores ({isolated}) are outside the CPU affinity of this process");
+    let why = "isolated cores give the most consistent latency, but a process runs on them only if it is assigned to \
+               them";
+    let remedy = format!("set CPUAffinity={isolated} in the systemd unit if these cores are meant for this server");
+    vec![count, CheckResult::note(found).because(why).remedy(remedy)]
 }
 
 pub(super) fn quota(facts: &Facts) -> Vec<CheckResult> {
@@ -58,32 +47,18 @@ pub(super) fn quota(facts: &Facts) -> Vec<CheckResult> {
 
 pub(super) fn other_load(facts: &Facts) -> Vec<CheckResult> {
     let cpus = &facts.processors;
-    let mut found = Vec::new();
-    if let Some(load) = cpus.load {
-        found.push(format!("load average {load:.1} on {} cores", cpus.online.len()));
-    }
-    if let Some(pressure) = cpus.pressure {
-        found.push(format!("CPU pressure {pressure:.0} % over the last minute"));
-    }
-    if let Some(stolen) = cpus.stolen.filter(|stolen| *stolen >= 0.5) {
-        found.push(format!("CPU steal time {stolen:.1} %"));
-    }
+    let load = cpus.load.map(|load| format!("load average {load:.1} on {} cores", cpus.online.len()));
+    let pressure = cpus.pressure.map(|pressure| format!("CPU pressure {pressure:.0} % over the last minute"));
+    let stolen = cpus.stolen.filter(|stolen| *stolen >= 0.5).map(|stolen| format!("CPU steal time {stolen:.1} %"));
+    let found: Vec<String> = [load, pressure, stolen].into_iter().flatten().collect();
     if found.is_empty() {
         return Vec::new();
     }
-    let found = found.join(", ");
-    vec![match cpus.are_busy() {
-        false => CheckResult::ok(found),
-        true => CheckResult::warning(found)
-            .because(
-                "disk I/O completions wait for a time slice: in a test with a CPU-bound process on every core, \
-                 single-client write latency rose from 0.3 ms to 4 ms",
-            )
-            .remedy(
-                "move other workloads off this host, or raise the server's CPU weight: CPUWeight=1000 in the systemd \
-                 unit, as in deploy/systemd",
-            ),
-    }]
+    let why = "disk I/O completions wait for a time slice: in a test with a CPU-bound process on every core, \
+               single-client write latency rose from 0.3 ms to 4 ms";
+    let remedy = "move other workloads off this host, or raise the server's CPU weight: CPUWeight=1000 in the systemd \
+                  unit, as in deploy/systemd";
+    vec![CheckResult::warning(found.join(", ")).because(why).remedy(remedy).only_if(cpus.are_busy())]
 }
 
 pub(super) fn frequency(facts: &Facts) -> Vec<CheckResult> {
@@ -91,30 +66,22 @@ pub(super) fn frequency(facts: &Facts) -> Vec<CheckResult> {
     if governors.is_empty() {
         return vec![CheckResult::ok("not reported, which is normal in a virtual machine")];
     }
-    vec![match governors.iter().all(|governor| governor == "performance") {
-        true => CheckResult::ok("performance"),
-        false => CheckResult::note(governors.join(" and "))
-            .because(
-                "a server that mostly waits for the disk appears idle, so the CPU runs at a low frequency when the \
-                 I/O completes",
-            )
-            .remedy(APPLY_PROFILE)
-            .remedy("or until the next boot: cpupower frequency-set -g performance"),
-    }]
+    if governors.iter().all(|governor| governor == "performance") {
+        return vec![CheckResult::ok("performance")];
+    }
+    let why = "a server that mostly waits for the disk appears idle, so the CPU runs at a low frequency when the I/O \
+               completes";
+    let remedy = "or until the next boot: cpupower frequency-set -g performance";
+    vec![CheckResult::note(governors.join(" and ")).because(why).remedy(APPLY_PROFILE).remedy(remedy)]
 }
 
 pub(super) fn idle_states(facts: &Facts) -> Vec<CheckResult> {
     let Some(us) = facts.processors.wake_up_us else { return Vec::new() };
-    vec![match us > SLOW_WAKE_UP_US {
-        false => CheckResult::ok(format!("the deepest state has an exit latency of {us} µs")),
-        true => CheckResult::note(format!("the deepest state has an exit latency of {us} µs"))
-            .because(
-                "a single write wakes a core several times in a row on each server, and each wake-up can add this \
-                 latency",
-            )
-            .remedy(APPLY_PROFILE)
-            .remedy("or until the next boot: cpupower idle-set --disable-by-latency 50"),
-    }]
+    let found = format!("the deepest state has an exit latency of {us} µs");
+    let why = "a single write wakes a core several times in a row on each server, and each wake-up can add this \
+               latency";
+    let remedy = "or until the next boot: cpupower idle-set --disable-by-latency 50";
+    vec![CheckResult::note(found).because(why).remedy(APPLY_PROFILE).remedy(remedy).only_if(us > SLOW_WAKE_UP_US)]
 }
 
 pub(super) fn numa(facts: &Facts) -> Vec<CheckResult> {
@@ -123,18 +90,11 @@ pub(super) fn numa(facts: &Facts) -> Vec<CheckResult> {
         return vec![CheckResult::ok("one node")];
     }
     let balancing = if cpus.numa_balancing { ", automatic NUMA balancing is enabled" } else { "" };
-    vec![
-        CheckResult::note(format!("{} nodes{balancing}", cpus.nodes))
-            .because(
-                "access to memory on another NUMA node takes about twice as long, and page migration stalls the \
-                 server",
-            )
-            .remedy(
-                "bind the server to the NUMA node of its disk and network card: NUMAPolicy=bind, NUMAMask=0 and \
-                 CPUAffinity= in the systemd unit",
-            )
-            .remedy("sysctl -w kernel.numa_balancing=0"),
-    ]
+    let found = format!("{} nodes{balancing}", cpus.nodes);
+    let why = "access to memory on another NUMA node takes about twice as long, and page migration stalls the server";
+    let remedy = "bind the server to the NUMA node of its disk and network card: NUMAPolicy=bind, NUMAMask=0 and \
+                  CPUAffinity= in the systemd unit";
+    vec![CheckResult::note(found).because(why).remedy(remedy).remedy("sysctl -w kernel.numa_balancing=0")]
 }
 
 pub(super) fn interrupts(facts: &Facts) -> Vec<CheckResult> {
@@ -145,17 +105,9 @@ pub(super) fn interrupts(facts: &Facts) -> Vec<CheckResult> {
     }
     let share = most as f64 / all as f64 * 100.0;
     let found = format!("{share:.0} % of device interrupts are handled by one of {} cores", counts.len());
-    vec![match share > 80.0 && counts.len() >= 4 && !cpus.irqbalance {
-        false => CheckResult::ok(found),
-        true => CheckResult::note(found)
-            .because("that core handles most disk and network interrupts, which delays any thread that runs on it")
-            .remedy(
-                "apt install irqbalance, or route interrupts to cores that the server does not use: \
-                 /proc/irq/N/smp_affinity_list",
-            ),
-    }]
-}
-
-fn list(cores: &[usize]) -> String {
-    cores.iter().map(ToString::to_string).collect::<Vec<_>>().join(",")
+    let is_uneven = share > 80.0 && counts.len() >= 4 && !cpus.irqbalance;
+    let why = "that core handles most disk and network interrupts, which delays any thread that runs on it";
+    let remedy = "apt install irqbalance, or route interrupts to cores that the server does not use: \
+                  /proc/irq/N/smp_affinity_list";
+    vec![CheckResult::note(found).because(why).remedy(remedy).only_if(is_uneven)]
 }

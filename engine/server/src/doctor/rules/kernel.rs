@@ -3,6 +3,9 @@
 use crate::doctor::CheckResult;
 use crate::doctor::facts::Facts;
 
+/// Remedy for a limit on locked memory that is too low.
+pub(super) const RAISE_MEMLOCK: &str = "raise the limit: LimitMEMLOCK=64M in the systemd unit, ulimit -l 65536 in a \
+                                        shell, or docker run --ulimit memlock=-1";
 /// First kernel with all operations of io_uring that the server uses.
 const OLDEST: (u32, u32) = (5, 8);
 /// From this version on rings count as memory of the cgroup, and not as locked memory.
@@ -30,13 +33,10 @@ pub(super) fn version(facts: &Facts) -> Vec<CheckResult> {
 
 /// Reports an obstacle to io_uring. It is an error only if the configuration insists on io_uring.
 pub(super) fn lacks_uring(facts: &Facts, found: impl Into<String>) -> CheckResult {
-    match facts.wanted.insists_on_uring() {
-        true => {
-            CheckResult::error(found).because("runtime or log.driver requires io_uring, so the server will not start")
-        }
-        false => {
-            CheckResult::note(found).because("without io_uring, a thread writes the log, which uses more CPU time")
-        }
+    if facts.wanted.insists_on_uring() {
+        CheckResult::error(found).because("runtime or log.driver requires io_uring, so the server will not start")
+    } else {
+        CheckResult::note(found).because("without io_uring, a thread writes the log, which uses more CPU time")
     }
 }
 
@@ -63,10 +63,7 @@ pub(super) fn uring(facts: &Facts) -> Vec<CheckResult> {
                 .remedy("sysctl -w kernel.io_uring_disabled=0; add the setting to /etc/sysctl.d to persist it")
         }
         (Some(libc::ENOMEM), _) => {
-            lacks_uring(facts, "unavailable: the locked-memory limit (RLIMIT_MEMLOCK) is too low").remedy(
-                "raise the limit: LimitMEMLOCK=64M in the systemd unit, ulimit -l 65536 in a shell, or docker run \
-                 --ulimit memlock=-1",
-            )
+            lacks_uring(facts, "unavailable: the locked-memory limit (RLIMIT_MEMLOCK) is too low").remedy(RAISE_MEMLOCK)
         }
         (Some(libc::ENOSYS), _) => {
             lacks_uring(facts, "unavailable: this kernel has no io_uring support that the server can use")
@@ -88,17 +85,11 @@ pub(super) fn container(facts: &Facts) -> Vec<CheckResult> {
     let Some(kind) = &facts.kernel.container else {
         return vec![CheckResult::ok(if facts.kernel.virtual_machine { "none (virtual machine)" } else { "none" })];
     };
-    vec![
-        CheckResult::note(kind.as_str())
-            .because(
-                "kernel settings belong to the host and can only be changed there; data written outside a volume is \
-                 lost when the container is removed",
-            )
-            .remedy(
-                "put the data directory and the transaction log on a volume; apply kernel settings on every host \
-                 that may run this container",
-            ),
-    ]
+    let why = "kernel settings belong to the host and can only be changed there; data written outside a volume is lost \
+               when the container is removed";
+    let remedy = "put the data directory and the transaction log on a volume; apply kernel settings on every host that \
+                  may run this container";
+    vec![CheckResult::note(kind.as_str()).because(why).remedy(remedy)]
 }
 
 pub(super) fn clock_source(facts: &Facts) -> Vec<CheckResult> {
@@ -125,18 +116,11 @@ pub(super) fn clock_source(facts: &Facts) -> Vec<CheckResult> {
 }
 
 pub(super) fn time_of_day(facts: &Facts) -> Vec<CheckResult> {
-    let result = match facts.kernel.clock.synchronised {
-        None => return Vec::new(),
-        Some(true) => CheckResult::ok("synchronized"),
-        Some(false) => CheckResult::note("not synchronized, according to the kernel")
-            .because(
-                "consensus and sessions do not depend on the wall clock, but znode timestamps, TTL znodes and server \
-                 log timestamps do",
-            )
-            .remedy(
-                "apt install chrony, or timedatectl set-ntp true; a virtual machine may already be synchronized by \
-                 its host",
-            ),
-    };
-    vec![result]
+    let Some(is_synchronised) = facts.kernel.clock.synchronised else { return Vec::new() };
+    let found = if is_synchronised { "synchronized" } else { "not synchronized, according to the kernel" };
+    let why = "consensus and sessions do not depend on the wall clock, but znode timestamps, TTL znodes and server log \
+               timestamps do";
+    let remedy = "apt install chrony, or timedatectl set-ntp true; a virtual machine may already be synchronized by \
+                  its host";
+    vec![CheckResult::note(found).because(why).remedy(remedy).only_if(!is_synchronised)]
 }

@@ -1,7 +1,7 @@
 //! Rules about limits of the process, and about the unit that starts the server.
 
 use super::bytes;
-use super::kernel::lacks_uring;
+use super::kernel::{RAISE_MEMLOCK, lacks_uring};
 use crate::doctor::CheckResult;
 use crate::doctor::facts::{Facts, Unit};
 use ringkeeper_runtime::MEMLOCK_BYTES;
@@ -29,14 +29,8 @@ pub(super) fn locked_memory(facts: &Facts) -> Vec<CheckResult> {
     let (limit, whose) = in_force(facts, "LimitMEMLOCK", facts.limits.locked_memory);
     let Some(limit) = limit else { return vec![CheckResult::ok(format!("unlimited {whose}"))] };
     let found = format!("{} {whose}, {} needed", bytes(limit), bytes(need));
-    vec![match limit < need {
-        false => CheckResult::ok(found),
-        // With io_uring each executor locks the memory of its rings and buffers.
-        true => lacks_uring(facts, found).remedy(
-            "raise the limit: LimitMEMLOCK=64M in the systemd unit, ulimit -l 65536 in a shell, or docker run \
-             --ulimit memlock=-1",
-        ),
-    }]
+    // With io_uring each executor locks the memory of its rings and buffers.
+    vec![lacks_uring(facts, found).remedy(RAISE_MEMLOCK).only_if(limit < need)]
 }
 
 pub(super) fn open_files(facts: &Facts) -> Vec<CheckResult> {
@@ -44,15 +38,12 @@ pub(super) fn open_files(facts: &Facts) -> Vec<CheckResult> {
     let limit = limit.or(facts.limits.most_open_files);
     let Some(limit) = limit else { return Vec::new() };
     let need = facts.wanted.connections.map_or(FEW_FILES, |n| u64::from(n) + OWN_FILES);
-    let found = format!("limit {limit} {whose}, for connections and files");
-    vec![match limit < need {
-        false => CheckResult::ok(found),
-        true => CheckResult::warning(format!("limit {limit} {whose}, {need} recommended"))
-            .because("every connection uses a file descriptor; connections beyond the limit are closed immediately")
-            .remedy(
-                "set LimitNOFILE=1048576 in the systemd unit, or raise nofile in /etc/security/limits.d for a shell",
-            ),
-    }]
+    if limit >= need {
+        return vec![CheckResult::ok(format!("limit {limit} {whose}, for connections and files"))];
+    }
+    let why = "every connection uses a file descriptor; connections beyond the limit are closed immediately";
+    let remedy = "set LimitNOFILE=1048576 in the systemd unit, or raise nofile in /etc/security/limits.d for a shell";
+    vec![CheckResult::warning(format!("limit {limit} {whose}, {need} recommended")).because(why).remedy(remedy)]
 }
 
 pub(super) fn unit(facts: &Facts) -> Vec<CheckResult> {

@@ -21,15 +21,12 @@ pub(super) fn room(facts: &Facts) -> Vec<CheckResult> {
                clients are disconnected";
     let remedy = "add memory, raise the limit (MemoryMax= in the systemd unit, or the container's memory limit), or \
                   lower ensemble.history.bytes";
-    vec![match nodes {
-        0 => CheckResult::error(format!("{found}; the server needs {} even with no znodes", bytes(base)))
-            .because(why)
-            .remedy(remedy),
-        n if n < 100_000 => CheckResult::warning(format!("{found}: enough for about {n} znodes of 100 bytes"))
-            .because(why)
-            .remedy(remedy),
-        n => CheckResult::ok(format!("{found}: enough for about {} znodes of 100 bytes", count(n))),
-    }]
+    let result = match nodes {
+        0 => CheckResult::error(format!("{found}; the server needs {} even with no znodes", bytes(base))),
+        n if n < 100_000 => CheckResult::warning(format!("{found}: enough for about {n} znodes of 100 bytes")),
+        n => return vec![CheckResult::ok(format!("{found}: enough for about {} znodes of 100 bytes", count(n)))],
+    };
+    vec![result.because(why).remedy(remedy)]
 }
 
 pub(super) fn swap(facts: &Facts) -> Vec<CheckResult> {
@@ -42,38 +39,24 @@ pub(super) fn swap(facts: &Facts) -> Vec<CheckResult> {
     if unit.is_some_and(|max| max == "0") {
         return vec![CheckResult::ok(format!("{found}; the systemd unit disables swap for the server"))];
     }
-    vec![match swappiness {
-        Some(0 | 1) => CheckResult::ok(found),
-        _ => CheckResult::warning(found)
-            .because(
-                "the server stalls while swapped-out data is read back from disk, which can expire sessions and \
-                 trigger a leader election",
-            )
-            .remedy("set MemorySwapMax=0 in the systemd unit, as in deploy/systemd")
-            .remedy(
-                "or for the whole host: sysctl -w vm.swappiness=1 (add it to /etc/sysctl.d to persist it), or \
-                 swapoff -a",
-            ),
-    }]
+    let why = "the server stalls while swapped-out data is read back from disk, which can expire sessions and trigger \
+               a leader election";
+    let in_unit = "set MemorySwapMax=0 in the systemd unit, as in deploy/systemd";
+    let on_host = "or for the whole host: sysctl -w vm.swappiness=1 (add it to /etc/sysctl.d to persist it), or \
+                   swapoff -a";
+    let may_swap = !matches!(swappiness, Some(0 | 1));
+    vec![CheckResult::warning(found).because(why).remedy(in_unit).remedy(on_host).only_if(may_swap)]
 }
 
 pub(super) fn huge_pages(facts: &Facts) -> Vec<CheckResult> {
     let Some(mode) = facts.memory.huge_pages.as_deref() else { return Vec::new() };
     let defrag = facts.memory.huge_pages_defrag.as_deref().unwrap_or("?");
     let found = format!("{mode}, defrag {defrag}");
-    if mode != "always" {
-        return vec![CheckResult::ok(found)];
-    }
     let result = if defrag == "always" { CheckResult::warning(found) } else { CheckResult::note(found) };
-    vec![
-        result
-            .because(
-                "the kernel may stall the server to assemble a huge page, and small znodes spread over huge pages \
-                 use more memory",
-            )
-            .remedy(super::APPLY_PROFILE)
-            .remedy("or until the next boot: echo madvise > /sys/kernel/mm/transparent_hugepage/enabled"),
-    ]
+    let why = "the kernel may stall the server to assemble a huge page, and small znodes spread over huge pages use \
+               more memory";
+    let remedy = "or until the next boot: echo madvise > /sys/kernel/mm/transparent_hugepage/enabled";
+    vec![result.because(why).remedy(super::APPLY_PROFILE).remedy(remedy).only_if(mode == "always")]
 }
 
 fn count(n: u64) -> String {

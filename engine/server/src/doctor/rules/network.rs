@@ -12,18 +12,15 @@ const FAR_US: f64 = 10_000.0;
 pub(super) fn own_ports(facts: &Facts) -> Vec<CheckResult> {
     let network = &facts.network;
     let running = facts.storage.iter().find_map(|storage| storage.in_use_by);
-    let mut results: Vec<CheckResult> = network.listening.iter().map(|own| port(own, running)).collect();
-    for own in &network.listening {
-        let is_outgoing = network.ephemeral.is_some_and(|(first, last)| (first..=last).contains(&own.port));
-        if is_outgoing && !network.reserved.contains(&own.port) {
-            results.push(
-                CheckResult::note(format!("port {} is in the ephemeral port range", own.port))
-                    .because("an outgoing connection may be using the port when the server starts")
-                    .remedy(format!("sysctl -w net.ipv4.ip_local_reserved_ports={}", own.port)),
-            );
-        }
-    }
-    results
+    let is_outgoing = |port: &u16| {
+        network.ephemeral.is_some_and(|(first, last)| (first..=last).contains(port)) && !network.reserved.contains(port)
+    };
+    let outgoing = network.listening.iter().map(|own| own.port).filter(is_outgoing).map(|port| {
+        CheckResult::note(format!("port {port} is in the ephemeral port range"))
+            .because("an outgoing connection may be using the port when the server starts")
+            .remedy(format!("sysctl -w net.ipv4.ip_local_reserved_ports={port}"))
+    });
+    network.listening.iter().map(|own| port(own, running)).chain(outgoing).collect()
 }
 
 fn port(own: &Listening, running: Option<u32>) -> CheckResult {
@@ -53,15 +50,10 @@ pub(super) fn queue(facts: &Facts) -> Vec<CheckResult> {
     let Some(longest) = facts.network.somaxconn else { return Vec::new() };
     let wanted = u64::from(facts.wanted.backlog);
     let found = format!("net.core.somaxconn={longest}, the server requests {wanted}");
-    vec![match longest < wanted {
-        false => CheckResult::ok(found),
-        true => CheckResult::note(found)
-            .because(
-                "when a server fails, all its clients reconnect to the others at once; connections that overflow the \
-                 backlog are delayed by a second or more",
-            )
-            .remedy(format!("sysctl -w net.core.somaxconn={wanted}; add the setting to /etc/sysctl.d to persist it")),
-    }]
+    let why = "when a server fails, all its clients reconnect to the others at once; connections that overflow the \
+               backlog are delayed by a second or more";
+    let remedy = format!("sysctl -w net.core.somaxconn={wanted}; add the setting to /etc/sysctl.d to persist it");
+    vec![CheckResult::note(found).because(why).remedy(remedy).only_if(longest < wanted)]
 }
 
 pub(super) fn peers(facts: &Facts) -> Vec<CheckResult> {

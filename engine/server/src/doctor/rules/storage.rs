@@ -64,27 +64,19 @@ fn each(facts: &Facts, mut rule: impl FnMut(&Storage) -> Option<CheckResult>) ->
 }
 
 pub(super) fn directory(facts: &Facts) -> Vec<CheckResult> {
-    each(facts, |storage| {
-        let dir = &storage.dir;
-        if let Some(reason) = &storage.not_writable {
-            let owner = "install -d -o ringkeeper -g ringkeeper -m 750";
-            return Some(
-                CheckResult::error(format!("{}: {reason}", storage.examined))
-                    .because(
-                        "the current user cannot write to this directory; this may be expected if the server runs as \
-                         another user",
-                    )
-                    .remedy(format!("{owner} {dir}"))
-                    .remedy("run the check as the server's user: sudo -u ringkeeper ringkeeper doctor"),
-            );
-        }
-        Some(match storage.in_use_by {
-            Some(pid) => CheckResult::note(format!("{dir} is in use by process {pid}"))
+    each(facts, |Storage { dir, examined, exists, not_writable, in_use_by, .. }| {
+        Some(match (not_writable, in_use_by) {
+            (Some(reason), _) => CheckResult::error(format!("{examined}: {reason}"))
+                .because(
+                    "the current user cannot write to this directory; this may be expected if the server runs as \
+                     another user",
+                )
+                .remedy(format!("install -d -o ringkeeper -g ringkeeper -m 750 {dir}"))
+                .remedy("run the check as the server's user: sudo -u ringkeeper ringkeeper doctor"),
+            (None, Some(pid)) => CheckResult::note(format!("{dir} is in use by process {pid}"))
                 .because("the results below were measured on a disk that is in use"),
-            None if !storage.exists => {
-                CheckResult::ok(format!("{dir} will be created; checked {} instead", storage.examined))
-            }
-            None => CheckResult::ok(dir.as_str()),
+            (None, None) if !exists => CheckResult::ok(format!("{dir} will be created; checked {examined} instead")),
+            (None, None) => CheckResult::ok(dir.as_str()),
         })
     })
 }
@@ -274,31 +266,18 @@ fn speed(facts: &Facts, driver: &str, times: Percentiles) -> CheckResult {
             .remedy("check for other I/O on the disk (iostat -x 1), or for a failing disk (smartctl -a, dmesg)")
             .remedy(remedy);
     }
-    if p50 > SLOW_P50_US || p99 > SLOW_P99_US {
-        return CheckResult::warning(found)
-            .because(why)
-            .remedy(remedy)
-            .remedy("check for other I/O on the disk: iostat -x 1");
-    }
-    CheckResult::ok(found)
+    let result = CheckResult::warning(found).because(why).remedy(remedy);
+    result.remedy("check for other I/O on the disk: iostat -x 1").only_if(p50 > SLOW_P50_US || p99 > SLOW_P99_US)
 }
 
 /// Warns if syncs are too quick to have reached storage that survives a loss of power.
 fn honesty(facts: &Facts, times: Percentiles) -> Option<CheckResult> {
     let devices = &facts.log_storage()?.devices;
     let is_volatile = devices.iter().any(|device| device.write_cache.as_deref() == Some("write back"));
-    (is_volatile && times.p50 < TOO_QUICK_US).then(|| {
-        CheckResult::warning(format!(
-            "an fsync takes only {}, although the device has a volatile cache",
-            micros(times.p50)
-        ))
-        .because(
-            "a volatile cache cannot be flushed that quickly: the device or the hypervisor (cache=unsafe) may be \
-                 ignoring flushes, so a power failure could lose acknowledged writes",
-        )
-        .remedy(
-            "ask the operator of the hypervisor or storage array whether flushes are honored; test it by cutting \
-                 the power under load",
-        )
-    })
+    let found = format!("an fsync takes only {}, although the device has a volatile cache", micros(times.p50));
+    let why = "a volatile cache cannot be flushed that quickly: the device or the hypervisor (cache=unsafe) may be \
+               ignoring flushes, so a power failure could lose acknowledged writes";
+    let remedy = "ask the operator of the hypervisor or storage array whether flushes are honored; test it by cutting \
+                  the power under load";
+    (is_volatile && times.p50 < TOO_QUICK_US).then(|| CheckResult::warning(found).because(why).remedy(remedy))
 }
