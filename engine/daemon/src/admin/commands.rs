@@ -2,7 +2,7 @@
 
 use super::answer::{CommandInput, Fields, response};
 use super::context::{AdminContext, Caller, Refusal};
-use super::http::{Method, Pool, Request, Response, Upload, status};
+use super::http::{Method, Pool, Request, Response, Status, Upload};
 use super::{json, restore, snapshot, takeover};
 use crate::executor::{AdminCommand, Lane};
 use crate::logging;
@@ -138,26 +138,26 @@ pub(super) fn answer(
     if name == TAKEOVER {
         return takeover::answer(TAKEOVER, request, upload, caller, context);
     }
-    if name == TRANSACTIONS && request.method != Method::Post {
+    if name == TRANSACTIONS && request.method != Method::POST {
         return snapshot::transactions(TRANSACTIONS, request, upload, caller, context);
     }
-    if request.method == Method::Post {
+    if request.method == Method::POST {
         return Response::method_not_allowed("GET, HEAD");
     }
     if name == LOG {
         return log(request, caller, context);
     }
     let Some(command) = COMMANDS.iter().find(|command| command.names.contains(&name)) else {
-        return response(name, status::OK, Some(format!("{}: {name}", ErrorPhrase::UnknownCommand)), Value::Null);
+        return response(name, Status::OK, Some(format!("{}: {name}", ErrorPhrase::UnknownCommand)), Value::Null);
     };
     if command.before.is_some() && request.provenance.is_cross_site() {
         let error = "a link on another site cannot reset statistics: enter the address yourself".to_owned();
-        return response(command.names[0], status::FORBIDDEN, Some(error), Value::Null);
+        return response(command.names[0], Status::FORBIDDEN, Some(error), Value::Null);
     }
     let lane = Lane::of(command.needs, command.before).filter(|lane| lane.is_listing());
     match lane.map(|lane| context.enter(lane)).transpose() {
         Ok(permit) => run(command, name, request, caller, context).holding(permit),
-        Err(why) => response(command.names[0], status::SERVICE_UNAVAILABLE, Some(why.to_string()), Value::Null),
+        Err(why) => response(command.names[0], Status::SERVICE_UNAVAILABLE, Some(why.to_string()), Value::Null),
     }
 }
 
@@ -171,16 +171,16 @@ fn run(command: &Command, name: &str, request: &Request, caller: &Caller, contex
     };
     let server = match viewer.and_then(|viewer| context.query_for(&viewer, command.needs, command.before)) {
         Ok(server) => server,
-        Err(why) => return response(shown, status::SERVICE_UNAVAILABLE, Some(why.to_string()), Value::Null),
+        Err(why) => return response(shown, Status::SERVICE_UNAVAILABLE, Some(why.to_string()), Value::Null),
     };
     if !server.answers && !command.always {
         let error = format!("This ZooKeeper instance is {NOT_SERVING}");
         let reason = Some(&server.consensus.why_no_leader).filter(|why_no_leader| !why_no_leader.is_empty());
-        return response(name, status::OK, Some(error), reason.map_or(Value::Null, |reason| json!({"reason": reason})));
+        return response(name, Status::OK, Some(error), reason.map_or(Value::Null, |reason| json!({"reason": reason})));
     }
     match (command.fields)(&CommandInput { server: &server, status: &context.status, request }) {
-        Ok(fields) => response(shown, status::OK, None, fields),
-        Err(error) => response(shown, status::OK, Some(error), Value::Null),
+        Ok(fields) => response(shown, Status::OK, None, fields),
+        Err(error) => response(shown, Status::OK, Some(error), Value::Null),
     }
 }
 
@@ -190,7 +190,7 @@ fn log(request: &Request, caller: &Caller, context: &AdminContext) -> Response {
     // needed most then.
     let server = context.query(Needs { root_acl: true, ..NOTHING }, None).unwrap_or_default();
     match context.check(request, caller, &server) {
-        Ok(()) => response(LOG, status::OK, None, json!({"lines": logging::recent()})),
+        Ok(()) => response(LOG, Status::OK, None, json!({"lines": logging::recent()})),
         Err(denied) => Refusal::from(denied).response(LOG, caller),
     }
 }

@@ -2,7 +2,7 @@
 
 use super::answer;
 use super::console::Console;
-use super::http::{Request, Response, Status, status};
+use super::http::{Request, Response, Status};
 use crate::executor::{AdminCommand, Executors, Lane, Progress, ServerContext};
 use crate::monitoring::visibility::{Viewer, is_granted};
 use crate::reports::Reports;
@@ -123,7 +123,7 @@ impl AdminContext {
     pub(super) fn admit(&self, request: &Request, caller: &Caller, idle: &str) -> Result<(), Refusal> {
         let server = self.query(Needs { root_acl: true, ..Needs::default() }, None)?;
         if !server.serving {
-            return Err(Refusal::new(status::SERVICE_UNAVAILABLE, idle));
+            return Err(Refusal::new(Status::SERVICE_UNAVAILABLE, idle));
         }
         Ok(self.check(request, caller, &server)?)
     }
@@ -137,7 +137,7 @@ impl AdminContext {
     pub(super) fn too_often(&self, most: &str) -> Refusal {
         let seconds = self.settings.interval.as_secs_f64();
         let why = format!("rate limit exceeded: at most {most} every {seconds} s (admin.rateLimiterIntervalInMS)");
-        Refusal::new(status::TOO_MANY_REQUESTS, why)
+        Refusal::new(Status::TOO_MANY_REQUESTS, why)
     }
 }
 
@@ -164,7 +164,7 @@ impl Refusal {
 
 impl From<StatusError> for Refusal {
     fn from(why: StatusError) -> Refusal {
-        Refusal::new(status::SERVICE_UNAVAILABLE, why)
+        Refusal::new(Status::SERVICE_UNAVAILABLE, why)
     }
 }
 
@@ -173,9 +173,9 @@ impl From<Denied> for Refusal {
         match denied {
             Denied::Unknown => {
                 let header = Some(("WWW-Authenticate", "digest".to_owned()));
-                Refusal { header, ..Refusal::new(status::UNAUTHORIZED, denied) }
+                Refusal { header, ..Refusal::new(Status::UNAUTHORIZED, denied) }
             }
-            Denied::NotGranted => Refusal::new(status::FORBIDDEN, denied),
+            Denied::NotGranted => Refusal::new(Status::FORBIDDEN, denied),
         }
     }
 }
@@ -185,7 +185,7 @@ pub(super) fn alone<'a>(door: &'a Mutex<()>, busy: &str) -> Result<MutexGuard<'a
     match door.try_lock() {
         Ok(alone) => Ok(alone),
         Err(TryLockError::Poisoned(alone)) => Ok(alone.into_inner()),
-        Err(TryLockError::WouldBlock) => Err(Refusal::new(status::CONFLICT, busy)),
+        Err(TryLockError::WouldBlock) => Err(Refusal::new(Status::CONFLICT, busy)),
     }
 }
 

@@ -1,7 +1,7 @@
 //! `/metrics`, and the health checks for systems that start, stop and replace servers.
 
 use super::context::{AdminContext, Caller, StatusError};
-use super::http::{Request, Response, status};
+use super::http::{Request, Response, Status};
 use super::routes::Site;
 use crate::monitoring::visibility::Viewer;
 use ringkeeper_config::keys;
@@ -18,9 +18,9 @@ pub(super) fn metrics(site: Site, request: &Request, caller: &Caller, context: &
     match viewer.and_then(|viewer| context.query_for(&viewer, Needs { metrics: true, ..Needs::default() }, None)) {
         Ok(server) => {
             let text = prometheus::text(&metrics::families(&server));
-            Response::new(status::OK, prometheus::CONTENT_TYPE, text.into_bytes())
+            Response::new(Status::OK, prometheus::CONTENT_TYPE, text.into_bytes())
         }
-        Err(why) => Response::text(status::SERVICE_UNAVAILABLE, format!("metrics unavailable: {why}\n")),
+        Err(why) => Response::text(Status::SERVICE_UNAVAILABLE, format!("metrics unavailable: {why}\n")),
     }
 }
 
@@ -28,9 +28,9 @@ pub(super) fn metrics(site: Site, request: &Request, caller: &Caller, context: &
 /// because a restart would not help it.
 pub(super) fn live(context: &AdminContext) -> Response {
     match context.query(Needs::default(), None) {
-        Ok(_) => Response::text(status::OK, "live\n"),
-        Err(starting @ StatusError::Starting(_)) => Response::text(status::OK, format!("live: {starting}\n")),
-        Err(silent) => Response::text(status::SERVICE_UNAVAILABLE, format!("not live: {silent}\n")),
+        Ok(_) => Response::text(Status::OK, "live\n"),
+        Err(starting @ StatusError::Starting(_)) => Response::text(Status::OK, format!("live: {starting}\n")),
+        Err(silent) => Response::text(Status::SERVICE_UNAVAILABLE, format!("not live: {silent}\n")),
     }
 }
 
@@ -38,7 +38,7 @@ pub(super) fn live(context: &AdminContext) -> Response {
 pub(super) fn ready(context: &AdminContext) -> Response {
     match context.query(Needs::default(), None) {
         Ok(server) => readiness(&server),
-        Err(why) => Response::text(status::SERVICE_UNAVAILABLE, format!("not ready: {why}\n")),
+        Err(why) => Response::text(Status::SERVICE_UNAVAILABLE, format!("not ready: {why}\n")),
     }
 }
 
@@ -51,7 +51,7 @@ pub(super) fn ready_as_in_clickhouse(context: &AdminContext) -> Response {
     let is_ready = server.serving && (!has_clickhouse_form || server.is_member(ServerId(server.consensus.server_id)));
     let (role, failure) =
         if has_clickhouse_form { (server.clickhouse_role(), "fail") } else { (server.mode.name(), "not ready") };
-    let (code, word) = if is_ready { (status::OK, "ok") } else { (status::SERVICE_UNAVAILABLE, failure) };
+    let (code, word) = if is_ready { (Status::OK, "ok") } else { (Status::SERVICE_UNAVAILABLE, failure) };
     let details = json!({ "role": role, "hasLeader": server.serving });
     let body = json!({ "status": word, "details": details }).to_string();
     Response::new(code, "application/json", body.into_bytes())
@@ -59,7 +59,7 @@ pub(super) fn ready_as_in_clickhouse(context: &AdminContext) -> Response {
 
 fn readiness(server: &ServerStatus) -> Response {
     if server.serving {
-        return Response::text(status::OK, format!("ready: {}\n", server.mode.name()));
+        return Response::text(Status::OK, format!("ready: {}\n", server.mode.name()));
     }
     let why = match server.consensus.why_no_leader.as_str() {
         "" => "no leader; the first epoch has not been written to disk yet".to_owned(),
@@ -67,13 +67,13 @@ fn readiness(server: &ServerStatus) -> Response {
         why if matches!(server.consensus.role, Some(RoleChange::Following { .. })) => why.to_owned(),
         why => format!("no leader; {why}"),
     };
-    Response::text(status::SERVICE_UNAVAILABLE, format!("not ready: {why}\n"))
+    Response::text(Status::SERVICE_UNAVAILABLE, format!("not ready: {why}\n"))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::admin::http::{Body, Status};
+    use crate::admin::http::Body;
     use ringkeeper_status::ConsensusStatus;
 
     fn told(server: &ServerStatus) -> (Status, String) {
@@ -85,12 +85,12 @@ mod tests {
     #[test]
     fn a_server_is_ready_when_it_serves() {
         let server = ServerStatus { serving: true, ..ServerStatus::default() };
-        assert_eq!(told(&server), (status::OK, "ready: standalone\n".to_owned()));
+        assert_eq!(told(&server), (Status::OK, "ready: standalone\n".to_owned()));
         let server = ServerStatus {
             consensus: ConsensusStatus { why_no_leader: "no quorum".to_owned(), ..ConsensusStatus::default() },
             ..ServerStatus::default()
         };
         let (status, text) = told(&server);
-        assert!(status == status::SERVICE_UNAVAILABLE && text.contains("no leader; no quorum"), "{text}");
+        assert!(status == Status::SERVICE_UNAVAILABLE && text.contains("no leader; no quorum"), "{text}");
     }
 }

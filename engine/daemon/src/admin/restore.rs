@@ -3,7 +3,7 @@
 
 use super::answer;
 use super::context::{AdminContext, Caller, Refusal, alone};
-use super::http::{Method, Request, Response, Upload, status};
+use super::http::{Method, Request, Response, Status, Upload};
 use crate::admin::snapshot::TempDirectory;
 use crate::own_session::{OwnSession, OwnSessionError};
 use ringkeeper_config::keys;
@@ -35,7 +35,7 @@ pub(super) fn answer(
     match restore(request, upload, caller, context) {
         Ok(fields) => {
             info!(peer = %caller.addr, %fields, "state restored from a snapshot");
-            answer::response(name, status::OK, None, fields)
+            answer::response(name, Status::OK, None, fields)
         }
         Err(refusal) => refusal.response(name, caller),
     }
@@ -49,16 +49,16 @@ fn restore(
 ) -> Result<Value, Refusal> {
     if !context.settings.restores {
         let why = "restores over HTTP are disabled (admin.restore.enabled=false)";
-        return Err(Refusal::new(status::SERVICE_UNAVAILABLE, why));
+        return Err(Refusal::new(Status::SERVICE_UNAVAILABLE, why));
     }
-    if request.method != Method::Post {
+    if request.method != Method::POST {
         let header = Some(("Allow", "POST".to_owned()));
-        return Err(Refusal { header, ..Refusal::new(status::METHOD_NOT_ALLOWED, "send the snapshot with POST") });
+        return Err(Refusal { header, ..Refusal::new(Status::METHOD_NOT_ALLOWED, "send the snapshot with POST") });
     }
     context.admit(request, caller, "cannot restore: the server has no leader")?;
     let Some(length) = upload.length else {
         let why = "the Content-Length header is required to upload a snapshot";
-        return Err(Refusal::new(status::LENGTH_REQUIRED, why));
+        return Err(Refusal::new(Status::LENGTH_REQUIRED, why));
     };
     check_disk_space(length, &context.data().dir)?;
     let _alone = alone(&context.restoring, "another restore is in progress")?;
@@ -82,7 +82,7 @@ fn check_disk_space(length: u64, data_dir: &Path) -> Result<(), Refusal> {
         return Ok(());
     }
     let why = format!("the snapshot has {length} bytes and needs twice as much disk space, but only {free} are free");
-    Err(Refusal::new(status::CONTENT_TOO_LARGE, why))
+    Err(Refusal::new(Status::PAYLOAD_TOO_LARGE, why))
 }
 
 fn receive_and_replace(upload: &mut Upload<'_>, context: &AdminContext) -> Result<Value, Refusal> {
@@ -94,7 +94,7 @@ fn receive_and_replace(upload: &mut Upload<'_>, context: &AdminContext) -> Resul
              zxids than existing znodes. Stop the servers, create a data directory from the snapshot with `ringkeeper \
              restore`, and bootstrap a new ensemble from it"
         );
-        return Err(Refusal::new(status::CONFLICT, why));
+        return Err(Refusal::new(Status::CONFLICT, why));
     }
     check_memory(&tree, context)?;
     replace(tree, context)
@@ -120,7 +120,7 @@ fn has_room(needed: u64, memory: MemoryUse, percent: u8) -> Result<(), Refusal> 
         "about {needed} bytes of memory are needed for the restore, but only {free} are free: give the server more \
          memory (memory.limit.bytes, memory.refuse.percent), or restore into a new ensemble with `ringkeeper restore`"
     );
-    Err(Refusal::new(status::CONTENT_TOO_LARGE, why))
+    Err(Refusal::new(Status::PAYLOAD_TOO_LARGE, why))
 }
 
 fn replace(tree: Tree, context: &AdminContext) -> Result<Value, Refusal> {
@@ -136,7 +136,7 @@ fn replace(tree: Tree, context: &AdminContext) -> Result<Value, Refusal> {
                 "the outcome of the restore is unknown; check `srvr` and the znodes to see whether the state was \
                  replaced: {lost}"
             );
-            return Err(Refusal::new(status::INTERNAL_SERVER_ERROR, why));
+            return Err(Refusal::new(Status::INTERNAL_SERVER_ERROR, why));
         }
         Err(error) | Ok(Err(error)) => {
             // Removes the pieces from the tree. If that fails, the next restore removes them.
@@ -165,8 +165,8 @@ fn replace(tree: Tree, context: &AdminContext) -> Result<Value, Refusal> {
 
 fn nothing_replaced(why: OwnSessionError) -> Refusal {
     let status = match why {
-        OwnSessionError::Refused { code: Some(ErrorCode::BadVersion | ErrorCode::NoNode), .. } => status::CONFLICT,
-        _ => status::SERVICE_UNAVAILABLE,
+        OwnSessionError::Refused { code: Some(ErrorCode::BadVersion | ErrorCode::NoNode), .. } => Status::CONFLICT,
+        _ => Status::SERVICE_UNAVAILABLE,
     };
     Refusal::new(status, format!("nothing was replaced: {why}"))
 }
@@ -182,10 +182,10 @@ const ZOOKEEPER: &[u8] = b"ZKSN";
 
 /// Receives a snapshot and reads it.
 fn receive(upload: &mut Upload<'_>, data_dir: &Path) -> Result<Tree, Refusal> {
-    let bad = |why: String| Refusal::new(status::BAD_REQUEST, why);
+    let bad = |why: String| Refusal::new(Status::BAD_REQUEST, why);
     let path = data_dir.join(FOLDER);
     let in_folder =
-        |error: io::Error| Refusal::new(status::INTERNAL_SERVER_ERROR, format!("{}: {error}", path.display()));
+        |error: io::Error| Refusal::new(Status::INTERNAL_SERVER_ERROR, format!("{}: {error}", path.display()));
     let folder = TempDirectory::new(data_dir, FOLDER).map_err(in_folder)?;
     let path = folder.path().join("received");
     let mut file = File::create(&path).map_err(in_folder)?;
@@ -353,7 +353,7 @@ mod tests {
         assert!(has_room(400, memory(500, 1000), 90).is_ok());
         let refused = has_room(401, memory(500, 1000), 90).unwrap_err();
         assert!(refused.why.starts_with("about 401 bytes") && refused.why.contains("400 are free"), "{refused:?}");
-        assert_eq!(refused.status, status::CONTENT_TOO_LARGE);
+        assert_eq!(refused.status, Status::PAYLOAD_TOO_LARGE);
         assert!(has_room(1, memory(950, 1000), 90).is_err(), "more than the share is used");
         assert!(has_room(u64::MAX, memory(500, 1000), 0).is_ok(), "no share is no limit");
         assert!(has_room(u64::MAX, memory(500, 0), 90).is_ok(), "what is not known is no limit");

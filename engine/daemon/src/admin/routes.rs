@@ -1,7 +1,7 @@
 //! Routes requests by their path, and says for each route what is checked before its handler runs.
 
 use super::context::{AdminContext, Caller};
-use super::http::{Method, Pool, Request, Response, Status, Upload, status};
+use super::http::{Method, Pool, Request, Response, Status, Upload};
 use super::{answer, commands, console, health};
 use ringkeeper_config::Admin;
 use serde_json::Value;
@@ -105,12 +105,12 @@ impl Route {
             Route::Command(name) => commands::answer(name, request, upload, caller, context),
             Route::Console(path) => console::answer(path, request, body, caller, context),
             Route::NotFound(Site::Metrics) => {
-                self.reject(status::NOT_FOUND, "not found: this port serves only /metrics")
+                self.reject(Status::NOT_FOUND, "not found: this port serves only /metrics")
             }
             Route::NotFound(Site::Admin) => {
-                self.reject(status::NOT_FOUND, format!("not found: the admin commands are at {url}"))
+                self.reject(Status::NOT_FOUND, format!("not found: the admin commands are at {url}"))
             }
-            _ if request.method == Method::Post => Response::method_not_allowed("GET, HEAD"),
+            _ if request.method == Method::POST => Response::method_not_allowed("GET, HEAD"),
             Route::Metrics(site) => health::metrics(*site, request, caller, context),
             Route::Live => health::live(context),
             Route::Ready => health::ready(context),
@@ -130,7 +130,7 @@ fn home(request: &Request, settings: &Admin) -> Response {
     let paths =
         console.as_deref().into_iter().chain([&settings.command_url, "/metrics", "/health/live", "/health/ready"]);
     if !request.accepts_html {
-        return Response::text(status::OK, paths.map(|path| format!("{path}\n")).collect::<String>());
+        return Response::text(Status::OK, paths.map(|path| format!("{path}\n")).collect::<String>());
     }
     let links: String = paths.map(|path| format!("<li><a href=\".{path}\">{path}</a></li>\n")).collect();
     Response::html(format!(

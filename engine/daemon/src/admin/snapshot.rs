@@ -2,7 +2,7 @@
 
 use super::answer;
 use super::context::{AdminContext, Caller, Refusal, alone};
-use super::http::{Body, Request, Response, Upload, status};
+use super::http::{Body, Request, Response, Status, Upload};
 use crate::executor::AdminCommand;
 use ringkeeper_core::ids::Zxid;
 use ringkeeper_offline::Directories;
@@ -34,9 +34,9 @@ pub(super) fn answer(
             let headers = vec![("last_zxid", zxid.to_string()), ("snapshot_size", size.to_string())];
             if streams {
                 let content_type = "application/octet-stream";
-                return Response { status: status::OK, content_type, headers, body: Body::File(file, size) };
+                return Response { status: Status::OK, content_type, headers, body: Body::File(file, size) };
             }
-            Response { headers, ..answer::response(name, status::OK, None, Value::Null) }
+            Response { headers, ..answer::response(name, Status::OK, None, Value::Null) }
         }
         Err(refusal) => refusal.response(name, caller),
     }
@@ -50,7 +50,7 @@ fn take(
 ) -> Result<(Zxid, File, u64), Refusal> {
     if !context.settings.snapshots {
         let why = "snapshots over HTTP are disabled (admin.snapshot.enabled=false)";
-        return Err(Refusal::new(status::SERVICE_UNAVAILABLE, why));
+        return Err(Refusal::new(Status::SERVICE_UNAVAILABLE, why));
     }
     let idle = "the server has no leader, so it does not know yet which state is committed";
     context.admit(request, caller, idle)?;
@@ -69,7 +69,7 @@ pub(super) fn take_now(context: &AdminContext) -> Result<(Zxid, File, u64), Refu
     let file = File::open(context.data().dir.join(snapshot_name(zxid)));
     let opened = file.and_then(|file| Ok((zxid, file.metadata()?.len(), file)));
     let (zxid, size, file) = opened
-        .map_err(|error| Refusal::new(status::INTERNAL_SERVER_ERROR, format!("cannot read the snapshot: {error}")))?;
+        .map_err(|error| Refusal::new(Status::INTERNAL_SERVER_ERROR, format!("cannot read the snapshot: {error}")))?;
     Ok((zxid, file, size))
 }
 
@@ -84,7 +84,7 @@ fn wait(context: &AdminContext) -> Result<Zxid, Refusal> {
         }
         if now.storage.snapshot_failures > asked.storage.snapshot_failures || began.elapsed() > TIMEOUT {
             let why = "cannot take a snapshot: see the server log for the cause";
-            return Err(Refusal::new(status::INTERNAL_SERVER_ERROR, why));
+            return Err(Refusal::new(Status::INTERNAL_SERVER_ERROR, why));
         }
         std::thread::sleep(PAUSE);
         now = context.query(Needs::default(), None)?;
@@ -142,7 +142,7 @@ pub(super) fn transactions(
             let (content_type, ensemble) = ("application/octet-stream", format!("{:016x}", piece.ensemble));
             let headers = vec![("last_zxid", piece.last.to_string()), ("ensemble", ensemble)];
             let body = file.map_or(Body::Bytes(Vec::new()), |(file, size)| Body::File(file, size));
-            Response { status: status::OK, content_type, headers, body }
+            Response { status: Status::OK, content_type, headers, body }
         }
         Err(refusal) => refusal.response(name, caller),
     }
@@ -157,20 +157,20 @@ fn send(
 ) -> Result<(Head, Option<(File, u64)>), Refusal> {
     if !context.settings.snapshots {
         let why = "transaction downloads and snapshots over HTTP are disabled (admin.snapshot.enabled=false)";
-        return Err(Refusal::new(status::SERVICE_UNAVAILABLE, why));
+        return Err(Refusal::new(Status::SERVICE_UNAVAILABLE, why));
     }
     context.admit(request, caller, "the server has no leader, so it does not know which transactions are committed")?;
     upload.protect_connection();
     let after = request.argument("after").and_then(zxid).ok_or_else(|| {
         Refusal::new(
-            status::BAD_REQUEST,
+            Status::BAD_REQUEST,
             "missing or invalid parameter `after`: use a zxid such as after=0x100000005, or 0 for all transactions",
         )
     })?;
     // Each request reads the log, so they are served one at a time.
     let _alone = alone(&context.sending, "another transaction download is in progress: try again")?;
     let failed = |error: anyhow::Error| {
-        Refusal::new(status::INTERNAL_SERVER_ERROR, format!("cannot read the transaction log: {error:#}"))
+        Refusal::new(Status::INTERNAL_SERVER_ERROR, format!("cannot read the transaction log: {error:#}"))
     };
     let data = context.data();
     let folder = TempDirectory::new(&data.dir, FOLDER).map_err(|error| failed(error.into()))?;
@@ -179,7 +179,7 @@ fn send(
     let with_ensemble = |refusal| Refusal { header: ensemble.map(|id| ("ensemble", format!("{id:016x}"))), ..refusal };
     let head = head.map_err(failed).map_err(with_ensemble)?.ok_or_else(|| {
         let why = format!("the transaction log does not go back to zxid {after}: download a snapshot first");
-        with_ensemble(Refusal::new(status::GONE, why))
+        with_ensemble(Refusal::new(Status::GONE, why))
     })?;
     // An open file can be read to its end, even after it is removed.
     let open = || File::open(folder.path().join(head.name())).map(|file| (file, head.file_length()));

@@ -1,7 +1,7 @@
 //! The admin command takeover: tells how far the copy of a ZooKeeper ensemble is, and takes receipts and votes.
 
 use super::context::{AdminContext, Caller, Refusal};
-use super::http::{Body, Method, Request, Response, Upload, status};
+use super::http::{Body, Method, Request, Response, Status, Upload};
 use super::{answer, snapshot};
 use crate::monitoring::visibility::Viewer;
 use crate::own_session::{OwnSession, OwnSessionError};
@@ -23,23 +23,23 @@ pub(super) fn answer(
 ) -> Response {
     let argument = |name| request.argument(name);
     let done = match request.method {
-        Method::Get | Method::Head if argument("state").is_some() => match last_state(request, upload, caller, context)
+        Method::GET | Method::HEAD if argument("state").is_some() => match last_state(request, upload, caller, context)
         {
             Ok(state) => return state,
             Err(refusal) => Err(refusal),
         },
-        Method::Get | Method::Head => visible_facts(request, caller, context),
-        Method::Post if argument("back").is_some() => back(request, caller, context),
-        Method::Post if argument("check").is_some() => admit(request, caller, context).and_then(|()| facts(context)),
-        Method::Post if argument("probe").is_some() => probe(request, caller, context),
-        Method::Post => match (argument("undo"), argument("vote")) {
+        Method::GET | Method::HEAD => visible_facts(request, caller, context),
+        Method::POST if argument("back").is_some() => back(request, caller, context),
+        Method::POST if argument("check").is_some() => admit(request, caller, context).and_then(|()| facts(context)),
+        Method::POST if argument("probe").is_some() => probe(request, caller, context),
+        _ => match (argument("undo"), argument("vote")) {
             (Some(fence), _) => undo(fence, request, caller, context),
             (None, Some(disk)) => vote(disk, request, upload, caller, context),
             (None, None) => take(request, upload, caller, context),
         },
     };
     match done {
-        Ok(fields) => answer::response(name, status::OK, None, fields),
+        Ok(fields) => answer::response(name, Status::OK, None, fields),
         Err(refusal) => refusal.response(name, caller),
     }
 }
@@ -83,16 +83,16 @@ fn facts(context: &AdminContext) -> Result<Value, Refusal> {
 fn take(request: &Request, upload: &mut Upload<'_>, caller: &Caller, context: &AdminContext) -> Result<Value, Refusal> {
     admit(request, caller, context)?;
     let Some(length) = upload.length else {
-        return Err(Refusal::new(status::LENGTH_REQUIRED, "the Content-Length header is required to upload a receipt"));
+        return Err(Refusal::new(Status::LENGTH_REQUIRED, "the Content-Length header is required to upload a receipt"));
     };
     if length > MOST_BYTES {
         let why = format!(
             "this server is missing {length} bytes of the transaction log: wait for the copy to catch up, then run the \
              fence command again"
         );
-        return Err(Refusal::new(status::CONTENT_TOO_LARGE, why));
+        return Err(Refusal::new(Status::PAYLOAD_TOO_LARGE, why));
     }
-    let bad = |why: String| Refusal::new(status::BAD_REQUEST, why);
+    let bad = |why: String| Refusal::new(Status::BAD_REQUEST, why);
     let mut bytes = Vec::new();
     upload.save(&mut bytes).map_err(|error| bad(format!("cannot receive the fence receipt: {error}")))?;
     if let Some(takeover) = &context.takeover {
@@ -104,7 +104,7 @@ fn take(request: &Request, upload: &mut Upload<'_>, caller: &Caller, context: &A
 }
 
 fn takeover(context: &AdminContext) -> Result<&Takeover, Refusal> {
-    let none = || Refusal::new(status::CONFLICT, "no takeover is configured on this server (takeover.from)");
+    let none = || Refusal::new(Status::CONFLICT, "no takeover is configured on this server (takeover.from)");
     context.takeover.as_deref().ok_or_else(none)
 }
 
@@ -134,7 +134,7 @@ fn vote(
         upload.save(&mut bytes)?;
         takeover.vote(disk.parse()?, &serde_json::from_slice(&bytes)?)
     };
-    let is_granted = cast().map_err(|why| Refusal::new(status::BAD_REQUEST, format!("{why:#}")))?;
+    let is_granted = cast().map_err(|why| Refusal::new(Status::BAD_REQUEST, format!("{why:#}")))?;
     let mut facts = facts(context)?;
     facts["granted"] = is_granted.into();
     Ok(facts)
@@ -145,7 +145,7 @@ fn undo(fence: &str, request: &Request, caller: &Caller, context: &AdminContext)
     admit(request, caller, context)?;
     if !takeover(context)?.is_unaffected_by(fence) {
         let why = "Ringkeeper may have taken over: run `takeover fence --undo` with the release that this server runs";
-        return Err(Refusal::new(status::CONFLICT, why));
+        return Err(Refusal::new(Status::CONFLICT, why));
     }
     facts(context)
 }
@@ -161,7 +161,7 @@ fn back(request: &Request, caller: &Caller, context: &AdminContext) -> Result<Va
         let ended = OwnSession::open(&context.progress).and_then(|mut session| session.end_service());
         // The connection may end with the service, before the answer.
         if let Err(OwnSessionError::Refused { what, code }) = ended {
-            return Err(Refusal::new(status::SERVICE_UNAVAILABLE, format!("{what}: {code:?}")));
+            return Err(Refusal::new(Status::SERVICE_UNAVAILABLE, format!("{what}: {code:?}")));
         }
     }
     facts(context)
@@ -180,17 +180,17 @@ fn last_state(
     // Only a rollback needs this. Otherwise it is a snapshot like any other, with all data and session passwords.
     if !(context.settings.snapshots || server.consensus.is_takeover_pending || server.has_ended) {
         let why = "no takeover is pending, and snapshots over HTTP are disabled (admin.snapshot.enabled=false)";
-        return Err(Refusal::new(status::SERVICE_UNAVAILABLE, why));
+        return Err(Refusal::new(Status::SERVICE_UNAVAILABLE, why));
     }
     if request.argument("rehearsal").is_none() && !server.has_ended {
         return Err(Refusal::new(
-            status::CONFLICT,
+            Status::CONFLICT,
             "this server has not yet learned that the ensemble has stopped serving: try again",
         ));
     }
     let (zxid, file, size) = snapshot::take_now(context)?;
     let (content_type, headers) = ("application/octet-stream", vec![("last_zxid", zxid.to_string())]);
-    Ok(Response { status: status::OK, content_type, headers, body: Body::File(file, size) })
+    Ok(Response { status: Status::OK, content_type, headers, body: Body::File(file, size) })
 }
 
 /// Admits callers who may replace all data: a receipt decides what Ringkeeper goes on with.

@@ -2,7 +2,7 @@
 
 use super::{ConsoleError, ConsoleRequest};
 use crate::admin::context::StatusError;
-use crate::admin::http::status;
+use crate::admin::http::Status;
 use ringkeeper_config::keys;
 use ringkeeper_core::acl::{Acl, AclRef, Id, allows, perms};
 use ringkeeper_core::error_code::ErrorCode;
@@ -51,7 +51,7 @@ impl Entry {
         // No password has this hash: storing it would lock the entry's user out.
         if self.scheme == "digest" && self.id.ends_with(":x") {
             let why = "invalid ACL: the password hash of a digest entry is masked (user:x) and cannot be stored";
-            return Err(ConsoleError::new(status::BAD_REQUEST, why));
+            return Err(ConsoleError::new(Status::BAD_REQUEST, why));
         }
         let bit = |letter| LETTERS.iter().find(|(known, _)| *known == letter).map(|(_, bit)| *bit);
         let perms = self.perms.chars().try_fold(0, |perms, letter| Some(perms | bit(letter)?));

@@ -2,7 +2,7 @@
 
 use super::{browser_sessions, reject};
 use crate::admin::context::AdminContext;
-use crate::admin::http::{Method, Request, Response, status};
+use crate::admin::http::{Method, Request, Response, Status};
 use crate::admin::routes::BodyLimit;
 use ringkeeper_config::keys;
 
@@ -21,20 +21,20 @@ pub(in crate::admin) fn body_limit(
     context: &AdminContext,
 ) -> Result<Option<BodyLimit>, Response> {
     let name = match path.strip_prefix("/api/") {
-        Some(name) if request.method == Method::Post && name != "visit" => name,
+        Some(name) if request.method == Method::POST && name != "visit" => name,
         _ => return Ok(None),
     };
     if !browser_sessions::of(request, context)
         .is_some_and(|browser_session| browser_session.has_token(request.token.as_deref()))
     {
-        return Err(reject(status::FORBIDDEN, EXPIRED));
+        return Err(reject(Status::FORBIDDEN, EXPIRED));
     }
     let at_most = |bytes| BodyLimit { bytes, error: format!("the request is larger than {} KiB", bytes >> 10) };
     match name {
         "logout" => Ok(None),
         "login" => Ok(Some(at_most(SHORT_BODY))),
         _ if !context.settings.console_writes => {
-            Err(reject(status::FORBIDDEN, "the console is read-only: set admin.console.write=true to allow changes"))
+            Err(reject(Status::FORBIDDEN, "the console is read-only: set admin.console.write=true to allow changes"))
         }
         "end-session" => Ok(Some(at_most(SHORT_BODY))),
         "create" | "set" => {

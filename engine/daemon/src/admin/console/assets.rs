@@ -1,6 +1,6 @@
 //! The page and what belongs to it, and the headers that protect a browser.
 
-use super::super::http::{Response, status};
+use super::super::http::{Response, Status};
 
 const HTML: &str = "text/html; charset=utf-8";
 const CSS: &str = "text/css; charset=utf-8";
@@ -40,13 +40,13 @@ const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; c
 pub(super) fn answer(path: &str) -> Response {
     if path.is_empty() {
         // The page names its files relative to its own address.
-        let mut response = Response::text(status::MOVED, "the console is at /console/\n");
+        let mut response = Response::text(Status::PERMANENT_REDIRECT, "the console is at /console/\n");
         response.headers.push(("Location", "console/".to_owned()));
         return response;
     }
     match FILES.iter().find(|(name, ..)| *name == path) {
-        Some((_, content_type, content)) => Response::new(status::OK, content_type, content.as_bytes().to_vec()),
-        None => Response::text(status::NOT_FOUND, "console file not found\n"),
+        Some((_, content_type, content)) => Response::new(Status::OK, content_type, content.as_bytes().to_vec()),
+        None => Response::text(Status::NOT_FOUND, "console file not found\n"),
     }
 }
 

@@ -2,7 +2,7 @@
 //! logged in. They are lost when the server ends.
 
 use super::super::context::AdminContext;
-use super::super::http::{Request, Response, status};
+use super::super::http::{Request, Response, Status};
 use super::{ConsoleError, ConsoleRequest, respond};
 use ringkeeper_core::acl::{Id, user_name};
 use serde::Deserialize;
@@ -136,7 +136,7 @@ pub(super) fn begin(call: &ConsoleRequest<'_>) -> Response {
     // Another site cannot set this header, and so cannot begin sessions in the user's name.
     if call.request.token.is_none() {
         return respond(Err(ConsoleError::new(
-            status::FORBIDDEN,
+            Status::FORBIDDEN,
             "missing X-Console-Token header: only the console page can start a console session",
         )));
     }
@@ -157,11 +157,11 @@ pub(super) fn log_in(call: &ConsoleRequest<'_>, session: &BrowserSession, body: 
     let context = call.context;
     if !context.console.browser_sessions.admits_attempt(call.caller.addr.ip(), Instant::now()) {
         let why = format!("too many login attempts (limit: {ATTEMPTS} per minute): try again later");
-        return respond(Err(ConsoleError::new(status::TOO_MANY_REQUESTS, why)));
+        return respond(Err(ConsoleError::new(Status::TOO_MANY_REQUESTS, why)));
     }
     let Ok(Login { scheme, user, password }) = &serde_json::from_slice(body) else {
         let why = "the request body must be a JSON object with the strings scheme, user and password";
-        return respond(Err(ConsoleError::new(status::BAD_REQUEST, why)));
+        return respond(Err(ConsoleError::new(Status::BAD_REQUEST, why)));
     };
     let proved = match scheme.as_str() {
         _ if user.is_empty() => None,
@@ -176,7 +176,7 @@ pub(super) fn log_in(call: &ConsoleRequest<'_>, session: &BrowserSession, body: 
     let Some(identities) = proved else {
         let user: String = user.chars().take(LOGGED_USER_CHARS).collect();
         tracing::warn!(target: LOG_TARGET, peer = %call.caller.addr, user, "console login failed");
-        return respond(Err(ConsoleError::new(status::UNAUTHORIZED, "invalid user name or password")));
+        return respond(Err(ConsoleError::new(Status::UNAUTHORIZED, "invalid user name or password")));
     };
     // A new cookie: whoever has injected the former one gets no rights by this login.
     context.console.browser_sessions.end(session);

@@ -3,7 +3,7 @@
 use super::acl::{self, Entry, Rights};
 use super::{ConsoleError, ConsoleRequest, JsonResult, tree};
 use crate::admin::context::StatusError;
-use crate::admin::http::status;
+use crate::admin::http::Status;
 use crate::monitoring::visibility::lacks_authentication;
 use crate::own_session::{OwnSession, OwnSessionError};
 use base64::Engine as _;
@@ -25,11 +25,11 @@ impl From<OwnSessionError> for ConsoleError {
     fn from(failed: OwnSessionError) -> ConsoleError {
         match failed {
             OwnSessionError::Refused { code: Some(code), .. } => code.into(),
-            refused @ OwnSessionError::Refused { .. } => ConsoleError::new(status::CONFLICT, refused),
+            refused @ OwnSessionError::Refused { .. } => ConsoleError::new(Status::CONFLICT, refused),
             OwnSessionError::Lost(error) => {
                 info!(%error, "no response to a write from the console");
                 let why = "no response, possibly because there is no leader: check whether the change was applied";
-                ConsoleError::new(status::SERVICE_UNAVAILABLE, why)
+                ConsoleError::new(Status::SERVICE_UNAVAILABLE, why)
             }
         }
     }
@@ -40,7 +40,7 @@ pub(super) fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, ConsoleError>
     serde_json::from_slice(body).map_err(|error| {
         // The error may quote a string of the body.
         let error: String = error.to_string().chars().take(200).collect();
-        ConsoleError::new(status::BAD_REQUEST, format!("invalid request body: {error}"))
+        ConsoleError::new(Status::BAD_REQUEST, format!("invalid request body: {error}"))
     })
 }
 
@@ -67,7 +67,7 @@ fn check_length(request: &Request<'_>, server: &ServerStatus) -> Result<(), Cons
         return Ok(());
     }
     let why = format!("the request is too large: {length} bytes, but jute.maxbuffer allows {limit}");
-    Err(ConsoleError::new(status::CONTENT_TOO_LARGE, why))
+    Err(ConsoleError::new(Status::PAYLOAD_TOO_LARGE, why))
 }
 
 /// What the user saw of a znode in addition to its version. A version alone also fits a znode that was created again,
@@ -113,14 +113,14 @@ fn send(call: &ConsoleRequest<'_>, request: &Request<'_>, seen: &Precondition<'_
 
 fn decode(data: Option<String>) -> Result<Option<Vec<u8>>, ConsoleError> {
     let decoded = data.map(|text| BASE64.decode(text)).transpose();
-    decoded.map_err(|_| ConsoleError::new(status::BAD_REQUEST, "the data is not valid base64"))
+    decoded.map_err(|_| ConsoleError::new(Status::BAD_REQUEST, "the data is not valid base64"))
 }
 
 /// Returns the version that the znode must have. Without one nobody would notice that a newer value is overwritten.
 fn required(version: Option<i32>) -> Result<i32, ConsoleError> {
     version
         .filter(|version| *version >= 0)
-        .ok_or_else(|| ConsoleError::new(status::BAD_REQUEST, "the version is missing"))
+        .ok_or_else(|| ConsoleError::new(Status::BAD_REQUEST, "the version is missing"))
 }
 
 /// Body of `set` and `delete`.

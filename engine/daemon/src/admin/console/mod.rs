@@ -22,7 +22,7 @@ mod subtree;
 mod tree;
 
 use super::context::{AdminContext, Caller, StatusError};
-use super::http::{Method, Request, Response, Status, status};
+use super::http::{Method, Request, Response, Status};
 use crate::executor::Reader;
 use crate::monitoring::visibility::{Viewer, lacks_certificate};
 use crate::reports::{self, PeerResponse, QueryKind};
@@ -110,7 +110,7 @@ impl ConsoleRequest<'_> {
         if lacks_certificate(&self.context.status, &who) {
             let why =
                 "this server requires a client certificate: present one, or log in as a SASL user or the super user";
-            return Err(ConsoleError::new(status::FORBIDDEN, why));
+            return Err(ConsoleError::new(Status::FORBIDDEN, why));
         }
         Ok(who)
     }
@@ -131,28 +131,28 @@ impl ConsoleError {
 
 impl From<StatusError> for ConsoleError {
     fn from(why: StatusError) -> ConsoleError {
-        ConsoleError::new(status::SERVICE_UNAVAILABLE, why)
+        ConsoleError::new(Status::SERVICE_UNAVAILABLE, why)
     }
 }
 
 impl From<ErrorCode> for ConsoleError {
     fn from(code: ErrorCode) -> ConsoleError {
         let (status, why) = match code {
-            ErrorCode::NoNode => (status::NOT_FOUND, "the znode does not exist"),
+            ErrorCode::NoNode => (Status::NOT_FOUND, "the znode does not exist"),
             ErrorCode::NoAuth => {
-                (status::FORBIDDEN, "permission denied: the znode's ACL does not allow this operation")
+                (Status::FORBIDDEN, "permission denied: the znode's ACL does not allow this operation")
             }
             ErrorCode::SessionClosedRequireSaslAuth => {
-                (status::FORBIDDEN, "this server requires authentication: log in first")
+                (Status::FORBIDDEN, "this server requires authentication: log in first")
             }
-            ErrorCode::BadVersion => (status::CONFLICT, "version conflict: the znode has changed since you read it"),
-            ErrorCode::NodeExists => (status::CONFLICT, "the znode already exists"),
-            ErrorCode::NotEmpty => (status::CONFLICT, "the znode has children: delete them first"),
-            ErrorCode::NoChildrenForEphemerals => (status::CONFLICT, "an ephemeral znode cannot have children"),
-            ErrorCode::BadArguments => (status::BAD_REQUEST, "invalid znode path"),
-            ErrorCode::QuotaExceeded => (status::CONFLICT, "quota exceeded"),
-            ErrorCode::InvalidAcl => (status::BAD_REQUEST, "invalid ACL"),
-            other => return ConsoleError::new(status::CONFLICT, format!("the server rejected the request: {other:?}")),
+            ErrorCode::BadVersion => (Status::CONFLICT, "version conflict: the znode has changed since you read it"),
+            ErrorCode::NodeExists => (Status::CONFLICT, "the znode already exists"),
+            ErrorCode::NotEmpty => (Status::CONFLICT, "the znode has children: delete them first"),
+            ErrorCode::NoChildrenForEphemerals => (Status::CONFLICT, "an ephemeral znode cannot have children"),
+            ErrorCode::BadArguments => (Status::BAD_REQUEST, "invalid znode path"),
+            ErrorCode::QuotaExceeded => (Status::CONFLICT, "quota exceeded"),
+            ErrorCode::InvalidAcl => (Status::BAD_REQUEST, "invalid ACL"),
+            other => return ConsoleError::new(Status::CONFLICT, format!("the server rejected the request: {other:?}")),
         };
         ConsoleError::new(status, why)
     }
@@ -167,11 +167,11 @@ pub(super) fn answer(path: &str, request: &Request, body: &[u8], caller: &Caller
             let call =
                 ConsoleRequest { request, caller, context, browser_session: browser_sessions::of(request, context) };
             match request.method {
-                Method::Post => change(name, &call, body),
-                Method::Get | Method::Head => read(name, &call),
+                Method::POST => change(name, &call, body),
+                _ => read(name, &call),
             }
         }
-        None if request.method == Method::Post => Response::method_not_allowed("GET, HEAD"),
+        None if request.method == Method::POST => Response::method_not_allowed("GET, HEAD"),
         None => assets::answer(path),
     };
     response.headers.extend(assets::protection());
@@ -191,7 +191,7 @@ fn respond(told: JsonResult) -> Response {
 
 fn serialize<T: Serialize>(result: Result<T, ConsoleError>) -> Response {
     let (status, body) = match result {
-        Ok(value) => (status::OK, serde_json::to_vec(&value)),
+        Ok(value) => (Status::OK, serde_json::to_vec(&value)),
         Err(ConsoleError { status, why }) => (status, serde_json::to_vec(&json!({ "error": why }))),
     };
     Response::new(status, "application/json; charset=utf-8", body.expect("all keys are strings"))
@@ -211,7 +211,7 @@ fn read(name: &str, call: &ConsoleRequest<'_>) -> Response {
         "sessions" => serialize(sessions::list(call)),
         "session" => serialize(sessions::one(call)),
         "requests" => serialize(requests::answer(call)),
-        _ => respond(Err(ConsoleError::new(status::NOT_FOUND, "unknown console API endpoint"))),
+        _ => respond(Err(ConsoleError::new(Status::NOT_FOUND, "unknown console API endpoint"))),
     }
 }
 
@@ -219,7 +219,7 @@ fn read(name: &str, call: &ConsoleRequest<'_>) -> Response {
 fn change(name: &str, call: &ConsoleRequest<'_>, body: &[u8]) -> Response {
     match (name, &call.browser_session) {
         ("visit", _) => browser_sessions::begin(call),
-        (_, None) => respond(Err(ConsoleError::new(status::FORBIDDEN, admission::EXPIRED))),
+        (_, None) => respond(Err(ConsoleError::new(Status::FORBIDDEN, admission::EXPIRED))),
         ("login", Some(browser_session)) => browser_sessions::log_in(call, browser_session, body),
         ("logout", Some(browser_session)) => browser_sessions::log_out(call, browser_session),
         _ => respond(write(name, call, body)),
@@ -234,6 +234,6 @@ fn write(name: &str, call: &ConsoleRequest<'_>, body: &[u8]) -> JsonResult {
         "delete-subtree" => subtree::delete(call, body),
         "set-acl" => changes::set_acl(call, body),
         "end-session" => sessions::end(call, body),
-        _ => Err(ConsoleError::new(status::NOT_FOUND, "unknown console command")),
+        _ => Err(ConsoleError::new(Status::NOT_FOUND, "unknown console command")),
     }
 }

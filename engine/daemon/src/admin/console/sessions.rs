@@ -2,7 +2,7 @@
 
 use super::{ConsoleError, ConsoleRequest, JsonResult, changes};
 use crate::admin::context::StatusError;
-use crate::admin::http::status;
+use crate::admin::http::Status;
 use crate::monitoring::visibility::Viewer;
 use crate::own_session::{OwnSession, OwnSessionError};
 use crate::reports::{Connected, MOST, QueryKind, SessionOrder, SessionQuery, user_names};
@@ -136,7 +136,7 @@ pub(super) fn one(call: &ConsoleRequest<'_>) -> JsonResult {
 }
 
 fn no_session() -> ConsoleError {
-    ConsoleError::new(status::BAD_REQUEST, "invalid session ID")
+    ConsoleError::new(Status::BAD_REQUEST, "invalid session ID")
 }
 
 #[derive(Deserialize)]
@@ -151,7 +151,7 @@ pub(super) fn end(call: &ConsoleRequest<'_>, body: &[u8]) -> JsonResult {
     if !may_do_all(call, &server) {
         let why = "permission denied: to close a session, you must be the super user, or the ACL of / must explicitly \
             grant you all permissions";
-        return Err(ConsoleError::new(status::FORBIDDEN, why));
+        return Err(ConsoleError::new(Status::FORBIDDEN, why));
     }
     let (peer, user) = (call.caller.addr, user_names(&call.who()));
     info!(%peer, user, session = %id, "closing a session at the request of a console user");
@@ -165,7 +165,7 @@ fn audit(call: &ConsoleRequest<'_>, session: SessionId, closed: &JsonResult) {
     let Some(log) = &call.context.status.audit else { return };
     let outcome = match closed {
         Ok(_) => AuditOutcome::Success,
-        Err(refused) if refused.status == status::SERVICE_UNAVAILABLE => AuditOutcome::Invoked,
+        Err(refused) if refused.status == Status::SERVICE_UNAVAILABLE => AuditOutcome::Invoked,
         Err(_) => AuditOutcome::Failure,
     };
     let now = clock::wall();
@@ -193,7 +193,7 @@ fn close(call: &ConsoleRequest<'_>, id: SessionId) -> JsonResult {
     loop {
         match close() {
             Ok(None) if attempt == 1 => {
-                return Err(ConsoleError::new(status::NOT_FOUND, "the session is already closed or expired"));
+                return Err(ConsoleError::new(Status::NOT_FOUND, "the session is already closed or expired"));
             }
             Ok(_) => return Ok(json!({})),
             Err(error) if attempt < CLOSE_ATTEMPTS && was_taken_back(&error) => attempt += 1,

@@ -4,7 +4,7 @@ use super::acl::{Entry, Rights, WithAcl};
 use super::tree::{self, kind_name, visible};
 use super::{ConsoleError, ConsoleRequest, JsonResult, changes};
 use crate::admin::context::StatusError;
-use crate::admin::http::status;
+use crate::admin::http::Status;
 use crate::executor::Lane;
 use crate::own_session::{OwnSession, OwnSessionError};
 use base64::Engine as _;
@@ -132,7 +132,7 @@ impl Walk {
             "the subtree is too large for the console (limit: {MAX_ZNODES} znodes, {} MiB): use ringkeeper cli",
             MAX_BYTES >> 20
         );
-        if self.is_too_large() { Err(ConsoleError::new(status::CONFLICT, why)) } else { Ok(self) }
+        if self.is_too_large() { Err(ConsoleError::new(Status::CONFLICT, why)) } else { Ok(self) }
     }
 }
 
@@ -140,7 +140,7 @@ fn check_root(root: &str) -> Result<(), ConsoleError> {
     path::validate(root).map_err(|()| ErrorCode::BadArguments)?;
     if root == "/" || root.split('/').nth(1) == Some("zookeeper") {
         return Err(ConsoleError::new(
-            status::BAD_REQUEST,
+            Status::BAD_REQUEST,
             "/ and /zookeeper cannot be exported or deleted recursively",
         ));
     }
@@ -289,7 +289,7 @@ pub(super) fn delete(call: &ConsoleRequest<'_>, body: &[u8]) -> JsonResult {
     let total = walk.count();
     if total > count {
         let why = format!("nothing was deleted: the subtree now has {total} znodes, but you confirmed {count}");
-        return Err(ConsoleError::new(status::CONFLICT, why));
+        return Err(ConsoleError::new(Status::CONFLICT, why));
     }
     let denied = |path: &String| (path.clone(), "permission denied: you may not read the znode".to_owned());
     let mut outcome = Outcome { kept: walk.unreadable.iter().map(denied).collect(), ..Outcome::default() };

@@ -3,7 +3,7 @@
 use super::connections::Slot;
 use super::listener::Port;
 use super::request::Request;
-use super::response::{Body, Outgoing, Response, status};
+use super::response::{Body, Outgoing, Response, Status};
 use super::upload::{PendingBody, Upload};
 use super::workers::WorkerError;
 use crate::admin::context::Caller;
@@ -23,7 +23,7 @@ pub(super) async fn respond(
     let body = PendingBody::new(body, head.headers.contains_key(CONTENT_LENGTH));
     let response = match Request::new(&head) {
         Ok(_) if port.requires_tls() && !caller.secure => {
-            Response::text(status::BAD_REQUEST, "this port requires TLS: use https://\n")
+            Response::text(Status::BAD_REQUEST, "this port requires TLS: use https://\n")
         }
         Ok(request) => handle(port, slot, caller, request, body).await.unwrap_or_else(|rejection| rejection),
         Err(rejection) => rejection,
@@ -51,19 +51,19 @@ async fn handle(
         port.hosts.check(&request.provenance, caller.secure).map_err(|foreign| {
             let (host, origin) = request.provenance.names();
             warn!(peer = %caller.addr, host, origin, error = %foreign, "admin request rejected");
-            route.reject(status::FORBIDDEN, foreign)
+            route.reject(Status::FORBIDDEN, foreign)
         })?;
     }
     let mut received = Vec::new();
     if let Some(limit) = route.body_limit(&request, &port.context)? {
         let collected = body.collect(limit.bytes, port.request_timeout(), |bytes| slot.set_buffered(bytes));
         received = collected.await.map_err(|error| match error.kind() {
-            ErrorKind::FileTooLarge => route.reject(status::CONTENT_TOO_LARGE, limit.error),
+            ErrorKind::FileTooLarge => route.reject(Status::PAYLOAD_TOO_LARGE, limit.error),
             ErrorKind::TimedOut => {
                 warn!(peer = %caller.addr, %error, "admin request timed out in its body");
-                route.reject(status::REQUEST_TIMEOUT, format!("cannot receive the request body: {error}"))
+                route.reject(Status::REQUEST_TIMEOUT, format!("cannot receive the request body: {error}"))
             }
-            _ => route.reject(status::BAD_REQUEST, format!("cannot receive the request body: {error}")),
+            _ => route.reject(Status::BAD_REQUEST, format!("cannot receive the request body: {error}")),
         })?;
     }
     // A handler may outlive its connection, whose slot must then be free.
@@ -74,7 +74,7 @@ async fn handle(
         target.answer(&request, &received, &mut upload, &caller, &context)
     };
     port.workers.run(route.pool(), handler).await.map_err(|error| match error {
-        WorkerError::Overloaded => route.reject(status::SERVICE_UNAVAILABLE, error),
-        WorkerError::Panicked => route.reject(status::INTERNAL_SERVER_ERROR, error),
+        WorkerError::Overloaded => route.reject(Status::SERVICE_UNAVAILABLE, error),
+        WorkerError::Panicked => route.reject(Status::INTERNAL_SERVER_ERROR, error),
     })
 }

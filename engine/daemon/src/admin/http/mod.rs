@@ -14,8 +14,9 @@ mod response;
 mod upload;
 mod workers;
 
+pub(super) use hyper::Method;
 pub(crate) use listener::{PortTls, listen, serve};
-pub(super) use request::{Method, Request};
-pub(super) use response::{Body, Response, Status, status};
+pub(super) use request::Request;
+pub(super) use response::{Body, Response, Status};
 pub(super) use upload::Upload;
 pub(super) use workers::Pool;

@@ -1,21 +1,15 @@
 //! A request as the handlers see it.
 
 use super::origin::Provenance;
-use super::response::{Response, status};
+use super::response::{Response, Status};
+use hyper::Method;
 use hyper::header::{ACCEPT, AUTHORIZATION, AsHeaderName, COOKIE, HeaderMap};
 use hyper::http::request::Parts;
 use percent_encoding::percent_decode_str;
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Method {
-    Get,
-    /// Like `Get`, but the response has no body.
-    Head,
-    Post,
-}
-
 /// A request without its body. It holds credentials, and so does not implement `Debug`.
 pub struct Request {
+    /// `GET`, `HEAD` or `POST`.
     pub method: Method,
     /// Decoded path, without the query.
     pub path: String,
@@ -35,15 +29,12 @@ impl Request {
     /// Converts the head of a request.
     /// Errors: the response that rejects it.
     pub(super) fn new(head: &Parts) -> Result<Request, Response> {
-        let method = match head.method {
-            hyper::Method::GET => Method::Get,
-            hyper::Method::HEAD => Method::Head,
-            hyper::Method::POST => Method::Post,
-            _ => return Err(Response::method_not_allowed("GET, HEAD, POST")),
-        };
-        let provenance = Provenance::of(head).map_err(|why| Response::text(status::BAD_REQUEST, format!("{why}\n")))?;
+        if !matches!(head.method, Method::GET | Method::HEAD | Method::POST) {
+            return Err(Response::method_not_allowed("GET, HEAD, POST"));
+        }
+        let provenance = Provenance::of(head).map_err(|why| Response::text(Status::BAD_REQUEST, format!("{why}\n")))?;
         Ok(Request {
-            method,
+            method: head.method.clone(),
             path: percent_decode_str(head.uri.path()).decode_utf8_lossy().into_owned(),
             query: form_urlencoded::parse(head.uri.query().unwrap_or_default().as_bytes()).into_owned().collect(),
             authorization: values(&head.headers, AUTHORIZATION).next(),

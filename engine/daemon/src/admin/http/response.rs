@@ -11,26 +11,6 @@ use tokio::sync::OwnedSemaphorePermit;
 
 pub type Status = hyper::StatusCode;
 
-pub mod status {
-    use super::Status;
-
-    pub const OK: Status = Status::OK;
-    pub const MOVED: Status = Status::PERMANENT_REDIRECT;
-    pub const BAD_REQUEST: Status = Status::BAD_REQUEST;
-    pub const UNAUTHORIZED: Status = Status::UNAUTHORIZED;
-    pub const FORBIDDEN: Status = Status::FORBIDDEN;
-    pub const NOT_FOUND: Status = Status::NOT_FOUND;
-    pub const METHOD_NOT_ALLOWED: Status = Status::METHOD_NOT_ALLOWED;
-    pub const REQUEST_TIMEOUT: Status = Status::REQUEST_TIMEOUT;
-    pub const CONFLICT: Status = Status::CONFLICT;
-    pub const GONE: Status = Status::GONE;
-    pub const LENGTH_REQUIRED: Status = Status::LENGTH_REQUIRED;
-    pub const CONTENT_TOO_LARGE: Status = Status::PAYLOAD_TOO_LARGE;
-    pub const TOO_MANY_REQUESTS: Status = Status::TOO_MANY_REQUESTS;
-    pub const INTERNAL_SERVER_ERROR: Status = Status::INTERNAL_SERVER_ERROR;
-    pub const SERVICE_UNAVAILABLE: Status = Status::SERVICE_UNAVAILABLE;
-}
-
 /// Body of a response.
 #[derive(Debug)]
 pub enum Body {
@@ -67,7 +47,7 @@ impl Response {
     }
 
     pub fn html(page: String) -> Response {
-        Response::new(status::OK, "text/html; charset=utf-8", page.into_bytes())
+        Response::new(Status::OK, "text/html; charset=utf-8", page.into_bytes())
     }
 
     pub fn new(status: Status, content_type: &'static str, bytes: Vec<u8>) -> Response {
@@ -75,7 +55,7 @@ impl Response {
     }
 
     pub fn method_not_allowed(allowed: &str) -> Response {
-        let response = Response::text(status::METHOD_NOT_ALLOWED, format!("method not allowed: use {allowed}\n"));
+        let response = Response::text(Status::METHOD_NOT_ALLOWED, format!("method not allowed: use {allowed}\n"));
         Response { headers: vec![("Allow", allowed.to_owned())], ..response }
     }
 
