@@ -141,7 +141,7 @@ impl AdminContext {
     }
 }
 
-/// Refusal of a command that reads or replaces all data.
+/// Error response to the console or to a command that reads or replaces all data, with a message for the user.
 #[derive(Debug)]
 pub(super) struct Refusal {
     pub(super) status: Status,

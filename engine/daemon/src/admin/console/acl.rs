@@ -1,6 +1,6 @@
 //! ACLs as the console shows and receives them, and the permissions that they give a user.
 
-use super::{ConsoleError, ConsoleRequest};
+use super::{ConsoleRequest, Refusal};
 use crate::admin::context::StatusError;
 use crate::admin::http::Status;
 use ringkeeper_config::keys;
@@ -47,11 +47,11 @@ impl Entry {
         size_of::<Entry>() + self.scheme.len() + self.id.len()
     }
 
-    fn parse(&self) -> Result<Acl, ConsoleError> {
+    fn parse(&self) -> Result<Acl, Refusal> {
         // No password has this hash: storing it would lock the entry's user out.
         if self.scheme == "digest" && self.id.ends_with(":x") {
             let why = "invalid ACL: the password hash of a digest entry is masked (user:x) and cannot be stored";
-            return Err(ConsoleError::new(Status::BAD_REQUEST, why));
+            return Err(Refusal::new(Status::BAD_REQUEST, why));
         }
         let bit = |letter| LETTERS.iter().find(|(known, _)| *known == letter).map(|(_, bit)| *bit);
         let perms = self.perms.chars().try_fold(0, |perms, letter| Some(perms | bit(letter)?));
@@ -59,7 +59,7 @@ impl Entry {
     }
 }
 
-pub(super) fn parse(entries: &[Entry]) -> Result<Vec<Acl>, ConsoleError> {
+pub(super) fn parse(entries: &[Entry]) -> Result<Vec<Acl>, Refusal> {
     entries.iter().map(Entry::parse).collect()
 }
 
@@ -79,7 +79,7 @@ pub(super) struct Rights {
 }
 
 impl Rights {
-    pub(super) fn of(call: &ConsoleRequest<'_>, server: &ServerStatus) -> Result<Rights, ConsoleError> {
+    pub(super) fn of(call: &ConsoleRequest<'_>, server: &ServerStatus) -> Result<Rights, Refusal> {
         Ok(Rights { who: call.reader()?, skip_acl: server.settings.is_on(&keys::SKIP_ACL) })
     }
 
@@ -94,7 +94,7 @@ impl Rights {
 }
 
 /// Returns a znode's ACL like getACL. Unlike the znode itself, it is also shown to a user who may only administer it.
-pub(super) fn answer(call: &ConsoleRequest<'_>) -> Result<WithAcl, ConsoleError> {
+pub(super) fn answer(call: &ConsoleRequest<'_>) -> Result<WithAcl, Refusal> {
     let server = super::tree::server(call)?;
     let (path, rights) = (call.argument("path").to_owned(), Rights::of(call, &server)?);
     let read = call.state("console: ACL").read(move |frontend, tree, budget| {

@@ -3,7 +3,7 @@
 
 use super::super::context::AdminContext;
 use super::super::http::{Request, Response, Status};
-use super::{ConsoleError, ConsoleRequest, respond};
+use super::{ConsoleRequest, error, serialize};
 use ringkeeper_core::acl::{Id, user_name};
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -116,7 +116,7 @@ fn welcome(call: &ConsoleRequest<'_>, session: &BrowserSession) -> Response {
     let who = now.who();
     let names = who.iter().filter(|id| !matches!(&*id.scheme, "ip" | "sasl*" | "super"));
     let names: Vec<Value> = names.map(|id| json!({ "scheme": id.scheme, "name": user_name(id) })).collect();
-    let mut response = respond(Ok(json!({
+    let mut response = serialize(Ok(json!({
         "token": session.token,
         "identities": names,
         "super": who.iter().any(|id| &*id.scheme == "super"),
@@ -135,10 +135,10 @@ fn welcome(call: &ConsoleRequest<'_>, session: &BrowserSession) -> Response {
 pub(super) fn begin(call: &ConsoleRequest<'_>) -> Response {
     // Another site cannot set this header, and so cannot begin sessions in the user's name.
     if call.request.token.is_none() {
-        return respond(Err(ConsoleError::new(
+        return error(
             Status::FORBIDDEN,
             "missing X-Console-Token header: only the console page can start a console session",
-        )));
+        );
     }
     let session =
         call.browser_session.clone().unwrap_or_else(|| call.context.console.browser_sessions.begin(Vec::new()));
@@ -157,11 +157,11 @@ pub(super) fn log_in(call: &ConsoleRequest<'_>, session: &BrowserSession, body: 
     let context = call.context;
     if !context.console.browser_sessions.admits_attempt(call.caller.addr.ip(), Instant::now()) {
         let why = format!("too many login attempts (limit: {ATTEMPTS} per minute): try again later");
-        return respond(Err(ConsoleError::new(Status::TOO_MANY_REQUESTS, why)));
+        return error(Status::TOO_MANY_REQUESTS, why);
     }
     let Ok(Login { scheme, user, password }) = &serde_json::from_slice(body) else {
         let why = "the request body must be a JSON object with the strings scheme, user and password";
-        return respond(Err(ConsoleError::new(Status::BAD_REQUEST, why)));
+        return error(Status::BAD_REQUEST, why);
     };
     let proved = match scheme.as_str() {
         _ if user.is_empty() => None,
@@ -176,7 +176,7 @@ pub(super) fn log_in(call: &ConsoleRequest<'_>, session: &BrowserSession, body: 
     let Some(identities) = proved else {
         let user: String = user.chars().take(LOGGED_USER_CHARS).collect();
         tracing::warn!(target: LOG_TARGET, peer = %call.caller.addr, user, "console login failed");
-        return respond(Err(ConsoleError::new(Status::UNAUTHORIZED, "invalid user name or password")));
+        return error(Status::UNAUTHORIZED, "invalid user name or password");
     };
     // A new cookie: whoever has injected the former one gets no rights by this login.
     context.console.browser_sessions.end(session);

@@ -1,7 +1,7 @@
 //! Changes of the tree, which the server makes in a session of its own for the user, with the user's rights.
 
 use super::acl::{self, Entry, Rights};
-use super::{ConsoleError, ConsoleRequest, JsonResult, tree};
+use super::{ConsoleRequest, JsonResult, Refusal, tree};
 use crate::admin::context::StatusError;
 use crate::admin::http::Status;
 use crate::monitoring::visibility::lacks_authentication;
@@ -21,31 +21,31 @@ use std::time::Duration;
 /// Time limit for a change. After that its outcome is unknown.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(15);
 
-impl From<OwnSessionError> for ConsoleError {
-    fn from(failed: OwnSessionError) -> ConsoleError {
+impl From<OwnSessionError> for Refusal {
+    fn from(failed: OwnSessionError) -> Refusal {
         match failed {
             OwnSessionError::Refused { code: Some(code), .. } => code.into(),
-            refused @ OwnSessionError::Refused { .. } => ConsoleError::new(Status::CONFLICT, refused),
+            refused @ OwnSessionError::Refused { .. } => Refusal::new(Status::CONFLICT, refused),
             OwnSessionError::Lost(error) => {
                 info!(%error, "no response to a write from the console");
                 let why = "no response, possibly because there is no leader: check whether the change was applied";
-                ConsoleError::new(Status::SERVICE_UNAVAILABLE, why)
+                Refusal::new(Status::SERVICE_UNAVAILABLE, why)
             }
         }
     }
 }
 
 /// Parses a request body. Unknown fields are skipped without taking memory.
-pub(super) fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, ConsoleError> {
+pub(super) fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, Refusal> {
     serde_json::from_slice(body).map_err(|error| {
         // The error may quote a string of the body.
         let error: String = error.to_string().chars().take(200).collect();
-        ConsoleError::new(Status::BAD_REQUEST, format!("invalid request body: {error}"))
+        Refusal::new(Status::BAD_REQUEST, format!("invalid request body: {error}"))
     })
 }
 
 /// Returns the identities of a user whom the client port would admit.
-fn admitted(call: &ConsoleRequest<'_>) -> Result<Vec<Id>, ConsoleError> {
+fn admitted(call: &ConsoleRequest<'_>) -> Result<Vec<Id>, Refusal> {
     let who = call.reader()?;
     if lacks_authentication(&call.context.status, &who) {
         return Err(ErrorCode::SessionClosedRequireSaslAuth.into());
@@ -54,12 +54,12 @@ fn admitted(call: &ConsoleRequest<'_>) -> Result<Vec<Id>, ConsoleError> {
 }
 
 /// Opens a session with the user's identities.
-pub(super) fn session(call: &ConsoleRequest<'_>) -> Result<OwnSession, ConsoleError> {
+pub(super) fn session(call: &ConsoleRequest<'_>) -> Result<OwnSession, Refusal> {
     Ok(OwnSession::open_for(&call.context.progress, TIMEOUT, call.caller.addr, &admitted(call)?)?)
 }
 
 /// Refuses a request that is longer than a client's may be: the server would close the session without a reply.
-fn check_length(request: &Request<'_>, server: &ServerStatus) -> Result<(), ConsoleError> {
+fn check_length(request: &Request<'_>, server: &ServerStatus) -> Result<(), Refusal> {
     let mut bytes = Vec::new();
     append_request(&mut bytes, 0, request);
     let (length, limit) = (bytes.len() - PREFIX_LEN, server.settings.int(&keys::MAX_BUFFER));
@@ -67,7 +67,7 @@ fn check_length(request: &Request<'_>, server: &ServerStatus) -> Result<(), Cons
         return Ok(());
     }
     let why = format!("the request is too large: {length} bytes, but jute.maxbuffer allows {limit}");
-    Err(ConsoleError::new(Status::PAYLOAD_TOO_LARGE, why))
+    Err(Refusal::new(Status::PAYLOAD_TOO_LARGE, why))
 }
 
 /// What the user saw of a znode in addition to its version. A version alone also fits a znode that was created again,
@@ -81,7 +81,7 @@ struct Precondition<'a> {
 
 impl Precondition<'_> {
     /// The client protocol has no such condition for a write, so it is checked right before the write.
-    fn check(&self, session: &mut OwnSession) -> Result<(), ConsoleError> {
+    fn check(&self, session: &mut OwnSession) -> Result<(), Refusal> {
         if self.czxid.is_none() && self.aversion.is_none() {
             return Ok(());
         }
@@ -111,16 +111,14 @@ fn send(call: &ConsoleRequest<'_>, request: &Request<'_>, seen: &Precondition<'_
     Ok(json!({}))
 }
 
-fn decode(data: Option<String>) -> Result<Option<Vec<u8>>, ConsoleError> {
+fn decode(data: Option<String>) -> Result<Option<Vec<u8>>, Refusal> {
     let decoded = data.map(|text| BASE64.decode(text)).transpose();
-    decoded.map_err(|_| ConsoleError::new(Status::BAD_REQUEST, "the data is not valid base64"))
+    decoded.map_err(|_| Refusal::new(Status::BAD_REQUEST, "the data is not valid base64"))
 }
 
 /// Returns the version that the znode must have. Without one nobody would notice that a newer value is overwritten.
-fn required(version: Option<i32>) -> Result<i32, ConsoleError> {
-    version
-        .filter(|version| *version >= 0)
-        .ok_or_else(|| ConsoleError::new(Status::BAD_REQUEST, "the version is missing"))
+fn required(version: Option<i32>) -> Result<i32, Refusal> {
+    version.filter(|version| *version >= 0).ok_or_else(|| Refusal::new(Status::BAD_REQUEST, "the version is missing"))
 }
 
 /// Body of `set` and `delete`.
@@ -167,7 +165,7 @@ pub(super) fn create(call: &ConsoleRequest<'_>, body: &[u8]) -> JsonResult {
     send(call, &Request::Create(create), &Precondition::default())
 }
 
-fn acl_of_parent(call: &ConsoleRequest<'_>, path: &str) -> Result<Vec<Acl>, ConsoleError> {
+fn acl_of_parent(call: &ConsoleRequest<'_>, path: &str) -> Result<Vec<Acl>, Refusal> {
     // The result tells whether the parent exists.
     admitted(call)?;
     let parent = ringkeeper_core::tree::path::parent(path).to_owned();

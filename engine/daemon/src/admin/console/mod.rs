@@ -21,7 +21,7 @@ mod sessions;
 mod subtree;
 mod tree;
 
-use super::context::{AdminContext, Caller, StatusError};
+use super::context::{AdminContext, Caller, Refusal, StatusError};
 use super::http::{Method, Request, Response, Status};
 use crate::executor::Reader;
 use crate::monitoring::visibility::{Viewer, lacks_certificate};
@@ -70,13 +70,13 @@ impl ConsoleRequest<'_> {
     }
 
     /// Returns what the user may see of paths that it has not named itself.
-    fn viewer(&self) -> Result<Viewer, ConsoleError> {
+    fn viewer(&self) -> Result<Viewer, Refusal> {
         let server = self.context.query(Needs { root_acl: true, ..Needs::default() }, None)?;
         Ok(Viewer::new(&self.context.status, self.who(), &server.tree.root_acl))
     }
 
     /// Asks this server and all others. Returns their answers, and false if some are missing.
-    fn everywhere(&self, wanted: QueryKind) -> Result<(Vec<(u8, PeerResponse)>, bool), ConsoleError> {
+    fn everywhere(&self, wanted: QueryKind) -> Result<(Vec<(u8, PeerResponse)>, bool), Refusal> {
         let (executors, reports) = (&self.context.executors, &self.context.reports);
         if !self.context.progress.is_started() {
             return Err(StatusError::Starting(self.context.progress.loading()).into());
@@ -105,38 +105,19 @@ impl ConsoleRequest<'_> {
     ///
     /// # Errors
     /// Every client needs a certificate, and the user has proved no identity.
-    fn reader(&self) -> Result<Vec<Id>, ConsoleError> {
+    fn reader(&self) -> Result<Vec<Id>, Refusal> {
         let who = self.who();
         if lacks_certificate(&self.context.status, &who) {
             let why =
                 "this server requires a client certificate: present one, or log in as a SASL user or the super user";
-            return Err(ConsoleError::new(Status::FORBIDDEN, why));
+            return Err(Refusal::new(Status::FORBIDDEN, why));
         }
         Ok(who)
     }
 }
 
-/// Error response to a request, with a message for the user.
-#[derive(Debug)]
-struct ConsoleError {
-    status: Status,
-    why: String,
-}
-
-impl ConsoleError {
-    fn new(status: Status, why: impl ToString) -> ConsoleError {
-        ConsoleError { status, why: why.to_string() }
-    }
-}
-
-impl From<StatusError> for ConsoleError {
-    fn from(why: StatusError) -> ConsoleError {
-        ConsoleError::new(Status::SERVICE_UNAVAILABLE, why)
-    }
-}
-
-impl From<ErrorCode> for ConsoleError {
-    fn from(code: ErrorCode) -> ConsoleError {
+impl From<ErrorCode> for Refusal {
+    fn from(code: ErrorCode) -> Refusal {
         let (status, why) = match code {
             ErrorCode::NoNode => (Status::NOT_FOUND, "the znode does not exist"),
             ErrorCode::NoAuth => {
@@ -152,13 +133,13 @@ impl From<ErrorCode> for ConsoleError {
             ErrorCode::BadArguments => (Status::BAD_REQUEST, "invalid znode path"),
             ErrorCode::QuotaExceeded => (Status::CONFLICT, "quota exceeded"),
             ErrorCode::InvalidAcl => (Status::BAD_REQUEST, "invalid ACL"),
-            other => return ConsoleError::new(Status::CONFLICT, format!("the server rejected the request: {other:?}")),
+            other => return Refusal::new(Status::CONFLICT, format!("the server rejected the request: {other:?}")),
         };
-        ConsoleError::new(status, why)
+        Refusal::new(status, why)
     }
 }
 
-type JsonResult = Result<Value, ConsoleError>;
+type JsonResult = Result<Value, Refusal>;
 
 /// Answers a request to a path below [`ROOT`], given without it.
 pub(super) fn answer(path: &str, request: &Request, body: &[u8], caller: &Caller, context: &AdminContext) -> Response {
@@ -180,19 +161,19 @@ pub(super) fn answer(path: &str, request: &Request, body: &[u8], caller: &Caller
 
 /// Returns an error in the form that the page expects.
 pub(super) fn reject(status: Status, why: impl ToString) -> Response {
-    let mut response = respond(Err(ConsoleError::new(status, why)));
+    let mut response = error(status, why);
     response.headers.extend(assets::protection());
     response
 }
 
-fn respond(told: JsonResult) -> Response {
-    serialize(told)
+fn error(status: Status, why: impl ToString) -> Response {
+    serialize::<()>(Err(Refusal::new(status, why)))
 }
 
-fn serialize<T: Serialize>(result: Result<T, ConsoleError>) -> Response {
+fn serialize<T: Serialize>(result: Result<T, Refusal>) -> Response {
     let (status, body) = match result {
         Ok(value) => (Status::OK, serde_json::to_vec(&value)),
-        Err(ConsoleError { status, why }) => (status, serde_json::to_vec(&json!({ "error": why }))),
+        Err(Refusal { status, why, .. }) => (status, serde_json::to_vec(&json!({ "error": why }))),
     };
     Response::new(status, "application/json; charset=utf-8", body.expect("all keys are strings"))
 }
@@ -200,7 +181,7 @@ fn serialize<T: Serialize>(result: Result<T, ConsoleError>) -> Response {
 fn read(name: &str, call: &ConsoleRequest<'_>) -> Response {
     match name {
         "ensemble" => serialize(ensemble::now(call)),
-        "history" => respond(Ok(ensemble::history(call))),
+        "history" => serialize(Ok(ensemble::history(call))),
         "node" => serialize(tree::node(call)),
         "children" => serialize(tree::children(call)),
         "watchers" => serialize(tree::watchers(call)),
@@ -211,7 +192,7 @@ fn read(name: &str, call: &ConsoleRequest<'_>) -> Response {
         "sessions" => serialize(sessions::list(call)),
         "session" => serialize(sessions::one(call)),
         "requests" => serialize(requests::answer(call)),
-        _ => respond(Err(ConsoleError::new(Status::NOT_FOUND, "unknown console API endpoint"))),
+        _ => error(Status::NOT_FOUND, "unknown console API endpoint"),
     }
 }
 
@@ -219,21 +200,15 @@ fn read(name: &str, call: &ConsoleRequest<'_>) -> Response {
 fn change(name: &str, call: &ConsoleRequest<'_>, body: &[u8]) -> Response {
     match (name, &call.browser_session) {
         ("visit", _) => browser_sessions::begin(call),
-        (_, None) => respond(Err(ConsoleError::new(Status::FORBIDDEN, admission::EXPIRED))),
+        (_, None) => error(Status::FORBIDDEN, admission::EXPIRED),
         ("login", Some(browser_session)) => browser_sessions::log_in(call, browser_session, body),
         ("logout", Some(browser_session)) => browser_sessions::log_out(call, browser_session),
-        _ => respond(write(name, call, body)),
-    }
-}
-
-fn write(name: &str, call: &ConsoleRequest<'_>, body: &[u8]) -> JsonResult {
-    match name {
-        "create" => changes::create(call, body),
-        "set" => changes::set(call, body),
-        "delete" => changes::delete(call, body),
-        "delete-subtree" => subtree::delete(call, body),
-        "set-acl" => changes::set_acl(call, body),
-        "end-session" => sessions::end(call, body),
-        _ => Err(ConsoleError::new(Status::NOT_FOUND, "unknown console command")),
+        ("create", _) => serialize(changes::create(call, body)),
+        ("set", _) => serialize(changes::set(call, body)),
+        ("delete", _) => serialize(changes::delete(call, body)),
+        ("delete-subtree", _) => serialize(subtree::delete(call, body)),
+        ("set-acl", _) => serialize(changes::set_acl(call, body)),
+        ("end-session", _) => serialize(sessions::end(call, body)),
+        _ => error(Status::NOT_FOUND, "unknown console command"),
     }
 }

@@ -28,8 +28,7 @@ type Parents = Vec<(String, ChildCursor)>;
 pub(super) fn answer(call: &ConsoleRequest<'_>) -> JsonResult {
     let who = call.reader()?;
     super::tree::require_tree(call)?;
-    let _alone = alone(&call.context.console.searching, "another search is in progress: try again")
-        .map_err(|busy| super::ConsoleError::new(busy.status, busy.why))?;
+    let _alone = alone(&call.context.console.searching, "another search is in progress: try again")?;
     let began = Instant::now();
     let wanted = call.argument("text").to_lowercase();
     let mut parents = vec![("/".to_owned(), ChildCursor::default())];

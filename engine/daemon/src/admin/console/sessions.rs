@@ -1,6 +1,6 @@
 //! Sessions of the ensemble with their connections, and what they hold and watch.
 
-use super::{ConsoleError, ConsoleRequest, JsonResult, changes};
+use super::{ConsoleRequest, JsonResult, Refusal, changes};
 use crate::admin::context::StatusError;
 use crate::admin::http::Status;
 use crate::monitoring::visibility::Viewer;
@@ -135,8 +135,8 @@ pub(super) fn one(call: &ConsoleRequest<'_>) -> JsonResult {
     Ok(json!({ "id": id.to_string(), "ephemerals": ephemerals, "watches": watches }))
 }
 
-fn no_session() -> ConsoleError {
-    ConsoleError::new(Status::BAD_REQUEST, "invalid session ID")
+fn no_session() -> Refusal {
+    Refusal::new(Status::BAD_REQUEST, "invalid session ID")
 }
 
 #[derive(Deserialize)]
@@ -151,7 +151,7 @@ pub(super) fn end(call: &ConsoleRequest<'_>, body: &[u8]) -> JsonResult {
     if !may_do_all(call, &server) {
         let why = "permission denied: to close a session, you must be the super user, or the ACL of / must explicitly \
             grant you all permissions";
-        return Err(ConsoleError::new(Status::FORBIDDEN, why));
+        return Err(Refusal::new(Status::FORBIDDEN, why));
     }
     let (peer, user) = (call.caller.addr, user_names(&call.who()));
     info!(%peer, user, session = %id, "closing a session at the request of a console user");
@@ -193,7 +193,7 @@ fn close(call: &ConsoleRequest<'_>, id: SessionId) -> JsonResult {
     loop {
         match close() {
             Ok(None) if attempt == 1 => {
-                return Err(ConsoleError::new(Status::NOT_FOUND, "the session is already closed or expired"));
+                return Err(Refusal::new(Status::NOT_FOUND, "the session is already closed or expired"));
             }
             Ok(_) => return Ok(json!({})),
             Err(error) if attempt < CLOSE_ATTEMPTS && was_taken_back(&error) => attempt += 1,

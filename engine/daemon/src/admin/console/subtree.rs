@@ -2,7 +2,7 @@
 
 use super::acl::{Entry, Rights, WithAcl};
 use super::tree::{self, kind_name, visible};
-use super::{ConsoleError, ConsoleRequest, JsonResult, changes};
+use super::{ConsoleRequest, JsonResult, Refusal, changes};
 use crate::admin::context::StatusError;
 use crate::admin::http::Status;
 use crate::executor::Lane;
@@ -127,22 +127,19 @@ impl Walk {
         self.znodes.len() + self.unreadable.len()
     }
 
-    fn within_limits(self) -> Result<Walk, ConsoleError> {
+    fn within_limits(self) -> Result<Walk, Refusal> {
         let why = format!(
             "the subtree is too large for the console (limit: {MAX_ZNODES} znodes, {} MiB): use ringkeeper cli",
             MAX_BYTES >> 20
         );
-        if self.is_too_large() { Err(ConsoleError::new(Status::CONFLICT, why)) } else { Ok(self) }
+        if self.is_too_large() { Err(Refusal::new(Status::CONFLICT, why)) } else { Ok(self) }
     }
 }
 
-fn check_root(root: &str) -> Result<(), ConsoleError> {
+fn check_root(root: &str) -> Result<(), Refusal> {
     path::validate(root).map_err(|()| ErrorCode::BadArguments)?;
     if root == "/" || root.split('/').nth(1) == Some("zookeeper") {
-        return Err(ConsoleError::new(
-            Status::BAD_REQUEST,
-            "/ and /zookeeper cannot be exported or deleted recursively",
-        ));
+        return Err(Refusal::new(Status::BAD_REQUEST, "/ and /zookeeper cannot be exported or deleted recursively"));
     }
     Ok(())
 }
@@ -153,7 +150,7 @@ fn walk(
     call: &ConsoleRequest<'_>,
     root: &str,
     with_content: bool,
-) -> Result<(Walk, bool, OwnedSemaphorePermit), ConsoleError> {
+) -> Result<(Walk, bool, OwnedSemaphorePermit), Refusal> {
     check_root(root)?;
     let server = tree::server(call)?;
     let (rights, state) = (Rights::of(call, &server)?, call.state("console: subtree"));
@@ -224,7 +221,7 @@ fn serialize_znodes<S: Serializer>(znodes: &BTreeMap<String, Znode>, serializer:
 }
 
 /// Returns the znodes that the user may read, parents first, and the paths of the others.
-pub(super) fn export(call: &ConsoleRequest<'_>) -> Result<Export, ConsoleError> {
+pub(super) fn export(call: &ConsoleRequest<'_>) -> Result<Export, Refusal> {
     let root = call.argument("path");
     let (walk, stale, permit) = walk(call, root, true)?;
     let Walk { znodes, unreadable, .. } = walk.within_limits()?;
@@ -267,7 +264,7 @@ impl Outcome {
                     self.not_empty.push((*path).clone())
                 }
                 Err(refused @ OwnSessionError::Refused { .. }) => {
-                    self.kept.push(((*path).clone(), ConsoleError::from(refused).why))
+                    self.kept.push(((*path).clone(), Refusal::from(refused).why))
                 }
                 Err(lost) => return Err(lost),
             }
@@ -289,7 +286,7 @@ pub(super) fn delete(call: &ConsoleRequest<'_>, body: &[u8]) -> JsonResult {
     let total = walk.count();
     if total > count {
         let why = format!("nothing was deleted: the subtree now has {total} znodes, but you confirmed {count}");
-        return Err(ConsoleError::new(Status::CONFLICT, why));
+        return Err(Refusal::new(Status::CONFLICT, why));
     }
     let denied = |path: &String| (path.clone(), "permission denied: you may not read the znode".to_owned());
     let mut outcome = Outcome { kept: walk.unreadable.iter().map(denied).collect(), ..Outcome::default() };

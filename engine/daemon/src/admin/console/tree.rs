@@ -1,7 +1,7 @@
 //! Nodes and lists of children, read from this server's tree.
 
 use super::acl::{Entry, Rights, WithAcl};
-use super::{ConsoleError, ConsoleRequest, JsonResult};
+use super::{ConsoleRequest, JsonResult, Refusal};
 use crate::admin::context::StatusError;
 use crate::executor::Lane;
 use crate::reports::QueryKind;
@@ -45,7 +45,7 @@ pub(super) fn child(parent: &str, name: &str) -> String {
 }
 
 /// Returns a znode's data, stat, ACL and quota and, unless `watchers=false`, the sessions that watch it.
-pub(super) fn node(call: &ConsoleRequest<'_>) -> Result<WithAcl, ConsoleError> {
+pub(super) fn node(call: &ConsoleRequest<'_>) -> Result<WithAcl, Refusal> {
     require_tree(call)?;
     let server = server(call)?;
     let (path, rights) = (call.argument("path").to_owned(), Rights::of(call, &server)?);
@@ -79,12 +79,12 @@ pub(super) fn watchers(call: &ConsoleRequest<'_>) -> JsonResult {
     Ok(json!({ "watchers": watchers, "isComplete": is_complete }))
 }
 
-fn watching_sessions(call: &ConsoleRequest<'_>) -> Result<(Vec<String>, bool), ConsoleError> {
+fn watching_sessions(call: &ConsoleRequest<'_>) -> Result<(Vec<String>, bool), Refusal> {
     let (answers, is_complete) = call.everywhere(QueryKind::WatchersOf(call.argument("path").to_owned()))?;
     Ok((answers.into_iter().flat_map(|(_, answer)| answer.names).collect(), is_complete))
 }
 
-fn readable_stat(call: &ConsoleRequest<'_>, path: String, who: Vec<Id>) -> Result<Stat, ConsoleError> {
+fn readable_stat(call: &ConsoleRequest<'_>, path: String, who: Vec<Id>) -> Result<Stat, Refusal> {
     require_tree(call)?;
     let state = call.state("console: znode");
     let stat =
@@ -222,7 +222,7 @@ pub(super) fn children(call: &ConsoleRequest<'_>) -> JsonResult {
     }))
 }
 
-fn names(call: &ConsoleRequest<'_>, path: &str, who: &[Id]) -> Result<Names, ConsoleError> {
+fn names(call: &ConsoleRequest<'_>, path: &str, who: &[Id]) -> Result<Names, Refusal> {
     let (lists, state) = (&call.context.console.lists, call.state("console: children"));
     let stat = readable_stat(call, path.to_owned(), who.to_vec())?;
     let at = (stat.czxid, stat.pzxid);
