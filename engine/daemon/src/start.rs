@@ -1,6 +1,6 @@
 //! Starts a server from its configuration, and runs it.
 
-use crate::admin::{self, Access, AdminContext, PortTls, Site};
+use crate::admin::{self, AdminContext, PortTls, Site};
 use crate::audit::AuditLog;
 use crate::error::{OTHER_SERVERS, ServerFailed};
 use crate::executor::{self, ClientPort, Executors, Plan, ServerContext};
@@ -17,7 +17,7 @@ use crate::tls::{CertificateNames, Renewals};
 use crate::{directory, lock_file, logging, reports};
 use ringkeeper_config::four_letter::Word;
 use ringkeeper_config::key_type::{Key, parse_ensemble_id};
-use ringkeeper_config::{Address, Config, Ensemble, PeerSasl, PeerTls, keys};
+use ringkeeper_config::{Address, Config, Ensemble, PeerSasl, keys};
 use ringkeeper_core::acl::Schemes;
 use ringkeeper_core::defect::Defects;
 use ringkeeper_core::frontend::{FrontendConfig, Members};
@@ -91,7 +91,8 @@ pub fn run(config: Config, controls: RuntimeControls) -> Result<(), ServerFailed
     let users = Users::new(&config, sasl.clone(), peer_login);
     let admission = crate::admission::rules(&config).map(Admission::new);
     let (endpoint, peer_endpoint) = (tls.for_clients(), tls.for_peers());
-    let http = HttpTls { admin: tls.for_admin(), metrics: tls.for_metrics() };
+    let admin_tls = tls.for_admin().map(|endpoint| PortTls { endpoint, or_plain: config.admin.or_plain });
+    let metrics_tls = tls.for_metrics().map(|endpoint| PortTls { endpoint, or_plain: config.admin.metrics_or_plain });
     let shared_ports = Arc::new(SharedPorts::default());
     shared_ports.share(Record::read(&config.data.dir).into_iter().flat_map(|record| record.shared_ports));
     let (listeners, configured): (Vec<_>, Vec<_>) = bind(&config, &shared_ports)?.into_iter().unzip();
@@ -117,19 +118,37 @@ pub fn run(config: Config, controls: RuntimeControls) -> Result<(), ServerFailed
     };
     operator.start().map_err(start("the configuration reload thread"))?;
     let takeover = Takeover::of(&config, peer_endpoint.clone(), Arc::clone(&shared_ports)).map(Arc::new);
-    let features = Features { takeover, shared_ports, reports: Arc::default() };
-    let status = server_context(&config, live, ports, endpoint.clone(), &features);
-    let audit = config.audit.as_ref().map(|audit| AuditLog::open(audit, &status.environment.user_name, wall()));
+    let (environment, reports) = (Environment::gather(), Arc::<Reports>::default());
+    let audit = config.audit.as_ref().map(|audit| AuditLog::open(audit, &environment.user_name, wall()));
     let audit = audit.transpose().map_err(start("the audit log"))?.map(Arc::new);
-    let status = Arc::new(ServerContext { audit: audit.clone(), ..status });
-    if features.takeover.is_some() || !features.shared_ports.shared().is_empty() {
-        features.shared_ports.start(configured, Arc::clone(&status.client_port)).map_err(start("the client ports"))?;
+    let given = |open: u16, address: &Address| if address.port == 0 { open } else { address.port };
+    let given_plain = ports.plain.map(|open| given(open, &config.clients.address));
+    let access = &config.access;
+    let status = Arc::new(ServerContext {
+        live,
+        environment,
+        data: config.data.clone(),
+        client_port: Arc::new(ClientPort::new(ports.plain, given_plain, client_port_options(&config))),
+        secure_client_port: ports.secure.zip(config.clients.secure.as_ref()).map(|(open, at)| given(open, at)),
+        tls: endpoint.clone(),
+        certificate_names: CertificateNames::new(access.super_subject.as_deref(), access.alternative_name.as_ref()),
+        ensemble: config.ensemble.clone().map(Arc::new),
+        audit: audit.clone(),
+        takeover: takeover.clone().map(|takeover| takeover as _),
+        shared_ports: Arc::clone(&shared_ports) as _,
+        progress: Arc::default(),
+        read_policy: ReadPolicy::of(&config),
+        reports: Arc::clone(&reports) as _,
+        monitoring: Box::new(Monitor),
+    });
+    if takeover.is_some() || !shared_ports.shared().is_empty() {
+        shared_ports.start(configured, Arc::clone(&status.client_port)).map_err(start("the client ports"))?;
     }
     let executors = Executors::new(u8::try_from(config.executors.client_cores).unwrap_or(u8::MAX));
-    let progress = Arc::clone(&status.progress);
-    serve_http(&config, &executors, &status, &features, http)?;
+    let admin = AdminContext::new(&config, executors.clone(), Arc::clone(&status), takeover, Arc::clone(&reports));
+    serve_http(admin, admin_tls, metrics_tls)?;
     if config.ensemble.is_some() || config.admin.listen.is_some() {
-        reports::start(features.reports, Arc::clone(&status), executors.clone())
+        reports::start(reports, Arc::clone(&status), executors.clone())
             .map_err(start("the status reporting thread"))?;
     }
     lock_file::start(Arc::clone(&status), executors.clone()).map_err(start("the lock file thread"))?;
@@ -148,7 +167,6 @@ pub fn run(config: Config, controls: RuntimeControls) -> Result<(), ServerFailed
         admission,
         status,
         executors,
-        admin: progress,
         listeners,
     });
     if let Some(audit) = audit {
@@ -186,71 +204,15 @@ impl Ports {
     }
 }
 
-/// The features that the event loop calls through its hooks.
-struct Features {
-    takeover: Option<Arc<Takeover>>,
-    shared_ports: Arc<SharedPorts>,
-    reports: Arc<Reports>,
-}
-
-fn server_context(
-    config: &Config,
-    live: Arc<Live>,
-    ports: Ports,
-    tls: Option<TlsEndpoint>,
-    features: &Features,
-) -> ServerContext {
-    let configured = |open: u16, address: &Address| if address.port == 0 { open } else { address.port };
-    let given = ports.plain.map(|open| configured(open, &config.clients.address));
-    ServerContext {
-        live,
-        environment: Environment::gather(),
-        data: config.data.clone(),
-        client_port: Arc::new(ClientPort::new(ports.plain, given, client_port_options(config))),
-        secure_client_port: ports.secure.zip(config.clients.secure.as_ref()).map(|(open, at)| configured(open, at)),
-        tls,
-        certificate_names: certificate_names(config),
-        ensemble: config.ensemble.clone().map(Arc::new),
-        audit: None,
-        takeover: features.takeover.clone().map(|takeover| takeover as _),
-        shared_ports: Arc::clone(&features.shared_ports) as _,
-        progress: Arc::default(),
-        read_policy: ReadPolicy::of(config),
-        reports: Arc::clone(&features.reports) as _,
-        monitoring: Box::new(Monitor),
-    }
-}
-
-fn certificate_names(config: &Config) -> CertificateNames {
-    CertificateNames::new(config.access.super_subject.as_deref(), config.access.alternative_name.as_ref())
-}
-
-/// TLS settings of the HTTPS ports.
-struct HttpTls {
-    admin: Option<TlsEndpoint>,
-    metrics: Option<TlsEndpoint>,
-}
-
 /// Starts the admin server and the metrics ports that are configured. If one of the ports cannot be opened, the server does not
 /// start, because monitoring relies on it.
 fn serve_http(
-    config: &Config,
-    executors: &Executors,
-    status: &Arc<ServerContext>,
-    features: &Features,
-    tls: HttpTls,
+    admin: AdminContext,
+    admin_tls: Option<PortTls>,
+    metrics_tls: Option<PortTls>,
 ) -> Result<(), ServerFailed> {
-    let settings = &config.admin;
-    let access = Access {
-        super_digest: config.access.super_digest.clone(),
-        digest: config.access.digest,
-        certificate_names: certificate_names(config),
-    };
-    let admin_tls = tls.admin.map(|endpoint| PortTls { endpoint, or_plain: settings.or_plain });
-    let metrics_tls = tls.metrics.map(|endpoint| PortTls { endpoint, or_plain: settings.metrics_or_plain });
-    let (takeover, reports) = (features.takeover.clone(), Arc::clone(&features.reports));
-    let context = AdminContext::new(executors.clone(), Arc::clone(status), takeover, reports, settings.clone(), access);
-    let context = Arc::new(context);
+    let context = Arc::new(admin);
+    let settings = &context.settings;
     let secure_metrics = settings.secure_metrics.as_ref().map(|(address, _)| address);
     let sites: [(Option<&Address>, Site, &'static str, Option<PortTls>); 3] = [
         (settings.listen.as_ref(), Site::Admin, "admin.serverPort", admin_tls),
@@ -260,7 +222,7 @@ fn serve_http(
     for (address, site, key, secure) in sites {
         let Some(address) = address else { continue };
         let failed = |source| ServerFailed::ListenHttp { address: address.to_string(), key, source };
-        let listener = admin::listen(address).map_err(failed)?;
+        let listener = address.resolve().and_then(|addresses| TcpListener::bind(&*addresses)).map_err(failed)?;
         let port = listener.local_addr().map_err(failed)?.port();
         let speaks = secure.as_ref().map_or("HTTP", PortTls::speaks);
         admin::serve(listener, site, Arc::clone(&context), secure).map_err(failed)?;
@@ -357,7 +319,11 @@ fn links(
         peers: peers.collect(),
         guests: ensemble.reconfig.enabled,
         seed,
-        tls: ensemble.tls.as_ref().zip(endpoint).map(|(tls, endpoint)| link_tls(tls, endpoint)),
+        tls: ensemble.tls.as_ref().zip(endpoint).map(|(tls, endpoint)| LinkTls {
+            endpoint,
+            dial: tls.dial,
+            accept: if tls.or_plain { ListenerProtocol::Either } else { ListenerProtocol::Tls },
+        }),
         limits: LinkLimits { silence: link_silence(ensemble), ..LinkLimits::default() },
     })
 }
@@ -415,14 +381,6 @@ pub fn check_runtime(config: &Config) -> Result<(), ServerFailed> {
 /// over a link that no server depends on.
 fn link_silence(ensemble: &Ensemble) -> Duration {
     (ensemble.silence_max * 2).max(ensemble.heartbeat * 20)
-}
-
-fn link_tls(tls: &PeerTls, endpoint: TlsEndpoint) -> LinkTls {
-    LinkTls {
-        endpoint,
-        dial: tls.dial,
-        accept: if tls.or_plain { ListenerProtocol::Either } else { ListenerProtocol::Tls },
-    }
 }
 
 /// Returns the bug that the environment injects, for tests which prove that real processes reveal it.

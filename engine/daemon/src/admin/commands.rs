@@ -1,8 +1,8 @@
 //! The admin commands. Names, fields and errors are ZooKeeper's (`Commands.java`).
 
 use super::answer::{CommandInput, Fields, response};
-use super::context::{AdminContext, Caller, Refusal};
-use super::http::{Method, Pool, Request, Response, Status, Upload};
+use super::context::{Call, Refusal};
+use super::http::{Method, Pool, Response, Status, Upload};
 use super::{json, restore, snapshot, takeover};
 use crate::executor::{AdminCommand, Lane};
 use crate::logging;
@@ -122,54 +122,40 @@ pub(super) fn pool(name: &str) -> Pool {
     }
 }
 
-pub(super) fn answer(
-    name: &str,
-    request: &Request,
-    upload: &mut Upload<'_>,
-    caller: &Caller,
-    context: &AdminContext,
-) -> Response {
-    if SNAPSHOT.contains(&name) {
-        return snapshot::answer(SNAPSHOT[0], request, upload, caller, context);
-    }
-    if RESTORE.contains(&name) {
-        return restore::answer(RESTORE[0], request, upload, caller, context);
-    }
-    if name == TAKEOVER {
-        return takeover::answer(TAKEOVER, request, upload, caller, context);
-    }
-    if name == TRANSACTIONS && request.method != Method::POST {
-        return snapshot::transactions(TRANSACTIONS, request, upload, caller, context);
-    }
-    if request.method == Method::POST {
-        return Response::method_not_allowed("GET, HEAD");
-    }
-    if name == LOG {
-        return log(request, caller, context);
-    }
+pub(super) fn answer(name: &str, call: Call<'_>, upload: &mut Upload<'_>) -> Response {
+    let (shown, answered) = match name {
+        _ if SNAPSHOT.contains(&name) => (SNAPSHOT[0], snapshot::answer(SNAPSHOT[0], call, upload)),
+        _ if RESTORE.contains(&name) => (RESTORE[0], restore::answer(RESTORE[0], call, upload)),
+        TAKEOVER => (name, takeover::answer(name, call, upload)),
+        _ if call.request.method == Method::POST => return Response::method_not_allowed("GET, HEAD"),
+        TRANSACTIONS => (name, snapshot::transactions(call, upload)),
+        LOG => (name, log(call)),
+        _ => return answer_from_table(name, call),
+    };
+    answered.unwrap_or_else(|refusal| refusal.response(shown, call.caller))
+}
+
+fn answer_from_table(name: &str, call: Call<'_>) -> Response {
     let Some(command) = COMMANDS.iter().find(|command| command.names.contains(&name)) else {
         return response(name, Status::OK, Some(format!("{}: {name}", ErrorPhrase::UnknownCommand)), Value::Null);
     };
-    if command.before.is_some() && request.provenance.is_cross_site() {
+    if command.before.is_some() && call.request.provenance.is_cross_site() {
         let error = "a link on another site cannot reset statistics: enter the address yourself".to_owned();
         return response(command.names[0], Status::FORBIDDEN, Some(error), Value::Null);
     }
     let lane = Lane::of(command.needs, command.before).filter(|lane| lane.is_listing());
-    match lane.map(|lane| context.enter(lane)).transpose() {
-        Ok(permit) => run(command, name, request, caller, context).holding(permit),
+    match lane.map(|lane| call.context.enter(lane)).transpose() {
+        Ok(permit) => run(command, name, call).holding(permit),
         Err(why) => response(command.names[0], Status::SERVICE_UNAVAILABLE, Some(why.to_string()), Value::Null),
     }
 }
 
 /// Runs a command of the table, which was requested by this name.
-fn run(command: &Command, name: &str, request: &Request, caller: &Caller, context: &AdminContext) -> Response {
+fn run(command: &Command, name: &str, call: Call<'_>) -> Response {
     let shown = command.names[0];
     let Needs { watches, sessions, metrics, paths, .. } = command.needs;
-    let viewer = match watches || sessions || metrics || paths {
-        true => Viewer::of_request(request, caller, context),
-        false => Ok(Viewer::Nothing),
-    };
-    let server = match viewer.and_then(|viewer| context.query_for(&viewer, command.needs, command.before)) {
+    let viewer = if watches || sessions || metrics || paths { call.viewer() } else { Ok(Viewer::Nothing) };
+    let server = match viewer.and_then(|viewer| call.context.query_for(&viewer, command.needs, command.before)) {
         Ok(server) => server,
         Err(why) => return response(shown, Status::SERVICE_UNAVAILABLE, Some(why.to_string()), Value::Null),
     };
@@ -178,21 +164,18 @@ fn run(command: &Command, name: &str, request: &Request, caller: &Caller, contex
         let reason = Some(&server.consensus.why_no_leader).filter(|why_no_leader| !why_no_leader.is_empty());
         return response(name, Status::OK, Some(error), reason.map_or(Value::Null, |reason| json!({"reason": reason})));
     }
-    match (command.fields)(&CommandInput { server: &server, status: &context.status, request }) {
+    match (command.fields)(&CommandInput { server: &server, status: &call.context.status, request: call.request }) {
         Ok(fields) => response(shown, Status::OK, None, fields),
         Err(error) => response(shown, Status::OK, Some(error), Value::Null),
     }
 }
 
 /// Returns the newest lines of the server's log. They may contain any path, so the caller needs access to all data.
-fn log(request: &Request, caller: &Caller, context: &AdminContext) -> Response {
+fn log(call: Call<'_>) -> Result<Response, Refusal> {
     // A server that is starting or stuck cannot give the ACL of the root. The super user still gets the log, which is
     // needed most then.
-    let server = context.query(Needs { root_acl: true, ..NOTHING }, None).unwrap_or_default();
-    match context.check(request, caller, &server) {
-        Ok(()) => response(LOG, Status::OK, None, json!({"lines": logging::recent()})),
-        Err(denied) => Refusal::from(denied).response(LOG, caller),
-    }
+    call.check(&call.context.query_root_acl().unwrap_or_default())?;
+    Ok(response(LOG, Status::OK, None, json!({"lines": logging::recent()})))
 }
 
 #[cfg(test)]

@@ -3,14 +3,13 @@
 use super::answer;
 use super::console::Console;
 use super::http::{Request, Response, Status};
-use crate::executor::{AdminCommand, Executors, Lane, Progress, ServerContext};
+use crate::executor::{AdminCommand, Executors, Lane, ServerContext};
 use crate::monitoring::visibility::{Viewer, is_granted};
 use crate::reports::Reports;
 use crate::takeover::Takeover;
-use crate::tls::CertificateNames;
 use ringkeeper_config::secret::Secret;
-use ringkeeper_config::{Admin, Data};
-use ringkeeper_core::acl::{AclRef, DigestAlgorithm, Id};
+use ringkeeper_config::{Admin, Config};
+use ringkeeper_core::acl::{AclRef, DigestAlgorithm, Id, host_address};
 use ringkeeper_status::{Needs, ServerStatus};
 use serde_json::Value;
 use std::collections::VecDeque;
@@ -37,24 +36,16 @@ pub(crate) enum StatusError {
     TooLarge,
 }
 
-/// Settings that identify callers who may read or replace all data.
-#[derive(Debug, Clone)]
-pub(crate) struct Access {
-    pub(crate) super_digest: Option<Secret>,
-    pub(crate) digest: Option<DigestAlgorithm>,
-    /// Finds the identities of a certificate's owner.
-    pub(crate) certificate_names: CertificateNames,
-}
-
 pub(crate) struct AdminContext {
     pub(crate) executors: Executors,
-    pub(crate) progress: Arc<Progress>,
     pub(crate) status: Arc<ServerContext>,
     /// Set if this server takes over a ZooKeeper ensemble.
     pub(crate) takeover: Option<Arc<Takeover>>,
     pub(crate) reports: Arc<Reports>,
     pub(crate) settings: Admin,
-    pub(crate) access: Access,
+    super_digest: Option<Secret>,
+    /// `None` if the scheme `digest` is disabled.
+    pub(super) digest: Option<DigestAlgorithm>,
     pub(crate) snapshots: Rate,
     pub(crate) restores: Rate,
     /// Held during a restore: one runs at a time.
@@ -66,24 +57,22 @@ pub(crate) struct AdminContext {
 
 impl AdminContext {
     pub(crate) fn new(
+        config: &Config,
         executors: Executors,
         status: Arc<ServerContext>,
         takeover: Option<Arc<Takeover>>,
         reports: Arc<Reports>,
-        settings: Admin,
-        access: Access,
     ) -> AdminContext {
-        let (snapshots, restores) = (Rate::new(settings.interval), Rate::new(settings.interval).twice());
         AdminContext {
             executors,
-            progress: Arc::clone(&status.progress),
             status,
             takeover,
             reports,
-            settings,
-            access,
-            snapshots,
-            restores,
+            settings: config.admin.clone(),
+            super_digest: config.access.super_digest.clone(),
+            digest: config.access.digest,
+            snapshots: Rate::new(config.admin.interval),
+            restores: Rate::new(config.admin.interval).twice(),
             restoring: Mutex::new(()),
             sending: Mutex::new(()),
             console: Console::default(),
@@ -95,6 +84,11 @@ impl AdminContext {
         self.query_for(&Viewer::anonymous(&self.status), needs, before)
     }
 
+    /// Returns the status with the ACL of the root, which decides who may access all data.
+    pub(super) fn query_root_acl(&self) -> Result<ServerStatus, StatusError> {
+        self.query(Needs { root_acl: true, ..Needs::default() }, None)
+    }
+
     /// As [`AdminContext::query`], with the paths that this viewer may see.
     pub(super) fn query_for(
         &self,
@@ -102,8 +96,8 @@ impl AdminContext {
         needs: Needs,
         before: Option<AdminCommand>,
     ) -> Result<ServerStatus, StatusError> {
-        if !self.progress.is_started() {
-            return Err(StatusError::Starting(self.progress.loading()));
+        if !self.status.progress.is_started() {
+            return Err(StatusError::Starting(self.status.progress.loading()));
         }
         let facts = self.status.collect(viewer, &self.executors, needs, before, TIMEOUT).ok_or(StatusError::Silent)?;
         if facts.listings.is_too_large { Err(StatusError::TooLarge) } else { Ok(facts) }
@@ -114,23 +108,9 @@ impl AdminContext {
         self.executors.enter_within(lane, LANE_TIMEOUT).ok_or(StatusError::Busy)
     }
 
-    pub(crate) fn data(&self) -> &Data {
-        &self.status.data
-    }
-
-    /// Checks that the server is serving clients and that the caller may access all data. `idle` is the error for a
-    /// server that is not serving.
-    pub(super) fn admit(&self, request: &Request, caller: &Caller, idle: &str) -> Result<(), Refusal> {
-        let server = self.query(Needs { root_acl: true, ..Needs::default() }, None)?;
-        if !server.serving {
-            return Err(Refusal::new(Status::SERVICE_UNAVAILABLE, idle));
-        }
-        Ok(self.check(request, caller, &server)?)
-    }
-
-    pub(super) fn check(&self, request: &Request, caller: &Caller, server: &ServerStatus) -> Result<(), Denied> {
-        let (super_digest, digest) = (self.access.super_digest.as_ref().map(Secret::expose), self.access.digest);
-        check(request.authorization.as_deref(), caller, &server.tree.root_acl, super_digest, digest)
+    /// Returns the identities that `user:password` proves; `None` if the scheme `digest` is disabled.
+    pub(super) fn digest_identities(&self, credential: &str) -> Option<Vec<Id>> {
+        Some(self.digest?.identities(credential.as_bytes(), self.super_digest.as_ref().map(Secret::expose)))
     }
 
     /// Refuses a request that comes too soon. `most` names the permitted number of operations.
@@ -138,6 +118,48 @@ impl AdminContext {
         let seconds = self.settings.interval.as_secs_f64();
         let why = format!("rate limit exceeded: at most {most} every {seconds} s (admin.rateLimiterIntervalInMS)");
         Refusal::new(Status::TOO_MANY_REQUESTS, why)
+    }
+}
+
+/// A request, its caller, and the server that answers it.
+#[derive(Clone, Copy)]
+pub(super) struct Call<'a> {
+    pub(super) request: &'a Request,
+    pub(super) caller: &'a Caller,
+    pub(super) context: &'a AdminContext,
+}
+
+impl Call<'_> {
+    /// Checks that the server is serving clients and that the caller may access all data. `idle` is the error for a
+    /// server that is not serving.
+    pub(super) fn admit(self, idle: &str) -> Result<(), Refusal> {
+        let server = self.context.query_root_acl()?;
+        if !server.serving {
+            return Err(Refusal::new(Status::SERVICE_UNAVAILABLE, idle));
+        }
+        Ok(self.check(&server)?)
+    }
+
+    pub(super) fn check(self, server: &ServerStatus) -> Result<(), Denied> {
+        let (super_digest, digest) = (self.context.super_digest.as_ref().map(Secret::expose), self.context.digest);
+        check(self.request.authorization.as_deref(), self.caller, &server.tree.root_acl, super_digest, digest)
+    }
+
+    /// Returns what the caller may see by its address, its certificate and the password in `Authorization: digest`.
+    pub(super) fn viewer(self) -> Result<Viewer, StatusError> {
+        self.viewer_with(&self.caller.identities)
+    }
+
+    /// As [`Call::viewer`], with these identities instead of those of the caller's certificate.
+    pub(super) fn viewer_with(self, certificate: &[Id]) -> Result<Viewer, StatusError> {
+        let mut who = vec![Id::new("ip", &host_address(self.caller.addr))];
+        who.extend_from_slice(certificate);
+        if let Some((scheme, credential)) = self.request.authorization.as_deref().and_then(|text| text.split_once(' '))
+            && scheme.eq_ignore_ascii_case("digest")
+        {
+            who.extend(self.context.digest_identities(credential.trim()).unwrap_or_default());
+        }
+        Ok(Viewer::new(&self.context.status, who, &self.context.query_root_acl()?.tree.root_acl))
     }
 }
 
@@ -225,11 +247,10 @@ fn check(
     super_digest: Option<&str>,
     digest: Option<DigestAlgorithm>,
 ) -> Result<(), Denied> {
-    let (scheme, credential) = match authorization.map(|text| text.split_once(' ').unwrap_or((text, ""))) {
-        Some((scheme, credential)) => (scheme.to_ascii_lowercase(), credential.trim()),
-        None => return Err(Denied::Unknown),
-    };
-    let who = match &*scheme {
+    let authorization = authorization.ok_or(Denied::Unknown)?;
+    let (scheme, credential) = authorization.split_once(' ').unwrap_or((authorization, ""));
+    let credential = credential.trim();
+    let who = match &*scheme.to_ascii_lowercase() {
         "digest" if !credential.is_empty() => {
             digest.ok_or(Denied::Unknown)?.identities(credential.as_bytes(), super_digest)
         }

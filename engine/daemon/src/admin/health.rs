@@ -1,9 +1,8 @@
 //! `/metrics`, and the health checks for systems that start, stop and replace servers.
 
-use super::context::{AdminContext, Caller, StatusError};
-use super::http::{Request, Response, Status};
+use super::context::{AdminContext, Call, StatusError};
+use super::http::{Response, Status};
 use super::routes::Site;
-use crate::monitoring::visibility::Viewer;
 use ringkeeper_config::keys;
 use ringkeeper_core::ids::ServerId;
 use ringkeeper_core::zab::RoleChange;
@@ -11,11 +10,11 @@ use ringkeeper_status::metrics::{self, prometheus};
 use ringkeeper_status::{Needs, ServerStatus};
 use serde_json::json;
 
-pub(super) fn metrics(site: Site, request: &Request, caller: &Caller, context: &AdminContext) -> Response {
+pub(super) fn metrics(site: Site, call: Call<'_>) -> Response {
     // The metrics port has a trust store of its own, whose CAs must not be able to issue the identities of ACLs.
-    let certificate = if site == Site::Admin { &caller.identities[..] } else { &[] };
-    let viewer = Viewer::with_certificate(request, caller, certificate, context);
-    match viewer.and_then(|viewer| context.query_for(&viewer, Needs { metrics: true, ..Needs::default() }, None)) {
+    let certificate = if site == Site::Admin { &call.caller.identities[..] } else { &[] };
+    let viewer = call.viewer_with(certificate);
+    match viewer.and_then(|viewer| call.context.query_for(&viewer, Needs { metrics: true, ..Needs::default() }, None)) {
         Ok(server) => {
             let text = prometheus::text(&metrics::families(&server));
             Response::new(Status::OK, prometheus::CONTENT_TYPE, text.into_bytes())

@@ -13,8 +13,7 @@ mod restore;
 mod routes;
 mod snapshot;
 mod takeover;
-mod viewer;
 
-pub(crate) use context::{Access, AdminContext};
-pub(crate) use http::{PortTls, listen, serve};
+pub(crate) use context::AdminContext;
+pub(crate) use http::{PortTls, serve};
 pub(crate) use routes::Site;

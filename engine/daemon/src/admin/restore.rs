@@ -2,8 +2,8 @@
 //! ZooKeeper restores one server at a time, and its operator must keep the servers consistent.
 
 use super::answer;
-use super::context::{AdminContext, Caller, Refusal, alone};
-use super::http::{Method, Request, Response, Status, Upload};
+use super::context::{AdminContext, Call, Refusal, alone};
+use super::http::{Method, Response, Status, Upload};
 use crate::admin::snapshot::TempDirectory;
 use crate::own_session::{OwnSession, OwnSessionError};
 use ringkeeper_config::keys;
@@ -25,42 +25,28 @@ use std::time::Instant;
 /// Size of the pieces in which a snapshot is written to the tree; smaller if `jute.maxbuffer` requires it.
 const PIECE: usize = 256 << 10;
 
-pub(super) fn answer(
-    name: &'static str,
-    request: &Request,
-    upload: &mut Upload<'_>,
-    caller: &Caller,
-    context: &AdminContext,
-) -> Response {
-    match restore(request, upload, caller, context) {
-        Ok(fields) => {
-            info!(peer = %caller.addr, %fields, "state restored from a snapshot");
-            answer::response(name, Status::OK, None, fields)
-        }
-        Err(refusal) => refusal.response(name, caller),
-    }
+pub(super) fn answer(name: &str, call: Call<'_>, upload: &mut Upload<'_>) -> Result<Response, Refusal> {
+    let fields = restore(call, upload)?;
+    info!(peer = %call.caller.addr, %fields, "state restored from a snapshot");
+    Ok(answer::response(name, Status::OK, None, fields))
 }
 
-fn restore(
-    request: &Request,
-    upload: &mut Upload<'_>,
-    caller: &Caller,
-    context: &AdminContext,
-) -> Result<Value, Refusal> {
+fn restore(call: Call<'_>, upload: &mut Upload<'_>) -> Result<Value, Refusal> {
+    let context = call.context;
     if !context.settings.restores {
         let why = "restores over HTTP are disabled (admin.restore.enabled=false)";
         return Err(Refusal::new(Status::SERVICE_UNAVAILABLE, why));
     }
-    if request.method != Method::POST {
+    if call.request.method != Method::POST {
         let header = Some(("Allow", "POST".to_owned()));
         return Err(Refusal { header, ..Refusal::new(Status::METHOD_NOT_ALLOWED, "send the snapshot with POST") });
     }
-    context.admit(request, caller, "cannot restore: the server has no leader")?;
+    call.admit("cannot restore: the server has no leader")?;
     let Some(length) = upload.length else {
         let why = "the Content-Length header is required to upload a snapshot";
         return Err(Refusal::new(Status::LENGTH_REQUIRED, why));
     };
-    check_disk_space(length, &context.data().dir)?;
+    check_disk_space(length, &context.status.data.dir)?;
     let _alone = alone(&context.restoring, "another restore is in progress")?;
     let begun = Instant::now();
     if !context.restores.take(begun) {
@@ -86,7 +72,7 @@ fn check_disk_space(length: u64, data_dir: &Path) -> Result<(), Refusal> {
 }
 
 fn receive_and_replace(upload: &mut Upload<'_>, context: &AdminContext) -> Result<Value, Refusal> {
-    let tree = receive(upload, &context.data().dir)?;
+    let tree = receive(upload, &context.status.data.dir)?;
     let (snapshot, here) = (tree.last_zxid(), context.query(Needs::default(), None)?.tree.zxid);
     if snapshot > here {
         let why = format!(
@@ -127,7 +113,7 @@ fn replace(tree: Tree, context: &AdminContext) -> Result<Value, Refusal> {
     let largest = usize::try_from(context.status.live.current().settings.int(&keys::MAX_BUFFER)).unwrap_or(PIECE);
     let numbers = (tree.node_count(), tree.session_count(), tree.ephemeral_count());
     let (snapshot, nodes_digest) = (tree.last_zxid(), format!("{:016x}", tree.nodes_digest()));
-    let mut session = OwnSession::open(&context.progress).map_err(nothing_replaced)?;
+    let mut session = OwnSession::open(&context.status.progress).map_err(nothing_replaced)?;
     let mut staging = Staging::begin(&mut session).map_err(nothing_replaced)?;
     let (zxid, told) = match staging.put(tree, PIECE.min(largest / 2)).map(|()| staging.take_over()) {
         Ok(Ok(told)) => told,
@@ -317,11 +303,8 @@ fn remove(session: &mut OwnSession, path: &str) -> Result<(), OwnSessionError> {
                 close(session, &path)?;
                 left.extend(session.children(&path)?.into_iter().map(|name| format!("{path}/{name}")));
             }
-            Err(OwnSessionError::Refused { code: Some(ErrorCode::NoNode), .. }) => drop(left.pop()),
-            other => {
-                other?;
-                left.pop();
-            }
+            Ok(_) | Err(OwnSessionError::Refused { code: Some(ErrorCode::NoNode), .. }) => drop(left.pop()),
+            Err(error) => return Err(error),
         }
     }
     Ok(())

@@ -1,6 +1,6 @@
 //! Routes requests by their path, and says for each route what is checked before its handler runs.
 
-use super::context::{AdminContext, Caller};
+use super::context::{AdminContext, Call};
 use super::http::{Method, Pool, Request, Response, Status, Upload};
 use super::{answer, commands, console, health};
 use ringkeeper_config::Admin;
@@ -92,18 +92,12 @@ impl Route {
     }
 
     /// Runs the handler. `body` was read as [`Route::body_limit`] said; commands read theirs from `upload`.
-    pub(super) fn answer(
-        &self,
-        request: &Request,
-        body: &[u8],
-        upload: &mut Upload<'_>,
-        caller: &Caller,
-        context: &AdminContext,
-    ) -> Response {
+    pub(super) fn answer(&self, call: Call<'_>, body: &[u8], upload: &mut Upload<'_>) -> Response {
+        let Call { request, context, .. } = call;
         let url = context.settings.command_url.as_str();
         match self {
-            Route::Command(name) => commands::answer(name, request, upload, caller, context),
-            Route::Console(path) => console::answer(path, request, body, caller, context),
+            Route::Command(name) => commands::answer(name, call, upload),
+            Route::Console(path) => console::answer(path, call, body),
             Route::NotFound(Site::Metrics) => {
                 self.reject(Status::NOT_FOUND, "not found: this port serves only /metrics")
             }
@@ -111,7 +105,7 @@ impl Route {
                 self.reject(Status::NOT_FOUND, format!("not found: the admin commands are at {url}"))
             }
             _ if request.method == Method::POST => Response::method_not_allowed("GET, HEAD"),
-            Route::Metrics(site) => health::metrics(*site, request, caller, context),
+            Route::Metrics(site) => health::metrics(*site, call),
             Route::Live => health::live(context),
             Route::Ready => health::ready(context),
             Route::ClickHouseReady => health::ready_as_in_clickhouse(context),

@@ -1,12 +1,12 @@
 //! The admin command snapshot: takes a snapshot and sends the file, which has this server's own format (docs/formats.md).
 
 use super::answer;
-use super::context::{AdminContext, Caller, Refusal, alone};
-use super::http::{Body, Request, Response, Status, Upload};
+use super::context::{AdminContext, Call, Refusal, alone};
+use super::http::{Body, Response, Status, Upload};
 use crate::executor::AdminCommand;
 use ringkeeper_core::ids::Zxid;
 use ringkeeper_offline::Directories;
-use ringkeeper_offline::backup::{self, Head};
+use ringkeeper_offline::backup;
 use ringkeeper_status::{Needs, ServerStatus};
 use ringkeeper_txnlog::snapshot::snapshot_name;
 use serde_json::Value;
@@ -20,57 +20,36 @@ const PAUSE: Duration = Duration::from_millis(50);
 /// Maximum time to wait for a snapshot.
 const TIMEOUT: Duration = Duration::from_secs(3600);
 
-pub(super) fn answer(
-    name: &'static str,
-    request: &Request,
-    upload: &Upload<'_>,
-    caller: &Caller,
-    context: &AdminContext,
-) -> Response {
-    let streams = request.argument("streaming").is_none_or(|text| !text.eq_ignore_ascii_case("false"));
-    match take(request, upload, caller, context) {
-        Ok((zxid, file, size)) => {
-            info!(peer = %caller.addr, %zxid, size, streams, "snapshot taken for the admin server");
-            let headers = vec![("last_zxid", zxid.to_string()), ("snapshot_size", size.to_string())];
-            if streams {
-                let content_type = "application/octet-stream";
-                return Response { status: Status::OK, content_type, headers, body: Body::File(file, size) };
-            }
-            Response { headers, ..answer::response(name, Status::OK, None, Value::Null) }
-        }
-        Err(refusal) => refusal.response(name, caller),
-    }
-}
-
-fn take(
-    request: &Request,
-    upload: &Upload<'_>,
-    caller: &Caller,
-    context: &AdminContext,
-) -> Result<(Zxid, File, u64), Refusal> {
+pub(super) fn answer(name: &str, call: Call<'_>, upload: &Upload<'_>) -> Result<Response, Refusal> {
+    let context = call.context;
     if !context.settings.snapshots {
         let why = "snapshots over HTTP are disabled (admin.snapshot.enabled=false)";
         return Err(Refusal::new(Status::SERVICE_UNAVAILABLE, why));
     }
-    let idle = "the server has no leader, so it does not know yet which state is committed";
-    context.admit(request, caller, idle)?;
+    call.admit("the server has no leader, so it does not know yet which state is committed")?;
     upload.protect_connection();
     if !context.snapshots.take(Instant::now()) {
         context.status.live.count_admin(|measures| measures.snapshots_too_soon += 1);
         return Err(context.too_often("one snapshot"));
     }
-    take_now(context).inspect_err(|_| context.status.live.count_admin(|measures| measures.snapshot_errors += 1))
+    let (zxid, file, size) =
+        take_now(context).inspect_err(|_| context.status.live.count_admin(|measures| measures.snapshot_errors += 1))?;
+    let streams = call.request.argument("streaming").is_none_or(|text| !text.eq_ignore_ascii_case("false"));
+    info!(peer = %call.caller.addr, %zxid, size, streams, "snapshot taken for the admin server");
+    let headers = vec![("last_zxid", zxid.to_string()), ("snapshot_size", size.to_string())];
+    if streams {
+        return Ok(Response::download(headers, Body::File(file, size)));
+    }
+    Ok(Response { headers, ..answer::response(name, Status::OK, None, Value::Null) })
 }
 
 /// Takes a snapshot that includes all transactions applied so far. Returns the open file and its length.
 pub(super) fn take_now(context: &AdminContext) -> Result<(Zxid, File, u64), Refusal> {
     let zxid = wait(context)?;
     // An open file can be read to its end, even if it is removed because of a newer snapshot.
-    let file = File::open(context.data().dir.join(snapshot_name(zxid)));
-    let opened = file.and_then(|file| Ok((zxid, file.metadata()?.len(), file)));
-    let (zxid, size, file) = opened
-        .map_err(|error| Refusal::new(Status::INTERNAL_SERVER_ERROR, format!("cannot read the snapshot: {error}")))?;
-    Ok((zxid, file, size))
+    let file = File::open(context.status.data.dir.join(snapshot_name(zxid)));
+    let opened = file.and_then(|file| file.metadata().map(|metadata| (zxid, file, metadata.len())));
+    opened.map_err(|error| Refusal::new(Status::INTERNAL_SERVER_ERROR, format!("cannot read the snapshot: {error}")))
 }
 
 /// Takes a snapshot that includes all transactions applied so far, and waits for it.
@@ -129,39 +108,16 @@ impl Drop for TempDirectory {
 /// Folder in the data directory; it exists only while a piece is made.
 const FOLDER: &str = "transactions.tmp";
 
-pub(super) fn transactions(
-    name: &'static str,
-    request: &Request,
-    upload: &Upload<'_>,
-    caller: &Caller,
-    context: &AdminContext,
-) -> Response {
-    match send(request, upload, caller, context) {
-        Ok((piece, file)) => {
-            info!(peer = %caller.addr, after = %piece.prev, through = %piece.last, "transactions sent by the admin server");
-            let (content_type, ensemble) = ("application/octet-stream", format!("{:016x}", piece.ensemble));
-            let headers = vec![("last_zxid", piece.last.to_string()), ("ensemble", ensemble)];
-            let body = file.map_or(Body::Bytes(Vec::new()), |(file, size)| Body::File(file, size));
-            Response { status: Status::OK, content_type, headers, body }
-        }
-        Err(refusal) => refusal.response(name, caller),
-    }
-}
-
-/// Returns the piece, with its file unless there are no transactions.
-fn send(
-    request: &Request,
-    upload: &Upload<'_>,
-    caller: &Caller,
-    context: &AdminContext,
-) -> Result<(Head, Option<(File, u64)>), Refusal> {
+/// Sends the piece; the body is empty if there are no transactions.
+pub(super) fn transactions(call: Call<'_>, upload: &Upload<'_>) -> Result<Response, Refusal> {
+    let context = call.context;
     if !context.settings.snapshots {
         let why = "transaction downloads and snapshots over HTTP are disabled (admin.snapshot.enabled=false)";
         return Err(Refusal::new(Status::SERVICE_UNAVAILABLE, why));
     }
-    context.admit(request, caller, "the server has no leader, so it does not know which transactions are committed")?;
+    call.admit("the server has no leader, so it does not know which transactions are committed")?;
     upload.protect_connection();
-    let after = request.argument("after").and_then(zxid).ok_or_else(|| {
+    let after = call.request.argument("after").and_then(zxid).ok_or_else(|| {
         Refusal::new(
             Status::BAD_REQUEST,
             "missing or invalid parameter `after`: use a zxid such as after=0x100000005, or 0 for all transactions",
@@ -172,7 +128,7 @@ fn send(
     let failed = |error: anyhow::Error| {
         Refusal::new(Status::INTERNAL_SERVER_ERROR, format!("cannot read the transaction log: {error:#}"))
     };
-    let data = context.data();
+    let data = &context.status.data;
     let folder = TempDirectory::new(&data.dir, FOLDER).map_err(|error| failed(error.into()))?;
     let (ensemble, head) = backup::take_after(&Directories::new(&data.dir, Some(&data.log_dir)), folder.path(), after);
     // With the ensemble's ID, the caller can tell a backup of another ensemble from a server that is behind.
@@ -182,8 +138,11 @@ fn send(
         with_ensemble(Refusal::new(Status::GONE, why))
     })?;
     // An open file can be read to its end, even after it is removed.
-    let open = || File::open(folder.path().join(head.name())).map(|file| (file, head.file_length()));
-    Ok((head, (head.frames > 0).then(open).transpose().map_err(|error| failed(error.into()))?))
+    let open = || File::open(folder.path().join(head.name())).map_err(|error| failed(error.into()));
+    let body = if head.frames > 0 { Body::File(open()?, head.file_length()) } else { Body::Bytes(Vec::new()) };
+    info!(peer = %call.caller.addr, after = %head.prev, through = %head.last, "transactions sent by the admin server");
+    let headers = vec![("last_zxid", head.last.to_string()), ("ensemble", format!("{:016x}", head.ensemble))];
+    Ok(Response::download(headers, body))
 }
 
 /// Parses a zxid: `0x100000005`, or a decimal number.

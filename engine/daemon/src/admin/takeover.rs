@@ -1,9 +1,8 @@
 //! The admin command takeover: tells how far the copy of a ZooKeeper ensemble is, and takes receipts and votes.
 
-use super::context::{AdminContext, Caller, Refusal};
-use super::http::{Body, Method, Request, Response, Status, Upload};
+use super::context::{AdminContext, Call, Refusal};
+use super::http::{Body, Method, Response, Status, Upload};
 use super::{answer, snapshot};
-use crate::monitoring::visibility::Viewer;
 use crate::own_session::{OwnSession, OwnSessionError};
 use crate::takeover::Takeover;
 use crate::takeover::receipt::{MOST_BYTES, Receipt};
@@ -14,45 +13,35 @@ use serde_json::{Value, json};
 /// Longest message of a command that decides.
 const MOST_VOTE_BYTES: u64 = 64 << 10;
 
-pub(super) fn answer(
-    name: &'static str,
-    request: &Request,
-    upload: &mut Upload<'_>,
-    caller: &Caller,
-    context: &AdminContext,
-) -> Response {
-    let argument = |name| request.argument(name);
-    let done = match request.method {
-        Method::GET | Method::HEAD if argument("state").is_some() => match last_state(request, upload, caller, context)
-        {
-            Ok(state) => return state,
-            Err(refusal) => Err(refusal),
-        },
-        Method::GET | Method::HEAD => visible_facts(request, caller, context),
-        Method::POST if argument("back").is_some() => back(request, caller, context),
-        Method::POST if argument("check").is_some() => admit(request, caller, context).and_then(|()| facts(context)),
-        Method::POST if argument("probe").is_some() => probe(request, caller, context),
-        _ => match (argument("undo"), argument("vote")) {
-            (Some(fence), _) => undo(fence, request, caller, context),
-            (None, Some(disk)) => vote(disk, request, upload, caller, context),
-            (None, None) => take(request, upload, caller, context),
-        },
-    };
-    match done {
-        Ok(fields) => answer::response(name, Status::OK, None, fields),
-        Err(refusal) => refusal.response(name, caller),
+pub(super) fn answer(name: &str, call: Call<'_>, upload: &mut Upload<'_>) -> Result<Response, Refusal> {
+    let (context, is_post) = (call.context, call.request.method == Method::POST);
+    let argument = |name| call.request.argument(name);
+    if !is_post && argument("state").is_none() {
+        return Ok(answer::response(name, Status::OK, None, visible_facts(call)?));
     }
+    // The rest is for callers who may replace all data: a receipt decides what Ringkeeper goes on with.
+    call.check(&context.query_root_acl()?)?;
+    let fields = match (argument("undo"), argument("vote")) {
+        _ if !is_post => return last_state(call, upload),
+        _ if argument("back").is_some() => back(call),
+        _ if argument("check").is_some() => facts(context),
+        _ if argument("probe").is_some() => probe(context),
+        (Some(fence), _) => undo(fence, context),
+        (None, Some(disk)) => vote(disk, upload, context),
+        (None, None) => take(upload, context),
+    };
+    Ok(answer::response(name, Status::OK, None, fields?))
 }
 
 /// Returns the facts for any caller. An error in the copied data may name a znode.
-fn visible_facts(request: &Request, caller: &Caller, context: &AdminContext) -> Result<Value, Refusal> {
-    let mut facts = facts(context)?;
+fn visible_facts(call: Call<'_>) -> Result<Value, Refusal> {
+    let mut facts = facts(call.context)?;
     // A failure to store the record names only a file.
     let fields: &[&str] =
         if facts["cannot_store"] == true { &["contradiction"] } else { &["contradiction", "trouble"] };
     for field in fields {
         if let Some(Value::String(text)) = facts.get_mut(field) {
-            *text = Viewer::of_request(request, caller, context)?.message(text);
+            *text = call.viewer()?.message(text);
         }
     }
     Ok(facts)
@@ -63,7 +52,7 @@ fn facts(context: &AdminContext) -> Result<Value, Refusal> {
     let mut facts = match &context.takeover {
         Some(takeover) => takeover.facts(server.consensus.ensemble_id),
         // The rollback needs the decision long after `takeover.from` was removed. This server does not vote any more.
-        None => match Record::read(&context.data().dir) {
+        None => match Record::read(&context.status.data.dir) {
             Some(record) => {
                 let (voters, progress) = Default::default();
                 json!({"state": "none", "decision": Standing { server: server.consensus.server_id, voters, progress, record }})
@@ -80,8 +69,7 @@ fn facts(context: &AdminContext) -> Result<Value, Refusal> {
     Ok(facts)
 }
 
-fn take(request: &Request, upload: &mut Upload<'_>, caller: &Caller, context: &AdminContext) -> Result<Value, Refusal> {
-    admit(request, caller, context)?;
+fn take(upload: &mut Upload<'_>, context: &AdminContext) -> Result<Value, Refusal> {
     let Some(length) = upload.length else {
         return Err(Refusal::new(Status::LENGTH_REQUIRED, "the Content-Length header is required to upload a receipt"));
     };
@@ -109,22 +97,14 @@ fn takeover(context: &AdminContext) -> Result<&Takeover, Refusal> {
 }
 
 /// Adds the ZooKeeper servers that run to the facts.
-fn probe(request: &Request, caller: &Caller, context: &AdminContext) -> Result<Value, Refusal> {
-    admit(request, caller, context)?;
+fn probe(context: &AdminContext) -> Result<Value, Refusal> {
     let running = context.takeover.as_ref().map(|takeover| takeover.running());
     let mut facts = facts(context)?;
     facts["running"] = running.into();
     Ok(facts)
 }
 
-fn vote(
-    disk: &str,
-    request: &Request,
-    upload: &mut Upload<'_>,
-    caller: &Caller,
-    context: &AdminContext,
-) -> Result<Value, Refusal> {
-    admit(request, caller, context)?;
+fn vote(disk: &str, upload: &mut Upload<'_>, context: &AdminContext) -> Result<Value, Refusal> {
     let (takeover, mut bytes) = (takeover(context)?, Vec::new());
     let mut cast = || {
         anyhow::ensure!(
@@ -141,8 +121,7 @@ fn vote(
 }
 
 /// Answers the undo of a command of release 0.1, which asks every server instead of a majority.
-fn undo(fence: &str, request: &Request, caller: &Caller, context: &AdminContext) -> Result<Value, Refusal> {
-    admit(request, caller, context)?;
+fn undo(fence: &str, context: &AdminContext) -> Result<Value, Refusal> {
     if !takeover(context)?.is_unaffected_by(fence) {
         let why = "Ringkeeper may have taken over: run `takeover fence --undo` with the release that this server runs";
         return Err(Refusal::new(Status::CONFLICT, why));
@@ -151,14 +130,13 @@ fn undo(fence: &str, request: &Request, caller: &Caller, context: &AdminContext)
 }
 
 /// Ends the service of the whole ensemble for good, so that the old one can go on.
-fn back(request: &Request, caller: &Caller, context: &AdminContext) -> Result<Value, Refusal> {
-    admit(request, caller, context)?;
+fn back(Call { caller, context, .. }: Call<'_>) -> Result<Value, Refusal> {
     if !context.query(Needs::default(), None)?.has_ended {
         warn!(
             peer = %caller.addr,
             "stopping the service permanently: a ZooKeeper ensemble will continue with this data"
         );
-        let ended = OwnSession::open(&context.progress).and_then(|mut session| session.end_service());
+        let ended = OwnSession::open(&context.status.progress).and_then(|mut session| session.end_service());
         // The connection may end with the service, before the answer.
         if let Err(OwnSessionError::Refused { what, code }) = ended {
             return Err(Refusal::new(Status::SERVICE_UNAVAILABLE, format!("{what}: {code:?}")));
@@ -168,13 +146,7 @@ fn back(request: &Request, caller: &Caller, context: &AdminContext) -> Result<Va
 }
 
 /// Sends the state with which the service has ended or, for a rehearsal, the present one.
-fn last_state(
-    request: &Request,
-    upload: &Upload<'_>,
-    caller: &Caller,
-    context: &AdminContext,
-) -> Result<Response, Refusal> {
-    admit(request, caller, context)?;
+fn last_state(Call { request, context, .. }: Call<'_>, upload: &Upload<'_>) -> Result<Response, Refusal> {
     upload.protect_connection();
     let server = context.query(Needs::default(), None)?;
     // Only a rollback needs this. Otherwise it is a snapshot like any other, with all data and session passwords.
@@ -189,12 +161,5 @@ fn last_state(
         ));
     }
     let (zxid, file, size) = snapshot::take_now(context)?;
-    let (content_type, headers) = ("application/octet-stream", vec![("last_zxid", zxid.to_string())]);
-    Ok(Response { status: Status::OK, content_type, headers, body: Body::File(file, size) })
-}
-
-/// Admits callers who may replace all data: a receipt decides what Ringkeeper goes on with.
-fn admit(request: &Request, caller: &Caller, context: &AdminContext) -> Result<(), Refusal> {
-    let server = context.query(Needs { root_acl: true, ..Needs::default() }, None)?;
-    Ok(context.check(request, caller, &server)?)
+    Ok(Response::download(vec![("last_zxid", zxid.to_string())], Body::File(file, size)))
 }

@@ -75,8 +75,6 @@ pub(crate) struct Plan {
     pub(crate) admission: Option<Admission>,
     /// Handles to all executors, whose number follows from `client.cores`.
     pub(crate) executors: Executors,
-    /// Reports the start to the admin server and Prometheus.
-    pub(crate) admin: Arc<Progress>,
 }
 
 /// Runs a server until it is asked to stop.
@@ -123,7 +121,8 @@ async fn serve(plan: Plan, stop: StopRequest) -> Result<(), ServerFailed> {
     let listeners = report.end();
     let limits = plan.frontend.limits.share(plan.executors.for_clients().into());
     let config = FrontendConfig { limits, ..plan.frontend };
-    let loops = client_loops(&replica, &config, plan.executors.for_clients());
+    let client_loop = |index| ClientLoop::new(&replica, index, config.clone());
+    let loops: Vec<ClientLoop> = (0..plan.executors.for_clients()).map(client_loop).collect();
     let event_loop = match loops.is_empty() {
         true => EventLoop::Whole(replica, Frontend::new(config)),
         false => EventLoop::Replica(replica),
@@ -170,10 +169,10 @@ async fn serve(plan: Plan, stop: StopRequest) -> Result<(), ServerFailed> {
         let started = match &sockets {
             Some(sockets) => {
                 sockets.accept_from(listeners, Vec::new()).map_err(failed("the listening sockets"))?;
-                plan.admin.started(sockets.handover());
+                clients.status.progress.started(sockets.handover());
                 Vec::new()
             }
-            None => clients.start(loops, listeners, plan.admin)?,
+            None => clients.start(loops, listeners)?,
         };
         // Only now: the threads that were started so far would have inherited it.
         clients.placement.apply(REPLICA);
@@ -220,10 +219,6 @@ fn check_address(addresses: &Addresses, replica: &mut Replica, epochs: Epochs) -
     replica.peers_not_to_dial()
 }
 
-fn client_loops(replica: &ReplicaLoop, config: &FrontendConfig, count: u8) -> Vec<ClientLoop> {
-    (0..count).map(|index| ClientLoop::new(replica, index, config.clone())).collect()
-}
-
 /// Common parameters of the client executors.
 #[derive(Clone)]
 struct Clients {
@@ -240,7 +235,7 @@ struct Clients {
 /// Source of a client executor's connections.
 enum Source {
     /// It accepts them, and distributes them among these others and itself.
-    Accepted(Vec<Listening>, Vec<Arc<Handover>>, Arc<Progress>),
+    Accepted(Vec<Listening>, Vec<Arc<Handover>>),
     /// Another executor accepts them, and is sent the [`Handover`] of this one.
     HandedOver(Sender<Arc<Handover>>),
 }
@@ -248,20 +243,14 @@ enum Source {
 impl Clients {
     /// Starts an executor for each loop. The first accepts connections, and distributes them among all. It also serves the
     /// requests of the admin server.
-    fn start(
-        &self,
-        loops: Vec<ClientLoop>,
-        listeners: Vec<Listening>,
-        admin: Arc<Progress>,
-    ) -> Result<Vec<Executor<()>>, ServerFailed> {
+    fn start(&self, loops: Vec<ClientLoop>, listeners: Vec<Listening>) -> Result<Vec<Executor<()>>, ServerFailed> {
         let (tell, told) = channel();
         let mut loops = loops.into_iter().enumerate();
         let first = loops.next().expect("there is at least one client executor");
-        let others: Result<Vec<_>, _> =
-            loops.map(|other| self.start_one(other, Source::HandedOver(tell.clone()))).collect();
-        let mut started = others?;
+        let others = loops.map(|other| self.start_one(other, Source::HandedOver(tell.clone())));
+        let mut started = others.collect::<Result<Vec<_>, _>>()?;
         drop(tell);
-        started.push(self.start_one(first, Source::Accepted(listeners, told.iter().collect(), admin))?);
+        started.push(self.start_one(first, Source::Accepted(listeners, told.iter().collect()))?);
         Ok(started)
     }
 
@@ -279,16 +268,16 @@ impl Clients {
     async fn serve(self, number: usize, clients: ClientLoop, source: Source) -> Result<(), ServerFailed> {
         self.placement.apply(number);
         let event_loop = EventLoop::Clients(clients);
-        let worker = Worker::new(number, event_loop, self.executors.clone(), self.status, self.clock);
+        let worker = Worker::new(number, event_loop, self.executors.clone(), Arc::clone(&self.status), self.clock);
         self.links.into_iter().for_each(|links| worker.watch_links(links));
         let sockets = worker.open_sockets(self.sockets).map_err(failed("an epoll set"))?;
         let iterations = spawn_local(Rc::clone(&worker).run());
         let others = spawn_local(Rc::clone(&worker).watch_others());
         let reading = spawn_local(Rc::clone(&sockets).run());
         match source {
-            Source::Accepted(listeners, others, admin) => {
+            Source::Accepted(listeners, others) => {
                 sockets.accept_from(listeners, others).map_err(failed("the listening sockets"))?;
-                admin.started(sockets.handover());
+                self.status.progress.started(sockets.handover());
             }
             Source::HandedOver(tell) => {
                 let handover = sockets.handover();

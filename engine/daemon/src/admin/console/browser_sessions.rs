@@ -122,7 +122,7 @@ fn welcome(call: &ConsoleRequest<'_>, session: &BrowserSession) -> Response {
         "super": who.iter().any(|id| &*id.scheme == "super"),
         "mayWrite": call.context.settings.console_writes,
         "hasSasl": call.context.status.live.current().sasl.is_some(),
-        "hasDigest": call.context.access.digest.is_some(),
+        "hasDigest": call.context.digest.is_some(),
     })));
     let secure = if call.caller.secure { "; Secure" } else { "" };
     // Without `Path`, a browser returns the cookie only to this API, under whichever prefix a proxy serves it.
@@ -166,12 +166,7 @@ pub(super) fn log_in(call: &ConsoleRequest<'_>, session: &BrowserSession, body: 
     let proved = match scheme.as_str() {
         _ if user.is_empty() => None,
         "sasl" => context.status.live.current().sasl.as_ref().and_then(|sasl| sasl.log_in(user, password)),
-        _ => context.access.digest.map(|digest| {
-            digest.identities(
-                format!("{user}:{password}").as_bytes(),
-                context.access.super_digest.as_ref().map(ringkeeper_config::secret::Secret::expose),
-            )
-        }),
+        _ => context.digest_identities(&format!("{user}:{password}")),
     };
     let Some(identities) = proved else {
         let user: String = user.chars().take(LOGGED_USER_CHARS).collect();

@@ -55,7 +55,7 @@ fn admitted(call: &ConsoleRequest<'_>) -> Result<Vec<Id>, Refusal> {
 
 /// Opens a session with the user's identities.
 pub(super) fn session(call: &ConsoleRequest<'_>) -> Result<OwnSession, Refusal> {
-    Ok(OwnSession::open_for(&call.context.progress, TIMEOUT, call.caller.addr, &admitted(call)?)?)
+    Ok(OwnSession::open_for(&call.context.status.progress, TIMEOUT, call.caller.addr, &admitted(call)?)?)
 }
 
 /// Refuses a request that is longer than a client's may be: the server would close the session without a reply.

@@ -21,7 +21,7 @@ mod sessions;
 mod subtree;
 mod tree;
 
-use super::context::{AdminContext, Caller, Refusal, StatusError};
+use super::context::{AdminContext, Call, Caller, Refusal, StatusError};
 use super::http::{Method, Request, Response, Status};
 use crate::executor::Reader;
 use crate::monitoring::visibility::{Viewer, lacks_certificate};
@@ -29,7 +29,6 @@ use crate::reports::{self, PeerResponse, QueryKind};
 use browser_sessions::{BrowserSession, BrowserSessions};
 use ringkeeper_core::acl::{Id, host_address};
 use ringkeeper_core::error_code::ErrorCode;
-use ringkeeper_status::Needs;
 use serde::Serialize;
 use serde_json::{Value, json};
 use std::sync::Mutex;
@@ -71,15 +70,15 @@ impl ConsoleRequest<'_> {
 
     /// Returns what the user may see of paths that it has not named itself.
     fn viewer(&self) -> Result<Viewer, Refusal> {
-        let server = self.context.query(Needs { root_acl: true, ..Needs::default() }, None)?;
+        let server = self.context.query_root_acl()?;
         Ok(Viewer::new(&self.context.status, self.who(), &server.tree.root_acl))
     }
 
     /// Asks this server and all others. Returns their answers, and false if some are missing.
     fn everywhere(&self, wanted: QueryKind) -> Result<(Vec<(u8, PeerResponse)>, bool), Refusal> {
         let (executors, reports) = (&self.context.executors, &self.context.reports);
-        if !self.context.progress.is_started() {
-            return Err(StatusError::Starting(self.context.progress.loading()).into());
+        if !self.context.status.progress.is_started() {
+            return Err(StatusError::Starting(self.context.status.progress.loading()).into());
         }
         let own = reports::answer(&self.context.status, executors, &wanted).ok_or(StatusError::Silent)?;
         let (mut answers, are_all) = reports.query_peers(wanted, executors);
@@ -142,15 +141,12 @@ impl From<ErrorCode> for Refusal {
 type JsonResult = Result<Value, Refusal>;
 
 /// Answers a request to a path below [`ROOT`], given without it.
-pub(super) fn answer(path: &str, request: &Request, body: &[u8], caller: &Caller, context: &AdminContext) -> Response {
+pub(super) fn answer(path: &str, Call { request, caller, context }: Call<'_>, body: &[u8]) -> Response {
     let mut response = match path.strip_prefix("/api/") {
         Some(name) => {
             let call =
                 ConsoleRequest { request, caller, context, browser_session: browser_sessions::of(request, context) };
-            match request.method {
-                Method::POST => change(name, &call, body),
-                _ => read(name, &call),
-            }
+            if request.method == Method::POST { change(name, &call, body) } else { read(name, &call) }
         }
         None if request.method == Method::POST => Response::method_not_allowed("GET, HEAD"),
         None => assets::answer(path),

@@ -12,17 +12,10 @@ use ringkeeper_core::ids::SessionId;
 use ringkeeper_core::tree::{EphemeralCursor, ListedEphemeral, ListedSession, Tree};
 use ringkeeper_core::work::Budget;
 use ringkeeper_host::clock;
-use ringkeeper_status::{Needs, ServerStatus};
 use serde::Deserialize;
 use serde_json::json;
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
-
-/// Returns true if the user may see and change everything: the super user, and whoever the ACL of the root names
-/// with all permissions. An address does not replace required authentication.
-pub(super) fn may_do_all(call: &ConsoleRequest<'_>, server: &ServerStatus) -> bool {
-    Viewer::new(&call.context.status, call.who(), &server.tree.root_acl).sees_everything()
-}
 
 /// A row of the session list.
 struct Row {
@@ -43,9 +36,9 @@ fn query(call: &ConsoleRequest<'_>, with_users: bool) -> SessionQuery {
 
 /// Returns the first sessions in the requested order, of those whose ID, address or user contains a text.
 pub(super) fn list(call: &ConsoleRequest<'_>) -> JsonResult {
-    let server = call.context.query(Needs { root_acl: true, ..Needs::default() }, None)?;
+    let server = call.context.query_root_acl()?;
     // The client protocol tells a client only its own identities.
-    let sees_all = may_do_all(call, &server);
+    let sees_all = Viewer::new(&call.context.status, call.who(), &server.tree.root_acl).sees_everything();
     let query = query(call, sees_all);
     let (answers, are_all) = call.everywhere(QueryKind::Sessions(query.clone()))?;
     let connected: usize = answers.iter().map(|(_, answer)| answer.connected).sum();
@@ -147,8 +140,7 @@ struct Ending {
 /// Ends a session as its client would: the server takes it over, and closes it.
 pub(super) fn end(call: &ConsoleRequest<'_>, body: &[u8]) -> JsonResult {
     let id = SessionId::parse(&changes::parse::<Ending>(body)?.id).ok_or_else(no_session)?;
-    let server = call.context.query(Needs { root_acl: true, ..Needs::default() }, None)?;
-    if !may_do_all(call, &server) {
+    if !call.viewer()?.sees_everything() {
         let why = "permission denied: to close a session, you must be the super user, or the ACL of / must explicitly \
             grant you all permissions";
         return Err(Refusal::new(Status::FORBIDDEN, why));
@@ -181,7 +173,7 @@ fn close(call: &ConsoleRequest<'_>, id: SessionId) -> JsonResult {
     // Without a password, the attempt fails as for any session that has ended.
     let secret = call.state("console: session").session_password(id).ok_or(StatusError::Silent)?.unwrap_or_default();
     let close = || {
-        let session = OwnSession::take_over(&call.context.progress, changes::TIMEOUT, id, &secret)?;
+        let session = OwnSession::take_over(&call.context.status.progress, changes::TIMEOUT, id, &secret)?;
         session.map(OwnSession::end).transpose()
     };
     // A client that reconnects at once may take its session back before it is closed.

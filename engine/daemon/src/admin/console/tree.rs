@@ -36,7 +36,7 @@ pub(super) fn server(call: &ConsoleRequest<'_>) -> Result<ServerStatus, StatusEr
 
 /// Fails while the server loads its tree: znodes would seem not to exist.
 pub(super) fn require_tree(call: &ConsoleRequest<'_>) -> Result<(), StatusError> {
-    let progress = &call.context.progress;
+    let progress = &call.context.status.progress;
     if progress.has_tree() { Ok(()) } else { Err(StatusError::Starting(progress.loading())) }
 }
 

@@ -6,7 +6,7 @@ use super::request::Request;
 use super::response::{Body, Outgoing, Response, Status};
 use super::upload::{PendingBody, Upload};
 use super::workers::WorkerError;
-use crate::admin::context::Caller;
+use crate::admin::context::{Call, Caller};
 use crate::admin::routes::Route;
 use hyper::body::Incoming;
 use hyper::header::CONTENT_LENGTH;
@@ -71,7 +71,7 @@ async fn handle(
     let handler = move || {
         let protect = || slot.upgrade().into_iter().for_each(|slot| slot.protect());
         let mut upload = Upload::new(body, context.settings.idle, &protect);
-        target.answer(&request, &received, &mut upload, &caller, &context)
+        target.answer(Call { request: &request, caller: &caller, context: &context }, &received, &mut upload)
     };
     port.workers.run(route.pool(), handler).await.map_err(|error| match error {
         WorkerError::Overloaded => route.reject(Status::SERVICE_UNAVAILABLE, error),

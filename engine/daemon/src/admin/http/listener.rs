@@ -12,7 +12,6 @@ use hyper::http::Extensions;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
-use ringkeeper_config::Address;
 use ringkeeper_net::{TlsEndpoint, begins_tls};
 use socket2::SockRef;
 use std::io;
@@ -71,12 +70,6 @@ impl Port {
     }
 }
 
-/// Binds the first of the addresses that can be bound.
-/// Errors: none of them can be bound.
-pub(crate) fn listen(address: &Address) -> io::Result<std::net::TcpListener> {
-    std::net::TcpListener::bind(&*address.resolve()?)
-}
-
 /// Serves a site on a thread of its own until the process exits.
 /// Errors: the thread or its event loop cannot be created.
 pub(crate) fn serve(
@@ -133,7 +126,7 @@ async fn connection(socket: TcpStream, addr: SocketAddr, port: &Port, slot: Arc<
     }
     let (context, socket) = (&port.context, PacedSocket::new(socket, port.context.settings.idle));
     let caller = |certificate: Option<&[u8]>, secure| {
-        let identities = context.access.certificate_names.identities(certificate);
+        let identities = context.status.certificate_names.identities(certificate);
         Caller { addr, identities, secure }
     };
     let Some(secure) = port.secure.as_ref().filter(|_| begins_tls(first[0])) else {

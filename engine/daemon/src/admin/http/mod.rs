@@ -15,7 +15,7 @@ mod upload;
 mod workers;
 
 pub(super) use hyper::Method;
-pub(crate) use listener::{PortTls, listen, serve};
+pub(crate) use listener::{PortTls, serve};
 pub(super) use request::Request;
 pub(super) use response::{Body, Response, Status};
 pub(super) use upload::Upload;

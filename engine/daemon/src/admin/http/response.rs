@@ -54,6 +54,10 @@ impl Response {
         Response { status, content_type, headers: Vec::new(), body: Body::Bytes(bytes) }
     }
 
+    pub fn download(headers: Vec<(&'static str, String)>, body: Body) -> Response {
+        Response { status: Status::OK, content_type: "application/octet-stream", headers, body }
+    }
+
     pub fn method_not_allowed(allowed: &str) -> Response {
         let response = Response::text(Status::METHOD_NOT_ALLOWED, format!("method not allowed: use {allowed}\n"));
         Response { headers: vec![("Allow", allowed.to_owned())], ..response }
