@@ -7,6 +7,7 @@ use crate::executor::{AdminCommand, Executors, Lane, ServerContext};
 use crate::monitoring::visibility::{Viewer, is_granted};
 use crate::reports::Reports;
 use crate::takeover::Takeover;
+use parking_lot::{Mutex, MutexGuard};
 use ringkeeper_config::secret::Secret;
 use ringkeeper_config::{Admin, Config};
 use ringkeeper_core::acl::{AclRef, DigestAlgorithm, Id, host_address};
@@ -14,7 +15,7 @@ use ringkeeper_status::{Needs, ServerStatus};
 use serde_json::Value;
 use std::collections::VecDeque;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, TryLockError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 use thiserror::Error;
 use tokio::sync::OwnedSemaphorePermit;
@@ -204,11 +205,7 @@ impl From<Denied> for Refusal {
 
 /// Takes the lock; refuses the request with the text `busy` if another request holds it.
 pub(super) fn alone<'a>(door: &'a Mutex<()>, busy: &str) -> Result<MutexGuard<'a, ()>, Refusal> {
-    match door.try_lock() {
-        Ok(alone) => Ok(alone),
-        Err(TryLockError::Poisoned(alone)) => Ok(alone.into_inner()),
-        Err(TryLockError::WouldBlock) => Err(Refusal::new(Status::CONFLICT, busy)),
-    }
+    door.try_lock().ok_or_else(|| Refusal::new(Status::CONFLICT, busy))
 }
 
 // Access to all data: the header `Authorization: <scheme> <credential>` is checked against the ACL of the root.
@@ -283,7 +280,7 @@ impl Rate {
 
     /// Counts an operation and returns true, or returns false if the limit is reached.
     pub(super) fn take(&self, now: Instant) -> bool {
-        let mut last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut last = self.last.lock();
         last.retain(|at| now.duration_since(*at) < self.interval);
         let free = last.len() < self.most;
         if free {

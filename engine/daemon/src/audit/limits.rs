@@ -1,9 +1,9 @@
 //! Bounds what a client can write to the audit log without changing anything.
 
 use crate::logging::{RateLimit, TRUNCATED};
+use parking_lot::Mutex;
 use ringkeeper_core::acl::{Id, user_name};
 use ringkeeper_core::frontend::{AuditOutcome, AuditRecord};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
 /// Maximum bytes of the path and of the ACL of a failed request, and of the user names in any record.
@@ -24,10 +24,6 @@ impl Default for FailureLimit {
 }
 
 impl FailureLimit {
-    fn lock(&self) -> MutexGuard<'_, RateLimit> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Removes the failures that exceed the rate, and truncates the others.
     pub(super) fn apply(&self, records: &mut Vec<AuditRecord>) {
         records.retain_mut(|record| {
@@ -39,13 +35,13 @@ impl FailureLimit {
                     *text = format!("{}{TRUNCATED}", &text[..text.floor_char_boundary(FIELD_BYTES)]).into();
                 }
             }
-            self.lock().admit(Instant::now())
+            self.0.lock().admit(Instant::now())
         });
     }
 
     /// Logs how many failures were not recorded, if a report is due at this time.
     pub(super) fn report(&self, now: Instant) {
-        let suppressed = self.lock().take_suppressed(now);
+        let suppressed = self.0.lock().take_suppressed(now);
         if let Some(suppressed) = suppressed {
             warn!(suppressed, "audit log rate limit reached: some failed requests were not recorded");
         }

@@ -8,15 +8,16 @@ use crate::logging::REPORT_INTERVAL;
 use file::AuditFile;
 use limits::FailureLimit;
 use line::Form;
+use parking_lot::Mutex;
 use ringkeeper_config::Audit;
 use ringkeeper_core::frontend::{AuditOutcome, AuditRecord};
 use ringkeeper_core::ids::{SessionId, WallMs};
 use serde_json::{Value, json};
 use std::collections::VecDeque;
 use std::io::{self, Write};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
@@ -60,7 +61,7 @@ struct Shared {
 
 impl Shared {
     fn keep(&self, now: WallMs, records: Vec<AuditRecord>) {
-        let mut last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut last = self.last.lock();
         let shortened = |path: Box<str>| match path.len() > KEPT_PATH_BYTES {
             true => format!("{}…", &path[..path.floor_char_boundary(KEPT_PATH_BYTES)]).into(),
             false => path,
@@ -115,7 +116,7 @@ impl AuditLog {
             self.shared.lost.fetch_add(count as u64, Ordering::Relaxed);
             return;
         }
-        if let Some((send, _)) = &*self.writer.lock().unwrap_or_else(PoisonError::into_inner) {
+        if let Some((send, _)) = &*self.writer.lock() {
             // The thread receives until this sender is dropped.
             let _ = send.send((now, records));
         }
@@ -123,7 +124,7 @@ impl AuditLog {
 
     /// Returns the last records as JSON, oldest first.
     pub(crate) fn last(&self) -> Vec<Value> {
-        let last = self.shared.last.lock().unwrap_or_else(PoisonError::into_inner);
+        let last = self.shared.last.lock();
         let fields = |(at, record): &(WallMs, AuditRecord)| {
             json!({
                 "at": at.0,
@@ -140,7 +141,7 @@ impl AuditLog {
     /// Records that the server stops, and waits until all records are written.
     pub(crate) fn close(&self, now: WallMs) {
         self.write(now, vec![of_server("serverStop", AuditOutcome::Invoked)]);
-        let writer = self.writer.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let writer = self.writer.lock().take();
         if let Some((send, thread)) = writer {
             drop(send);
             let _ = thread.join();

@@ -7,6 +7,7 @@ use crate::audit::AuditLog;
 use crate::read_policy::ReadPolicy;
 use crate::reload::Live;
 use crate::tls::CertificateNames;
+use parking_lot::Mutex;
 use ringkeeper_config::{Data, Ensemble};
 use ringkeeper_core::progress;
 use ringkeeper_core::replica::ReplicaStatus;
@@ -22,7 +23,7 @@ use ringkeeper_status::{
     AdminMeasures, ChangeTimes, ClientsStatus, ConsensusStatus, Deadlines, Descriptors, Directories, Measures, Members,
     Mode, Needs, ProcessStatus, ServerStatus, StorageStatus, TreeStatus,
 };
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 
 /// Settings, services and features that all executors of a server share.
 #[derive(Debug)]
@@ -209,11 +210,11 @@ impl Progress {
 
     /// Notes how much of the stored state has been read, at a start or after a leader's snapshot; `None` when all has.
     pub(super) fn set_loading(&self, progress: Option<progress::Progress>) {
-        *self.load_progress.lock().unwrap_or_else(PoisonError::into_inner) = progress;
+        *self.load_progress.lock() = progress;
     }
 
     pub(crate) fn loading(&self) -> Option<progress::Progress> {
-        *self.load_progress.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.load_progress.lock()
     }
 
     /// Returns false while the executors have no tree, or an empty one in place of one that is being loaded.

@@ -6,6 +6,7 @@ use super::worker::Worker;
 use super::worker::iterations::{Heaviest, Iterations, Phase};
 use super::{Placement, TICK, failed, spawn};
 use crate::error::ServerFailed;
+use parking_lot::Mutex;
 use ringkeeper_core::ids::Instant;
 use ringkeeper_host::clock::{Clock, thread_time};
 use ringkeeper_net::Signal;
@@ -16,9 +17,9 @@ use ringkeeper_status::ExecutorLoad;
 use std::cell::Cell;
 use std::io;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::mpsc::{Sender, channel};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use tokio::sync::Notify;
 
@@ -102,7 +103,7 @@ impl RunningLinks {
 
 impl LinkExecutor {
     pub(super) fn load(&self) -> Option<ExecutorLoad> {
-        self.load.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.load.lock().clone()
     }
 
     /// Returns true if it has missed a tick.
@@ -159,7 +160,7 @@ impl LinkExecutor {
             iterations.end(ended, Heaviest::default(), thread_time).inspect(|long| long.log(NAME));
             if has_ticked.take() {
                 link_loop.tick();
-                *self.load.lock().unwrap_or_else(PoisonError::into_inner) = Some(iterations.load(NAME.to_owned()));
+                *self.load.lock() = Some(iterations.load(NAME.to_owned()));
             }
             if is_stopped {
                 break;

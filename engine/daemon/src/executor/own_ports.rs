@@ -3,6 +3,7 @@
 
 use super::context::ServerContext;
 use crossbeam::queue::SegQueue;
+use parking_lot::Mutex;
 use ringkeeper_config::Address;
 use ringkeeper_core::membership::{ClientAddress, Member};
 use ringkeeper_net::links::Links;
@@ -11,7 +12,7 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
 use std::io;
 use std::net::TcpListener;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 /// Ports of this server's line.
 pub(super) struct OwnPorts {
@@ -128,16 +129,12 @@ impl ClientPort {
 
     /// Returns the port on which clients are accepted.
     pub(crate) fn open(&self) -> Option<u16> {
-        self.state().open
-    }
-
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock().open
     }
 
     /// Opens the port that the members give the server, unless it only has clients with TLS.
     fn change(self: &Arc<Self>, next: &ClientAddress) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         if state.open.is_none() || state.given_port == Some(next.port) {
             return;
         }
@@ -149,7 +146,7 @@ impl ClientPort {
         let address = Address { host: (!is_any).then(|| next.host.clone()), port: next.port };
         let this = Arc::clone(self);
         open_apart(address, self.options, move |address, listener| {
-            let mut state = this.state();
+            let mut state = this.state.lock();
             match listener {
                 // The members may have changed again.
                 Ok(listener) if state.given_port == Some(address.port) => state.new_listener = Some(listener),
@@ -165,14 +162,14 @@ impl ClientPort {
 
     /// Has clients accepted from this socket instead of the present one.
     pub(crate) fn replace(&self, listener: TcpListener, is_secure: bool) {
-        let state = &mut *self.state();
+        let state = &mut *self.state.lock();
         *(if is_secure { &mut state.new_secure_listener } else { &mut state.new_listener }) = Some(listener);
     }
 
     /// Accepts clients from the changed port, once it is open, and no more from the former one. Clients that are connected
     /// stay. Only the executor that accepts the server's clients changes anything.
     pub(super) fn accept_from_changed(&self, sockets: &Sockets) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         if let Some(listener) = state.new_secure_listener.take_if(|_| sockets.is_accepting())
             && let Err(error) = sockets.replace_listener(listener, true)
         {

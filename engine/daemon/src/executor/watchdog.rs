@@ -1,6 +1,7 @@
 //! The thread that sends heartbeats while the replica's event loop is busy. [`Watchdog`] makes the decisions.
 
 use super::TICK;
+use parking_lot::Mutex;
 use ringkeeper_core::ids::ServerId;
 use ringkeeper_core::peer;
 use ringkeeper_core::zab::Message;
@@ -8,7 +9,7 @@ use ringkeeper_host::clock::Clock;
 use ringkeeper_net::links::Heartbeats;
 use ringkeeper_node::{BusyPeriod, Clock as _, HUNG_AFTER, Watchdog, WatchdogAction};
 use std::io;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 /// The event loop's side of the thread, which exits after this is dropped.
@@ -28,13 +29,13 @@ impl WatchdogThread {
     /// See [`Watchdog::begin_iteration`].
     pub(super) fn begin_iteration(&self) -> Option<BusyPeriod> {
         let now = self.clock.now();
-        lock(&self.watchdog).begin_iteration(now)
+        self.watchdog.lock().begin_iteration(now)
     }
 
     /// See [`Watchdog::allow`].
     pub(super) fn allow(&self, time: Duration) {
         let now = self.clock.now();
-        lock(&self.watchdog).allow(now, time);
+        self.watchdog.lock().allow(now, time);
     }
 }
 
@@ -43,7 +44,7 @@ fn run(shared: &Weak<Mutex<Watchdog>>, links: &Heartbeats, clock: Clock) {
     while let Some(watchdog) = shared.upgrade() {
         let now = clock.now();
         let (action, next, busy_for) = {
-            let mut watchdog = lock(&watchdog);
+            let mut watchdog = watchdog.lock();
             (watchdog.check(now), watchdog.next_check(now), watchdog.busy_for(now))
         };
         drop(watchdog);
@@ -57,8 +58,4 @@ fn run(shared: &Weak<Mutex<Watchdog>>, links: &Heartbeats, clock: Clock) {
         }
         std::thread::sleep(next.since(clock.now()));
     }
-}
-
-fn lock(watchdog: &Mutex<Watchdog>) -> MutexGuard<'_, Watchdog> {
-    watchdog.lock().unwrap_or_else(PoisonError::into_inner)
 }

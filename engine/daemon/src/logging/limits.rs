@@ -4,9 +4,10 @@
 //! here, so that a new statement has them without any care at its call site. Code that does not log pays nothing.
 
 use super::rate::RateLimit;
+use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::fmt::{self, Write as _};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Instant;
 use tracing::callsite::Identifier;
 use tracing::field::{Field, Value, Visit, display};
@@ -42,16 +43,12 @@ const UNLIMITED: [&str; 7] = [
 pub(super) struct Statements(Mutex<HashMap<Identifier, (&'static Metadata<'static>, RateLimit)>>);
 
 impl Statements {
-    fn lock(&self) -> MutexGuard<'_, HashMap<Identifier, (&'static Metadata<'static>, RateLimit)>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn admit(&self, statement: &'static Metadata<'static>) -> bool {
         // An operator who enables `debug` or `trace` wants every entry.
         if *statement.level() > Level::INFO || UNLIMITED.contains(&statement.target()) {
             return true;
         }
-        let mut all = self.lock();
+        let mut all = self.0.lock();
         let (_, limit) =
             all.entry(statement.callsite()).or_insert_with(|| (statement, RateLimit::new(BURST, PER_SECOND)));
         limit.admit(Instant::now())
@@ -63,7 +60,7 @@ impl Statements {
         let due = |(statement, limit): &mut (&'static Metadata<'static>, RateLimit)| {
             Some((*statement, limit.take_suppressed(now)?))
         };
-        let due: Vec<_> = self.lock().values_mut().filter_map(due).collect();
+        let due: Vec<_> = self.0.lock().values_mut().filter_map(due).collect();
         for (statement, suppressed) in due {
             let (module, line) = (statement.target(), statement.line());
             match *statement.level() {

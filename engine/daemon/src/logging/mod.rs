@@ -10,10 +10,11 @@ pub use output::flush;
 pub(crate) use rate::{REPORT_INTERVAL, RateLimit};
 
 use limits::{Limited, Statements};
+use parking_lot::Mutex;
 use ringkeeper_config::{Logging, LoggingFormat};
 use std::collections::VecDeque;
 use std::io::{self, IsTerminal};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Instant;
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
@@ -94,7 +95,7 @@ struct RecentWriter;
 
 impl io::Write for RecentWriter {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
-        RECENT.lock().unwrap_or_else(PoisonError::into_inner).push(String::from_utf8_lossy(line).trim_end());
+        RECENT.lock().push(String::from_utf8_lossy(line).trim_end());
         Ok(line.len())
     }
 
@@ -105,7 +106,7 @@ impl io::Write for RecentWriter {
 
 /// Returns the newest lines of the log, oldest first.
 pub(crate) fn recent() -> Vec<Box<str>> {
-    RECENT.lock().unwrap_or_else(PoisonError::into_inner).lines.iter().cloned().collect()
+    RECENT.lock().lines.iter().cloned().collect()
 }
 
 #[cfg(test)]

@@ -4,8 +4,8 @@
 //! prints to standard output, often the same pipe, when its flush times out.
 
 use super::Lines;
+use parking_lot::{Condvar, Mutex};
 use std::io::{self, Write};
-use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 /// Maximum number of bytes that wait to be written.
@@ -53,20 +53,16 @@ impl Output {
         Output { state: Mutex::new(state), changed: Condvar::new() }
     }
 
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Waits for a line and writes it. Returns the number of dropped lines once the output has caught up: a report in
     /// a full queue would displace another line.
     fn write_next(&self, to: &mut impl Write) -> usize {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         state.is_writing = false;
         self.changed.notify_all();
         let line = loop {
             match state.waiting.pop() {
                 Some(line) => break line,
-                None => state = self.changed.wait(state).unwrap_or_else(PoisonError::into_inner),
+                None => self.changed.wait(&mut state),
             }
         };
         state.is_writing = true;
@@ -79,13 +75,13 @@ impl Output {
 
     fn flush_within(&self, timeout: Duration) {
         let is_busy = |state: &mut State| state.is_writing || !state.waiting.lines.is_empty();
-        drop(self.changed.wait_timeout_while(self.lock(), timeout, is_busy));
+        self.changed.wait_while_for(&mut self.state.lock(), is_busy, timeout);
     }
 }
 
 impl Write for &Output {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         state.dropped += state.waiting.push(&String::from_utf8_lossy(line));
         drop(state);
         self.changed.notify_all();

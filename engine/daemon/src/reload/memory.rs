@@ -1,11 +1,11 @@
 //! Measures the memory of this process against its limit. Executors measure at every tick: at full speed, clients could add
 //! hundreds of megabytes between two checks of the operator's thread.
 
+use parking_lot::Mutex;
 use ringkeeper_core::memory::MemoryBound;
 use ringkeeper_status::MemoryUse;
 use std::fs::File;
 use std::os::unix::fs::FileExt;
-use std::sync::{Mutex, PoisonError};
 
 /// A measurement, with the bound that was effective.
 #[derive(Debug, Clone, Copy)]
@@ -39,17 +39,17 @@ impl MemoryMeter {
     }
 
     pub(super) fn last(&self) -> MemoryUse {
-        let Measurement { bound, used, short, .. } = *self.last.lock().unwrap_or_else(PoisonError::into_inner);
+        let Measurement { bound, used, short, .. } = *self.last.lock();
         MemoryUse { used, limit: bound.limit, short }
     }
 
     /// Replaces the bound from the next measurement on.
     pub(super) fn set_bound(&self, bound: MemoryBound) {
-        self.last.lock().unwrap_or_else(PoisonError::into_inner).bound = bound;
+        self.last.lock().bound = bound;
     }
 
     pub(super) fn set_freed(&self, bytes: u64) {
-        self.last.lock().unwrap_or_else(PoisonError::into_inner).freed = bytes;
+        self.last.lock().freed = bytes;
     }
 
     pub(super) fn measure(&self) -> Measurement {
@@ -67,7 +67,7 @@ impl MemoryMeter {
 
     /// Records that `used` bytes are in use, and logs it if memory pressure begins or ends.
     fn record(&self, used: u64) -> Measurement {
-        let mut last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut last = self.last.lock();
         let Measurement { bound, freed, .. } = *last;
         let freed_earlier = if bound.is_near(used) { last.freed_earlier.min(freed) } else { freed };
         let short = bound.is_short_despite(used, freed - freed_earlier, last.short);

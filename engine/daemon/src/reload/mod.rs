@@ -9,6 +9,7 @@ pub(crate) use memory::Measurement;
 pub(crate) use operator::{Operator, Reload, connection_limits};
 
 use memory::MemoryMeter;
+use parking_lot::Mutex;
 use ringkeeper_config::four_letter::Whitelist;
 use ringkeeper_config::{Config, Limits, Settings};
 use ringkeeper_core::frontend::{ClientAhead, LimitCounts};
@@ -17,7 +18,7 @@ use ringkeeper_core::sasl::Sasl;
 use ringkeeper_status::{AdminMeasures, Loaded, MemoryUse};
 use std::cell::Cell;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU8, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -80,12 +81,12 @@ impl Live {
     }
 
     pub(crate) fn current(&self) -> Arc<Current> {
-        Arc::clone(&self.current.lock().unwrap_or_else(PoisonError::into_inner))
+        Arc::clone(&self.current.lock())
     }
 
     /// Puts new settings into force. Executors apply them at their next tick.
     fn change(&self, current: Current) {
-        *self.current.lock().unwrap_or_else(PoisonError::into_inner) = Arc::new(current);
+        *self.current.lock() = Arc::new(current);
         self.version.fetch_add(1, Ordering::Release);
     }
 
@@ -99,7 +100,7 @@ impl Live {
     }
 
     fn is_taken_over(&self, version: u64) -> bool {
-        let executors = self.taken_over.lock().unwrap_or_else(PoisonError::into_inner);
+        let executors = self.taken_over.lock();
         executors.iter().filter_map(Weak::upgrade).all(|taken| taken.load(Ordering::Acquire) >= version)
     }
 
@@ -125,11 +126,11 @@ impl Live {
     }
 
     pub(crate) fn admin_measures(&self) -> AdminMeasures {
-        self.admin.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.admin.lock().clone()
     }
 
     pub(crate) fn count_admin(&self, change: impl FnOnce(&mut AdminMeasures)) {
-        change(&mut self.admin.lock().unwrap_or_else(PoisonError::into_inner));
+        change(&mut self.admin.lock());
     }
 
     /// Returns the cost of loading the stored state; `None` until that is done.
@@ -162,7 +163,7 @@ impl Follower {
     /// Creates the view of an executor that was started with the current settings.
     pub(crate) fn new(live: Arc<Live>) -> Follower {
         let taken_over = Arc::new(AtomicU64::new(u64::MAX));
-        live.taken_over.lock().unwrap_or_else(PoisonError::into_inner).push(Arc::downgrade(&taken_over));
+        live.taken_over.lock().push(Arc::downgrade(&taken_over));
         let (version, short, leader_lacks_clickhouse) = (Cell::new(0), Cell::new(false), Cell::new(false));
         Follower { version, taken_over, short, leader_lacks_clickhouse, oracle: Cell::new(0), live }
     }

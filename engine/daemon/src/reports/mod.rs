@@ -19,6 +19,7 @@ use crate::executor::{Executors, ServerContext};
 use clients::Ranking;
 use crossbeam::queue::SegQueue;
 use history::History;
+use parking_lot::Mutex;
 use peer_queries::PeerQuery;
 use report::{Reporter, Usage};
 use ringkeeper_core::ids::ServerId;
@@ -33,7 +34,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::io;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{Sender, channel};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::thread::{self, Thread};
 use std::time::{Duration, Instant};
 
@@ -99,13 +100,9 @@ impl ReportCache {
 }
 
 impl Reports {
-    fn known(&self) -> MutexGuard<'_, ReportCache> {
-        self.known.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn publish(&self, report: Report, now: Instant) {
         let message = encode(ConsoleMessage::Report, &report).into();
-        let known = &mut *self.known();
+        let known = &mut *self.known.lock();
         known.message = message;
         known.reports.insert(report.server, (now, report));
         self.made.fetch_add(1, Ordering::Release);
@@ -119,7 +116,7 @@ impl Reports {
         });
         if let Some(usage) = usage {
             let ranked = ranking.sample(Instant::now(), &usage);
-            *self.busiest_clients.lock().unwrap_or_else(PoisonError::into_inner) = ranked;
+            *self.busiest_clients.lock() = ranked;
         }
     }
 
@@ -127,14 +124,14 @@ impl Reports {
     pub(crate) fn query_peers(&self, wanted: QueryKind, executors: &Executors) -> (Vec<(u8, PeerResponse)>, bool) {
         let number = self.asked.fetch_add(1, Ordering::Relaxed);
         let (links, others) = {
-            let known = self.known();
+            let known = self.known.lock();
             (known.links.len(), known.responsive())
         };
         if others.is_empty() {
             return (Vec::new(), links == 0);
         }
         let (tell, told) = channel();
-        self.waiting.lock().unwrap_or_else(PoisonError::into_inner).insert(number, tell);
+        self.waiting.lock().insert(number, tell);
         let query = encode(ConsoleMessage::Query, &PeerQuery::new(number, wanted));
         others.iter().for_each(|server| self.outgoing.push((ServerId(*server), query.clone())));
         executors.wake(REPLICA);
@@ -145,33 +142,33 @@ impl Reports {
         {
             answers.push(answer);
         }
-        self.waiting.lock().unwrap_or_else(PoisonError::into_inner).remove(&number);
+        self.waiting.lock().remove(&number);
         let missing = others.into_iter().filter(|server| answers.iter().all(|(from, _)| from != server));
-        self.known().unresponsive.extend(missing);
+        self.known.lock().unresponsive.extend(missing);
         let are_all = answers.len() == links;
         (answers, are_all)
     }
 
     /// Returns the state of the link to a server; `None` if there should be none.
     pub(crate) fn link(&self, server: u8) -> Option<LinkState> {
-        self.known().links.get(&server).copied()
+        self.known.lock().links.get(&server).copied()
     }
 
     /// Returns the last report of each server, with its age.
     pub(crate) fn last(&self) -> BTreeMap<u8, (Duration, Report)> {
-        let known = self.known();
+        let known = self.known.lock();
         known.reports.iter().map(|(server, (at, report))| (*server, (at.elapsed(), report.clone()))).collect()
     }
 
     /// Returns the number of the first point after the first `seen`, and all points from there.
     pub(crate) fn history(&self, seen: u64) -> (u64, Vec<Point>) {
-        self.known().history.since(seen)
+        self.known.lock().history.since(seen)
     }
 
     /// Adds a point to the history, from the reports that are not old.
     fn end_point(&self, now: Instant) {
         let wall = clock::wall().0.unsigned_abs();
-        let known = &mut *self.known();
+        let known = &mut *self.known.lock();
         let current = known.reports.values().filter(|(at, _)| now.duration_since(*at) < OLD);
         let point = Point::of(wall, current.map(|(_, report)| report));
         known.history.add(point);
@@ -180,14 +177,14 @@ impl Reports {
 
 impl PeerReports for Reports {
     fn set_links(&self, links: BTreeMap<u8, LinkState>) {
-        self.known().links = links;
+        self.known.lock().links = links;
     }
 
     fn receive(&self, from: ServerId, kind: ConsoleMessage, json: &[u8]) {
         let taken = match kind {
             _ if json.len() > MAX_BYTES => return,
             ConsoleMessage::Report => serde_json::from_slice(json).map(|report| {
-                self.known().reports.insert(from.0, (Instant::now(), Report { server: from.0, ..report }));
+                self.known.lock().reports.insert(from.0, (Instant::now(), Report { server: from.0, ..report }));
             }),
             ConsoleMessage::Query => serde_json::from_slice(json).map(|query| {
                 if self.incoming.len() < QUESTIONS {
@@ -196,12 +193,12 @@ impl PeerReports for Reports {
                 }
             }),
             ConsoleMessage::Response => serde_json::from_slice(json).map(|answer: PeerResponse| {
-                let waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
+                let waiting = self.waiting.lock();
                 // The thread may have given up waiting.
                 waiting.get(&answer.number).into_iter().for_each(|asker| drop(asker.send((from.0, answer.clone()))));
             }),
         };
-        self.known().unresponsive.remove(&from.0);
+        self.known.lock().unresponsive.remove(&from.0);
         if let Err(error) = taken {
             debug!(peer = from.0, %error, "cannot parse a peer's status report");
         }
@@ -213,11 +210,11 @@ impl PeerReports for Reports {
 
     fn to_send(&self, sent: u64) -> Option<(u64, Arc<[u8]>)> {
         let made = self.made.load(Ordering::Acquire);
-        (made != sent).then(|| (made, Arc::clone(&self.known().message)))
+        (made != sent).then(|| (made, Arc::clone(&self.known.lock().message)))
     }
 
     fn busiest_clients(&self) -> Vec<ClientLoad> {
-        self.busiest_clients.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.busiest_clients.lock().clone()
     }
 }
 
@@ -341,7 +338,7 @@ mod tests {
             || (one.query_peers(QueryKind::WatchersOf("/a".to_owned()), &executors).1, one.next_outgoing().is_some());
         assert_eq!([query(), query()], [(false, true), (false, false)]);
         deliver(&one, ServerId(2), &encode(ConsoleMessage::Report, &report(2)));
-        assert_eq!(one.known().responsive(), [2]);
+        assert_eq!(one.known.lock().responsive(), [2]);
     }
 
     #[test]

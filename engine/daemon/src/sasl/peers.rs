@@ -3,13 +3,14 @@
 use super::kerberos::Kerberos;
 use super::{at_peer, check_credentials, nonce, random};
 use crate::error::ServerFailed;
+use parking_lot::Mutex;
 use ringkeeper_config::{Logins, OwnCredentials, PeerSasl};
 use ringkeeper_core::sasl::names::Principal;
 use ringkeeper_core::sasl::scram::{Scram, ScramLogin};
 use ringkeeper_core::sasl::{Exchange, Initiator, Mechanism};
 use ringkeeper_net::links::LinkLogin;
 use std::io;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 /// Login of servers at each other, in both directions.
 #[derive(Debug)]
@@ -54,12 +55,12 @@ impl PeerLogin {
 
     /// Puts new logins into force. Existing links stay.
     pub(crate) fn renew(&self, config: &PeerSasl) -> Result<(), String> {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Inner::new(config)?;
+        *self.0.lock() = Inner::new(config)?;
         Ok(())
     }
 
     fn current(&self) -> Arc<Inner> {
-        Arc::clone(&self.0.lock().unwrap_or_else(PoisonError::into_inner))
+        Arc::clone(&self.0.lock())
     }
 }
 

@@ -15,13 +15,13 @@ const PROBE_EVERY: Duration = Duration::from_secs(5);
 impl Takeover {
     /// Takes the next step towards the takeover. Returns false if there is a ZooKeeper ensemble to follow instead.
     pub(super) fn complete(&self, executors: &Executors) -> bool {
-        if !self.lock().is_fenced() {
+        if !self.shared.lock().is_fenced() {
             return false;
         }
         if !self.is_zookeeper_gone() {
             return false;
         }
-        let mut guard = self.lock();
+        let mut guard = self.shared.lock();
         let shared = &mut *guard;
         if shared.is_completing || !shared.inputs.is_empty() || !shared.unapplied.is_empty() {
             return true;
@@ -60,7 +60,7 @@ impl Takeover {
     /// Returns true if no server of `takeover.from` runs. Otherwise the receipts are discarded: a server that ran after it was
     /// fenced may have acknowledged writes that its receipt lacks.
     fn is_zookeeper_gone(&self) -> bool {
-        let mut shared = self.lock();
+        let mut shared = self.shared.lock();
         let is_decided = shared.votes().decided.is_some();
         if shared.probed.is_some_and(|probed| is_decided || probed.elapsed() < PROBE_EVERY) {
             return true;
@@ -70,12 +70,12 @@ impl Takeover {
         let running = self.running();
         if running.is_empty() {
             // The disk may have space again.
-            self.lock().store_failure = None;
+            self.shared.lock().store_failure = None;
             return true;
         }
         let obstacle = format!("ZooKeeper is running at {}: stop it", running.join(", "));
         warn!("not taking over: {obstacle}");
-        let mut shared = self.lock();
+        let mut shared = self.shared.lock();
         (shared.obstacle, shared.ready, shared.probed) = (Some(obstacle), None, None);
         shared.found_running = Some(Instant::now());
         shared.receipts.clear();

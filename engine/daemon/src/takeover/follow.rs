@@ -62,7 +62,7 @@ impl Takeover {
         executors: Executors,
         sessions: Option<BTreeSet<i64>>,
     ) -> io::Result<()> {
-        let mut shared = self.lock();
+        let mut shared = self.shared.lock();
         shared.record = Record::read(&self.dir);
         let Some(sessions) = sessions else {
             self.remove_receipts();
@@ -93,12 +93,12 @@ impl Takeover {
         let (mut told, mut attempts) =
             (None, Attempts { due: Instant::now(), backoff: BACKOFF[0], has_diverged: false });
         while !self.over.load(Ordering::Relaxed) {
-            let report = self.lock().report;
+            let report = self.shared.lock().report;
             let report = report.filter(|report| !report.status.complete && !self.complete(executors));
             if let Some(report) = report.filter(|_| attempts.due <= Instant::now()) {
                 let mut is_wasted = false;
                 let ended = self.follow(executors, report.status.last, &mut attempts, &mut is_wasted);
-                let mut shared = self.lock();
+                let mut shared = self.shared.lock();
                 attempts.ended(is_wasted || shared.store_failure.is_some(), shared.source.since.is_some());
                 let trouble = shared.store_failure.clone().or(ended.err().map(|error| format!("{error:#}")));
                 if trouble.is_some() && trouble != told {
@@ -123,7 +123,7 @@ impl Takeover {
     ) -> anyhow::Result<()> {
         let (leader, stream, socket) = self.old.connect_to_leader()?;
         info!(%leader, after = %last, "replicating from the ZooKeeper ensemble");
-        self.lock().source.leader = Some((leader.to_string(), socket));
+        self.shared.lock().source.leader = Some((leader.to_string(), socket));
         let (begun, known) = (Instant::now(), if attempts.has_diverged { 0 } else { last.wire() });
         let joined = Learner::join(stream, self.old.own, known).inspect_err(|error| {
             // After an undo, the copy may have transactions of the fenced logs that were never committed.
@@ -141,7 +141,7 @@ impl Takeover {
         info!(%leader, epoch, at = %last, "caught up with the ZooKeeper leader; following it");
         self.take_members(membership.unwrap_or_default())?;
         {
-            let mut shared = self.lock();
+            let mut shared = self.shared.lock();
             (shared.ready, shared.probed) = (None, None);
             let source = &mut shared.source;
             (source.epoch, source.proposed, source.since) = (epoch, last.wire(), Some(Instant::now()));
@@ -157,7 +157,7 @@ impl Takeover {
                     self.take(executors, &[entry], last)?;
                     anyhow::bail!("the members of the ensemble have changed");
                 }
-                LeaderEvent::Proposed(zxid) => self.lock().source.proposed = zxid,
+                LeaderEvent::Proposed(zxid) => self.shared.lock().source.proposed = zxid,
             }
         }
     }
@@ -166,21 +166,21 @@ impl Takeover {
     fn take_members(&self, membership: String) -> anyhow::Result<()> {
         let members = OldMembers::parse(&membership);
         self.ports.share(members.local_client_ports());
-        let mut shared = self.lock();
+        let mut shared = self.shared.lock();
         shared.receipts.set_members(members);
         let record = shared.record.clone().expect("a copy has a record");
         self.store(&mut shared, Record { membership, shared_ports: self.ports.shared(), ..record })
     }
 
     fn mark(&self, mark: Mark) {
-        let marks = &mut self.lock().marks;
+        let marks = &mut self.shared.lock().marks;
         marks.push_back(mark);
         marks.drain(..marks.len().saturating_sub(MARKS));
     }
 
     /// Gives transactions to the replica. Returns the last one.
     fn take(&self, executors: &Executors, entries: &[Entry], last: Zxid) -> anyhow::Result<Zxid> {
-        let Some((step, digests)) = batch(entries, last, &self.lock().early)? else { return Ok(last) };
+        let Some((step, digests)) = batch(entries, last, &self.shared.lock().early)? else { return Ok(last) };
         let CopyStep::Transactions(batch) = &step else { unreachable!("a batch was made") };
         let (last, bytes) = (batch.last(), batch.as_bytes().len());
         entries.last().into_iter().for_each(|entry| self.mark(Mark::of(entry)));
@@ -201,7 +201,7 @@ impl Takeover {
         let (last, nodes, digest) = (tree.last_zxid(), tree.node_count(), tree.zookeeper_digest());
         anyhow::ensure!(digest == sent, "the copy differs from what the leader has sent: please report this");
         info!(%last, nodes, "received a snapshot from the ZooKeeper ensemble");
-        self.lock().early = tree.sessions().map(|(id, _)| id.0).collect();
+        self.shared.lock().early = tree.sessions().map(|(id, _)| id.0).collect();
         self.mark(Mark::Snapshot { zxid: last.wire(), digest });
         let (step, bytes) = whole(&mut tree);
         self.give(executors, Input::Copy(step, vec![(last, digest)]), last, bytes);

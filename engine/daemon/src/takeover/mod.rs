@@ -28,6 +28,7 @@ use crate::executor::Executors;
 use crate::executor::hooks::ExternalSource;
 use dial::Dialler;
 use old_ensemble::OldEnsemble;
+use parking_lot::{Condvar, Mutex, MutexGuard};
 use ports::SharedPorts;
 use receipt::{Receipt, Receipts};
 use record::{Mark, Record};
@@ -45,8 +46,8 @@ use std::collections::{BTreeSet, VecDeque};
 use std::io;
 use std::net::{Shutdown, TcpStream};
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 /// Name of a receipt's file; the number of the fenced server follows.
@@ -138,18 +139,14 @@ impl Takeover {
         })
     }
 
-    fn lock(&self) -> MutexGuard<'_, Shared> {
-        self.shared.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Gives the replica an input that ends with `last`; waits while it has too much that is not applied.
     fn give(&self, executors: &Executors, input: Input, last: Zxid, bytes: usize) {
         let is_full = |shared: &mut Shared| {
             let unapplied: usize = shared.unapplied.iter().map(|(_, bytes)| bytes).sum();
             !self.over.load(Ordering::Relaxed) && unapplied > MOST_UNAPPLIED
         };
-        let shared = self.changed.wait_while(self.lock(), is_full);
-        let mut shared = shared.unwrap_or_else(PoisonError::into_inner);
+        let mut shared = self.shared.lock();
+        self.changed.wait_while(&mut shared, is_full);
         shared.inputs.push(input);
         shared.unapplied.push_back((last, bytes));
         drop(shared);
@@ -195,8 +192,9 @@ impl Takeover {
 
     /// Waits until something has changed, at most for this time.
     fn wait(&self, timeout: Duration) {
-        let waited = self.changed.wait_timeout_while(self.lock(), timeout, |shared| !shared.has_news);
-        waited.unwrap_or_else(PoisonError::into_inner).0.has_news = false;
+        let mut shared = self.shared.lock();
+        self.changed.wait_while_for(&mut shared, |shared| !shared.has_news, timeout);
+        shared.has_news = false;
     }
 }
 
@@ -240,7 +238,7 @@ impl ExternalSource for Takeover {
 
     fn deliver(&self, inputs: &mut Vec<Input>) {
         if !self.over.load(Ordering::Relaxed) {
-            inputs.append(&mut self.lock().inputs);
+            inputs.append(&mut self.shared.lock().inputs);
         }
     }
 
@@ -248,7 +246,7 @@ impl ExternalSource for Takeover {
         if self.over.load(Ordering::Relaxed) {
             return;
         }
-        let mut shared = self.lock();
+        let mut shared = self.shared.lock();
         let before = std::mem::replace(&mut shared.report, report);
         shared.digest = digest;
         let unapplied = shared.unapplied.len();

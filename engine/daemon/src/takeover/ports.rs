@@ -3,11 +3,12 @@
 
 use crate::executor::ClientPort;
 use crate::executor::hooks::PortSharing;
+use parking_lot::{Condvar, Mutex};
 use ringkeeper_config::Address;
 use ringkeeper_net::first_that_listens;
 use std::collections::BTreeSet;
 use std::io;
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// Time between attempts to open a port that is in use.
@@ -35,16 +36,12 @@ struct State {
 }
 
 impl SharedPorts {
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     pub(crate) fn shared(&self) -> BTreeSet<u16> {
-        self.state().shared.clone()
+        self.state.lock().shared.clone()
     }
 
     pub(crate) fn share(&self, ports: impl IntoIterator<Item = u16>) {
-        self.state().shared.extend(ports);
+        self.state.lock().shared.extend(ports);
         self.changed.notify_one();
     }
 
@@ -55,8 +52,8 @@ impl SharedPorts {
             let is_wrong = |port: &Port, state: &State| {
                 state.shared.contains(&port.address.port) && state.are_ours.is_some_and(|ours| ours != port.is_open)
             };
-            let state = this.changed.wait_while(this.state(), |state| !ports.iter().any(|port| is_wrong(port, state)));
-            let state = state.unwrap_or_else(PoisonError::into_inner);
+            let mut state = this.state.lock();
+            this.changed.wait_while(&mut state, |state| !ports.iter().any(|port| is_wrong(port, state)));
             let wrong: Vec<&mut Port> = ports.iter_mut().filter(|port| is_wrong(port, &state)).collect();
             drop(state);
             for port in wrong {
@@ -81,7 +78,7 @@ impl SharedPorts {
 
 impl PortSharing for SharedPorts {
     fn set_ours(&self, are_ours: bool) {
-        if self.state().are_ours.replace(are_ours) != Some(are_ours) {
+        if self.state.lock().are_ours.replace(are_ours) != Some(are_ours) {
             self.changed.notify_one();
         }
     }

@@ -41,7 +41,7 @@ impl Takeover {
 
     /// `ensemble` is the ID of the ensemble that this server's data belongs to.
     pub(super) fn metrics(&self, ensemble: u64) -> TakeoverMeasures {
-        let shared = self.lock();
+        let shared = self.shared.lock();
         TakeoverMeasures {
             stage: self.stage(&shared, ensemble),
             is_following: shared.source.since.is_some() && shared.store_failure.is_none(),
@@ -53,7 +53,7 @@ impl Takeover {
 
     /// Describes the takeover for operators and for `ringkeeper takeover`.
     pub(crate) fn facts(&self, ensemble: u64) -> Value {
-        let shared = self.lock();
+        let shared = self.shared.lock();
         let (votes, state) = (shared.votes(), self.stage(&shared, ensemble).name());
         let (held, marks) = (shared.receipts.held(), shared.marks.iter().copied().collect());
         let progress = Progress { held, ready: shared.ready.clone(), marks };
@@ -98,7 +98,7 @@ impl Takeover {
     /// Returns the addresses in `takeover.from` at which a ZooKeeper server runs, unless that is known to be an observer.
     pub(crate) fn running(&self) -> Vec<String> {
         let members =
-            self.lock().record.as_ref().map(|record| OldMembers::parse(&record.membership)).unwrap_or_default();
+            self.shared.lock().record.as_ref().map(|record| OldMembers::parse(&record.membership)).unwrap_or_default();
         let observers = || members.servers.values().filter(|member| !member.votes).flat_map(|member| &member.addresses);
         let may_vote = |origin: &&Origin| !observers().any(|observer| is_same(observer, origin) == Some(true));
         self.old.running().into_iter().filter(may_vote).map(ToString::to_string).collect()
@@ -110,7 +110,7 @@ impl Takeover {
     /// The bytes are no receipt for this directory, or the disk has failed.
     pub(crate) fn take_receipt(&self, bytes: &[u8]) -> anyhow::Result<Receipt> {
         let (receipt, log) = Receipt::decode(bytes)?;
-        let mut shared = self.lock();
+        let mut shared = self.shared.lock();
         if self.over.load(Ordering::Relaxed) {
             return Ok(receipt);
         }
@@ -130,7 +130,7 @@ impl Takeover {
 
     /// Takes a message of a command that decides, if it is for this directory. Returns true if it is granted, and durable.
     pub(crate) fn vote(&self, disk: u64, vote: &Vote) -> anyhow::Result<bool> {
-        let mut shared = self.lock();
+        let mut shared = self.shared.lock();
         let mut record = own_record(&shared, disk)?.clone();
         let is_granted = match vote {
             Vote::Learn(fences) => {
@@ -151,7 +151,8 @@ impl Takeover {
 
     /// Returns true if a command of release 0.1 may remove its fence: this server has no receipt of it, as it takes none from them.
     pub(crate) fn is_unaffected_by(&self, fence: &str) -> bool {
-        let is_held = u64::from_str_radix(fence, 16).is_ok_and(|fence| self.lock().receipts.held().contains(&fence));
+        let is_held =
+            u64::from_str_radix(fence, 16).is_ok_and(|fence| self.shared.lock().receipts.held().contains(&fence));
         !is_held && !self.over.load(Ordering::Relaxed)
     }
 }

@@ -1,13 +1,14 @@
 //! Gets lists of revoked certificates: from a file, or from the addresses in certificates.
 
+use parking_lot::Mutex;
 use ringkeeper_config::{Revocation, UnusablePath, properties};
 use ringkeeper_net::{BadRevocationList, OcspRequest, RevocationList, Revocations, crypto_provider};
 use rustls::pki_types::CertificateRevocationListDer;
 use rustls::pki_types::pem::PemObject;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 use ureq::Agent;
 
@@ -130,9 +131,9 @@ impl Fetching {
         if self.busy.load(Ordering::Relaxed) {
             return;
         }
-        let urls = lock(&self.schedule).due_urls(&revocations.take_wanted(), now);
+        let urls = self.schedule.lock().due_urls(&revocations.take_wanted(), now);
         let ocsp_requests =
-            lock(&self.schedule).due_requests(revocations.ocsp_requests(seconds(), RENEW.as_secs()), now);
+            self.schedule.lock().due_requests(revocations.ocsp_requests(seconds(), RENEW.as_secs()), now);
         if urls.is_empty() && ocsp_requests.is_empty() {
             return;
         }
@@ -151,7 +152,7 @@ impl Fetching {
                          rejected"
                     ),
                 }
-                lock(&schedule).downloaded(&place, result.is_ok(), now);
+                schedule.lock().downloaded(&place, result.is_ok(), now);
             }
             busy.store(false, Ordering::Relaxed);
         };
@@ -160,10 +161,6 @@ impl Fetching {
             warn!(%error, "cannot start a thread to fetch certificate revocation lists (CRLs)");
         }
     }
-}
-
-fn lock(schedule: &Mutex<Schedule>) -> MutexGuard<'_, Schedule> {
-    schedule.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Returns the system time in seconds since 1970.
@@ -189,7 +186,7 @@ fn send_requests(ocsp_requests: Vec<OcspRequest>, revocations: &Revocations, sch
                 Err(why) => error!(place, "cannot check a certificate's revocation status (OCSP): {why}"),
             }
         }
-        lock(schedule).requested(ocsp_request, succeeded, now);
+        schedule.lock().requested(ocsp_request, succeeded, now);
     }
 }
 

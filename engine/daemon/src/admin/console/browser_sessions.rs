@@ -4,12 +4,12 @@
 use super::super::context::AdminContext;
 use super::super::http::{Request, Response, Status};
 use super::{ConsoleRequest, error, serialize};
+use parking_lot::Mutex;
 use ringkeeper_core::acl::{Id, user_name};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::collections::{HashMap, VecDeque};
 use std::net::IpAddr;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 const LOG_TARGET: &str = "ringkeeper::admin::console::visits";
@@ -45,10 +45,6 @@ pub(crate) struct BrowserSessions {
     attempts: Mutex<HashMap<IpAddr, VecDeque<Instant>>>,
 }
 
-fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 /// Returns 128 random bits as text.
 fn secret() -> String {
     let mut bytes = [0; 16];
@@ -59,7 +55,7 @@ fn secret() -> String {
 impl BrowserSessions {
     /// Returns the session with this cookie, which is used now.
     pub(super) fn find(&self, key: &str) -> Option<BrowserSession> {
-        let mut open = locked(&self.open);
+        let mut open = self.open.lock();
         let session = open.get_mut(key).filter(|session| session.used.elapsed() < IDLE)?;
         session.used = Instant::now();
         Some(session.clone())
@@ -67,7 +63,7 @@ impl BrowserSessions {
 
     fn begin(&self, identities: Vec<Id>) -> BrowserSession {
         let session = BrowserSession { key: secret(), token: secret(), identities, used: Instant::now() };
-        let mut open = locked(&self.open);
+        let mut open = self.open.lock();
         open.retain(|_, session| session.used.elapsed() < IDLE);
         if open.len() >= MOST {
             let value = |session: &&BrowserSession| (!session.identities.is_empty(), session.used);
@@ -79,12 +75,12 @@ impl BrowserSessions {
     }
 
     fn end(&self, session: &BrowserSession) {
-        locked(&self.open).remove(&session.key);
+        self.open.lock().remove(&session.key);
     }
 
     /// Counts an attempt to log in; returns false if there were too many from this address.
     fn admits_attempt(&self, from: IpAddr, now: Instant) -> bool {
-        let mut attempts = locked(&self.attempts);
+        let mut attempts = self.attempts.lock();
         attempts.retain(|_, last| last.back().is_some_and(|last| now.duration_since(*last) < MINUTE));
         let last = attempts.entry(from).or_default();
         while last.front().is_some_and(|first| now.duration_since(*first) >= MINUTE) {

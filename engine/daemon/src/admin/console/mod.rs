@@ -27,11 +27,11 @@ use crate::executor::Reader;
 use crate::monitoring::visibility::{Viewer, lacks_certificate};
 use crate::reports::{self, PeerResponse, QueryKind};
 use browser_sessions::{BrowserSession, BrowserSessions};
+use parking_lot::Mutex;
 use ringkeeper_core::acl::{Id, host_address};
 use ringkeeper_core::error_code::ErrorCode;
 use serde::Serialize;
 use serde_json::{Value, json};
-use std::sync::Mutex;
 use std::time::Duration;
 use tree::Lists;
 

@@ -7,6 +7,7 @@ use crate::executor::Lane;
 use crate::reports::QueryKind;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
+use parking_lot::Mutex;
 use ringkeeper_core::acl::Id;
 use ringkeeper_core::error_code::ErrorCode;
 use ringkeeper_core::frontend::{Frontend, VisibleNode};
@@ -18,7 +19,7 @@ use ringkeeper_status::{Needs, ServerStatus};
 use serde_json::{Value, json};
 use std::cmp::Reverse;
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 /// Number of children that an answer has at most.
 const PAGE: usize = 200;
@@ -163,13 +164,13 @@ struct List {
 
 impl Lists {
     fn find(&self, path: &str) -> Option<((i64, i64), Names)> {
-        let lists = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let lists = self.0.lock();
         let list = lists.iter().find(|list| list.path == path)?;
         Some((list.at, Arc::clone(&list.names)))
     }
 
     fn keep(&self, list: List) {
-        let mut lists = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut lists = self.0.lock();
         lists.retain(|known| known.path != list.path);
         if lists.len() == LISTS {
             lists.pop_front();

@@ -3,9 +3,10 @@
 //! At a limit the server evicts an old connection instead of rejecting the new one, which may be a health probe. It
 //! takes that connection from the address that uses the most.
 
+use parking_lot::Mutex;
 use std::collections::{BTreeMap, HashMap};
 use std::net::{IpAddr, SocketAddr};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use tokio::sync::oneshot;
 
 const MAX_CONNECTIONS: usize = 128;
@@ -50,14 +51,10 @@ impl Table {
 pub(super) struct Connections(Arc<Mutex<Table>>);
 
 impl Connections {
-    fn table(&self) -> MutexGuard<'_, Table> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Registers a new connection. The receiver completes if the connection is evicted.
     pub(super) fn admit(&self, peer: SocketAddr) -> (Slot, oneshot::Receiver<()>) {
         let (open, evicted) = oneshot::channel();
-        let mut table = self.table();
+        let mut table = self.0.lock();
         let id = table.next_id;
         table.next_id += 1;
         table.entries.insert(id, Entry { peer, buffered: 0, is_protected: false, _open: open });
@@ -77,7 +74,7 @@ pub(super) struct Slot {
 impl Slot {
     /// Records the size of the body that the connection holds now.
     pub(super) fn set_buffered(&self, bytes: usize) {
-        let mut table = self.connections.table();
+        let mut table = self.connections.0.lock();
         let Some(entry) = table.entries.get_mut(&self.id) else { return };
         entry.buffered = if bytes > SMALL_BODY { bytes } else { 0 };
         let is_over = |table: &Table| table.entries.values().map(|entry| entry.buffered).sum::<usize>() > MAX_BUFFERED;
@@ -86,7 +83,7 @@ impl Slot {
 
     /// Makes this connection the last to be evicted.
     pub(super) fn protect(&self) {
-        if let Some(entry) = self.connections.table().entries.get_mut(&self.id) {
+        if let Some(entry) = self.connections.0.lock().entries.get_mut(&self.id) {
             entry.is_protected = true;
         }
     }
@@ -94,7 +91,7 @@ impl Slot {
 
 impl Drop for Slot {
     fn drop(&mut self) {
-        self.connections.table().entries.remove(&self.id);
+        self.connections.0.lock().entries.remove(&self.id);
     }
 }
 
@@ -121,7 +118,7 @@ mod tests {
         let mut flood = open(&connections, 2, MAX_CONNECTIONS);
         assert_eq!([evicted(&mut probe), evicted(&mut backup), evicted(&mut flood)], [vec![], vec![], vec![0, 1]]);
         drop(flood);
-        assert_eq!(connections.table().entries.len(), 2);
+        assert_eq!(connections.0.lock().entries.len(), 2);
     }
 
     #[test]

@@ -3,9 +3,9 @@
 //! The library's own replay cache is a file in `/var/tmp`, which may be read-only, and whose lock would block an event loop. A
 //! cache is needed all the same: without mutual authentication, a recorded exchange is valid to its end.
 
+use parking_lot::Mutex;
 use sha2::{Digest, Sha256};
 use std::collections::BTreeSet;
-use std::sync::{Mutex, PoisonError};
 
 /// At least so many of the newest logins are remembered. A token is valid for five minutes, so that covers 200 logins per second.
 const REMEMBERED: usize = 1 << 16;
@@ -35,7 +35,7 @@ impl Recent {
 /// It is a replay, or cannot be told from one.
 pub(super) fn check(token: &[u8]) -> Result<(), String> {
     let authenticator = authenticator(token).ok_or("the token is not a Kerberos AP-REQ message")?;
-    let is_new = ACCEPTED.lock().unwrap_or_else(PoisonError::into_inner).insert(authenticator);
+    let is_new = ACCEPTED.lock().insert(authenticator);
     if is_new { Ok(()) } else { Err("the token was used before: it is a replay".to_owned()) }
 }
 
