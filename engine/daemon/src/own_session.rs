@@ -64,22 +64,9 @@ impl OwnSession {
     ) -> Result<OwnSession, OwnSessionError> {
         let session = OwnSession::connect(progress, timeout, SessionId::NONE, &[0; 16])?;
         let mut session = session.ok_or_else(|| io::Error::other("cannot open an internal session"))?;
-        let mut bytes = Vec::new();
-        session.xid += 1;
-        append_act_for_request(&mut bytes, session.xid, client, who);
-        session.stream.write_all(&bytes)?;
+        session.write(|bytes, xid| append_act_for_request(bytes, xid, client, who))?;
         session.reply(|| "acting on behalf of a client".to_owned())?;
         Ok(session)
-    }
-
-    /// Takes over a client's session; `None` if that has ended.
-    pub(crate) fn take_over(
-        progress: &Progress,
-        timeout: Duration,
-        id: SessionId,
-        password: &[u8; 16],
-    ) -> Result<Option<OwnSession>, OwnSessionError> {
-        OwnSession::connect(progress, timeout, id, password)
     }
 
     /// Ends the session, and waits until it has ended.
@@ -88,7 +75,8 @@ impl OwnSession {
         self.reply(|| "closing the session".to_owned()).map(drop)
     }
 
-    fn connect(
+    /// Takes over a client's session, or opens a new one for [`SessionId::NONE`]; `None` if the session has ended.
+    pub(crate) fn connect(
         progress: &Progress,
         timeout: Duration,
         session: SessionId,
@@ -123,27 +111,26 @@ impl OwnSession {
 
     /// Sends a request; [`OwnSession::reply`] returns the reply to the oldest one.
     pub(crate) fn send(&mut self, request: &jute::Request<'_>) -> Result<(), OwnSessionError> {
+        self.write(|bytes, xid| append_request(bytes, xid, request))
+    }
+
+    /// Sends what `append` encodes with the next xid.
+    fn write(&mut self, append: impl FnOnce(&mut Vec<u8>, i32)) -> Result<(), OwnSessionError> {
         let mut bytes = Vec::new();
         self.xid += 1;
-        append_request(&mut bytes, self.xid, request);
+        append(&mut bytes, self.xid);
         Ok(self.stream.write_all(&bytes)?)
     }
 
     /// Replaces the tree by the snapshot whose pieces are below `path`.
     pub(crate) fn restore(&mut self, path: &str) -> Result<Reply, OwnSessionError> {
-        let mut bytes = Vec::new();
-        self.xid += 1;
-        append_restore_request(&mut bytes, self.xid, path);
-        self.stream.write_all(&bytes)?;
+        self.write(|bytes, xid| append_restore_request(bytes, xid, path))?;
         self.reply(|| "replacing the tree".to_owned())
     }
 
     /// Ends the ensemble's service for good.
     pub(crate) fn end_service(&mut self) -> Result<Reply, OwnSessionError> {
-        let mut bytes = Vec::new();
-        self.xid += 1;
-        append_end_request(&mut bytes, self.xid);
-        self.stream.write_all(&bytes)?;
+        self.write(append_end_request)?;
         self.reply(|| "permanently stopping the service".to_owned())
     }
 
@@ -187,8 +174,6 @@ impl Drop for OwnSession {
     /// Closes the session, which would otherwise live until its timeout. This has no effect if the session ended with the old
     /// tree, or if the server has stopped.
     fn drop(&mut self) {
-        let mut bytes = Vec::new();
-        append_request(&mut bytes, self.xid + 1, &jute::Request::CloseSession);
-        let _ = self.stream.write_all(&bytes);
+        let _ = self.send(&jute::Request::CloseSession);
     }
 }

@@ -148,13 +148,10 @@ pub(in crate::admin) fn trace_mask(_: &CommandInput<'_>) -> Fields {
 
 /// Repeats the mask and changes nothing: this server has no tracing by mask.
 pub(in crate::admin) fn set_trace_mask(input: &CommandInput<'_>) -> Fields {
-    let Some(text) = input.request.argument("traceMask") else {
-        return Err("setTraceMask requires long traceMask argument".to_owned());
-    };
-    match text.parse::<i64>() {
-        Ok(mask) => Ok(json!({"tracemask": mask})),
-        Err(_) => Err(format!("setTraceMask requires long traceMask argument, got {text}")),
-    }
+    const REQUIRED: &str = "setTraceMask requires long traceMask argument";
+    let text = input.request.argument("traceMask").ok_or(REQUIRED)?;
+    let mask: i64 = text.parse().map_err(|_| format!("{REQUIRED}, got {text}"))?;
+    Ok(json!({"tracemask": mask}))
 }
 
 /// Returns the settings under the names of ZooKeeper's Java properties. The server itself has no such properties.
@@ -184,28 +181,21 @@ pub(in crate::admin) fn leader(input: &CommandInput<'_>) -> Fields {
 /// Lists the observers that follow this server. Observers follow only the leader, so other servers have none.
 pub(in crate::admin) fn observers(input: &CommandInput<'_>) -> Fields {
     let server = input.server;
-    let observers =
-        server.consensus.learners.iter().filter(|learner| !learner.status.votes && server.is_member(learner.status.id));
-    let all: Vec<Value> = observers
-        .clone()
-        .map(|learner| {
-            let id = learner.status.id.0;
-            json!({
-                "sid": id,
-                "remote_socket_address": server.consensus.members.as_ref().map_or(Value::Null, |members| address_of(members, id)),
-                "last_zxid": format!("0x{:x}", learner.status.acked.0),
-                "synced": learner.status.up_to_date,
-            })
+    let observers = server.consensus.learners.iter().map(|learner| &learner.status);
+    let observers = observers.filter(|learner| !learner.votes && server.is_member(learner.id));
+    let all = observers.clone().map(|observer| {
+        let member = server.consensus.members.as_ref().and_then(|members| members.get(observer.id.0));
+        json!({
+            "sid": observer.id.0,
+            "remote_socket_address": member.map(Member::peer_text),
+            "last_zxid": format!("0x{:x}", observer.acked.0),
+            "synced": observer.up_to_date,
         })
-        .collect();
+    });
     Ok(json!({
-        "synced_observers": observers.filter(|learner| learner.status.up_to_date).count(),
-        "observers": all,
+        "synced_observers": observers.filter(|observer| observer.up_to_date).count(),
+        "observers": all.collect::<Vec<_>>(),
     }))
-}
-
-fn address_of(members: &Members, id: u8) -> Value {
-    members.get(id).map_or(Value::Null, |member| member.peer_text().into())
 }
 
 pub(in crate::admin) fn voting_view(input: &CommandInput<'_>) -> Fields {

@@ -9,6 +9,7 @@ use ringkeeper_core::ids::ServerId;
 use ringkeeper_core::membership::{Membership, address};
 use ringkeeper_core::voters::VoterSet;
 use ringkeeper_status::{Members, Mode, Needs};
+use serde::Serialize;
 use serde_json::{Value, json};
 use std::net::IpAddr;
 use std::time::Duration;
@@ -71,9 +72,9 @@ pub(super) fn now(call: &ConsoleRequest<'_>) -> JsonResult {
             "votes": votes,
             "weight": share.map(|(_, _, weight)| weight),
             "clientAddress": member.and_then(|member| client_address(member, server.report.as_ref())),
-            "state": server.state.name(),
+            "state": server.state,
             "ageSeconds": server.age.as_ref().map(Duration::as_secs),
-            "report": server.report.as_ref().map(fields),
+            "report": server.report,
         })
     });
     Ok(json!({
@@ -121,12 +122,9 @@ fn client_address(member: &Member, report: Option<&Report>) -> Option<String> {
     Some(address(hosts.next().or(member.peer.first().map(|(host, _)| &**host))?, port))
 }
 
-fn fields(report: &Report) -> Value {
-    serde_json::to_value(report).unwrap_or_default()
-}
-
 /// Reachability of a server.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "lowercase")]
 pub(super) enum State {
     /// It is this server, or sends reports.
     Here,
@@ -136,17 +134,6 @@ pub(super) enum State {
     Older,
     /// It is linked, but has not reported for a while: it is starting, or hangs.
     Silent,
-}
-
-impl State {
-    const fn name(self) -> &'static str {
-        match self {
-            State::Here => "here",
-            State::Away => "away",
-            State::Older => "older",
-            State::Silent => "silent",
-        }
-    }
 }
 
 /// Returns the points of the history from the number `after` on. A load is a list of numbers, as there are many.

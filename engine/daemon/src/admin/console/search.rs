@@ -1,6 +1,6 @@
 //! Search for nodes by their paths. It looks at a few thousand nodes at a time, so that clients hardly wait for it.
 
-use super::tree::visible;
+use super::tree::{self, visible};
 use super::{ConsoleRequest, JsonResult};
 use crate::admin::context::{StatusError, alone};
 use ringkeeper_core::acl::Id;
@@ -27,7 +27,7 @@ type Parents = Vec<(String, ChildCursor)>;
 
 pub(super) fn answer(call: &ConsoleRequest<'_>) -> JsonResult {
     let who = call.reader()?;
-    super::tree::require_tree(call)?;
+    tree::require_tree(call)?;
     let _alone = alone(&call.context.console.searching, "another search is in progress: try again")?;
     let began = Instant::now();
     let wanted = call.argument("text").to_lowercase();
@@ -41,7 +41,7 @@ pub(super) fn answer(call: &ConsoleRequest<'_>) -> JsonResult {
         parents = rest;
         for Siblings { parent, children } in families {
             for child in children {
-                let path = format!("{}/{}", parent.trim_end_matches('/'), child.name);
+                let path = tree::child(&parent, &child.name);
                 seen += 1;
                 if child.has_children {
                     parents.push((path.clone(), ChildCursor::default()));

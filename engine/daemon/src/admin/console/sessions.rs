@@ -173,7 +173,7 @@ fn close(call: &ConsoleRequest<'_>, id: SessionId) -> JsonResult {
     // Without a password, the attempt fails as for any session that has ended.
     let secret = call.state("console: session").session_password(id).ok_or(StatusError::Silent)?.unwrap_or_default();
     let close = || {
-        let session = OwnSession::take_over(&call.context.status.progress, changes::TIMEOUT, id, &secret)?;
+        let session = OwnSession::connect(&call.context.status.progress, changes::TIMEOUT, id, &secret)?;
         session.map(OwnSession::end).transpose()
     };
     // A client that reconnects at once may take its session back before it is closed.

@@ -295,10 +295,10 @@ pub(super) fn delete(call: &ConsoleRequest<'_>, body: &[u8]) -> JsonResult {
     for batch in znodes.chunks(BATCH) {
         if began.elapsed() > DELETE_TIME {
             stopped = Some(format!("stopped after {} s", DELETE_TIME.as_secs()));
-        } else if outcome.delete(&mut session, batch).is_err() {
-            stopped = Some("no response, possibly because there is no leader".to_owned());
+            break;
         }
-        if stopped.is_some() {
+        if outcome.delete(&mut session, batch).is_err() {
+            stopped = Some("no response, possibly because there is no leader".to_owned());
             break;
         }
     }

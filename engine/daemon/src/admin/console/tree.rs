@@ -163,10 +163,8 @@ struct List {
 }
 
 impl Lists {
-    fn find(&self, path: &str) -> Option<((i64, i64), Names)> {
-        let lists = self.0.lock();
-        let list = lists.iter().find(|list| list.path == path)?;
-        Some((list.at, Arc::clone(&list.names)))
+    fn find(&self, path: &str, at: (i64, i64)) -> Option<Names> {
+        self.0.lock().iter().find(|list| list.path == path && list.at == at).map(|list| Arc::clone(&list.names))
     }
 
     fn keep(&self, list: List) {
@@ -227,7 +225,7 @@ fn names(call: &ConsoleRequest<'_>, path: &str, who: &[Id]) -> Result<Names, Ref
     let (lists, state) = (&call.context.console.lists, call.state("console: children"));
     let stat = readable_stat(call, path.to_owned(), who.to_vec())?;
     let at = (stat.czxid, stat.pzxid);
-    if let Some((_, names)) = lists.find(path).filter(|(known, _)| *known == at) {
+    if let Some(names) = lists.find(path, at) {
         return Ok(names);
     }
     let _permit = (stat.num_children >= LARGE_LIST).then(|| call.context.enter(Lane::Children)).transpose()?;
@@ -265,8 +263,9 @@ mod tests {
             lists.keep(List { path: format!("/{n}"), at: (n, n), names: Arc::default() });
         }
         lists.keep(List { path: "/19".to_owned(), at: (19, 40), names: ["a".into()].into() });
-        assert!(lists.find("/11").is_none() && lists.find("/12").is_some_and(|(at, _)| at == (12, 12)));
-        assert!(lists.find("/19").is_some_and(|(at, names)| at == (19, 40) && names.len() == 1));
+        assert!(lists.find("/11", (11, 11)).is_none() && lists.find("/12", (12, 12)).is_some());
+        assert!(lists.find("/19", (19, 19)).is_none());
+        assert!(lists.find("/19", (19, 40)).is_some_and(|names| names.len() == 1));
     }
 
     #[test]
