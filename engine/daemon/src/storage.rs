@@ -22,35 +22,8 @@ pub(crate) struct StorageSettings {
     snapshot: SnapshotConfig,
     /// Identity to record in the directories; `None` for a standalone server.
     owner: Option<Owner>,
-    /// Availability of other servers that can replace damaged data.
-    peers: Peers,
     /// The data of this server founds its ensemble.
     bootstrap: bool,
-}
-
-/// Availability of other voters that can replace damaged data.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Peers {
-    /// There is no other voter.
-    None,
-    /// There are other voters, but the operator wants to decide (`ensemble.repair=refuse`).
-    NotAsked,
-    Asked,
-}
-
-impl Peers {
-    fn of(config: &Config) -> Peers {
-        match &config.ensemble {
-            Some(ensemble) if ensemble.ids(true).any(|id| id != ensemble.id) => {
-                if ensemble.repair {
-                    Peers::Asked
-                } else {
-                    Peers::NotAsked
-                }
-            }
-            _ => Peers::None,
-        }
-    }
 }
 
 impl StorageSettings {
@@ -81,7 +54,6 @@ impl StorageSettings {
                 ..SnapshotConfig::default()
             },
             owner: Owner::of(config),
-            peers: Peers::of(config),
             bootstrap: config.ensemble.as_ref().is_some_and(|ensemble| ensemble.bootstrap),
         }
     }
@@ -102,18 +74,18 @@ impl StorageSettings {
 
     /// Returns advice for an operator whose data is damaged.
     pub(crate) fn advice(&self) -> &'static str {
-        match self.peers {
-            Peers::None => {
+        match self.places.on_corruption {
+            OnCorruption::Alone => {
                 "this server is standalone, so no other server has the lost data: keep its directories, and restore \
                  a backup into new ones; `ringkeeper restore DATA_DIR NEW_DIR` recovers their last intact state. If \
                  they were copied from a running server, use `ringkeeper backup` instead: a slow copy can miss every \
                  snapshot"
             }
-            Peers::NotAsked => {
+            OnCorruption::Refuse => {
                 "with ensemble.repair=auto this server would discard the corrupt data and replicate it again from \
                  the other servers"
             }
-            Peers::Asked => {
+            OnCorruption::GiveUp => {
                 "this server cannot discard the corrupt data, which may be the only copy: keep its directories, and \
                  start it with new ones to replicate everything from the other servers. If they were copied from a \
                  running server, use `ringkeeper backup` instead: a slow copy can miss every snapshot"
@@ -132,13 +104,8 @@ pub(crate) async fn recover(settings: StorageSettings, clock: Clock) -> Result<(
     let dirs = Dirs { log: Arc::clone(&log_disk) as _, data };
     places.take(&dirs)?;
     settings.own()?;
-    let on_corruption = match settings.peers {
-        Peers::None => OnCorruption::Alone,
-        Peers::NotAsked => OnCorruption::Refuse,
-        Peers::Asked => OnCorruption::GiveUp,
-    };
-    let recover = if settings.peers == Peers::None { recover_or_give_up } else { recover_for_ensemble };
-    let (recovery, state) = recover(&dirs, &settings.log, &settings.snapshot, on_corruption)?;
+    let recover = if places.on_corruption == OnCorruption::Alone { recover_or_give_up } else { recover_for_ensemble };
+    let (recovery, state) = recover(&dirs, &settings.log, &settings.snapshot, places.on_corruption)?;
     let log = Log::go_live(recovery, &log_disk, settings.driver, clock.now()).await?;
     report(&state, began);
     if settings.bootstrap && state.epochs.shared {

@@ -3,6 +3,7 @@
 use super::record::{self, Found, Identity, PairMismatch};
 use super::{Diagnosis, DirectoryError, ZOOKEEPER, failed, look};
 use ringkeeper_config::{Config, Problems, UnusablePath};
+use ringkeeper_node::OnCorruption;
 use ringkeeper_offline::Directories;
 use ringkeeper_txnlog::config::{LogConfig, SnapshotConfig};
 use ringkeeper_txnlog::disk::{ViewDisk, is_full};
@@ -22,10 +23,9 @@ pub(crate) struct Places {
     /// Epoch record and snapshots.
     pub(crate) data: PathBuf,
     pub(crate) log: PathBuf,
-    /// True if other servers vote: they have the data that may be missing here.
-    pub(super) others: bool,
-    /// True if the operator allows the server to replace any lost part from the others (`ensemble.repair`).
-    repair: bool,
+    /// Whether other servers vote, and so have the data that may be missing here, and whether the operator allows the
+    /// server to replace any lost part from them (`ensemble.repair`).
+    pub(crate) on_corruption: OnCorruption,
 }
 
 /// Content with which a server starts.
@@ -39,13 +39,16 @@ pub(super) enum Start {
 impl Places {
     /// Returns the configured directories.
     pub(crate) fn of(config: &Config) -> Places {
-        let ensemble = config.ensemble.as_ref();
-        let others = ensemble.is_some_and(|own| own.ids(true).any(|id| id != own.id));
+        let on_corruption = match config.ensemble.as_ref().filter(|own| own.ids(true).any(|id| id != own.id)) {
+            None => OnCorruption::Alone,
+            Some(ensemble) if ensemble.repair => OnCorruption::GiveUp,
+            Some(_) => OnCorruption::Refuse,
+        };
         let (data, log) = (config.data.dir.clone(), config.data.log_dir.clone());
         // Two names of one directory count as one.
         let is_one = data.canonicalize().is_ok_and(|data| log.canonicalize().is_ok_and(|log| log == data));
         let log = if is_one { data.clone() } else { log };
-        Places { data, log, others, repair: ensemble.is_some_and(|own| own.repair) }
+        Places { data, log, on_corruption }
     }
 
     /// Returns true if log and data are in one directory.
@@ -65,9 +68,7 @@ impl Places {
         });
         match found {
             Ok(found) => Ok(Start::From(found)),
-            Err(apart) if apart.may_be_given_up() && self.others && (initialize || self.is_volatile(&apart)) => {
-                Ok(Start::Over)
-            }
+            Err(apart) if apart.may_be_given_up() && self.may_replace(&apart, initialize) => Ok(Start::Over),
             Err(apart) => Err(apart),
         }
     }
@@ -77,14 +78,15 @@ impl Places {
         missing.map(|at| at.display().to_string())
     }
 
-    /// Returns true if the missing part was on a volume that loses its content by design.
-    fn is_volatile(&self, apart: &PairMismatch) -> bool {
-        self.repair
-            && match apart {
-                PairMismatch::LogMissing => begins_anew(&self.log),
-                PairMismatch::DataMissing => begins_anew(&self.data),
-                _ => false,
-            }
+    /// Returns true if other servers have the missing part, and the operator has allowed to get it from them: for this
+    /// start, or for a volume that loses its content by design.
+    fn may_replace(&self, apart: &PairMismatch, initialize: bool) -> bool {
+        match (self.on_corruption, apart) {
+            (OnCorruption::Alone, _) => false,
+            (OnCorruption::GiveUp, PairMismatch::LogMissing) => initialize || begins_anew(&self.log),
+            (OnCorruption::GiveUp, PairMismatch::DataMissing) => initialize || begins_anew(&self.data),
+            _ => initialize,
+        }
     }
 
     /// Checks that files without identity records fit together. Damage is reported and repaired later, by recovery.
@@ -268,15 +270,11 @@ pub(crate) fn until_there(
             None => {}
         }
         let began = Instant::now();
-        let passing = passing(&config)?;
-        pause = PAUSE.max(began.elapsed() * LOOKS);
-        match passing {
-            Some(still) => failure = still,
-            None => {
-                info!("transaction log and data found: continuing startup");
-                return Ok(Some(config));
-            }
-        }
+        let Some(still) = passing(&config)? else {
+            info!("transaction log and data found: continuing startup");
+            return Ok(Some(config));
+        };
+        (failure, pause) = (still, PAUSE.max(began.elapsed() * LOOKS));
     }
 }
 
@@ -413,20 +411,11 @@ fn is_volatile(mountinfo: &str, dir: &Path) -> bool {
 /// Decodes a path of these files: blanks and the like are written as a backslash and three octal digits.
 fn unescape(text: &str) -> String {
     let mut parts = text.split('\\');
-    let mut plain = parts.next().unwrap_or_default().to_owned();
-    for part in parts {
-        match part.get(..3).and_then(|digits| u8::from_str_radix(digits, 8).ok()) {
-            Some(byte) => {
-                plain.push(byte.into());
-                plain.push_str(&part[3..]);
-            }
-            None => {
-                plain.push('\\');
-                plain.push_str(part);
-            }
-        }
-    }
-    plain
+    let first = parts.next().unwrap_or_default().to_owned();
+    parts.fold(first, |plain, part| match part.get(..3).and_then(|digits| u8::from_str_radix(digits, 8).ok()) {
+        Some(byte) => format!("{plain}{}{}", char::from(byte), &part[3..]),
+        None => format!("{plain}\\{part}"),
+    })
 }
 
 #[cfg(test)]

@@ -7,6 +7,7 @@ use ringkeeper_config::exit::Status;
 use ringkeeper_config::key_type::parse_int;
 use ringkeeper_config::properties::{self, Entry};
 use ringkeeper_config::{Config, UnusablePath, keys};
+use ringkeeper_node::OnCorruption;
 use ringkeeper_offline::directories::new_identity;
 use std::fs::{self, File};
 use std::io::{self, Write};
@@ -312,7 +313,7 @@ fn untied(files: bool) -> Found {
 /// Returns the message for the operator.
 pub(super) fn on(apart: &PairMismatch, config: &Config, places: &Places) -> UnusablePath {
     let (data, log) = (places.data.display(), places.log.display());
-    let lost = match places.others {
+    let lost = match places.on_corruption != OnCorruption::Alone {
         true => format!(
             "run `touch {data}/initialize` to start this server empty and have it replicate everything from the others"
         ),
