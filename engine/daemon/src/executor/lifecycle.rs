@@ -60,10 +60,7 @@ fn tell(state: &[NotifyState<'_>]) {
 /// until there is a leader, and disconnects them after a timeout.
 pub(super) async fn established(stop: &StopRequest, in_ensemble: bool, worker: &Worker) -> bool {
     let mut ticked = Instant::now();
-    loop {
-        if in_ensemble || worker.is_serving() {
-            return true;
-        }
+    while !in_ensemble && !worker.is_serving() {
         if stop.is_raised() {
             return false;
         }
@@ -73,6 +70,7 @@ pub(super) async fn established(stop: &StopRequest, in_ensemble: bool, worker: &
         }
         sleep(ESTABLISHED_PAUSE).await;
     }
+    true
 }
 
 /// Ticks until the server was asked to stop, and has stopped or used up [`STOP_GRACE`].

@@ -103,7 +103,7 @@ pub(crate) struct ClientPort {
     state: Mutex<State>,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct State {
     open: Option<u16>,
     /// The port given by the newest members; that of the configuration before the first change.
@@ -117,10 +117,7 @@ struct State {
 impl ClientPort {
     /// `given` differs from `open` while a ZooKeeper server has the configured port.
     pub(crate) fn new(open: Option<u16>, given: Option<u16>, options: ListenOptions) -> ClientPort {
-        ClientPort {
-            options,
-            state: Mutex::new(State { open, given_port: given, new_listener: None, new_secure_listener: None }),
-        }
+        ClientPort { options, state: Mutex::new(State { open, given_port: given, ..State::default() }) }
     }
 
     pub(crate) fn options(&self) -> ListenOptions {
@@ -175,10 +172,7 @@ impl ClientPort {
         {
             error!(%error, "cannot accept TLS clients on the new port; the previous port stays open");
         }
-        if state.new_listener.is_none() || sockets.plain_port().is_none() {
-            return;
-        }
-        let Some(listener) = state.new_listener.take() else { return };
+        let Some(listener) = state.new_listener.take_if(|_| sockets.plain_port().is_some()) else { return };
         match sockets.replace_plain_listener(listener) {
             Ok(()) => {
                 let former = std::mem::replace(&mut state.open, sockets.plain_port());

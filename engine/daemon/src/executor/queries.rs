@@ -50,12 +50,6 @@ pub(crate) struct StatusQuery {
 }
 
 impl StatusQuery {
-    /// `executors` is the number of answers to wait for.
-    fn new(needs: Needs, command: Option<AdminCommand>, executors: usize) -> StatusQuery {
-        let missing_parts = AtomicUsize::new(executors);
-        StatusQuery { needs, command, facts: SegQueue::new(), missing_parts, complete: Notify::new() }
-    }
-
     /// Takes the answer of one executor.
     pub(crate) fn answer(&self, facts: impl IntoIterator<Item = StatusPart>) {
         facts.into_iter().for_each(|facts| self.facts.push(facts));
@@ -92,11 +86,7 @@ fn block_on<T>(future: impl Future<Output = T>, timeout: Duration) -> Option<T> 
         if let Poll::Ready(output) = future.as_mut().poll(&mut Context::from_waker(&waker)) {
             return Some(output);
         }
-        let left = deadline.saturating_duration_since(Instant::now());
-        if left.is_zero() {
-            return None;
-        }
-        std::thread::park_timeout(left);
+        std::thread::park_timeout(deadline.checked_duration_since(Instant::now())?);
     }
 }
 
@@ -160,7 +150,8 @@ impl Executors {
     /// Asks all executors for their counters. They do the command first. [`super::ServerContext::collect`] adds the
     /// listings.
     pub(crate) fn query(&self, needs: Needs, command: Option<AdminCommand>) -> Arc<StatusQuery> {
-        let query = Arc::new(StatusQuery::new(needs, command, self.all.len()));
+        let (facts, missing_parts) = (SegQueue::new(), AtomicUsize::new(self.all.len()));
+        let query = Arc::new(StatusQuery { needs, command, facts, missing_parts, complete: Notify::new() });
         for executor in &*self.all {
             executor.queries.push(Arc::clone(&query));
             executor.wake.notify_one();

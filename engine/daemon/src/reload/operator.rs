@@ -174,14 +174,8 @@ impl MemoryWatch {
     }
 
     fn limit(&mut self, now: Instant) -> u64 {
-        match self.found {
-            Some((read, limit)) if now - read < LIMIT_EVERY => limit,
-            _ => {
-                let limit = memory_limit().unwrap_or(0);
-                self.found = Some((now, limit));
-                limit
-            }
-        }
+        self.found.take_if(|(read, _)| now - *read >= LIMIT_EVERY);
+        self.found.get_or_insert_with(|| (now, memory_limit().unwrap_or(0))).1
     }
 }
 

@@ -93,13 +93,13 @@ pub(crate) fn answer(status: &ServerContext, executors: &Executors, wanted: &Que
         }
         QueryKind::WatchesOf(session) => {
             let paths = executors.reader("console: session", TIMEOUT).watches_of(SessionId::parse(session)?, MOST)?;
-            Some(PeerResponse { names: shortened(paths.into_iter()), ..PeerResponse::default() })
+            Some(PeerResponse { names: limited(paths, String::len), ..PeerResponse::default() })
         }
         QueryKind::WatchersOf(path) => {
             let path = path.clone();
             let reader = executors.reader("console: znode", TIMEOUT);
             let watchers = reader.read_each(move |frontend, _| frontend.some_watchers(&path, MOST))?;
-            let names = shortened(watchers.into_iter().flatten().map(|session| session.to_string()));
+            let names = limited(watchers.into_iter().flatten().map(|session| session.to_string()), String::len);
             Some(PeerResponse { names, ..PeerResponse::default() })
         }
         QueryKind::Requests { sees_all } => {
@@ -110,35 +110,27 @@ pub(crate) fn answer(status: &ServerContext, executors: &Executors, wanted: &Que
             let refused = refused.map(|n| format!("{n} connections closed: maxClientCnxns or maxCnxns reached"));
             let others = limit_lines(&LimitCounts::default(), &server.measures.limits);
             let audit = status.audit.as_ref().filter(|_| *sees_all);
+            let json_length = |entry: &Value| entry.to_string().len();
             Some(PeerResponse {
                 names: refused.into_iter().chain(others).collect(),
                 clients: server.clients.busiest_clients.clone(),
-                hot: limited(json::hot(&server)),
-                slow: limited(json::slow(&server)),
-                changes: audit.map(|audit| limited(audit.last().into_iter().rev())),
+                hot: limited(json::hot(&server), json_length),
+                slow: limited(json::slow(&server), json_length),
+                changes: audit.map(|audit| limited(audit.last().into_iter().rev(), json_length)),
                 ..PeerResponse::default()
             })
         }
     }
 }
 
-/// Returns the first of the entries, as many as an answer has room for.
-fn limited(entries: impl IntoIterator<Item = Value>) -> Vec<Value> {
+/// Returns the first of the entries, as many as an answer has room for. `length` returns the bytes of one.
+fn limited<T>(entries: impl IntoIterator<Item = T>, length: impl Fn(&T) -> usize) -> Vec<T> {
     let mut bytes = 0;
-    let fits = |entry: &Value| {
-        bytes += entry.to_string().len();
+    let fits = |entry: &T| {
+        bytes += length(entry);
         bytes <= NAME_BYTES
     };
     entries.into_iter().take(MOST).take_while(fits).collect()
-}
-
-fn shortened(names: impl Iterator<Item = String>) -> Vec<String> {
-    let mut bytes = 0;
-    let fits = |name: &String| {
-        bytes += name.len();
-        bytes <= NAME_BYTES
-    };
-    names.take(MOST).take_while(fits).collect()
 }
 
 #[cfg(test)]
@@ -200,7 +192,7 @@ mod tests {
 
     #[test]
     fn response_is_limited_in_entries_and_bytes() {
-        assert_eq!(shortened((0..500).map(|n| n.to_string())).len(), MOST);
-        assert_eq!(shortened((0..500).map(|_| "a".repeat(10_000))).len(), 3);
+        assert_eq!(limited((0..500).map(|n| n.to_string()), String::len).len(), MOST);
+        assert_eq!(limited((0..500).map(|_| "a".repeat(10_000)), String::len).len(), 3);
     }
 }

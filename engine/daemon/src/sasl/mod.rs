@@ -108,37 +108,32 @@ impl Users {
     /// Applies changed logins. If the new ones are unusable, the old ones stay active, so that a typing error cannot lock all
     /// users out. Returns the new SASL settings for clients if they have changed.
     pub(crate) fn renew(&mut self, config: &Config) -> Option<Arc<Sasl>> {
-        if let Some((running, login)) = &mut self.servers {
-            let sasl = config.ensemble.as_ref().and_then(|ensemble| ensemble.sasl.as_ref());
-            if let Some(sasl) = sasl.filter(|sasl| (&sasl.servers, &sasl.own) != (&running.servers, &running.own)) {
-                match login.renew(sasl) {
-                    Ok(()) => {
-                        *running = sasl.clone();
-                        info!("reloaded the server-to-server SASL credentials from the JAAS file");
-                    }
-                    Err(error) => error!(
-                        "cannot reload the server-to-server SASL credentials; keeping the previous ones: {error}"
-                    ),
+        if let Some((running, login)) = &mut self.servers
+            && let Some(sasl) = config.ensemble.as_ref().and_then(|ensemble| ensemble.sasl.as_ref())
+            && (&sasl.servers, &sasl.own) != (&running.servers, &running.own)
+        {
+            match login.renew(sasl) {
+                Ok(()) => {
+                    *running = sasl.clone();
+                    info!("reloaded the server-to-server SASL credentials from the JAAS file");
+                }
+                Err(error) => {
+                    error!("cannot reload the server-to-server SASL credentials; keeping the previous ones: {error}")
                 }
             }
         }
         let (running, before) = self.clients.as_mut()?;
+        let report =
+            |why: &String| error!("cannot reload the client SASL credentials; keeping the previous ones: {why}");
         let Some(logins) = config.access.sasl.as_ref().map(|sasl| &sasl.logins) else {
-            let why = config.access.sasl_failure.as_ref().map_or("there are none".to_owned(), ToString::to_string);
-            error!("cannot reload the client SASL credentials; keeping the previous ones: {why}");
+            report(&config.access.sasl_failure.as_ref().map_or("there are none".to_owned(), ToString::to_string));
             return None;
         };
         if running == logins {
             return None;
         }
         let mut names = before.names.clone();
-        let mechanism = match mechanism(logins, &mut names) {
-            Ok(mechanism) => mechanism,
-            Err(error) => {
-                error!("cannot reload the client SASL credentials; keeping the previous ones: {error}");
-                return None;
-            }
-        };
+        let mechanism = mechanism(logins, &mut names).inspect_err(report).ok()?;
         let Sasl { super_users, any_user, allow_failed, secret, .. } = &**before;
         let (super_users, any_user) = (super_users.clone(), any_user.clone());
         let (allow_failed, secret) = (*allow_failed, *secret);

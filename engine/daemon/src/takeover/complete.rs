@@ -15,10 +15,8 @@ const PROBE_EVERY: Duration = Duration::from_secs(5);
 impl Takeover {
     /// Takes the next step towards the takeover. Returns false if there is a ZooKeeper ensemble to follow instead.
     pub(super) fn complete(&self, executors: &Executors) -> bool {
-        if !self.shared.lock().is_fenced() {
-            return false;
-        }
-        if !self.is_zookeeper_gone() {
+        let is_fenced = self.shared.lock().is_fenced();
+        if !is_fenced || !self.is_zookeeper_gone() {
             return false;
         }
         let mut guard = self.shared.lock();

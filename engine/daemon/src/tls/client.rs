@@ -225,9 +225,8 @@ fn provider(tls: &Tls, warnings: &mut Vec<String>) -> Result<CryptoProvider, Unu
     let Some(wanted) = &tls.cipher_suites else { return Ok(all) };
     let name = format!("{}ciphersuites", tls.peer_kind.prefix());
     let suite = |name: &String| all.cipher_suites.iter().copied().find(|suite| java_name(suite) == *name);
-    let (suites, missing): (Vec<_>, Vec<_>) =
-        wanted.iter().map(|name| (name, suite(name))).partition(|(_, s)| s.is_some());
-    let missing: Vec<&str> = missing.into_iter().map(|(name, _)| name.as_str()).collect();
+    let suites: Vec<SupportedCipherSuite> = wanted.iter().filter_map(suite).collect();
+    let missing: Vec<&str> = wanted.iter().filter(|name| suite(name).is_none()).map(String::as_str).collect();
     let known = || all.cipher_suites.iter().map(java_name).collect::<Vec<_>>().join(", ");
     if suites.is_empty() {
         let (setting, remedy) = (format!("{name}={}", wanted.join(",")), format!("use one or more of {}", known()));
@@ -240,7 +239,7 @@ fn provider(tls: &Tls, warnings: &mut Vec<String>) -> Result<CryptoProvider, Unu
             known()
         ));
     }
-    Ok(CryptoProvider { cipher_suites: suites.into_iter().filter_map(|(_, suite)| suite).collect(), ..all })
+    Ok(CryptoProvider { cipher_suites: suites, ..all })
 }
 
 /// Returns the standard name of a cipher suite, which Java uses.
@@ -262,7 +261,7 @@ impl StoreReader<'_> {
         chain(&certificates, &key).map(|chain| CertifiedKey::new(chain, key)).ok_or_else(|| {
             let wrong = "has a private key that does not match its first certificate";
             let wrong = format!("{wrong} ({}) or any other certificate in the file", first.subject);
-            let remedy = if self.key_path.is_some() {
+            let remedy = if self.0.key_path.is_some() {
                 "set keyPath to the private key of the server's certificate"
             } else {
                 "put the server's certificate, its private key and any intermediate CA certificates in the file"

@@ -1,12 +1,12 @@
 //! Gets lists of revoked certificates: from a file, or from the addresses in certificates.
 
+use super::store::read_bounded;
 use parking_lot::Mutex;
 use ringkeeper_config::{Revocation, UnusablePath, properties};
 use ringkeeper_net::{BadRevocationList, OcspRequest, RevocationList, Revocations, crypto_provider};
 use rustls::pki_types::CertificateRevocationListDer;
 use rustls::pki_types::pem::PemObject;
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -34,10 +34,7 @@ pub(super) fn read(config: &Revocation) -> Result<Arc<Revocations>, UnusablePath
     let revocations = Arc::new(Revocations::new(config.with_responders));
     let Some(path) = &config.file else { return Ok(revocations) };
     let unusable = |wrong: String, remedy: &str| UnusablePath::file(&config.setting, wrong, remedy);
-    let bytes = fs::metadata(path).and_then(|file| match file.len() {
-        0..=MAX_BYTES => fs::read(path),
-        _ => Err(std::io::Error::other("the file is too large")),
-    });
+    let bytes = read_bounded(path, MAX_BYTES);
     let bytes = bytes.map_err(|error| unusable(format!("cannot be read: {error}"), "correct the path"))?;
     let lists = split(&bytes).and_then(|all| all.iter().map(|der| RevocationList::read(der)).collect());
     let lists: Vec<RevocationList> = lists.map_err(|why| {

@@ -11,7 +11,6 @@ use ringkeeper_net::{Trust, certificate_has_address, certificate_is_for};
 use rustls::Error;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use std::net::IpAddr;
-use std::ops::Deref;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -34,24 +33,16 @@ pub(super) struct Identity {
 /// Reads the file that the settings of a store describe.
 pub(super) struct StoreReader<'a>(pub(super) &'a Store);
 
-impl Deref for StoreReader<'_> {
-    type Target = Store;
-
-    fn deref(&self) -> &Store {
-        self.0
-    }
-}
-
 impl StoreReader<'_> {
     pub(super) fn unusable(&self, wrong: impl Into<String>, remedy: &str) -> UnusablePath {
-        UnusablePath::file(&self.setting, wrong, remedy)
+        UnusablePath::file(&self.0.setting, wrong, remedy)
     }
 
     /// Describes a problem with the private key, and names its file if that is not the store.
     pub(super) fn unusable_key(&self, wrong: impl Into<String>, remedy: &str) -> UnusablePath {
-        match &self.key_path {
+        match &self.0.key_path {
             Some(path) => {
-                UnusablePath::file(&format!("{} with keyPath={}", self.setting, path.display()), wrong, remedy)
+                UnusablePath::file(&format!("{} with keyPath={}", self.0.setting, path.display()), wrong, remedy)
             }
             None => self.unusable(wrong, remedy),
         }
@@ -92,7 +83,7 @@ impl StoreReader<'_> {
     }
 
     fn read(&self) -> Result<Contents, UnusablePath> {
-        let bytes = read_bounded(&self.path).map_err(|error| {
+        let bytes = read_bounded(&self.0.path, MAX_BYTES).map_err(|error| {
             let remedy = match error.kind() {
                 io::ErrorKind::PermissionDenied => "make it readable by the user that the server runs as",
                 _ => "correct the path",
@@ -136,7 +127,7 @@ impl StoreReader<'_> {
     }
 
     fn password(&self) -> Result<Option<String>, UnusablePath> {
-        match &self.password {
+        match &self.0.password {
             Password::None => Ok(None),
             Password::Is(password) => Ok(Some(password.expose().to_owned())),
             Password::In(path) => {
@@ -156,7 +147,7 @@ impl StoreReader<'_> {
         certificates: Vec<CertificateDer<'static>>,
     ) -> Result<Identity, UnusablePath> {
         let Some(key) = keys.next() else {
-            let needs = if matches!(self.password, Password::None) { ", and set its password" } else { "" };
+            let needs = if matches!(self.0.password, Password::None) { ", and set its password" } else { "" };
             let remedy = format!("add the server's private key and certificate{needs}");
             return Err(self.unusable("contains no private key", &remedy));
         };
@@ -171,7 +162,7 @@ impl StoreReader<'_> {
 
     fn pem_identity(&self, pem: &Pem) -> Result<Identity, UnusablePath> {
         let certificates = self.pem_certificates(pem)?;
-        let separate = self.key_path.as_deref().map(|path| self.key_file(path)).transpose()?;
+        let separate = self.0.key_path.as_deref().map(|path| self.key_file(path)).transpose()?;
         let pem = separate.as_ref().unwrap_or(pem);
         let key =
             pem.key().map_err(|why| self.unusable_key(format!("contains no readable private key: {why}"), KINDS))?;
@@ -196,7 +187,7 @@ impl StoreReader<'_> {
         let unusable = |wrong: &str, remedy| {
             self.unusable(format!("has its private key in {}, which {wrong}", path.display()), remedy)
         };
-        let bytes = read_bounded(path).map_err(|error| {
+        let bytes = read_bounded(path, MAX_BYTES).map_err(|error| {
             unusable(&format!("cannot be read: {error}"), "correct keyPath, or make the file readable by the server")
         })?;
         let pem = Pem::read(&bytes).filter(|pem| !matches!(pem.key(), Ok(None)));
@@ -238,8 +229,8 @@ fn der(certificate: &p12_keystore::Certificate) -> CertificateDer<'static> {
     CertificateDer::from(certificate.as_der().to_vec())
 }
 
-fn read_bounded(path: &Path) -> io::Result<Vec<u8>> {
-    if fs::metadata(path)?.len() > MAX_BYTES {
+pub(super) fn read_bounded(path: &Path, max_bytes: u64) -> io::Result<Vec<u8>> {
+    if fs::metadata(path)?.len() > max_bytes {
         return Err(io::Error::other("the file is too large"));
     }
     fs::read(path)

@@ -7,16 +7,11 @@ use std::path::Path;
 use std::sync::Arc;
 
 /// Key of this server, which decrypts clients' tickets. The keytab is read for each login, so new keys apply at once.
+#[derive(Debug)]
 pub(in crate::sasl) struct Kerberos {
     key: Arc<Credential>,
     /// The realm of this server's principal.
     pub(in crate::sasl) realm: String,
-}
-
-impl std::fmt::Debug for Kerberos {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Kerberos").field("realm", &self.realm).finish_non_exhaustive()
-    }
 }
 
 impl Kerberos {
@@ -43,6 +38,7 @@ impl Mechanism for Kerberos {
 }
 
 /// One client's login.
+#[derive(Debug)]
 struct Conversation {
     key: Arc<Credential>,
     context: Context,
@@ -63,15 +59,8 @@ enum Next {
     Over,
 }
 
-impl std::fmt::Debug for Conversation {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Conversation").field("next", &self.next).finish_non_exhaustive()
-    }
-}
-
 impl Exchange for Conversation {
     fn take(&mut self, token: &[u8]) -> Result<Answer, String> {
-        let answer = |token| Ok(Answer { token: Some(token), principal: None });
         match std::mem::replace(&mut self.next, Next::Over) {
             Next::Ticket => {
                 let (reply, client) = self.context.accept(&self.key, token)?;
@@ -83,7 +72,7 @@ impl Exchange for Conversation {
                     Some(client) if reply.is_empty() => return self.offer(client),
                     Some(client) => self.next = Next::Nothing { client },
                 }
-                answer(reply)
+                Ok(Answer { token: Some(reply), principal: None })
             }
             Next::Nothing { client } if token.is_empty() => self.offer(client),
             Next::Nothing { .. } => Err("expected an empty token".to_owned()),

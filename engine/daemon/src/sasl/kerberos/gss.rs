@@ -86,6 +86,7 @@ macro_rules! functions {
     ($($name:ident: fn($($argument:ty),*);)*) => {
         /// The library's functions. They are valid as long as the library is loaded.
         #[allow(non_snake_case, reason = "their names are the library's")]
+        #[derive(Debug)]
         struct Gss {
             $($name: unsafe extern "C" fn($($argument),*) -> u32,)*
             _library: Library,
@@ -224,6 +225,7 @@ pub(super) enum Store<'a> {
     Tickets(Option<&'a str>),
 }
 
+#[derive(Debug)]
 pub(in crate::sasl) struct Credential {
     gss: &'static Gss,
     handle: Handle,
@@ -288,6 +290,7 @@ impl Drop for Credential {
 }
 
 /// One side's state of an exchange.
+#[derive(Debug)]
 pub(super) struct Context {
     gss: &'static Gss,
     handle: Handle,

@@ -26,6 +26,7 @@ pub(in crate::sasl) fn credential_of(client: &KerberosClient) -> Result<Credenti
     Err(format!("cannot get a Kerberos ticket for {}: {}", principal.unwrap_or("this user"), errors.join("; ")))
 }
 
+#[derive(Debug)]
 pub(in crate::sasl) struct TicketLogin {
     client: KerberosClient,
     /// Names that the server may have. The first one that the KDC knows is used.
@@ -34,6 +35,7 @@ pub(in crate::sasl) struct TicketLogin {
     next: Step,
 }
 
+#[derive(Debug)]
 struct Begun {
     credential: Credential,
     context: Context,
@@ -68,16 +70,6 @@ impl TicketLogin {
         }
         errors.dedup();
         Err(errors.join("; "))
-    }
-}
-
-impl std::fmt::Debug for TicketLogin {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let TicketLogin { client, server_names, .. } = self;
-        f.debug_struct("TicketLogin")
-            .field("client", client)
-            .field("server_names", server_names)
-            .finish_non_exhaustive()
     }
 }
 
