@@ -11,10 +11,7 @@ pub fn slow(server: &ServerStatus) -> impl Iterator<Item = Value> {
 
 fn slow_fields(entry: &SlowEntry) -> Value {
     let millis = |time: std::time::Duration| (time.as_secs_f64() * 1e6).round() / 1e3;
-    let stages = entry
-        .stages
-        .as_ref()
-        .map(|stages| -> Value { named(stages).into_iter().map(|(name, time)| (name, millis(time))).collect() });
+    let by_name = |stages| -> Value { named(stages).into_iter().map(|(name, time)| (name, millis(time))).collect() };
     json!({
         "answered": entry.at.0,
         "duration_ms": millis(entry.took),
@@ -23,22 +20,20 @@ fn slow_fields(entry: &SlowEntry) -> Value {
         "session_id": entry.session.to_string(),
         "remote_socket_address": entry.peer.to_string(),
         "zxid": entry.zxid.map(|zxid| zxid.to_string()),
-        "stages_ms": stages,
+        "stages_ms": entry.stages.as_ref().map(by_name),
     })
 }
 
 /// Returns the fields of each of the busiest paths.
 pub fn hot(server: &ServerStatus) -> Vec<Value> {
-    server::rates(&server.clients.hot)
-        .into_iter()
-        .map(|HotRate { path: hot, reads_per_second, writes_per_second }| {
-            json!({
-                "path": hot.path,
-                "reads_per_second": reads_per_second,
-                "writes_per_second": writes_per_second,
-                "samples": hot.samples(),
-                "samples_missed": hot.missed,
-            })
+    let fields = |HotRate { path: hot, reads_per_second, writes_per_second }| {
+        json!({
+            "path": hot.path,
+            "reads_per_second": reads_per_second,
+            "writes_per_second": writes_per_second,
+            "samples": hot.samples(),
+            "samples_missed": hot.missed,
         })
-        .collect()
+    };
+    server::rates(&server.clients.hot).into_iter().map(fields).collect()
 }

@@ -62,7 +62,7 @@ fn of_a_serving_server(word: Word, server: &ServerStatus, out: &mut String) {
     match word {
         Word::Apiv => out.push_str(clickhouse::API_VERSION),
         Word::Conf => server::conf(server, out),
-        Word::Cons => server::cons(server, out),
+        Word::Cons => server::connections(server, true, out),
         Word::Crst => out.push_str("Connection stats reset.\n"),
         Word::Csnp => clickhouse::csnp(server, out),
         Word::Dirs if server.has_clickhouse_form() => clickhouse::dirs(server, out),

@@ -28,7 +28,7 @@ pub(super) fn srvr(server: &ServerStatus, out: &mut String) {
 pub(super) fn stat(server: &ServerStatus, out: &mut String) {
     head(server, out);
     line!(out, "Clients:");
-    brief(server, out);
+    connections(server, false, out);
     body(server, out);
 }
 
@@ -90,12 +90,8 @@ pub(super) fn conf(server: &ServerStatus, out: &mut String) {
     let directories = &server.storage.directories;
     let value = |key: &Key| server.settings.text(key).unwrap_or_default().to_owned();
     let setting = |key: &Key, out: &mut String| line!(out, "{}={}", key.name, value(key));
-    for (key, port) in [
-        (&keys::CLIENT_PORT, server.clients.client_port),
-        (&keys::SECURE_CLIENT_PORT, server.clients.secure_client_port),
-    ] {
-        line!(out, "{}={}", key.name, port.map_or(-1, i32::from));
-    }
+    line!(out, "{}={}", keys::CLIENT_PORT.name, server.clients.client_port.map_or(-1, i32::from));
+    line!(out, "{}={}", keys::SECURE_CLIENT_PORT.name, server.clients.secure_client_port.map_or(-1, i32::from));
     line!(out, "{}={}", keys::DATA_DIR.name, directories.data.display());
     line!(out, "dataDirSize={}", directories.data_bytes);
     line!(out, "{}={}", keys::DATA_LOG_DIR.name, directories.log.display());
@@ -164,7 +160,7 @@ pub(super) fn dump(server: &ServerStatus, out: &mut String) {
     }
     line!(out, "Connections dump:");
     sets("Connections", &server.listings.connection_deadlines, out, |(peer, session), out| {
-        dumped(*peer, *session, out)
+        line!(out, "\tip: {} sessionId: {session}", java_address(*peer))
     });
 }
 
@@ -341,7 +337,7 @@ pub fn values(server: &ServerStatus) -> Vec<(String, String)> {
         ("version".to_owned(), version::zookeeper().to_owned()),
         ("server_state".to_owned(), server.mode.name().to_owned()),
     ];
-    all.extend(peer_state(server).map(|state| ("peer_state".to_owned(), state)));
+    all.extend(peer_state(server).map(|state| ("peer_state".to_owned(), state.to_owned())));
     let source = server.consensus.source.filter(|_| server.mode == Mode::Observer);
     all.extend(source.map(|source| ("observer_master_id".to_owned(), source.0.to_string())));
     all.extend(metrics::gauges(server).into_iter().map(|(name, _, value)| (name.to_owned(), value)));
@@ -354,14 +350,13 @@ pub fn values(server: &ServerStatus) -> Vec<(String, String)> {
 }
 
 /// Returns ZooKeeper's term for the state of an ensemble's member.
-fn peer_state(server: &ServerStatus) -> Option<String> {
-    let state = match server.mode {
-        Mode::Leader => "leading - broadcast",
-        Mode::Follower => "following - broadcast",
-        Mode::Observer => "observing - broadcast",
-        Mode::Standalone | Mode::ReadOnly => return None,
-    };
-    Some(state.to_owned())
+fn peer_state(server: &ServerStatus) -> Option<&'static str> {
+    match server.mode {
+        Mode::Leader => Some("leading - broadcast"),
+        Mode::Follower => Some("following - broadcast"),
+        Mode::Observer => Some("observing - broadcast"),
+        Mode::Standalone | Mode::ReadOnly => None,
+    }
 }
 
 fn of_family(family: &Family, all: &mut Vec<(String, String)>) {
@@ -395,29 +390,16 @@ fn summary(name: &str, seen: &Histogram, unit: Unit, depth: Depth, all: &mut Vec
 
 // cons, and the clients of stat.
 
-pub(super) fn cons(server: &ServerStatus, out: &mut String) {
-    for connection in &server.listings.connections {
-        counters(connection, out);
-        if let Some(session) = &connection.session {
+/// Writes a line for each connection. Only cons includes the sessions.
+pub(super) fn connections(server: &ServerStatus, with_sessions: bool, out: &mut String) {
+    for Connection { peer, interest, queued, received, sent, session, .. } in &server.listings.connections {
+        let _ = write!(out, " {}[{interest:x}](queued={queued},recved={received},sent={sent}", java_address(*peer));
+        if let Some(session) = session.as_ref().filter(|_| with_sessions) {
             session_fields(session, out);
         }
         out.push_str(")\n");
     }
     out.push('\n');
-}
-
-/// The clients of stat.
-pub(super) fn brief(server: &ServerStatus, out: &mut String) {
-    for connection in &server.listings.connections {
-        counters(connection, out);
-        out.push_str(")\n");
-    }
-    out.push('\n');
-}
-
-fn counters(connection: &Connection, out: &mut String) {
-    let Connection { peer, interest, queued, received, sent, .. } = connection;
-    let _ = write!(out, " {}[{interest:x}](queued={queued},recved={received},sent={sent}", java_address(*peer));
 }
 
 fn session_fields(session: &ConnectionSession, out: &mut String) {
@@ -444,11 +426,6 @@ fn session_fields(session: &ConnectionSession, out: &mut String) {
 pub fn java_address(address: SocketAddr) -> String {
     let (host, port) = (host_address(address), address.port());
     if host.contains(':') { format!("/[{host}]:{port}") } else { format!("/{host}:{port}") }
-}
-
-/// Writes the line of a connection in dump.
-pub(super) fn dumped(peer: SocketAddr, session: SessionId, out: &mut String) {
-    line!(out, "\tip: {} sessionId: {session}", java_address(peer));
 }
 
 // wchs, wchc and wchp.

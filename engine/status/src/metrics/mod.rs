@@ -3,9 +3,7 @@
 //! Each executor keeps its counters as plain numbers ([`ringkeeper_core::histogram`]). A status query collects copies from all
 //! executors. This module turns them into families of metrics, and these into text.
 
-mod admin;
 mod jmx;
-mod loaded;
 #[cfg(test)]
 mod page;
 mod progress;
@@ -27,21 +25,14 @@ use crate::model::{Measures, ServerStatus};
 /// process.
 pub fn families(server: &ServerStatus) -> Vec<Family> {
     let gauges = gauges(server);
-    let mut all = zookeeper::gauge_families(&gauges);
+    let numbers = gauges.iter().map(|(name, help, value)| Family::gauge(name, help, value.parse().unwrap_or(0.0_f64)));
+    let mut all: Vec<Family> = numbers.collect();
     all.extend(zookeeper_families(server));
     all.extend(jmx::families(server, &gauges));
     all.extend(ringkeeper::families(server));
     all.extend(progress::families(&server.consensus.progress));
     all.extend(ringkeeper::process(&server.process.descriptors));
     all
-}
-
-/// Returns the lines of mntr that ZooKeeper lacks.
-pub fn own_lines(server: &ServerStatus) -> Vec<(String, i64)> {
-    let long: u64 = server.measures.executors.iter().map(|executor| executor.long_iterations).sum();
-    let mut lines = own_metrics(server);
-    lines.push(("long_iterations".to_owned(), long.cast_signed()));
-    lines
 }
 
 /// Returns ZooKeeper's metrics other than gauges: counters and summaries.
@@ -52,9 +43,9 @@ pub fn zookeeper_families(server: &ServerStatus) -> Vec<Family> {
     all
 }
 
-/// Returns the lines for which ZooKeeper has no name.
-pub(crate) fn own_metrics(server: &ServerStatus) -> Vec<(String, i64)> {
-    let Measures { limits, memory, sockets, .. } = &*server.measures;
+/// Returns the lines of mntr that ZooKeeper lacks.
+pub fn own_lines(server: &ServerStatus) -> Vec<(String, i64)> {
+    let Measures { limits, memory, sockets, executors, .. } = &*server.measures;
     let counts = [
         ("connections_rejected_by_rate", limits.connects_throttled),
         ("sessions_rejected", limits.sessions_refused),
@@ -74,5 +65,7 @@ pub(crate) fn own_metrics(server: &ServerStatus) -> Vec<(String, i64)> {
     let lines = lines.map(|(name, count)| (name, count.cast_signed()));
     let certificate = server.measures.certificate_seconds.map(|seconds| ("tls_certificate_expiry_seconds", seconds));
     let clock = server.measures.clock_difference_ms.map(|ms| ("clock_difference_ms", ms));
-    lines.chain(certificate.into_iter().chain(clock).map(|(name, value)| (name.to_owned(), value))).collect()
+    let long: u64 = executors.iter().map(|executor| executor.long_iterations).sum();
+    let last = certificate.into_iter().chain(clock).chain([("long_iterations", long.cast_signed())]);
+    lines.chain(last.map(|(name, value)| (name.to_owned(), value))).collect()
 }

@@ -9,7 +9,7 @@ pub(super) fn families(running: &[Progress]) -> [Family; 2] {
         let all = running.iter().filter(|progress| label(progress.stage) == name);
         (name, all.min_by_key(|progress| progress.done))
     });
-    let values = |value: fn(&Progress) -> f64| stages.map(|(name, stage)| (name.to_owned(), stage.map_or(0.0, value)));
+    let values = |value: fn(&Progress) -> f64| stages.map(|(name, stage)| (name, stage.map_or(0.0, value)));
     [
         Family::gauges(
             "ringkeeper_snapshot_progress_ratio",

@@ -10,16 +10,12 @@ pub const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 pub fn text(families: &[Family]) -> String {
     let mut out = String::with_capacity(64 << 10);
     for family in families {
-        head(family, &mut out);
+        let (name, kind) = (family.name, family.series.kind());
+        let help = family.help.replace('\\', "\\\\").replace('\n', "\\n");
+        let _ = writeln!(out, "# HELP {name} {help}\n# TYPE {name} {kind}");
         body(family, &mut out);
     }
     out
-}
-
-fn head(family: &Family, out: &mut String) {
-    let kind = family.series.kind();
-    let help = family.help.replace('\\', "\\\\").replace('\n', "\\n");
-    let _ = writeln!(out, "# HELP {} {help}\n# TYPE {} {kind}", family.name, family.name);
 }
 
 fn body(family: &Family, out: &mut String) {
@@ -178,8 +174,8 @@ impl Family {
         Family { name, help, series: Series::Counter(vec![(Vec::new(), seconds)]) }
     }
 
-    pub fn gauge(name: &'static str, help: &'static str, value: f64) -> Family {
-        Family { name, help, series: Series::Gauge(vec![(Vec::new(), value)]) }
+    pub fn gauge(name: &'static str, help: &'static str, value: impl Into<f64>) -> Family {
+        Family { name, help, series: Series::Gauge(vec![(Vec::new(), value.into())]) }
     }
 
     /// Returns numbers that only rise, distinguished by one label.
@@ -187,8 +183,9 @@ impl Family {
         name: &'static str,
         help: &'static str,
         label: &'static str,
-        values: impl IntoIterator<Item = (String, f64)>,
+        values: impl IntoIterator<Item = (impl ToString, u64)>,
     ) -> Family {
+        let values = values.into_iter().map(|(value, count)| (value, count as f64));
         Family { name, help, series: Series::Counter(labelled(label, values)) }
     }
 
@@ -197,7 +194,7 @@ impl Family {
         name: &'static str,
         help: &'static str,
         label: &'static str,
-        values: impl IntoIterator<Item = (String, f64)>,
+        values: impl IntoIterator<Item = (impl ToString, f64)>,
     ) -> Family {
         Family { name, help, series: Series::Gauge(labelled(label, values)) }
     }
@@ -214,8 +211,8 @@ impl Family {
         label: &'static str,
         seen: impl IntoIterator<Item = (&'static str, &'a Histogram)>,
     ) -> Family {
-        let seen = seen.into_iter().map(|(value, seen)| (vec![(label, value.to_owned())], seen.clone()));
-        Family { name, help, series: Series::Histogram(seen.collect(), unit) }
+        let seen = seen.into_iter().map(|(value, seen)| (value, seen.clone()));
+        Family { name, help, series: Series::Histogram(labelled(label, seen), unit) }
     }
 
     /// Returns a distribution in ZooKeeper's form.
@@ -224,8 +221,8 @@ impl Family {
     }
 }
 
-fn labelled<T>(label: &'static str, values: impl IntoIterator<Item = (String, T)>) -> Vec<(Labels, T)> {
-    values.into_iter().map(|(value, number)| (vec![(label, value)], number)).collect()
+pub fn labelled<T>(label: &'static str, values: impl IntoIterator<Item = (impl ToString, T)>) -> Vec<(Labels, T)> {
+    values.into_iter().map(|(value, number)| (vec![(label, value.to_string())], number)).collect()
 }
 
 #[cfg(test)]
@@ -238,7 +235,7 @@ mod tests {
         [1, 2, 3, 900].into_iter().for_each(|value| seen.record(value));
         let families = [
             Family::counter("a_total", "Things\nin \\ all.", 3),
-            Family::gauges("b", "By name.", "name", [("x\"\\\n".to_owned(), 0.5)]),
+            Family::gauges("b", "By name.", "name", [("x\"\\\n", 0.5)]),
             Family::summary("c", "Sizes.", Unit::Plain, Depth::Basic, &seen),
             Family::histograms("d", "Sizes.", Unit::Plain, "of", [("x", &seen)]),
         ];

@@ -1,7 +1,7 @@
 //! Metrics that ZooKeeper lacks, or has with another meaning: families that begin with `ringkeeper_`.
 
-use super::prometheus::{Family, Unit};
-use crate::model::{ChangeTimes, Descriptors, Measures, Mode, ServerStatus, micros};
+use super::prometheus::{Family, Series, Unit, labelled};
+use crate::model::{ChangeTimes, Descriptors, ExecutorLoad, Measures, Mode, ServerStatus, micros};
 use crate::version;
 use ringkeeper_core::histogram::Histogram;
 use ringkeeper_core::jute::OpCode;
@@ -29,8 +29,7 @@ pub fn families(server: &ServerStatus) -> Vec<Family> {
 const MODES: [Mode; 5] = [Mode::Standalone, Mode::Leader, Mode::Follower, Mode::Observer, Mode::ReadOnly];
 
 fn state(server: &ServerStatus) -> Vec<Family> {
-    let is = |mode: Mode| f64::from(u8::from(server.answers && server.mode == mode));
-    let build = vec![(vec![("version", version::NUMBER.to_owned())], 1.0)];
+    let runtimes = [Runtime::Glommio.name(), Runtime::Epoll.name(), "ring"];
     let certificate = server.measures.certificate_seconds.map(|seconds| {
         let help =
             "Seconds until the earliest expiry of a TLS certificate presented to clients or peers; negative once it \
@@ -38,43 +37,39 @@ fn state(server: &ServerStatus) -> Vec<Family> {
         Family::gauge("ringkeeper_tls_certificate_expiry_seconds", help, seconds as f64)
     });
     let always = vec![
-        Family {
-            name: "ringkeeper_build_info",
-            help: "Always 1; the label holds the version.",
-            series: super::Series::Gauge(build),
-        },
+        Family::gauges(
+            "ringkeeper_build_info",
+            "Always 1; the label holds the version.",
+            "version",
+            [(version::NUMBER, 1.0)],
+        ),
         Family::gauges(
             "ringkeeper_runtime",
             "1 for the runtime that the executors use: epoll or io_uring (glommio). The series for ring is always 0.",
             "runtime",
-            [Runtime::Glommio.name(), Runtime::Epoll.name(), "ring"]
-                .map(|name| (name.to_owned(), f64::from(u8::from(server.process.runtime == name)))),
+            runtimes.map(|name| (name, f64::from(server.process.runtime == name))),
         ),
         Family::gauge(
             "ringkeeper_serving",
             "1 if the server is serving requests: it is the leader, or has caught up with one.",
-            f64::from(u8::from(server.serving)),
+            server.serving,
         ),
         Family::gauges(
             "ringkeeper_role",
             "1 for the server's current role. All are 0 while it has no leader and is not read-only.",
             "role",
-            MODES.map(|mode| (mode.name().to_owned(), is(mode))),
+            MODES.map(|mode| (mode.name(), f64::from(server.answers && server.mode == mode))),
         ),
-        Family::gauge(
-            "ringkeeper_epoch",
-            "The established epoch, or the last one known.",
-            f64::from(server.consensus.epoch.0),
-        ),
+        Family::gauge("ringkeeper_epoch", "The established epoch, or the last one known.", server.consensus.epoch.0),
         Family::gauge(
             "ringkeeper_zxid_in_epoch",
             "Counter part of the last applied zxid: the transaction's number within its epoch.",
-            f64::from(server.tree.zxid.counter()),
+            server.tree.zxid.counter(),
         ),
         Family::gauge(
             "ringkeeper_log_room",
             "1 if there is disk space for the transaction log; 0 while the disk is full and writes are rejected.",
-            f64::from(u8::from(server.storage.log_room)),
+            server.storage.log_room,
         ),
     ];
     let clock = server.measures.clock_difference_ms.map(|ms| {
@@ -88,30 +83,27 @@ fn ensemble(server: &ServerStatus) -> Vec<Family> {
     let role = &server.measures.io.role;
     let synced = &server.measures.io.learner_syncs;
     let leads = matches!(server.consensus.role, Some(RoleChange::Leading { .. }));
-    let of = |value: fn(&Learner) -> f64| {
-        let learners = if leads { server.consensus.learners.as_slice() } else { &[] };
-        learners.iter().map(move |learner| (learner.status.id.0.to_string(), value(learner))).collect::<Vec<_>>()
+    let learners = if leads { server.consensus.learners.as_slice() } else { &[] };
+    let per_learner = |name, help, value: fn(&Learner) -> f64| {
+        Family::gauges(name, help, "server", learners.iter().map(|learner| (learner.status.id.0, value(learner))))
     };
     vec![
-        Family::gauges(
+        per_learner(
             "ringkeeper_learner_up_to_date",
             "On the leader: 1 for each follower or observer that has caught up.",
-            "server",
-            of(|learner| f64::from(u8::from(learner.status.up_to_date))),
+            |learner| f64::from(learner.status.up_to_date),
         ),
-        Family::gauges(
+        per_learner(
             "ringkeeper_learner_lag_transactions",
             "On the leader: replication lag, as the number of transactions that the follower or observer has not yet \
              acknowledged as written to disk.",
-            "server",
-            of(|learner| learner.lacks as f64),
+            |learner| learner.lacks as f64,
         ),
-        Family::gauges(
+        per_learner(
             "ringkeeper_learner_lag_seconds",
             "On the leader: replication lag, as the age of the oldest transaction that the follower or observer has \
              not yet acknowledged as written to disk.",
-            "server",
-            of(|learner| learner.lag.as_secs_f64()),
+            |learner| learner.lag.as_secs_f64(),
         ),
         Family::counters(
             "ringkeeper_learners_synchronised_total",
@@ -124,8 +116,7 @@ fn ensemble(server: &ServerStatus) -> Vec<Family> {
                 ("log", synced.from_log),
                 ("cut", synced.trunc),
                 ("state", synced.snap),
-            ]
-            .map(|(method, count)| (method.to_owned(), count as f64)),
+            ],
         ),
         Family::histogram(
             "ringkeeper_without_leader_seconds",
@@ -146,7 +137,7 @@ fn clients(measures: &Measures) -> Vec<Family> {
             "ringkeeper_requests_total",
             "Requests from established sessions, by operation.",
             "op",
-            requests.map(|op| (op_name(op), frontend.requests.of(op) as f64)),
+            requests.map(|op| (op_name(op), frontend.requests.of(op))),
         ),
         Family::histograms(
             "ringkeeper_request_duration_seconds",
@@ -182,7 +173,7 @@ fn clients(measures: &Measures) -> Vec<Family> {
             "ringkeeper_watch_events_total",
             "Watch events sent, by type of znode change.",
             "event",
-            events.map(|(event, told)| (event.to_owned(), told.sum() as f64)),
+            events.map(|(event, told)| (event, told.sum())),
         ),
         Family::counter(
             "ringkeeper_connections_accepted_total",
@@ -206,8 +197,7 @@ fn clients(measures: &Measures) -> Vec<Family> {
                 ("sessions", limits.sessions_refused),
                 ("memory", limits.sessions_refused_for_memory),
                 ("large_request", limits.large_requests_rejected),
-            ]
-            .map(|(reason, count)| (reason.to_owned(), count as f64)),
+            ],
         ),
         Family::counters(
             "ringkeeper_sessions_total",
@@ -219,8 +209,7 @@ fn clients(measures: &Measures) -> Vec<Family> {
                 ("moved", replica.sessions_moved),
                 ("closed", replica.sessions_closed),
                 ("expired", replica.sessions_expired),
-            ]
-            .map(|(event, count)| (event.to_owned(), count as f64)),
+            ],
         ),
     ]
 }
@@ -231,7 +220,7 @@ fn client_load(server: &ServerStatus) -> Family {
         "Server time per second that the 10 busiest client addresses used in the last 10 seconds: 1 is one core. An \
          estimate from counted work, not a measurement.",
         "address",
-        server.clients.busiest_clients.iter().map(|client| (client.address.to_string(), client.load)),
+        server.clients.busiest_clients.iter().map(|client| (client.address, client.load)),
     )
 }
 
@@ -245,15 +234,14 @@ fn limits(measures: &Measures) -> [Family; 4] {
              connection.watches.max; memory: writes that need more memory, under memory pressure. For writes that \
              failed validation, see ringkeeper_requests_refused_total.",
             "limit",
-            [("watches", limits.watches_refused), ("memory", limits.writes_refused_for_memory)]
-                .map(|(limit, count)| (limit.to_owned(), count as f64)),
+            [("watches", limits.watches_refused), ("memory", limits.writes_refused_for_memory)],
         ),
         Family::gauge("ringkeeper_memory_used_bytes", "Memory that counts against the limit.", memory.used as f64),
         Family::gauge("ringkeeper_memory_limit_bytes", "Memory that the process may use.", memory.limit as f64),
         Family::gauge(
             "ringkeeper_memory_short",
             "1 under memory pressure, while the server rejects new sessions and writes that need more memory.",
-            f64::from(u8::from(memory.short)),
+            memory.short,
         ),
     ]
 }
@@ -324,31 +312,28 @@ fn log(measures: &Measures) -> Vec<Family> {
 }
 
 fn executors(measures: &Measures) -> Vec<Family> {
-    let executors = &measures.executors;
+    let per_executor = |name, help, value: fn(&ExecutorLoad) -> f64| {
+        let values = measures.executors.iter().map(|executor| (&executor.name, value(executor)));
+        Family { name, help, series: Series::Counter(labelled("executor", values)) }
+    };
     vec![
-        Family::counters(
+        per_executor(
             "ringkeeper_executor_busy_seconds_total",
             "CPU time used by the executor thread. A rate of 1 is one fully used core.",
-            "executor",
-            executors.iter().map(|executor| (executor.name.clone(), executor.busy.as_secs_f64())),
+            |executor| executor.busy.as_secs_f64(),
         ),
-        Family::counters(
-            "ringkeeper_executor_turns_total",
-            "Event loop iterations of the executor.",
-            "executor",
-            executors.iter().map(|executor| (executor.name.clone(), executor.iterations as f64)),
-        ),
-        Family::counters(
+        per_executor("ringkeeper_executor_turns_total", "Event loop iterations of the executor.", |executor| {
+            executor.iterations as f64
+        }),
+        per_executor(
             "ringkeeper_executor_long_iterations_total",
             "Event loop iterations that took 100 ms or longer. The server log gives the cause.",
-            "executor",
-            executors.iter().map(|executor| (executor.name.clone(), executor.long_iterations as f64)),
+            |executor| executor.long_iterations as f64,
         ),
-        Family::counters(
+        per_executor(
             "ringkeeper_executor_long_iteration_seconds_total",
             "Total duration of the event loop iterations that took 100 ms or longer.",
-            "executor",
-            executors.iter().map(|executor| (executor.name.clone(), executor.long_time.as_secs_f64())),
+            |executor| executor.long_time.as_secs_f64(),
         ),
     ]
 }
@@ -386,7 +371,7 @@ pub(super) fn change(change: Option<ChangeTimes>) -> [Family; 2] {
         Family {
             name: "ringkeeper_leader_change_noticed_timestamp_seconds",
             help: "Time at which this server last detected that it had no leader, in seconds since the Unix epoch.",
-            series: super::Series::Gauge(noticed.into_iter().collect()),
+            series: Series::Gauge(noticed.into_iter().collect()),
         },
         Family::gauges(
             "ringkeeper_leader_change_seconds",
@@ -394,7 +379,7 @@ pub(super) fn change(change: Option<ChangeTimes>) -> [Family; 2] {
              had elected; synchronise: until a quorum had the leader's history (on the leader), or this server had \
              caught up with the leader; first_commit: until a transaction of the new epoch was committed.",
             "phase",
-            phases.map(|(phase, took)| (phase.to_owned(), took.as_secs_f64())),
+            phases.map(|(phase, took)| (phase, took.as_secs_f64())),
         ),
     ]
 }

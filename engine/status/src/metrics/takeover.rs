@@ -4,18 +4,17 @@ use super::Family;
 use crate::model::{TakeoverMeasures, TakeoverStage};
 
 pub(super) fn families(takeover: TakeoverMeasures) -> [Family; 5] {
-    let flag = |is: bool| f64::from(u8::from(is));
     [
         Family::gauges(
             "ringkeeper_takeover_state",
             "1 for the state of the takeover: copying, completing, over, or own_data if the server has copied nothing.",
             "state",
-            TakeoverStage::ALL.map(|stage| (stage.name().to_owned(), flag(stage == takeover.stage))),
+            TakeoverStage::ALL.map(|stage| (stage.name(), f64::from(stage == takeover.stage))),
         ),
         Family::gauge(
             "ringkeeper_takeover_following",
             "1 while the server follows the ZooKeeper leader and stores its transactions.",
-            flag(takeover.is_following),
+            takeover.is_following,
         ),
         Family::gauge(
             "ringkeeper_takeover_lag_transactions",
@@ -25,7 +24,7 @@ pub(super) fn families(takeover: TakeoverMeasures) -> [Family; 5] {
         Family::gauge(
             "ringkeeper_takeover_digest_mismatch",
             "1 while the digest of the copy differs from ZooKeeper's.",
-            flag(takeover.differs),
+            takeover.differs,
         ),
         Family::gauge(
             "ringkeeper_takeover_fenced_servers",

@@ -2,7 +2,6 @@
 
 use super::page::{OWN_LINES, page};
 use super::{Series, families, own_lines, prometheus};
-use crate::metrics::own_metrics;
 use crate::model::{
     AdminMeasures, ChangeTimes, ClientLoad, ExecutorLoad, Loaded, Measures, Members, MemoryUse, Mode, ServerStatus,
 };
@@ -238,7 +237,7 @@ fn jmx_style_metrics_have_the_gauges_values() {
 #[test]
 fn mntr_includes_ringkeepers_limit_metrics() {
     let server = ServerStatus { measures: Box::new(measures()), ..ServerStatus::default() };
-    let lines = own_metrics(&server);
+    let lines = own_lines(&server);
     let told: Vec<String> = lines.iter().take(10).map(|(name, count)| format!("{name} {count}")).collect();
     assert_eq!(
         told,

@@ -4,83 +4,58 @@
 
 use super::Family;
 use super::prometheus::{Depth, Unit};
-use crate::model::{Loaded, Mode, ServerStatus};
+use crate::model::{Mode, ServerStatus};
 use ringkeeper_core::histogram::Histogram;
 use ringkeeper_core::tree::NamespaceQuota;
 use ringkeeper_core::zab::LearnerStatus;
+use std::fmt::Display;
 
 /// A gauge: name, meaning, and value as mntr shows it.
 pub type Gauge = (&'static str, &'static str, String);
 
 /// Returns the gauges in the order of ZooKeeper's mntr, those of a leader last.
 pub fn gauges(server: &ServerStatus) -> Vec<Gauge> {
-    let latency = &server.clients.latency;
-    let mut all = vec![
-        ("ephemerals_count", "Number of ephemeral znodes.", server.tree.ephemeral_count.to_string()),
-        ("num_alive_connections", "Open client connections.", server.clients.alive_connections.to_string()),
-        ("avg_latency", "Mean request latency, in milliseconds.", decimals(latency.avg_us / 1000.0)),
-        ("outstanding_requests", "Requests awaiting a response.", server.clients.outstanding.to_string()),
-        (
-            "znode_count",
-            "Number of znodes. As in ZooKeeper, the root counts twice.",
-            server.shown_node_count().to_string(),
-        ),
-        ("global_sessions", "Sessions in the ensemble.", server.clients.global_sessions.to_string()),
+    let (clients, descriptors) = (&server.clients, &server.process.descriptors);
+    let (latency, responses) = (&clients.latency, &clients.response_size);
+    let rows: &[(_, _, &dyn Display)] = &[
+        ("ephemerals_count", "Number of ephemeral znodes.", &server.tree.ephemeral_count),
+        ("num_alive_connections", "Open client connections.", &clients.alive_connections),
+        ("avg_latency", "Mean request latency, in milliseconds.", &decimals(latency.avg_us / 1000.0)),
+        ("outstanding_requests", "Requests awaiting a response.", &clients.outstanding),
+        ("znode_count", "Number of znodes. As in ZooKeeper, the root counts twice.", &server.shown_node_count()),
+        ("global_sessions", "Sessions in the ensemble.", &clients.global_sessions),
         (
             "non_mtls_remote_conn_count",
             "Plaintext connections from remote hosts since startup. Counted only if TLS is enabled.",
-            server.measures.sockets.plain_remote.to_string(),
+            &server.measures.sockets.plain_remote,
         ),
-        (
-            "last_client_response_size",
-            "Size of the last response, in bytes.",
-            server.clients.response_size.last.to_string(),
-        ),
-        ("packets_sent", "Responses and watch events sent.", server.clients.sent.to_string()),
-        ("packets_received", "Requests received.", server.clients.received.to_string()),
-        (
-            "max_client_response_size",
-            "Size of the largest response, in bytes.",
-            server.clients.response_size.max.to_string(),
-        ),
+        ("last_client_response_size", "Size of the last response, in bytes.", &responses.last),
+        ("packets_sent", "Responses and watch events sent.", &clients.sent),
+        ("packets_received", "Requests received.", &clients.received),
+        ("max_client_response_size", "Size of the largest response, in bytes.", &responses.max),
         (
             "connection_drop_probability",
             "Always 0: connection_throttle_tokens applies a rate limit instead of dropping connections at random.",
-            "0.0".into(),
+            &"0.0",
         ),
-        ("watch_count", "Watches set by this server's clients.", server.clients.watch_count.to_string()),
-        ("auth_failed_count", "Failed authentications.", server.clients.auth_failed.to_string()),
-        ("min_latency", "Minimum request latency, in milliseconds.", (latency.min_us / 1000).to_string()),
-        (
-            "max_file_descriptor_count",
-            "Maximum number of open file descriptors.",
-            server.process.descriptors.max.to_string(),
-        ),
-        (
-            "approximate_data_size",
-            "Total size of all znode paths and data, in bytes.",
-            server.tree.data_size.to_string(),
-        ),
-        ("open_file_descriptor_count", "Open file descriptors.", server.process.descriptors.open.to_string()),
-        (
-            "local_sessions",
-            "Local sessions, which exist only on this server.",
-            server.clients.local_sessions.to_string(),
-        ),
-        ("uptime", "Milliseconds since the server started.", server.process.uptime_ms.to_string()),
-        ("max_latency", "Maximum request latency, in milliseconds.", (latency.max_us / 1000).to_string()),
-        ("outstanding_tls_handshake", "TLS handshakes in progress.", server.measures.handshakes.to_string()),
-        (
-            "min_client_response_size",
-            "Size of the smallest response, in bytes.",
-            server.clients.response_size.min.to_string(),
-        ),
+        ("watch_count", "Watches set by this server's clients.", &clients.watch_count),
+        ("auth_failed_count", "Failed authentications.", &clients.auth_failed),
+        ("min_latency", "Minimum request latency, in milliseconds.", &(latency.min_us / 1000)),
+        ("max_file_descriptor_count", "Maximum number of open file descriptors.", &descriptors.max),
+        ("approximate_data_size", "Total size of all znode paths and data, in bytes.", &server.tree.data_size),
+        ("open_file_descriptor_count", "Open file descriptors.", &descriptors.open),
+        ("local_sessions", "Local sessions, which exist only on this server.", &clients.local_sessions),
+        ("uptime", "Milliseconds since the server started.", &server.process.uptime_ms),
+        ("max_latency", "Maximum request latency, in milliseconds.", &(latency.max_us / 1000)),
+        ("outstanding_tls_handshake", "TLS handshakes in progress.", &server.measures.handshakes),
+        ("min_client_response_size", "Size of the smallest response, in bytes.", &responses.min),
         (
             "non_mtls_local_conn_count",
             "Plaintext connections from the local host since startup. Counted only if TLS is enabled.",
-            server.measures.sockets.plain_local.to_string(),
+            &server.measures.sockets.plain_local,
         ),
     ];
+    let mut all: Vec<Gauge> = rows.iter().map(|&(name, help, value)| (name, help, value.to_string())).collect();
     if server.mode == Mode::Leader {
         all.extend(leader_gauges(server));
     }
@@ -121,14 +96,10 @@ fn leader_gauges(server: &ServerStatus) -> [Gauge; 9] {
     ]
 }
 
-pub(super) fn gauge_families(gauges: &[Gauge]) -> Vec<Family> {
-    let number = |text: &str| text.parse().unwrap_or(0.0);
-    gauges.iter().map(|(name, help, value)| Family::gauge(name, help, number(value))).collect()
-}
-
 pub(super) fn counters(server: &ServerStatus) -> Vec<Family> {
     let (backend, frontend, sockets) = (&server.measures.io, &server.measures.frontend, &server.measures.sockets);
-    let limits = &server.measures.limits;
+    let (limits, admin) = (&server.measures.limits, &server.measures.admin);
+    let logged = backend.log.batch_frames.sum();
     let (replica, stages, synced) = (&backend.replica, &backend.stages, backend.learner_syncs);
     let leads = |count: u64| if matches!(server.mode, Mode::Leader | Mode::Standalone) { count } else { 0 };
     let follows = |count: u64| if matches!(server.mode, Mode::Follower | Mode::Observer) { count } else { 0 };
@@ -142,11 +113,7 @@ pub(super) fn counters(server: &ServerStatus) -> Vec<Family> {
         ),
         ("commit_count", "Transactions committed while this server is the leader.", leads(stages.quorum.count())),
         ("proposal_count", "Transactions proposed by this server.", stages.prepare.count()),
-        (
-            "learner_proposal_received_count",
-            "Transactions received from the leader.",
-            follows(backend.log.batch_frames.sum()),
-        ),
+        ("learner_proposal_received_count", "Transactions received from the leader.", follows(logged)),
         (
             "learner_commit_received_count",
             "Transactions committed while this server is a follower or observer.",
@@ -196,25 +163,32 @@ pub(super) fn counters(server: &ServerStatus) -> Vec<Family> {
             "Requests queued for the executor that orders writes.",
             replica.queue.count(),
         ),
-        (
-            "sync_processor_request_queued",
-            "Transactions submitted to the transaction log.",
-            backend.log.batch_frames.sum(),
-        ),
+        ("sync_processor_request_queued", "Transactions submitted to the transaction log.", logged),
         ("request_commit_queued", "Applied transactions.", replica.applied),
+        ("snapshot_error_count", "Snapshots over HTTP that failed.", admin.snapshot_errors),
+        (
+            "snapshot_rate_limited_count",
+            "Snapshots over HTTP that were rejected by the rate limit.",
+            admin.snapshots_too_soon,
+        ),
+        ("restore_error_count", "Restores over HTTP that failed.", admin.restore_errors),
+        (
+            "restore_rate_limited_count",
+            "Restores over HTTP that were rejected by the rate limit.",
+            admin.restores_too_soon,
+        ),
+        ("insecure_admin_count", "Plaintext connections to an admin port that also accepts TLS.", admin.without_tls),
     ]
-    .into_iter()
-    .chain(server.measures.admin.counters())
     .map(|(name, help, count)| Family::counter(name, help, count))
-    .collect()
+    .into()
 }
 
 /// Returns ZooKeeper's metrics of quotas, grouped by child of the root.
 pub(super) fn quotas(server: &ServerStatus) -> [Family; 5] {
     let gauges = |name, help, of: fn(&NamespaceQuota) -> i64| {
-        Family::gauges(name, help, "key", server.tree.quotas.iter().map(|(key, quota)| (key.clone(), of(quota) as f64)))
+        Family::gauges(name, help, "key", server.tree.quotas.iter().map(|(key, quota)| (key, of(quota) as f64)))
     };
-    let exceeded = server.measures.frontend.quota_exceeded.iter().map(|(key, times)| (key.to_string(), *times as f64));
+    let exceeded = server.measures.frontend.quota_exceeded.iter().map(|(key, times)| (key, *times));
     [
         gauges(
             "quota_count_limit_per_namespace",
@@ -254,88 +228,68 @@ pub(super) fn summaries(server: &ServerStatus) -> Vec<Family> {
     let observes = server.mode == Mode::Observer;
     let nothing = Histogram::default();
     let quorum = if leads { &stages.quorum } else { &nothing };
-    let millis = |name, help, depth, seen| Family::summary(name, help, Unit::Millis, depth, seen);
-    let plain = |name, help, seen| Family::summary(name, help, Unit::Plain, Depth::Basic, seen);
+    let basic = |name, help, seen: &Histogram| Family::summary(name, help, Unit::Millis, Depth::Basic, seen);
+    let advanced = |name, help, seen: &Histogram| Family::summary(name, help, Unit::Millis, Depth::Advanced, seen);
+    let plain = |name, help, seen: &Histogram| Family::summary(name, help, Unit::Plain, Depth::Basic, seen);
     let mut all = vec![
-        millis("readlatency", "Read latency, in milliseconds.", Depth::Advanced, &frontend.reads),
-        millis(
-            "updatelatency",
-            "Write latency for this server's clients, in milliseconds.",
-            Depth::Advanced,
-            &frontend.updates,
-        ),
-        millis(
+        advanced("readlatency", "Read latency, in milliseconds.", &frontend.reads),
+        advanced("updatelatency", "Write latency for this server's clients, in milliseconds.", &frontend.updates),
+        basic(
             "fsynctime",
             "Time until a transaction log write is durable (fsync latency), in milliseconds.",
-            Depth::Basic,
             &log.synced,
         ),
-        millis("snapshottime", "Time to take a snapshot, in milliseconds.", Depth::Basic, &backend.snapshots),
-        server.measures.admin.restore_time(),
-        millis(
+        basic("snapshottime", "Time to take a snapshot, in milliseconds.", &backend.snapshots),
+        basic("restore_time", "Duration of restores over HTTP, in milliseconds.", &server.measures.admin.restores),
+        basic(
             "unavailable_time",
             "Duration of periods without a leader, until this server had caught up with the new one, in milliseconds.",
-            Depth::Basic,
             &backend.role.without_leader,
         ),
-        millis(
+        basic(
             "leader_unavailable_time",
             "Duration of periods without a leader after which this server became leader, in milliseconds.",
-            Depth::Basic,
             &backend.role.until_leading,
         ),
-        millis(
-            "election_time",
-            "Duration of leader elections, in milliseconds.",
-            Depth::Basic,
-            &backend.role.elections,
-        ),
-        millis(
+        basic("election_time", "Duration of leader elections, in milliseconds.", &backend.role.elections),
+        basic(
             "follower_sync_time",
             "Time that this server took to catch up as a follower after an election, in milliseconds.",
-            Depth::Basic,
             if observes { &nothing } else { &backend.role.syncs },
         ),
-        millis(
+        basic(
             "observer_sync_time",
             "Time that this server took to catch up as an observer after an election, in milliseconds.",
-            Depth::Basic,
             if observes { &backend.role.syncs } else { &nothing },
         ),
-        millis(
+        advanced(
             "prep_processor_queue_time_ms",
             "Time from the arrival of a request until it is validated, in milliseconds.",
-            Depth::Advanced,
             &backend.replica.queue,
         ),
-        millis(
+        basic(
             "prep_process_time",
             "Duration of the event loop iterations that validate requests, in milliseconds.",
-            Depth::Basic,
             &stages.prepare,
         ),
-        millis(
+        advanced(
             "sync_processor_queue_and_flush_time_ms",
             "Time from queuing a transaction for the transaction log until it is on disk, in milliseconds.",
-            Depth::Advanced,
             &stages.log,
         ),
-        millis(
+        advanced(
             "sync_processor_queue_flush_time_ms",
             "Latency of durable transaction log writes, in milliseconds.",
-            Depth::Advanced,
             &log.synced,
         ),
-        millis(
+        advanced(
             "quorum_ack_latency",
             "On the leader: time until a quorum has acknowledged a transaction, in milliseconds.",
-            Depth::Advanced,
             quorum,
         ),
-        millis(
+        advanced(
             "write_final_proc_time_ms",
             "Duration of the event loop iterations that apply transactions, in milliseconds.",
-            Depth::Advanced,
             &stages.apply,
         ),
         plain("sync_processor_batch_size", "Transactions per transaction log write.", &log.batch_frames),
@@ -344,7 +298,16 @@ pub(super) fn summaries(server: &ServerStatus) -> Vec<Family> {
         plain("node_changed_watch_count", "Watchers notified of changed data.", changed),
         plain("node_children_watch_count", "Watchers notified of changed children.", children),
     ];
-    all.extend(server.measures.loaded.into_iter().flat_map(Loaded::families));
+    if let Some(loaded) = server.measures.loaded {
+        // A server loads its state once, but ZooKeeper's metrics are distributions.
+        let (mut took, mut transactions) = (Histogram::default(), Histogram::default());
+        took.record_time(loaded.took);
+        transactions.record(loaded.transactions);
+        let help = "Time to load the data from disk at startup, in milliseconds. Not cleared by a statistics reset.";
+        all.push(basic("dbinittime", help, &took));
+        let help = "Transactions read from the transaction log at startup. Not cleared by a statistics reset.";
+        all.push(plain("startup_txns_loaded", help, &transactions));
+    }
     all
 }
 

@@ -21,17 +21,14 @@ pub struct Members {
 impl Members {
     /// Returns the members that the ensemble has agreed on or, before it has, those of this server's configuration.
     pub fn of(ensemble: &Ensemble, agreed: Option<&CurrentMembership>) -> Members {
-        let Some(CurrentMembership { members, version }) = agreed else {
-            return Members {
-                me: ensemble.me().clone(),
-                all: ensemble.members.clone(),
-                version: Zxid::ZERO,
-                rule: ensemble.groups.clone(),
-            };
+        let (all, version, rule): (Vec<Member>, _, _) = match agreed {
+            Some(CurrentMembership { members, version }) => {
+                (members.members().map(|(id, member)| shown(id.0, member)).collect(), *version, members.rule())
+            }
+            None => (ensemble.members.clone(), Zxid::ZERO, ensemble.groups.clone()),
         };
-        let all: Vec<Member> = members.members().map(|(id, member)| shown(id.0, member)).collect();
-        let me: &Member = all.iter().find(|member| member.id == ensemble.id).unwrap_or_else(|| ensemble.me());
-        Members { me: me.clone(), all, version: *version, rule: members.rule() }
+        let me = all.iter().find(|member| member.id == ensemble.id).unwrap_or_else(|| ensemble.me()).clone();
+        Members { me, all, version, rule }
     }
 
     /// Returns the member with this id; `None` if the server is no member.
