@@ -8,8 +8,7 @@ use crate::load;
 use crate::log::{Txn, TxnHeader};
 use crate::snapshot::{Item, Node, OPEN_ACL, Stat};
 use ringkeeper_core::acl::Acl;
-use ringkeeper_core::tree::Tree;
-use ringkeeper_core::tree::zookeeper_digest;
+use ringkeeper_core::tree::{Kind, Tree, zookeeper_digest};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::rc::Rc;
 
@@ -102,7 +101,7 @@ impl DataTree {
         if let Some(path) = needed(txn)
             && !self.nodes.contains_key(path)
         {
-            self.missing = Some(if path.is_empty() { "/".to_owned() } else { path.to_owned() });
+            self.missing = Some(load::display(path));
         }
         match txn {
             Txn::Create { path, data, acl, owner, parent_cversion } => {
@@ -184,9 +183,10 @@ impl DataTree {
         paths.len()
     }
 
-    /// The owners of nodes: sessions, and markers.
-    pub(crate) fn owners(&self) -> impl Iterator<Item = i64> {
-        self.owned.keys().copied()
+    /// Returns the sessions that own ephemeral nodes, but do not exist.
+    pub(crate) fn lost_sessions(&self) -> Vec<i64> {
+        let is_session = |owner: &i64| matches!(Kind::from_owner(*owner), Some(Kind::Ephemeral(_)));
+        self.owned.keys().copied().filter(|owner| is_session(owner) && !self.sessions.contains_key(owner)).collect()
     }
 
     fn own(&mut self, owner: i64, path: &str) {
@@ -279,20 +279,14 @@ impl AclCache {
         let Some(entry) = self.lists.get_mut(&number) else { return };
         entry.users -= 1;
         if entry.users <= 0 {
-            self.remove(number);
+            self.numbers.remove(&entry.acl);
+            self.lists.remove(&number);
         }
     }
 
     /// Removes the lists that no node has.
     pub fn purge(&mut self) {
-        let unused: Vec<i64> = self.lists.iter().filter(|(_, entry)| entry.users <= 0).map(|(n, _)| *n).collect();
-        for number in unused {
-            self.remove(number);
-        }
-    }
-
-    fn remove(&mut self, number: i64) {
-        if let Some(entry) = self.lists.remove(&number) {
+        for (_, entry) in self.lists.extract_if(.., |_, entry| entry.users <= 0) {
             self.numbers.remove(&entry.acl);
         }
     }

@@ -31,9 +31,7 @@ pub fn append_frame(out: &mut FrameBuf, entry: &Entry, prev: Zxid) -> Result<(),
         txn_type: txn_type as i32,
         tag: Tag::NONE,
     };
-    let nothing = v1::Multi { ops: &[] };
     match &entry.txn {
-        txn if txn.is_refused() => encode(out, &header(TxnType::Multi), |out| txn::write_multi(out, &nothing)),
         Txn::Create { path, data, acl, owner, parent_cversion } => {
             let (data, acl) = (data.as_deref(), entries(acl));
             let txn = v1::Create { path, data, acl: &acl, owner: *owner, parent_cversion: *parent_cversion };
@@ -58,13 +56,13 @@ pub fn append_frame(out: &mut FrameBuf, entry: &Entry, prev: Zxid) -> Result<(),
             encode(out, &header(TxnType::CreateSession), |out| txn::write_create_session(out, &txn))
         }
         Txn::CloseSession { .. } => encode(out, &header(TxnType::CloseSession), |_| {}),
-        Txn::Multi(steps) => {
+        Txn::Multi(steps) if !entry.txn.is_refused() => {
             let lists: Vec<Vec<v1::AclEntry<'_>>> = steps.iter().map(list_of).collect();
             let ops: Vec<v1::Op<'_>> = steps.iter().zip(&lists).map(|(step, acl)| op(step, acl)).collect();
             encode(out, &header(TxnType::Multi), |out| txn::write_multi(out, &v1::Multi { ops: &ops }))
         }
-        Txn::Check { .. } | Txn::Error(_) => {
-            encode(out, &header(TxnType::Multi), |out| txn::write_multi(out, &nothing))
+        Txn::Multi(_) | Txn::Check { .. } | Txn::Error(_) => {
+            encode(out, &header(TxnType::Multi), |out| txn::write_multi(out, &v1::Multi { ops: &[] }))
         }
     };
     Ok(())

@@ -13,60 +13,31 @@ const TRUSTED_ELEMENTS: usize = 64;
 
 /// A stream with its offset and a checksum of all bytes read.
 pub(crate) struct Input<R> {
+    /// Bytes that were put back. They come before those of `from`.
+    put_back: Cursor<Vec<u8>>,
     from: R,
     file: String,
     at: u64,
     adler: Adler32,
 }
 
-impl<R: BufRead> Input<Pushback<R>> {
-    /// Puts back the last bytes that were read.
-    pub fn unread(&mut self, bytes: Vec<u8>) {
-        self.at -= bytes.len() as u64;
-        self.from.bytes = Cursor::new(bytes);
-    }
-}
-
-/// A stream preceded by bytes that were put back.
-pub(crate) struct Pushback<R> {
-    bytes: Cursor<Vec<u8>>,
-    from: R,
-}
-
-impl<R> Pushback<R> {
-    pub fn new(from: R) -> Pushback<R> {
-        Pushback { bytes: Cursor::default(), from }
-    }
-
-    fn is_used_up(&self) -> bool {
-        self.bytes.position() == self.bytes.get_ref().len() as u64
-    }
-}
-
-impl<R: BufRead> Read for Pushback<R> {
-    fn read(&mut self, buf: &mut [u8]) -> io::Result<usize> {
-        if self.is_used_up() { self.from.read(buf) } else { self.bytes.read(buf) }
-    }
-}
-
-impl<R: BufRead> BufRead for Pushback<R> {
-    fn fill_buf(&mut self) -> io::Result<&[u8]> {
-        if self.is_used_up() { self.from.fill_buf() } else { self.bytes.fill_buf() }
-    }
-
-    fn consume(&mut self, amount: usize) {
-        if self.is_used_up() {
-            self.from.consume(amount);
-        } else {
-            self.bytes.consume(amount);
-        }
+impl<'a> Input<&'a [u8]> {
+    /// Returns the bytes that were never read.
+    pub fn rest(&self) -> &'a [u8] {
+        self.from
     }
 }
 
 impl<R: BufRead> Input<R> {
     /// `at` is the stream's offset in `file`.
     pub fn new(from: R, file: &str, at: u64) -> Input<R> {
-        Input { from, file: file.to_owned(), at, adler: Adler32::new() }
+        Input { put_back: Cursor::default(), from, file: file.to_owned(), at, adler: Adler32::new() }
+    }
+
+    /// Puts back the last bytes that were read.
+    pub fn unread(&mut self, bytes: Vec<u8>) {
+        self.at -= bytes.len() as u64;
+        self.put_back = Cursor::new(bytes);
     }
 
     pub fn at(&self) -> u64 {
@@ -103,7 +74,7 @@ impl<R: BufRead> Input<R> {
 
     pub fn array<const N: usize>(&mut self) -> Result<[u8; N], FileError> {
         let mut bytes = [0; N];
-        self.from.read_exact(&mut bytes).map_err(|source| self.failed(source))?;
+        self.put_back.by_ref().chain(&mut self.from).read_exact(&mut bytes).map_err(|source| self.failed(source))?;
         self.took(&bytes);
         Ok(bytes)
     }
@@ -116,7 +87,8 @@ impl<R: BufRead> Input<R> {
     /// Reads at most `len` bytes: fewer if the stream ends before. Allocates memory only for bytes that exist.
     pub fn up_to(&mut self, len: u64) -> Result<Vec<u8>, FileError> {
         let mut bytes = Vec::new();
-        self.from.by_ref().take(len).read_to_end(&mut bytes).map_err(|source| self.failed(source))?;
+        let read = self.put_back.by_ref().chain(&mut self.from).take(len).read_to_end(&mut bytes);
+        read.map_err(|source| self.failed(source))?;
         self.took(&bytes);
         Ok(bytes)
     }
@@ -247,32 +219,25 @@ const MAX_CHUNK: usize = 64 << 20;
 struct Snappy<R> {
     from: R,
     begun: bool,
-    chunk: Vec<u8>,
-    /// Bytes of the chunk that were already returned.
-    given: usize,
+    chunk: Cursor<Vec<u8>>,
 }
 
 impl<R: BufRead> Snappy<R> {
     fn new(from: R) -> Snappy<R> {
-        Snappy { from, begun: false, chunk: Vec::new(), given: 0 }
-    }
-
-    fn header(&mut self) -> io::Result<()> {
-        let mut header = [0; 16];
-        self.from.read_exact(&mut header)?;
-        if header[..8] != *MAGIC || header[12..16] != [0, 0, 0, 1] {
-            return Err(io::Error::new(io::ErrorKind::InvalidData, "not a snappy stream of a supported version"));
-        }
-        Ok(())
+        Snappy { from, begun: false, chunk: Cursor::default() }
     }
 
     /// Reads the next chunk; it is empty at the end of the stream.
     fn next(&mut self) -> io::Result<()> {
         if !self.begun {
-            self.header()?;
+            let mut header = [0; 16];
+            self.from.read_exact(&mut header)?;
+            if header[..8] != *MAGIC || header[12..16] != [0, 0, 0, 1] {
+                return Err(io::Error::new(io::ErrorKind::InvalidData, "not a snappy stream of a supported version"));
+            }
             self.begun = true;
         }
-        (self.given, self.chunk) = (0, Vec::new());
+        self.chunk = Cursor::default();
         if self.from.fill_buf()?.is_empty() {
             return Ok(());
         }
@@ -288,20 +253,17 @@ impl<R: BufRead> Snappy<R> {
         if snap::raw::decompress_len(&compressed).map_err(bad)? > MAX_CHUNK {
             return Err(io::Error::new(io::ErrorKind::InvalidData, "invalid chunk length"));
         }
-        self.chunk = snap::raw::Decoder::new().decompress_vec(&compressed).map_err(bad)?;
+        self.chunk = Cursor::new(snap::raw::Decoder::new().decompress_vec(&compressed).map_err(bad)?);
         Ok(())
     }
 }
 
 impl<R: BufRead> Read for Snappy<R> {
     fn read(&mut self, buf: &mut [u8]) -> io::Result<usize> {
-        if self.given == self.chunk.len() {
+        if self.chunk.fill_buf()?.is_empty() {
             self.next()?;
         }
-        let len = buf.len().min(self.chunk.len() - self.given);
-        buf[..len].copy_from_slice(&self.chunk[self.given..self.given + len]);
-        self.given += len;
-        Ok(len)
+        self.chunk.read(buf)
     }
 }
 

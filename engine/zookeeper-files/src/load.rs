@@ -12,7 +12,7 @@ use ringkeeper_core::acl::{Acl, perms};
 use ringkeeper_core::frame::MAX_LEN;
 use ringkeeper_core::ids::{SessionId, Tag, Zxid};
 use ringkeeper_core::session::password;
-use ringkeeper_core::tree::{Builder, Kind, LoadError, NodeState, SessionEntry, Tree};
+use ringkeeper_core::tree::{Builder, LoadError, NodeState, SessionEntry, Tree};
 use std::collections::HashMap;
 use std::io::{self, Read};
 
@@ -94,15 +94,14 @@ pub fn load(files: &impl Files, through: Option<i64>, progress: &mut dyn FnMut()
     let mut passed_over = Vec::new();
     for (zxid, name) in sorted(&names, snapshot_zxid).into_iter().rev().filter(|(zxid, _)| *zxid <= through) {
         match read_snapshot(files, name, zxid, progress) {
-            Ok((tree, tail)) => match seen(&tree, &tail) {
-                seen if seen > through => {
-                    passed_over.push(format!("{name} contains transactions after the requested zxid"));
-                }
-                seen => {
+            Ok((tree, tail)) => {
+                let seen = seen(&tree, &tail);
+                if seen <= through {
                     let replay = Replay::new(tree, name, seen, passed_over, through);
                     return replay.run(files, &logs, progress, tail.digest);
                 }
-            },
+                passed_over.push(format!("{name} contains transactions after the requested zxid"));
+            }
             Err(error) if error.is_corruption() => passed_over.push(error.to_string()),
             Err(error) => return Err(error),
         }
@@ -197,20 +196,13 @@ impl DataTree {
     /// Gives each ephemeral znode whose session is gone a session with this timeout. A running ZooKeeper keeps such znodes, so a
     /// copy must, too. They expire after a takeover.
     pub fn adopt_orphans(&mut self, timeout_ms: i32) {
-        let is_session = |owner: &i64| matches!(Kind::from_owner(*owner), Some(Kind::Ephemeral(_)));
-        for owner in self.owners().filter(is_session).collect::<Vec<_>>() {
-            self.sessions.entry(owner).or_insert(timeout_ms);
-        }
+        self.sessions.extend(self.lost_sessions().into_iter().map(|session| (session, timeout_ms)));
     }
 }
 
 /// Source: `ZooKeeperServer.loadData`.
 fn drop_orphans(from: &mut DataTree) -> usize {
-    let is_orphan = |owner: &i64| {
-        matches!(Kind::from_owner(*owner), Some(Kind::Ephemeral(_))) && !from.sessions.contains_key(owner)
-    };
-    let (gone, zxid): (Vec<i64>, _) = (from.owners().filter(is_orphan).collect(), from.last_zxid);
-    gone.into_iter().map(|owner| from.delete_owned(owner, zxid)).sum()
+    from.lost_sessions().into_iter().map(|session| from.delete_owned(session, from.last_zxid)).sum()
 }
 
 /// Source: `DataTree` (constructor), `ZKDatabase.initConfigInZKDatabase`.
@@ -306,6 +298,6 @@ fn state<'a>(path: &'a str, node: &'a Node, acl: u32) -> NodeState<'a> {
     }
 }
 
-fn display(path: &str) -> String {
+pub(crate) fn display(path: &str) -> String {
     if path.is_empty() { "/".to_owned() } else { path.to_owned() }
 }

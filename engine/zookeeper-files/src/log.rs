@@ -11,7 +11,7 @@
 //! snapshot has the transactions lost there. A transaction may be in a log more than once. Source: `FileTxnLog`.
 
 use crate::data_tree::{DataTree, TreeDigest};
-use crate::input::{Input, Pushback, decompressed};
+use crate::input::{Input, decompressed};
 use crate::load::{DigestCheck, Files, Loaded, Report, open};
 use crate::snapshot::FileError;
 use ringkeeper_core::acl::Acl;
@@ -57,7 +57,7 @@ pub enum LogEnd {
 
 /// Reads a log file. Takes memory for its largest transaction; after damage, for the rest of the file.
 pub struct LogReader<R> {
-    input: Input<Pushback<R>>,
+    input: Input<R>,
     last: i64,
     /// A snapshot has all transactions up to this zxid.
     covered: i64,
@@ -69,7 +69,7 @@ pub struct LogReader<R> {
 impl<R: BufRead> LogReader<R> {
     /// Reads the header. `file` is the name in messages.
     pub fn open(file: &str, from: R) -> Result<LogReader<R>, FileError> {
-        let mut input = Input::new(Pushback::new(from), file, 0);
+        let mut input = Input::new(from, file, 0);
         let header = input.up_to(FILE_HEADER as u64)?;
         if !header.starts_with(&MAGIC[..header.len().min(MAGIC.len())]) {
             let what = "not a ZooKeeper transaction log: it does not begin with ZKLG".to_owned();
@@ -116,11 +116,11 @@ impl<R: BufRead> LogReader<R> {
                 continue;
             }
             match read(self.input.file(), offset + PREFIX as u64, &payload[..len]) {
-                Ok((header, txn, digest)) => {
-                    self.last = self.last.max(header.zxid);
+                Ok(entry) => {
+                    self.last = self.last.max(entry.header.zxid);
                     payload.truncate(len);
                     self.payload = payload;
-                    return Ok(Some(Entry { offset, header, txn, digest }));
+                    return Ok(Some(Entry { offset, ..entry }));
                 }
                 Err(error) => match zxid_of(&payload).filter(|zxid| *zxid <= self.covered) {
                     Some(zxid) => {
@@ -279,36 +279,26 @@ impl Replay {
         progress: &mut dyn FnMut(),
         of_snapshot: Option<(i64, TreeDigest)>,
     ) -> Result<Loaded, FileError> {
-        match self.read_all(files, logs, progress) {
-            Ok(()) => Ok(self.end(of_snapshot)),
-            Err(error) => Err(self.explained(error)),
-        }
-    }
-
-    fn read_all(
-        &mut self,
-        files: &impl Files,
-        logs: &[(i64, &str)],
-        progress: &mut dyn FnMut(),
-    ) -> Result<(), FileError> {
         // The last file that begins before the wanted transactions may contain some of them.
         let first = logs.partition_point(|(zxid, _)| *zxid <= self.base).saturating_sub(1);
         for (zxid, name) in &logs[first..] {
             if self.tree.last_zxid() >= self.through {
                 break;
             }
-            let reader = LogReader::open(name, decompressed("", open(files, name)?))?;
-            self.read(reader.behind_snapshot(*zxid, self.base), name, progress)?;
+            self.read(files, name, *zxid, progress).map_err(|error| self.explained(error))?;
         }
-        Ok(())
+        Ok(self.end(of_snapshot))
     }
 
+    /// Replays one log, which begins with the transaction `first` according to its name.
     fn read(
         &mut self,
-        mut reader: LogReader<impl BufRead>,
+        files: &impl Files,
         name: &str,
+        first: i64,
         progress: &mut dyn FnMut(),
     ) -> Result<(), FileError> {
+        let mut reader = LogReader::open(name, decompressed("", open(files, name)?))?.behind_snapshot(first, self.base);
         self.report.logs += 1;
         // Stops at `through`: damage after it does not matter.
         while self.tree.last_zxid() < self.through
@@ -328,12 +318,10 @@ impl Replay {
                     0 => format!(
                         "the logs begin with transaction 0x{zxid:x}, and there is no snapshot of the earlier state"
                     ),
-                    _ => {
-                        format!(
-                            "transaction 0x{zxid:x} follows 0x{last:x}: the transactions in between are missing \
-                             or out of order"
-                        )
-                    }
+                    _ => format!(
+                        "transaction 0x{zxid:x} follows 0x{last:x}: the transactions in between are missing or out of \
+                         order"
+                    ),
                 };
                 return Err(FileError::Damaged { file: name.to_owned(), offset: entry.offset, what });
             }
@@ -449,13 +437,12 @@ impl Txn {
 impl Entry {
     /// Reads a transaction as ZooKeeper's servers send and log it. `source` is its name in messages.
     pub fn read(source: &str, payload: &[u8]) -> Result<Entry, FileError> {
-        let (header, txn, digest) = read(source, 0, payload)?;
-        Ok(Entry { offset: 0, header, txn, digest })
+        read(source, 0, payload)
     }
 }
 
 /// Reads a whole payload: header, transaction, digest if there is one.
-pub(crate) fn read(file: &str, at: u64, payload: &[u8]) -> Result<(TxnHeader, Txn, Option<TreeDigest>), FileError> {
+fn read(file: &str, at: u64, payload: &[u8]) -> Result<Entry, FileError> {
     let mut input = Input::new(payload, file, at);
     let header = TxnHeader {
         session: input.long()?,
@@ -464,50 +451,27 @@ pub(crate) fn read(file: &str, at: u64, payload: &[u8]) -> Result<(TxnHeader, Tx
         time: input.long()?,
         kind: input.int()?,
     };
-    let body = &payload[(input.at() - at) as usize..];
-    let (txn, rest) = match header.kind {
-        -11 => close_session(&mut input, body)?,
-        _ => (record(&mut input, header.kind, header.session, body)?, body.len() - taken(&input, at, payload, body)),
-    };
+    let txn = record(&mut input, header.kind, header.session)?;
+    let rest = input.rest().len();
     let digest = match rest {
         0 => None,
         DIGEST_LEN => Some(TreeDigest { version: input.int()?, value: input.long()? as u64 }),
         _ => return Err(input.damaged(format!("{rest} unexpected bytes after a transaction of type {}", header.kind))),
     };
-    Ok((header, txn, digest))
+    Ok(Entry { offset: at, header, txn, digest })
 }
 
-fn taken<R: BufRead>(input: &Input<R>, at: u64, payload: &[u8], body: &[u8]) -> usize {
-    (input.at() - at) as usize - (payload.len() - body.len())
-}
-
-/// Returns the transaction and the number of bytes after it. There may be no body at all, and a body may look like a
-/// digest; but a digest begins with its version, and no list of two paths is so short.
-fn close_session(input: &mut Input<&[u8]>, body: &[u8]) -> Result<(Txn, usize), FileError> {
+/// Reads the end of a session. There may be no body at all, and a body may look like a digest; but a digest begins with
+/// its version, and no list of two paths is so short.
+fn close_session(input: &mut Input<&[u8]>) -> Result<Txn, FileError> {
+    let body = input.rest();
     let is_digest = body.len() == DIGEST_LEN && body[..4] == [0, 0, 0, 2];
-    if body.is_empty() || is_digest {
-        return Ok((Txn::CloseSession { paths: None }, body.len()));
-    }
-    let start = input.at();
-    let paths = input.vector(Input::string)?;
-    Ok((Txn::CloseSession { paths }, body.len() - (input.at() - start) as usize))
+    Ok(Txn::CloseSession { paths: if body.is_empty() || is_digest { None } else { input.vector(Input::string)? } })
 }
 
-fn record(input: &mut Input<&[u8]>, kind: i32, session: i64, body: &[u8]) -> Result<Txn, FileError> {
+fn record(input: &mut Input<&[u8]>, kind: i32, session: i64) -> Result<Txn, FileError> {
     Ok(match kind {
-        1 | 15 => create(input, kind, session, body)?,
-        19 => {
-            let (path, data, acl) = (input.string()?, input.buffer()?, input.acl()?);
-            Txn::Create { path, data, acl, owner: CONTAINER, parent_cversion: input.int()? }
-        }
-        21 => {
-            let (path, data, acl) = (input.string()?, input.buffer()?, input.acl()?);
-            let (parent_cversion, ttl) = (input.int()?, input.long()?);
-            if !(1..=TTL_MAX).contains(&ttl) {
-                return Err(input.damaged(format!("invalid TTL of {ttl} ms")));
-            }
-            Txn::Create { path, data, acl, owner: TTL | ttl, parent_cversion }
-        }
+        1 | 15 | 19 | 21 => create(input, kind, session)?,
         2 | 20 => Txn::Delete { path: input.string()? },
         5 | 16 => Txn::SetData { path: input.string()?, data: input.buffer()?, version: input.int()? },
         7 => Txn::SetAcl { path: input.string()?, acl: input.acl()?, aversion: input.int()? },
@@ -515,6 +479,7 @@ fn record(input: &mut Input<&[u8]>, kind: i32, session: i64, body: &[u8]) -> Res
         14 => Txn::Multi(steps(input, session)?),
         -1 => Txn::Error(input.int()?),
         -10 => Txn::CreateSession { timeout_ms: input.int()? },
+        -11 => close_session(input)?,
         _ => {
             return Err(
                 input.damaged(format!("unknown transaction type {kind}, possibly from a newer ZooKeeper version"))
@@ -523,13 +488,22 @@ fn record(input: &mut Input<&[u8]>, kind: i32, session: i64, body: &[u8]) -> Res
     })
 }
 
-/// Reads a create. In 3.3 it lacks the parent's count: the body ends before that field.
-fn create(input: &mut Input<&[u8]>, kind: i32, session: i64, body: &[u8]) -> Result<Txn, FileError> {
-    let start = input.at();
+/// Reads the create of a container (19), a TTL node (21) or any other node.
+/// In 3.3 it lacks the parent's count: the body ends before that field.
+fn create(input: &mut Input<&[u8]>, kind: i32, session: i64) -> Result<Txn, FileError> {
     let (path, data, acl) = (input.string()?, input.buffer()?, input.acl()?);
-    let owner = if input.bool()? { session } else { 0 };
-    let is_old = kind == 1 && (input.at() - start) as usize == body.len();
-    let parent_cversion = if is_old { -1 } else { input.int()? };
+    let (owner, parent_cversion) = match kind {
+        19 => (CONTAINER, input.int()?),
+        21 => match (input.int()?, input.long()?) {
+            (parent_cversion, ttl @ 1..=TTL_MAX) => (TTL | ttl, parent_cversion),
+            (_, ttl) => return Err(input.damaged(format!("invalid TTL of {ttl} ms"))),
+        },
+        _ => {
+            let owner = if input.bool()? { session } else { 0 };
+            let is_old = kind == 1 && input.rest().is_empty();
+            (owner, if is_old { -1 } else { input.int()? })
+        }
+    };
     Ok(Txn::Create { path, data, acl, owner, parent_cversion })
 }
 
@@ -541,7 +515,7 @@ fn steps(input: &mut Input<&[u8]>, session: i64) -> Result<Vec<Txn>, FileError> 
             return Err(input.damaged_at(at, format!("transaction type {kind} is not allowed within a multi")));
         }
         // Its own length stands before it.
-        record(&mut Input::new(&bytes[..], input.file(), at + 4), kind, session, &bytes)
+        record(&mut Input::new(&bytes[..], input.file(), at + 4), kind, session)
     })?;
     Ok(steps.unwrap_or_default())
 }

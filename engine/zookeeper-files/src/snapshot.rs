@@ -177,21 +177,14 @@ impl<R: BufRead> SnapshotReader<R> {
             n if n >= DIGEST + LAST_ZXID => (DIGEST, LAST_ZXID),
             _ => return Err(self.input.damaged_at(start, UNKNOWN)),
         };
-        let added = &rest[digest + last..];
-        let (digest, last) = (&rest[..digest], &rest[digest..digest + last]);
+        let (digest, last, added) = (&rest[..digest], &rest[digest..digest + last], &rest[digest + last..]);
         let mut tail = Tail::default();
         let mut at = start;
-        for part in [digest, last] {
-            if let Some((part, seal)) = part.split_last_chunk::<SEAL>() {
-                sum.write(part);
-                self.check_seal(at + part.len() as u64, &mut sum, seal)?;
-            }
+        for part in [digest, last, added].into_iter().filter(|part| !part.is_empty()) {
+            let (content, seal) = part.split_last_chunk::<SEAL>().ok_or_else(|| self.input.damaged_at(at, UNKNOWN))?;
+            sum.write(content);
+            self.check_seal(at + content.len() as u64, &mut sum, seal)?;
             at += part.len() as u64;
-        }
-        if !added.is_empty() {
-            let (part, seal) = added.split_last_chunk::<SEAL>().ok_or_else(|| self.input.damaged_at(at, UNKNOWN))?;
-            sum.write(part);
-            self.check_seal(at + part.len() as u64, &mut sum, seal)?;
         }
         let mut digest = Reader::new(digest);
         if let (Ok(zxid), Ok(version), Ok(value)) = (digest.i64(), digest.i32(), digest.i64().map(i64::cast_unsigned)) {

@@ -41,8 +41,8 @@ pub fn write_snapshot(tree: &Tree, digest: bool, to: impl Write) -> io::Result<u
         out.long(digest.value as i64)?;
         seal(&mut out)?;
     }
-    out.flush()?;
-    Ok(out.at())
+    out.to.flush()?;
+    Ok(out.at)
 }
 
 /// Writes the access control lists. Returns their numbers, by which nodes refer to them.
@@ -102,6 +102,7 @@ pub fn nodes(tree: &Tree) -> impl Iterator<Item = (String, Node<'_>)> {
 /// A stream with the length and a checksum of all bytes written.
 pub(crate) struct Output<W> {
     to: W,
+    /// Bytes so far.
     at: u64,
     adler: Adler32,
 }
@@ -116,18 +117,9 @@ impl<W: Write> Output<W> {
         self.to
     }
 
-    /// Bytes so far.
-    pub fn at(&self) -> u64 {
-        self.at
-    }
-
     /// Adler-32 of everything so far.
     pub fn checksum(&self) -> u32 {
         self.adler.finish()
-    }
-
-    pub fn flush(&mut self) -> io::Result<()> {
-        self.to.flush()
     }
 
     fn bytes(&mut self, bytes: &[u8]) -> io::Result<()> {
