@@ -29,6 +29,20 @@ pub fn names(dir: &Path) -> io::Result<Vec<String>> {
     std::fs::read_dir(dir)?.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned())).collect()
 }
 
+/// Errors: `unexpected` has a name, which is that of a file in `dir`.
+pub(crate) fn must_have_none<'a>(dir: &Path, mut unexpected: impl Iterator<Item = &'a String>) -> anyhow::Result<()> {
+    let Some(name) = unexpected.next() else { return Ok(()) };
+    anyhow::bail!(
+        "{} is not empty (it contains {name}): existing files are never overwritten, choose another directory",
+        dir.display()
+    )
+}
+
+/// Makes a file, or the names in a directory, durable.
+pub(crate) fn sync(path: &Path) -> io::Result<()> {
+    File::open(path)?.sync_all()
+}
+
 /// Returns a random number other than 0.
 pub fn new_identity() -> u64 {
     RandomState::new().hash_one(std::process::id()) | 1

@@ -1,11 +1,10 @@
 //! Reads and writes stored state: a server's directories or a single snapshot, of Ringkeeper or of ZooKeeper.
 
-use crate::directories::{Directories, NO_CONTENT, names, new_identity};
+use crate::directories::{Directories, NO_CONTENT, must_have_none, names, new_identity, sync};
 use crate::unfinished::{self, Unfinished};
 use crate::zookeeper::{self, ZooKeeperDirs};
 use anyhow::Context as _;
-use ringkeeper_core::ids::Standing;
-use ringkeeper_core::ids::{Epoch, WallMs, Zxid};
+use ringkeeper_core::ids::{Epoch, Standing, WallMs, Zxid};
 use ringkeeper_core::tree::{Applied, Loader, Tree};
 use ringkeeper_host::clock::Clock;
 use ringkeeper_host::scratch::private_dir;
@@ -126,22 +125,17 @@ fn with_snapshot_name<T>(path: &Path, read: impl FnOnce(&dyn Disk, &str) -> anyh
 fn load(disk: &dyn Disk, name: &str, progress: &mut dyn FnMut()) -> Result<Tree, OpenError> {
     let config = SnapshotConfig::default();
     let mut loader = Loader::with_workers(config.workers());
-    let read = SnapshotReader::open(disk, name).and_then(|reader| {
-        let crc = reader.read_in_parallel(&config, |piece, _| {
-            progress();
-            loader.scan(piece).and_then(|()| loader.fill(piece)).map_err(|error| error.to_string())
-        })?;
-        Ok((*reader.head(), crc))
-    });
-    read.and_then(|(head, crc)| {
-        let tree = loader.finish_with_crc(crc).map_err(|error| OpenError::Refused(error.to_string()))?;
-        if (tree.last_zxid(), tree.digest()) != (head.zxid, head.digest) {
-            return Err(OpenError::Refused(
-                "the zxid or digest in the snapshot header does not match its contents".to_owned(),
-            ));
-        }
-        Ok(tree)
-    })
+    let reader = SnapshotReader::open(disk, name)?;
+    let crc = reader.read_in_parallel(&config, |piece, _| {
+        progress();
+        loader.scan(piece).and_then(|()| loader.fill(piece)).map_err(|error| error.to_string())
+    })?;
+    let tree = loader.finish_with_crc(crc).map_err(|error| OpenError::Refused(error.to_string()))?;
+    if (tree.last_zxid(), tree.digest()) != (reader.head().zxid, reader.head().digest) {
+        let why = "the zxid or digest in the snapshot header does not match its contents";
+        return Err(OpenError::Refused(why.to_owned()));
+    }
+    Ok(tree)
 }
 
 // State that a server has stored.
@@ -258,9 +252,7 @@ impl Directories {
     pub(crate) fn sync_log(&self) -> anyhow::Result<()> {
         let names = names(&self.log).with_context(|| format!("reading {}", self.log.display()))?;
         for path in names.iter().filter(|name| name.starts_with("segment.")).map(|name| self.log.join(name)) {
-            File::open(&path)
-                .and_then(|file| file.sync_all())
-                .with_context(|| format!("syncing {}", path.display()))?;
+            sync(&path).with_context(|| format!("syncing {}", path.display()))?;
         }
         Ok(())
     }
@@ -293,11 +285,6 @@ impl Directories {
         }
         Ok(())
     }
-
-    /// Errors: one of them holds anything other than the remains of an interrupted [`found`].
-    pub fn must_be_empty(&self) -> anyhow::Result<()> {
-        unfinished::must_be_free(self)
-    }
 }
 
 /// Errors: the directory holds anything. It need not exist.
@@ -307,13 +294,7 @@ pub fn must_be_empty(dir: &Path) -> anyhow::Result<()> {
         Err(e) => anyhow::bail!("reading {}: {e}", dir.display()),
         Ok(names) => names,
     };
-    match names.iter().find(|name| !NO_CONTENT.contains(&&***name)) {
-        None => Ok(()),
-        Some(name) => anyhow::bail!(
-            "{} is not empty (it contains {name}): existing files are never overwritten, choose another directory",
-            dir.display()
-        ),
-    }
+    must_have_none(dir, names.iter().filter(|name| !NO_CONTENT.contains(&&***name)))
 }
 
 // Creates directories from which a server starts with a given state and no past. They equal those of a server that

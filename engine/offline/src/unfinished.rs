@@ -5,7 +5,7 @@
 //! replaces the first one. An interruption leaves directories that are untouched, that are complete, or that every server
 //! refuses, older releases too.
 
-use crate::directories::{Directories, NO_CONTENT, create, names, new_identity};
+use crate::directories::{Directories, NO_CONTENT, create, must_have_none, names, new_identity, sync};
 use anyhow::Context as _;
 use ringkeeper_txnlog::disk::{LOCK, PROBE};
 use ringkeeper_txnlog::epochs::EPOCHS;
@@ -65,10 +65,12 @@ pub fn is_one(data: &Path) -> bool {
     marked(data).is_ok_and(|id| id.is_some())
 }
 
-/// Errors: one of the directories holds anything other than the remains of an interrupted run.
-pub(super) fn must_be_free(to: &Directories) -> anyhow::Result<()> {
-    let marked = marked(&to.data).with_context(|| format!("reading {}", to.data.display()))?;
-    to.each().try_for_each(|dir| remains(to, dir, marked).map(drop))
+impl Directories {
+    /// Errors: one of the directories holds anything other than the remains of an interrupted run.
+    pub fn must_be_empty(&self) -> anyhow::Result<()> {
+        let marked = marked(&self.data).with_context(|| format!("reading {}", self.data.display()))?;
+        self.each().try_for_each(|dir| remains(self, dir, marked).map(drop))
+    }
 }
 
 /// Returns the names that an interrupted run has left in a directory. Only the record, or a folder with its number, proves that
@@ -88,13 +90,8 @@ fn remains(to: &Directories, dir: &Path, marked: Option<u64>) -> anyhow::Result<
         Some(_) => NO_LOG.contains(&name),
         None => false,
     };
-    match names.iter().find(|name| !left(name)) {
-        None => Ok(names),
-        Some(name) => anyhow::bail!(
-            "{} is not empty (it contains {name}): existing files are never overwritten, choose another directory",
-            dir.display()
-        ),
-    }
+    must_have_none(dir, names.iter().filter(|name| !left(name)))?;
+    Ok(names)
 }
 
 fn folder(id: u64) -> String {
@@ -114,7 +111,7 @@ impl Unfinished {
     /// Makes the directories, keeps servers away from them, and removes the remains of an interrupted run.
     /// Errors: the directories hold anything else, another process uses them, or the file system fails.
     pub(super) fn begin(to: &Directories) -> anyhow::Result<Unfinished> {
-        must_be_free(to)?;
+        to.must_be_empty()?;
         let failed = || format!("preparing {}", to.data.display());
         make_dir(&to.data).and_then(|()| mark(&to.data)).with_context(failed)?;
         let (taken, _) = to.take()?;
@@ -137,10 +134,10 @@ impl Unfinished {
             for name in names(from)?.iter().filter(|name| is_state(name) && !name.ends_with(".tmp")) {
                 fs::rename(from.join(name), to.join(name))?;
             }
-            sync_dir(to)?;
+            sync(to)?;
         }
         fs::rename(self.inside.data.join(EPOCHS), self.to.data.join(EPOCHS))?;
-        sync_dir(&self.to.data)?;
+        sync(&self.to.data)?;
         // The folders are no longer needed. One that cannot be removed does no harm.
         for dir in self.inside.each() {
             let _ = fs::remove_dir_all(dir);
@@ -154,11 +151,7 @@ fn make_dir(dir: &Path) -> io::Result<()> {
     let missing: Vec<&Path> = dir.ancestors().take_while(|dir| !dir.as_os_str().is_empty() && !dir.exists()).collect();
     fs::create_dir_all(dir)?;
     let parents = missing.into_iter().filter_map(Path::parent);
-    parents.map(|dir| if dir.as_os_str().is_empty() { Path::new(".") } else { dir }).try_for_each(sync_dir)
-}
-
-fn sync_dir(dir: &Path) -> io::Result<()> {
-    File::open(dir)?.sync_all()
+    parents.map(|dir| if dir.as_os_str().is_empty() { Path::new(".") } else { dir }).try_for_each(sync)
 }
 
 /// Writes the record directly, not to a temporary file that is renamed: even an empty record keeps servers away.
@@ -168,11 +161,11 @@ fn mark(data: &Path) -> io::Result<()> {
         // A server may have been started on the empty directory: its record must not be replaced.
         None => File::options().write(true).create_new(true).mode(0o600).open(path)?,
         Some(0) => create(&path)?,
-        Some(_) => return sync_dir(data),
+        Some(_) => return sync(data),
     };
     file.write_all(&record(new_identity()))?;
     file.sync_all()?;
-    sync_dir(data)
+    sync(data)
 }
 
 /// Removes the remains of an interrupted run, except the record and the locks. The folder goes last, since it proves that the
@@ -241,7 +234,7 @@ mod tests {
             fs::write(data.join(EPOCHS), vec![0; lost]).unwrap();
             assert!(is_one(&data), "the power failed while it was written");
             fs::write(data.join("snap.0000000000000001"), "").unwrap();
-            assert!(!is_one(&data) && must_be_free(&Directories::new(&data, None)).is_err());
+            assert!(!is_one(&data) && Directories::new(&data, None).must_be_empty().is_err());
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Reads and writes directories of ZooKeeper.
 
-use crate::directories::{create, names};
+use crate::directories::{create, names, sync};
 use anyhow::Context as _;
 use ringkeeper_core::ids::Epoch;
 use ringkeeper_core::session::password;
@@ -35,24 +35,21 @@ impl ZooKeeperDirs {
         if logs.canonicalize()? != snapshots.canonicalize()? {
             let (snapshots, logs) = (snapshots.display(), logs.display());
             let (logs_too, snapshots_too) = (any(&in_snapshots, log_zxid), any(&in_logs, snapshot_zxid));
-            if logs_too && snapshots_too && !any(&in_snapshots, snapshot_zxid) {
-                anyhow::bail!(
-                    "{snapshots} has the transaction logs and {logs} the snapshots: swap the two directories"
-                );
-            }
-            if logs_too {
-                // A dataLogDir was added later, or was once forgotten.
-                anyhow::bail!(
-                    "there are transaction logs (log.*) in {snapshots}, which belong in {logs}: move away those that \
-                     are not needed"
-                );
-            }
-            if snapshots_too {
-                anyhow::bail!(
-                    "there are snapshots (snapshot.*) in {logs}, which belong in {snapshots}: move away those that \
-                     are not needed"
-                );
-            }
+            let is_swapped = logs_too && snapshots_too && !any(&in_snapshots, snapshot_zxid);
+            anyhow::ensure!(
+                !is_swapped,
+                "{snapshots} has the transaction logs and {logs} the snapshots: swap the two directories"
+            );
+            let remedy = "move away those that are not needed";
+            // A dataLogDir was added later, or was once forgotten.
+            anyhow::ensure!(
+                !logs_too,
+                "there are transaction logs (log.*) in {snapshots}, which belong in {logs}: {remedy}"
+            );
+            anyhow::ensure!(
+                !snapshots_too,
+                "there are snapshots (snapshot.*) in {logs}, which belong in {snapshots}: {remedy}"
+            );
         }
         let mut notes = Vec::new();
         if any(&in_snapshots, snapshot_zxid) && !any(&in_logs, log_zxid) {
@@ -70,18 +67,15 @@ impl ZooKeeperDirs {
         let mut newest = 0;
         for name in ["acceptedEpoch", "currentEpoch"] {
             let path = self.snapshots.join(name);
-            let wrong = match std::fs::read_to_string(&path) {
+            let epoch = match std::fs::read_to_string(&path) {
                 Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
-                Err(error) => error.to_string(),
-                Ok(text) => match text.trim().parse::<u32>() {
-                    Ok(epoch) => {
-                        newest = newest.max(epoch);
-                        continue;
-                    }
-                    Err(_) => format!("{:?} is not a valid epoch", text.trim()),
-                },
+                Err(error) => Err(error.to_string()),
+                Ok(text) => text.trim().parse::<u32>().map_err(|_| format!("{:?} is not a valid epoch", text.trim())),
             };
-            self.notes.push(format!("{} was ignored: {wrong}", path.display()));
+            match epoch {
+                Ok(epoch) => newest = newest.max(epoch),
+                Err(wrong) => self.notes.push(format!("{} was ignored: {wrong}", path.display())),
+            }
         }
         Epoch(newest)
     }
@@ -151,7 +145,7 @@ pub fn write(dir: &Path, tree: &Tree, digest: bool) -> anyhow::Result<u64> {
     let name = format!("snapshot.{:x}", zxid.0);
     let bytes = whole_file(&inside.join(name), |file| write_snapshot(tree, digest, file))?;
     for dir in [&inside, dir] {
-        File::open(dir).and_then(|dir| dir.sync_all()).with_context(|| format!("syncing {}", dir.display()))?;
+        sync(dir).with_context(|| format!("syncing {}", dir.display()))?;
     }
     Ok(bytes)
 }

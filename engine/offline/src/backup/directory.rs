@@ -162,15 +162,11 @@ impl BackupDir {
         let (path, ensemble) = (path.display(), self.ensemble);
         if head.ensemble != ensemble {
             let ids = format!("{:016x}, not {ensemble:016x}", head.ensemble);
-            return Err(
-                Misplaced(format!("{path} belongs to another ensemble ({ids}): move it out of the backup")).into()
-            );
+            anyhow::bail!(Misplaced(format!("{path} belongs to another ensemble ({ids}): move it out of the backup")));
         }
         if head.name() != name {
             let span = format!("after {} through {}", head.prev, head.last);
-            return Err(
-                Misplaced(format!("{path} has transactions {span}, and should be named {}", head.name())).into()
-            );
+            anyhow::bail!(Misplaced(format!("{path} has transactions {span}, and should be named {}", head.name())));
         }
         let length = opened.metadata().with_context(described)?.len();
         Ok(FileFacts { wall: head.wall, transactions: head.frames, length, is_complete: length >= head.file_length() })

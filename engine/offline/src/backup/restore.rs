@@ -159,16 +159,10 @@ fn rebuild_from(
     {
         return Err(BackupTooShort { last, at: describe::moment(last_wall) }.into());
     }
-    let before = if zxid == Zxid::ZERO {
-        "there is no earlier one either".into()
-    } else {
-        format!("the one before it is {zxid}")
-    };
-    anyhow::ensure!(
-        wanted.is_none_or(|wanted| wanted == zxid),
-        "transaction {} does not exist; {before}",
-        wanted.unwrap_or(zxid)
-    );
+    if let Some(wanted) = wanted.filter(|wanted| *wanted != zxid) {
+        anyhow::ensure!(zxid != Zxid::ZERO, "transaction {wanted} does not exist; there is no earlier one either");
+        anyhow::bail!("transaction {wanted} does not exist; the one before it is {zxid}");
+    }
     anyhow::ensure!(zxid != Zxid::ZERO, "the backup contains no transactions yet: start with an empty directory");
     Ok(Restored { contradicting: moment.map_or(0, |moment| moment.contradicting), damaged, reached, ..restored })
 }
@@ -207,17 +201,11 @@ pub(super) fn replay(
     expected: &[Checkpoint],
     progress: &mut dyn FnMut(),
 ) -> anyhow::Result<Restored> {
-    let compare = |tree: &Tree| {
+    let compare = |tree: &Tree| -> anyhow::Result<()> {
         let zxid = tree.last_zxid();
-        match expected.iter().find(|expected| expected.zxid == zxid && expected.digest != tree.digest()) {
-            Some(Checkpoint { digest, .. }) => {
-                anyhow::bail!(
-                    "the state at {zxid} has the digest {:016x}, but the server had {digest:016x}",
-                    tree.digest()
-                )
-            }
-            None => Ok(()),
-        }
+        let differing = expected.iter().find(|expected| expected.zxid == zxid && expected.digest != tree.digest());
+        let Some(Checkpoint { digest, .. }) = differing else { return Ok(()) };
+        anyhow::bail!("the state at {zxid} has the digest {:016x}, but the server had {digest:016x}", tree.digest())
     };
     let (tree, wall) = match chain.base {
         Some(base) => {
