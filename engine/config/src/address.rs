@@ -1,8 +1,7 @@
 //! A host and a port to listen on.
 
 pub use ringkeeper_core::membership::address;
-use std::net::SocketAddr;
-use std::net::ToSocketAddrs;
+use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
 use std::{fmt, io};
 
 /// Address of a port that the server listens on.
@@ -38,6 +37,11 @@ pub(crate) fn every_address(port: u16) -> Vec<SocketAddr> {
 }
 
 /// Removes the brackets that an IPv6 address may have.
-pub(crate) fn bare_host(text: &str) -> String {
-    text.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or(text).to_owned()
+pub(crate) fn bare_host(text: &str) -> &str {
+    text.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or(text)
+}
+
+/// Returns true for an IP address that stands for every address of the machine.
+pub(crate) fn is_wildcard(host: &str) -> bool {
+    host.parse::<IpAddr>().is_ok_and(|address| address.is_unspecified())
 }

@@ -54,7 +54,7 @@ pub fn origin(text: &str) -> Result<Origin, String> {
     if host.is_empty() || host.contains(['/', '@']) {
         Err(wrong())
     } else {
-        Ok(Origin { host: bare_host(host), quorum, election })
+        Ok(Origin { host: bare_host(host).to_owned(), quorum, election })
     }
 }
 

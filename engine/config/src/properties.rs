@@ -76,10 +76,7 @@ pub fn decode(bytes: &[u8]) -> Result<Decoded, NotText> {
     let bytes = bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes);
     Ok(match std::str::from_utf8(bytes) {
         Ok(text) => Decoded { text: text.to_owned(), encoding: Encoding::Utf8 },
-        Err(_) => {
-            let text = bytes.iter().map(|byte| char::from(*byte)).collect();
-            Decoded { text, encoding: Encoding::Latin1 }
-        }
+        Err(_) => Decoded { text: bytes.iter().copied().map(char::from).collect(), encoding: Encoding::Latin1 },
     })
 }
 
@@ -154,14 +151,12 @@ fn ends_with_odd_backslashes(line: &str) -> bool {
 /// Splits a logical line into key and value, and resolves the escapes in both.
 fn split(logical: &str, line: u32) -> Result<(String, String), SyntaxError> {
     let mut escaped = false;
-    let mut key_end = logical.len();
-    for (at, c) in logical.char_indices() {
-        if !escaped && (is_blank(c) || matches!(c, '=' | ':')) {
-            key_end = at;
-            break;
-        }
+    let ends_key = |&(_, c): &(usize, char)| {
+        let is_end = !escaped && (is_blank(c) || matches!(c, '=' | ':'));
         escaped = !escaped && c == '\\';
-    }
+        is_end
+    };
+    let key_end = logical.char_indices().find(ends_key).map_or(logical.len(), |(at, _)| at);
     let after = trim_start(&logical[key_end..]);
     let value = trim_start(after.strip_prefix(['=', ':']).unwrap_or(after));
     let key = unescape(&logical[..key_end], line)?.trim().to_owned();

@@ -16,14 +16,8 @@ impl Secret {
     }
 }
 
-impl From<&str> for Secret {
-    fn from(value: &str) -> Secret {
-        Secret(value.into())
-    }
-}
-
-impl From<String> for Secret {
-    fn from(value: String) -> Secret {
+impl<T: Into<Box<str>>> From<T> for Secret {
+    fn from(value: T) -> Secret {
         Secret(value.into())
     }
 }

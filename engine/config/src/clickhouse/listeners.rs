@@ -3,6 +3,7 @@
 use super::output::Output;
 use super::tls;
 use super::translation::Source;
+use crate::address::{bare_host, is_wildcard};
 use crate::settings::keys;
 use crate::typed::admin::PROMETHEUS;
 use std::net::IpAddr;
@@ -86,7 +87,7 @@ fn admin_server(source: &Source<'_>, host: &Host<'_>, plain: Option<u16>, secure
 
 fn host<'a>(source: &Source<'a>, output: &mut Output) -> Host<'a> {
     let nodes = source.root.all(|name| name == "listen_host");
-    let hosts: Vec<&str> = nodes.iter().filter_map(|node| node.take()).map(without_brackets).collect();
+    let hosts: Vec<&str> = nodes.iter().filter_map(|node| node.take()).map(bare_host).collect();
     let has_ipv4_wildcard = hosts.contains(&"0.0.0.0");
     if hosts.iter().any(|host| is_wildcard(host) && host.contains(':')) {
         let has_ipv6 = !has_ipv4_wildcard || source.machine.is_file(Path::new(IPV6_INTERFACES));
@@ -103,14 +104,6 @@ fn host<'a>(source: &Source<'a>, output: &mut Output) -> Host<'a> {
         output.differs("listen_host", "has several addresses, and a port listens on only one: see clientPortAddress");
     }
     Host { clients: Some(chosen), http: chosen }
-}
-
-pub(super) fn without_brackets(host: &str) -> &str {
-    host.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or(host)
-}
-
-pub(super) fn is_wildcard(host: &str) -> bool {
-    host.parse::<IpAddr>().is_ok_and(|address| address.is_unspecified())
 }
 
 fn is_loopback(host: &str) -> bool {

@@ -2,11 +2,11 @@
 //!
 //! Sources: `KeeperStateManager.cpp` and `KeeperServer.cpp` in ClickHouse.
 
+use super::Loss;
 use super::output::{self, Output};
 use super::tracked::Node;
 use super::translation::Source;
-use super::{Loss, listeners};
-use crate::address::address;
+use crate::address::{address, bare_host, is_wildcard};
 use crate::settings::keys;
 use std::collections::BTreeSet;
 use std::net::Ipv6Addr;
@@ -89,7 +89,7 @@ fn standalone(servers: &[&Node<'_>], own_id: Option<u64>, output: &mut Output) {
 
 fn member<'a>(server: &Node<'a>, output: &mut Output) -> Option<Member<'a>> {
     let id = output.integer(server, "id", 0..=MAX_CLICKHOUSE_ID);
-    let host = server.take_at("hostname").map(listeners::without_brackets);
+    let host = server.take_at("hostname").map(bare_host);
     let port = output.port(server, "port").unwrap_or(DEFAULT_PORT);
     let votes = output.boolean(server, "can_become_leader").unwrap_or(true);
     // Only values other than Keeper's defaults need a warning.
@@ -140,9 +140,9 @@ fn entries(members: &[Member<'_>], own: Option<&Member<'_>>, output: &mut Output
 /// all addresses, or on the host of its own entry.
 fn peer_listener(source: &Source<'_>, own: Option<&Member<'_>>, output: &mut Output) {
     let nodes = source.root.all(|name| name == "interserver_listen_host");
-    let hosts: Vec<&str> = nodes.iter().filter_map(|node| node.take()).map(listeners::without_brackets).collect();
+    let hosts: Vec<&str> = nodes.iter().filter_map(|node| node.take()).map(bare_host).collect();
     let is_own = |host: &&str| own.is_some_and(|own| own.host.eq_ignore_ascii_case(host));
-    if nodes.is_empty() || hosts.iter().any(|host| listeners::is_wildcard(host)) {
+    if nodes.is_empty() || hosts.iter().any(|host| is_wildcard(host)) {
         output.set(&keys::QUORUM_LISTEN_ON_ALL, true);
         source.keeper_server.take_if("enable_ipv6", |text| output::boolean(text) == Some(true));
         if !hosts.is_empty() && hosts.iter().all(|host| *host == "0.0.0.0") {

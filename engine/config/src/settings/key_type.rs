@@ -142,70 +142,57 @@ impl Key {
     }
 
     /// Makes the setting a family: every key that starts with its name belongs to it.
-    pub const fn for_all(mut self) -> Key {
-        self.family = true;
-        self
+    pub const fn for_all(self) -> Key {
+        Key { family: true, ..self }
     }
 
     /// Sets the default.
-    pub const fn or(mut self, default: &'static str) -> Key {
-        self.default = Fallback::Value(default);
-        self
+    pub const fn or(self, default: &'static str) -> Key {
+        Key { default: Fallback::Value(default), ..self }
     }
 
-    pub const fn unset(mut self) -> Key {
-        self.default = Fallback::Unset;
-        self
+    pub const fn unset(self) -> Key {
+        Key { default: Fallback::Unset, ..self }
     }
 
-    pub const fn or_derived(mut self, how: &'static str) -> Key {
-        self.default = Fallback::Derived(how);
-        self
+    pub const fn or_derived(self, how: &'static str) -> Key {
+        Key { default: Fallback::Derived(how), ..self }
     }
 
-    pub const fn required(mut self) -> Key {
-        self.default = Fallback::Required;
-        self
+    pub const fn required(self) -> Key {
+        Key { default: Fallback::Required, ..self }
     }
 
-    pub const fn unit(mut self, unit: &'static str) -> Key {
-        self.unit = unit;
-        self
+    pub const fn unit(self, unit: &'static str) -> Key {
+        Key { unit, ..self }
     }
 
-    pub const fn means(mut self, meaning: &'static str) -> Key {
-        self.meaning = meaning;
-        self
+    pub const fn means(self, meaning: &'static str) -> Key {
+        Key { meaning, ..self }
     }
 
-    pub const fn secret(mut self) -> Key {
-        self.secret = true;
-        self
+    pub const fn secret(self) -> Key {
+        Key { secret: true, ..self }
     }
 
-    pub const fn live(mut self) -> Key {
-        self.live = true;
-        self
+    pub const fn live(self) -> Key {
+        Key { live: true, ..self }
     }
 
-    pub const fn flagged(mut self, flag: &'static str) -> Key {
-        self.short = Some(flag);
-        self
+    pub const fn flagged(self, flag: &'static str) -> Key {
+        Key { short: Some(flag), ..self }
     }
 
-    pub const fn no_effect(mut self, why: &'static str) -> Key {
-        self.effect = Effect::Ignored(why);
-        self
+    pub const fn no_effect(self, why: &'static str) -> Key {
+        Key { effect: Effect::Ignored(why), ..self }
     }
 
-    pub const fn planned(mut self, why: &'static str) -> Key {
-        self.effect = Effect::Planned(why);
-        self
+    pub const fn planned(self, why: &'static str) -> Key {
+        Key { effect: Effect::Planned(why), ..self }
     }
 
-    pub const fn refused(mut self, why: &'static str) -> Key {
-        self.effect = Effect::Refused(why);
-        self
+    pub const fn refused(self, why: &'static str) -> Key {
+        Key { effect: Effect::Refused(why), ..self }
     }
 
     /// Returns the name for messages and documentation: families end in `*`.
@@ -253,7 +240,11 @@ impl Key {
     /// Checks a value; the error says what is wrong with it.
     pub fn check(&self, value: &str) -> Result<(), String> {
         match self.kind {
-            Kind::Int { min, max } => check_range(units::parse(value, self.unit)?, min, max),
+            Kind::Int { min, max } => match units::parse(value, self.unit)? {
+                number if number < min => Err(format!("is less than {min}")),
+                number if number > max => Err(format!("is greater than {max}")),
+                _ => Ok(()),
+            },
             Kind::Bool if !one_of(value, &["true", "false"]) => Err("is neither true nor false".to_owned()),
             Kind::YesNo if !one_of(value, &["yes", "no"]) => Err("is neither yes nor no".to_owned()),
             Kind::OneOf(words) if !one_of(value, words) => Err("is not one of the allowed values".to_owned()),
@@ -269,16 +260,6 @@ pub const ENV_PREFIX: &str = "RINGKEEPER_";
 
 fn one_of(value: &str, words: &[&str]) -> bool {
     words.iter().any(|word| word.eq_ignore_ascii_case(value))
-}
-
-fn check_range(number: i64, min: i64, max: i64) -> Result<(), String> {
-    if number < min {
-        return Err(format!("is less than {min}"));
-    }
-    if number > max {
-        return Err(format!("is greater than {max}"));
-    }
-    Ok(())
 }
 
 /// Parses an integer in decimal or, as Java's system properties allow, with `0x`.
@@ -304,14 +285,10 @@ fn kebab(name: &str) -> String {
     let mut flag = String::with_capacity(name.len() + 8);
     let mut previous = '.';
     for c in name.chars() {
-        if matches!(c, '.' | '_') {
+        if c.is_ascii_uppercase() && (previous.is_ascii_lowercase() || previous.is_ascii_digit()) {
             flag.push('-');
-        } else {
-            if c.is_ascii_uppercase() && (previous.is_ascii_lowercase() || previous.is_ascii_digit()) {
-                flag.push('-');
-            }
-            flag.push(c.to_ascii_lowercase());
         }
+        flag.push(if matches!(c, '.' | '_') { '-' } else { c.to_ascii_lowercase() });
         previous = c;
     }
     flag

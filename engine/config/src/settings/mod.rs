@@ -235,7 +235,7 @@ impl Settings {
 
     pub fn address(&self, host: &Key, port: &Key) -> Address {
         let port = u16::try_from(self.int(port)).expect("the table bounds ports");
-        Address { host: self.text(host).map(bare_host), port }
+        Address { host: self.text(host).map(|host| bare_host(host).to_owned()), port }
     }
 
     /// Returns true if the effective value is this word, in any case.

@@ -3,7 +3,7 @@
 use super::tls::PeerKind;
 use super::{
     Access, AlternativeName, Audit, Clients, Config, Data, Executors, Log, Logging, LoggingFormat, Profile,
-    RuntimeChoice, Sessions, Snapshots, TreeRules,
+    RuntimeChoice, Sessions, Snapshots, TreeRules, driver_name,
 };
 use super::{admin, ensemble, limits, sasl, takeover, tls};
 use crate::four_letter::{Whitelist, Word};
@@ -100,10 +100,8 @@ fn executors(settings: &mut Settings, cores: usize) -> Executors {
 }
 
 fn runtime(settings: &Settings) -> RuntimeChoice {
-    match settings.text(&keys::RUNTIME).map(str::to_ascii_lowercase).as_deref() {
-        Some("glommio" | "io_uring") => RuntimeChoice::Glommio,
-        _ => RuntimeChoice::Epoll,
-    }
+    let is_glommio = settings.is(&keys::RUNTIME, "glommio") || settings.is(&keys::RUNTIME, "io_uring");
+    if is_glommio { RuntimeChoice::Glommio } else { RuntimeChoice::Epoll }
 }
 
 fn clients(settings: &Settings) -> Clients {
@@ -218,12 +216,8 @@ fn ensemble_names(settings: &Settings) -> Option<Vec<String>> {
 }
 
 fn log(settings: &mut Settings, problems: &mut Problems) -> Log {
-    let driver = match settings.text(&keys::LOG_DRIVER).map(str::to_ascii_lowercase).as_deref() {
-        Some("uring-dsync") => DriverKind::UringDsync,
-        Some("uring-fdatasync") => DriverKind::UringFdatasync,
-        Some("thread") => DriverKind::Thread,
-        _ => DriverKind::Auto,
-    };
+    let drivers = [DriverKind::UringDsync, DriverKind::UringFdatasync, DriverKind::Thread];
+    let driver = drivers.into_iter().find(|driver| settings.is(&keys::LOG_DRIVER, driver_name(*driver)));
     const BLOCK: u64 = 4096;
     // The default, which `doctor` also recommends, fits every segment size: a write ends with its segment anyway.
     let batch_bytes = settings.int(&keys::LOG_BATCH_MAX_BYTES);
@@ -237,7 +231,7 @@ fn log(settings: &mut Settings, problems: &mut Problems) -> Log {
         problems.warn(settings.problem(&keys::LOG_SYNC_DELAY, wrong, "remove it unless this is a benchmark"));
     }
     Log {
-        driver,
+        driver: driver.unwrap_or(DriverKind::Auto),
         sync_delay,
         durability: durability(settings, problems),
         batch_max_bytes: settings.count(&keys::LOG_BATCH_MAX_BYTES),

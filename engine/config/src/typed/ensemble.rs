@@ -1,11 +1,10 @@
 //! Reads the ensemble from several `server.N` lines: its members, the number of this server, and its timeouts.
 
 use super::membership::{self, Member};
-use super::peer_sasl;
-use super::peer_sasl::PeerSasl;
+use super::peer_sasl::{self, PeerSasl};
 use super::reconfig::{self, Reconfig};
 use super::tls::{self, PeerTls};
-use crate::address::{address, bare_host, every_address};
+use crate::address::{address, bare_host, every_address, is_wildcard};
 use crate::exit::Status;
 use crate::settings::key_type::{Key, parse_int};
 use crate::settings::problem::{Problem, Problems};
@@ -434,9 +433,9 @@ fn take_client_address(
     if let Some(given) = settings.given(&keys::CLIENT_PORT_ADDRESS) {
         let (other, ip) = (bare_host(&given.value), |host: &str| host.parse::<IpAddr>().is_ok());
         // An address for all interfaces includes the one in the line, which is more exact.
-        if !other.eq_ignore_ascii_case(host) && !is_every_address(&other) {
+        if !other.eq_ignore_ascii_case(host) && !is_wildcard(other) {
             let remedy = "set the client address in only one place";
-            if is_every_address(host) || (ip(host) && ip(&other)) {
+            if is_wildcard(host) || (ip(host) && ip(other)) {
                 return problems.refuse(Problem::new(line, "contradicts clientPortAddress", remedy));
             }
             let wrong = format!("is ignored: {} ({from}) specifies {host}", line.name);
@@ -446,10 +445,6 @@ fn take_client_address(
     if !(reconfig && host == EVERY) {
         settings.derive(&keys::CLIENT_PORT_ADDRESS, host.to_owned(), &from);
     }
-}
-
-fn is_every_address(host: &str) -> bool {
-    host.parse::<IpAddr>().is_ok_and(|address| address.is_unspecified())
 }
 
 /// Raises the default of `ensemble.silence.min.ms` to two heartbeats if the configured heartbeat is too long for it.

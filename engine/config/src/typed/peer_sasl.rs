@@ -91,38 +91,32 @@ fn logins(settings: &Settings, dial: bool, required: bool, problems: &mut Proble
     };
     let mut read = |key: &Key| {
         let name = settings.text(key).unwrap_or_default();
-        let found = match section(settings, name, problems) {
-            Ok(Some(section)) => Ok(section),
-            Ok(None) => Err((format!("is missing in {place}"), "add it")),
-            Err((wrong, remedy)) => Err((format!("cannot be loaded: {place} {wrong}"), remedy)),
+        let (wrong, remedy) = match section(settings, name, problems) {
+            Ok(Some(section)) => return Some((name, section)),
+            Ok(None) => (format!("is missing in {place}"), "add it"),
+            Err((wrong, remedy)) => (format!("cannot be loaded: {place} {wrong}"), remedy),
         };
-        match found {
-            Ok(section) => Some((name, section)),
-            Err((wrong, remedy)) => {
-                refuse(problems, format!("requires the JAAS section {name}, which {wrong}"), remedy);
-                None
-            }
-        }
+        refuse(problems, format!("requires the JAAS section {name}, which {wrong}"), remedy);
+        None
     };
     let (server, learner) = (read(&keys::QUORUM_SERVER_SECTION), read(&keys::QUORUM_LEARNER_SECTION));
     let ((server_name, server), (learner_name, learner)) = (server?, learner?);
-    let made = servers(server).map_err(|wrong| (server_name, wrong)).and_then(|servers| {
-        let own = own(learner, settings.text(&keys::QUORUM_SERVICE).unwrap_or_default());
-        own.map(|own| (servers, own)).map_err(|wrong| (learner_name, wrong))
-    });
-    let (wrong, remedy) = match made {
-        Ok((servers, own))
+    let service = settings.text(&keys::QUORUM_SERVICE).unwrap_or_default();
+    let incomplete = |name, wrong| (format!("requires the JAAS section {name}, which {wrong}"), "fix that section");
+    let (wrong, remedy) = match (servers(server), own(learner, service)) {
+        (Err(wrong), _) => incomplete(server_name, wrong),
+        (_, Err(wrong)) => incomplete(learner_name, wrong),
+        (Ok(servers), Ok(own))
             if matches!(servers, Logins::Passwords(_)) == matches!(own, OwnCredentials::Password { .. }) =>
         {
             let servers = without_clients(servers, &own, settings, problems);
             return Some(PeerSasl { servers, own, dial, required });
         }
-        Ok(_) => {
+        _ => {
             let wrong =
                 format!("cannot mix passwords and Kerberos in the JAAS sections {server_name} and {learner_name}");
             (wrong, "use the same mechanism in both")
         }
-        Err((name, wrong)) => (format!("requires the JAAS section {name}, which {wrong}"), "fix that section"),
     };
     refuse(problems, wrong, remedy);
     None

@@ -39,15 +39,10 @@ pub(super) fn check(
     let mut all = Vec::new();
     if let Some(ensemble) = ensemble {
         let name = format!("the quorum port in server.{}", ensemble.id);
-        let address = |(host, port): &(String, u16)| Address {
-            host: (!ensemble.listen_on_all).then(|| host.clone()),
-            port: *port,
-        };
-        all.extend(ensemble.me().peer.iter().map(|peer| Listener {
-            address: address(peer),
-            given: None,
-            name: name.clone(),
-        }));
+        for (host, port) in &ensemble.me().peer {
+            let address = Address { host: (!ensemble.listen_on_all).then(|| host.clone()), port: *port };
+            all.push(Listener { address, given: None, name: name.clone() });
+        }
     }
     let others = [
         of_key(&keys::CLIENT_PORT, clients.plain.then_some(&clients.address)),

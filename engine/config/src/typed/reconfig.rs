@@ -53,16 +53,14 @@ pub(crate) fn entry_of_removed_server(settings: &Settings, data: &Path, given: &
 
 /// Refuses a server line that the replicated list of members cannot have: the first leader puts the lines there.
 pub(crate) fn check_line(line: &Setting, member: &Member, problems: &mut Problems) {
-    let problem = if ServerLine::parse(&line.value).is_ok_and(|line| line.has_mixed_roles) {
-        Some(("is both a participant and an observer", "use the same role for all of its addresses"))
+    let (wrong, remedy) = if ServerLine::parse(&line.value).is_ok_and(|line| line.has_mixed_roles) {
+        ("is both a participant and an observer", "use the same role for all of its addresses")
     } else if Membership::read(&member.zookeeper_line()).is_none() {
-        Some(("has invalid characters in its host name", "use only letters, digits and -_.:%"))
+        ("has invalid characters in its host name", "use only letters, digits and -_.:%")
     } else {
-        None
+        return;
     };
-    if let Some((wrong, remedy)) = problem {
-        problems.refuse(Problem::new(line, format!("{wrong}, which is not allowed with reconfigEnabled=true"), remedy));
-    }
+    problems.refuse(Problem::new(line, format!("{wrong}, which is not allowed with reconfigEnabled=true"), remedy));
 }
 
 /// Rejects a start if there is ZooKeeper's record of a change that it has not completed.

@@ -2,7 +2,7 @@
 
 use super::membership::Member;
 use crate::secret::Secret;
-use crate::settings::key_type::{Key, Kind, list};
+use crate::settings::key_type::{Kind, list};
 use crate::settings::problem::{Problem, Problems};
 use crate::settings::{Settings, keys, zookeeper};
 use ringkeeper_core::text::Risk;
@@ -178,21 +178,13 @@ pub fn build(settings: &Settings, peer_kind: PeerKind, problems: &mut Problems) 
         _ => settings.given(key).is_some(),
     })?;
     let client_auth = match peer_kind {
-        PeerKind::Metrics => match (settings.is_on(&keys::METRICS_NEED_AUTH), settings.is_on(&keys::METRICS_WANT_AUTH))
-        {
-            (true, _) => ClientAuth::Need,
-            (false, true) => ClientAuth::Want,
-            (false, false) => ClientAuth::None,
-        },
+        PeerKind::Metrics if settings.is_on(&keys::METRICS_NEED_AUTH) => ClientAuth::Need,
+        PeerKind::Metrics if settings.is_on(&keys::METRICS_WANT_AUTH) => ClientAuth::Want,
         PeerKind::Admin if settings.is_on(&keys::ADMIN_NEED_CLIENT_AUTH) => ClientAuth::Need,
-        PeerKind::Admin => ClientAuth::None,
-        PeerKind::Clients | PeerKind::Servers => {
-            match settings.text(row("clientAuth")).map(str::to_ascii_lowercase).as_deref() {
-                Some("none") => ClientAuth::None,
-                Some("want") => ClientAuth::Want,
-                _ => ClientAuth::Need,
-            }
-        }
+        PeerKind::Metrics | PeerKind::Admin => ClientAuth::None,
+        PeerKind::Clients | PeerKind::Servers if settings.is(row("clientAuth"), "none") => ClientAuth::None,
+        PeerKind::Clients | PeerKind::Servers if settings.is(row("clientAuth"), "want") => ClientAuth::Want,
+        PeerKind::Clients | PeerKind::Servers => ClientAuth::Need,
     };
     let key_store = store(settings, &format!("{prefix}keyStore"), problems);
     if key_store.is_none() {
@@ -205,23 +197,12 @@ pub fn build(settings: &Settings, peer_kind: PeerKind, problems: &mut Problems) 
     let trust_store = store(settings, &format!("{prefix}trustStore"), problems);
     // Each server connects to the others and must verify their certificates.
     if trust_store.is_none() && (client_auth != ClientAuth::None || peer_kind == PeerKind::Servers) {
-        let (they, or) = match peer_kind {
-            PeerKind::Clients => ("clients", ", or set ssl.clientAuth=none if clients do not need certificates"),
-            PeerKind::Servers => ("the other servers", ""),
-            PeerKind::Admin => {
-                ("admin server clients", ", or set admin.needClientAuth=false if they do not need certificates")
-            }
-            PeerKind::Metrics => {
-                let both = "metricsProvider.ssl.need.client.auth=false and metricsProvider.ssl.want.client.auth=false";
-                return missing_metrics_trust(settings, key, both, problems);
-            }
-        };
+        let they = if peer_kind == PeerKind::Servers { "the other servers" } else { peer_kind.name() };
         let wrong = format!("requires a trust store to verify the certificates of {they}");
-        let remedy = format!(
-            "set {prefix}trustStore.location to a PEM file with the CA certificates for {}{or}",
-            peer_kind.name()
-        );
-        problems.refuse(settings.problem(key, wrong, remedy));
+        problems.refuse(settings.problem(key, wrong, trust_store_remedy(peer_kind)));
+        if peer_kind == PeerKind::Metrics {
+            return None;
+        }
     }
     let (v12, v13) = protocols(settings, prefix, problems);
     if let Some(key) = zookeeper::reverse_dns(settings)
@@ -262,11 +243,18 @@ pub fn build(settings: &Settings, peer_kind: PeerKind, problems: &mut Problems) 
     })
 }
 
-fn missing_metrics_trust(settings: &Settings, key: &Key, both: &str, problems: &mut Problems) -> Option<Tls> {
-    let wrong = "requires a trust store to verify the certificates of metrics clients";
-    let remedy = format!("set metricsProvider.ssl.trustStore.location, or set {both} if they do not need certificates");
-    problems.refuse(settings.problem(key, wrong, remedy));
-    None
+fn trust_store_remedy(peer_kind: PeerKind) -> String {
+    let (prefix, peers) = (peer_kind.prefix(), peer_kind.name());
+    let set = format!("set {prefix}trustStore.location to a PEM file with the CA certificates for {peers}");
+    match peer_kind {
+        PeerKind::Clients => format!("{set}, or set ssl.clientAuth=none if clients do not need certificates"),
+        PeerKind::Servers => set,
+        PeerKind::Admin => format!("{set}, or set admin.needClientAuth=false if they do not need certificates"),
+        PeerKind::Metrics => format!(
+            "set {prefix}trustStore.location, or set {prefix}need.client.auth=false and {prefix}want.client.auth=false \
+             if they do not need certificates"
+        ),
+    }
 }
 
 fn revocation(settings: &Settings, prefix: &str, peer_kind: PeerKind) -> Option<Revocation> {
