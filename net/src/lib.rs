@@ -27,12 +27,12 @@ pub use accept::Handover;
 pub use accept::{ConnectionLimiter, ConnectionLimits};
 pub use accept::{DEFAULT_BACKLOG, ListenOptions, SocketOptions, first_that_listens, listen, raise_fd_limit};
 pub use framer::{Fault, ForeignProtocol, Framer, Frames, Outcome, Rules, Word};
-pub use sockets::Service;
-pub use sockets::{Listening, MemoryLimits, SocketStats, Sockets, SocketsConfig};
-pub use tls::{BadRevocationList, OcspRequest, RevocationList, Revocations};
-pub use tls::{
-    TlsConfig, TlsEndpoint, Trust, authority_verifier, begins_tls, certificate_has_address, certificate_is_for,
+pub use ringkeeper_certificates::{
+    BadRevocationList, OcspRequest, RevocationList, Revocations, Trust, certificate_has_address, certificate_is_for,
     crypto_provider,
 };
+pub use sockets::Service;
+pub use sockets::{Listening, MemoryLimits, SocketStats, Sockets, SocketsConfig};
+pub use tls::{TlsConfig, TlsEndpoint, begins_tls};
 pub use transport::ListenerProtocol;
 pub use wake::Signal;

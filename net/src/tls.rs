@@ -4,31 +4,7 @@
 //! All executors share the terms of new connections, which may be replaced at run time: new connections get the new
 //! certificate, existing ones keep what they have negotiated.
 
-mod crl;
-mod crl_store;
-mod der;
-mod ecdsa;
-mod name_constraints;
-mod names;
-mod normalize;
-mod ocsp;
-mod path;
-mod policies;
-mod rejection;
-mod revocation;
-mod signature;
-mod trust;
-mod x509;
-
-pub use crl::{BadRevocationList, RevocationList};
-pub use ecdsa::crypto_provider;
-pub(crate) use names::is_for_one_of;
-pub use names::{certificate_has_address, certificate_is_for};
-pub use ocsp::OcspRequest;
-pub(crate) use rejection::refused;
-pub use revocation::Revocations;
-pub use trust::{Trust, authority_verifier};
-
+use ringkeeper_certificates::{is_for_one_of, refused};
 use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::{ClientConnection, Connection, ServerConnection};
 use std::cell::Cell;

@@ -1,8 +1,9 @@
 //! Servers whose links only record events, all on one executor, and peers made of bare sockets.
 
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair};
+use ringkeeper_certificates::authority_verifier;
 use ringkeeper_net::links::{LinkDown, LinkLimits, LinkSasl, LinkService, Links, LinksConfig, PeerAddress};
-use ringkeeper_net::{Signal, TlsConfig, authority_verifier};
+use ringkeeper_net::{Signal, TlsConfig};
 use ringkeeper_protocol::frame::{self, FrameBatch, FrameBuf, FrameHeader};
 use ringkeeper_protocol::ids::{ServerId, SessionId, Tag, WallMs, Zxid};
 use ringkeeper_runtime::{Executor, Runtime};

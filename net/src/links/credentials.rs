@@ -3,8 +3,8 @@
 //!
 //! One CA or Kerberos realm often serves applications too, so a credential that it has issued proves little by itself.
 
-use crate::tls::certificate_is_for;
 use regex::Regex;
+use ringkeeper_certificates::certificate_is_for;
 use rustls::pki_types::{CertificateDer, DnsName};
 use std::net::IpAddr;
 use x509_parser::extensions::GeneralName;

@@ -29,7 +29,7 @@ pub fn certificate_has_address(certificate: &CertificateDer<'_>) -> bool {
 ///
 /// # Errors
 /// The names in the certificate, as text for the operator.
-pub(crate) fn is_for_one_of(certificate: &CertificateDer<'_>, names: &[ServerName<'_>]) -> Result<(), String> {
+pub fn is_for_one_of(certificate: &CertificateDer<'_>, names: &[ServerName<'_>]) -> Result<(), String> {
     let Some(presented) = X509::read(certificate).map(|x509| PresentedNames::of(&x509)) else {
         return Err("no readable name".to_owned());
     };

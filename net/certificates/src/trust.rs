@@ -86,7 +86,7 @@ impl Trust {
     }
 
     /// Returns the verifier for servers to which this process connects, without a check of their names. Only for
-    /// [`crate::links`], which check these when they know which server it is.
+    /// links between servers, which check these when they know which server it is.
     pub fn of_peers(self: &Arc<Trust>) -> Arc<dyn ServerCertVerifier> {
         Arc::new(Servers { trust: Arc::clone(self), by_name: false })
     }

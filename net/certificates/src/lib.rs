@@ -1,0 +1,31 @@
+//! Checks the certificates of TLS peers: paths, names, constraints, signatures and revocation. It runs only in
+//! handshakes, so a quick build does not optimise it.
+//!
+//! This crate is internal: its API may change in any release.
+
+#![forbid(unsafe_code)]
+
+mod crl;
+mod crl_store;
+mod der;
+mod ecdsa;
+mod name_constraints;
+mod names;
+mod normalize;
+mod ocsp;
+mod path;
+mod policies;
+mod rejection;
+mod revocation;
+mod signature;
+mod trust;
+mod x509;
+
+pub use crl::{BadRevocationList, RevocationList};
+pub use ecdsa::crypto_provider;
+pub use names::is_for_one_of;
+pub use names::{certificate_has_address, certificate_is_for};
+pub use ocsp::OcspRequest;
+pub use rejection::refused;
+pub use revocation::Revocations;
+pub use trust::{Trust, authority_verifier};
