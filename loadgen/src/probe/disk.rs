@@ -109,7 +109,7 @@ impl Writer {
 
 /// Makes a temporary file full of zeros, which are on the disk when this returns.
 fn zeroed_file(dir: &Path) -> io::Result<NamedTempFile> {
-    let file = tempfile::Builder::new().prefix(".loadgen-probe-").tempfile_in(dir)?;
+    let file = tempfile::Builder::new().prefix(".loadgen-probe-").make_in(dir, |path| File::create_new(path))?;
     for at in 0..BLOCKS {
         file.as_file().write_all_at(&[0; BLOCK], at * BLOCK as u64)?;
     }
