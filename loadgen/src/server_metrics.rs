@@ -9,7 +9,7 @@ use ringkeeper_protocol::text::PRODUCT;
 use serde::Serialize;
 use std::collections::HashMap;
 use std::fmt;
-use std::io::Read;
+use std::io::{self, ErrorKind, Read};
 use std::str::FromStr;
 use std::time::{Duration, Instant};
 use ureq::Agent;
@@ -81,7 +81,11 @@ impl Source {
 fn get(url: &str) -> Result<String> {
     let config = Agent::config_builder().proxy(None).max_redirects(0).http_status_as_error(false);
     let agent = config.timeout_connect(Some(TIMEOUT)).timeout_per_read(Some(TIMEOUT)).build().new_agent();
-    let response = agent.get(url).version(Version::HTTP_10).call().map_err(ureq::Error::into_io)?;
+    let response = agent.get(url).version(Version::HTTP_10).call().map_err(|error| match error {
+        ureq::Error::Io(error) if error.kind() != ErrorKind::UnexpectedEof => error,
+        ureq::Error::Io(_) | ureq::Error::Protocol(_) => io::Error::other("the response is not HTTP"),
+        other => other.into_io(),
+    })?;
     ensure!(response.status() == StatusCode::OK, "{:?} {}", response.version(), response.status());
     let mut body = Vec::new();
     response.into_body().into_reader().take(LONGEST).read_to_end(&mut body)?;
@@ -215,6 +219,23 @@ impl Scrapes {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn port_that_does_not_speak_http_is_reported_as_such() -> Result<()> {
+        for reply in ["", "imok, but not HTTP\r\n\r\n"] {
+            let listener = std::net::TcpListener::bind("127.0.0.1:0")?;
+            let url = format!("http://{}/metrics", listener.local_addr()?);
+            let server = std::thread::spawn(move || {
+                let (mut stream, _) = listener.accept()?;
+                io::Write::write_all(&mut stream, reply.as_bytes())?;
+                stream.shutdown(std::net::Shutdown::Write)?;
+                io::copy(&mut stream, &mut io::sink())
+            });
+            assert_eq!(get(&url).expect_err("no page").to_string(), "the response is not HTTP", "{reply:?}");
+            drop(server.join());
+        }
+        Ok(())
+    }
 
     fn scrapes(before: &[String], after: &[String]) -> Scrapes {
         let start = Instant::now();
