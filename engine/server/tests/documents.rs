@@ -123,7 +123,7 @@ const GUARANTEES: &[(&str, &str)] = &[
     ("`globalOutstandingLimit`, `request_throttle_max_requests`", "outstanding_request_limits_apply_backpressure"),
     (
         "`connection_throttle_tokens` and its refill",
-        "tokens_run_out_and_come_back sessions_are_limited_in_number_and_rate",
+        "connect_tokens_run_out_and_refill sessions_are_limited_in_number_and_rate",
     ),
     (
         "schemes world, auth, digest, ip, ensemble; super user by digest; `DigestAuthenticationProvider.*`",
