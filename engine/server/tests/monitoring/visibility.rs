@@ -223,9 +223,11 @@ impl Fixture {
     /// Returns the routes that the server lists, and those of the console's API.
     fn routes(&self) -> Vec<String> {
         // The server does not list the API, so its names come from the arms of the functions that dispatch it.
-        let arms = Regex::new(r#""([a-z-]+)" =>"#).unwrap();
+        let arms = Regex::new(r#""([a-z-]+)"(?:, _\))? =>"#).unwrap();
         let api = arms.captures_iter(include_str!("../../../daemon/src/admin/console/mod.rs"));
-        let api = api.map(|arm| format!("/console/api/{}", &arm[1])).filter(|route| !route.ends_with("/logout"));
+        let api = api
+            .map(|arm| format!("/console/api/{}", &arm[1]))
+            .filter(|route| !route.ends_with("/logout") && !route.ends_with("/visit"));
         let pages = ["/", "/commands"].map(|page| get(self.server.admin(), page).text().to_owned()).join("\n");
         let links = Regex::new(r#"(?m)(?:^|href=")\.?/?([a-z_/]+)(?:$|")"#).unwrap();
         let listed = links.captures_iter(&pages).map(|link| format!("/{}", &link[1]));
