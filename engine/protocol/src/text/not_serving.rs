@@ -1,4 +1,4 @@
-//! Reasons why a running server serves no clients, as `srvr` and the reports between servers state them.
+//! Reasons why a running server accepts no clients, as `srvr` and the reports between servers state them.
 
 use core::fmt;
 
