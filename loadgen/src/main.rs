@@ -21,7 +21,6 @@ mod noise;
 mod null_server;
 mod prepare;
 mod probe;
-mod reconnect;
 mod report;
 mod results;
 mod run;

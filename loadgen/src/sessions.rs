@@ -2,13 +2,13 @@
 
 use crate::cli::{OutputArgs, positive_count, seconds};
 use crate::cpu::{self, Usage};
+use crate::engine::pool::{ReconnectingSession, SessionHandler, SessionPool};
 use crate::engine::{
     CheckResult, Clock, ConnectOptions, Connection, ConnectionEvent, Failure, HANDSHAKES, Nanos, SECOND, Stop, nanos,
 };
 use crate::faults::{self, FaultArgs, FaultInjector, Server};
 use crate::keyspace::Random;
 use crate::live::Progress;
-use crate::reconnect::{ReconnectingSession, SessionHandler, SessionPool};
 use crate::results::{Document, Status};
 use crate::run::{Exit, check_interrupt, check_means};
 use crate::stats::Times;

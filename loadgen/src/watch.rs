@@ -2,11 +2,11 @@
 
 use crate::cli::{OutputArgs, TargetArgs, positive_count, prefix, resolve};
 use crate::cpu;
+use crate::engine::pool::{ReconnectingSession, SessionHandler, SessionPool};
 use crate::engine::{CheckResult, Clock, Connection, ConnectionEvent, HANDSHAKES, InFlight, Nanos, SECOND, Stop};
 use crate::keyspace::{KeySpace, Random};
 use crate::live::Progress;
 use crate::prepare::Bench;
-use crate::reconnect::{ReconnectingSession, SessionHandler, SessionPool};
 use crate::results::{Document, OpKind, Status, error_name};
 use crate::run::{Exit, check_interrupt, check_means, seed_from};
 use crate::stats::Times;
@@ -43,7 +43,7 @@ pub fn watch(args: &WatchArgs, stop: &Stop) -> Result<Exit> {
     };
     let connect_options = args.target.connect_options(servers.clone());
     let mut pool = SessionPool::new(connect_options, (0..=watchers).map(watcher), node.clone(), clock)?;
-    pool.handshakes = HANDSHAKES;
+    (pool.handshakes, pool.reconnects) = (HANDSHAKES, false);
     let found = measure(args, &mut pool, stop);
     // Errors of a session that is being closed do not matter.
     let _ = pool.close(SECOND);
@@ -138,7 +138,6 @@ struct Watcher {
 impl SessionHandler for Watcher {
     /// Path of the node.
     type Observations = String;
-    const SURVIVES: bool = false;
 
     fn send_requests(&mut self, connection: &mut Connection, now: Nanos, node: &mut String) {
         if std::mem::take(&mut self.to_do) {

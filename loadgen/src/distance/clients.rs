@@ -1,11 +1,11 @@
 //! Clients at each region: one that writes and one that reads, both connected to their own server and to no other.
 
+use crate::engine::pool::{ReconnectingSession, SessionHandler, SessionPool};
 use crate::engine::{
     Arrival, CheckResult, Clock, ConnectOptions, Connection, ConnectionEvent, Failure, InFlight, Nanos, Pacer, Result,
     SECOND, State, Stop,
 };
 use crate::keyspace::Random;
-use crate::reconnect::{ReconnectingSession, SessionHandler, SessionPool};
 use crate::results::{OpKind, error_name};
 use crate::workload::check_body;
 use ringkeeper_protocol::jute::{Request, SetData, append_request};

@@ -2,11 +2,11 @@
 //! replies.
 
 use super::verify::{WriteHistory, WriteId, WriteOutcome};
+use crate::engine::pool::{SessionHandler, SessionPool};
 use crate::engine::{
     Arrival, CheckResult, Connection, ConnectionEvent, Failure, InFlight, Nanos, Pacer, Result, SECOND, State,
 };
 use crate::keyspace::Random;
-use crate::reconnect::{SessionHandler, SessionPool};
 use crate::results::{OpKind, error_name};
 use crate::workload::{check_body, create};
 use ringkeeper_protocol::jute::{Request, append_request};

@@ -16,11 +16,11 @@ pub use results::{FailoverResults, Quantiles};
 
 use crate::cli::{SummaryArgs, TargetArgs, prefix, rate, seconds, value_size, within};
 use crate::cpu;
+use crate::engine::pool::{ReconnectingSession, SessionPool};
 use crate::engine::{Clock, ConnectOptions, Failure, Stop};
 use crate::faults::{self, FaultArgs, Server, Settings};
 use crate::keyspace::{KeySpace, Random};
 use crate::prepare::Bench;
-use crate::reconnect::{ReconnectingSession, SessionPool};
 use crate::results::Document;
 use crate::run::{Exit, seed_from};
 use crate::threshold::Limits;

@@ -3,9 +3,9 @@
 use super::FailoverRun;
 use super::client::{Recording, Worker};
 use super::phases::{self, Change, Reading};
+use crate::engine::pool::ReconnectingSession;
 use crate::engine::{Nanos, SECOND, nanos};
 use crate::faults::{self, EffectWatch, StateBeforeFault, Task};
-use crate::reconnect::ReconnectingSession;
 use anyhow::{Context, Error, Result, bail};
 use std::thread::spawn;
 

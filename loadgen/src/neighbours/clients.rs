@@ -1,6 +1,7 @@
 //! Sessions that generate the heavy loads, and that create, check and remove their znodes.
 
 use super::NeighboursArgs;
+use crate::engine::pool::{ReconnectingSession, SessionHandler, SessionPool};
 use crate::engine::{
     CheckResult, Clock, ConnectOptions, Connection, ConnectionEvent, Failure, HANDSHAKES, InFlight, Nanos, OpKind,
     SECOND, Stop, nanos,
@@ -8,7 +9,6 @@ use crate::engine::{
 use crate::faults;
 use crate::keyspace::Random;
 use crate::prepare::{NO_NODE, NODE_EXISTS, NOT_EMPTY};
-use crate::reconnect::{ReconnectingSession, SessionHandler, SessionPool};
 use crate::results::error_name;
 use crate::run::check_interrupt;
 use crate::stats::Times;

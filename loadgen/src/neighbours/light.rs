@@ -3,8 +3,8 @@
 //! Reads and writes use separate sessions, because a session's read waits for its earlier writes.
 
 use super::clients::{CLOSE_TIMEOUT, Target};
+use crate::engine::pool::{SessionHandler, SessionPool};
 use crate::engine::{CheckResult, Connection, ConnectionEvent, Failure, InFlight, Nanos, OpKind, SECOND, Stop, nanos};
-use crate::reconnect::{SessionHandler, SessionPool};
 use crate::stats::Times;
 use crate::workload::check_body;
 use anyhow::Result;

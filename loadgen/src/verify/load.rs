@@ -3,13 +3,13 @@
 use super::VerifyArgs;
 use super::history::{Entry, History, Op, OpRequest, OpResponse};
 use super::script::{self, Script};
+use crate::engine::pool::{ReconnectingSession, SessionHandler, SessionPool};
 use crate::engine::{
     Arrival, CheckResult, Clock, ConnectOptions, Connection, ConnectionEvent, Failure, InFlight, Nanos, Pacer, SECOND,
     State, Stop, nanos,
 };
 use crate::faults::{self, FaultInjector, InjectedFault, Task};
 use crate::keyspace::Random;
-use crate::reconnect::{ReconnectingSession, SessionHandler, SessionPool};
 use crate::results::OpKind;
 use anyhow::{Result, bail};
 use ringkeeper_protocol::error_code::ErrorCode;

@@ -1,7 +1,7 @@
 //! A load: a job, a schedule and a length.
 
-use super::connection::{Connection, InFlight, State};
-use super::{Engine, Failure, Job, MAX_SLEEP, Next, Result, Stop, Tally};
+use super::connection::{Connection, ConnectionEvent, InFlight, State};
+use super::{CheckResult, Engine, Job, Next, OpKind, Result, Stop, Tally};
 use crate::keyspace::Random;
 use crate::recorder::{LoadEnd, Recorder};
 use mio::unix::SourceFd;
@@ -47,7 +47,7 @@ impl<'j> Drive<'j> {
 }
 
 /// Decides whether another operation may be sent.
-pub struct Gate {
+struct Gate {
     depth: usize,
     length: Length,
     counted: u64,
@@ -95,7 +95,7 @@ impl Gate {
     }
 
     /// Closed loop: fills the pipeline of a connection.
-    pub fn fill(&mut self, connection: &mut Connection, index: usize, now: Nanos, job: &mut dyn Job) {
+    fn fill(&mut self, connection: &mut Connection, index: usize, now: Nanos, job: &mut dyn Job) {
         while connection.in_flight.len() < self.depth && self.admits(now) {
             if !self.issue(connection, index, (now, now), job) {
                 break;
@@ -109,36 +109,75 @@ impl Engine {
     /// after [`Recorder::finish`], whatever the outcome.
     pub fn drive(&mut self, drive: Drive<'_>, mut recorder: Option<&mut Recorder>) -> Result<LoadEnd> {
         let Drive { job, pacer, length } = drive;
-        let gate = Gate { depth: self.options.depth, length, counted: 0, dry: false, issued: 0 };
-        let Tally { settled, lost, reconnected, .. } = self.tally;
+        let gate = Gate { depth: self.depth, length, counted: 0, dry: false, issued: 0 };
+        let before = self.pool.observations;
         // The load begins at its scheduled time: a thread that starts late still gets the full length.
-        let began = pacer.as_ref().map_or_else(|| self.clock.now(), Pacer::next);
+        let began = pacer.as_ref().map_or_else(|| self.pool.now(), Pacer::next);
         let limit = InFlightLimit { from: recorder.as_deref().map_or(0, Recorder::window_start), ..Default::default() };
-        let mut load = Load { gate, pacer, turn_of: 0, interrupted_at: None, dirty: Vec::new(), settled, began, limit };
-        for index in (0..self.connections.len()).filter(|_| load.pacer.is_none()) {
-            let now = self.clock.now();
-            load.gate.fill(&mut self.connections[index], index, now, job);
-            flush(self, index)?;
+        let is_closed_loop = pacer.is_none();
+        let mut load = Load { gate, pacer, turn_of: 0, interrupted_at: None, dirty: Vec::new(), began, limit };
+        for index in (0..self.pool.clients.len()).filter(|_| is_closed_loop) {
+            let now = self.pool.now();
+            if let Some(connection) = self.pool.clients[index].ready() {
+                load.gate.fill(connection, index, now, job);
+            }
+            self.pool.flush(index)?;
         }
         loop {
-            let now = self.clock.now();
+            let now = self.pool.now();
             if let Some(recorder) = &mut recorder {
                 recorder.tick(now);
             }
             load.received(&self.stop, now);
             load.issue_due(self, job)?;
-            let in_flight = load.gate.issued - (self.tally.settled - load.settled);
-            load.limit.is_reached = in_flight >= (load.gate.depth * self.connections.len()) as u64;
+            let Tally { settled, lost, reconnected, .. } = self.pool.observations;
+            let in_flight = load.gate.issued - (settled - before.settled);
+            load.limit.is_reached = in_flight >= (self.depth * self.pool.clients.len()) as u64;
             if let Some(ended) = load.over(now, in_flight) {
-                let (lost, reconnected) = (self.tally.lost - lost, self.tally.reconnected - reconnected);
+                let (lost, reconnected) = (lost - before.lost, reconnected - before.reconnected);
                 return Ok(LoadEnd { unanswered: ended.unanswered + lost, reconnected, ..ended });
             }
-            let timeout = load.sleep(self, now, recorder.as_deref())?;
-            let gate = load.pacer.is_none().then_some(&mut load.gate);
-            self.poll_once(timeout, job, &mut recorder, gate)?;
+            self.pool.wait(now, load.wake(self.next_check, now, recorder.as_deref()))?;
+            let served = self.pool.serve(|index, _, connection, arrived, now, tally| match arrived {
+                Some(arrived) => settle(arrived, now, tally, job, recorder.as_deref_mut()),
+                None => {
+                    if is_closed_loop && connection.state == State::Ready {
+                        load.gate.fill(connection, index, now, job);
+                    }
+                    Ok(())
+                }
+            });
+            served.map_err(|failure| self.with_session_count(failure))?;
             self.check_sessions()?;
         }
     }
+}
+
+/// Checks and records a reply or an event.
+fn settle(
+    arrived: ConnectionEvent<'_>,
+    now: Nanos,
+    tally: &mut Tally,
+    job: &mut dyn Job,
+    recorder: Option<&mut Recorder>,
+) -> CheckResult {
+    match &arrived {
+        ConnectionEvent::Reply { op, err, body, .. } => {
+            tally.settled += 1;
+            job.check_reply(op.kind, op.tag, *err, body)?;
+        }
+        ConnectionEvent::Event { .. } => job.check_event()?,
+        _ => {}
+    }
+    match (recorder, arrived) {
+        (Some(recorder), ConnectionEvent::Reply { op, err, .. }) => {
+            recorder.record(op.kind, op.intended, op.sent, now, err)
+        }
+        (Some(recorder), ConnectionEvent::Pong { sent }) => recorder.record(OpKind::Ping, sent, sent, now, 0),
+        (Some(recorder), ConnectionEvent::Event { .. }) => recorder.noticed(),
+        _ => {}
+    }
+    Ok(())
 }
 
 struct Load {
@@ -149,8 +188,6 @@ struct Load {
     interrupted_at: Option<Nanos>,
     /// Connections with output to write, possibly with duplicates.
     dirty: Vec<usize>,
-    /// Operations that the engine had settled when the load began.
-    settled: u64,
     began: Nanos,
     limit: InFlightLimit,
 }
@@ -177,28 +214,27 @@ impl Load {
     /// Open loop: sends the operations that are due, over the connections in turn, each up to its depth. If few are due, each
     /// goes to another connection; if many, [`SPREAD`] connections get equal groups.
     fn issue_due(&mut self, engine: &mut Engine, job: &mut dyn Job) -> Result<()> {
-        let now = engine.clock.now();
+        let now = engine.pool.now();
         let given_up = self.overtime_is_over(now);
         let Some(pacer) = &mut self.pacer else { return Ok(()) };
         if self.limit.is_reached {
             self.limit.reached_until = now;
         }
-        let count = engine.connections.len();
+        let count = engine.pool.clients.len();
         let group = 1 + pacer.due(now) / SPREAD;
         let (mut full, mut together) = (0, 0);
         while full < count && !given_up && pacer.next() <= now && self.gate.admits(pacer.next()) {
             let index = self.turn_of;
-            let connection = &mut engine.connections[index];
-            let has_room = connection.state == State::Ready && connection.in_flight.len() < self.gate.depth;
+            let with_room = engine.pool.clients[index].ready().filter(|ready| ready.in_flight.len() < self.gate.depth);
             together += 1;
-            if !has_room || together == group {
+            if with_room.is_none() || together == group {
                 self.turn_of = (index + 1) % count;
                 together = 0;
             }
-            if !has_room {
+            let Some(connection) = with_room else {
                 full += 1;
                 continue;
-            }
+            };
             full = 0;
             self.limit.held_back += u64::from((self.limit.from..self.limit.reached_until).contains(&pacer.next()));
             self.gate.issue(connection, index, (pacer.take(), now), job);
@@ -206,11 +242,7 @@ impl Load {
                 self.dirty.push(index);
             }
         }
-        for &index in &self.dirty {
-            flush(engine, index)?;
-        }
-        self.dirty.clear();
-        Ok(())
+        self.dirty.drain(..).try_for_each(|index| engine.pool.flush(index))
     }
 
     fn over(&self, now: Nanos, in_flight: u64) -> Option<LoadEnd> {
@@ -247,9 +279,9 @@ impl Load {
         overdue
     }
 
-    /// Returns the longest time to wait for events. Sets the timer if something is due earlier.
-    fn sleep(&self, engine: &mut Engine, now: Nanos, recorder: Option<&Recorder>) -> Result<Duration> {
-        let mut wake = recorder.map_or(Nanos::MAX, Recorder::next_cut).min(engine.next_check.max(now + 1));
+    /// Returns the time at which something is due.
+    fn wake(&self, next_check: Nanos, now: Nanos, recorder: Option<&Recorder>) -> Nanos {
+        let mut wake = recorder.map_or(Nanos::MAX, Recorder::next_cut).min(next_check.max(now + 1));
         if let Length::Until(end) = self.gate.length
             && end > now
         {
@@ -261,25 +293,7 @@ impl Load {
         {
             wake = wake.min(pacer.next());
         }
-        if wake <= now {
-            return Ok(Duration::ZERO);
-        }
-        // Far deadlines are left to a later pass: setting the timer costs a system call.
-        if wake - now < nanos(MAX_SLEEP) {
-            engine.timer.set(now, wake).map_err(|cause| Failure::Local { what: "timer", cause })?;
-        }
-        Ok(MAX_SLEEP)
-    }
-}
-
-fn flush(engine: &mut Engine, index: usize) -> Result<()> {
-    let connection = &mut engine.connections[index];
-    match connection.flush() {
-        Ok(()) => Ok(()),
-        Err(cause) => {
-            let failure = connection.ended(Some(cause));
-            engine.lose(index, failure)
-        }
+        wake
     }
 }
 

@@ -1,4 +1,4 @@
-//! Event loop that drives many sessions from one thread.
+//! Drives the sessions of a [`SessionPool`] at a high rate: a pass visits only those that have work.
 //!
 //! One pass: wait for events; read all replies of a readable socket, refill its pipeline, write once. In an open loop the
 //! schedule ([`Pacer`]) decides when a request is sent, a kernel timer wakes the loop for it, and latency counts from the
@@ -6,34 +6,25 @@
 
 mod connection;
 mod drive;
-mod reconnect;
+pub mod pool;
 mod reconnect_policy;
 mod stream;
 
 pub use crate::op_kind::OpKind;
 pub use connection::{ConnectOptions, Connection, ConnectionEvent, Identity, InFlight, State};
 pub use drive::{Arrival, Clock, Drive, Length, Nanos, Pacer, SECOND, Timer, millis, nanos};
-pub use reconnect_policy::{ReconnectPolicy, Reconnector};
+use reconnect_policy::{ReconnectPolicy, Reconnector};
 
 use crate::keyspace::Random;
-use crate::recorder::Recorder;
-use drive::Gate;
-use mio::event::Event;
-use mio::{Events, Poll, Token};
-use std::collections::BTreeMap;
+use pool::{ReconnectingSession, SessionHandler, SessionPool};
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
 use thiserror::Error;
 
 /// Maximum of concurrent handshakes: below the smallest usual listen backlog (ZooKeeper's 50).
 pub const HANDSHAKES: usize = 32;
-const EVENTS: usize = 1024;
-const SCRATCH: usize = 256 << 10;
-/// Longest sleep, and so the longest delay of an interrupt.
-const MAX_SLEEP: Duration = Duration::from_millis(100);
 /// Time between two checks of a session for pings and silence.
 const CHECK_INTERVAL: Nanos = SECOND / 4;
 /// Minimum of sessions that are checked together: many sessions are not to be pinged at the same instant.
@@ -41,7 +32,6 @@ const MIN_CHECK_BATCH: usize = 20;
 /// Maximum of parts into which [`CHECK_INTERVAL`] is divided.
 const MAX_CHECK_BATCHES: usize = 50;
 const CLOSE_TIMEOUT: Nanos = 2 * SECOND;
-const TIMER: Token = Token(usize::MAX);
 
 pub type Result<T> = std::result::Result<T, Failure>;
 
@@ -72,23 +62,6 @@ pub trait Job {
     }
 }
 
-/// A job without requests that accepts all replies: sessions are only kept alive, or closed.
-struct IdleJob;
-
-impl Job for IdleJob {
-    fn next(&mut self, _: usize, _: &mut Vec<u8>, _: i32) -> Next {
-        Next::NoMore
-    }
-
-    fn check_reply(&mut self, _: OpKind, _: u32, _: i32, _: &[u8]) -> CheckResult {
-        Ok(())
-    }
-
-    fn check_event(&mut self) -> CheckResult {
-        Ok(())
-    }
-}
-
 #[derive(Clone, Debug)]
 pub struct Options {
     /// Operations in flight per connection, at most.
@@ -111,26 +84,15 @@ impl Stop {
     }
 }
 
-/// Sessions of one thread and their event loop.
-#[derive(Debug)]
+/// Sessions of one thread, for loads.
 pub struct Engine {
-    poll: Poll,
-    events: Events,
-    timer: Timer,
-    clock: Clock,
-    options: Options,
+    pool: SessionPool<Counter>,
+    /// Operations in flight per connection, at most.
+    depth: usize,
     stop: Stop,
-    connections: Vec<Connection>,
-    scratch: Vec<u8>,
-    tally: Tally,
     next_check: Nanos,
     /// Session at which the next check begins.
     check_from: usize,
-    /// All sessions have been established.
-    is_open: bool,
-    /// Sessions that lost their connection and have no other one yet, by their index among the connections.
-    disconnected: BTreeMap<usize, Reconnector>,
-    random: Random,
 }
 
 /// Counts of an engine's sessions and operations since it was made.
@@ -139,10 +101,40 @@ struct Tally {
     established: usize,
     /// Operations that are no longer in flight: answered, or lost with their connection.
     settled: u64,
-    /// Part of them that was lost with a connection whose session continued.
+    /// Part of them that was lost.
     lost: u64,
+    /// Connections that sessions lost.
+    disconnected: u64,
     /// Sessions that continued over another connection.
     reconnected: u64,
+}
+
+/// Keeps the [`Tally`] of a session. Requests and replies are a matter of the [`Job`].
+#[derive(Default)]
+struct Counter {
+    was_established: bool,
+}
+
+impl SessionHandler for Counter {
+    type Observations = Tally;
+
+    fn established(&mut self, _: &Connection, _: Nanos, tally: &mut Tally) {
+        match std::mem::replace(&mut self.was_established, true) {
+            true => tally.reconnected += 1,
+            false => tally.established += 1,
+        }
+    }
+
+    /// Outside a load, sessions are only kept alive, or closed.
+    fn received(&mut self, _: ConnectionEvent<'_>, _: Nanos, _: &mut Tally) -> CheckResult {
+        Ok(())
+    }
+
+    fn lost(&mut self, connection: &Connection, _: &Failure, _: Nanos, tally: &mut Tally) {
+        tally.disconnected += 1;
+        tally.settled += connection.in_flight.len() as u64;
+        tally.lost += connection.in_flight.len() as u64;
+    }
 }
 
 impl Engine {
@@ -155,176 +147,66 @@ impl Engine {
         stop: Stop,
         mut progress: impl FnMut(usize),
     ) -> Result<Engine> {
-        let local = |what| move |cause| Failure::Local { what, cause };
-        let poll = Poll::new().map_err(local("epoll"))?;
-        let timer = Timer::new(poll.registry(), TIMER).map_err(local("timer"))?;
-        let mut engine = Engine {
-            poll,
-            events: Events::with_capacity(EVENTS),
-            timer,
-            clock,
-            options,
-            stop,
-            connections: Vec::with_capacity(servers.len()),
-            scratch: vec![0; SCRATCH],
-            tally: Tally::default(),
-            next_check: 0,
-            check_from: 0,
-            is_open: false,
-            disconnected: BTreeMap::new(),
-            random: Random::new(u64::from(std::process::id())),
-        };
-        let mut reported = 0;
-        while engine.tally.established < servers.len() && !engine.stop.is_set() {
-            engine.begin_handshakes(servers)?;
-            engine.poll_once(MAX_SLEEP, &mut IdleJob, &mut None, None)?;
+        let has_other_servers = options.connect_options.servers.len() > 1;
+        let mut pool = SessionPool::new(options.connect_options, [], Tally::default(), clock)?;
+        (pool.handshakes, pool.reconnects) = (HANDSHAKES, false);
+        let mut engine = Engine { pool, depth: options.depth, stop, next_check: 0, check_from: 0 };
+        while engine.pool.observations.established < servers.len() && !engine.stop.is_set() {
+            let before = engine.pool.observations.established;
+            for server in servers.iter().take(before + HANDSHAKES).skip(engine.pool.clients.len()) {
+                engine.add_session(*server)?;
+            }
+            engine.pool.wait(clock.now(), Nanos::MAX)?;
+            engine.pool.serve(|_, _, _, _, _, _| Ok(())).map_err(|failure| engine.with_session_count(failure))?;
             engine.check_sessions()?;
-            progress(engine.tally.established - reported);
-            reported = engine.tally.established;
+            progress(engine.pool.observations.established - before);
         }
-        engine.is_open = true;
+        engine.pool.reconnects = has_other_servers;
         Ok(engine)
     }
 
-    fn begin_handshakes(&mut self, servers: &[SocketAddr]) -> Result<()> {
-        while self.connections.len() < servers.len() && self.connections.len() - self.tally.established < HANDSHAKES {
-            let server = servers[self.connections.len()];
-            let token = Token(self.connections.len());
-            let (at, now) = ((self.poll.registry(), token), self.clock.now());
-            self.connections.push(Connection::begin(
-                server,
-                &self.options.connect_options,
-                Identity::default(),
-                at,
-                now,
-            )?);
-        }
-        Ok(())
-    }
-
-    /// Waits for events and handles them. A `gate` refills the pipeline of each connection after its replies were read, before
-    /// its output is written.
-    fn poll_once(
-        &mut self,
-        timeout: Duration,
-        job: &mut dyn Job,
-        recorder: &mut Option<&mut Recorder>,
-        mut gate: Option<&mut Gate>,
-    ) -> Result<()> {
-        match self.poll.poll(&mut self.events, Some(timeout)) {
-            Err(e) if e.kind() == io::ErrorKind::Interrupted => return Ok(()),
-            other => other.map_err(|cause| Failure::Local { what: "epoll", cause })?,
-        }
-        // Events are taken out of `self` meanwhile, because handling them changes the connections.
-        let events = std::mem::replace(&mut self.events, Events::with_capacity(0));
-        let mut served = events.iter().filter(|event| event.token() != TIMER);
-        let result = served.try_for_each(|event| self.serve(event, job, recorder, &mut gate));
-        self.events = events;
-        result
-    }
-
-    fn serve(
-        &mut self,
-        event: &Event,
-        job: &mut dyn Job,
-        recorder: &mut Option<&mut Recorder>,
-        gate: &mut Option<&mut Gate>,
-    ) -> Result<()> {
-        let index = event.token().0;
-        let (connection, tally, disconnected) = (&mut self.connections[index], &mut self.tally, &mut self.disconnected);
-        if connection.state == State::Closed {
-            return Ok(());
-        }
-        let ended = event.is_read_closed();
-        let handled = connection.handle_io(&mut self.scratch, self.clock, ended, |connection, arrived, now| {
-            if let Some(arrived) = arrived {
-                if matches!(arrived, ConnectionEvent::Session) && disconnected.remove(&index).is_some() {
-                    tally.reconnected += 1;
-                    return Ok(());
-                }
-                return settle(connection, arrived, now, tally, job, recorder);
-            }
-            if let Some(gate) = gate
-                && connection.state == State::Ready
-            {
-                gate.fill(connection, index, now, job);
-            }
-            Ok(())
+    fn add_session(&mut self, server: SocketAddr) -> Result<()> {
+        let (known, index) = (&mut self.pool.connect_options.servers, self.pool.clients.len());
+        let home = known.iter().position(|known| *known == server).unwrap_or_else(|| {
+            known.push(server);
+            known.len() - 1
         });
-        handled.or_else(|failure| self.lose(index, failure))
+        let random = Random::of_party(u64::from(std::process::id()), index as u64);
+        let session = ReconnectingSession::with_policy(ReconnectPolicy::BENCHMARK, Counter::default(), home, random);
+        self.pool.clients.push(session);
+        self.pool.connect(index, self.pool.now())
     }
 
-    /// Pings idle sessions, and detects silent servers.
-    fn check_sessions(&mut self) -> Result<()> {
-        if !self.disconnected.is_empty() {
-            self.reconnect()?;
+    fn with_session_count(&self, mut failure: Failure) -> Failure {
+        if let Failure::Rejected { established, .. } = &mut failure {
+            *established = self.pool.observations.established;
         }
-        let now = self.clock.now();
+        failure
+    }
+
+    /// Reconnects sessions, pings idle ones, and detects silent servers.
+    fn check_sessions(&mut self) -> Result<()> {
+        let now = self.pool.now();
+        if self.pool.observations.disconnected > self.pool.observations.reconnected {
+            self.pool.connect_due(now)?;
+        }
         if now < self.next_check {
             return Ok(());
         }
-        let count = self.connections.len();
+        let count = self.pool.clients.len();
         let slices = (count / MIN_CHECK_BATCH).clamp(1, MAX_CHECK_BATCHES);
-        self.next_check = now + CHECK_INTERVAL.min(self.options.connect_options.session_timeout / 8) / slices as Nanos;
-        let all_read = self.events.iter().count() < EVENTS;
+        self.next_check = now + CHECK_INTERVAL.min(self.pool.connect_options.session_timeout / 8) / slices as Nanos;
+        let all_read = self.pool.has_all_events();
         let from = if self.check_from < count { self.check_from } else { 0 };
-        let to = (from + count.div_ceil(slices)).min(count);
-        self.check_from = to;
-        for index in from..to {
-            let connect_timeout = self.options.connect_options.connect_timeout;
-            if let Err(failure) = self.connections[index].check_liveness(now, connect_timeout, all_read) {
-                self.lose(index, failure)?;
-            }
-        }
-        Ok(())
+        self.check_from = (from + count.div_ceil(slices)).min(count);
+        (from..self.check_from).try_for_each(|index| self.pool.check_liveness(index, now, all_read))
     }
 
     /// Closes all sessions. Servers have two seconds to answer.
     pub fn close(mut self) {
-        for connection in &mut self.connections {
-            if connection.state == State::Ready && connection.close_session().is_err() {
-                connection.state = State::Closed;
-            }
-        }
-        let deadline = self.clock.now() + CLOSE_TIMEOUT;
-        while self.connections.iter().any(|c| c.state == State::Closing) && self.clock.now() < deadline {
-            // Errors of a session that is being closed do not matter.
-            let _ = self.poll_once(MAX_SLEEP, &mut IdleJob, &mut None, None);
-        }
+        // Errors of a session that is being closed do not matter.
+        let _ = self.pool.close(CLOSE_TIMEOUT);
     }
-}
-
-fn settle(
-    connection: &mut Connection,
-    arrived: ConnectionEvent<'_>,
-    now: Nanos,
-    tally: &mut Tally,
-    job: &mut dyn Job,
-    recorder: &mut Option<&mut Recorder>,
-) -> Result<()> {
-    match arrived {
-        ConnectionEvent::Session => tally.established += 1,
-        ConnectionEvent::Reply { op, err, body, .. } => {
-            tally.settled += 1;
-            job.check_reply(op.kind, op.tag, err, body).map_err(|what| connection.protocol_violation(what))?;
-            if let Some(recorder) = recorder {
-                recorder.record(op.kind, op.intended, op.sent, now, err);
-            }
-        }
-        ConnectionEvent::Pong { sent } => {
-            if let Some(recorder) = recorder {
-                recorder.record(OpKind::Ping, sent, sent, now, 0);
-            }
-        }
-        ConnectionEvent::Event { .. } => {
-            job.check_event().map_err(|what| connection.protocol_violation(what))?;
-            if let Some(recorder) = recorder {
-                recorder.noticed();
-            }
-        }
-        ConnectionEvent::SessionClosed { .. } => connection.state = State::Closed,
-    }
-    Ok(())
 }
 
 // Reasons why a measurement cannot begin or continue.

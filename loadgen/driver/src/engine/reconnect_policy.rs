@@ -20,18 +20,28 @@ pub struct ReconnectPolicy {
     keeps_zxid_after_expiry: bool,
     /// Attempts end after the session timeout plus the connect timeout.
     has_deadline: bool,
+    /// A session that has never been established tries again.
+    retries_first_attempt: bool,
 }
 
 impl ReconnectPolicy {
     /// For the sessions of a throughput benchmark, which fails if the servers misbehave or stay down.
-    pub const BENCHMARK: ReconnectPolicy =
-        ReconnectPolicy { retries_skipped_reply: false, keeps_zxid_after_expiry: true, has_deadline: true };
+    pub const BENCHMARK: ReconnectPolicy = ReconnectPolicy {
+        retries_skipped_reply: false,
+        keeps_zxid_after_expiry: true,
+        has_deadline: true,
+        retries_first_attempt: false,
+    };
     /// For sessions that observe faults. Their command decides how long to wait.
-    pub const FAULT_TOLERANT: ReconnectPolicy =
-        ReconnectPolicy { retries_skipped_reply: true, keeps_zxid_after_expiry: false, has_deadline: false };
+    pub const FAULT_TOLERANT: ReconnectPolicy = ReconnectPolicy {
+        retries_skipped_reply: true,
+        keeps_zxid_after_expiry: false,
+        has_deadline: false,
+        retries_first_attempt: true,
+    };
 
     /// Returns true if a session reconnects after this failure.
-    pub fn retries(self, failure: &Failure) -> bool {
+    fn retries(self, failure: &Failure) -> bool {
         match failure {
             Failure::Connect { .. }
             | Failure::ConnectTimeout { .. }
@@ -61,6 +71,7 @@ pub struct Reconnector {
     pinned_to: Option<usize>,
     /// Order in which the servers are tried during this outage.
     rotation: Vec<usize>,
+    was_connected: bool,
     failures: usize,
     first_failure: Nanos,
     next_attempt: Nanos,
@@ -75,6 +86,7 @@ impl Reconnector {
             server,
             pinned_to: None,
             rotation: Vec::new(),
+            was_connected: false,
             failures: 0,
             first_failure: 0,
             next_attempt: 0,
@@ -128,7 +140,7 @@ impl Reconnector {
 
     /// Ends the outage: the next failure starts a new rotation, without backoff.
     pub fn on_connected(&mut self) {
-        self.failures = 0;
+        (self.was_connected, self.failures) = (true, 0);
     }
 
     /// Schedules the attempt that follows a failed connection or attempt. Returns the failure if there is none.
@@ -139,7 +151,7 @@ impl Reconnector {
         random: &mut Random,
         now: Nanos,
     ) -> Result<()> {
-        if !self.policy.retries(&failure) {
+        if !self.policy.retries(&failure) || !(self.was_connected || self.policy.retries_first_attempt) {
             return Err(failure);
         }
         if self.failures == 0 {
@@ -188,6 +200,12 @@ mod tests {
         ConnectOptions { servers, session_timeout: 100, connect_timeout: 10, tls: None }
     }
 
+    fn connected(policy: ReconnectPolicy) -> Reconnector {
+        let mut session = Reconnector::new(policy, 0);
+        session.on_connected();
+        session
+    }
+
     fn lost() -> Failure {
         Failure::Lost { server: String::new(), in_flight: 0, cause: String::new() }
     }
@@ -219,14 +237,14 @@ mod tests {
 
     #[test]
     fn attempts_back_off_once_every_server_was_tried() {
-        let mut session = Reconnector::new(BENCHMARK, 0);
+        let mut session = connected(BENCHMARK);
         assert_eq!(attempts(&mut session, 4, 5), [(1, 5), (0, 5), (1, 5 + BACKOFF), (0, 5 + BACKOFF)]);
         assert_eq!(session.failures(), 4);
     }
 
     #[test]
     fn a_connection_resets_the_rotation_the_backoff_and_the_deadline() {
-        let mut session = Reconnector::new(BENCHMARK, 0);
+        let mut session = connected(BENCHMARK);
         assert_eq!(attempts(&mut session, 3, 5)[2], (1, 5 + BACKOFF));
         session.on_connected();
         assert_eq!(attempts(&mut session, 2, 1_000), [(0, 1_000), (1, 1_000)]);
@@ -244,7 +262,7 @@ mod tests {
     #[test]
     fn only_a_benchmark_stops_after_the_session_and_connect_timeouts() {
         for (policy, stops) in [(BENCHMARK, true), (FAULT_TOLERANT, false)] {
-            let mut session = Reconnector::new(policy, 0);
+            let mut session = connected(policy);
             fail(&mut session, lost(), 1_000).unwrap();
             fail(&mut session, lost(), 1_110).unwrap();
             assert_eq!(fail(&mut session, lost(), 1_111).is_err(), stops, "{policy:?}");
@@ -253,10 +271,16 @@ mod tests {
     }
 
     #[test]
+    fn only_a_benchmark_fails_if_the_first_attempt_fails() {
+        assert!(fail(&mut Reconnector::new(BENCHMARK, 0), lost(), 0).is_err());
+        assert!(fail(&mut Reconnector::new(FAULT_TOLERANT, 0), lost(), 0).is_ok());
+    }
+
+    #[test]
     fn a_session_is_resumed_until_it_expires() {
         for (policy, zxid_after_expiry) in [(BENCHMARK, 9), (FAULT_TOLERANT, 0)] {
             let identity = Identity { session: 7, passwd: vec![1; 16], last_zxid: 9 };
-            let mut session = Reconnector::new(policy, 0);
+            let mut session = connected(policy);
             session.resume(identity.clone());
             fail(&mut session, lost(), 0).unwrap();
             assert_eq!(session.identity, identity, "{policy:?}");
@@ -268,7 +292,7 @@ mod tests {
     #[test]
     fn a_protocol_violation_is_fatal_and_a_skipped_reply_only_for_a_benchmark() {
         for (policy, survives_skipped_reply) in [(BENCHMARK, false), (FAULT_TOLERANT, true)] {
-            let retries = |failure| fail(&mut Reconnector::new(policy, 0), failure, 0).is_ok();
+            let retries = |failure| fail(&mut connected(policy), failure, 0).is_ok();
             assert!(!retries(Failure::Protocol { server: String::new(), what: String::new() }), "{policy:?}");
             assert_eq!(retries(Failure::Skipped { server: String::new(), got: 2, due: 1 }), survives_skipped_reply);
         }

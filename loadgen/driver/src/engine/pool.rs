@@ -1,15 +1,15 @@
-//! Sessions that survive their servers, as in client libraries: a lost connection is replaced by one to another server, with
-//! the same session.
+//! The event loop of all sessions. As in client libraries, a session survives its server: a lost connection is replaced by one
+//! to another server.
 //!
 //! A [`ReconnectingSession`] is such a session; its [`SessionHandler`] makes the requests and handles the replies. A
 //! [`SessionPool`] has all sessions of a thread. [`Reconnector`] decides where and when they reconnect.
 
-use crate::engine::{
+use super::{
     CheckResult, Clock, ConnectOptions, Connection, ConnectionEvent, Failure, Identity, Nanos, ReconnectPolicy,
     Reconnector, Result, SECOND, State, Stop, Timer,
 };
 use crate::keyspace::Random;
-use mio::{Events, Poll, Registry, Token};
+use mio::{Events, Poll, Token};
 use std::io;
 use std::time::Duration;
 
@@ -17,8 +17,6 @@ use std::time::Duration;
 pub trait SessionHandler {
     /// Record that all sessions of a pool share.
     type Observations;
-    /// The session continues at another server. If false, a lost connection is an error that ends the pool's work.
-    const SURVIVES: bool = true;
 
     fn send_requests(&mut self, _: &mut Connection, _: Nanos, _: &mut Self::Observations) {}
 
@@ -33,12 +31,6 @@ pub trait SessionHandler {
 
     /// Handles the expiry of the session. The next one is new.
     fn expired(&mut self, _: Nanos, _: &mut Self::Observations) {}
-}
-
-/// Parts of a pool that all its sessions use.
-struct Shared<'a, T: SessionHandler> {
-    connect_options: &'a ConnectOptions,
-    observations: &'a mut T::Observations,
 }
 
 #[derive(Debug)]
@@ -56,9 +48,13 @@ pub struct ReconnectingSession<T> {
 impl<T: SessionHandler> ReconnectingSession<T> {
     /// Makes a session that is pinned to the server `home`. `random` selects among the others later.
     pub fn new(handler: T, home: usize, random: Random) -> ReconnectingSession<T> {
-        let mut reconnector = Reconnector::new(ReconnectPolicy::FAULT_TOLERANT, home);
-        reconnector.pin(Some(home));
-        let last_error = String::new();
+        let mut session = ReconnectingSession::with_policy(ReconnectPolicy::FAULT_TOLERANT, handler, home, random);
+        session.reconnector.pin(Some(home));
+        session
+    }
+
+    pub(super) fn with_policy(policy: ReconnectPolicy, handler: T, home: usize, random: Random) -> Self {
+        let (reconnector, last_error) = (Reconnector::new(policy, home), String::new());
         ReconnectingSession { handler, home, connection: None, reconnector, failed_attempts: 0, random, last_error }
     }
 
@@ -122,83 +118,9 @@ impl<T: SessionHandler> ReconnectingSession<T> {
         self.reconnector.pin(None);
     }
 
-    /// Returns the time of the next attempt to connect; `Nanos::MAX` while there is a connection.
-    fn wake(&self) -> Nanos {
-        if self.connection.is_some() { Nanos::MAX } else { self.reconnector.next_attempt() }
-    }
-
-    /// Connects, sends waiting requests, and keeps the session alive.
-    fn drive(&mut self, shared: &mut Shared<'_, T>, at: (&Registry, Token), now: Nanos) -> Result<()> {
-        let Some(connection) = &mut self.connection else {
-            let is_due = self.reconnector.next_attempt() <= now;
-            return if is_due { self.connect(shared.connect_options, at, now) } else { Ok(()) };
-        };
-        let mut sent = Ok(());
-        if connection.state == State::Ready {
-            self.handler.send_requests(connection, now, shared.observations);
-            sent = connection.flush().map_err(|cause| connection.ended(Some(cause)));
-        }
-        let outcome = sent.and_then(|()| connection.check_liveness(now, shared.connect_options.connect_timeout, true));
-        outcome.or_else(|failure| self.lose(failure, shared, now))
-    }
-
-    fn connect(&mut self, connect_options: &ConnectOptions, at: (&Registry, Token), now: Nanos) -> Result<()> {
-        match self.reconnector.connect(connect_options, at, now) {
-            Ok(connection) => self.connection = Some(connection),
-            Err(failure) => self.retry(failure, connect_options, now)?,
-        }
-        Ok(())
-    }
-
-    fn serve(&mut self, shared: &mut Shared<'_, T>, scratch: &mut [u8], ended: bool, clock: Clock) -> Result<()> {
-        let Some(connection) = &mut self.connection else { return Ok(()) };
-        let handled = connection.handle_io(scratch, clock, ended, |connection, arrived, now| {
-            let Some(arrived) = arrived else { return Ok(()) };
-            match arrived {
-                ConnectionEvent::Session => {
-                    self.reconnector.on_connected();
-                    self.handler.established(connection, now, shared.observations);
-                    return Ok(());
-                }
-                ConnectionEvent::SessionClosed { .. } => connection.state = State::Closed,
-                _ => {}
-            }
-            self.handler.received(arrived, now, shared.observations).map_err(|what| connection.protocol_violation(what))
-        });
-        handled.or_else(|failure| self.lose(failure, shared, clock.now()))
-    }
-
-    /// Drops the connection after its failure. Operations in flight have an unknown outcome; those not sent yet
-    /// continue to wait.
-    fn lose(&mut self, failure: Failure, shared: &mut Shared<'_, T>, now: Nanos) -> Result<()> {
-        let Some(connection) = self.connection.take() else { return Ok(()) };
-        if matches!(connection.state, State::Closing | State::Closed) {
-            if connection.state == State::Closing {
-                self.handler.lost(&connection, &failure, now, shared.observations);
-            }
-            self.reconnector.stop();
-            return Ok(());
-        }
-        if connection.state == State::Ready {
-            self.reconnector.resume(connection.identity().clone());
-            self.handler.lost(&connection, &failure, now, shared.observations);
-            if !T::SURVIVES {
-                return Err(failure);
-            }
-        }
-        if matches!(failure, Failure::SessionExpired { .. }) {
-            self.handler.expired(now, shared.observations);
-        }
-        self.retry(failure, shared.connect_options, now)
-    }
-
-    /// Schedules the next attempt to connect. Returns the failure if it is fatal.
-    fn retry(&mut self, failure: Failure, connect_options: &ConnectOptions, now: Nanos) -> Result<()> {
-        let message = failure.to_string();
-        self.reconnector.on_failure(failure, connect_options, &mut self.random, now)?;
-        self.last_error = message;
-        self.failed_attempts += u64::from(self.reconnector.failures() > 1);
-        Ok(())
+    /// Returns the connection, if it can take requests.
+    pub(super) fn ready(&mut self) -> Option<&mut Connection> {
+        self.connection.as_mut().filter(|connection| connection.state == State::Ready)
     }
 
     /// Gives up operations without an answer; their outcome stays unknown.
@@ -211,9 +133,8 @@ impl<T: SessionHandler> ReconnectingSession<T> {
 
     /// Asks the server to close the session. Returns false if the request could not be sent.
     pub fn close_session(&mut self) -> bool {
-        let Some(connection) = &mut self.connection else { return false };
         // Without a connection the session ends when it expires.
-        connection.state == State::Ready && connection.close_session().is_ok()
+        self.ready().is_some_and(|connection| connection.close_session().is_ok())
     }
 
     /// Starts a new session, after the former one was closed.
@@ -228,9 +149,12 @@ impl<T: SessionHandler> ReconnectingSession<T> {
 const MAX_SLEEP: Duration = Duration::from_millis(50);
 const TIMER: Token = Token(usize::MAX);
 const EVENTS: usize = 1024;
-const SCRATCH: usize = 64 << 10;
+const SCRATCH: usize = 256 << 10;
 
-/// Sessions in the event loop of one thread, which is idle most of the time.
+/// What arrived on a connection; `None` follows the replies of each read, before the output is written.
+pub(super) type Arrived<'a> = Option<ConnectionEvent<'a>>;
+
+/// Sessions in the event loop of one thread.
 pub struct SessionPool<T: SessionHandler> {
     poll: Poll,
     events: Events,
@@ -242,6 +166,8 @@ pub struct SessionPool<T: SessionHandler> {
     pub observations: T::Observations,
     /// Maximum of concurrent handshakes.
     pub handshakes: usize,
+    /// If false, the loss of a session's connection is an error that ends the pool's work.
+    pub reconnects: bool,
 }
 
 impl<T: SessionHandler> SessionPool<T> {
@@ -267,6 +193,7 @@ impl<T: SessionHandler> SessionPool<T> {
             clients,
             observations,
             handshakes: usize::MAX,
+            reconnects: true,
         })
     }
 
@@ -278,39 +205,147 @@ impl<T: SessionHandler> SessionPool<T> {
         self.clients.iter().all(so)
     }
 
-    /// Runs one pass: does all due work, waits for events until `until` at the latest, and handles them.
+    /// Runs one pass: does all due work, waits for events until `until` at the latest, and handles them. It visits every
+    /// session, which suits a pool that is idle most of the time.
     pub fn pass(&mut self, until: Nanos) -> Result<()> {
-        let (now, mut wake) = (self.clock.now(), until);
-        let mut connecting = self.clients.iter().filter(|c| c.is(&[State::Connecting, State::Handshaking])).count();
-        let mut shared = Shared { connect_options: &self.connect_options, observations: &mut self.observations };
-        for (number, client) in self.clients.iter_mut().enumerate() {
-            if client.wake() <= now {
-                if connecting >= self.handshakes {
-                    continue;
-                }
-                connecting += 1;
+        let now = self.now();
+        for index in 0..self.clients.len() {
+            let ReconnectingSession { handler, connection, .. } = &mut self.clients[index];
+            if let Some(connection) = connection.as_mut().filter(|connection| connection.state == State::Ready) {
+                handler.send_requests(connection, now, &mut self.observations);
+                self.flush(index)?;
             }
-            client.drive(&mut shared, (self.poll.registry(), Token(number)), now)?;
-            wake = wake.min(client.wake());
+            self.check_liveness(index, now, true)?;
         }
-        self.sleep(wake)?;
-        let mut shared = Shared { connect_options: &self.connect_options, observations: &mut self.observations };
-        for event in self.events.iter().filter(|event| event.token() != TIMER) {
-            self.clients[event.token().0].serve(&mut shared, &mut self.scratch, event.is_read_closed(), self.clock)?;
+        let next_attempt = self.connect_due(now)?;
+        self.wait(self.now(), until.min(next_attempt))?;
+        self.serve(|_, handler, _, arrived, now, observations| {
+            arrived.map_or(Ok(()), |arrived| handler.received(arrived, now, observations))
+        })
+    }
+
+    /// Connects the sessions whose attempt is due. Returns the time of the next attempt.
+    pub(super) fn connect_due(&mut self, now: Nanos) -> Result<Nanos> {
+        let mut connecting = self.clients.iter().filter(|c| c.is(&[State::Connecting, State::Handshaking])).count();
+        let mut next = Nanos::MAX;
+        for index in 0..self.clients.len() {
+            let client = &self.clients[index];
+            if client.connection.is_some() || connecting >= self.handshakes {
+                continue;
+            }
+            if client.reconnector.next_attempt() <= now {
+                connecting += 1;
+                self.connect(index, now)?;
+            }
+            if let ReconnectingSession { connection: None, reconnector, .. } = &self.clients[index] {
+                next = next.min(reconnector.next_attempt());
+            }
+        }
+        Ok(next)
+    }
+
+    pub(super) fn connect(&mut self, index: usize, now: Nanos) -> Result<()> {
+        let client = &mut self.clients[index];
+        match client.reconnector.connect(&self.connect_options, (self.poll.registry(), Token(index)), now) {
+            Ok(connection) => client.connection = Some(connection),
+            Err(failure) => self.retry(index, failure, now)?,
         }
         Ok(())
     }
 
-    fn sleep(&mut self, wake: Nanos) -> Result<()> {
-        let left = self.clock.until(wake);
+    /// Writes the requests of a session.
+    pub(super) fn flush(&mut self, index: usize) -> Result<()> {
+        let Some(connection) = self.clients[index].ready() else { return Ok(()) };
+        let sent = connection.flush().map_err(|cause| connection.ended(Some(cause)));
+        sent.or_else(|failure| self.lose(index, failure))
+    }
+
+    /// See [`Connection::check_liveness`].
+    pub(super) fn check_liveness(&mut self, index: usize, now: Nanos, all_read: bool) -> Result<()> {
+        let Some(connection) = &mut self.clients[index].connection else { return Ok(()) };
+        let checked = connection.check_liveness(now, self.connect_options.connect_timeout, all_read);
+        checked.or_else(|failure| self.lose(index, failure))
+    }
+
+    /// Waits for events, until `wake` at the latest.
+    pub(super) fn wait(&mut self, now: Nanos, wake: Nanos) -> Result<()> {
+        let left = Duration::from_nanos(wake.saturating_sub(now));
+        // Far deadlines are left to a later pass: setting the timer costs a system call.
         if !left.is_zero() && left < MAX_SLEEP {
-            let set = self.timer.set(self.clock.now(), wake);
-            set.map_err(|cause| Failure::Local { what: "timer", cause })?;
+            self.timer.set(now, wake).map_err(|cause| Failure::Local { what: "timer", cause })?;
         }
         match self.poll.poll(&mut self.events, Some(if left.is_zero() { left } else { MAX_SLEEP })) {
             Err(e) if e.kind() == io::ErrorKind::Interrupted => Ok(()),
             other => other.map_err(|cause| Failure::Local { what: "epoll", cause }),
         }
+    }
+
+    /// Returns false if the last wait may have left events behind.
+    pub(super) fn has_all_events(&self) -> bool {
+        self.events.iter().count() < EVENTS
+    }
+
+    /// Reads the sockets that the last wait reported. `receive` gets the index of the session with everything that arrived,
+    /// except the beginning of the session.
+    pub(super) fn serve(
+        &mut self,
+        mut receive: impl FnMut(usize, &mut T, &mut Connection, Arrived<'_>, Nanos, &mut T::Observations) -> CheckResult,
+    ) -> Result<()> {
+        // Events are taken out of `self` meanwhile, because a failure changes the pool.
+        let events = std::mem::replace(&mut self.events, Events::with_capacity(0));
+        let served = events.iter().filter(|event| event.token() != TIMER).try_for_each(|event| {
+            let (index, ended) = (event.token().0, event.is_read_closed());
+            let ReconnectingSession { handler, connection, reconnector, .. } = &mut self.clients[index];
+            let Some(connection) = connection else { return Ok(()) };
+            let handled = connection.handle_io(&mut self.scratch, self.clock, ended, |connection, arrived, now| {
+                match arrived {
+                    Some(ConnectionEvent::Session) => {
+                        reconnector.on_connected();
+                        handler.established(connection, now, &mut self.observations);
+                        return Ok(());
+                    }
+                    Some(ConnectionEvent::SessionClosed { .. }) => connection.state = State::Closed,
+                    _ => {}
+                }
+                let received = receive(index, handler, connection, arrived, now, &mut self.observations);
+                received.map_err(|what| connection.protocol_violation(what))
+            });
+            handled.or_else(|failure| self.lose(index, failure))
+        });
+        self.events = events;
+        served
+    }
+
+    /// Drops a connection after its failure. Operations in flight have an unknown outcome; those not sent yet continue to
+    /// wait.
+    fn lose(&mut self, index: usize, failure: Failure) -> Result<()> {
+        let (client, now) = (&mut self.clients[index], self.clock.now());
+        let Some(connection) = client.connection.take() else { return Ok(()) };
+        if matches!(connection.state, State::Ready | State::Closing) {
+            client.handler.lost(&connection, &failure, now, &mut self.observations);
+        }
+        match connection.state {
+            State::Closing | State::Closed => {
+                client.reconnector.stop();
+                return Ok(());
+            }
+            State::Ready if !self.reconnects => return Err(failure),
+            State::Ready => client.reconnector.resume(connection.identity().clone()),
+            State::Connecting | State::Handshaking => {}
+        }
+        if matches!(failure, Failure::SessionExpired { .. }) {
+            client.handler.expired(now, &mut self.observations);
+        }
+        self.retry(index, failure, now)
+    }
+
+    /// Schedules the next attempt to connect. Returns the failure if it is fatal.
+    fn retry(&mut self, index: usize, failure: Failure, now: Nanos) -> Result<()> {
+        let (client, message) = (&mut self.clients[index], failure.to_string());
+        client.reconnector.on_failure(failure, &self.connect_options, &mut client.random, now)?;
+        client.last_error = message;
+        client.failed_attempts += u64::from(client.reconnector.failures() > 1);
+        Ok(())
     }
 
     /// Runs the pool until the condition holds for all sessions. Returns false if the deadline passed or an interrupt came.
