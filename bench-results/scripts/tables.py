@@ -70,7 +70,7 @@ class Comparison:
         return f"{self.plain(workload, variant, key)} ({digits(spread['min'])} to {digits(spread['max'])})"
 
     def ratio(self, workload: str, variants: list[str], key: str) -> str:
-        """The first variant's value over the second's, with a mark if the difference is not significant."""
+        """The first variant's value over the second's, with a mark unless the variants are different."""
         found = (one for one in self.result["comparisons"] if (one["workload"], one["figure"]) == (workload, key))
         verdict = next(one["verdict"] for one in found if set(one["variants"]) == set(variants))
         first, second = (self.value(workload, variant, key) for variant in variants)
@@ -105,7 +105,7 @@ def setup() -> str:
     commit = recording["commit"][:8]
     versions = [("fsync", "default"), ("tuning", "default"), ("neighbours", OURS)]
     builds = {name: Comparison(name).result["versions"][variant].split(",")[0].split("-")[3][:8] for name, variant in versions}
-    others = "".join(f" `{name}.toml` ran on commit `{build}`." for name, build in builds.items() if build != commit)
+    others = "".join(f"\n  `{name}.toml` ran on commit `{build}`." for name, build in builds.items() if build != commit)
     return "\n".join([
         f"- **Machine:** one {kind} with {machine['cores']} cores ({machine['cpu']}), {memory}, Linux {machine['kernel'].split('-')[0]}.",
         f"- **Disk:** {machine['file_system'].split()[0]}; a synchronous write of 4 KiB through io_uring takes {duration(way['latency_us']['p50'])}.",
@@ -137,7 +137,7 @@ def headline() -> str:
     if highest > found.value(PIPELINED, found.better_zookeeper(PIPELINED, "rate"), "rate"):
         ratio = found.value(PIPELINED, OURS, "rate") / highest
         text += f"\n\nZooKeeper's best write throughput in any workload was {shown('rate', highest)}; against that, the first row is {ratio:.1f}."
-    return text + ("\n\n† marks a difference that is not significant in three runs." if "†" in text else "")
+    return text + ("\n\n† marks a difference that three runs could not establish." if "†" in text else "")
 
 
 def closed_loops(found: Comparison) -> list[str]:
@@ -192,15 +192,22 @@ def failover() -> str:
 
 def fsync() -> str:
     found = Comparison("fsync")
-    keys = ["p50_us", "p99_us", "writes_per_fsync", "fsyncs_per_second", "fsync_p99_us"]
+
+    def cells(cell: Any) -> list[str]:
+        value, ratio = found.plain(cell["workload"], cell["label"], cell["primary_metric"]), cell["baseline_ratio"]
+        if not ratio:
+            return [value, ""]
+        mark = found.ratio(cell["workload"], [cell["label"], "default"], cell["primary_metric"]).endswith("†")
+        return [value, f"{ratio['estimate']:.2f} ({ratio['low']:.2f} to {ratio['high']:.2f})" + " †" * mark]
+
     rows = [
-        [name.split("fsync ")[-1], variant, found.plain(name, variant, "rate"),
-         "" if variant == "default" else found.ratio(name, [variant, "default"], "rate"),
-         *(found.plain(name, variant, key) for key in keys)]
-        for name in found.workloads for variant in found.variants
+        [single.split("fsync ")[-1], variant, *cells(found.cells[single, variant]), *cells(found.cells[saturated, variant]),
+         found.plain(saturated, variant, "writes_per_fsync")]
+        for single, saturated in zip(found.workloads[::2], found.workloads[1::2], strict=True) for variant in found.variants
     ]
-    head = ["fsync", "Setting", "Throughput", "Ratio", "p50", "p99", "Writes per fsync", "fsyncs/s per server", "fsync p99"]
-    return table(head, rows, labels=2)
+    head = ["fsync", "Setting", "1 client: p50", "Ratio", "4,096 in flight: throughput", "Ratio", "Writes per fsync"]
+    machine = load("fsync")["environment"]
+    return table(head, rows, labels=2) + f"\n\nMeasured on {machine['cores']} cores ({machine['cpu']})."
 
 
 def tuning() -> str:

@@ -8,7 +8,7 @@ use crate::keyspace::check_prefix;
 use crate::neighbours::NeighboursArgs;
 use crate::probe::ProbeArgs;
 use crate::report::ReportArgs;
-use crate::results::Measured;
+use crate::results::{Measured, print_unless_closed};
 use crate::run::RunArgs;
 use crate::self_test::SelfTestArgs;
 use crate::sessions::SessionsArgs;
@@ -20,8 +20,9 @@ use crate::verify::VerifyArgs;
 use crate::watch::WatchArgs;
 use anyhow::{Context, Result, bail};
 use clap::error::{ContextKind, ContextValue, ErrorKind};
-use clap::{Args, CommandFactory, Parser, Subcommand};
+use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
 use serde::{Serialize, Serializer};
+use std::ffi::OsString;
 use std::net::{SocketAddr, ToSocketAddrs};
 use std::path::PathBuf;
 use std::time::Duration;
@@ -60,20 +61,44 @@ fn with_server_tip(mut error: clap::Error) -> clap::Error {
 impl Cli {
     /// Reads the command line; ends the process if it is wrong, or asks for help.
     pub fn read() -> Cli {
-        let cli = Cli::try_parse().unwrap_or_else(|error| with_server_tip(error).exit());
-        let together = match &cli.command {
+        // clap would wrap the examples to the terminal, in the middle of commands, so they are printed here.
+        let without_examples = Cli::command().mut_subcommands(|command| command.after_long_help(""));
+        let parsed = without_examples.try_get_matches().and_then(|matches| Cli::from_arg_matches(&matches));
+        let cli = parsed.unwrap_or_else(|error| match examples(&std::env::args_os().collect::<Vec<_>>()) {
+            Some(examples) if error.kind() == ErrorKind::DisplayHelp => {
+                let _ = error.print();
+                print_unless_closed(&format!("\n{examples}"));
+                std::process::exit(0)
+            }
+            _ => with_server_tip(error).exit(),
+        });
+        if let Err(what) = cli.check() {
+            Cli::command().error(ErrorKind::ArgumentConflict, what).exit();
+        }
+        cli
+    }
+
+    /// Checks that the options fit together.
+    fn check(&self) -> Result<(), String> {
+        match &self.command {
             Command::Run(args) => args.plan().map(drop),
             Command::Failover(args) => args.faults.check(&args.servers),
             Command::Verify(args) => args.faults.check_chosen(&args.servers),
             Command::Sessions(args) => args.faults.check_chosen(&args.servers),
             Command::Distance(args) => args.check(),
             _ => Ok(()),
-        };
-        if let Err(what) = together {
-            Cli::command().error(ErrorKind::ArgumentConflict, what).exit();
         }
-        cli
     }
+}
+
+/// Returns the examples of a command, if the command line asks for its long help.
+fn examples(line: &[OsString]) -> Option<String> {
+    let name = match line {
+        [_, help, name, ..] if help == "help" => name,
+        [_, name, options @ ..] if options.iter().any(|option| option == "--help") => name,
+        _ => return None,
+    };
+    Cli::command().find_subcommand(name)?.get_after_long_help().map(ToString::to_string)
 }
 
 /// Returns clap's message without its hints on the command line.
@@ -107,7 +132,8 @@ pub enum Command {
 const FILL_EXAMPLES: &str = "\
 Examples:
   Create a million znodes of 100 bytes, and report the server memory that they use:
-      loadgen fill -s 127.0.0.1:2181 --count 1m --value-size 100 --server-pid $(pgrep -d, ringkeeper)
+      loadgen fill -s 127.0.0.1:2181 --count 1m --value-size 100 \\
+          --server-pid $(pgrep -d, ringkeeper)
 
   Run a benchmark on those znodes:
       loadgen run -s 127.0.0.1:2181 --prefix /fill --keys 1m --keys-per-parent 1000
@@ -336,5 +362,33 @@ mod tests {
         assert_eq!(resolve("[::1]:99").unwrap(), "[::1]:99");
         assert!(resolve("127.0.0.1:2181/app").unwrap_err().to_string().contains("--prefix"));
         assert!(resolve("").is_err() && resolve("127.0.0.1:port").is_err() && resolve("127.0.0.1:99999").is_err());
+    }
+
+    #[test]
+    fn every_example_in_the_help_parses_as_a_shell_would_pass_it() {
+        let mut commands = 0;
+        for command in Cli::command().get_subcommands().filter(|command| !command.is_hide_set()) {
+            let help = examples(&["loadgen", command.get_name(), "--help"].map(OsString::from)).unwrap();
+            assert_eq!(help.lines().find(|line| line.chars().count() > 110), None, "too long for a terminal");
+            let (section, _) = help.split_once("\nThe file:").unwrap_or((&help, ""));
+            let section =
+                section.split("\n\n").take_while(|part| part.starts_with(' ') || part.starts_with("Examples:"));
+            let joined =
+                section.collect::<Vec<_>>().join("\n").replace("\\\n", "").replace("$(pgrep -d, ringkeeper)", "7,8");
+            // The parser resolves host names.
+            let joined = joined.replace("zk1", "127.0.0.1").replace("zk2", "127.0.0.2").replace("zk3", "127.0.0.3");
+            // Descriptions are indented by two spaces, commands by six.
+            for example in joined.lines().filter(|line| line.starts_with("   ")).flat_map(|line| line.split("&&")) {
+                let words = shlex::split(example.trim().trim_start_matches("sudo ")).expect(example);
+                assert_eq!(words[0], "loadgen", "{example}");
+                let words = words
+                    .iter()
+                    .map(|word| word.replace("loadgen/workloads", concat!(env!("CARGO_MANIFEST_DIR"), "/workloads")));
+                let cli = Cli::try_parse_from(words).unwrap_or_else(|error| panic!("{example}: {error}"));
+                assert_eq!(cli.check(), Ok(()), "{example}");
+                commands += 1;
+            }
+        }
+        assert!(commands >= 50, "{commands}");
     }
 }

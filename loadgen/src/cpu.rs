@@ -99,10 +99,19 @@ fn parse_kib(text: &str) -> Result<u64> {
 }
 
 pub fn own() -> CpuTime {
+    resource_usage(libc::RUSAGE_SELF)
+}
+
+/// Returns the CPU time of all child processes that have ended and were waited for.
+pub fn of_children() -> CpuTime {
+    resource_usage(libc::RUSAGE_CHILDREN)
+}
+
+fn resource_usage(whose: i32) -> CpuTime {
     // SAFETY: `rusage` consists of integers, for which zero is a value.
     let mut usage: libc::rusage = unsafe { std::mem::zeroed() };
     // SAFETY: the pointer is to a live `rusage` of our own. The call cannot fail with these arguments.
-    unsafe { libc::getrusage(libc::RUSAGE_SELF, &raw mut usage) };
+    unsafe { libc::getrusage(whose, &raw mut usage) };
     let us = |t: libc::timeval| t.tv_sec as f64 * 1e6 + t.tv_usec as f64;
     CpuTime { user_us: us(usage.ru_utime), system_us: us(usage.ru_stime) }
 }

@@ -51,13 +51,8 @@ impl LiveLine {
         if let Some(leader) = *self.leader.lock().unwrap_or_else(PoisonError::into_inner) {
             text.push_str(&format!("  leader {leader}"));
         }
-        if self.terminal {
-            // Carriage return, text, erase to the end of the line: no flicker.
-            write_all(&format!("\r{text}\x1b[K"));
-            self.shown = true;
-        } else {
-            write_all(&format!("{text}\n"));
-        }
+        show_line(&text, self.terminal);
+        self.shown = self.terminal;
     }
 
     pub fn clear(&mut self) {
@@ -143,9 +138,13 @@ impl Progress {
             let percent = 100.0 * self.done as f64 / self.total as f64;
             format!(" of {} ({percent:.0} %)", count(self.total as f64))
         };
-        let text = format!("{}: {done}{share}, {rate}/s", self.title);
-        write_all(&if self.terminal { format!("\r{text}\x1b[K") } else { format!("{text}\n") });
+        show_line(&format!("{}: {done}{share}, {rate}/s", self.title), self.terminal);
     }
+}
+
+/// On a terminal: carriage return, text, erase to the end of the line, which does not flicker.
+fn show_line(text: &str, is_terminal: bool) {
+    write_all(&if is_terminal { format!("\r{text}\x1b[K") } else { format!("{text}\n") });
 }
 
 fn write_all(text: &str) {

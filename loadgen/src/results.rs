@@ -15,6 +15,7 @@ pub use loadgen_driver::times::Percentiles;
 use crate::cli::FileArgs;
 use crate::cpu::{CpuTime, Environment};
 use crate::latency_log::LatencyLog;
+use crate::metric::Metric;
 use crate::run::{Saturation, WarmUp};
 use crate::server_metrics::{Fsyncs, Scrapes};
 use crate::stats::{Counts, Phase, Times, Totals};
@@ -67,7 +68,7 @@ impl<Settings: Serialize, Results: Serialize> Document<Settings, Results> {
     /// The latencies were recorded from `since` on.
     pub fn publish_log(&self, files: &FileArgs, summary: &str, since: SystemTime, log: &LatencyLog) -> Result<()> {
         if files.json.as_deref() != Some(Path::new("-")) {
-            print!("{summary}");
+            print_unless_closed(summary.strip_suffix('\n').unwrap_or(summary));
         }
         if let Some(path) = &files.json {
             self.write(path)?;
@@ -90,6 +91,11 @@ pub fn write_output(path: &Path, text: &str) -> Result<()> {
         return std::io::stdout().lock().write_all(text.as_bytes()).context("standard output");
     }
     std::fs::write(path, text).with_context(|| format!("cannot write {}", path.display()))
+}
+
+/// Prints a line. A reader such as `head` may have closed the pipe, which must not keep the results from their files.
+pub fn print_unless_closed(line: &str) {
+    let _ = writeln!(std::io::stdout(), "{line}");
 }
 
 /// For `serialize_with`: writes a list on a single line, even in an indented document, because only programs read it.
@@ -331,24 +337,18 @@ impl ServerCost {
 }
 
 impl Metrics for Measured {
-    const NAMES: &str = "mean, p50, p90, p99, p99.9, p99.99, max (by type: get.p99), rate, errors, unsent, \
-         unanswered, cpu";
-    const NUMBERS: &[&str] = &["rate", "errors", "unsent", "unanswered", "cpu"];
-
-    fn is_timed(name: &str) -> bool {
-        name.is_empty() || OpKind::ALL.iter().any(|(_, known, _)| *known == name)
-    }
-
-    fn metric(&self, name: &str, percentile: &str) -> Option<f64> {
-        match name {
-            "rate" => Some(self.rate),
-            "errors" => Some(self.error_replies() as f64),
-            "unsent" => Some(self.unsent as f64),
-            "unanswered" => Some(self.unanswered as f64),
-            "cpu" => self.server.as_ref()?.cost.cpu_us_per_op,
-            "" => self.all.latency_us?.at(percentile),
-            kind => self.kinds.get(kind)?.latency_us?.at(percentile),
-        }
+    fn metrics() -> Vec<Metric> {
+        let of_kind = |(_, name, _): &(_, &str, _)| Metric::latencies(&[(name, &format!("/kinds/{name}/latency_us"))]);
+        let mut metrics = Metric::latencies(&[("", "/all/latency_us")]);
+        metrics.extend(Metric::numbers(&[
+            ("rate", "/rate"),
+            ("unsent", "/unsent"),
+            ("unanswered", "/unanswered"),
+            ("cpu", "/server/cpu_us_per_op"),
+        ]));
+        metrics.push(Metric::sum("errors", "/all/errors/*"));
+        metrics.extend(OpKind::ALL.iter().flat_map(of_kind));
+        metrics
     }
 }
 

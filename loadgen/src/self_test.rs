@@ -7,6 +7,7 @@ use crate::cli::{self, SummaryArgs, TargetArgs, seconds};
 use crate::engine::{Arrival, Clock, Stop};
 use crate::keyspace::{KeySpace, Random};
 use crate::live::LiveLine;
+use crate::metric::{Metric, Unit};
 use crate::null_server::{Behaviour, NullServer};
 use crate::probe;
 use crate::results::{Document, Measured, Status};
@@ -209,21 +210,10 @@ fn serve() -> Result<Exit> {
 }
 
 impl Metrics for SelfTestResults {
-    const NAMES: &str = "rate, cpu, and p50, p99, p99.9 and max, with or without the prefix service.";
-    const NUMBERS: &[&str] = &["rate", "cpu"];
-    const PERCENTILES: &[&str] = &["p50", "p99", "p99.9", "max"];
-
-    fn is_timed(name: &str) -> bool {
-        ["", "service"].contains(&name)
-    }
-
-    fn metric(&self, name: &str, percentile: &str) -> Option<f64> {
-        match name {
-            "rate" => Some(self.maximum.rate),
-            "cpu" => self.maximum.loadgen.cpu_us_per_op,
-            "service" => self.half.as_ref()?.all.service_us?.at(percentile),
-            _ => self.half.as_ref()?.all.latency_us?.at(percentile),
-        }
+    fn metrics() -> Vec<Metric> {
+        let times = |name, path| Metric::percentiles(name, path, Unit::MICROS, &["p50", "p99", "p99.9", "max"]);
+        let numbers = Metric::numbers(&[("rate", "/maximum/rate"), ("cpu", "/maximum/loadgen/cpu_us_per_op")]);
+        [numbers, times("", "/half/all/latency_us"), times("service", "/half/all/service_us")].concat()
     }
 }
 

@@ -9,8 +9,9 @@ use crate::engine::{
 use crate::faults::{self, FaultArgs, FaultInjector, Server};
 use crate::keyspace::Random;
 use crate::live::Progress;
+use crate::metric::{Metric, Unit};
 use crate::results::{Document, Status};
-use crate::run::{Exit, check_interrupt, check_means};
+use crate::run::{Exit, check_means};
 use crate::stats::Times;
 use crate::summary::ending;
 use crate::threshold::{Limits, Metrics};
@@ -73,7 +74,11 @@ fn open_and_hold(args: &SessionsArgs, pool: &mut SessionPool<IdleSession>, stop:
     let pids = &args.output.server_pid;
     let usage = || (!pids.is_empty()).then(|| cpu::of_processes(pids).ok()).flatten();
     let (empty, began) = (usage(), pool.now());
-    open(pool, nanos(args.faults.timeout), stop, args.output.quiet)?;
+    let mut progress = Progress::new("opening sessions", args.sessions, args.output.quiet);
+    pool.handshakes = HANDSHAKES;
+    pool.connect_all(nanos(args.faults.timeout), ATTEMPTS, stop, |opened| progress.advance(opened as u64))?;
+    pool.handshakes = usize::MAX;
+    progress.finish();
     let opening = (pool.now() - began).max(1);
     let (before, held_from) = (usage(), pool.now());
     let failure = hold(pool, nanos(args.duration), stop).err();
@@ -92,37 +97,6 @@ fn open_and_hold(args: &SessionsArgs, pool: &mut SessionPool<IdleSession>, stop:
     })
 }
 
-/// Opens all sessions. Returns an error if servers refuse them, or are too slow.
-fn open(pool: &mut SessionPool<IdleSession>, timeout: Nanos, stop: &Stop, quiet: bool) -> Result<()> {
-    pool.handshakes = HANDSHAKES;
-    let all = pool.clients.len();
-    let (mut progress, mut shown) = (Progress::new("opening sessions", all as u64, quiet), 0);
-    let deadline = pool.now() + timeout;
-    while !pool.all(ReconnectingSession::is_connected) {
-        check_time(pool, deadline, timeout, stop)?;
-        let open = pool.clients.iter().filter(|client| client.is_connected()).count();
-        if let Some(client) = pool.clients.iter().find(|client| client.attempts() >= ATTEMPTS) {
-            bail!("{open} of {all} sessions are open; the next one failed {ATTEMPTS} times: {}", client.last_error());
-        }
-        progress.advance(open.saturating_sub(shown) as u64);
-        shown = shown.max(open);
-        pool.pass(pool.now() + SECOND / 100)?;
-    }
-    progress.finish();
-    pool.handshakes = usize::MAX;
-    Ok(())
-}
-
-fn check_time(pool: &SessionPool<IdleSession>, deadline: Nanos, timeout: Nanos, stop: &Stop) -> Result<()> {
-    check_interrupt(stop)?;
-    if pool.now() > deadline {
-        let missing: Vec<_> = pool.clients.iter().filter(|client| !client.is_connected()).collect();
-        let why = missing.first().map_or("", |client| client.last_error());
-        bail!("{} sessions are not connected after {} s: {why}", missing.len(), timeout / SECOND);
-    }
-    Ok(())
-}
-
 /// Holds all sessions for `time`. Returns an error if no server is connected to any of them.
 fn hold(pool: &mut SessionPool<IdleSession>, time: Nanos, stop: &Stop) -> Result<()> {
     let until = pool.now() + time;
@@ -139,23 +113,18 @@ fn hold(pool: &mut SessionPool<IdleSession>, time: Nanos, stop: &Stop) -> Result
 fn storm(pool: &mut SessionPool<IdleSession>, injector: &FaultInjector, timeout: Nanos, stop: &Stop) -> Result<f64> {
     pool.clients.iter_mut().for_each(ReconnectingSession::unpin);
     let mut whole_since = pool.now();
-    let mut pass = |pool: &mut SessionPool<IdleSession>| -> Result<(), Failure> {
-        let whole = pool.all(ReconnectingSession::is_connected);
-        pool.pass(pool.now() + SECOND / 100)?;
-        if !whole && pool.all(ReconnectingSession::is_connected) {
-            whole_since = pool.now();
-        }
-        Ok(())
-    };
     let under_way = injector.begin(Random::new(1));
     while !under_way.is_finished() {
-        pass(pool)?;
+        let was_whole = pool.all(ReconnectingSession::is_connected);
+        pool.pass(pool.now() + SECOND / 100)?;
+        if !was_whole && pool.all(ReconnectingSession::is_connected) {
+            whole_since = pool.now();
+        }
     }
     let fault = faults::outcome(under_way)?;
-    let deadline = pool.now() + timeout;
-    while !pool.all(ReconnectingSession::is_connected) {
-        check_time(pool, deadline, timeout, stop)?;
-        pass(pool)?;
+    if !pool.all(ReconnectingSession::is_connected) {
+        pool.connect_all(timeout, usize::MAX, stop, |_| {})?;
+        whole_since = pool.now();
     }
     Ok(whole_since.saturating_sub(fault.at) as f64 / 1e6)
 }
@@ -217,8 +186,9 @@ Examples:
 
   In continuous integration: exit status 4 if reconnecting all sessions takes too long, or if a
   session expires:
-      loadgen sessions -s zk1,zk2,zk3 -n 5k --restarts-itself --fault-command 'ssh {host} pkill -9 java' \\
-          --fail-if 'all-back > 5s' --fail-if 'expired > 0'
+      loadgen sessions -s zk1,zk2,zk3 -n 5k --restarts-itself \\
+          --fault-command 'ssh {host} pkill -9 java' --fail-if 'all-back > 5s' \\
+          --fail-if 'expired > 0'
 
 ZooKeeper limits the connections per client address (maxClientCnxns=60): set it to 0 for this test.
 One pair of addresses allows about 28,000 local ports. For more sessions, list several addresses
@@ -303,27 +273,18 @@ pub struct SessionsResults {
 }
 
 impl Metrics for SessionsResults {
-    const NAMES: &str = "ping and back with .mean, .p50, .p90, .p99, .p99.9, .p99.99, .max, all-back, opened, lost, expired, \
-                         failed-attempts, memory, core";
-    const NUMBERS: &[&str] = &["opened", "lost", "expired", "failed-attempts", "memory", "core"];
-    const TIMES: &[&str] = &["all-back"];
-
-    fn is_timed(name: &str) -> bool {
-        ["ping", "back"].contains(&name)
-    }
-
-    fn metric(&self, name: &str, percentile: &str) -> Option<f64> {
-        match name {
-            "all-back" => self.all_back_ms.map(|ms| ms * 1e6),
-            "opened" => Some(self.opened_per_second),
-            "lost" => Some(self.lost_while_held as f64),
-            "expired" => Some(self.sessions_expired as f64),
-            "failed-attempts" => Some(self.failed_attempts as f64),
-            "memory" => self.rss_bytes_per_session,
-            "core" => self.server_core_percent,
-            "ping" => self.ping_us.percentiles()?.at(percentile),
-            _ => self.back_us.percentiles()?.at(percentile),
-        }
+    fn metrics() -> Vec<Metric> {
+        let mut metrics = Metric::numbers(&[
+            ("opened", "/opened_per_second"),
+            ("lost", "/lost_while_held"),
+            ("expired", "/sessions_expired"),
+            ("failed-attempts", "/failed_attempts"),
+            ("memory", "/rss_bytes_per_session"),
+            ("core", "/server_core_percent"),
+        ]);
+        metrics.push(Metric::new("all-back", "/all_back_ms", Unit::MILLIS));
+        metrics.extend(Metric::latencies(&[("ping", "/ping_us"), ("back", "/back_us")]));
+        metrics
     }
 }
 

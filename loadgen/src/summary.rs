@@ -10,6 +10,9 @@ const PERCENTILES: [&str; 6] = ["p50", "p90", "p99", "p99.9", "p99.99", "max"];
 
 /// Returns the summary of a measurement, with `title` as its first line.
 pub fn summary(title: &str, measured: &Measured) -> String {
+    if measured.status == Status::Failed && measured.operations == 0 {
+        return format!("{title}\n\n{}", ending(measured.status, &measured.failures));
+    }
     let mut text = format!("{title}\n\n{:<17}{:>11}{:>11}", "", "operations", "achieved/s");
     text += &cells(PERCENTILES.map(str::to_owned));
     for (name, kind) in &measured.kinds {

@@ -1,55 +1,19 @@
 //! Thresholds such as `--fail-if 'get.p99 > 5ms'`. Each command defines its own metrics.
 
+use crate::metric::{Metric, Unit};
 use crate::results::Status;
 use crate::run::Exit;
-use crate::units::{count, duration, parse_count, parse_duration};
+use crate::units::{count, parse_count, parse_duration};
 use clap::Args;
+use itertools::Itertools;
 use serde::Serialize;
 use std::fmt;
 use std::marker::PhantomData;
 
-/// Named metrics in the results of a command.
-pub trait Metrics: Clone + fmt::Debug + 'static {
-    /// Names of all metrics, for messages.
-    const NAMES: &str;
-    /// Metrics without percentiles: numbers, and times.
-    const NUMBERS: &[&str];
-    const TIMES: &[&str] = &[];
-    /// Names of the percentiles, which follow the name of a metric, as in `back.p99`.
-    const PERCENTILES: &[&str] = &["mean", "p50", "p90", "p99", "p99.9", "p99.99", "max"];
-
-    /// Returns true if the metric with this name has percentiles. The name is empty for the total (`p99`).
-    fn is_timed(name: &str) -> bool;
-
-    /// Returns a metric, times in nanoseconds; `None` if it was not measured.
-    fn metric(&self, name: &str, percentile: &str) -> Option<f64>;
-}
-
-/// Unit of a metric.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Unit {
-    Time,
-    Number,
-}
-
-impl Unit {
-    fn parse(self, text: &str) -> Result<f64, String> {
-        match self {
-            Unit::Time => Ok(parse_duration(text)?.as_secs_f64() * 1e9),
-            Unit::Number => match parse_count(text) {
-                Ok(n) => Ok(n as f64),
-                Err(_) => text.parse().map_err(|_| format!("expected a number, not {text:?}")),
-            },
-        }
-    }
-
-    fn tell(self, value: f64) -> String {
-        match self {
-            Unit::Time => duration(value),
-            Unit::Number if value.fract() == 0.0 => count(value),
-            Unit::Number => format!("{value:.2}"),
-        }
-    }
+/// The results of a command that has thresholds.
+pub trait Metrics: Clone + fmt::Debug + Serialize + 'static {
+    /// Returns the metrics that a threshold may name.
+    fn metrics() -> Vec<Metric>;
 }
 
 type Comparison = fn(&f64, &f64) -> bool;
@@ -62,15 +26,13 @@ const COMPARISONS: [(&str, Comparison); 4] = [(">=", f64::ge), ("<=", f64::le), 
 #[serde(transparent)]
 pub struct Threshold {
     text: String,
-    /// Name of the metric, and of its percentile if it has some.
     #[serde(skip)]
-    name: (String, String),
+    metric: Metric,
     #[serde(skip)]
     comparison: Comparison,
+    /// In nanoseconds, if it is a time.
     #[serde(skip)]
     bound: f64,
-    #[serde(skip)]
-    unit: Unit,
 }
 
 impl Threshold {
@@ -79,48 +41,61 @@ impl Threshold {
         let text = text.trim();
         let at = text.find(['<', '>']).ok_or("expected METRIC > BOUND or METRIC < BOUND, such as 'p99 > 5ms'")?;
         let (name, rest) = (text[..at].trim(), &text[at..]);
-        let (what, percentile, unit) =
-            find::<F>(name).ok_or_else(|| format!("unknown metric {name:?}; the metrics are {}", F::NAMES))?;
+        let metric = F::metrics().into_iter().find(|metric| metric.key == name.trim_start_matches('.'));
+        let metric =
+            metric.ok_or_else(|| format!("unknown metric {name:?}; the metrics are {}", names(&F::metrics())))?;
         let found = COMPARISONS.into_iter().find_map(|(sign, comparison)| Some((comparison, rest.strip_prefix(sign)?)));
         let (comparison, bound) = found.ok_or("expected >, <, >= or <=")?;
-        let bound = unit.parse(bound.trim()).map_err(|why| format!("{name}: {why}"))?;
-        Ok(Threshold { text: text.to_owned(), name: (what.into(), percentile.into()), comparison, bound, unit })
+        let bound = parse_bound(bound.trim(), metric.unit).map_err(|why| format!("{name}: {why}"))?;
+        Ok(Threshold { text: text.to_owned(), metric, comparison, bound })
+    }
+
+    fn value(&self, found: &impl Metrics) -> Option<f64> {
+        // Through the text of a document: a second serializer for every result would lengthen the build.
+        self.metric.of(&serde_json::from_str(&serde_json::to_string_pretty(found).ok()?).ok()?)
     }
 
     /// Returns true if the condition holds; `None` if the results lack the metric.
     pub fn holds(&self, found: &impl Metrics) -> Option<bool> {
-        found.metric(&self.name.0, &self.name.1).map(|value| (self.comparison)(&value, &self.bound))
+        let scale = if let Unit::Time(ns) = self.metric.unit { ns } else { 1.0 };
+        self.value(found).map(|value| (self.comparison)(&(value * scale), &self.bound))
     }
 
-    /// Returns the value of the metric in words.
+    /// Returns the value of the metric in words. A number is not rounded to three digits: it might then equal its bound.
     pub fn describe(&self, found: &impl Metrics) -> String {
-        let (what, percentile) = (&self.name.0, &self.name.1);
-        let dot = if what.is_empty() || percentile.is_empty() { "" } else { "." };
-        let name = format!("{what}{dot}{percentile}");
-        match found.metric(what, percentile) {
-            Some(value) => format!("{name} is {}", self.unit.tell(value)),
-            None => format!("{name} was not measured"),
+        let Metric { key, unit, .. } = &self.metric;
+        match (self.value(found), unit) {
+            (None, _) => format!("{key} was not measured"),
+            (Some(time), Unit::Time(_)) => format!("{key} is {}", unit.show(time)),
+            (Some(number), _) if number.fract() == 0.0 => format!("{key} is {}", count(number)),
+            (Some(number), _) => format!("{key} is {number:.2}"),
         }
     }
+}
+
+fn parse_bound(text: &str, unit: Unit) -> Result<f64, String> {
+    match (unit, parse_count(text)) {
+        (Unit::Time(_), _) => Ok(parse_duration(text)?.as_secs_f64() * 1e9),
+        (_, Ok(n)) => Ok(n as f64),
+        (_, Err(_)) => text.parse().map_err(|_| format!("expected a number, not {text:?}")),
+    }
+}
+
+/// Lists the names of metrics, and those with percentiles in short.
+fn names(metrics: &[Metric]) -> String {
+    let keys = || metrics.iter().map(|metric| metric.key.as_str());
+    let timed = keys().filter_map(|key| key.strip_suffix(".max")).collect_vec();
+    let percentile =
+        |key: &'_ str| key.split_once('.').filter(|(name, _)| timed.contains(name)).map(|(_, p)| p.to_owned());
+    let with_percentiles = format!("{} with .{}", timed.join(", "), keys().filter_map(percentile).unique().join(", ."));
+    let others = keys().filter(|key| percentile(key).is_none()).join(", ");
+    if others.is_empty() { with_percentiles } else { format!("{others}; {with_percentiles}") }
 }
 
 impl fmt::Display for Threshold {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.text)
     }
-}
-
-/// Splits the name of a metric; `None` if the command has no such metric.
-fn find<F: Metrics>(name: &str) -> Option<(&str, &str, Unit)> {
-    if F::NUMBERS.contains(&name) {
-        return Some((name, "", Unit::Number));
-    }
-    if F::TIMES.contains(&name) {
-        return Some((name, "", Unit::Time));
-    }
-    let whole = F::PERCENTILES.contains(&name).then_some(("", name));
-    let (what, percentile) = whole.or_else(|| name.split_once('.'))?;
-    (F::PERCENTILES.contains(&percentile) && F::is_timed(what)).then_some((what, percentile, Unit::Time))
 }
 
 /// Flags for thresholds.
@@ -146,7 +121,7 @@ impl<F: Metrics> Limits<F> {
 
     /// Returns true if there is a threshold for the metric. Values below it are then accepted.
     pub fn has(&self, metric: &str) -> bool {
-        self.fail_if.iter().any(|threshold| threshold.name.0 == metric)
+        self.fail_if.iter().any(|threshold| threshold.metric.key == metric)
     }
 }
 
@@ -155,23 +130,18 @@ mod tests {
     use super::*;
 
     /// Results with a time, a number, and a number that is missing.
-    #[derive(Clone, Debug)]
-    struct Found;
+    #[derive(Clone, Debug, Serialize)]
+    struct Found {
+        wait_ms: f64,
+        losses: f64,
+    }
+
+    const FOUND: Found = Found { wait_ms: 151.0, losses: 2.5 };
 
     impl Metrics for Found {
-        const NAMES: &str = "wait.p99, losses and missing";
-        const NUMBERS: &[&str] = &["losses", "missing"];
-
-        fn is_timed(name: &str) -> bool {
-            name == "wait"
-        }
-
-        fn metric(&self, name: &str, percentile: &str) -> Option<f64> {
-            match (name, percentile) {
-                ("wait", "p99") => Some(151e6),
-                ("losses", _) => Some(2.5),
-                _ => None,
-            }
+        fn metrics() -> Vec<Metric> {
+            let waits = ["wait.p99", "wait.max"].map(|key| Metric::new(key, "/wait_ms", Unit::MILLIS));
+            [waits.into(), Metric::numbers(&[("losses", "/losses"), ("missing", "/missing")])].concat()
         }
     }
 
@@ -191,21 +161,21 @@ mod tests {
             ("losses > 2.5", false),
             ("losses > 1k", false),
         ] {
-            assert_eq!(parse(text).holds(&Found), Some(holds), "{text}");
+            assert_eq!(parse(text).holds(&FOUND), Some(holds), "{text}");
         }
     }
 
     #[test]
     fn exceeded_threshold_is_reported_and_a_missing_metric_counts_as_exceeded() {
-        assert_eq!(parse("wait.p99 > 1ms").describe(&Found), "wait.p99 is 151 ms");
-        assert_eq!(parse("losses > 1").describe(&Found), "losses is 2.50");
+        assert_eq!(parse("wait.p99 > 1ms").describe(&FOUND), "wait.p99 is 151 ms");
+        assert_eq!(parse("losses > 1").describe(&FOUND), "losses is 2.50");
         for (limits, exit) in [
             (["losses > 3", "wait.p99 > 1s"], Exit::Fine),
             (["losses > 3", "losses < 3"], Exit::PastThreshold),
             (["losses > 3", "missing > 3"], Exit::PastThreshold),
         ] {
             let limits = Limits { fail_if: limits.map(parse).into(), of: PhantomData };
-            assert_eq!(limits.check(Status::Complete, &Found), exit, "{limits:?}");
+            assert_eq!(limits.check(Status::Complete, &FOUND), exit, "{limits:?}");
         }
     }
 
@@ -213,7 +183,7 @@ mod tests {
     fn invalid_thresholds_are_rejected() {
         for (text, says) in [
             ("wait.p99", "METRIC > BOUND"),
-            ("wait.p98 > 5ms", "wait.p99, losses"),
+            ("wait.p98 > 5ms", "the metrics are losses, missing; wait with .p99, .max"),
             ("> 5ms", "unknown metric"),
             ("wait.p99 > 5 parsecs", "wait.p99: unknown unit"),
             ("wait.p99 >", "not a duration"),
@@ -227,11 +197,12 @@ mod tests {
     }
 
     /// Checks the units of a command's metrics, and that other names are refused.
-    fn names<F: Metrics>(times: &str, numbers: &str, others: &str) {
-        let unit = |name: &str| find::<F>(name).map(|(_, _, unit)| unit);
-        for (names, expected) in [(times, Some(Unit::Time)), (numbers, Some(Unit::Number)), (others, None)] {
+    fn check_names<F: Metrics>(times: &str, numbers: &str, others: &str) {
+        let find = |name: &str| F::metrics().into_iter().find(|metric| metric.key == name);
+        let is_time = |name: &str| find(name).map(|metric| matches!(metric.unit, Unit::Time(_)));
+        for (names, expected) in [(times, Some(true)), (numbers, Some(false)), (others, None)] {
             for name in names.split(' ').filter(|_| !names.is_empty()) {
-                assert_eq!(unit(name), expected, "{name:?}");
+                assert_eq!(is_time(name), expected, "{name:?}");
             }
         }
     }
@@ -239,26 +210,34 @@ mod tests {
     #[test]
     fn every_metric_in_the_help_is_a_valid_threshold() {
         let run = "p50 p99.9 max get.p99 set.p99.9 ping.max";
-        names::<crate::results::Measured>(run, "rate errors unsent unanswered cpu", " p98 got.p99 get.rate get");
+        check_names::<crate::results::Measured>(run, "rate errors unsent unanswered cpu", " p98 got.p99 get.rate get");
         let sessions = "opened lost expired failed-attempts memory core";
-        names::<crate::sessions::SessionsResults>(
+        check_names::<crate::sessions::SessionsResults>(
             "ping.p99.9 back.max all-back",
             sessions,
             " back ping.p98 all-back.p99",
         );
-        names::<crate::watch::WatchResults>("sent.max answered.p99.9 last.p99", "rate cpu", " last sent.p98 rate.p99");
+        check_names::<crate::watch::WatchResults>(
+            "sent.max answered.p99.9 last.p99",
+            "rate cpu",
+            " last sent.p98 rate.p99",
+        );
         let probe = "uring-dsync.p99 buffered.p99.9 loopback.p50 wake.max timer.p99 server.p99.99";
-        names::<crate::probe::ProbeResults>(probe, "", " uring-dsync disk.p99 wake.p98");
+        check_names::<crate::probe::ProbeResults>(probe, "", " uring-dsync disk.p99 wake.p98");
         let self_test = "p50 p99 p99.9 max service.p50 service.max";
-        names::<crate::self_test::SelfTestResults>(self_test, "rate cpu", " mean p98 service");
+        check_names::<crate::self_test::SelfTestResults>(self_test, "rate cpu", " mean p98 service");
         let distance = "round-trips leader-changes lost expired";
-        names::<crate::distance::DistanceResults>(
+        check_names::<crate::distance::DistanceResults>(
             "writes.p99 reads.max without-leader without-follower back",
             distance,
             " writes back.p50",
         );
         let failover = "write-gap.p50 detect.p90 elect.max survivor-gap.p99 back.max";
         let counts = "survivor-losses survivor-unknown losses unknown expired errors";
-        names::<crate::failover::FailoverResults>(failover, counts, " write-gap write-gap.p98 gap.p99 losses.p99");
+        check_names::<crate::failover::FailoverResults>(
+            failover,
+            counts,
+            " write-gap write-gap.p98 gap.p99 losses.p99",
+        );
     }
 }

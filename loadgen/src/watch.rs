@@ -6,6 +6,7 @@ use crate::engine::pool::{ReconnectingSession, SessionHandler, SessionPool};
 use crate::engine::{CheckResult, Clock, Connection, ConnectionEvent, HANDSHAKES, InFlight, Nanos, SECOND, Stop};
 use crate::keyspace::{KeySpace, Random};
 use crate::live::Progress;
+use crate::metric::Metric;
 use crate::prepare::Bench;
 use crate::results::{Document, OpKind, Status, error_name};
 use crate::run::{Exit, check_interrupt, check_means, seed_from};
@@ -15,7 +16,7 @@ use crate::threshold::{Limits, Metrics};
 use crate::units::count;
 use anyhow::{Result, bail};
 use clap::Args;
-use ringkeeper_protocol::jute::{Request, SetData, append_request};
+use ringkeeper_protocol::jute::{Request, SetData};
 use serde::Serialize;
 use std::borrow::Cow;
 use std::time::SystemTime;
@@ -147,9 +148,7 @@ impl SessionHandler for Watcher {
                 (false, true) => Request::AddWatch { path, mode: 0 },
                 (false, false) => Request::GetData { path, watch: true },
             };
-            let (out, xid) = connection.request();
-            append_request(out, xid, &request);
-            connection.sent(InFlight { intended: now, sent: now, tag: 0, kind: OpKind::Get });
+            connection.send(&request, InFlight { intended: now, sent: now, tag: 0, kind: OpKind::Get });
             self.sent = now;
         }
     }
@@ -188,7 +187,8 @@ Examples:
 
   The same with persistent watches (addWatch: Ringkeeper, ZooKeeper 3.6 and later), and the server's
   CPU time:
-      loadgen watch -s 127.0.0.1:2181 --watchers 1000 --persistent --server-pid $(pgrep -d, ringkeeper)
+      loadgen watch -s 127.0.0.1:2181 --watchers 1000 --persistent \\
+          --server-pid $(pgrep -d, ringkeeper)
 
   In continuous integration: exit status 4 if the last of 1,000 watchers is notified too late:
       loadgen watch -s 127.0.0.1:2181 --watchers 1000 --fail-if 'last.p99 > 50ms'
@@ -269,21 +269,13 @@ impl WatchResults {
 }
 
 impl Metrics for WatchResults {
-    const NAMES: &str = "sent, answered and last with .mean, .p50, .p90, .p99, .p99.9, .p99.99, .max, and rate, cpu";
-    const NUMBERS: &[&str] = &["rate", "cpu"];
-
-    fn is_timed(name: &str) -> bool {
-        ["sent", "answered", "last"].contains(&name)
-    }
-
-    fn metric(&self, name: &str, percentile: &str) -> Option<f64> {
-        match name {
-            "rate" => Some(self.events_per_second),
-            "cpu" => self.server_cpu_us_per_event,
-            "sent" => self.from_sending_us.percentiles()?.at(percentile),
-            "answered" => self.from_answer_us.percentiles()?.at(percentile),
-            _ => self.last_event_us.percentiles()?.at(percentile),
-        }
+    fn metrics() -> Vec<Metric> {
+        let times = [("sent", "/from_sending_us"), ("answered", "/from_answer_us"), ("last", "/last_event_us")];
+        [
+            Metric::numbers(&[("rate", "/events_per_second"), ("cpu", "/server_cpu_us_per_event")]),
+            Metric::latencies(&times),
+        ]
+        .concat()
     }
 }
 

@@ -155,6 +155,33 @@ fn sessions_command_fails_if_the_server_never_returns() {
 const FORMER_TIMEOUT: &str = "--patience";
 
 #[test]
+fn examples_in_the_help_are_not_wrapped_to_the_terminal() {
+    let examples = |line: &[&str], columns: &str| {
+        let help =
+            std::process::Command::new(env!("CARGO_BIN_EXE_loadgen")).args(line).env("COLUMNS", columns).output();
+        String::from_utf8(help.unwrap().stdout)
+            .unwrap()
+            .split_once("\nExamples:\n")
+            .map(|(_, examples)| examples.to_owned())
+    };
+    let narrow = examples(&["run", "--help"], "40").unwrap();
+    assert!(
+        narrow.contains("\n      loadgen run -s 127.0.0.1:2181 -c 64 -d 64 --read-ratio 0 --warmup 10s\n"),
+        "{narrow}"
+    );
+    assert_eq!((examples(&["help", "run"], "200"), examples(&["run", "-h"], "200")), (Some(narrow), None));
+}
+
+#[test]
+fn run_says_which_znodes_it_leaves_behind() {
+    let server = NullServer::start(Behaviour::default());
+    let said =
+        |options: &str| loadgen(&format!("run -s {} --keys 9 -w 0s -n 9 {options}", server.address)).expect(0).stderr;
+    assert!(said("--prefix /mine").contains("the znodes under /mine (9 keys) stay on the servers"));
+    assert!(!said("--cleanup").contains("stay on the servers"));
+}
+
+#[test]
 fn released_surface_is_still_present() {
     let mut all = surface::command_line(Path::new(env!("CARGO_BIN_EXE_loadgen")));
     // The help does not show hidden aliases. Only a flag that is accepted gets as far as the parser of its value.

@@ -185,6 +185,7 @@ fn settings_that_are_misspelt_or_have_no_effect_are_rejected_before_the_run() {
         (variant("settings = { forceSync = false }"), "forceSync=false is treated as yes"),
         (format!("[settings]\nmaxBatchSize = 1\n{}", variant("")), "[settings]: maxBatchSize has no effect"),
         (format!("servers = 1\n{}", variant("settings = { ensemble.silence.min.ms = 99 }")), "has no effect"),
+        (variant("settings = { runtime = 'io_uring', executor.busy.poll.us = 50 }"), "no effect with this runtime"),
         (variant("settings = { admin.serverPort = 18080 }"), "cannot share a port"),
         (variant(&format!("{zookeeper}\nsettings = {{ log.durability = 'os' }}")), "not a setting of ZooKeeper"),
         (variant(&format!("{command}\nsettings = {{ log.durabilty = 'os' }}")), "did you mean log.durability?"),
@@ -237,15 +238,63 @@ fn every_server_gets_a_log_directory_of_its_own_and_the_disk_of_the_data_is_repo
 }
 
 #[test]
-fn the_reported_disk_is_that_of_the_servers_data() {
+fn data_on_a_tmpfs_gets_a_warning_above_the_chart_and_no_recommendation() {
     let Some(_) = ringkeeper() else { return };
     let (comparison, memory) = (Comparison::new(), tempfile::tempdir_in("/dev/shm").unwrap());
-    let definition = "servers = 1\nrepetitions = 1\n[settings]\nlog.segment.bytes = 1048576\n[[variant]]\nname = 'r'\n";
+    let definition = "servers = 1\nrepetitions = 1\nbaseline = 'r'\n[settings]\nlog.segment.bytes = 1048576\n\
+                      [[variant]]\nname = 'r'\n[[variant]]\nname = 'os'\nsettings = { forceSync = 'no' }\n";
     let arguments = comparison.arguments(&format!("{definition}{QUICK}"));
     let (arguments, _) = arguments.split_once(" --dir ").unwrap();
     loadgen(&format!("{arguments} --dir {}", memory.path().display())).expect(0);
     let environment = &comparison.document()["environment"];
     assert!(environment["file_system"].as_str().unwrap().contains("tmpfs"), "{environment:#}");
+    let html = fs::read_to_string(comparison.path("out/report.html")).unwrap();
+    let order = ["is on a tmpfs", "No recommendation", "<svg"].map(|part| html.find(part).expect(part));
+    assert!(order.is_sorted() && comparison.page().contains("is on a tmpfs"), "{order:?}");
+}
+
+#[test]
+fn until_decided_adds_repetitions_while_the_time_limit_allows() {
+    let Some(_) = ringkeeper() else { return };
+    // The difference is so large that no noise hides it for long.
+    let definition = "servers = 1\nrepetitions = 1\nsteady_warmup = false\n[settings]\nlog.segment.bytes = 1048576\n\
+                      [[variant]]\nname = 'r'\nmatrix = { log.batch.max.delay.us = [0, 100000] }\n\
+                      [[workload]]\nname = 'w'\nrun = '-c 1 --read-ratio 0 --keys 1 -w 0s -n 3'\n";
+    let result = |limit: &str| {
+        let comparison = Comparison::new();
+        loadgen(&format!("{} --until-decided {limit}", comparison.arguments(definition))).expect(0);
+        comparison.document()["result"].take()
+    };
+    let hurried = result("1ms");
+    assert_eq!((number(&hurried, "repetitions"), number(&hurried, "undecided")), (1.0, 1.0));
+    let decided = result("1h");
+    assert!(
+        number(&decided, "repetitions") >= 10.0 && number(&decided, "undecided") == 0.0,
+        "{:#}",
+        decided["verdicts"]
+    );
+    let of_p50 = decided["comparisons"].as_array().unwrap().iter().find(|one| one["figure"] == "p50_us").unwrap();
+    assert!(of_p50["verdict"] == "better" && number(of_p50, "paired_ratio/high") < 1.0, "{of_p50:#}");
+}
+
+#[test]
+fn results_are_written_although_standard_output_is_closed() {
+    let Some(_) = ringkeeper() else { return };
+    let comparison = Comparison::new();
+    let arguments = comparison
+        .arguments(&format!("servers = 1\nrepetitions = 1\nsteady_warmup = false\n[[variant]]\nname = 'r'\n{QUICK}"));
+    let (_, closed) = std::io::pipe().unwrap();
+    let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_loadgen"));
+    let ran = command.args(arguments.split(' ')).stdout(closed).output().unwrap();
+    assert!(ran.status.success() && comparison.path("out/report.html").exists(), "{ran:#?}");
+}
+
+#[test]
+fn the_published_fsync_comparison_is_valid_and_planned_for_three_minutes_at_most() {
+    let Some(_) = ringkeeper() else { return };
+    let ran =
+        loadgen(concat!("compare -o x --plan ", env!("CARGO_MANIFEST_DIR"), "/../bench-results/fsync.toml")).expect(0);
+    assert!(["2", "3"].iter().any(|minutes| ran.stdout.contains(&format!("total time: {minutes} min"))), "{ran:#?}");
 }
 
 #[test]
@@ -282,13 +331,13 @@ fn slower_disks_are_emulated_and_the_page_opens_with_a_chart_and_a_verdict() {
         assert!((1.0..=64.0).contains(&number(cell, "overall/writes_per_fsync")), "{cell:#}");
     }
     assert!(
-        comparison.page().contains("| writes per fsync | fsyncs/s per server | fsync p99 |"),
+        comparison.page().contains("| writes per fsync | fsyncs per server | fsync p99 |"),
         "{}",
         comparison.page()
     );
     let html = fs::read_to_string(comparison.path("out/report.html")).unwrap();
-    let order =
-        ["<svg", "<h3>Verdict", "w, fsync +5 ms: achieved", "<details>", "<table"].map(|part| html.find(part).unwrap());
+    let order = ["<svg", "<h3>Verdict", "w, fsync +5 ms: throughput", "<details>", "<table"]
+        .map(|part| html.find(part).unwrap());
     assert!(order.is_sorted(), "{order:?}");
 }
 

@@ -136,7 +136,7 @@ fn wrong_command_lines_end_with_status_2_and_name_the_flag() {
         ("sessions --fault kill", "at least three servers"),
         ("watch --watchers 0", "--watchers"),
         ("watch --prefix loadgen", "--prefix"),
-        ("watch --fail-if events.p99>5s", "answered and last"),
+        ("watch --fail-if events.p99>5s", "sent, answered, last with .mean"),
         ("verify -s 127.0.0.1 --keys 1", "--keys"),
         ("failover", "--servers"),
         ("failover -s 127.0.0.1:1", "at least three servers"),

@@ -133,7 +133,7 @@ fn unsuitable_servers_are_named_with_the_reason() {
         assert_reports(&format!("-s {} --timeout 1ms", fake_server(response)), 1, reason);
     }
     let Some(ensemble) = Ensemble::with(&[("maxClientCnxns", "60")]) else { return };
-    assert_reports(&format!("-s {}", ensemble.hosts()), 1, "of 203 connections: raise maxClientCnxns");
+    assert_reports(&format!("-s {}", ensemble.hosts()), 1, "limit connections per address (maxClientCnxns");
 }
 
 /// Starts a server that gives this response to every four-letter command. Returns its address.

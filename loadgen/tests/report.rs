@@ -58,10 +58,7 @@ fn comparison_becomes_tables_charts_and_findings() {
     for row in ["ringkeeper", "zookeeper"] {
         assert_eq!(count(&html, &format!("<th scope=\"row\">{row}</th><td>2</td>")), 1, "two repetitions of {row}");
     }
-    assert!(
-        html.contains("zookeeper vs. ringkeeper. Worse: throughput 2.8 times less (14,279/s vs. 39,750/s)"),
-        "{html}"
-    );
+    assert!(html.contains("zookeeper vs. ringkeeper. Worse: throughput 14,300/s vs. 39,800/s (0.36×, "), "{html}");
     for needed in ["CPU per operation", "server memory", "p99.9", "warm-up", "AMD EPYC", "prefers-color-scheme:dark"] {
         assert!(html.contains(needed), "{needed}");
     }
@@ -102,7 +99,7 @@ fn labels_that_are_given_are_used() {
     let (before, after) = (label("before", [&a, &c]), label("after", [&b, &d]));
     let html = page(&["--label", &before, "--label", &after], &[]);
     assert!(html.contains("after vs. before."), "{html}");
-    assert!(html.contains("Within the noise: throughput"), "{html}");
+    assert!(html.contains("Cannot tell: throughput"), "{html}");
 }
 
 #[test]
@@ -115,14 +112,57 @@ fn compare_result_shows_its_cells_and_findings() {
         let cell = |label: &str, result: &Value| serde_json::json!({"label": label, "workload": "saturating", "repetitions": [result, result]});
         document["command"] = "compare".into();
         document["result"] = serde_json::json!({
-            "cells": [cell("thread", &result), cell("io_uring", &faster)], "findings": ["io_uring is worth it."]
+            "cells": [cell("thread", &result), cell("io_uring", &faster)], "findings": ["io_uring is worth it."], "verdicts": ["Yes."]
         });
     });
     let html = page(&[], &[file]);
-    assert!(html.contains("<li>io_uring is worth it.</li>") && html.contains("compare: saturating"), "{html}");
-    assert!(!html.contains(" vs. "), "it speaks for itself");
+    assert!(
+        html.contains("<li>io_uring is worth it.</li>") && html.contains("<summary>saturating</summary>"),
+        "{html}"
+    );
+    assert!(!html.contains(" vs. ") && !html.contains("confidence interval"), "it has its own, older verdicts");
     assert!(html.contains("<th scope=\"row\">io_uring</th><td>2</td><td>99,000/s</td>"), "{html}");
-    assert_eq!(count(&html, "<svg"), 3);
+    assert_eq!(count(&html, "<svg"), 4);
+}
+
+#[test]
+fn a_variant_whose_runs_all_failed_is_shown_with_its_failure() {
+    let directory = tempfile::tempdir().unwrap();
+    let file = changed("zookeeper-writes64x1-1", directory.path(), |document| {
+        let cell = serde_json::json!({"label": "mute", "workload": "w", "repetitions": [], "failures": ["no leader"]});
+        (document["command"], document["result"]) =
+            ("compare".into(), serde_json::json!({"status": "failed", "cells": [cell]}));
+    });
+    let html = page(&[], &[file]);
+    assert!(html.contains("Warning: status: failed") && html.contains("mute: failed: no leader"), "{html}");
+}
+
+/// Returns the page of the published fsync comparison.
+fn fsync_page() -> String {
+    page(&[], &[Path::new(env!("CARGO_MANIFEST_DIR")).join("../bench-results/results/fsync.json")])
+}
+
+#[test]
+fn a_comparison_shows_its_answer_and_one_chart_and_folds_the_rest() {
+    let html = fsync_page();
+    let (first_screen, rest) = html.split_once("<details>").unwrap();
+    assert!(first_screen.contains("class=\"answer\"") && !first_screen.contains("<table"), "{first_screen}");
+    assert_eq!((count(first_screen, "<svg"), count(first_screen, "viewBox=\"0 0 380 ")), (1, 1), "as wide as a phone");
+    assert!(!rest.contains("<h2") && !rest.contains("<details open"));
+}
+
+#[test]
+fn all_disks_of_a_load_share_one_scale() {
+    let html = fsync_page();
+    // Width and latency of the default's bar with one client, on each disk.
+    let bars = html.split("<rect class=\"bar f0\"").skip(1).take(2).map(|bar| {
+        let after = |mark: &str| bar.split_once(mark).unwrap().1.split(['"', ' ']);
+        let (width, mut time) = (after("width=\"").next().unwrap(), after("<title>default "));
+        let us = time.next().unwrap().parse::<f64>().unwrap() * if time.next() == Some("ms") { 1e3 } else { 1.0 };
+        (width.parse::<f64>().unwrap(), us)
+    });
+    let [(fast_width, fast_us), (slow_width, slow_us)] = bars.collect::<Vec<_>>()[..] else { panic!("{html}") };
+    assert!(slow_us > 1.5 * fast_us && (slow_width / fast_width / (slow_us / fast_us) - 1.0).abs() < 0.03);
 }
 
 #[test]
@@ -131,7 +171,7 @@ fn unknown_command_shows_its_metrics() {
     let file = changed("zookeeper-writes64x1-1", directory.path(), |document| document["command"] = "juggle".into());
     let html = page(&[], &[file]);
     assert!(
-        html.contains("all latency p99") && html.contains("<td>14,828/s</td>") && html.contains("Settings of juggle"),
+        html.contains("all latency p99") && html.contains("<td>14,800/s</td>") && html.contains("Settings of juggle"),
         "{html}"
     );
 }

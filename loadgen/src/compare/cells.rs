@@ -1,13 +1,13 @@
 //! Results of a comparison: one cell for each variant and workload.
 
 use super::definition::Definition;
-use super::metric::{Metric, Summary, of_command};
 use super::variant::Variant;
-use super::workload::Workload;
+use super::workload::{Workload, disk_name};
 use crate::failover::Quantiles;
+use crate::metric::{Metric, Summary, of_command};
 use crate::report::CurvePosition;
 use crate::spread::Spread;
-use crate::units::count;
+use crate::verdict::{Finding, Ratio};
 use serde::Serialize;
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -16,7 +16,14 @@ use std::collections::BTreeMap;
 pub struct Cell {
     pub label: String,
     pub workload: String,
+    /// The workload without its emulated disk, and the name of that disk.
+    pub load: String,
+    pub disk: Option<String>,
     pub command: &'static str,
+    /// Key of the metric by which the verdict is made.
+    pub primary_metric: &'static str,
+    /// Ratio of that metric to the baseline's.
+    pub baseline_ratio: Option<Ratio>,
     /// Results of the command, one for each completed repetition.
     pub repetitions: Vec<Value>,
     /// Number of each of those repetitions.
@@ -48,20 +55,19 @@ impl Cell {
             let overall = match metric.summary {
                 Summary::Median => sample.median,
                 Summary::Maximum => sample.max,
-                Summary::OfRounds(field) => Quantiles::of(self.rounds(field)).at("p50").unwrap_or(sample.median),
+                Summary::OfRounds(_) => {
+                    Quantiles::of(self.repetitions.iter().flat_map(|result| metric.samples(result))).p50
+                }
             };
-            self.median.insert(metric.key, sample.median);
-            self.spread.insert(metric.key, sample);
-            self.overall.insert(metric.key, overall);
+            self.median.insert(&metric.key, sample.median);
+            self.spread.insert(&metric.key, sample);
+            self.overall.insert(&metric.key, overall);
         }
     }
 
-    /// Returns the values of a field, a number or a list, in all rounds of all repetitions.
-    fn rounds(&self, field: &str) -> Vec<f64> {
-        let rounds = self.repetitions.iter().filter_map(|result| result["rounds"].as_array()).flatten();
-        let values = rounds.map(|round| &round[field]);
-        let each = values.flat_map(|value| value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice));
-        each.filter_map(Value::as_f64).collect()
+    pub fn primary(&self) -> &'static Metric {
+        let metrics = of_command(self.command);
+        metrics.iter().find(|metric| metric.key == self.primary_metric).unwrap_or(&metrics[0])
     }
 
     /// Returns true if half of the repetitions of an open loop, or more, did not reach the offered rate.
@@ -71,64 +77,33 @@ impl Cell {
     }
 
     pub fn overall(&self, metric: &Metric) -> Option<f64> {
-        self.overall.get(metric.key).copied()
+        self.overall.get(metric.key.as_str()).copied()
     }
 
-    /// Returns the range that is shown with the overall value; `None` for a maximum.
-    pub fn range(&self, metric: &Metric) -> Option<Spread> {
-        match metric.summary {
-            Summary::Median => self.spread.get(metric.key).copied(),
-            Summary::Maximum => None,
-            Summary::OfRounds(field) => Spread::of(self.rounds(field)),
-        }
+    /// Compares a metric with another cell's; `None` if one of them lacks it.
+    pub fn against<'m>(&self, other: &Cell, metric: &'m Metric) -> Option<Finding<'m>> {
+        let values = [self.overall(metric)?, other.overall(metric)?];
+        Some(Finding { metric, values, ratio: Ratio::paired(self.pairs_with(other, metric), metric.summary) })
     }
 
     /// Returns the values of this cell and another one, for each repetition that both have completed.
-    pub fn pairs_with(&self, other: &Cell, metric: &Metric) -> Vec<(f64, f64)> {
+    fn pairs_with(&self, other: &Cell, metric: &Metric) -> Vec<(f64, f64)> {
         let value = |cell: &Cell, number: &u32| {
             metric.of(&cell.repetitions[cell.repetition_numbers.iter().position(|known| known == number)?])
         };
         self.repetition_numbers.iter().filter_map(|number| value(self, number).zip(value(other, number))).collect()
-    }
-
-    /// Returns the caveats that a reader of the metrics must know.
-    pub fn remarks(&self) -> Vec<String> {
-        let sum = |pointer: &str| -> u64 {
-            self.repetitions.iter().filter_map(|result| result.pointer(pointer)?.as_u64()).sum()
-        };
-        let errors: u64 = self
-            .repetitions
-            .iter()
-            .filter_map(|result| result.pointer("/all/errors").or(result.pointer("/rows/0/errors"))?.as_object())
-            .flat_map(|errors| errors.values().filter_map(Value::as_u64))
-            .sum();
-        let told = [
-            (sum("/unsent"), "scheduled operations never sent: the offered rate was not reached"),
-            (sum("/unanswered"), "operations sent without a response"),
-            (sum("/reconnections"), "connections lost"),
-            (errors, "error replies"),
-            (sum("/rows/0/setup_elections"), "elections during setup and warm-up"),
-            (sum("/rows/0/setup_connections_lost"), "connections lost during setup and warm-up"),
-            (sum("/verification/lost"), "ACKNOWLEDGED WRITES LOST"),
-        ];
-        let mut remarks: Vec<String> =
-            told.iter().filter(|(n, _)| *n > 0).map(|(n, what)| format!("{} {what}", count(*n as f64))).collect();
-        let warnings = self.repetitions.iter().filter_map(|result| result["warnings"].as_array());
-        let warned = warnings.filter(|all| !all.is_empty());
-        let (some, all) = (warned.clone().count(), self.repetitions.len());
-        let first = warned.take(1).flatten().filter_map(Value::as_str);
-        remarks.extend(first.map(|warning| format!("{warning} ({some} of {all} repetitions had warnings)")));
-        remarks.extend(self.warnings.iter().cloned());
-        remarks.extend(self.failures.iter().map(|failure| format!("failed: {failure}")));
-        remarks
     }
 }
 
 /// Returns an empty cell for each variant and workload.
 pub fn cells(definition: &Definition) -> Vec<Cell> {
     let of_variant = |variant: &Variant| {
-        let cell =
-            |load: &Workload| Cell { curve: load.curve.clone(), ..Cell::new(&variant.name, &load.name, load.command) };
+        let cell = |load: &Workload| Cell {
+            load: load.load.clone(),
+            disk: load.sync_delay_us.map(|us| disk_name(Some(us))),
+            curve: load.curve.clone(),
+            ..Cell::new(&variant.name, &load.name, load.command)
+        };
         definition.workloads.iter().map(cell).collect::<Vec<_>>()
     };
     definition.variants.iter().flat_map(of_variant).collect()
@@ -140,20 +115,19 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn cell_reports_medians_errors_warnings_and_lost_writes() {
-        let mut cell = Cell::new("a", "w", "run");
-        cell.add(1, json!({"rate": 5.0, "unsent": 1_200, "all": {"errors": {"NoNode": 2, "BadVersion": 1}}}));
-        cell.add(2, json!({"rate": 7.0, "unsent": 0, "all": {"errors": {}}, "warnings": ["behind"]}));
-        cell.failures.push("lost the connection".into());
-        assert_eq!((cell.median["rate"], cell.spread["rate"].min, cell.spread["rate"].count), (6.0, 5.0, 2));
-        let remarks = cell.remarks();
-        assert!(remarks[0].starts_with("1,200 scheduled operations never sent"), "{remarks:?}");
-        let rest = ["3 error replies", "behind (1 of 2 repetitions had warnings)", "failed: lost the connection"];
-        assert_eq!(remarks[1..], rest);
-        let mut cell = Cell::new("a", "w", "failover");
-        cell.add(1, json!({"verification": {"lost": 1}}));
-        assert_eq!(cell.remarks(), ["1 ACKNOWLEDGED WRITES LOST"]);
-        assert_eq!(cell.median["lost_writes"], 1.0);
+    fn overall_value_is_the_median_the_worst_repetition_or_the_median_of_all_rounds() {
+        let mut cell = Cell::new("a", "kill", "failover");
+        for (number, gaps, lost) in [(1, [1.0, 2.0, 3.0], 0), (2, [4.0, 4.5, 50.0], 1), (3, [6.0, 7.0, 8.0], 0)] {
+            let (rounds, quantiles) =
+                (gaps.map(|gap| json!({"write_gap_ms": gap})), json!({"p50": gaps[0], "max": gaps[2]}));
+            cell.add(number, json!({"write_gap_ms": quantiles, "rounds": rounds, "verification": {"lost": lost}}));
+        }
+        assert_eq!(
+            ["write_gap_p50_ms", "write_gap_max_ms", "lost_writes"].map(|key| cell.overall[key]),
+            [4.5, 50.0, 1.0]
+        );
+        let spread = cell.spread["write_gap_p50_ms"];
+        assert_eq!((cell.median["write_gap_p50_ms"], spread.min, spread.count), (4.0, 1.0, 3));
     }
 
     #[test]

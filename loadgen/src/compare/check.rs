@@ -12,6 +12,7 @@ use std::process::{Command, Stdio};
 /// Servers on one machine cannot share these.
 const PORTS: [&str; 4] =
     ["admin.serverPort", "secureClientPort", "metricsProvider.httpPort", "metricsProvider.httpsPort"];
+const BUSY_POLL: &str = "executor.busy.poll.us";
 /// System properties that ZooKeeper's scripts and logging use.
 const OF_LOGGING: [&str; 5] = ["log.", "root.logger", "jmx.", "auditlog.", "console."];
 
@@ -60,6 +61,12 @@ fn problems(variant: &Variant, servers: usize) -> Result<Vec<(String, Problem)>>
         Software::ZooKeeper => of_zookeeper(variant),
         Software::Other => Vec::new(),
     };
+    // The server does not warn of this one, because `--strict` would then reject a configuration that works.
+    let setting = |key: &str| variant.settings.0.get(key).map(String::as_str);
+    if matches!(setting("runtime"), Some("glommio" | "io_uring")) && setting(BUSY_POLL).is_some_and(|time| time != "0")
+    {
+        found.push((BUSY_POLL.into(), Problem::NoEffect(format!("{BUSY_POLL} has no effect with this runtime"))));
+    }
     let shares_machine = servers > 1 && !matches!(variant.system, System::Command(_));
     for key in
         PORTS.iter().filter(|key| shares_machine && variant.settings.0.get(**key).is_some_and(|port| port != "0"))

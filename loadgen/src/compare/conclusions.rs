@@ -1,28 +1,11 @@
-//! Conclusions from the cells: which differences are significant, and sentences that say so. Nothing is measured here.
+//! Conclusions from the cells: the verdict on each comparison, and sentences that say so. Nothing is measured here.
 
 use super::cells::Cell;
 use super::definition::Definition;
-use super::metric::{Metric, of_command, primary};
-use crate::noise::{Difference, Variance, pool};
+use crate::metric::{Better, of_command};
+use crate::verdict::{Finding, Outcome, Ratio, Verdict, describe, listed};
 use itertools::Itertools;
 use serde::Serialize;
-
-/// Up to this many variants are named in one list; more are counted.
-const NAMED: usize = 4;
-
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
-#[serde(rename_all = "lowercase")]
-pub enum ComparisonOutcome {
-    Better,
-    Worse,
-    /// The difference is not significant.
-    Noise,
-    /// The difference passes only the weaker test. JSON has it as noise, with [`Comparison::likely`].
-    #[serde(rename = "noise")]
-    Inconclusive,
-    /// One repetition does not show how much repetitions vary.
-    Unknown,
-}
 
 #[derive(Clone, PartialEq, Debug, Serialize)]
 pub struct Comparison {
@@ -33,15 +16,18 @@ pub struct Comparison {
     pub medians: [f64; 2],
     /// Ratio of the first median to the second; `None` if the second is 0.
     pub ratio: Option<f64>,
+    /// Trimmed geometric mean of the ratios within the repetitions, on which the verdict rests.
+    pub paired_ratio: Option<Ratio>,
+    pub conclusion: Verdict,
     #[serde(rename = "verdict")]
-    pub outcome: ComparisonOutcome,
-    /// Better or worse, if the difference passes at least the weaker test.
-    pub likely: Option<ComparisonOutcome>,
+    pub outcome: Outcome,
+    /// Better or worse, if a difference is at least likely.
+    pub likely: Option<Outcome>,
 }
 
 #[derive(Debug, Default, Serialize)]
 pub struct Conclusions {
-    /// The short verdict: a sentence on the main metric of each workload.
+    /// The short verdict: a sentence on the primary metric of each workload.
     pub verdicts: Vec<String>,
     /// A sentence on the best variant for each workload, if more than two are compared.
     pub best: Vec<String>,
@@ -49,28 +35,40 @@ pub struct Conclusions {
     pub comparisons: Vec<Comparison>,
     /// The comparisons in words: a sentence for each pair under each workload.
     pub findings: Vec<String>,
+    /// Number of comparisons of a primary metric that are undecided.
+    pub undecided: usize,
 }
 
-pub fn conclude(cells: &[Cell], definition: &Definition) -> Conclusions {
-    let mut found = Conclusions::default();
-    let pairs = pairs(definition);
+/// Draws the conclusions, and notes the primary metric in the cells.
+pub fn conclude(cells: &mut [Cell], definition: &Definition) -> Conclusions {
+    let (mut found, pairs) = (Conclusions::default(), pairs(definition));
     for workload in &definition.workloads {
-        let cells: Vec<&Cell> = cells.iter().filter(|cell| cell.workload == workload.name).collect();
-        let judged = of_command(workload.command).iter().filter(|metric| metric.volatility.is_some());
-        let columns: Vec<Column<'_>> = judged.map(|metric| Column::new(metric, &cells)).collect();
-        let behind: Vec<String> =
-            cells.iter().filter(|cell| cell.fell_behind()).map(|cell| cell.label.clone()).collect();
-        let main = Column::new(primary(workload, behind.is_empty()), &cells).short_verdict(definition.baseline);
-        let overload = (!behind.is_empty()).then(|| format!("Below the offered rate: {}", listed(&behind)));
-        let parts: Vec<String> = main.into_iter().chain(overload).collect();
-        found.verdicts.extend((!parts.is_empty()).then(|| format!("{}: {}.", workload.name, parts.join(". "))));
-        if cells.len() > 2 {
-            found.best.extend(best(&columns).map(|best| format!("{}: {best}.", workload.name)));
+        let mut cells: Vec<&mut Cell> = cells.iter_mut().filter(|cell| cell.workload == workload.name).collect();
+        let behind = cells.iter().filter(|cell| cell.fell_behind()).map(|cell| cell.label.clone()).collect_vec();
+        for at in 0..cells.len() {
+            cells[at].primary_metric = workload.primary_metric(behind.is_empty());
+            let baseline = definition.baseline.filter(|baseline| *baseline != at);
+            cells[at].baseline_ratio =
+                baseline.and_then(|baseline| cells[at].against(cells[baseline], cells[at].primary())?.ratio);
         }
-        for &(first, second) in &pairs {
-            found.comparisons.extend(columns.iter().filter_map(|column| column.comparison(first, second)));
-            let names = format!("{}: {} vs. {}", workload.name, cells[first].label, cells[second].label);
-            found.findings.extend(sentence(&columns, first, second).map(|sentence| format!("{names}: {sentence}.")));
+        let cells: Vec<&Cell> = cells.into_iter().map(|cell| &*cell).collect();
+        let named = |text: String| format!("{}: {text}", workload.name);
+        let baseline = definition.baseline.map(|at| cells[at]).filter(|cell| cell.overall(cell.primary()).is_some());
+        let main = baseline.or_else(|| best(&cells)).and_then(|reference| short_verdict(&cells, reference));
+        let overload = (!behind.is_empty()).then(|| format!("Below the offered rate: {}.", listed(&behind)));
+        let verdict = main.into_iter().chain(overload).join(" ");
+        found.verdicts.extend((!verdict.is_empty()).then(|| named(verdict)));
+        let of_best = best(&cells).filter(|_| cells.len() > 2).and_then(|best| short_verdict(&cells, best));
+        found.best.extend(of_best.map(|text| named(format!("best {text}"))));
+        for (first, second) in pairs.iter().map(|&(first, second)| (cells[first], cells[second])) {
+            let judged = of_command(workload.command).iter().filter(|metric| metric.better != Better::Neither);
+            let findings = judged.filter_map(|metric| first.against(second, metric)).collect_vec();
+            for comparison in findings.iter().map(|finding| comparison(first, second, finding)) {
+                let is_primary = comparison.metric == first.primary_metric;
+                found.undecided += usize::from(is_primary && comparison.conclusion == Verdict::Undecided);
+                found.comparisons.push(comparison);
+            }
+            found.findings.extend(describe([&first.label, &second.label], findings.into_iter()).map(named));
         }
     }
     found
@@ -92,210 +90,72 @@ fn pairs(definition: &Definition) -> Vec<(usize, usize)> {
     (0..count).tuple_combinations().filter(comparable).collect()
 }
 
-/// One metric of all variants under one workload.
-struct Column<'c> {
-    metric: &'c Metric,
-    cells: &'c [&'c Cell],
-    pooled: Option<Variance>,
-}
-
-impl<'c> Column<'c> {
-    fn new(metric: &'c Metric, cells: &'c [&'c Cell]) -> Column<'c> {
-        let mut column = Column { metric, cells, pooled: None };
-        let pairs = (0..cells.len()).tuple_combinations();
-        let differences: Vec<_> = pairs.filter_map(|(a, b)| column.difference(a, b)).collect();
-        column.pooled = pool(&differences, column.measured().count());
-        column
-    }
-
-    /// Returns the variants that have a value, with it.
-    fn measured(&self) -> impl Iterator<Item = (usize, f64)> {
-        self.cells.iter().enumerate().filter_map(|(at, cell)| Some((at, cell.overall(self.metric)?)))
-    }
-
-    fn values(&self, first: usize, second: usize) -> Option<[f64; 2]> {
-        Some([self.cells[first].overall(self.metric)?, self.cells[second].overall(self.metric)?])
-    }
-
-    fn difference(&self, first: usize, second: usize) -> Option<Difference> {
-        Difference::paired(self.cells[first].pairs_with(self.cells[second], self.metric))
-    }
-
-    fn outcome(&self, first: usize, second: usize) -> ComparisonOutcome {
-        match self.difference(first, second).zip(self.metric.volatility) {
-            None => ComparisonOutcome::Unknown,
-            Some((difference, volatility)) if difference.is_significant(volatility, self.pooled) => {
-                self.direction(&difference)
-            }
-            Some((difference, _)) if difference.is_likely() => ComparisonOutcome::Inconclusive,
-            Some(_) => ComparisonOutcome::Noise,
-        }
-    }
-
-    fn direction(&self, difference: &Difference) -> ComparisonOutcome {
-        let is_better = (difference.mean > 0.0) == self.metric.more_is_better();
-        if is_better { ComparisonOutcome::Better } else { ComparisonOutcome::Worse }
-    }
-
-    fn comparison(&self, first: usize, second: usize) -> Option<Comparison> {
-        let (one, other, key) = (self.cells[first], self.cells[second], self.metric.key);
-        let medians = [*one.median.get(key)?, *other.median.get(key)?];
-        Some(Comparison {
-            workload: one.workload.clone(),
-            variants: [one.label.clone(), other.label.clone()],
-            metric: key,
-            medians,
-            ratio: (medians[1] != 0.0).then(|| medians[0] / medians[1]),
-            outcome: self.outcome(first, second),
-            likely: self.difference(first, second).filter(Difference::is_likely).map(|likely| self.direction(&likely)),
-        })
-    }
-
-    /// Returns the variant with the best value.
-    fn front(&self) -> Option<(usize, f64)> {
-        let sign = if self.metric.more_is_better() { -1.0 } else { 1.0 };
-        self.measured().min_by(|a, b| (sign * a.1).total_cmp(&(sign * b.1)))
-    }
-
-    /// Compares all variants with the baseline, or else with the best one.
-    fn short_verdict(&self, baseline: Option<usize>) -> Option<String> {
-        let (reference, value) = self.measured().find(|(at, _)| Some(*at) == baseline).or_else(|| self.front())?;
-        let others: Vec<(usize, f64)> = self.measured().filter(|(at, _)| *at != reference).collect();
-        let with = |outcome| others.iter().filter(move |(at, _)| self.outcome(*at, reference) == outcome);
-        let label = self.metric.label;
-        if with(ComparisonOutcome::Noise).count() == others.len() {
-            let (low, high) = self.measured().fold((value, value), |(low, high), (_, v)| (low.min(v), high.max(v)));
-            let [low, high] = [low, high].map(|value| self.metric.show(value));
-            return (!others.is_empty()).then(|| format!("no significant difference in {label} ({low} to {high})"));
-        }
-        let mut text = format!("{label} is {} with {}", self.metric.show(value), self.cells[reference].label);
-        for (outcome, heading) in [
-            (ComparisonOutcome::Better, "Better"),
-            (ComparisonOutcome::Worse, "Worse"),
-            (ComparisonOutcome::Inconclusive, "Inconclusive, add repetitions"),
-            (ComparisonOutcome::Noise, "No significant difference"),
-            (ComparisonOutcome::Unknown, "Too few repetitions to compare"),
-        ] {
-            let name = |&(at, own): &(usize, f64)| match outcome {
-                ComparisonOutcome::Noise => self.cells[at].label.clone(),
-                _ => self.cells[at].label.clone() + &times(own, value),
-            };
-            let names: Vec<String> = with(outcome).map(name).collect();
-            if !names.is_empty() {
-                text += &format!(". {heading}: {}", listed(&names));
-            }
-        }
-        Some(text)
-    }
-
-    /// Names the best variant, and those that are not significantly worse; `None` if none is significantly worse.
-    fn champion(&self) -> Option<String> {
-        let (front, value) = self.front()?;
-        let others = self.measured().map(|(at, _)| at).filter(|at| *at != front);
-        let (worse, equal): (Vec<usize>, Vec<usize>) =
-            others.partition(|at| self.outcome(front, *at) == ComparisonOutcome::Better);
-        let equal: Vec<String> = equal.iter().map(|at| self.cells[*at].label.clone()).collect();
-        let rest = if equal.is_empty() { String::new() } else { format!(" (within the noise: {})", listed(&equal)) };
-        let (label, value) = (self.metric.label, self.metric.show(value));
-        (!worse.is_empty()).then(|| format!("{label} {value} by {}{rest}", self.cells[front].label))
+fn comparison(first: &Cell, second: &Cell, finding: &Finding<'static>) -> Comparison {
+    let metric = finding.metric.key.as_str();
+    let medians = [first.median[metric], second.median[metric]];
+    Comparison {
+        workload: first.workload.clone(),
+        variants: [first.label.clone(), second.label.clone()],
+        metric,
+        medians,
+        ratio: (medians[1] != 0.0).then(|| medians[0] / medians[1]),
+        paired_ratio: finding.ratio,
+        conclusion: finding.ratio.map_or(Verdict::Undecided, |ratio| ratio.verdict()),
+        outcome: finding.outcome(),
+        likely: finding.likely(),
     }
 }
 
-fn listed(names: &[String]) -> String {
-    match names.len() {
-        count if count > NAMED + 1 => format!("{}; and {} more", names[..NAMED].join("; "), count - NAMED),
-        _ => names.join("; "),
-    }
-}
-
-/// Formats a ratio in parentheses; empty if a value is 0.
-fn times(first: f64, second: f64) -> String {
-    let digits = match first / second {
-        _ if first <= 0.0 || second <= 0.0 => return String::new(),
-        ratio if ratio < 0.0995 => 3,
-        ratio if ratio < 9.95 => 2,
-        ratio if ratio < 99.5 => 1,
-        _ => 0,
+/// Returns the cell with the best value of the primary metric.
+fn best<'c>(cells: &[&'c Cell]) -> Option<&'c Cell> {
+    let cost = |cell: &Cell| {
+        cell.overall(cell.primary()).map(|value| if cell.primary().better == Better::More { -value } else { value })
     };
-    format!(" ({:.digits$}×)", first / second)
+    cells.iter().filter_map(|cell| Some((*cell, cost(cell)?))).min_by(|a, b| a.1.total_cmp(&b.1)).map(|(cell, _)| cell)
 }
 
-/// Compares two variants in all metrics; `None` if they have none in common.
-fn sentence(columns: &[Column<'_>], first: usize, second: usize) -> Option<String> {
-    let both = columns.iter().filter_map(|column| Some((column, column.values(first, second)?)));
-    // Nothing is to be said of losses that neither had.
-    let compared: Vec<_> = both.filter(|(_, values)| *values != [0.0, 0.0]).collect();
-    let mut parts = Vec::new();
-    for (outcome, heading) in [
-        (ComparisonOutcome::Better, "better"),
-        (ComparisonOutcome::Worse, "worse"),
-        (ComparisonOutcome::Inconclusive, "inconclusive, add repetitions"),
-        (ComparisonOutcome::Noise, "within the noise"),
-        (ComparisonOutcome::Unknown, "significance unknown with one repetition"),
-    ] {
-        let clause = |(column, [own, other]): &(&Column<'_>, [f64; 2])| {
-            let (metric, label) = (column.metric, column.metric.label);
-            match outcome {
-                ComparisonOutcome::Noise => label.to_owned(),
-                _ => format!("{label} {} vs. {}{}", metric.show(*own), metric.show(*other), times(*own, *other)),
-            }
-        };
-        let clauses: Vec<String> =
-            compared.iter().filter(|(column, _)| column.outcome(first, second) == outcome).map(clause).collect();
-        match clauses.len() {
-            0 => {}
-            all if all == compared.len() && outcome == ComparisonOutcome::Noise => {
-                parts.push("every difference is within the noise".into());
-            }
-            _ => parts.push(format!("{heading}: {}", clauses.join(", "))),
-        }
-    }
-    (!parts.is_empty()).then(|| parts.join("; "))
-}
-
-/// Names the best variant for each metric of a workload, and the metrics that have no best one.
-fn best(columns: &[Column<'_>]) -> Option<String> {
-    let measured = || columns.iter().filter(|column| column.front().is_some());
-    let champions: Vec<String> = measured().filter_map(Column::champion).collect();
-    let even: Vec<&str> = measured().filter(|column| column.champion().is_none()).map(|c| c.metric.label).collect();
-    let mut parts = Vec::new();
-    if !champions.is_empty() {
-        parts.push(format!("best: {}", champions.join("; ")));
-    }
-    if !even.is_empty() {
-        let is_judged = measured().any(|column| column.pooled.is_some());
-        let why = if is_judged { "no significant difference in" } else { "too few repetitions to compare" };
-        parts.push(format!("{why} {}", even.join(", ")));
-    }
-    (!parts.is_empty()).then(|| parts.join("; "))
+/// Compares the primary metric of all other variants with that of `reference`; `None` if no other has it.
+fn short_verdict(cells: &[&Cell], reference: &Cell) -> Option<String> {
+    let metric = reference.primary();
+    let others = cells.iter().filter(|cell| cell.label != reference.label);
+    let findings = others.filter_map(|cell| Some((cell, cell.against(reference, metric)?)));
+    let others =
+        Outcome::group(findings.map(|(cell, found)| (found.outcome(), cell.label.clone() + &found.interval())));
+    let value = metric.unit.show(reference.overall(metric)?);
+    (!others.is_empty()).then(|| format!("{} is {value} with {}. {others}", metric.label, reference.label))
 }
 
 #[cfg(test)]
-mod tests {
+pub mod tests {
     use super::super::cells::cells;
     use super::super::variant::{Settings, System, Variant};
     use super::super::workload::Workload;
     use super::*;
-    use crate::keyspace::Random;
     use serde_json::{Value, json};
 
-    fn variant(origin: &str, axes: &[(&str, &str)]) -> Variant {
+    pub fn variant(origin: &str, axes: &[(&str, &str)]) -> Variant {
         let axes = Settings(axes.iter().map(|(key, value)| ((*key).into(), (*value).into())).collect());
         let system = System::Ringkeeper { binary: "/bin/sh".into() };
         let name = format!("{origin} {}", axes.line()).trim().to_owned();
         Variant { name, system, settings: axes.clone(), axes: (origin.into(), axes) }
     }
 
-    /// Concludes from three repetitions of the variants a, b, ...; `result` gets the variant and the repetition.
-    fn concluded(variants: usize, baseline: Option<usize>, mut result: impl FnMut(usize, u32) -> Value) -> Conclusions {
-        let variants = ["a", "b", "c", "d"][..variants].iter().map(|name| variant(name, &[])).collect();
+    /// Concludes from three repetitions; `result` gets the indices of the variant and the workload, and the repetition.
+    pub fn measured(definition: &Definition, result: impl Fn(usize, usize, u32) -> Value) -> (Vec<Cell>, Conclusions) {
+        let (mut cells, loads) = (cells(definition), definition.workloads.len());
+        for (at, cell) in cells.iter_mut().enumerate() {
+            (1..=3).for_each(|repetition| cell.add(repetition, result(at / loads, at % loads, repetition)));
+        }
+        let conclusions = conclude(&mut cells, definition);
+        (cells, conclusions)
+    }
+
+    /// Concludes on the variants a, b, ... under one workload; `result` gets the variant and the repetition.
+    fn concluded(variants: usize, baseline: Option<usize>, result: impl Fn(usize, u32) -> Value) -> Conclusions {
+        let variants = ["a", "b", "c", "d", "e"][..variants].iter().map(|name| variant(name, &[])).collect();
         let workloads = vec![Workload { name: "w".into(), command: "run", ..Workload::default() }];
         let definition = Definition { baseline, variants, workloads, ..Definition::default() };
-        let mut cells = cells(&definition);
-        for (at, cell) in cells.iter_mut().enumerate() {
-            (1..=3).for_each(|repetition| cell.add(repetition, result(at, repetition)));
-        }
-        conclude(&cells, &definition)
+        measured(&definition, |variant, _, repetition| result(variant, repetition)).1
     }
 
     #[test]
@@ -309,32 +169,35 @@ mod tests {
     }
 
     #[test]
-    fn conclusions_state_better_worse_and_insignificant_results() {
+    fn verdicts_separate_equivalent_variants_from_those_that_cannot_be_told_apart() {
         let result = |variant: usize, repetition: u32| {
-            let rate = [1_000.0, 3_000.0, 1_010.0, 100.0][variant] * f64::from(repetition);
+            let erratic = [100.0, 1_000.0, 10_000.0][repetition as usize - 1];
+            let rate = [1_000.0, 3_000.0, 1_010.0, 100.0, erratic][variant] * f64::from(repetition);
             json!({"rate": rate, "all": {"latency_us": {"p50": 50}}, "server": {"rss_bytes_after": 1024 << variant}})
         };
-        let found = concluded(4, Some(0), result);
-        let outcome = "w: achieved throughput is 2,000/s with a. Better: b (3.00×). Worse: d (0.10×). No significant difference: c.";
-        assert_eq!(found.verdicts, [outcome]);
+        let found = concluded(5, Some(0), result);
+        let verdict = "w: throughput is 2,000/s with a. Better: b (3.00×, 3.00 to 3.00). Worse: d (0.10×, 0.10 to 0.10). \
+                       Equivalent: c (1.01×, 1.01 to 1.01). Cannot tell: e (1.00×, 0.003 to 304).";
+        assert_eq!((found.verdicts, found.undecided), (vec![verdict.to_owned()], 1));
         assert_eq!(
             found.findings[0],
-            "w: b vs. a: better: achieved throughput 6,000/s vs. 2,000/s (3.00×); worse: server memory 2.0 KiB vs. 1.0 KiB (2.00×); \
-             within the noise: p50."
+            "w: b vs. a. Better: throughput 6,000/s vs. 2,000/s (3.00×, 3.00 to 3.00). Worse: server memory 2 KiB vs. 1 KiB \
+             (2.00×, 2.00 to 2.00). Equivalent: p50 latency 50.0 µs vs. 50.0 µs (1.00×, 1.00 to 1.00)."
         );
-        let best =
-            "w: best: achieved throughput 6,000/s by b; server memory 1.0 KiB by a; no significant difference in p50.";
-        assert_eq!(found.best, [best]);
-        let equal = concluded(3, None, |variant, _| json!({"rate": 100 + variant}));
-        assert_eq!(equal.verdicts, ["w: no significant difference in achieved throughput (100/s to 102/s)."]);
+        assert!(found.best[0].starts_with("w: best throughput is 6,000/s with b. Worse: a (0.33×"), "{:?}", found.best);
+        let of_rate = found.comparisons.iter().filter(|comparison| comparison.metric == "rate");
+        let in_json = of_rate.map(|one| json!([one.outcome, one.conclusion])).collect_vec();
+        let expected =
+            [["better", "different"], ["noise", "equivalent"], ["worse", "different"], ["noise", "undecided"]];
+        assert_eq!(json!(in_json), json!(expected));
     }
 
     #[test]
-    fn a_moderate_loss_in_few_repetitions_is_inconclusive_but_likely() {
-        let rates = [[113.0, 118.0, 125.0], [90.0, 88.0, 90.0]];
+    fn a_moderate_loss_in_few_repetitions_is_undecided_but_likely() {
+        let rates = [[100.0, 100.0, 100.0], [88.0, 90.0, 93.0]];
         let found =
             concluded(2, Some(0), |variant, repetition| json!({"rate": rates[variant][repetition as usize - 1]}));
-        assert!(found.verdicts[0].ends_with("Inconclusive, add repetitions: b (0.76×)."), "{:?}", found.verdicts);
+        assert!(found.verdicts[0].ends_with("Cannot tell: b (0.90×, 0.84 to 0.97)."), "{:?}", found.verdicts);
         let comparison = serde_json::to_value(&found.comparisons[0]).unwrap();
         assert_eq!((&comparison["verdict"], &comparison["likely"]), (&json!("noise"), &json!("worse")));
     }
@@ -342,27 +205,10 @@ mod tests {
     #[test]
     fn the_verdict_names_variants_that_did_not_reach_the_offered_rate() {
         let found = concluded(2, None, |variant, _| json!({"rate": 500 - 400 * variant, "kept_up": variant == 0}));
-        assert!(found.verdicts[0].ends_with("Worse: b (0.20×). Below the offered rate: b."), "{:?}", found.verdicts);
-    }
-
-    /// Returns a result with log-normal noise of 8 % (30 % in the tails), around `speed` times the usual values.
-    fn noisy(random: &mut Random, speed: f64) -> Value {
-        let mut noise = |sigma: f64| (sigma * ((0..12).map(|_| random.unit()).sum::<f64>() - 6.0)).exp() / speed;
-        let latency = json!({"p50": 1e3 * noise(0.08), "p99": 5e3 * noise(0.3), "p99_9": 9e3 * noise(0.3)});
-        json!({"rate": 1e5 / noise(0.08), "all": {"latency_us": latency}, "server": {"cpu_us_per_op": 9.0 * noise(0.08)}})
-    }
-
-    #[test]
-    fn identical_variants_rarely_differ_and_twice_the_throughput_is_found() {
-        let mut random = Random::new(1);
-        let differs = |comparison: &Comparison| {
-            matches!(comparison.outcome, ComparisonOutcome::Better | ComparisonOutcome::Worse)
-        };
-        let identical = (0..200).map(|_| concluded(4, None, |_, _| noisy(&mut random, 1.0)));
-        let false_alarms = identical.filter(|found| found.comparisons.iter().any(differs)).count();
-        assert!(false_alarms <= 6, "seed 1: {false_alarms} of 200 comparisons of four identical variants");
-        let doubled = (0..200).map(|_| concluded(2, None, |at, _| noisy(&mut random, [2.0, 1.0][at])));
-        let detected = doubled.filter(|found| found.comparisons[0].outcome == ComparisonOutcome::Better).count();
-        assert!(detected >= 190, "seed 1: {detected} of 200");
+        assert!(
+            found.verdicts[0].ends_with("Worse: b (0.20×, 0.20 to 0.20). Below the offered rate: b."),
+            "{:?}",
+            found.verdicts
+        );
     }
 }

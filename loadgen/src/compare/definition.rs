@@ -191,18 +191,24 @@ pub fn file_name(name: &str) -> String {
 
 const EXAMPLES: &str = "\
 Examples:
-  fsync and batching settings on three emulated disks, in about two minutes; then open fsync/report.html:
+  fsync and batching settings on your disk and on a slower one, in about three minutes; then open
+  fsync/report.html:
       loadgen compare bench-results/fsync.toml -o fsync
 
+  The same for up to ten minutes, if that is needed to decide every comparison:
+      loadgen compare bench-results/fsync.toml -o fsync --until-decided 10m
+
   Two log drivers, three servers each, on a disk whose fsync takes 2 ms longer:
-      loadgen compare -o drivers --variant 'a=ringkeeper log.driver=uring-dsync' --variant 'b=ringkeeper log.driver=thread' \\
+      loadgen compare -o drivers --variant log.driver=uring-dsync --variant log.driver=thread \\
           --sync-delay 2ms --run '-c 64 -d 64 --read-ratio 0' --run '-c 1 --read-ratio 0'
 
   Ringkeeper vs. Debian's ZooKeeper, with a failover of each:
-      loadgen compare -o versus --variant ringkeeper --variant zookeeper --run '-c 64 --read-ratio 0' --failover '-n 5'
+      loadgen compare -o versus --variant ringkeeper --variant zookeeper \\
+          --run '-c 64 --read-ratio 0' --failover '-n 5'
 
   Two builds of a server, in continuous integration: exit status 4 if the new one is likely worse:
-      loadgen compare -o builds --variant 'old=ringkeeper:/opt/old/ringkeeper' --variant 'new=ringkeeper:target/release/ringkeeper' \\
+      loadgen compare -o builds --variant old=ringkeeper:/opt/old/ringkeeper \\
+          --variant new=ringkeeper:target/release/ringkeeper \\
           --run '-c 64 -d 64' --repetitions 5 --baseline old --fail-if-worse
 
   Check a file, and show what would be run and for how long:
@@ -210,66 +216,72 @@ Examples:
 
 The file:
       title = \"Log drivers\"
-      servers = 3                        # of each ensemble
+      servers = 3                         # of each ensemble
       repetitions = 3
-      baseline = \"zookeeper\"             # compare the others with this one; without it, each pair
-      sync_delays = [\"0ms\", \"2ms\"]       # as --sync-delay; only if all variants are Ringkeeper
-      generators = [\"ssh load1 loadgen\"] # as --generator, for every run workload
-      steady_warmup = true               # false is --no-steady-warmup
-      [settings]                         # of all variants: any key of zoo.cfg
+      baseline = \"zookeeper\"              # compare the others with it; otherwise each pair
+      sync_delays = [\"0ms\", \"2ms\"]        # as --sync-delay; only if all variants are Ringkeeper
+      generators = [\"ssh load1 loadgen\"]  # as --generator, for every run workload
+      steady_warmup = true                # false is --no-steady-warmup
+      [settings]                          # of all variants: any key of zoo.cfg
       tickTime = 2000
       [[variant]]
-      name = \"ringkeeper\"                # kind is ringkeeper (default), zookeeper or command
-      binary = \"/opt/ringkeeper\"         # default: ringkeeper in loadgen's directory, or on the PATH
+      name = \"ringkeeper\"                 # kind is ringkeeper (default), zookeeper or command
+      binary = \"/opt/ringkeeper\"          # default: in loadgen's directory, or on the PATH
       [variant.settings]
-      dataLogDir = \"/mnt/nvme\"           # each server gets a temporary directory below it
-      [variant.matrix]                   # a variant for each combination
+      dataLogDir = \"/mnt/nvme\"            # each server gets a temporary directory below it
+      [variant.matrix]                    # a variant for each combination
       log.driver = [\"uring-dsync\", \"thread\"]
       log.durability = [\"always\", \"os\"]
       [[variant]]
       name = \"zookeeper\"
       kind = \"zookeeper\"
-      class_path = \"/usr/share/java/*\"   # and java = \"/usr/bin/java\"; default: Debian's
+      class_path = \"/usr/share/java/*\"    # and java = \"/usr/bin/java\"; default: Debian's
       jvm = [\"-Xmx1g\"]
       [[variant]]
       name = \"containers\"
-      kind = \"command\"                   # {dir} is a fresh directory
+      kind = \"command\"                    # {dir} is a fresh directory
       start = \"docker compose up -d\"
       stop = \"docker compose down\"
       addresses = [\"127.0.0.1:2181\", \"127.0.0.1:2182\", \"127.0.0.1:2183\"]
       pids = \"pgrep -f clickhouse-keeper\" # default: the processes that listen on the addresses
       [[variant]]
       name = \"hosts\"
-      kind = \"command\"                   # *_each runs for every address, with {id}, {host} and {port}
+      kind = \"command\"                    # *_each runs for every address: {id}, {host}, {port}
       addresses = [\"zk1:2181\", \"zk2:2181\", \"zk3:2181\"]
       start_each = \"ssh {host} ./start-server {id} {settings}\"
       stop_each = \"ssh {host} ./stop-server\"
-      metrics = \"http://{host}:7000\"     # CPU time, memory and fsyncs
-      software = \"ringkeeper\"            # whose settings they are: ringkeeper (default), zookeeper or other
+      metrics = \"http://{host}:7000\"      # CPU time, memory and fsyncs
+      software = \"ringkeeper\"             # whose settings: ringkeeper (default), zookeeper, other
       matrix = { log.durability = [\"always\", \"os\"] }
       [[workload]]
       name = \"writes 64 x 64\"
-      run = \"-c 64 -d 64 --read-ratio 0 --warmup 2s --duration 5s\"     # options of `loadgen run`
+      run = \"-c 64 -d 64 --read-ratio 0\"  # options of `loadgen run`
       [[workload]]
       name = \"writes\"
       run = \"-c 64 --read-ratio 0\"
-      rates = [5000, 20000, 80000]       # a workload for each, and a throughput/latency curve
+      rates = [5000, 20000, 80000]        # a workload for each, and a throughput/latency curve
       [[workload]]
       name = \"leader killed\"
-      failover = \"--fault kill --rounds 5\"                            # also watch, sessions, verify, neighbours
+      failover = \"--fault kill -n 5\"      # also watch, sessions, verify, neighbours
 
-In a start command, {settings} becomes --set KEY=VALUE for each setting, and {config} the path of a local zoo.cfg with the settings
-and loadgen's defaults. Settings that are misspelt or have no effect are rejected before anything starts.
+In a start command, {settings} becomes --set KEY=VALUE for each setting, and {config} the path of a
+local zoo.cfg with the settings and loadgen's defaults. Settings that are misspelt or have no effect
+are rejected before anything starts.
 
-Method: in each repetition each variant is started with fresh data, gets all workloads, and is stopped. The order of the variants
-rotates. Before each run workload the servers are warmed up until their CPU per operation no longer falls; a JVM first gets at least
-30 s of mixed load. A result is the median of the repetitions with their minimum and maximum; a column with max in its name is the
-maximum of all. Variants are compared in pairs of the same repetition. A difference counts if it is at least 5 % and passes a t-test
-at the 0.1 % level; the 5 % level is enough for a factor of 1.5 (3 for tail latencies, maxima and counts). A smaller
-one that passes only the 5 % level is inconclusive.
+Method: in each repetition each variant is started with fresh data, gets all workloads, and is
+stopped. The order of the variants rotates. Before each run workload the servers are warmed up until
+their CPU per operation no longer falls; a JVM first gets at least 30 s of mixed load. A result is
+the median of the repetitions with their minimum and maximum; a column with max in its name is the
+maximum of all.
 
-Output: report.html with charts and a verdict, compare.md with the tables, compare.json with every result, pictures/ with the
-charts as SVG, runs/ with the JSON, the HdrHistogram log and the output of every run, logs/ with the server logs.";
+Verdicts: variants are compared in pairs of the same repetition, and each ratio has a 95 %
+confidence interval. They are different (better or worse) if all of it is more than 5 % away from 1,
+and equivalent if all of it is within 10 %. Otherwise the verdict is \"cannot tell\". The primary
+metric of a run is its throughput; p50 latency with a single client; p99 latency at an offered rate.
+
+Output: report.html with charts and a verdict, compare.md with the tables, compare.json with every
+result, pictures/ with the charts as SVG, runs/ with the JSON, the HdrHistogram log and the output
+of every run, logs/ with the server logs.";
 
 /// Compares settings or systems: runs them interleaved under the same load, and separates differences from noise
 ///
@@ -283,7 +295,8 @@ pub struct CompareArgs {
     /// Directory for all results. It is created if it is missing, and must not contain results already.
     #[arg(short, long, value_name = "DIR")]
     pub output: PathBuf,
-    /// A variant: KIND, KIND:PROGRAM, NAME=KIND or NAME=KIND:PROGRAM, and settings. Added to those of the file.
+    /// A variant: KIND, KIND:PROGRAM, NAME=KIND or NAME=KIND:PROGRAM, and settings; or only settings, for Ringkeeper. Added
+    /// to those of the file.
     #[arg(long, value_name = "[NAME=]KIND [KEY=VALUE ...]")]
     pub variant: Vec<String>,
     /// A workload of `loadgen run` with these options. Added to those of the file.
@@ -298,10 +311,15 @@ pub struct CompareArgs {
     /// Repetitions of each variant. [default: from the file, or 3]
     #[arg(short = 'n', long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=1_000))]
     pub repetitions: Option<u32>,
+    /// Add repetitions, to ten or more, until the primary metric of every comparison is different or equivalent, or until this
+    /// time has passed since the start.
+    #[arg(long, value_name = "TIME", value_parser = parse_duration)]
+    #[serde(skip)]
+    pub until_decided: Option<Duration>,
     /// The variant that the others are compared with. [default: from the file, or each pair is compared]
     #[arg(long, value_name = "NAME")]
     pub baseline: Option<String>,
-    /// Exit with status 4 if a metric of another variant is worse than the baseline's, or inconclusive and likely worse.
+    /// Exit with status 4 if a metric of another variant is worse than the baseline's, or undecided and likely worse.
     #[arg(long)]
     pub fail_if_worse: bool,
     /// Emulate slower disks: Ringkeeper adds this time to every fsync. Each workload is measured with each delay.
@@ -377,6 +395,24 @@ mod tests {
         assert_eq!(found.variants[1].name, "ringkeeper");
         let names: Vec<&str> = found.workloads.iter().map(|workload| workload.name.as_str()).collect();
         assert_eq!(names, ["run -c 3 -d 2", "failover -n 2"]);
+    }
+
+    #[test]
+    fn a_variant_of_settings_alone_is_a_ringkeeper_named_after_them() {
+        let flag = VariantFile::of_flag("log.durability=interval:10 tickTime=500").unwrap();
+        let variant = expand(flag, &Settings::default()).unwrap().remove(0);
+        assert_eq!((variant.system.software(), variant.settings.line()), (Software::Ringkeeper, variant.name));
+        assert!(VariantFile::of_flag("forceSync=no").is_ok());
+        assert!(VariantFile::of_flag("zk=zookeper").unwrap_err().to_string().contains("the kind must be"));
+    }
+
+    #[test]
+    fn the_sample_file_in_the_help_parses() {
+        let (_, sample) = EXAMPLES.split_once("The file:").unwrap();
+        let file: File = toml::from_str(sample.split("\n\n").next().unwrap()).unwrap();
+        let variants = file.variant.into_iter().flat_map(|variant| expand(variant, &Settings::default()).unwrap());
+        let workloads = file.workload.into_iter().flat_map(|workload| workload.expand(&file.generators).unwrap());
+        assert_eq!((variants.count(), workloads.count()), (8, 5));
     }
 
     #[test]

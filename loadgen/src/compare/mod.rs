@@ -2,22 +2,24 @@
 //!
 //! [`definition`] (with [`variant`] and [`workload`]) is the user's request, and [`check`] rejects settings without
 //! effect. [`launch`] and [`ensemble`] start and stop servers, in the order of [`schedule`]; [`child`] runs loadgen
-//! itself against them. Pure, and tested alone: [`cells`] (the results, by [`metric`]), [`conclusions`] (the
-//! conclusions) and [`page`] (the tables).
+//! itself against them, and [`contention`] watches the machine meanwhile. Pure, and tested alone: [`cells`] (the results),
+//! [`conclusions`] (the verdicts), [`advice`] (what they mean for `zoo.cfg`) and [`setup`].
 
+mod advice;
 mod cells;
 mod check;
 mod child;
 mod conclusions;
+mod contention;
 mod definition;
 mod ensemble;
 mod launch;
-mod metric;
-mod page;
 mod schedule;
+mod setup;
 mod variant;
 mod workload;
 
+pub use advice::Advice;
 pub use check::check_settings;
 pub use definition::{CompareArgs, file_name};
 pub use ensemble::{Ensemble, version};
@@ -26,18 +28,20 @@ pub use schedule::rotation;
 pub use variant::{Settings, Variant, VariantFile, expand};
 
 use crate::engine::{Failure, Stop};
+use crate::metric::{self, Metric};
 use crate::probe;
-use crate::report::ReportArgs;
-use crate::results::{Document, Status, write_output};
+use crate::report::{ReportArgs, report_with_markdown};
+use crate::results::{Document, Status, print_unless_closed, write_output};
 use crate::run::Exit;
 use crate::units::duration;
+use crate::verdict;
 use anyhow::{Context, Result, ensure};
 use cells::Cell;
 use child::Outcome;
-use conclusions::{ComparisonOutcome, Conclusions};
+use conclusions::Conclusions;
+use contention::CpuUse;
 use definition::Definition;
 use itertools::Itertools;
-use metric::Metric;
 use ringkeeper_protocol::text::PRODUCT;
 use schedule::{Progress, WarmUpTimes};
 use serde::Serialize;
@@ -45,7 +49,7 @@ use serde_json::Value;
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
-use std::time::{Duration, SystemTime};
+use std::time::{Duration, Instant, SystemTime};
 use variant::System;
 use workload::{Setting, Workload, WorkloadFile};
 
@@ -63,6 +67,11 @@ pub struct CompareResults {
     pub status: Status,
     /// Failures outside of the cells.
     pub failures: Vec<String>,
+    /// Reasons why all results may be unreliable.
+    pub warnings: Vec<String>,
+    /// Repetitions that were begun.
+    pub repetitions: u32,
+    pub advice: Option<Advice>,
     /// Version that the servers report, by variant.
     pub versions: BTreeMap<String, String>,
     /// The servers' machines, by variant, for servers that commands started.
@@ -108,8 +117,14 @@ pub fn compare(args: &CompareArgs, stop: &Stop) -> Result<Exit> {
         fs::create_dir_all(dir).with_context(|| format!("cannot create {}", dir.display()))?;
     }
     let found = CompareResults { cells: cells::cells(&definition), ..CompareResults::default() };
-    let mut comparison =
-        ComparisonRun { args, definition: &definition, stop, found, progress: Progress::new(&definition) };
+    let mut comparison = ComparisonRun {
+        args,
+        definition: &definition,
+        stop,
+        found,
+        progress: Progress::new(&definition),
+        cpu_use: CpuUse::default(),
+    };
     let is_local = definition.variants.iter().any(Variant::uses_local_disk);
     let floor = is_local.then(|| probe::measure(&args.dir, FLOOR_WRITES, stop)).transpose();
     let ended = comparison.repetitions();
@@ -123,15 +138,12 @@ fn publish(args: &CompareArgs, definition: &Definition, started: SystemTime, fou
         document = document.on_disk_of(&args.dir);
     }
     let found = &document.result;
-    let page = page::page(definition, found, &document.environment);
-    write_output(&args.output.join("compare.md"), &page)?;
-    println!("{page}");
     for failure in &found.failures {
         eprintln!("loadgen: {failure}");
     }
     // In each pair that is compared with one, the baseline comes second.
     let worse =
-        found.conclusions.comparisons.iter().any(|comparison| comparison.likely == Some(ComparisonOutcome::Worse));
+        found.conclusions.comparisons.iter().any(|comparison| comparison.likely == Some(verdict::Outcome::Worse));
     let (json, html) = (args.output.join(DOCUMENT), args.output.join("report.html"));
     document.write(&json)?;
     let report = ReportArgs {
@@ -141,11 +153,15 @@ fn publish(args: &CompareArgs, definition: &Definition, started: SystemTime, fou
         svg_dir: Some(args.output.join("pictures")),
         title: definition.title.clone(),
     };
-    // The results are complete without charts.
-    if let Err(error) = crate::report::report(&report) {
-        eprintln!("loadgen: no charts: {error:#}");
-    }
+    // The results are complete without a report.
+    let tables = report_with_markdown(&report).inspect_err(|error| eprintln!("loadgen: no report: {error:#}"));
+    let page = tables.unwrap_or_default() + &setup::setup(definition, found, &document.environment);
+    write_output(&args.output.join("compare.md"), &page)?;
+    print_unless_closed(&page);
     if !args.quiet {
+        // The answer has scrolled away behind the tables.
+        found.warnings.iter().for_each(|warning| eprintln!("loadgen: warning: {warning}"));
+        found.advice.iter().for_each(|advice| eprintln!("loadgen: {}", advice.recommendation));
         eprintln!("loadgen: results are in {}; open {}", args.output.display(), html.display());
     }
     Ok(Exit::of(found.status, args.fail_if_worse && worse))
@@ -157,19 +173,38 @@ struct ComparisonRun<'a> {
     stop: &'a Stop,
     found: CompareResults,
     progress: Progress,
+    /// Use of the machine during all runs.
+    cpu_use: CpuUse,
 }
 
 impl ComparisonRun<'_> {
     fn repetitions(&mut self) -> Result<()> {
-        let Definition { repetitions, variants, .. } = self.definition;
-        for repetition in 1..=*repetitions {
+        let (Definition { repetitions, variants, .. }, began) = (self.definition, Instant::now());
+        while self.found.repetitions < *repetitions || self.adds_repetition(began.elapsed()) {
+            self.found.repetitions += 1;
             for disk in self.definition.disks() {
-                for variant in rotation(variants.len(), repetition, *repetitions) {
-                    self.measure(repetition, variant, disk)?;
+                for variant in rotation(variants.len(), self.found.repetitions, *repetitions) {
+                    self.measure(self.found.repetitions, variant, disk)?;
                 }
             }
         }
         Ok(())
+    }
+
+    /// Plans another repetition if `--until-decided` needs one, and it should end within the time limit.
+    fn adds_repetition(&mut self, elapsed: Duration) -> bool {
+        let Some(limit) = self.args.until_decided else { return false };
+        let (conclusions, done) =
+            (conclusions::conclude(&mut self.found.cells, self.definition), self.found.repetitions);
+        let undecided = conclusions.undecided;
+        if conclusions.comparisons.is_empty() || undecided == 0 && done >= verdict::FEWEST_TO_STOP {
+            return false;
+        }
+        let has_time = elapsed + elapsed / done <= limit;
+        let next = if has_time { "adding one" } else { "the time limit is reached" };
+        self.say(&format!("undecided comparisons after repetition {done}: {undecided}; {next}"));
+        self.progress.add_repetition(self.definition.disks().len());
+        has_time
     }
 
     /// Starts one variant, and measures it under all workloads of one disk.
@@ -247,7 +282,7 @@ impl ComparisonRun<'_> {
 
     /// Runs a workload, whose files get `name` in `folder` of the output.
     fn run(
-        &self,
+        &mut self,
         ensemble: &Ensemble<'_>,
         workload: &Workload,
         (folder, name): (&str, &str),
@@ -272,15 +307,23 @@ impl ComparisonRun<'_> {
             hdr_log: as_text(&hdr_log)?,
             seed: repetition,
         };
-        child::run(workload, &setting, &path, self.stop)
+        let before = CpuUse::read(setting.pids);
+        let outcome = child::run(workload, &setting, &path, self.stop);
+        self.cpu_use.add(before, CpuUse::read(setting.pids));
+        outcome
     }
 
     fn take(&mut self, cell: usize, repetition: u32, outcome: Outcome) -> Result<()> {
         let cell = &mut self.found.cells[cell];
         match outcome {
             Outcome::Measured(result) => {
-                let show = |metric: &Metric| Some(format!("{} {}", metric.label, metric.show(metric.of(&result)?)));
-                let shown = metric::of_command(cell.command).iter().filter_map(show).join(", ");
+                let show =
+                    |metric: &Metric| Some(format!("{} {}", metric.label, metric.unit.show(metric.of(&result)?)));
+                let shown = metric::of_command(cell.command)
+                    .iter()
+                    .filter(|metric| metric.is_headline)
+                    .filter_map(show)
+                    .join(", ");
                 cell.add(repetition, result);
                 self.say(&format!("    {shown}"));
             }
@@ -303,7 +346,8 @@ impl ComparisonRun<'_> {
     fn conclude(self, ended: Result<()>, floor: Result<Option<probe::ProbeResults>>) -> Result<CompareResults> {
         let interrupted = self.stop.is_set();
         let mut found = self.found;
-        found.conclusions = conclusions::conclude(&found.cells, self.definition);
+        found.warnings = contention::warnings(&self.cpu_use, &found.cells, self.definition, &self.args.dir);
+        found.conclusions = conclusions::conclude(&mut found.cells, self.definition);
         let measured = found.cells.iter().any(|cell| !cell.repetitions.is_empty());
         match ended {
             Err(error) if !measured => return Err(error),
@@ -317,6 +361,8 @@ impl ComparisonRun<'_> {
             Err(error) => found.failures.push(format!("cannot measure the machine's baseline latencies: {error:#}")),
         }
         let failed = !found.failures.is_empty() || found.cells.iter().any(|cell| !cell.failures.is_empty());
+        let is_reliable = found.warnings.is_empty() && !failed && !interrupted && found.repetitions > 1;
+        found.advice = advice::advise(&found.cells, self.definition, is_reliable);
         found.status = match (interrupted, failed) {
             (true, _) => Status::Interrupted,
             (false, true) => Status::Failed,

@@ -33,7 +33,7 @@ impl WarmUpTimes {
 }
 
 /// Estimated time to start and end an ensemble.
-const TURNAROUND: Duration = Duration::from_secs(1);
+const TURNAROUND: Duration = Duration::from_millis(300);
 
 /// A part of the work: a workload of a variant, or (without one) its start and end.
 type Part = (usize, Option<usize>);
@@ -72,6 +72,14 @@ impl Progress {
     pub fn done(&mut self, part: Part) {
         if let Some((time, left)) = self.parts.get_mut(&part) {
             (*time, *left) = (self.since.elapsed(), left.saturating_sub(1));
+        }
+    }
+
+    /// Plans one more repetition, after all others are done.
+    pub fn add_repetition(&mut self, starts_each: usize) {
+        self.repetitions += 1;
+        for ((_, workload), (_, left)) in &mut self.parts {
+            *left = if workload.is_some() { 1 } else { starts_each as u32 };
         }
     }
 
@@ -131,7 +139,7 @@ mod tests {
     fn time_estimate_prefers_measured_durations_to_planned_ones() {
         let parts = BTreeMap::from([((0, None), (TURNAROUND, 2)), ((0, Some(0)), (Duration::from_secs(100), 2))]);
         let mut progress = Progress { parts, repetitions: 2, since: Instant::now() };
-        assert_eq!(progress.remaining(), Duration::from_secs(202));
+        assert_eq!(progress.remaining(), 2 * TURNAROUND + Duration::from_secs(200));
         assert_eq!(progress.mark(), "[1/2, 3 min left]");
         progress.begin();
         progress.done((0, Some(0)));

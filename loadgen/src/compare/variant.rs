@@ -4,6 +4,7 @@ use crate::cli::resolve;
 use crate::server_metrics::Source;
 use anyhow::{Context, Result, bail, ensure};
 use itertools::Itertools;
+use ringkeeper_protocol::zookeeper_settings;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -236,7 +237,7 @@ fn is_ours(key: &str) -> bool {
 }
 
 impl VariantFile {
-    /// Reads a flag, `[NAME=]KIND[:PROGRAM] [KEY=VALUE ...]`.
+    /// Reads a flag, `[NAME=]KIND[:PROGRAM] [KEY=VALUE ...]`. Settings alone are those of a Ringkeeper that is named after them.
     pub fn of_flag(text: &str) -> Result<VariantFile> {
         let mut words = text.split_ascii_whitespace();
         let head = words.next().unwrap_or_default();
@@ -247,6 +248,15 @@ impl VariantFile {
             "ringkeeper" => "binary",
             "zookeeper" => "java",
             "command" => bail!("a variant of kind command must be defined in a file: see `loadgen compare --help`"),
+            _ if name.contains('.')
+                || ["runtime", "profile"].contains(&name)
+                || zookeeper_settings::find(name).is_some() =>
+            {
+                return Ok(VariantFile {
+                    name: text.trim().into(),
+                    ..VariantFile::of_flag(&format!("ringkeeper {text}"))?
+                });
+            }
             _ => bail!("the kind must be ringkeeper or zookeeper, not {kind:?}"),
         };
         file.system.insert("kind".into(), kind.into());

@@ -1,6 +1,7 @@
 //! A workload: a command of loadgen itself, which every variant gets.
 
 use crate::cli::{Cli, Command, error_message};
+use crate::metric::{Unit, of_command};
 use crate::report::CurvePosition;
 use crate::server_metrics::Source;
 use crate::units::exact;
@@ -12,7 +13,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// Estimated time to prepare a run.
-const PREPARING: Duration = Duration::from_millis(500);
+const PREPARING: Duration = Duration::from_millis(100);
 
 #[derive(Clone, Debug, Default, Serialize)]
 pub struct Workload {
@@ -23,6 +24,15 @@ pub struct Workload {
     /// Time that the servers add to every fsync, if a slower disk is emulated.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub sync_delay_us: Option<u64>,
+    /// The name without the disk.
+    #[serde(skip)]
+    pub load: String,
+    /// Threads that generate the load of `run`.
+    #[serde(skip)]
+    pub threads: usize,
+    /// One client waits for each reply.
+    #[serde(skip)]
+    pub is_single: bool,
     #[serde(skip)]
     pub curve: Option<CurvePosition>,
     #[serde(skip)]
@@ -92,7 +102,8 @@ impl Workload {
         };
         let mut options = shlex::split(options).context("unterminated quote")?;
         options.extend(of_run.iter().filter(|_| command == "run").cloned());
-        let mut workload = Workload { name: file.name, command, options, ..Workload::default() };
+        let mut workload =
+            Workload { load: file.name.clone(), name: file.name, command, options, ..Workload::default() };
         let addresses = ["127.0.0.1:1", "127.0.0.1:2", "127.0.0.1:3"].map(str::to_owned);
         let setting =
             Setting { addresses: &addresses, pids: &[1], json: "-", hdr_log: "-", seed: 1, ..Setting::default() };
@@ -103,7 +114,8 @@ impl Workload {
         (workload.planned, workload.breaks) = (planned + PREPARING, breaks);
         if let Command::Run(args) = &cli.command {
             let plan = args.plan().map_err(anyhow::Error::msg)?;
-            workload.is_open_loop = plan.rate.is_some();
+            (workload.is_open_loop, workload.threads) = (plan.rate.is_some(), plan.all_threads());
+            workload.is_single = !workload.is_open_loop && plan.connections * plan.depth == 1;
             workload.curve = serde_json::to_value(&plan)?.as_object().map(CurvePosition::of);
         }
         Ok(workload)
@@ -111,10 +123,21 @@ impl Workload {
 
     /// Returns this workload on a disk whose fsyncs take `delay` longer.
     pub fn with_sync_delay(&self, delay: Duration) -> Workload {
-        let suffix = format!(", fsync +{}", crate::report::short_duration(delay));
+        let sync_delay_us = delay.as_micros() as u64;
+        let suffix = format!(", {}", added_to_fsync(sync_delay_us));
         let curve = self.curve.as_ref().map(|curve| curve.with_suffix(&suffix));
-        let sync_delay_us = Some(delay.as_micros() as u64);
-        Workload { name: self.name.clone() + &suffix, sync_delay_us, curve, ..self.clone() }
+        Workload { name: self.name.clone() + &suffix, sync_delay_us: Some(sync_delay_us), curve, ..self.clone() }
+    }
+
+    /// Returns the key of the metric by which the verdict is made.
+    pub fn primary_metric(&self, all_kept_up: bool) -> &'static str {
+        match self.command {
+            // The rate is given. Under overload, though, latency only tells how long the run was.
+            "run" if self.is_open_loop && all_kept_up => "p99_us",
+            "run" if self.is_single => "p50_us",
+            "neighbours" => "read_p99_us",
+            command => &of_command(command)[0].key,
+        }
     }
 
     fn has_option(&self, name: &str) -> bool {
@@ -143,6 +166,18 @@ impl Workload {
     }
 }
 
+fn added_to_fsync(us: u64) -> String {
+    format!("fsync +{}", if us == 0 { "0 ms".into() } else { Unit::MICROS.short(us as f64) })
+}
+
+/// Names the disk whose fsyncs take this many microseconds longer.
+pub fn disk_name(sync_delay_us: Option<u64>) -> String {
+    match sync_delay_us {
+        None | Some(0) => "Real disk".into(),
+        Some(us) => format!("Slower disk ({})", added_to_fsync(us)),
+    }
+}
+
 const COMMANDS: [&str; 6] = ["run", "failover", "watch", "sessions", "verify", "neighbours"];
 const ONE_COMMAND: &str =
     "either `run`, `failover`, `watch`, `sessions`, `verify` or `neighbours` is needed, with options";
@@ -156,7 +191,7 @@ fn scope(command: &Command) -> Result<(usize, Duration, bool)> {
         }
         Command::Failover(args) => {
             args.faults.check(&args.servers).map_err(anyhow::Error::msg)?;
-            let round = args.lead.mul_f64(1.5) + args.faults.downtime + args.settle + PREPARING;
+            let round = args.lead.mul_f64(1.5) + args.faults.downtime + args.settle + 5 * PREPARING;
             (args.servers.len(), round * args.rounds, true)
         }
         Command::Watch(args) => (args.target.servers.len(), PREPARING, false),

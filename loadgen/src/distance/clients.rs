@@ -1,16 +1,9 @@
 //! Clients at each region: one that writes and one that reads, both connected to their own server and to no other.
 
-use crate::engine::pool::{ReconnectingSession, SessionHandler, SessionPool};
-use crate::engine::{
-    Arrival, CheckResult, Clock, ConnectOptions, Connection, ConnectionEvent, Failure, InFlight, Nanos, Pacer, Result,
-    SECOND, State, Stop,
-};
+use crate::engine::pool::{ReconnectingSession, SessionPool};
+use crate::engine::{Arrival, Clock, ConnectOptions, Nanos, OpKind, Pacer, Result, SECOND, Stop};
 use crate::keyspace::Random;
-use crate::results::{OpKind, error_name};
-use crate::workload::check_body;
-use ringkeeper_protocol::jute::{Request, SetData, append_request};
-use std::borrow::Cow;
-use std::collections::{BTreeMap, VecDeque};
+use crate::scheduled::{Observations, ScheduledClient, hand_out};
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -25,84 +18,9 @@ pub fn node(region: usize) -> String {
 
 pub const PREFIX: &str = "/distance";
 
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Sample {
-    pub region: usize,
-    pub kind: OpKind,
-    pub intended: Nanos,
-    pub answered: Nanos,
-}
-
-/// Results of all clients.
-#[derive(Clone, Debug, Default)]
-pub struct Observations {
-    /// Operations that succeeded, in the order of their answers.
-    pub samples: Vec<Sample>,
-    pub errors: BTreeMap<String, u64>,
-    /// Region and time of each lost connection.
-    pub losses: Vec<(usize, Nanos)>,
-    /// Region and time of each session that had expired when its client came back.
-    pub expired: Vec<(usize, Nanos)>,
-    /// Newest epoch of a transaction: each new leader begins one.
-    pub epoch: i64,
-}
-
-#[derive(Debug)]
-pub struct Client {
-    region: usize,
-    kind: OpKind,
-    /// Intended times of operations that wait because there is no connection.
-    waiting: VecDeque<Nanos>,
-}
-
-impl SessionHandler for Client {
-    type Observations = Observations;
-
-    fn send_requests(&mut self, connection: &mut Connection, now: Nanos, _: &mut Observations) {
-        while let Some(intended) = self.waiting.pop_front() {
-            let (out, xid) = connection.request();
-            let path = Cow::Owned(node(self.region));
-            let request = match self.kind {
-                OpKind::Set => Request::SetData(SetData { path, data: Some(&VALUE), version: -1 }),
-                _ => Request::GetData { path, watch: false },
-            };
-            append_request(out, xid, &request);
-            connection.sent(InFlight { intended, sent: now, tag: 0, kind: self.kind });
-        }
-    }
-
-    fn received(&mut self, arrived: ConnectionEvent<'_>, now: Nanos, observations: &mut Observations) -> CheckResult {
-        match arrived {
-            ConnectionEvent::Reply { op, zxid, err, body } => {
-                check_body(op.kind, err, body)?;
-                observations.epoch = observations.epoch.max(zxid >> 32);
-                if err == 0 {
-                    let (region, kind, intended) = (self.region, self.kind, op.intended);
-                    observations.samples.push(Sample { region, kind, intended, answered: now });
-                } else {
-                    *observations.errors.entry(error_name(err)).or_default() += 1;
-                }
-                Ok(())
-            }
-            ConnectionEvent::Event { .. } => Err("received an event for a watch that was not set".into()),
-            _ => Ok(()),
-        }
-    }
-
-    fn lost(&mut self, connection: &Connection, _: &Failure, now: Nanos, observations: &mut Observations) {
-        if connection.state != State::Closing {
-            observations.losses.push((self.region, now));
-        }
-    }
-
-    fn expired(&mut self, now: Nanos, observations: &mut Observations) {
-        observations.expired.push((self.region, now));
-    }
-}
-
 /// All clients, with the schedule of each.
 pub struct Clients {
-    pub pool: SessionPool<Client>,
+    pub pool: SessionPool<ScheduledClient>,
     pacers: Vec<Pacer>,
 }
 
@@ -111,7 +29,14 @@ impl Clients {
         let regions = servers.len();
         let client = |number: usize| {
             let (region, kind) = (number / 2, [OpKind::Set, OpKind::Get][number % 2]);
-            let client = Client { region, kind, waiting: VecDeque::new() };
+            let client = ScheduledClient {
+                group: region,
+                kind,
+                path: node(region),
+                value: &VALUE,
+                resends: false,
+                due: [].into(),
+            };
             ReconnectingSession::new(client, region, Random::of_party(1, number as u64))
         };
         let connect_options = ConnectOptions::new(servers, session_timeout, CONNECT_TIMEOUT);
@@ -142,14 +67,8 @@ impl Clients {
             if now >= deadline || stop.is_set() {
                 return Ok(false);
             }
-            let mut wake = deadline.min(now + SECOND / 100);
-            for (client, pacer) in self.pool.clients.iter_mut().zip(&mut self.pacers) {
-                while pacer.next() <= now {
-                    client.handler.waiting.push_back(pacer.take());
-                }
-                wake = wake.min(pacer.next());
-            }
-            self.pool.pass(wake)?;
+            let next = hand_out(&mut self.pool, &mut self.pacers);
+            self.pool.pass(next.min(deadline).min(now + SECOND / 100))?;
         }
     }
 }

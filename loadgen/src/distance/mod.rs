@@ -81,21 +81,24 @@ Examples:
 
   Three regions with different round-trip times and up to 25% jitter, Ringkeeper vs. Debian's
   ZooKeeper:
-      loadgen distance --rtt eu-us=80ms,eu-asia=200ms,us-asia=150ms --jitter 25% --variant ringkeeper --variant zookeeper -n 3
+      loadgen distance --rtt eu-us=80ms,eu-asia=200ms,us-asia=150ms --jitter 25% \\
+          --variant ringkeeper --variant zookeeper -n 3
 
   The same with the leader in Europe (among equally up-to-date servers, the last one listed is
   elected):
       loadgen distance --rtt eu-us=80ms,eu-asia=200ms,us-asia=150ms --places asia,us,eu
 
   Test whether another setting tolerates more jitter:
-      loadgen distance --rtt 200ms --jitter 100% --variant 'a=ringkeeper' --variant 'b=ringkeeper ensemble.silence.min.ms=2000'
+      loadgen distance --rtt 200ms --jitter 100% --variant 'a=ringkeeper' \\
+          --variant 'b=ringkeeper ensemble.silence.min.ms=2000'
 
   Use the kernel's real TCP behaviour, and a higher write rate:
       sudo loadgen distance --packets --rtt 200ms --rate 500
 
   In continuous integration: exit status 4 if a write takes more than 1.5 round trips, or if the
   leader changes:
-      loadgen distance --rtt 80ms --cut 0 --fail-if 'round-trips > 1.5' --fail-if 'leader-changes > 0' --json distance.json
+      loadgen distance --rtt 80ms --cut 0 --fail-if 'round-trips > 1.5' \\
+          --fail-if 'leader-changes > 0' --json distance.json
 
 Network emulation: loadgen starts one server per region, all on this machine, with fresh data.
 Traffic between two servers is delayed by half their round-trip time plus a random part of the

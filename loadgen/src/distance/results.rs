@@ -2,6 +2,7 @@
 
 use super::DistanceArgs;
 use super::run::{Partition, RegionResult, RunResult};
+use crate::metric::{Metric, Unit};
 use crate::results::Status;
 use crate::spread::Spread;
 use crate::stats::Times;
@@ -11,20 +12,6 @@ use crate::units::{count, duration_ms, exact};
 use serde::Serialize;
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
-
-/// A [`Spread`] over several runs, as the JSON document has it: without the count.
-#[derive(Clone, Copy, Debug, PartialEq, Serialize)]
-pub struct MedianRange {
-    pub median: f64,
-    pub min: f64,
-    pub max: f64,
-}
-
-impl MedianRange {
-    fn of(values: impl Iterator<Item = f64>) -> Option<MedianRange> {
-        Spread::of(values).map(|Spread { median, min, max, .. }| MedianRange { median, min, max })
-    }
-}
 
 #[derive(Clone, Debug, Default, Serialize)]
 pub struct System {
@@ -42,12 +29,12 @@ pub struct RegionSpread {
     pub region: String,
     /// Runs in which this region had the leader.
     pub led: usize,
-    pub round_trip_ms: Option<MedianRange>,
-    pub writes_p50_ms: Option<MedianRange>,
-    pub writes_p99_ms: Option<MedianRange>,
-    pub write_round_trips: Option<MedianRange>,
-    pub reads_p50_ms: Option<MedianRange>,
-    pub reads_p99_ms: Option<MedianRange>,
+    pub round_trip_ms: Option<Spread>,
+    pub writes_p50_ms: Option<Spread>,
+    pub writes_p99_ms: Option<Spread>,
+    pub write_round_trips: Option<Spread>,
+    pub reads_p50_ms: Option<Spread>,
+    pub reads_p99_ms: Option<Spread>,
 }
 
 impl System {
@@ -64,7 +51,7 @@ impl System {
 
     fn region(&self, at: usize, name: &str) -> RegionSpread {
         let regions = || self.runs.iter().map(|run| &run.regions[at]);
-        let of = |metric: fn(&RegionResult) -> Option<f64>| MedianRange::of(regions().filter_map(metric));
+        let of = |metric: fn(&RegionResult) -> Option<f64>| Spread::of(regions().filter_map(metric));
         RegionSpread {
             region: name.to_owned(),
             led: self.runs.iter().filter(|run| run.leader == name).count(),
@@ -136,7 +123,7 @@ fn reads(region: &RegionResult) -> &Times {
 
 fn ratios(first: &System, other: &System) -> Vec<Ratio> {
     let pairs = first.regions.iter().zip(&other.regions);
-    let ratio = |one: Option<MedianRange>, to: Option<MedianRange>| Some(one?.median / to?.median);
+    let ratio = |one: Option<Spread>, to: Option<Spread>| Some(one?.median / to?.median);
     let of = |(one, to): (&RegionSpread, &RegionSpread)| {
         Some(Ratio {
             system: first.name.clone(),
@@ -151,49 +138,34 @@ fn ratios(first: &System, other: &System) -> Vec<Ratio> {
 }
 
 impl Metrics for DistanceResults {
-    const NAMES: &str = "writes and reads with .mean, .p50, .p90, .p99, .p99.9, .p99.99, .max, without-leader, without-follower, \
-                         back, round-trips, leader-changes, lost, expired";
-    const NUMBERS: &[&str] = &["round-trips", "leader-changes", "lost", "expired"];
-    const TIMES: &[&str] = &["without-leader", "without-follower", "back"];
-
-    fn is_timed(name: &str) -> bool {
-        ["writes", "reads"].contains(&name)
+    fn metrics() -> Vec<Metric> {
+        // The worst value of the first system.
+        let of_runs = |key, path: &str, unit| Metric::new(key, &format!("/systems/0/runs/*/{path}"), unit);
+        let mut metrics = vec![
+            of_runs("without-leader", "cuts/*/led=true/others_without_write_ms", Unit::MILLIS),
+            of_runs("without-follower", "cuts/*/led=false/others_without_write_ms", Unit::MILLIS),
+            of_runs("back", "cuts/*/back_ms", Unit::MILLIS),
+            of_runs("round-trips", "places/*/write_round_trips", Unit::Plain),
+            of_runs("leader-changes", "leader_changes", Unit::Count),
+            of_runs("lost", "cuts/*/connections_lost", Unit::Count),
+            of_runs("expired", "cuts/*/sessions_expired", Unit::Count),
+        ];
+        metrics.extend(Metric::latencies(&[
+            ("writes", "/systems/0/runs/*/places/*/writes_us"),
+            ("reads", "/systems/0/runs/*/places/*/reads_us"),
+        ]));
+        metrics
     }
-
-    fn metric(&self, name: &str, percentile: &str) -> Option<f64> {
-        let system = self.systems.first()?;
-        let cuts = || system.runs.iter().flat_map(|run| &run.cuts);
-        let regions = || system.runs.iter().flat_map(|run| &run.regions);
-        let longest = |of_leader| greatest(system.cuts(of_leader).iter().map(|cut| cut.others_without_write_ms * 1e6));
-        let latency = |of: fn(&RegionResult) -> &Times| {
-            greatest(regions().filter_map(|region| of(region).percentiles()?.at(percentile)))
-        };
-        match name {
-            "without-leader" => longest(true),
-            "without-follower" => longest(false),
-            "back" => greatest(cuts().map(|cut| cut.back_ms * 1e6)),
-            "round-trips" => greatest(regions().filter_map(|region| region.write_round_trips)),
-            "leader-changes" => greatest(system.runs.iter().map(|run| run.leader_changes as f64)),
-            "lost" => greatest(cuts().map(|cut| cut.connections_lost as f64)),
-            "expired" => greatest(cuts().map(|cut| cut.sessions_expired as f64)),
-            "writes" => latency(writes),
-            _ => latency(reads),
-        }
-    }
-}
-
-fn greatest(values: impl Iterator<Item = f64>) -> Option<f64> {
-    values.reduce(f64::max)
 }
 
 // Summary for people.
 
 /// Formats the median, and the range if the runs differ.
-fn format_median(spread: Option<MedianRange>, show: impl Fn(f64) -> String) -> String {
+fn format_median(spread: Option<Spread>, show: impl Fn(f64) -> String) -> String {
     match spread {
         None => "-".into(),
-        Some(MedianRange { median, min, max }) if min == max => show(median),
-        Some(MedianRange { median, min, max }) => format!("{} ({} to {})", show(median), show(min), show(max)),
+        Some(Spread { median, min, max, .. }) if min == max => show(median),
+        Some(Spread { median, min, max, .. }) => format!("{} ({} to {})", show(median), show(min), show(max)),
     }
 }
 
@@ -265,7 +237,7 @@ fn push_cuts(text: &mut String, system: &System, of_leader: bool) {
     if cuts.is_empty() {
         return;
     }
-    let of = |metric: fn(&Partition) -> f64| MedianRange::of(cuts.iter().map(|cut| metric(cut)));
+    let of = |metric: fn(&Partition) -> f64| Spread::of(cuts.iter().map(|cut| metric(cut)));
     let sum = |metric: fn(&Partition) -> usize| count(cuts.iter().map(|cut| metric(cut)).sum::<usize>() as f64);
     let _ = writeln!(
         text,
@@ -349,9 +321,10 @@ mod tests {
     #[test]
     fn thresholds_use_the_worst_result_of_the_first_system() {
         let found = found();
-        let metric = |name: &str, percentile: &str| found.metric(name, percentile).unwrap();
-        assert_eq!((metric("round-trips", ""), metric("leader-changes", ""), metric("lost", "")), (1.5, 0.0, 1.0));
-        assert_eq!((metric("without-leader", ""), metric("without-follower", "")), (500e6, 20e6));
-        assert!((metric("writes", "p99") - 120e6).abs() < 1e6);
+        let (result, metrics) = (serde_json::to_value(found).unwrap(), DistanceResults::metrics());
+        let metric = |name: &str| metrics.iter().find(|metric| metric.key == name).unwrap().of(&result).unwrap();
+        assert_eq!((metric("round-trips"), metric("leader-changes"), metric("lost")), (1.5, 0.0, 1.0));
+        assert_eq!((metric("without-leader"), metric("without-follower")), (500.0, 20.0));
+        assert!((metric("writes.p99") - 120e3).abs() < 1e3);
     }
 }

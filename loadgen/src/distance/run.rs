@@ -1,19 +1,19 @@
 //! One run of a system: servers at all regions with their clients, an undisturbed load, and two cuts.
 
 use super::DistanceArgs;
-use super::clients::{Clients, Observations, PREFIX, Sample, node};
+use super::clients::{Clients, PREFIX, node};
 use super::network::{LinkProperties, Network, Routes};
 use super::packets::{self, Device};
 use super::topology::Topology;
 use crate::cli::TargetArgs;
 use crate::compare::{Ensemble, Plan, Variant, file_name, fresh_dir, version};
-use crate::engine::pool::ReconnectingSession;
 use crate::engine::{Clock, Nanos, SECOND, Stop, millis, nanos};
 use crate::faults::{self, Server, await_leader, number, outcome};
 use crate::keyspace::KeySpace;
 use crate::prepare::Bench;
 use crate::results::OpKind;
 use crate::run::check_interrupt;
+use crate::scheduled::{Observations, Sample};
 use crate::stats::Times;
 use anyhow::{Result, bail};
 use serde::Serialize;
@@ -140,13 +140,7 @@ struct Experiment<'a> {
 
 impl Experiment<'_> {
     fn run(&mut self, leader: usize) -> Result<RunResult> {
-        let (pool, seconds) = (&mut self.clients.pool, self.args.timeout.as_secs());
-        if !pool.await_all(self.clock.now() + nanos(self.args.timeout), self.stop, ReconnectingSession::is_connected)? {
-            check_interrupt(self.stop)?;
-            let why =
-                pool.clients.iter().find(|client| !client.is_connected()).map_or("", |client| client.last_error());
-            bail!("clients could not establish a session within {seconds} s: {why}");
-        }
+        self.clients.pool.connect_all(nanos(self.args.timeout), usize::MAX, self.stop, |_| {})?;
         self.clients.begin_load(self.args.rate);
         self.work_for(self.args.warmup)?;
         // Without a warm-up there may be no answer yet, and so no epoch.
@@ -205,14 +199,9 @@ impl Experiment<'_> {
     }
 
     fn region_result(&self, region: usize, leader: usize, period: &Range<Nanos>) -> RegionResult {
-        let times = |kind| {
-            let mut times = Times::default();
-            let measured =
-                self.clients.pool.observations.samples.iter().filter(|sample| period.contains(&sample.intended));
-            let own = measured.filter(|sample| (sample.region, sample.kind) == (region, kind));
-            own.for_each(|sample| times.record(sample.answered.saturating_sub(sample.intended)));
-            times
-        };
+        let observations = &self.clients.pool.observations;
+        let times =
+            |kind| observations.latencies(|of| (of.group, of.kind) == (region, kind) && period.contains(&of.intended));
         let round_trip =
             if region == leader { self.topology.to_quorum(leader) } else { self.topology.round_trip(region, leader) };
         let (writes_us, reads_us) = (times(OpKind::Set), times(OpKind::Get));
@@ -267,7 +256,7 @@ impl Experiment<'_> {
         let leader_afterwards = self.leader()?;
         let observations = &self.clients.pool.observations;
         let last_read = observations.samples.iter().rev().find(|sample| {
-            (sample.region, sample.kind) == (region, OpKind::Get) && (at..healed).contains(&sample.answered)
+            (sample.group, sample.kind) == (region, OpKind::Get) && (at..healed).contains(&sample.answered)
         });
         let there = |events: &[(usize, Nanos)]| {
             events.iter().filter(|(whose, when)| *whose == region && (at..back).contains(when)).count()
@@ -289,21 +278,21 @@ impl Experiment<'_> {
 impl Observations {
     /// Returns true if an operation at this region that was scheduled after `since` was answered.
     fn has_answer(&self, region: usize, kind: OpKind, since: Nanos) -> bool {
-        let newest = self.samples.iter().rev().find(|sample| (sample.region, sample.kind) == (region, kind));
+        let newest = self.samples.iter().rev().find(|sample| (sample.group, sample.kind) == (region, kind));
         newest.is_some_and(|sample| sample.intended > since)
     }
 
     /// Returns the time of the first write at this region that was answered after `since`.
     fn written_at(&self, region: usize, since: Nanos) -> Option<Nanos> {
         let later = self.samples.iter().rev().take_while(|sample| sample.answered > since);
-        let writes = later.filter(|sample| (sample.region, sample.kind) == (region, OpKind::Set));
+        let writes = later.filter(|sample| (sample.group, sample.kind) == (region, OpKind::Set));
         writes.last().map(|sample| sample.answered)
     }
 }
 
 /// Returns the longest time between two answered writes of the other regions, where the second came during the cut.
 fn longest_gap(samples: &[Sample], cut_off: usize, at: Nanos, healed: Nanos) -> Nanos {
-    let writes = samples.iter().filter(|sample| sample.region != cut_off && sample.kind == OpKind::Set);
+    let writes = samples.iter().filter(|sample| sample.group != cut_off && sample.kind == OpKind::Set);
     let answers: Vec<Nanos> = writes.map(|sample| sample.answered).collect();
     let gaps = answers.windows(2).filter(|pair| (at..=healed).contains(&pair[1]));
     gaps.map(|pair| pair[1] - pair[0]).max().unwrap_or(healed - at)
@@ -316,7 +305,7 @@ mod tests {
     fn samples(writes: &[(usize, Nanos)]) -> Vec<Sample> {
         let sample = |(region, answered): &(usize, Nanos)| {
             let (region, answered) = (*region, *answered);
-            Sample { region, kind: OpKind::Set, intended: answered - 5, answered }
+            Sample { group: region, kind: OpKind::Set, intended: answered - 5, answered }
         };
         writes.iter().map(sample).collect()
     }

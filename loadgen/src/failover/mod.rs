@@ -181,7 +181,8 @@ Examples:
 
   Servers on other machines, killed through ssh; the shipped systemd unit restarts them after a
   second:
-      loadgen failover -s zk1,zk2,zk3 --fault-command 'ssh {host} systemctl kill -s KILL ringkeeper' --restarts-itself
+      loadgen failover -s zk1,zk2,zk3 \\
+          --fault-command 'ssh {host} systemctl kill -s KILL ringkeeper' --restarts-itself
 
   Partition the leader from the other servers (its clients can still reach it), then heal the
   partition:
@@ -191,8 +192,9 @@ Examples:
 
   In continuous integration: exit status 4 if a failover takes too long, or if a client of a
   surviving server loses its connection:
-      loadgen failover -s zk1,zk2,zk3 --restarts-itself --fault-command 'ssh {host} pkill -9 java' --rounds 20 \\
-          --fail-if 'write-gap.p99 > 2s' --fail-if 'survivor-losses > 0' --json failover.json
+      loadgen failover -s zk1,zk2,zk3 --restarts-itself --fault-command 'ssh {host} pkill -9 java' \\
+          --rounds 20 --fail-if 'write-gap.p99 > 2s' --fail-if 'survivor-losses > 0' \\
+          --json failover.json
 
 Each round: every client is connected to its assigned server, and writes and reads in an open loop.
 At a random moment, the fault is injected into the leader. When every client has written again, and

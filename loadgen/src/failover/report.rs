@@ -4,6 +4,7 @@ use super::FailoverArgs;
 use super::phases::PARTS;
 use super::results::{ClientErrors, FailoverResults, Quantiles, RoundResults};
 use crate::faults::names;
+use crate::metric::{Metric, Unit};
 use crate::summary::ending;
 use crate::threshold::Metrics;
 use crate::units::{count, duration, duration_ms};
@@ -154,35 +155,26 @@ fn verification(text: &mut String, found: &FailoverResults) {
 }
 
 impl Metrics for FailoverResults {
-    const NAMES: &str = "write-gap, detect, elect, synchronise, first-commit, answer, steady-gap, return-gap, survivor-gap, \
-                         displaced-gap, back with .p50, .p90, .p99 or .max, and survivor-losses, survivor-unknown, losses, \
-                         unknown, expired, errors";
-    const NUMBERS: &[&str] = &["survivor-losses", "survivor-unknown", "losses", "unknown", "expired", "errors"];
-    const PERCENTILES: &[&str] = &["p50", "p90", "p99", "max"];
-
-    fn is_timed(name: &str) -> bool {
-        let gaps = ["write-gap", "steady-gap", "return-gap", "survivor-gap", "displaced-gap", "back"];
-        gaps.contains(&name) || ["detect", "elect", "synchronise", "first-commit", "answer"].contains(&name)
-    }
-
-    fn metric(&self, name: &str, percentile: &str) -> Option<f64> {
-        let all = || self.survivors.with(&self.displaced);
-        let quantiles = match name {
-            "survivor-losses" => return Some(self.survivors.connections_lost as f64),
-            "survivor-unknown" => return Some(self.survivors.unknown_writes as f64),
-            "losses" => return Some((all().connections_lost + self.lost_between) as f64),
-            "unknown" => return Some(all().unknown_writes as f64),
-            "expired" => return Some(all().sessions_expired as f64),
-            "errors" => return Some(all().errors.values().sum::<u64>() as f64),
-            "write-gap" => &self.write_gap_ms,
-            "steady-gap" => &self.steady_gap_ms,
-            "return-gap" => &self.return_gap_ms,
-            "survivor-gap" => &self.survivor_gap_ms,
-            "displaced-gap" => &self.displaced_gap_ms,
-            "back" => &self.back_ms,
-            phase => self.phases_ms.get(&phase.replace('-', "_"))?,
-        };
-        Some(quantiles.at(percentile)? * 1e6)
+    fn metrics() -> Vec<Metric> {
+        let of_all = |field: &str| format!("/survivors/{field} /displaced/{field}");
+        let mut metrics = vec![
+            Metric::sum("survivor-losses", "/survivors/connections_lost"),
+            Metric::sum("survivor-unknown", "/survivors/unknown_writes"),
+            Metric::sum("losses", &(of_all("connections_lost") + " /lost_between")),
+            Metric::sum("unknown", &of_all("unknown_writes")),
+            Metric::sum("expired", &of_all("sessions_expired")),
+            Metric::sum("errors", &of_all("errors/*")),
+        ];
+        let gaps = ["write-gap", "steady-gap", "return-gap", "survivor-gap", "displaced-gap", "back"]
+            .map(|gap| (gap, format!("/{gap}_ms")));
+        let phases = ["detect", "elect", "synchronise", "first-commit", "answer"]
+            .map(|phase| (phase, format!("/phases_ms/{phase}")));
+        for (name, path) in gaps.into_iter().chain(phases) {
+            // Quantiles of no values are zero.
+            let path = path.replace('-', "_") + "/count!=0";
+            metrics.extend(Metric::percentiles(name, &path, Unit::MILLIS, &["p50", "p90", "p99", "max"]));
+        }
+        metrics
     }
 }
 
@@ -206,6 +198,7 @@ mod tests {
         assert_eq!(holds("back.p99 > 1s"), None, "nobody came back");
         assert_eq!(holds("first-commit.p99 > 1s"), None, "nobody tells");
         found.phases_ms.0[5] = Some(Quantiles::of([2.0]));
-        assert_eq!(found.metric("first-commit", "max"), Some(2e6));
+        let threshold = Threshold::parse::<FailoverResults>("first-commit.max > 1s").unwrap();
+        assert_eq!(threshold.describe(&found), "first-commit.max is 2.00 ms");
     }
 }

@@ -138,17 +138,6 @@ impl Quantiles {
         let at = |share: f64| sorted.get(rank(share)).copied().unwrap_or(0.0);
         Quantiles { count: sorted.len(), p50: at(0.5), p90: at(0.9), p99: at(0.99), max: at(1.0) }
     }
-
-    /// Returns a percentile by its name; `None` if there are no values.
-    pub fn at(&self, name: &str) -> Option<f64> {
-        let value = match name {
-            "p50" => self.p50,
-            "p90" => self.p90,
-            "p99" => self.p99,
-            _ => self.max,
-        };
-        (self.count > 0).then_some(value)
-    }
 }
 
 impl RoundResults {

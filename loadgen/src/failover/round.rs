@@ -111,10 +111,9 @@ impl FailoverRun<'_> {
 
     fn gather(&mut self) -> Result<()> {
         self.fleet.pool.clients.iter_mut().for_each(ReconnectingSession::pin_to_home);
-        let deadline = self.clock.now() + nanos(self.args.faults.timeout);
-        if !self.fleet.pool.await_all(deadline, self.stop, ReconnectingSession::is_at_home)? && !self.stop.is_set() {
-            let lost = self.fleet.pool.clients.iter().find(|client| !client.is_at_home());
-            bail!("a client cannot connect: {}", lost.map_or("", |client| client.last_error()));
+        let connected = self.fleet.pool.connect_all(nanos(self.args.faults.timeout), usize::MAX, self.stop, |_| {});
+        if !self.stop.is_set() {
+            connected?;
         }
         self.fleet.pool.clients.iter_mut().for_each(ReconnectingSession::unpin);
         Ok(())

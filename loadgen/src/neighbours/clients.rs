@@ -55,33 +55,13 @@ impl Target<'_> {
         let connect_options = ConnectOptions::new(faults::addresses(&self.args.servers), timeout, CONNECT_TIMEOUT);
         let mut pool = SessionPool::new(connect_options, sessions, T::Observations::default(), self.clock)?;
         pool.handshakes = HANDSHAKES;
-        if let Err(error) = self.connect(&mut pool, server) {
+        if let Err(error) = pool.connect_all(nanos(self.args.timeout), ATTEMPTS, self.stop, |_| {}) {
             // The first error is the one to report.
             let _ = pool.close(CLOSE_TIMEOUT);
-            return Err(error);
+            return Err(error.into());
         }
         pool.clients.iter_mut().for_each(ReconnectingSession::unpin);
         Ok(pool)
-    }
-
-    fn connect<T: SessionHandler>(&self, pool: &mut SessionPool<T>, server: usize) -> Result<()> {
-        let (server, deadline) = (&self.args.servers[server], pool.now() + nanos(self.args.timeout));
-        while let Some(last) = pool.clients.iter().filter(|c| !c.is_connected()).max_by_key(|c| c.attempts()) {
-            check_interrupt(self.stop)?;
-            let (open, all) = (pool.clients.iter().filter(|client| client.is_connected()).count(), pool.clients.len());
-            if last.attempts() >= ATTEMPTS && open > 0 {
-                bail!(
-                    "{server} accepted only {open} of {all} connections: raise maxClientCnxns (60 unless set; 0 removes \
-                     the limit)"
-                );
-            }
-            if last.attempts() >= ATTEMPTS || pool.now() > deadline {
-                let cause = if last.last_error().is_empty() { "no reply within --timeout" } else { last.last_error() };
-                bail!("{open} of {all} sessions at {server} could be opened: {cause}");
-            }
-            pool.pass(pool.now() + POLL)?;
-        }
-        Ok(())
     }
 }
 

@@ -96,21 +96,25 @@ Examples:
       loadgen neighbours -s zk1,zk2,zk3 --fail-if 'elections > 0' --fail-if 'lost > 0' \\
           --fail-if 'read.max > 100ms' --fail-if 'write.max > 100ms'
 
-These loads can make an ensemble unavailable: do not run them in production. The servers must allow the four-letter command
-srvr, and 203 connections from one address (maxClientCnxns is 60 unless set; 0 removes the limit).
+These loads can make an ensemble unavailable: do not run them in production. The servers must allow
+the four-letter command srvr, and 203 connections from one address (maxClientCnxns is 60 unless set;
+0 removes the limit).
 
-All clients connect to the leader, and move to another server if they lose their connection. The light client has a thread of
-its own and two sessions: one sends 200 reads per second, the other 200 writes. Latency counts from the scheduled time of a
-request and includes reconnecting, so every request that was due during a stall shows it. The light client is measured until
-the last heavy reply arrives; with close and expire, from the close requests or the session timeout until 200 ms after the
-znodes are gone.
+All clients connect to the leader, and move to another server if they lose their connection. The
+light client has a thread of its own and two sessions: one sends 200 reads per second, the other 200
+writes. Latency counts from the scheduled time of a request and includes reconnecting, so every
+request that was due during a stall shows it. The light client is measured until the last heavy
+reply arrives; with close and expire, from the close requests or the session timeout until 200 ms
+after the znodes are gone.
 
-Elections are counted as the increase of the epoch. Elections and lost connections during setup and warm-up are reported
-separately, and count for --fail-if. A load fails (exit status 1) if none of its requests succeeds, if a reply has the wrong
-number of znodes, if ephemeral znodes outlast --timeout, or if a request of the light client gets no reply.
+Elections are counted as the increase of the epoch. Elections and lost connections during setup and
+warm-up are reported separately, and count for --fail-if. A load fails (exit status 1) if none of
+its requests succeeds, if a reply has the wrong number of znodes, if ephemeral znodes outlast
+--timeout, or if a request of the light client gets no reply.
 
-Metrics for --fail-if: elections, lost (connections) and errors (error replies), summed over the loads; read and write with
-.mean, .p50, .p90, .p99, .p99.9, .p99.99 or .max, and gone (time until the ephemeral znodes are gone), of the worst load.";
+Metrics for --fail-if: elections, lost (connections) and errors (error replies), summed over the
+loads; read and write with .mean, .p50, .p90, .p99, .p99.9, .p99.99 or .max, and gone (time until
+the ephemeral znodes are gone), of the worst load.";
 
 /// Measures how heavy clients affect a light client, and whether they cause elections
 ///

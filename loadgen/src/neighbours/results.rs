@@ -1,6 +1,7 @@
 //! Results of `neighbours`: one row per load, the metrics for thresholds, and the summary.
 
 use super::load::Load;
+use crate::metric::{Metric, Unit};
 use crate::results::Status;
 use crate::stats::Times;
 use crate::summary::{ending, errors};
@@ -123,25 +124,14 @@ impl Row {
 }
 
 impl Metrics for NeighboursResults {
-    const NAMES: &str =
-        "read and write with .mean, .p50, .p90, .p99, .p99.9, .p99.99, .max, gone, elections, lost, errors";
-    const NUMBERS: &[&str] = &["elections", "lost", "errors"];
-    const TIMES: &[&str] = &["gone"];
-
-    fn is_timed(name: &str) -> bool {
-        ["read", "write"].contains(&name)
-    }
-
-    fn metric(&self, name: &str, percentile: &str) -> Option<f64> {
-        let of_row = |row: &Row| match name {
-            "elections" => Some((row.elections + row.setup_elections) as f64),
-            "lost" => Some((row.connections_lost + row.setup_connections_lost) as f64),
-            "errors" => Some(row.errors.values().sum::<u64>() as f64),
-            "gone" => row.gone_ms.map(|ms| ms * 1e6),
-            "read" => row.read_us.percentiles()?.at(percentile),
-            _ => row.write_us.percentiles()?.at(percentile),
-        };
-        let values = self.rows.iter().filter_map(of_row);
-        if Self::NUMBERS.contains(&name) { values.reduce(|a, b| a + b) } else { values.reduce(f64::max) }
+    fn metrics() -> Vec<Metric> {
+        let mut metrics = vec![
+            Metric::sum("elections", "/rows/*/elections /rows/*/setup_elections"),
+            Metric::sum("lost", "/rows/*/connections_lost /rows/*/setup_connections_lost"),
+            Metric::sum("errors", "/rows/*/errors/*"),
+            Metric::new("gone", "/rows/*/gone_ms", Unit::MILLIS),
+        ];
+        metrics.extend(Metric::latencies(&[("read", "/rows/*/read_us"), ("write", "/rows/*/write_us")]));
+        metrics
     }
 }

@@ -12,7 +12,6 @@ use crate::run::check_interrupt;
 use crate::units::{count, duration};
 use anyhow::{Context, Result, bail};
 use std::cell::Cell;
-use std::collections::BTreeMap;
 use std::ops::Range;
 use std::rc::Rc;
 use std::time::Duration;
@@ -115,11 +114,12 @@ impl<'a> Scenario<'a> {
         let samples = light.finish()?;
         check_interrupt(stop)?;
 
-        let mut errors = BTreeMap::new();
-        for (code, n) in heavy.replies().errors.iter().chain(&samples.errors) {
+        let (mut errors, light_connections_lost) =
+            (samples.observations.errors.clone(), samples.observations.losses.len() as u64);
+        for (code, n) in &heavy.replies().errors {
             *errors.entry(error_name(*code)).or_default() += n;
         }
-        let connections_lost = heavy.replies().connections_lost + samples.connections_lost;
+        let connections_lost = heavy.replies().connections_lost + light_connections_lost;
         self.count_lost(connections_lost);
         let [read_us, write_us] =
             [OpKind::Get, OpKind::Set].map(|kind| samples.between(kind, period.start, period.end));
@@ -136,7 +136,7 @@ impl<'a> Scenario<'a> {
             seconds: (period.end - period.start) as f64 / 1e9,
             elections: 0,
             connections_lost,
-            light_connections_lost: samples.connections_lost,
+            light_connections_lost,
             setup_elections: 0,
             setup_connections_lost: 0,
             errors,

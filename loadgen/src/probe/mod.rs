@@ -7,13 +7,15 @@ mod disk;
 mod wake;
 
 pub use disk::lateness;
-pub use wake::{Machine, over_loopback};
+pub use wake::{Machine, allowed_cores, over_loopback};
 
 use crate::cli::{FileArgs, resolve, within};
 use crate::engine::Stop;
+use crate::metric::Metric;
 use crate::results::{Document, Status};
 use crate::run::Exit;
 use crate::stats::Times;
+use crate::summary::ending;
 use crate::threshold::{Limits, Metrics};
 use crate::units::duration;
 use anyhow::Result;
@@ -106,7 +108,7 @@ The disk test measures the latency of a durable write of 4 KiB into previously w
 one write in flight. The write methods are interleaved, so that drift in the machine's performance
 affects them equally:
   uring-dsync      O_DIRECT|O_DSYNC in one io_uring operation (log.driver=uring-dsync)
-  uring-fdatasync  O_DIRECT write, then fdatasync, both through io_uring (log.driver=uring-fdatasync)
+  uring-fdatasync  O_DIRECT write, then fdatasync, through io_uring (log.driver=uring-fdatasync)
   pwrite-fdatasync O_DIRECT write, then fdatasync, as system calls (log.driver=thread)
   pwrite-dsync     O_DIRECT|O_DSYNC in one system call
   buffered         a write to the page cache, then an fsync, as ZooKeeper does
@@ -147,25 +149,15 @@ fn writes(text: &str) -> Result<u32, String> {
 }
 
 impl Metrics for ProbeResults {
-    const NAMES: &str = "uring-dsync, uring-fdatasync, pwrite-fdatasync, pwrite-dsync, buffered, loopback, wake, timer, server, \
-                         each with .mean, .p50, .p90, .p99, .p99.9, .p99.99, .max";
-    const NUMBERS: &[&str] = &[];
-
-    fn is_timed(name: &str) -> bool {
-        WRITE_METHODS.iter().any(|method| method.name == name)
-            || ["loopback", "wake", "timer", "server"].contains(&name)
-    }
-
-    fn metric(&self, name: &str, percentile: &str) -> Option<f64> {
-        let of = |times: &Times| times.percentiles()?.at(percentile);
-        match name {
-            "loopback" => of(&self.loopback.latency_us),
-            "wake" => of(self.wake.other_core_us.as_ref()?),
-            "timer" => of(self.wake.timer_us.as_ref()?),
-            // The slowest of several servers.
-            "server" => self.servers.iter().filter_map(|server| of(&server.trip.latency_us)).max_by(f64::total_cmp),
-            method => of(&self.disk.methods.iter().find(|found| found.method == method)?.latency_us),
-        }
+    fn metrics() -> Vec<Metric> {
+        let of_method = |name| Metric::latencies(&[(name, &format!("/disk/ways/*/way={name}/latency_us"))]);
+        let others = [
+            ("loopback", "/loopback/latency_us"),
+            ("wake", "/wake/other_core_us"),
+            ("timer", "/wake/timer_us"),
+            ("server", "/servers/*/latency_us"),
+        ];
+        WRITE_METHODS.iter().flat_map(|method| of_method(method.name)).chain(Metric::latencies(&others)).collect()
     }
 }
 
@@ -188,13 +180,7 @@ fn summary(dir: &Path, found: &ProbeResults) -> String {
     row(&mut text, "  on another core", found.wake.other_core_us.as_ref(), Some("  only one core"));
     row(&mut text, "  on the same core", found.wake.same_core_us.as_ref(), None);
     row(&mut text, "  timer delay", found.wake.timer_us.as_ref(), None);
-    for failure in &found.failures {
-        let _ = writeln!(text, "FAILED: {failure}");
-    }
-    if found.status == Status::Interrupted {
-        text.push_str("Interrupted: results are partial.\n");
-    }
-    text
+    text + &ending(found.status, &found.failures)
 }
 
 fn row(text: &mut String, name: &str, times: Option<&Times>, otherwise: Option<&str>) {
@@ -223,12 +209,7 @@ fn machine(machine: &Machine) -> String {
             text.push_str("This file system is in memory: the results below say nothing about durable writes.\n");
         }
     }
-    if let Some(disk) = &machine.disk {
-        let cache = disk.write_cache.as_deref().unwrap_or("unknown");
-        let turning = if disk.rotational == Some(true) { ", rotational" } else { "" };
-        let scheduler = disk.scheduler.as_ref().map(|name| format!(", scheduler {name}")).unwrap_or_default();
-        let _ = writeln!(text, "disk {}: write cache {cache}{turning}{scheduler}", disk.name);
-    }
+    text.extend(machine.disk.iter().map(|disk| format!("disk {disk}\n")));
     text
 }
 

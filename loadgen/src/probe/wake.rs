@@ -1,12 +1,11 @@
 //! Measures the time from waking a sleeping thread until it runs.
 
 use super::disk;
-use crate::engine::{Stop, nanos};
+use crate::engine::pool::{ReconnectingSession, SessionHandler, SessionPool};
+use crate::engine::{CheckResult, Clock, ConnectOptions, Connection, ConnectionEvent, Nanos, Stop, nanos};
+use crate::keyspace::Random;
 use crate::stats::Times;
-use anyhow::{Context, Result, bail};
-use ringkeeper_protocol::jute::{
-    ConnectRequest, ConnectResponse, ReplyHeader, Request, append_connect_request, append_request,
-};
+use anyhow::{Context, Result};
 use rustix::thread::{CpuSet, sched_getaffinity, sched_setaffinity};
 use serde::Serialize;
 use std::io::{self, Read, Write};
@@ -85,7 +84,7 @@ fn answer(turn: &AtomicU32, caller: &Thread, over: u32) {
     }
 }
 
-fn allowed_cores() -> Vec<usize> {
+pub fn allowed_cores() -> Vec<usize> {
     let Ok(set) = sched_getaffinity(None) else { return Vec::new() };
     (0..CpuSet::MAX_CPU).filter(|&core| set.is_set(core)).collect()
 }
@@ -102,8 +101,6 @@ fn bind_to(core: usize) {
 /// Length of a message over loopback: similar to a small request.
 const MESSAGE: usize = 64;
 const IO_TIMEOUT: Duration = Duration::from_secs(5);
-/// Maximum length of an answer to a connect request or a ping.
-const LONGEST: usize = 4096;
 
 #[derive(Clone, Debug, Serialize)]
 pub struct WakeLatency {
@@ -133,81 +130,48 @@ pub fn over_loopback(trips: u32, stop: &Stop) -> Result<WakeLatency> {
             there.write_all(&message)?;
         }
     });
-    let mut message = [0; MESSAGE];
-    let trip = many(trips, stop, || {
-        here.write_all(&message)?;
-        here.read_exact(&mut message)
-    });
+    let (mut message, mut times) = ([0; MESSAGE], Times::default());
+    for _ in (0..trips).take_while(|_| !stop.is_set()) {
+        let began = Instant::now();
+        here.write_all(&message).and_then(|()| here.read_exact(&mut message)).context("loopback")?;
+        times.record(nanos(began.elapsed()));
+    }
     drop(here);
     // The thread ended by the close, which it sees as an error.
     let _ = echo.join();
-    trip.context("loopback")
+    Ok(WakeLatency { trips: times.0.len(), latency_us: times })
 }
 
 /// Measures pings on a session of its own.
 pub fn to_server(address: SocketAddr, trips: u32, stop: &Stop) -> Result<WakeLatency> {
-    let mut stream = TcpStream::connect_timeout(&address, IO_TIMEOUT)?;
-    stream.set_nodelay(true)?;
-    stream.set_read_timeout(Some(IO_TIMEOUT))?;
-    greet(&mut stream)?;
-    let (mut ping, mut answer) = (Vec::new(), Vec::new());
-    append_request(&mut ping, ReplyHeader::PING, &Request::Ping);
-    let trip = many(trips, stop, || {
-        stream.write_all(&ping)?;
-        frame(&mut stream, &mut answer)?;
-        match ReplyHeader::decode(&answer) {
-            Ok((header, _)) if header.xid == ReplyHeader::PING => Ok(()),
-            _ => Err(io::Error::new(io::ErrorKind::InvalidData, "invalid response to a ping")),
-        }
-    })?;
-    let mut goodbye = Vec::new();
-    append_request(&mut goodbye, 1, &Request::CloseSession);
+    let options = ConnectOptions::new(vec![address], 2 * IO_TIMEOUT, IO_TIMEOUT);
+    let session = ReconnectingSession::new(Pinger, 0, Random::new(0));
+    let mut pool = SessionPool::new(options, [session], Times::default(), Clock::start())?;
+    pool.reconnects = false;
+    pool.connect_all(nanos(IO_TIMEOUT), 1, stop, |_| {})?;
+    while pool.observations.0.len() < u64::from(trips) && !stop.is_set() {
+        pool.pass(Nanos::MAX)?;
+    }
     // The measurement is complete. A session that cannot be closed ends by its timeout.
-    let _ = stream.write_all(&goodbye).and_then(|()| frame(&mut stream, &mut answer));
-    Ok(trip)
+    let _ = pool.close(nanos(IO_TIMEOUT));
+    Ok(WakeLatency { trips: pool.observations.0.len(), latency_us: pool.observations })
 }
 
-fn greet(stream: &mut TcpStream) -> Result<()> {
-    let request = ConnectRequest {
-        protocol_version: 0,
-        last_zxid_seen: 0,
-        timeout_ms: 10_000,
-        session_id: 0,
-        passwd: Some(&[0; 16]),
-        read_only: Some(false),
-    };
-    let (mut bytes, mut answer) = (Vec::new(), Vec::new());
-    append_connect_request(&mut bytes, &request);
-    stream.write_all(&bytes)?;
-    frame(stream, &mut answer).context("the server did not establish a session")?;
-    match ConnectResponse::decode(&answer) {
-        Ok(response) if response.timeout_ms > 0 => Ok(()),
-        _ => bail!("the server did not establish a session"),
-    }
-}
+struct Pinger;
 
-fn frame(stream: &mut TcpStream, body: &mut Vec<u8>) -> io::Result<()> {
-    let mut length = [0; 4];
-    stream.read_exact(&mut length)?;
-    let length = u32::from_be_bytes(length) as usize;
-    if length > LONGEST {
-        return Err(io::Error::new(
-            io::ErrorKind::InvalidData,
-            format!("invalid frame of {length} bytes: this is not a ZooKeeper-compatible server"),
-        ));
-    }
-    body.resize(length, 0);
-    stream.read_exact(body)
-}
+impl SessionHandler for Pinger {
+    type Observations = Times;
 
-fn many(trips: u32, stop: &Stop, mut once: impl FnMut() -> io::Result<()>) -> io::Result<WakeLatency> {
-    let mut times = Times::default();
-    for _ in (0..trips).take_while(|_| !stop.is_set()) {
-        let began = Instant::now();
-        once()?;
-        times.record(nanos(began.elapsed()));
+    fn send_requests(&mut self, connection: &mut Connection, now: Nanos, _: &mut Times) {
+        connection.ping(now);
     }
-    Ok(WakeLatency { trips: times.0.len(), latency_us: times })
+
+    fn received(&mut self, arrived: ConnectionEvent<'_>, now: Nanos, times: &mut Times) -> CheckResult {
+        if let ConnectionEvent::Pong { sent } = arrived {
+            times.record(now.saturating_sub(sent));
+        }
+        Ok(())
+    }
 }
 
 // The kernel's description of the machine. Missing parts are left out.

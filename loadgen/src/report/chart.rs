@@ -1,9 +1,10 @@
-//! The charts of a report.
+//! The charts of a section: over time, by percentile, and around a fault.
 
-use super::draw::{Anchor, Axis, Canvas, Chart, Panel, Svg, WIDTH, fill, fitted, width_of};
+use super::bars;
+use super::draw::{Anchor, Axis, Canvas, Chart, Panel, Svg};
 use super::page::{Section, System};
 use super::report_data::{Curve, Point, RoundTimeline};
-use super::subject::{Better, Metric, Unit};
+use crate::metric::Unit;
 use crate::spread::Spread;
 use itertools::Itertools;
 
@@ -11,7 +12,7 @@ use itertools::Itertools;
 pub fn charts(section: &Section, number: usize) -> Vec<Chart> {
     let named = |what: &str| name(number, section, what);
     let mut charts = Vec::new();
-    charts.extend(draw_bars(section, named("compared")));
+    charts.extend(bars::headlines(section, named("compared")));
     charts.extend(draw_gaps(section, &named));
     charts.extend(draw_rounds(section, named("around-the-fault")));
     charts.extend(draw_curves(section, &named));
@@ -40,151 +41,22 @@ fn by_system<'s, T>(
     section.systems.iter().map(|system| (system, of(system))).filter(|(_, items)| items.len() >= fewest).collect()
 }
 
-// Metrics of several systems side by side, with the range over the repetitions.
-
-const ROW: f64 = 22.0;
-const CAPTION: f64 = 26.0;
-/// Maximum width of labels that leaves room for two columns.
-const NARROW: f64 = 130.0;
-const WIDE: f64 = 360.0;
-/// Width of the number at the end of a bar.
-const NUMBER: f64 = 74.0;
-
-/// Draws bars for each headline metric; `None` if there is nothing to compare.
-pub fn draw_bars(section: &Section, name: String) -> Option<Chart> {
-    let metrics = section.headlines();
-    if section.systems.len() < 2 || metrics.is_empty() {
-        return None;
-    }
-    let widest = section.systems.iter().map(|system| width_of(&system.label)).fold(0.0, f64::max);
-    let columns = if widest <= NARROW { 2 } else { 1 };
-    let grid = Grid {
-        label: widest.min(if columns == 2 { NARROW } else { WIDE }) + 10.0,
-        width: WIDTH / columns as f64 - 16.0,
-    };
-    let mut svg = Svg::new("Compared", &section.title);
-    let height = CAPTION + ROW * section.systems.len() as f64 + 12.0;
-    for row in metrics.chunks(columns) {
-        for (column, metric) in row.iter().enumerate() {
-            let left = 8.0 + column as f64 * WIDTH / columns as f64;
-            grid.panel(&mut svg, left, metric, &section.systems);
-        }
-        svg.bottom += height;
-    }
-    Some(svg.finish(name, describe_bars(&metrics, &section.systems)))
-}
-
-/// Maximum number of workloads in the overview; each has its own bars further down.
-const OVERVIEW: usize = 6;
-
-/// Draws the main metric and the p99 of the first workloads; `None` if there is nothing to compare.
-pub fn draw_overview(sections: &[Section], title: &str) -> Option<Chart> {
-    let compared = || sections.iter().filter(|section| section.systems.len() > 1 && !section.headlines().is_empty());
-    let widest =
-        compared().flat_map(|section| &section.systems).map(|system| width_of(&system.label)).reduce(f64::max)?;
-    let label = widest.min(WIDE) + 16.0;
-    let column = (WIDTH - 16.0 - label) / 2.0;
-    let part = if compared().count() > OVERVIEW { format!("; the first {OVERVIEW} workloads") } else { String::new() };
-    let mut svg = Svg::new(title, &format!("medians and ranges; each panel has its own scale{part}"));
-    let mut described = Vec::new();
-    for section in compared().take(OVERVIEW) {
-        let headlines = section.headlines();
-        let second = headlines[1..].iter().find(|metric| metric.name.contains("p99")).or(headlines.get(1));
-        let metrics: Vec<&Metric> = [headlines[0]].into_iter().chain(second.copied()).collect();
-        let heading = (8.0, svg.bottom + 14.0);
-        svg.canvas.text("head", heading, Anchor::Start, &fitted(&section.title, WIDTH * 0.85));
-        svg.bottom += 18.0;
-        let grids =
-            [(8.0, Grid { label, width: label + column }), (8.0 + label + column, Grid { label: 0.0, width: column })];
-        for (metric, (left, grid)) in metrics.iter().zip(grids) {
-            grid.panel(&mut svg, left, metric, &section.systems);
-        }
-        svg.bottom += CAPTION + ROW * section.systems.len() as f64 + 4.0;
-        described.push(format!("{}. {}", section.title, describe_bars(&metrics, &section.systems)));
-    }
-    Some(svg.finish("00-overview".into(), described.join(" ")))
-}
-
-struct Grid {
-    /// Width of the labels; 0 for none.
-    label: f64,
-    width: f64,
-}
-
-impl Grid {
-    fn panel(&self, svg: &mut Svg, left: f64, metric: &Metric, systems: &[System]) {
-        let top = svg.bottom;
-        let spreads: Vec<Option<Spread>> = systems.iter().map(|system| system.spread(&metric.name)).collect();
-        let axis = Axis::from_zero("", metric.unit, spreads.iter().flatten().map(|spread| spread.max));
-        let (from, length) = (left + self.label, self.width - self.label - NUMBER);
-        let direction = match metric.better {
-            Better::More => " (higher is better)",
-            Better::Less => " (lower is better)",
-            Better::Neither => "",
-        };
-        svg.canvas.text("", (from, top + 14.0), Anchor::Start, &format!("{}{direction}", metric.name));
-        for (at, (system, spread)) in systems.iter().zip(spreads).enumerate() {
-            let y = top + CAPTION + ROW * at as f64 - 6.0;
-            if self.label > 0.0 {
-                let label = fitted(&system.label, self.label - 6.0);
-                svg.canvas.text("soft", (from - 6.0, y + 13.0), Anchor::End, &label);
-            }
-            let Some(spread) = spread else {
-                svg.canvas.text("soft", (from + 4.0, y + 13.0), Anchor::Start, "–");
-                continue;
-            };
-            let place = |value: f64| from + axis.place(value) * length;
-            let told = metric.unit.exact(spread.median);
-            let tip = format!("{}: {} {told}{}", system.label, metric.name, range(metric, &spread));
-            let class = format!("bar {}", fill(system.style));
-            svg.canvas.rect(&class, (from, y + 2.0), ((place(spread.median) - from).max(1.0), ROW - 8.0), &tip);
-            let end = place(spread.max.max(spread.median));
-            if spread.count > 1 {
-                let middle = y + 2.0 + (ROW - 8.0) / 2.0;
-                svg.canvas.line("whisker", (place(spread.min), middle), (end, middle));
-                for x in [place(spread.min), end] {
-                    svg.canvas.line("whisker", (x, middle - 4.0), (x, middle + 4.0));
-                }
-            }
-            svg.canvas.text("", (end + 6.0, y + 13.0), Anchor::Start, &told);
-        }
-        let bottom = top + CAPTION + ROW * systems.len() as f64 - 6.0;
-        svg.canvas.line("axis", (from, top + CAPTION - 6.0), (from, bottom));
-    }
-}
-
-/// Formats the range, if there are several values.
-fn range(metric: &Metric, spread: &Spread) -> String {
-    if spread.count < 2 {
-        return String::new();
-    }
-    let [min, max] = [spread.min, spread.max].map(|value| metric.unit.exact(value));
-    format!(" (median of {}, from {min} to {max})", spread.count)
-}
-
-fn describe_bars(metrics: &[&Metric], systems: &[System]) -> String {
-    let mut sentences = metrics.iter().map(|metric| {
-        let mut each = systems.iter().filter_map(|system| {
-            let spread = system.spread(&metric.name)?;
-            Some(format!("{} {}{}", system.label, metric.unit.exact(spread.median), range(metric, &spread)))
-        });
-        format!("{}: {}.", metric.name, each.join(", "))
-    });
-    sentences.join(" ")
-}
-
 // Throughput and latency over time.
 
-/// Draws throughput and latency of each system's middle repetition in two panels, one above the other; `None` if there
-/// is no timeline of two points.
+/// Fewer seconds show no trend.
+const FEWEST_POINTS: usize = 5;
+
+/// Draws throughput and latency of each system's middle repetition in two panels, one above the other; `None` if no
+/// timeline is long enough.
 pub fn draw_timeline(section: &Section, name: String) -> Option<Chart> {
-    let timelines =
-        by_system(section, 2, |system| system.middle().map_or(Vec::new(), |middle| middle.timeline.clone()));
+    let timelines = by_system(section, FEWEST_POINTS, |system| {
+        system.middle().map_or(Vec::new(), |middle| middle.timeline.clone())
+    });
     let moments = || timelines.iter().flat_map(|(_, timeline)| timeline);
     moments().next()?;
     let mut svg = Svg::new("Throughput and latency over time", &section.title);
     svg.legend(timelines.iter().map(|(system, _)| (system.style, &system.label)));
-    let time = Axis::spanning("time since the load began", Unit::Time, moments().map(Point::at).chain([0.0]));
+    let time = Axis::spanning("time since the load began", Unit::NANOS, moments().map(Point::at).chain([0.0]));
     let warmup_end = moments().filter(|moment| moment.is_warmup()).map(Point::at).fold(0.0, f64::max);
     let rates = moments().map(|moment| moment.rate);
     let throughput = svg.panel(170.0, time.clone(), Axis::from_zero("replies per second", Unit::Rate, rates));
@@ -194,7 +66,7 @@ pub fn draw_timeline(section: &Section, name: String) -> Option<Chart> {
     }
     let latencies: Vec<f64> = moments().flat_map(Point::latencies).flatten().collect();
     if !latencies.is_empty() {
-        let latency = svg.panel(190.0, time, Axis::log("latency: p50 thick, p99 thin", Unit::Time, latencies));
+        let latency = svg.panel(190.0, time, Axis::log("latency: p50 thick, p99 thin", Unit::NANOS, latencies));
         latency.shade(&mut svg.canvas, 0.0, warmup_end, "warm-up");
         for (system, timeline) in &timelines {
             for (percentile, kind) in ["main", "light"].into_iter().enumerate() {
@@ -212,12 +84,12 @@ fn rate(canvas: &mut Canvas, panel: &Panel, system: &System, timeline: &[Point])
     // At most ten marks, and one at each point with errors.
     let every = timeline.len().div_ceil(10);
     for (at, (moment, place)) in timeline.iter().zip(path).enumerate() {
-        let when = format!("{}, {}", system.label, Unit::Time.short(moment.at()));
+        let when = format!("{}, {}", system.label, Unit::NANOS.short(moment.at()));
         if moment.errors > 0 {
-            let tip = format!("{when}: {} errors", Unit::Count.exact(moment.errors as f64));
+            let tip = format!("{when}: {} errors", Unit::Count.show(moment.errors as f64));
             canvas.mark("mark-warn", place, &[(-5.0, -5.0), (5.0, -5.0), (0.0, 4.0)], &tip);
         } else if at % every == every / 2 {
-            canvas.point(system.style, place, &format!("{when}: {}", Unit::Rate.exact(moment.rate)));
+            canvas.point(system.style, place, &format!("{when}: {}", Unit::Rate.show(moment.rate)));
         }
     }
 }
@@ -226,7 +98,7 @@ fn describe_timeline(system: &System, timeline: &[Point]) -> String {
     let rates = timeline.iter().filter(|moment| !moment.is_warmup()).map(|moment| moment.rate);
     let (low, high) = rates.fold((f64::MAX, 0.0_f64), |(low, high), rate| (low.min(rate), high.max(rate)));
     let errors: u64 = timeline.iter().map(|moment| moment.errors).fold(0, u64::saturating_add);
-    let (low, high) = (Unit::Rate.exact(if low <= high { low } else { high }), Unit::Rate.exact(high));
+    let (low, high) = (Unit::Rate.show(if low <= high { low } else { high }), Unit::Rate.show(high));
     format!("{}: between {low} and {high}, {errors} errors.", system.label)
 }
 
@@ -296,7 +168,7 @@ fn curves_chart(lines: &[Line<'_>], title: &str, section: &Section, name: String
     svg.legend(legend.into_iter());
     let times = lines.iter().flat_map(|line| &line.curve.points).map(|point| point.1);
     let x = Axis::nines("fraction of operations at or below this latency", most);
-    let panel = svg.panel(300.0, x, Axis::log("latency", Unit::Time, times));
+    let panel = svg.panel(300.0, x, Axis::log("latency", Unit::NANOS, times));
     for line in lines {
         // The last point is the maximum. Its place on the axis follows from the number of values.
         let furthest = 1.0 - 1.0 / count(line.curve).max(2) as f64;
@@ -306,7 +178,7 @@ fn curves_chart(lines: &[Line<'_>], title: &str, section: &Section, name: String
         for (&(q, ns), place) in line.curve.points.iter().zip(points) {
             if line.main && (q >= 1.0 || MARKED.iter().any(|marked| (q - marked).abs() < 1e-9)) {
                 let at = if q >= 1.0 { "maximum".to_owned() } else { format!("{} %", (q * 1e7).round() / 1e5) };
-                let tip = format!("{}: {at} {}", line.label, Unit::Time.exact(ns));
+                let tip = format!("{}: {at} {}", line.label, Unit::NANOS.show(ns));
                 svg.canvas.point(line.series, place, &tip);
             }
         }
@@ -322,7 +194,7 @@ fn count(curve: &Curve) -> u64 {
 
 fn describe_curve(line: &Line<'_>) -> String {
     let at = |wanted: f64| line.curve.points.iter().find(|(q, _)| *q >= wanted - 1e-9).map_or(0.0, |point| point.1);
-    let [p50, p99, max] = [0.5, 0.99, 1.0].map(|q| Unit::Time.exact(at(q)));
+    let [p50, p99, max] = [0.5, 0.99, 1.0].map(|q| Unit::NANOS.show(at(q)));
     format!("{}: p50 {p50}, p99 {p99}, max {max}.", line.label)
 }
 
@@ -347,7 +219,7 @@ fn gaps_chart(section: &Section, whose: &str, name: String) -> Option<Chart> {
     all().next()?;
     let mut svg = Svg::new(&format!("Write downtime seen by {whose}"), &section.title);
     svg.legend(lines.iter().map(|(system, gaps)| (system.style, format!("{} ({} samples)", system.label, gaps.len()))));
-    let x = Axis::log("write downtime around the fault", Unit::Time, all());
+    let x = Axis::log("write downtime around the fault", Unit::NANOS, all());
     let panel =
         svg.panel(230.0, x, Axis::from_zero("fraction of samples at or below this downtime", Unit::Share, [1.0]));
     for (system, lengths) in &lines {
@@ -358,12 +230,12 @@ fn gaps_chart(section: &Section, whose: &str, name: String) -> Option<Chart> {
         for quantile in [0.5, 0.9, 1.0] {
             let rank = ((quantile * lengths.len() as f64).ceil() as usize).clamp(1, lengths.len());
             let (ns, of) = (lengths[rank - 1], Unit::Share.short(quantile));
-            let tip = format!("{}: {of} within {}", system.label, Unit::Time.exact(ns));
+            let tip = format!("{}: {of} within {}", system.label, Unit::NANOS.show(ns));
             svg.canvas.point(system.style, panel.at(ns, share(rank)), &tip);
         }
     }
     let mut sentences = lines.iter().map(|(system, lengths)| {
-        let [median, longest] = [*middle(lengths), lengths[lengths.len() - 1]].map(|ns| Unit::Time.exact(ns));
+        let [median, longest] = [*middle(lengths), lengths[lengths.len() - 1]].map(|ns| Unit::NANOS.show(ns));
         format!("{}: median {median}, max {longest}.", system.label)
     });
     Some(svg.finish(name, sentences.join(" ")))
@@ -389,7 +261,7 @@ pub fn draw_rounds(section: &Section, name: String) -> Option<Chart> {
     points().next()?;
     let mut svg = Svg::new("Acknowledged writes around the fault", &section.title);
     svg.legend(lines.iter().map(|(system, _)| (system.style, &system.label)));
-    let x = Axis::spanning("time from the fault", Unit::Time, points().map(|point| point.0));
+    let x = Axis::spanning("time from the fault", Unit::NANOS, points().map(|point| point.0));
     // The scale is limited: delayed writes are acknowledged in a burst that would flatten the rest of the curve.
     let rates: Vec<f64> = points().map(|point| point.1).filter(|rate| *rate > 0.0).collect();
     let most = Spread::of(rates).map_or(1.0, |spread| spread.max.min(spread.median * 3.0));
@@ -404,7 +276,7 @@ pub fn draw_rounds(section: &Section, name: String) -> Option<Chart> {
     }
     events(&mut svg.canvas, &panel, &lines);
     let mut sentences = lines.iter().map(|(system, rounds)| {
-        format!("{}: write downtime of {} in the median round.", system.label, Unit::Time.exact(middle(rounds).gap))
+        format!("{}: write downtime of {} in the median round.", system.label, Unit::NANOS.show(middle(rounds).gap))
     });
     Some(svg.finish(name, sentences.join(" ")))
 }

@@ -1,6 +1,6 @@
 //! Drawing: SVG, axes and style, independent of the contents.
 
-use crate::report::subject::Unit;
+use crate::metric::Unit;
 use itertools::Itertools;
 use std::fmt::Write as _;
 
@@ -25,7 +25,7 @@ text{font:12px system-ui,sans-serif;fill:var(--ink)}\
 .mark-warn{fill:var(--warn)}\
 polyline,circle{fill:none;stroke-linejoin:round}\
 .main{stroke-width:2}.faint{stroke-width:1;stroke-opacity:.35}.light{stroke-width:1.4}\
-.whisker{stroke:var(--ink);stroke-width:1.3}.bar{fill-opacity:.75}";
+.whisker{stroke:var(--soft);stroke-width:1.5}.bar{fill-opacity:.3}.strong{font-weight:600}";
 
 /// Number of distinct series; further ones reuse the styles.
 pub const SERIES: usize = 8;
@@ -161,6 +161,8 @@ pub fn fitted(text: &str, width: f64) -> String {
 // A chart with its title, legend and axes.
 
 pub const WIDTH: f64 = 760.0;
+/// Width of a chart that a phone shows at its full size.
+pub const NARROW: f64 = WIDTH / 2.0;
 const HEAD: f64 = 48.0;
 const LEGEND_ROW: f64 = 18.0;
 
@@ -170,11 +172,16 @@ pub struct Chart {
     pub name: String,
     title: String,
     description: String,
+    width: f64,
     height: f64,
     body: String,
 }
 
 impl Chart {
+    pub fn is_narrow(&self) -> bool {
+        self.width < WIDTH
+    }
+
     /// Returns the SVG for a page that includes the CSS rules of this module.
     pub fn inline(&self) -> String {
         self.svg("", "")
@@ -183,17 +190,18 @@ impl Chart {
     pub fn standalone(&self) -> String {
         let dark = format!("@media(prefers-color-scheme:dark){{svg{DARK_VARIABLES}}}");
         let style = format!("<style>svg{VARIABLES}{dark}{CHARTS}{}</style>\n", series());
-        self.svg(" xmlns=\"http://www.w3.org/2000/svg\"", &style)
+        // Without a width, a page would stretch a narrow chart to its own.
+        self.svg(&format!(" xmlns=\"http://www.w3.org/2000/svg\" width=\"{:.0}\"", self.width * 1.2), &style)
     }
 
-    fn svg(&self, namespace: &str, style: &str) -> String {
+    fn svg(&self, attributes: &str, style: &str) -> String {
         let (name, title, description) = (&self.name, escape(&self.title), escape(&self.description));
-        let height = self.height;
+        let Chart { width, height, .. } = self;
         format!(
-            "<svg{namespace} viewBox=\"0 0 {WIDTH:.0} {height:.0}\" role=\"img\" \
+            "<svg{attributes} viewBox=\"0 0 {width:.0} {height:.0}\" role=\"img\" \
              aria-labelledby=\"{name}-title {name}-desc\">\n\
              <title id=\"{name}-title\">{title}</title>\n<desc id=\"{name}-desc\">{description}</desc>\n{style}\
-             <rect class=\"ground\" width=\"{WIDTH:.0}\" height=\"{height:.0}\"/>\n{}</svg>\n",
+             <rect class=\"ground\" width=\"{width:.0}\" height=\"{height:.0}\"/>\n{}</svg>\n",
             self.body
         )
     }
@@ -204,6 +212,7 @@ impl Chart {
 pub struct Svg {
     pub canvas: Canvas,
     title: String,
+    width: f64,
     /// End of the parts so far. A caller that draws a part itself adds its height.
     pub bottom: f64,
     /// There is only one series, which needs no dashes.
@@ -213,10 +222,17 @@ pub struct Svg {
 impl Svg {
     /// Starts a chart with a title, and the circumstances below it.
     pub fn new(title: &str, circumstances: &str) -> Svg {
+        Svg::of_width(WIDTH, title, circumstances)
+    }
+
+    pub fn of_width(width: f64, title: &str, circumstances: &str) -> Svg {
         let mut canvas = Canvas::default();
-        canvas.text("head", (8.0, 20.0), Anchor::Start, &fitted(title, (WIDTH - 16.0) * 0.88));
-        canvas.text("soft", (8.0, 37.0), Anchor::Start, &fitted(circumstances, WIDTH - 16.0));
-        Svg { canvas, title: format!("{title}: {circumstances}"), bottom: HEAD, is_lone: false }
+        canvas.text("head", (8.0, 20.0), Anchor::Start, &fitted(title, width * 0.86));
+        if circumstances.is_empty() {
+            return Svg { canvas, title: title.into(), width, bottom: HEAD - LEGEND_ROW, is_lone: false };
+        }
+        canvas.text("soft", (8.0, 37.0), Anchor::Start, &fitted(circumstances, width - 16.0));
+        Svg { canvas, title: format!("{title}: {circumstances}"), width, bottom: HEAD, is_lone: false }
     }
 
     /// Draws the legend of colours, dashes and marks.
@@ -250,7 +266,7 @@ impl Svg {
     pub fn finish(self, name: String, description: String) -> Chart {
         let Canvas(drawn) = self.canvas;
         let body = if self.is_lone { drawn.replace(" main\"", " main lone\"") } else { drawn };
-        Chart { name, title: self.title, description, height: self.bottom + 6.0, body }
+        Chart { name, title: self.title, description, width: self.width, height: self.bottom + 6.0, body }
     }
 }
 
@@ -469,7 +485,7 @@ fn round_below(value: f64) -> f64 {
 #[cfg(test)]
 mod tests {
     use super::{Anchor, Axis, Canvas, escape, fitted};
-    use crate::report::subject::Unit;
+    use crate::metric::Unit;
 
     #[test]
     fn untrusted_text_is_escaped() {
@@ -495,10 +511,10 @@ mod tests {
     fn ticks_are_round_numbers() {
         let rate = Axis::from_zero("", Unit::Rate, [61_234.0]);
         assert_eq!(texts(&rate), ["0", "20 k", "40 k", "60 k", "80 k"]);
-        let time = Axis::log("", Unit::Time, [330e3, 9.4e6]);
+        let time = Axis::log("", Unit::NANOS, [330e3, 9.4e6]);
         assert_eq!(texts(&time), ["200 µs", "500 µs", "1 ms", "2 ms", "5 ms", "10 ms"]);
-        assert_eq!(texts(&Axis::log("", Unit::Time, [1.1e6, 1.9e6])), ["1 ms", "1.5 ms", "2 ms"]);
-        let wide = Axis::log("", Unit::Time, [1e3, 9e9]);
+        assert_eq!(texts(&Axis::log("", Unit::NANOS, [1.1e6, 1.9e6])), ["1 ms", "1.5 ms", "2 ms"]);
+        let wide = Axis::log("", Unit::NANOS, [1e3, 9e9]);
         assert_eq!(texts(&wide), ["1 µs", "10 µs", "100 µs", "1 ms", "10 ms", "100 ms", "1 s", "10 s"]);
         assert_eq!(texts(&Axis::nines("", 1_000)), ["0 %", "90 %", "99 %", "99.9 %", "50 %"]);
     }
@@ -507,7 +523,7 @@ mod tests {
     fn values_are_placed_in_order_and_never_outside() {
         let axes = [
             Axis::from_zero("", Unit::Rate, [10.0]),
-            Axis::log("", Unit::Time, [1.0, 1e6]),
+            Axis::log("", Unit::NANOS, [1.0, 1e6]),
             Axis::nines("", 1_000_000),
         ];
         for axis in axes {
@@ -527,7 +543,7 @@ mod tests {
                 let values = [a, b];
                 for axis in [
                     Axis::from_zero("", Unit::Rate, values),
-                    Axis::spanning("", Unit::Time, values),
+                    Axis::spanning("", Unit::NANOS, values),
                     Axis::log("", Unit::Bytes, values),
                 ] {
                     assert!(axis.ticks().len() <= 60, "{a} {b}: {axis:?}");

@@ -2,37 +2,39 @@
 //!
 //! Only the first and the last step, which read and write files, are not pure. [`subject`] reads the documents,
 //! [`report_data`] extracts their data, [`page`] sorts it by workload and by label and puts the page together;
-//! [`chart`], [`throughput`] and [`table`] show the data, [`draw`] has the SVG primitives. All text from a file is
+//! [`bars`], [`chart`], [`throughput`] and [`table`] show the data, [`draw`] and [`markup`] have the primitives. All text from a file is
 //! escaped where it becomes markup.
 
+mod bars;
 mod chart;
 mod draw;
+mod markup;
 mod page;
 mod report_data;
 mod subject;
 mod table;
 mod throughput;
 
+pub use markup::Format;
 pub use throughput::CurvePosition;
 
-use crate::results::write_output;
+use crate::results::{print_unless_closed, write_output};
 use crate::run::Exit;
 use anyhow::{Context, Result};
 use clap::Args;
 use draw::Chart;
-use page::Source;
+use page::{Page, Source};
 use report_data::Conclusions;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
-use std::time::Duration;
-
-/// Formats a time with no more digits than it needs.
-pub fn short_duration(time: Duration) -> String {
-    if time.is_zero() { "0 ms".into() } else { subject::Unit::Time.short(time.as_nanos() as f64) }
-}
 
 pub fn report(args: &ReportArgs) -> Result<Exit> {
+    report_with_markdown(args).map(|_| Exit::Fine)
+}
+
+/// Writes the files of a report. Returns its text and tables as Markdown.
+pub fn report_with_markdown(args: &ReportArgs) -> Result<String> {
     let (sources, conclusions) = gather(args)?;
     let sections = page::sections(&sources);
     let charts: Vec<Vec<Chart>> =
@@ -40,7 +42,7 @@ pub fn report(args: &ReportArgs) -> Result<Exit> {
     let mut opening = throughput::charts(&sections);
     // A verdict is on bars, unless all that was measured is one curve.
     if !conclusions.verdicts.is_empty()
-        && let Some(overview) = chart::draw_overview(&sections, &args.title)
+        && let Some(overview) = bars::overview(&sections, conclusions.warnings.is_empty())
     {
         let is_one_curve = opening.len() == 1 && throughput::is_one_family(&sections);
         opening.insert(usize::from(is_one_curve), overview);
@@ -48,14 +50,15 @@ pub fn report(args: &ReportArgs) -> Result<Exit> {
     if let Some(directory) = &args.svg_dir {
         write_charts(directory, opening.iter().chain(charts.iter().flatten()))?;
     }
+    let (title, sources, sections, conclusions) = (&args.title, &sources, &sections, &conclusions);
+    let page = Page { title, sources, sections, opening: &opening, charts: &charts, conclusions };
     if let Some(file) = args.html.clone().or_else(|| args.svg_dir.is_none().then(|| "report.html".into())) {
-        let page = page::page(&args.title, &sources, &sections, (&opening, &charts), &conclusions);
-        write_output(&file, &page)?;
+        write_output(&file, &page.html())?;
         if file != Path::new("-") {
-            println!("{}", file.display());
+            print_unless_closed(&file.display().to_string());
         }
     }
-    Ok(Exit::Fine)
+    Ok(page.body(Format::Markdown))
 }
 
 /// Reads all files. Returns them with the conclusions that they contain.
@@ -85,7 +88,7 @@ fn write_charts<'p>(directory: &Path, charts: impl Iterator<Item = &'p Chart>) -
     for chart in charts {
         let file = directory.join(format!("{}.svg", chart.name));
         write_output(&file, &chart.standalone())?;
-        println!("{}", file.display());
+        print_unless_closed(&file.display().to_string());
     }
     Ok(())
 }
@@ -113,10 +116,9 @@ one row and one colour per label. Several files with the same label are repetiti
 and range are shown. Runs that differ only in their rate or their connections, and the steps
 of --until-saturated, also become a throughput/latency curve.
 
-A difference is significant if it passes the t-test described in `loadgen compare --help`. With
-eight or more rounds on both sides, it is also significant if the ranks differ by three standard
-deviations. With only one measurement on a side, the difference is shown but its significance is not
-tested.";
+Each ratio has a confidence interval and a verdict, by the rule in `loadgen compare --help`. The
+files are not paired, so a drift of the machine between them looks like a difference. Each round of
+a failover counts as a repetition.";
 
 /// Creates an HTML report and SVG charts from the JSON files of other commands
 ///

@@ -1,11 +1,13 @@
-//! HTML page of a report.
+//! The page of a report, as HTML or as Markdown.
 
 use super::draw::{CHARTS, Chart, DARK_VARIABLES, VARIABLES, escape, series};
-use super::report_data::{Conclusions, Measurement};
-use super::subject::{self, Document, Metric, value};
+use super::markup::Format;
+use super::report_data::{Conclusions, Measurement, Series};
+use super::subject::{self, Document, value};
 use super::{find_or_push, table};
-use crate::noise;
+use crate::metric::Metric;
 use crate::spread::Spread;
+use crate::verdict::RULE;
 use itertools::Itertools;
 use serde_json::{Map, Value};
 use std::fmt::Write as _;
@@ -14,77 +16,112 @@ use std::time::{Duration, SystemTime};
 
 const STYLE: &str = "\
 body{margin:0 auto;max-width:1240px;padding:16px;background:var(--ground);color:var(--ink);font:15px/1.5 system-ui,sans-serif}\
-h1{font-size:26px;margin:12px 0 4px}h2{font-size:20px;margin:40px 0 8px;border-top:1px solid var(--grid);padding-top:16px}\
-h3{font-size:16px;margin:20px 0 6px}.lead,caption,dt{color:var(--soft)}\
-figure{margin:18px 0}svg{display:block;width:100%;max-width:860px;height:auto}\
+h1{font-size:22px;line-height:1.2;margin:0 0 4px}h2{font-size:20px;margin:40px 0 8px;border-top:1px solid var(--grid);padding-top:16px}\
+h3{font-size:16px;margin:12px 0 4px}.lead,caption,dt{color:var(--soft)}.lead{margin:0}\
+figure{margin:12px 0;overflow-x:auto}svg{display:block;width:100%;min-width:640px;max-width:860px;height:auto}\
+.narrow{margin:4px -8px}.narrow svg{min-width:0;max-width:460px}\
 .wide{overflow-x:auto}table{border-collapse:collapse;margin:10px 0;font-size:14px;font-variant-numeric:tabular-nums}\
 caption{text-align:left;padding-bottom:4px}th,td{padding:3px 10px 3px 0;text-align:right;white-space:nowrap;border-bottom:1px solid var(--grid)}\
 thead th{white-space:normal;vertical-align:bottom;color:var(--soft);font-weight:500}\
 tbody th,thead th:first-child{text-align:left;font-weight:600;white-space:normal;min-width:140px}\
-.top{display:flex;flex-wrap:wrap;gap:0 24px}.top figure{flex:2 1 640px}.top div{flex:1 1 320px}.top ul{padding-left:20px}\
+.top{display:flex;flex-wrap:wrap;gap:0 24px}.top figure{flex:2 1 640px}.top .narrow{flex:0 1 460px}\
+.top div{flex:1 1 320px;min-width:0}ul{margin:4px 0;padding-left:20px}body{overflow-wrap:break-word}\
+.answer{font-size:17px;font-weight:600;margin:8px 0}code{display:block;font-weight:600}\
+.warning{border-left:4px solid var(--warn);padding-left:10px;margin:8px 0;color:var(--warn)}\
 dl{display:grid;grid-template-columns:max-content 1fr;gap:2px 16px;margin:8px 0}dd{margin:0;overflow-wrap:anywhere}\
-li{margin:4px 0}.remark{color:var(--warn)}summary{cursor:pointer;color:var(--soft)}a{color:var(--s0)}small{display:block;color:var(--soft);font-size:12px}\
+li{margin:4px 0}.remark{color:var(--warn)}summary{cursor:pointer;padding:8px 0;border-top:1px solid var(--grid)}a{color:var(--s0)}small,.rule{display:block;color:var(--soft);font-size:12px}\
 @media print{details{display:block}}";
 
-/// Returns the page. `opening` are the charts of the whole, `charts` those of each section.
-pub fn page(
-    title: &str,
-    sources: &[Source],
-    sections: &[Section],
-    (opening, charts): (&[Chart], &[Vec<Chart>]),
-    conclusions: &Conclusions,
-) -> String {
-    let mut html = head(title);
-    let _ = write!(html, "<h1>{}</h1>\n<p class=\"lead\">{}</p>\n", escape(title), escape(&lead(sources)));
-    top(&mut html, opening, &conclusions.verdicts);
-    simultaneous(&mut html, sources);
-    findings(&mut html, sections, &conclusions.findings);
-    for (at, (section, charts)) in sections.iter().zip(charts).enumerate() {
-        let _ = writeln!(html, "<section id=\"s{}\">\n<h2>{}</h2>", at + 1, escape(&heading(section)));
-        remarks(&mut html, section);
-        html.extend([table::summary(section), table::kinds(section), table::phases(section)]);
-        figures(&mut html, charts);
-        html.push_str("</section>\n");
-    }
-    circumstances(&mut html, sources);
-    html.push_str("</body>\n</html>\n");
-    html
+/// Everything that a report shows.
+pub struct Page<'p> {
+    pub title: &'p str,
+    pub sources: &'p [Source],
+    pub sections: &'p [Section],
+    /// The charts of the whole, and those of each section.
+    pub opening: &'p [Chart],
+    pub charts: &'p [Vec<Chart>],
+    pub conclusions: &'p Conclusions,
 }
 
-fn figures(html: &mut String, charts: &[Chart]) {
-    for chart in charts {
-        let _ = write!(html, "<figure>\n{}</figure>\n", chart.inline());
+impl Page<'_> {
+    pub fn html(&self) -> String {
+        let circumstances = Format::Html.part(self.is_concluded(), "How it was measured", &circumstances(self.sources));
+        head(self.title) + &self.body(Format::Html) + &circumstances + "</body>\n</html>\n"
+    }
+
+    /// A comparison has its own conclusions, and they are all that most readers need: the rest is folded.
+    fn is_concluded(&self) -> bool {
+        !self.conclusions.verdicts.is_empty()
+    }
+
+    pub fn body(&self, format: Format) -> String {
+        let (Conclusions { verdicts, advice, findings, .. }, folds) = (self.conclusions, self.is_concluded());
+        let mut text = self.first_screen(format);
+        text.extend(advice.iter().map(|_| format.part(true, "Verdicts", &format.list(verdicts))));
+        text += &format.part(folds, "Throughput and latency", &figures(format, self.opening.iter().skip(1)));
+        text += &format.part(folds, "Findings", &self.findings(format));
+        for (section, charts) in self.sections.iter().zip(self.charts) {
+            let remarks = section.systems.iter().flat_map(|system| {
+                let remarks = system.measurements.iter().flat_map(|measurement| &measurement.remarks);
+                remarks.map(|remark| format.paragraph("remark", &format!("{}: {remark}", system.label)))
+            });
+            let remarks: String = remarks.collect();
+            let mark = if folds && !remarks.is_empty() { " (with warnings)" } else { "" };
+            let tables = [table::summary, table::kinds, table::phases].map(|table| table(format, section)).concat();
+            text +=
+                &format.part(folds, &(heading(section) + mark), &(remarks + &tables + &figures(format, charts.iter())));
+        }
+        text + &format.part(true, "All pairs and metrics", &format.list(findings))
+    }
+
+    /// Returns the warnings, the recommendation, and one chart with the advice or the verdicts next to it.
+    fn first_screen(&self, format: Format) -> String {
+        let Conclusions { warnings, omissions, advice, verdicts, .. } = self.conclusions;
+        let mut text = format.heading(1, self.title) + &format.paragraph("lead", &lead(self.sources));
+        let warnings = warnings.iter().chain(omissions).map(String::as_str).chain(simultaneous(self.sources));
+        text.extend(warnings.map(|warning| format.paragraph("warning", &format!("Warning: {warning}"))));
+        text.extend(advice.iter().map(|advice| format.paragraph("answer", &advice.recommendation)));
+        text +=
+            format.only_html(&format!("<div class=\"top\">\n{}<div>\n", figures(format, self.opening.iter().take(1))));
+        for disk in advice.iter().flat_map(|advice| &advice.disks) {
+            let items = disk.items.iter().map(|item| (&item.heading[..], &item.text[..], &item.lines[..]));
+            text += &(format.heading(3, &disk.disk) + &format.headed_list(items));
+        }
+        if advice.is_none() && self.is_concluded() {
+            text += &(format.heading(3, "Verdicts") + &format.list(verdicts));
+        }
+        text.extend(self.conclusions.undecided.map(|_| format.paragraph("rule", RULE)));
+        text + format.only_html("</div></div>\n")
+    }
+
+    /// Returns the findings of the sections that have no conclusions of their own.
+    fn findings(&self, format: Format) -> String {
+        let has_own = self.is_concluded() || !self.conclusions.findings.is_empty();
+        let open = self.sections.iter().filter(|section| section.command != "compare" || !has_own);
+        let found = open.map(|section| (section, table::findings(section))).filter(|(_, found)| !found.is_empty());
+        let text = found.map(|(section, found)| format.heading(3, &heading(section)) + &format.list(&found)).join("");
+        if text.is_empty() { text } else { text + &format.paragraph("rule", RULE) }
     }
 }
 
-/// Appends the first chart with the verdict next to it, and then the other charts of the whole.
-fn top(html: &mut String, opening: &[Chart], verdicts: &[String]) {
-    let (first, others) = opening.split_at(opening.len().min(1));
-    html.push_str("<div class=\"top\">\n");
-    figures(html, first);
-    if !verdicts.is_empty() {
-        html.push_str("<div><h3>Verdict</h3>\n");
-        list(html, verdicts);
-        let _ = writeln!(html, "<small>{}</small></div>", noise::RULE);
-    }
-    html.push_str("</div>\n");
-    figures(html, others);
+fn figures<'c>(format: Format, charts: impl Iterator<Item = &'c Chart>) -> String {
+    let class = |chart: &Chart| if chart.is_narrow() { " class=\"narrow\"" } else { "" };
+    let charts = charts.filter(|_| format == Format::Html);
+    charts.map(|chart| format!("<figure{}>\n{}</figure>\n", class(chart), chart.inline())).join("")
 }
 
 /// Warns of runs that overlap in time: as repetitions, each would show only a part of the load.
-fn simultaneous(html: &mut String, sources: &[Source]) {
+fn simultaneous(sources: &[Source]) -> Option<&'static str> {
     let runs = sources.iter().map(|source| &source.document).filter(|document| document.command == "run");
     let span = |run: &Document| {
         let seconds = run.result["seconds"].as_f64()? + run.settings.get("warmup")?.as_f64()?;
         Some((run.started_ms as f64, run.started_ms as f64 + seconds * 1e3, run.settings.get("servers")?.clone()))
     };
     let spans: Vec<(f64, f64, Value)> = runs.filter_map(span).collect();
-    if spans.iter().tuple_combinations().any(|(a, b)| a.2 == b.2 && a.0 < b.1 && b.0 < a.1) {
-        html.push_str(
-            "<p class=\"remark\">Some runs loaded the same servers at the same time. Their rates are not added here: use \
-             loadgen run --generator for one result from several load machines.</p>\n",
-        );
-    }
+    spans.iter().tuple_combinations().any(|(a, b)| a.2 == b.2 && a.0 < b.1 && b.0 < a.1).then_some(
+        "Some runs loaded the same servers at the same time. Their rates are not added here: use loadgen run \
+         --generator for one result from several load machines.",
+    )
 }
 
 fn head(title: &str) -> String {
@@ -101,7 +138,7 @@ fn head(title: &str) -> String {
 }
 
 fn heading(section: &Section) -> String {
-    if section.command == "run" || section.title.starts_with(&section.command) {
+    if ["run", "compare"].contains(&section.command.as_str()) || section.title.starts_with(&section.command) {
         section.title.clone()
     } else {
         format!("{}: {}", section.command, section.title)
@@ -110,13 +147,9 @@ fn heading(section: &Section) -> String {
 
 /// Returns a sentence on the contents of the page.
 fn lead(sources: &[Source]) -> String {
-    let commands = sources.iter().map(|source| &source.document.command).sorted().dedup().join(", ");
     let times = || sources.iter().map(|source| source.document.started_ms);
     let (first, last) = (moment(times().min().unwrap_or(0)), moment(times().max().unwrap_or(0)));
-    let when = if first == last { first } else { format!("{first} to {last}") };
-    let n = sources.len();
-    let files = if n == 1 { "1 file".to_owned() } else { format!("{n} files") };
-    format!("{files} of loadgen {commands}, measured {when}")
+    if first == last { format!("Measured {first}") } else { format!("Measured {first} to {last}") }
 }
 
 /// Formats milliseconds since 1970 as a date and time in UTC.
@@ -127,48 +160,9 @@ fn moment(ms: u64) -> String {
     text.replace('T', " ").replace('Z', " UTC")
 }
 
-fn findings(html: &mut String, sections: &[Section], conclusions: &[String]) {
-    let compared: Vec<(usize, &Section, Vec<String>)> = sections
-        .iter()
-        .enumerate()
-        // A comparison has its own conclusions; they are not computed again.
-        .filter(|(_, section)| section.command != "compare" || conclusions.is_empty())
-        .map(|(at, section)| (at + 1, section, table::findings(section)))
-        .filter(|(_, _, findings)| !findings.is_empty())
-        .collect();
-    if compared.is_empty() && conclusions.is_empty() {
-        return;
-    }
-    if !conclusions.is_empty() {
-        let _ = writeln!(html, "<details><summary>All {} pairwise comparisons</summary>", conclusions.len());
-        list(html, conclusions);
-        html.push_str("</details>\n");
-    }
-    if !compared.is_empty() {
-        html.push_str("<h2>Findings</h2>\n");
-    }
-    for (at, section, findings) in compared {
-        let _ = writeln!(html, "<h3><a href=\"#s{at}\">{}</a></h3>", escape(&heading(section)));
-        list(html, &findings);
-    }
-}
-
-fn list(html: &mut String, items: &[String]) {
-    let items: String = items.iter().map(|item| format!("<li>{}</li>\n", escape(item))).collect();
-    let _ = write!(html, "<ul>\n{items}</ul>\n");
-}
-
-fn remarks(html: &mut String, section: &Section) {
-    for system in &section.systems {
-        for remark in system.measurements.iter().flat_map(|measurement| &measurement.remarks) {
-            let _ = writeln!(html, "<p class=\"remark\">{}: {}</p>", escape(&system.label), escape(remark));
-        }
-    }
-}
-
-/// Appends the settings and machines.
-fn circumstances(html: &mut String, sources: &[Source]) {
-    html.push_str("<section>\n<h2>How it was measured</h2>\n<h3>Machine that loadgen ran on</h3>\n");
+/// Returns the settings and machines.
+fn circumstances(sources: &[Source]) -> String {
+    let mut html = String::from("<h3>Machine that loadgen ran on</h3>\n");
     let (all, machines) = (sources.iter().collect::<Vec<_>>(), "Differences between the machines");
     html.push_str(&table::contrast(&all, |source| &source.document.environment, machines));
     for command in sources.iter().map(|source| source.document.command.as_str()).unique() {
@@ -177,7 +171,7 @@ fn circumstances(html: &mut String, sources: &[Source]) {
         let settings = "Differences between the settings";
         html.push_str(&table::contrast(&of_command, |source| &source.document.settings, settings));
     }
-    html.push_str("</section>\n");
+    html
 }
 
 // Sections: measurements of one workload, grouped by label.
@@ -209,26 +203,29 @@ pub struct System {
 
 impl System {
     /// Returns the values of a metric in all repetitions.
-    pub fn values(&self, name: &str) -> Vec<f64> {
-        self.metrics().filter(|metric| metric.name == name).flat_map(|metric| metric.values.iter().copied()).collect()
+    pub fn values(&self, metric: &Metric) -> Vec<f64> {
+        let all = self.measurements.iter().flat_map(|measurement| &measurement.metrics);
+        all.filter(|series| series.metric.key == metric.key).flat_map(|series| series.values.iter().copied()).collect()
     }
 
-    pub fn spread(&self, name: &str) -> Option<Spread> {
-        Spread::of(self.values(name))
+    pub fn spread(&self, metric: &Metric) -> Option<Spread> {
+        Spread::of(self.values(metric))
     }
 
-    /// Returns the repetition that represents all: the median by its first headline metric.
+    /// Returns the repetition that represents all: the median by its primary metric.
     pub fn middle(&self) -> Option<&Measurement> {
-        let rank = |m: &Measurement| {
-            m.metrics.iter().find(|metric| metric.headline).and_then(Metric::spread).map_or(0.0, |spread| spread.median)
+        let rank = |one: &Measurement| {
+            primary(one).and_then(|series| Spread::of(series.values.clone())).map_or(0.0, |spread| spread.median)
         };
         let mut sorted = self.measurements.iter().sorted_by(|a, b| rank(a).total_cmp(&rank(b)));
         sorted.nth(self.measurements.len().saturating_sub(1) / 2)
     }
+}
 
-    fn metrics(&self) -> impl Iterator<Item = &Metric> {
-        self.measurements.iter().flat_map(|measurement| &measurement.metrics)
-    }
+pub fn primary(measurement: &Measurement) -> Option<&Series> {
+    let all = || measurement.metrics.iter();
+    let named = all().find(|series| Some(&series.metric.key) == measurement.primary_metric.as_ref());
+    named.or_else(|| all().find(|series| series.metric.is_headline))
 }
 
 impl Section {
@@ -238,11 +235,12 @@ impl Section {
 
     /// Returns the metrics that any system has, each once, in order.
     pub fn metrics(&self) -> Vec<&Metric> {
-        self.systems.iter().flat_map(System::metrics).unique_by(|metric| &metric.name).collect()
+        let all = self.measurements().flat_map(|measurement| &measurement.metrics);
+        all.map(|series| &series.metric).unique_by(|metric| &metric.key).collect()
     }
 
     pub fn headlines(&self) -> Vec<&Metric> {
-        self.metrics().into_iter().filter(|metric| metric.headline).collect()
+        self.metrics().into_iter().filter(|metric| metric.is_headline).collect()
     }
 }
 

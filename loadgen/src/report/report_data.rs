@@ -1,14 +1,16 @@
 //! Extracts the data for a report from a document of any command.
 
-use super::subject::{Better, Document, Metric, Unit, malformed};
+use super::subject::{Document, malformed};
 use super::throughput::CurvePosition;
+use crate::compare::Advice;
 use crate::failover::{Phases, phases_of};
+use crate::metric::{Metric, Unit, of_command, select};
 use crate::results::Percentiles;
-use crate::spread::Spread;
+use crate::verdict::Ratio;
 use crate::verify::with_display_names;
 use anyhow::{Context, Result, ensure};
 use serde::Deserialize;
-use serde_json::Value;
+use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::path::Path;
 
@@ -21,9 +23,15 @@ pub struct Measurement {
     pub workload: Option<String>,
     /// Problems: the measurement failed, or was interrupted.
     pub remarks: Vec<String>,
-    pub metrics: Vec<Metric>,
+    pub metrics: Vec<Series>,
+    /// Key of the metric that matters most, if it is not the first headline.
+    pub primary_metric: Option<String>,
+    /// Of a comparison: the workload without its disk, the name of that disk, and the ratio to the baseline.
+    pub load: Option<String>,
+    pub disk: Option<String>,
+    pub baseline_ratio: Option<Ratio>,
     /// Metrics of each kind of operation, if there are several kinds.
-    pub kinds: Vec<(String, Vec<Metric>)>,
+    pub kinds: Vec<(String, Vec<Series>)>,
     /// Latencies by quantile: of all operations and of each kind.
     pub curves: Vec<Curve>,
     pub timeline: Vec<Point>,
@@ -37,6 +45,19 @@ pub struct Measurement {
     pub position: Option<CurvePosition>,
     /// Its points on that curve: one, or the steps of a search.
     pub load_points: Vec<LoadPoint>,
+}
+
+/// A metric with its value, or with one for each round.
+#[derive(Clone, Debug)]
+pub struct Series {
+    pub metric: Metric,
+    pub values: Vec<f64>,
+}
+
+/// Returns those of the metrics that a result has.
+pub fn series(metrics: &[Metric], result: &Value) -> Vec<Series> {
+    let all = metrics.iter().map(|metric| Series { metric: metric.clone(), values: metric.samples(result) });
+    all.filter(|series| !series.values.is_empty()).collect()
 }
 
 /// Rates in operations per second, latencies in nanoseconds.
@@ -88,11 +109,20 @@ pub fn extract(file: &Path, document: &Document, conclusions: &mut Conclusions) 
             of_load(&document.result).map(|load| vec![Measurement { position, ..load }])
         }
         "failover" => of_failover(&document.result).map(|failover| vec![failover]),
-        "compare" => of_comparison(&document.result, conclusions),
+        "compare" => {
+            conclusions.omissions.extend(
+                Vec::deserialize(document.settings.get("warnings").unwrap_or(&Value::Null)).unwrap_or_default(),
+            );
+            of_comparison(&document.result, conclusions)
+        }
         _ => Ok(vec![of_other(&document.result)]),
     };
-    let measurements = extracted.with_context(|| malformed(file, command))?;
-    let has_results = measurements.iter().any(|measurement| !measurement.metrics.is_empty());
+    let mut measurements = extracted.with_context(|| malformed(file, command))?;
+    if command == "compare" {
+        return Ok(measurements);
+    }
+    measurements[0].remarks = caveats(std::slice::from_ref(&document.result));
+    let has_results = !measurements[0].metrics.is_empty();
     ensure!(has_results, "{}: the output of `loadgen {command}` has no results to show", file.display());
     Ok(measurements)
 }
@@ -101,10 +131,40 @@ pub fn extract(file: &Path, document: &Document, conclusions: &mut Conclusions) 
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
 pub struct Conclusions {
+    /// Reasons why all results may be unreliable.
+    pub warnings: Vec<String>,
+    /// Settings that some variants did not get.
+    #[serde(skip)]
+    pub omissions: Vec<String>,
+    /// Only documents whose verdicts follow the present rule have this number.
+    pub undecided: Option<usize>,
+    pub advice: Option<Advice>,
     /// A sentence for each workload.
     pub verdicts: Vec<String>,
     /// A sentence for each pair of variants under each workload.
     pub findings: Vec<String>,
+}
+
+/// Returns what a reader of the metrics must know about the repetitions of a measurement.
+fn caveats(results: &[Value]) -> Vec<String> {
+    let counters = [
+        ("/unsent", "scheduled operations were never sent: the latencies are lower bounds"),
+        ("/unanswered", "operations were sent but received no response"),
+        ("/reconnections", "connections lost"),
+        ("/all/errors/* /rows/*/errors/*", "error replies"),
+        ("/rows/*/setup_elections", "elections during setup and warm-up"),
+        ("/rows/*/setup_connections_lost", "connections lost during setup and warm-up"),
+        ("/verification/lost", "ACKNOWLEDGED WRITES LOST"),
+    ];
+    let counted = counters.into_iter().filter_map(|(paths, what)| {
+        let sum: f64 = results.iter().filter_map(|result| Metric::sum("", paths).of(result)).sum();
+        (sum > 0.0).then(|| format!("{} {what}", Unit::Count.show(sum)))
+    });
+    let warned = results.iter().filter_map(|result| result["warnings"].as_array()).filter(|all| !all.is_empty());
+    let (some, all) = (warned.clone().count(), results.len());
+    let how_often = if all > 1 { format!(" ({some} of {all} repetitions had warnings)") } else { String::new() };
+    let warnings = warned.take(1).flatten().filter_map(Value::as_str).map(|warning| format!("{warning}{how_often}"));
+    results.iter().flat_map(remarks).chain(counted).chain(warnings).collect()
 }
 
 /// Returns the status of a measurement that did not complete, and its failures.
@@ -124,28 +184,12 @@ const SECOND: f64 = 1e9;
 struct Load {
     rate: f64,
     offered_rate: Option<f64>,
-    #[serde(default)]
-    unsent: u64,
-    #[serde(default)]
-    unanswered: u64,
     all: Kind,
     #[serde(default)]
     kinds: BTreeMap<String, Kind>,
-    server: Option<Server>,
-    fsync: Option<Fsync>,
     saturation: Option<Search>,
-    #[serde(default)]
-    warnings: Vec<String>,
-    fill: Option<Fill>,
     #[serde(rename = "course", default)]
     timeline: Vec<Point>,
-}
-
-#[derive(Deserialize)]
-struct Fsync {
-    writes_per_fsync: Option<f64>,
-    per_second: f64,
-    p99_us: Option<f64>,
 }
 
 #[derive(Deserialize)]
@@ -165,23 +209,10 @@ struct Kind {
     operations: u64,
     /// Missing in older documents.
     rate: Option<f64>,
-    #[serde(default)]
-    errors: BTreeMap<String, u64>,
     latency_us: Option<Percentiles>,
     /// Missing in older documents.
     #[serde(default)]
     distribution: Vec<(f64, f64)>,
-}
-
-#[derive(Deserialize)]
-struct Server {
-    cpu_us_per_op: Option<f64>,
-    rss_bytes_after: f64,
-}
-
-#[derive(Deserialize)]
-struct Fill {
-    rss_bytes_per_node: Option<f64>,
 }
 
 /// An interval of the timeline.
@@ -209,8 +240,9 @@ pub fn of_load(result: &Value) -> Result<Measurement, serde_json::Error> {
         Vec::new()
     };
     Ok(Measurement {
-        remarks: load.remarks(result),
-        metrics: load.metrics(),
+        metrics: series(of_command("run"), result),
+        // In an open loop the rate is given; a server that falls behind shows in the latencies.
+        primary_metric: (load.offered_rate.is_some() && load.saturation.is_none()).then(|| "p99_us".into()),
         kinds,
         curves,
         load_points: load.points(),
@@ -227,51 +259,13 @@ impl Load {
             None => LoadPoint::new(self.offered_rate, self.rate, self.all.latency_us).into_iter().collect(),
         }
     }
-
-    fn metrics(&self) -> Vec<Metric> {
-        use Better::{Less, Neither};
-        use Unit::{Bytes, Rate, Time};
-        let mut metrics = Vec::new();
-        if let Some(offered) = self.offered_rate {
-            metrics.push(Metric::new("offered rate", Rate, Neither, offered));
-        }
-        let rate = Metric::new("throughput", Rate, Better::More, self.rate);
-        // In an open loop the rate is given; a server that falls behind shows in the latencies.
-        metrics.push(if self.offered_rate.is_some() && self.saturation.is_none() { rate } else { rate.headline() });
-        metrics.extend(self.all.latency_us.into_iter().flat_map(metrics_of));
-        if let Some(server) = &self.server {
-            let cpu = server.cpu_us_per_op.map(|us| Metric::new("CPU per operation", Time, Less, us * US).headline());
-            metrics.extend(cpu);
-            metrics.push(Metric::new("server memory", Bytes, Less, server.rss_bytes_after).headline());
-        }
-        if let Some(fsync) = &self.fsync {
-            metrics.extend(fsync.writes_per_fsync.map(|n| Metric::new("writes per fsync", Unit::Count, Neither, n)));
-            metrics.push(Metric::new("fsyncs per server", Rate, Neither, fsync.per_second));
-            metrics.extend(fsync.p99_us.map(|us| Metric::new("fsync p99", Time, Neither, us * US)));
-        }
-        if let Some(per_node) = self.fill.as_ref().and_then(|fill| fill.rss_bytes_per_node) {
-            metrics.push(Metric::new("memory per znode", Bytes, Less, per_node).headline());
-        }
-        metrics
-    }
-
-    fn remarks(&self, result: &Value) -> Vec<String> {
-        let mut remarks = remarks(result);
-        remarks.extend(self.warnings.iter().cloned());
-        let counted = |n: u64, what: &str| (n > 0).then(|| format!("{} {what}", Unit::Count.exact(n as f64)));
-        remarks.extend(counted(self.unsent, "scheduled operations were never sent: the latencies are lower bounds"));
-        remarks.extend(counted(self.unanswered, "operations were sent but received no response"));
-        remarks.extend(self.all.errors.iter().filter_map(|(kind, n)| counted(*n, &format!("x {kind}"))));
-        remarks
-    }
 }
 
 impl Kind {
-    fn metrics(&self, rate: f64, of: u64) -> Vec<Metric> {
+    fn metrics(&self, rate: f64, of: u64) -> Vec<Series> {
         let share = if of > 0 { self.operations as f64 / of as f64 } else { 0.0 };
-        let mut metrics = vec![Metric::new("throughput", Unit::Rate, Better::More, self.rate.unwrap_or(rate * share))];
-        metrics.extend(self.latency_us.into_iter().flat_map(metrics_of));
-        metrics
+        let as_run = json!({"rate": self.rate.unwrap_or(rate * share), "all": {"latency_us": self.latency_us}});
+        series(of_command("run"), &as_run)
     }
 
     fn curve(&self, name: &str) -> Option<Curve> {
@@ -284,16 +278,6 @@ impl Kind {
             .collect();
         (points.len() > 1).then(|| Curve { name: name.to_owned(), count: Some(self.operations), points })
     }
-}
-
-fn metrics_of(times: Percentiles) -> Vec<Metric> {
-    let time = |name: &str, us: f64| Metric::new(name, Unit::Time, Better::Less, us * US);
-    vec![
-        time("p50", times.p50).headline(),
-        time("p99", times.p99).headline(),
-        time("p99.9", times.p99_9),
-        time("max", times.max),
-    ]
 }
 
 /// Returns the percentiles as points of a curve: older documents have no others.
@@ -324,31 +308,12 @@ const MS: f64 = 1e6;
 
 #[derive(Deserialize)]
 struct Failover {
-    survivors: ClientErrors,
-    displaced: ClientErrors,
-    verification: Option<Verification>,
     rounds: Vec<Round>,
-}
-
-#[derive(Deserialize)]
-struct ClientErrors {
-    connections_lost: u64,
-    unknown_writes: u64,
-}
-
-#[derive(Deserialize)]
-struct Verification {
-    lost: u64,
 }
 
 #[derive(Deserialize)]
 struct Round {
     write_gap_ms: f64,
-    steady_gap_ms: f64,
-    return_gap_ms: Option<f64>,
-    back_ms: Option<f64>,
-    survivor_gap_ms: Vec<f64>,
-    displaced_gap_ms: Vec<f64>,
     #[serde(rename = "course")]
     timeline: Option<Timeline>,
 }
@@ -365,52 +330,18 @@ struct Timeline {
 
 pub fn of_failover(result: &Value) -> Result<Measurement, serde_json::Error> {
     let found = Failover::deserialize(result)?;
-    let rounds = || found.rounds.iter();
-    let each = |ms: fn(&Round) -> Option<f64>| rounds().filter_map(ms).map(|ms| ms * MS).collect::<Vec<_>>();
-    let all = |ms: fn(&Round) -> &Vec<f64>| rounds().flat_map(ms).map(|ms| ms * MS).collect::<Vec<_>>();
-    let downtimes = each(|round| Some(round.write_gap_ms));
-    let (surviving, displaced) = (all(|round| &round.survivor_gap_ms), all(|round| &round.displaced_gap_ms));
-    let mut metrics = vec![
-        times("write downtime", downtimes.clone()).headline(),
-        times("downtime of a surviving server's client", surviving.clone()).headline(),
-        times("downtime of the failed server's client", displaced.clone()).headline(),
-        times("write downtime max", Spread::of(downtimes.clone()).iter().map(|spread| spread.max).collect()),
-        times("write gap before the fault", each(|round| Some(round.steady_gap_ms))),
-        times("write gap while the server rejoined", each(|round| round.return_gap_ms)),
-        times("server recovery time", each(|round| round.back_ms)),
-    ];
-    metrics.retain(|metric| !metric.values.is_empty());
-    metrics.extend(found.counts());
+    let gaps = |field: &str| select(result, &format!("/rounds/*/{field}")).into_iter().map(|ms| ms * MS).collect();
     Ok(Measurement {
-        remarks: remarks(result),
-        metrics,
+        metrics: series(of_command("failover"), result),
         gaps: vec![
-            ("any client", downtimes),
-            ("a client of a surviving server", surviving),
-            ("a client of the failed server", displaced),
+            ("any client", gaps("write_gap_ms")),
+            ("a client of a surviving server", gaps("survivor_gap_ms/*")),
+            ("a client of the failed server", gaps("displaced_gap_ms/*")),
         ],
         phases: phases_of(result),
-        rounds: rounds().filter_map(Round::timeline).collect(),
+        rounds: found.rounds.iter().filter_map(Round::timeline).collect(),
         ..Measurement::default()
     })
-}
-
-fn times(name: &str, values: Vec<f64>) -> Metric {
-    Metric { name: name.to_owned(), unit: Unit::Time, better: Better::Less, headline: false, values }
-}
-
-impl Failover {
-    fn counts(&self) -> Vec<Metric> {
-        let count = |name: &str, n: u64| Metric::new(name, Unit::Count, Better::Less, n as f64);
-        let mut metrics = vec![
-            Metric::new("rounds", Unit::Count, Better::Neither, self.rounds.len() as f64),
-            count("connections lost at surviving servers", self.survivors.connections_lost),
-            count("connections lost at the failed server", self.displaced.connections_lost),
-            count("writes with unknown outcome", self.survivors.unknown_writes + self.displaced.unknown_writes),
-        ];
-        metrics.extend(self.verification.iter().map(|v| count("acknowledged writes missing", v.lost)));
-        metrics
-    }
 }
 
 impl Round {
@@ -449,27 +380,45 @@ struct Cell {
     #[serde(default)]
     warnings: Vec<String>,
     curve: Option<CurvePosition>,
+    primary_metric: Option<String>,
+    load: Option<String>,
+    disk: Option<String>,
+    baseline_ratio: Option<Ratio>,
 }
 
 /// Reads a result of `compare`: every repetition is a measurement.
 fn of_comparison(result: &Value, conclusions: &mut Conclusions) -> Result<Vec<Measurement>, serde_json::Error> {
     let comparison = Comparison::deserialize(result)?;
+    conclusions.warnings.extend(comparison.conclusions.warnings.into_iter().chain(remarks(result)));
+    // The advice of one comparison does not hold for the charts of several.
+    conclusions.advice = comparison.conclusions.advice.filter(|_| conclusions.verdicts.is_empty());
+    conclusions.undecided = comparison.conclusions.undecided;
     conclusions.verdicts.extend(comparison.conclusions.verdicts);
     conclusions.findings.extend(comparison.conclusions.findings);
     let mut measurements = Vec::new();
     for cell in comparison.cells {
-        let mut failures = [cell.failures, cell.warnings].concat();
-        for repetition in &cell.repetitions {
-            let measured = match cell.command.as_str() {
-                "failover" => of_failover(repetition)?,
+        let failures = cell.failures.iter().map(|failure| format!("failed: {failure}"));
+        let mut remarks = caveats(&cell.repetitions).into_iter().chain(cell.warnings).chain(failures).collect();
+        // A cell without any result still has its failures to show.
+        for repetition in cell.repetitions.iter().map(Some).chain(cell.repetitions.is_empty().then_some(None)) {
+            let measured = match (repetition, cell.command.as_str()) {
+                (None, _) => Measurement::default(),
+                (Some(result), "failover") => of_failover(result)?,
                 // Older documents do not name the command.
-                "" | "run" => of_load(repetition)?,
-                _ => of_other(repetition),
+                (Some(result), "" | "run") => of_load(result)?,
+                (Some(result), other) => Measurement { metrics: series(of_command(other), result), ..of_other(result) },
             };
-            let mut remarks = measured.remarks;
-            remarks.append(&mut failures);
-            let (label, workload) = (Some(cell.label.clone()), Some(cell.workload.clone()));
-            measurements.push(Measurement { label, workload, remarks, position: cell.curve.clone(), ..measured });
+            measurements.push(Measurement {
+                label: Some(cell.label.clone()),
+                workload: Some(cell.workload.clone()),
+                remarks: std::mem::take(&mut remarks),
+                position: cell.curve.clone(),
+                primary_metric: cell.primary_metric.clone().or(measured.primary_metric),
+                load: cell.load.clone(),
+                disk: cell.disk.clone(),
+                baseline_ratio: cell.baseline_ratio,
+                ..measured
+            });
         }
     }
     Ok(measurements)
@@ -483,7 +432,7 @@ fn of_comparison(result: &Value, conclusions: &mut Conclusions) -> Result<Vec<Me
 const MOST_METRICS: usize = 40;
 
 pub fn of_other(result: &Value) -> Measurement {
-    let mut found = Measurement { remarks: remarks(result), ..Measurement::default() };
+    let mut found = Measurement::default();
     gather(&mut found, "", result);
     // A malformed timeline is left out.
     found.timeline = Vec::deserialize(&result["course"]).unwrap_or_default();
@@ -503,17 +452,23 @@ fn gather(found: &mut Measurement, path: &str, value: &Value) {
     }
     let Value::Object(fields) = value else {
         if let Some(number) = value.as_f64().filter(|number| number.is_finite()) {
-            let (name, unit, scale) = unit_of(path);
-            found.metrics.push(Metric::new(name, unit, Better::Neither, number * scale));
+            let (name, unit) = unit_of(path);
+            let is_worst =
+                name.split(' ').any(|word| ["max", "missing", "lost", "expired", "elections"].contains(&word));
+            let metric = Metric::new(&name, "", unit).descriptive();
+            found.metrics.push(Series { metric: if is_worst { metric.worst() } else { metric }, values: vec![number] });
         }
         return;
     };
     if let Ok(times) = Percentiles::deserialize(value) {
-        let (name, _, _) = unit_of(path);
+        let (name, _) = unit_of(path);
         let points = points_of(times).into_iter().map(|(q, us)| (q, us * 1e3)).collect();
         found.curves.push(Curve { name: name.clone(), count: None, points });
-        let named = |metric: Metric| Metric { name: format!("{name} {}", metric.name), ..metric };
-        found.metrics.extend(metrics_of(times).into_iter().map(named));
+        for mut series in series(of_command("run"), &json!({"all": {"latency_us": times}})) {
+            series.metric.label = format!("{name} {}", series.metric.label.trim_end_matches(" latency"));
+            series.metric.key = series.metric.label.clone();
+            found.metrics.push(series);
+        }
         return;
     }
     for (key, value) in fields {
@@ -527,29 +482,23 @@ fn name_of(item: &Value) -> Option<&str> {
     item.as_object()?.values().find_map(Value::as_str)
 }
 
-/// Splits a name into the name without its unit, the unit, and the factor to the base unit.
-fn unit_of(path: &str) -> (String, Unit, f64) {
-    const ENDINGS: [(&str, Unit, f64); 7] = [
-        ("_ns", Unit::Time, 1.0),
-        ("_us", Unit::Time, 1e3),
-        ("_ms", Unit::Time, 1e6),
-        ("_s", Unit::Time, 1e9),
-        ("_seconds", Unit::Time, 1e9),
-        ("_bytes", Unit::Bytes, 1.0),
-        ("_percent", Unit::Share, 0.01),
+/// Splits a name into the name without its unit, and the unit.
+fn unit_of(path: &str) -> (String, Unit) {
+    const ENDINGS: [(&str, Unit); 6] = [
+        ("_ns", Unit::NANOS),
+        ("_us", Unit::MICROS),
+        ("_ms", Unit::MILLIS),
+        ("_s", Unit::SECONDS),
+        ("_seconds", Unit::SECONDS),
+        ("_bytes", Unit::Bytes),
     ];
     // `latency_us p50`: the unit may stand before the last word.
-    for (ending, unit, scale) in ENDINGS {
-        let inner = format!("{ending} ");
-        if let Some(name) = path.strip_suffix(ending) {
-            return (words(name), unit, scale);
-        }
-        if path.contains(&inner) {
-            return (words(&path.replacen(&inner, " ", 1)), unit, scale);
+    for (ending, unit) in ENDINGS {
+        if let Some((front, back)) = format!("{path} ").split_once(&format!("{ending} ")) {
+            return (words(format!("{front} {back}").trim_end()), unit);
         }
     }
-    let unit = if path.ends_with("rate") || path.ends_with("per_second") { Unit::Rate } else { Unit::Plain };
-    (words(path), unit, 1.0)
+    (words(path), if path.ends_with("rate") || path.ends_with("per_second") { Unit::Rate } else { Unit::Count })
 }
 
 fn words(name: &str) -> String {
@@ -559,26 +508,36 @@ fn words(name: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::of_other;
-    use crate::report::subject::Unit;
+    use crate::metric::Unit;
     use serde_json::json;
 
     #[test]
     fn numbers_become_metrics_with_the_unit_from_their_name() {
         let found = of_other(&json!({
-            "status": "failed", "failures": ["no disk"],
             "sync_us": {"mean": 1.0, "min": 1.0, "p50": 200.0, "p90": 1.0, "p99": 900.0, "p99_9": 1.0, "p99_99": 1.0, "max": 2.0},
             "rss_bytes": 1024, "hops": {"round_trip_ms": 2.5}, "name": "x", "list": [1, 2], "ways": [{"way": "fdatasync", "writes": 7}],
             "course": [{"phase": "measure", "at_s": 1.0, "rate": 7.0, "p50_us": 1.0, "p99_us": 2.0},
                        {"phase": "measure", "at_s": 2.0, "rate": 8.0, "p50_us": 1.0, "p99_us": 2.0}]
         }));
-        let told: Vec<_> = found.metrics.iter().map(|f| (f.name.as_str(), f.unit, f.values[0])).collect();
-        assert!(told.contains(&("hops round trip", Unit::Time, 2.5e6)), "{told:?}");
+        let told: Vec<_> =
+            found.metrics.iter().map(|f| (f.metric.label.as_str(), f.metric.unit, f.values[0])).collect();
+        assert!(told.contains(&("hops round trip", Unit::MILLIS, 2.5)), "{told:?}");
         assert!(told.contains(&("rss", Unit::Bytes, 1024.0)), "{told:?}");
-        assert!(told.contains(&("sync p99", Unit::Time, 900e3)), "{told:?}");
-        assert!(told.contains(&("fdatasync writes", Unit::Plain, 7.0)), "{told:?}");
+        assert!(told.contains(&("sync p99", Unit::MICROS, 900.0)), "{told:?}");
+        assert!(told.contains(&("fdatasync writes", Unit::Count, 7.0)), "{told:?}");
         assert!(!told.iter().any(|(name, ..)| name.contains("rate")), "a course is no figure: {told:?}");
         assert_eq!((found.curves[0].name.as_str(), found.timeline.len()), ("sync", 2));
-        assert_eq!(found.remarks, ["status: failed", "no disk"]);
+    }
+
+    #[test]
+    fn caveats_add_up_over_the_repetitions() {
+        let results = [
+            json!({"unsent": 1_200, "all": {"errors": {"NoNode": 2, "BadVersion": 1}}, "status": "failed", "failures": ["no disk"]}),
+            json!({"unsent": 0, "all": {"errors": {"NoNode": 1}}, "warnings": ["behind"], "verification": {"lost": 1}}),
+        ];
+        let unsent = "1,200 scheduled operations were never sent: the latencies are lower bounds";
+        let rest = ["4 error replies", "1 ACKNOWLEDGED WRITES LOST", "behind (1 of 2 repetitions had warnings)"];
+        assert_eq!(super::caveats(&results), [["status: failed", "no disk", unsent], rest].concat());
     }
 
     #[test]

@@ -1,8 +1,6 @@
 //! Subject of a measurement: its workload, from the settings. Measurements of one workload are compared.
 
-use crate::noise::Volatility;
-use crate::spread::Spread;
-use crate::units::{bytes, count, duration};
+use crate::metric::Unit;
 use anyhow::{Context, Result, ensure};
 use serde::Deserialize;
 use serde_json::{Map, Value};
@@ -67,13 +65,13 @@ fn fault<'s>(number: &impl Fn(&str) -> Option<f64>, text: &impl Fn(&str) -> Opti
         let _ = write!(words, " under {} writes and {} reads per second", counted(Some(writes)), counted(Some(reads)));
     }
     if let Some(timeout) = number("session_timeout") {
-        let _ = write!(words, ", session timeout {}", Unit::Time.short(timeout * 1e9));
+        let _ = write!(words, ", session timeout {}", Unit::SECONDS.short(timeout));
     }
     words
 }
 
 fn counted(n: Option<f64>) -> String {
-    n.map_or_else(|| "?".into(), |n| Unit::Count.exact(n))
+    n.map_or_else(|| "?".into(), |n| Unit::Count.show(n))
 }
 
 /// Formats a value for people.
@@ -139,112 +137,9 @@ pub fn malformed(path: &Path, command: &str) -> String {
     format!("{}: not in the format that `loadgen {command}` writes", path.display())
 }
 
-// Metrics: name, unit and values of a measured quantity, and their spread over repetitions.
-
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Unit {
-    /// Time in nanoseconds.
-    Time,
-    Rate,
-    Bytes,
-    Count,
-    Plain,
-    /// Share, from 0 to 1.
-    Share,
-}
-
-impl Unit {
-    /// Formats a value for a table.
-    pub fn exact(self, value: f64) -> String {
-        match self {
-            Unit::Time => duration(value),
-            Unit::Rate if value.abs() >= 100.0 => format!("{}/s", count(value)),
-            Unit::Rate => format!("{}/s", three_digits(value)),
-            Unit::Count if value.fract() == 0.0 || value.abs() >= 100.0 => count(value),
-            Unit::Bytes => bytes(value),
-            Unit::Share => format!("{} %", three_digits(value * 100.0)),
-            Unit::Count | Unit::Plain => three_digits(value),
-        }
-    }
-
-    /// Formats a value for an axis, with no more digits than needed.
-    pub fn short(self, value: f64) -> String {
-        let scaled = |scales: &[(f64, &str)]| {
-            let fits = scales.iter().rev().find(|(scale, _)| value.abs() >= scale * 0.9999);
-            let (scale, unit) = fits.or(scales.first()).copied().unwrap_or((1.0, ""));
-            let number = three_digits(value / scale);
-            if unit.is_empty() { number } else { format!("{number} {unit}") }
-        };
-        match self {
-            _ if value == 0.0 => "0".into(),
-            Unit::Time => scaled(&[(1.0, "ns"), (1e3, "µs"), (1e6, "ms"), (1e9, "s")]),
-            Unit::Bytes => scaled(&[(1.0, "B"), (1024.0, "KiB"), (1_048_576.0, "MiB"), (1_073_741_824.0, "GiB")]),
-            Unit::Share => format!("{} %", three_digits(value * 100.0)),
-            Unit::Rate | Unit::Count | Unit::Plain => scaled(&[(1.0, ""), (1e3, "k"), (1e6, "M"), (1e9, "G")]),
-        }
-    }
-}
-
-/// Formats three significant digits, without trailing zeros.
-fn three_digits(value: f64) -> String {
-    let digits = match value.abs() {
-        v if v >= 99.95 => 0,
-        v if v >= 9.995 => 1,
-        v if v >= 0.995 => 2,
-        v if v >= 0.0995 => 3,
-        _ => 4,
-    };
-    let text = format!("{value:.digits$}");
-    if digits == 0 { text } else { text.trim_end_matches('0').trim_end_matches('.').to_owned() }
-}
-
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Better {
-    More,
-    Less,
-    /// Neither is better: the metric is shown, but not judged.
-    Neither,
-}
-
-#[derive(Clone, PartialEq, Debug)]
-pub struct Metric {
-    pub name: String,
-    pub unit: Unit,
-    pub better: Better,
-    /// The metric is central to comparisons: it gets bars, and a part in the findings.
-    pub headline: bool,
-    /// Values: one, or one for each round of the measurement.
-    pub values: Vec<f64>,
-}
-
-impl Metric {
-    pub fn new(name: impl Into<String>, unit: Unit, better: Better, value: f64) -> Metric {
-        Metric { name: name.into(), unit, better, headline: false, values: vec![value] }
-    }
-
-    /// Makes the metric a headline of comparisons.
-    pub fn headline(self) -> Metric {
-        Metric { headline: true, ..self }
-    }
-
-    /// Returns true if the greatest of all repetitions is shown: a median would hide the worst one.
-    pub fn is_maximum(&self) -> bool {
-        self.name.split(' ').any(|word| ["max", "missing", "lost", "expired", "elections"].contains(&word))
-    }
-
-    pub fn volatility(&self) -> Volatility {
-        if self.is_maximum() || self.name.contains("p99") { Volatility::High } else { Volatility::Low }
-    }
-
-    /// Returns the spread of the values; `None` if there are none.
-    pub fn spread(&self) -> Option<Spread> {
-        Spread::of(self.values.iter().copied())
-    }
-}
-
 #[cfg(test)]
 mod tests {
-    use super::{Unit, title, workload};
+    use super::{title, workload};
     use serde_json::{Map, Value, json};
 
     fn settings(value: Value) -> Map<String, Value> {
@@ -271,22 +166,5 @@ mod tests {
         let long = settings(json!({"depth": 4, "seed": 2, "duration": 40.0, "servers": ["b"]}));
         assert_eq!(workload(&short), workload(&long));
         assert_ne!(workload(&short), workload(&settings(json!({"depth": 8}))));
-    }
-
-    #[test]
-    fn axis_labels_have_no_superfluous_digits() {
-        let time = [500.0, 1e3, 2.5e6, 1e7, 1e9, 1.2e11].map(|ns| Unit::Time.short(ns));
-        assert_eq!(time, ["500 ns", "1 µs", "2.5 ms", "10 ms", "1 s", "120 s"]);
-        assert_eq!([0.0, 20.0, 2_500.0, 1e4, 3e6].map(|n| Unit::Rate.short(n)), ["0", "20", "2.5 k", "10 k", "3 M"]);
-        assert_eq!(Unit::Bytes.short(1_572_864.0), "1.5 MiB");
-        assert_eq!([0.999, 0.5, 1.0].map(|share| Unit::Share.short(share)), ["99.9 %", "50 %", "100 %"]);
-    }
-
-    #[test]
-    fn tables_have_three_digits() {
-        assert_eq!(Unit::Rate.exact(61_234.4), "61,234/s");
-        assert_eq!(Unit::Rate.exact(0.25), "0.25/s");
-        assert_eq!(Unit::Time.exact(677_375.0), "677 µs");
-        assert_eq!(Unit::Plain.exact(1.105), "1.1");
     }
 }

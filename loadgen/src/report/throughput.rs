@@ -4,7 +4,8 @@ use super::draw::{Axis, Chart, Svg};
 use super::find_or_push;
 use super::page::Section;
 use super::report_data::LoadPoint;
-use super::subject::{self, Unit};
+use super::subject;
+use crate::metric::Unit;
 use crate::spread::Spread;
 use itertools::Itertools;
 use serde::{Deserialize, Serialize};
@@ -100,7 +101,7 @@ impl Curves<'_> {
         let x = axis(&x_title, Unit::Rate, rates());
         let percentiles: [(&str, Latency); 2] = [("p50", |point| point.p50), ("p99", |point| point.p99)];
         for (percentile, latency) in percentiles {
-            let y = Axis::log(&format!("{percentile} latency"), Unit::Time, points().map(latency));
+            let y = Axis::log(&format!("{percentile} latency"), Unit::NANOS, points().map(latency));
             let panel = svg.panel(170.0, x.clone(), y);
             for (style, label, points) in &lines {
                 let path = panel.path(points.iter().map(|point| (point.achieved, latency(point))));
@@ -135,9 +136,9 @@ fn medians(levels: &Levels) -> Vec<LoadPoint> {
 }
 
 fn describe(point: &LoadPoint) -> String {
-    let offered = point.offered.map_or_else(String::new, |rate| format!(" of {} offered", Unit::Rate.exact(rate)));
-    let [p50, p99] = [point.p50, point.p99].map(|ns| Unit::Time.exact(ns));
-    format!("{} achieved{offered}, p50 {p50}, p99 {p99}", Unit::Rate.exact(point.achieved))
+    let offered = point.offered.map_or_else(String::new, |rate| format!(" of {} offered", Unit::Rate.show(rate)));
+    let [p50, p99] = [point.p50, point.p99].map(|ns| Unit::NANOS.show(ns));
+    format!("{} achieved{offered}, p50 {p50}, p99 {p99}", Unit::Rate.show(point.achieved))
 }
 
 /// Returns true if all measurements belong to the same curve.

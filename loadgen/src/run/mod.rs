@@ -23,7 +23,7 @@ use crate::stats::Totals;
 use crate::summary::summary;
 use crate::threshold::{Limits, Threshold};
 use crate::tls::TlsArgs;
-use crate::units::parse_duration;
+use crate::units::{count, parse_duration};
 use crate::workers::{LoadSpec, Outcome, Span};
 use crate::workload::{Nodes, Workload};
 use anyhow::Result;
@@ -107,6 +107,13 @@ pub fn run(args: &RunArgs, stop: &Stop) -> Result<Exit> {
     }
     if plan.run_options.cleanup {
         clean_up(&bench, exit);
+    } else if !quiet {
+        let prefix = shlex::try_quote(keys.prefix()).unwrap_or_default();
+        let keys = if plan.mix.uses_keys() { format!(" ({} keys)", count(plan.keys as f64)) } else { String::new() };
+        eprintln!(
+            "loadgen: the znodes under {prefix}{keys} stay on the servers; to delete them, add --cleanup or use \
+             `loadgen fill --remove --prefix {prefix}` with the same servers"
+        );
     }
     Ok(exit)
 }
@@ -268,7 +275,8 @@ Examples:
 
   Latency at 5,000 operations per second in an open loop. Latency counts from the scheduled start of
   an operation, so a server stall shows in full (no coordinated omission):
-      loadgen run -s 10.0.0.1,10.0.0.2,10.0.0.3 -c 30 --rate 5000 --mix set=20,get=75,create=2,delete=3
+      loadgen run -s 10.0.0.1,10.0.0.2,10.0.0.3 -c 30 --rate 5000 \\
+          --mix set=20,get=75,create=2,delete=3
 
   The highest rate at which the 99th percentile stays within 5 ms:
       loadgen run -s 10.0.0.1,10.0.0.2,10.0.0.3 -c 60 --until-saturated 'p99 <= 5ms'
@@ -278,18 +286,22 @@ Examples:
 
   Locks: ephemeral znodes, transactions of three sets, and gets that set a watch, mostly on a few
   hot keys:
-      loadgen run -s 127.0.0.1:2181 --mix ephemeral=50,multi:3=10,watch=40 --key-distribution hot:1%:90%
+      loadgen run -s 127.0.0.1:2181 --mix ephemeral=50,multi:3=10,watch=40 \\
+          --key-distribution hot:1%:90%
 
   Server CPU time per operation, with all results saved to a file:
-      loadgen run -s 127.0.0.1:2181 -c 64 -d 64 --server-pid $(pgrep -d, ringkeeper) --json result.json --cleanup
+      loadgen run -s 127.0.0.1:2181 -c 64 -d 64 --server-pid $(pgrep -d, ringkeeper) \\
+          --json result.json --cleanup
 
   From two load machines, against warm servers on other hosts, with their CPU time, memory and
   fsyncs:
-      loadgen run -s zk1,zk2,zk3 -c 120 -d 64 --steady-warmup 30s --generator 'ssh load1 loadgen' --generator 'ssh load2 loadgen' \\
+      loadgen run -s zk1,zk2,zk3 -c 120 -d 64 --steady-warmup 30s --generator 'ssh load1 loadgen' \\
+          --generator 'ssh load2 loadgen' \\
           --server-metrics http://zk1:7000,http://zk2:7000,http://zk3:7000
 
   In continuous integration: exit status 4 if the servers are too slow, or if there are errors:
-      loadgen run -s 127.0.0.1:2181 --rate 5000 --fail-if 'p99 > 5ms' --fail-if 'rate < 4900' --fail-if 'errors > 0'
+      loadgen run -s 127.0.0.1:2181 --rate 5000 --fail-if 'p99 > 5ms' --fail-if 'rate < 4900' \\
+          --fail-if 'errors > 0'
 
 Operations: set, get, exists and children (which lists a key's siblings) operate on the keys. create
 adds znodes that belong to this run, and delete removes them; while there is nothing to delete, a
@@ -362,7 +374,7 @@ pub struct RunOptions {
     /// times. The generators share --connections and --rate, start together, and their histograms are merged.
     #[arg(long, value_name = "COMMAND")]
     pub generator: Vec<String>,
-    /// Delete the znodes under the prefix afterwards.
+    /// Delete the znodes under the prefix afterwards. Otherwise the keys and all created znodes stay.
     #[arg(long)]
     pub cleanup: bool,
     #[command(flatten)]

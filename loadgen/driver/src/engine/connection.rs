@@ -177,6 +177,12 @@ impl Connection {
         self.reply_limit = Some(limit);
     }
 
+    /// Appends a request to the output, and records it.
+    pub fn send(&mut self, request: &Request<'_>, op: InFlight) {
+        append_request(&mut self.out, self.next_xid, request);
+        self.sent(op);
+    }
+
     /// Records a request that was appended to the output.
     pub fn sent(&mut self, op: InFlight) {
         self.next_xid = following(self.next_xid);
@@ -367,10 +373,16 @@ impl Connection {
         if self.ping_sent.is_some() || now.saturating_sub(self.last_sent) < self.timeout / 3 {
             return Ok(());
         }
-        append_request(&mut self.out, ReplyHeader::PING, &Request::Ping);
-        self.ping_sent = Some(now);
-        self.last_sent = now;
+        self.ping(now);
         self.flush()
+    }
+
+    /// Appends a ping to the output, unless one is in flight.
+    pub fn ping(&mut self, now: Nanos) {
+        if self.ping_sent.is_none() {
+            append_request(&mut self.out, ReplyHeader::PING, &Request::Ping);
+            (self.ping_sent, self.last_sent) = (Some(now), now);
+        }
     }
 
     /// Returns a failure if nothing was received for two thirds of the session timeout.

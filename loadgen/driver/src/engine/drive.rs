@@ -138,7 +138,7 @@ impl Engine {
                 return Ok(LoadEnd { unanswered: ended.unanswered + lost, reconnected, ..ended });
             }
             self.pool.wait(now, load.wake(self.next_check, now, recorder.as_deref()))?;
-            let served = self.pool.serve(|index, _, connection, arrived, now, tally| match arrived {
+            self.pool.serve(|index, _, connection, arrived, now, tally| match arrived {
                 Some(arrived) => settle(arrived, now, tally, job, recorder.as_deref_mut()),
                 None => {
                     if is_closed_loop && connection.state == State::Ready {
@@ -146,8 +146,7 @@ impl Engine {
                     }
                     Ok(())
                 }
-            });
-            served.map_err(|failure| self.with_session_count(failure))?;
+            })?;
             self.check_sessions()?;
         }
     }

@@ -98,7 +98,6 @@ pub struct Engine {
 /// Counts of an engine's sessions and operations since it was made.
 #[derive(Clone, Copy, Debug, Default)]
 struct Tally {
-    established: usize,
     /// Operations that are no longer in flight: answered, or lost with their connection.
     settled: u64,
     /// Part of them that was lost.
@@ -112,17 +111,14 @@ struct Tally {
 /// Keeps the [`Tally`] of a session. Requests and replies are a matter of the [`Job`].
 #[derive(Default)]
 struct Counter {
-    was_established: bool,
+    is_disconnected: bool,
 }
 
 impl SessionHandler for Counter {
     type Observations = Tally;
 
     fn established(&mut self, _: &Connection, _: Nanos, tally: &mut Tally) {
-        match std::mem::replace(&mut self.was_established, true) {
-            true => tally.reconnected += 1,
-            false => tally.established += 1,
-        }
+        tally.reconnected += u64::from(std::mem::take(&mut self.is_disconnected));
     }
 
     /// Outside a load, sessions are only kept alive, or closed.
@@ -131,6 +127,7 @@ impl SessionHandler for Counter {
     }
 
     fn lost(&mut self, connection: &Connection, _: &Failure, _: Nanos, tally: &mut Tally) {
+        self.is_disconnected = true;
         tally.disconnected += 1;
         tally.settled += connection.in_flight.len() as u64;
         tally.lost += connection.in_flight.len() as u64;
@@ -151,15 +148,15 @@ impl Engine {
         let mut pool = SessionPool::new(options.connect_options, [], Tally::default(), clock)?;
         (pool.handshakes, pool.reconnects) = (HANDSHAKES, false);
         let mut engine = Engine { pool, depth: options.depth, stop, next_check: 0, check_from: 0 };
-        while engine.pool.observations.established < servers.len() && !engine.stop.is_set() {
-            let before = engine.pool.observations.established;
+        while engine.pool.established < servers.len() && !engine.stop.is_set() {
+            let before = engine.pool.established;
             for server in servers.iter().take(before + HANDSHAKES).skip(engine.pool.clients.len()) {
                 engine.add_session(*server)?;
             }
             engine.pool.wait(clock.now(), Nanos::MAX)?;
-            engine.pool.serve(|_, _, _, _, _, _| Ok(())).map_err(|failure| engine.with_session_count(failure))?;
+            engine.pool.serve(|_, _, _, _, _, _| Ok(()))?;
             engine.check_sessions()?;
-            progress(engine.pool.observations.established - before);
+            progress(engine.pool.established - before);
         }
         engine.pool.reconnects = has_other_servers;
         Ok(engine)
@@ -175,13 +172,6 @@ impl Engine {
         let session = ReconnectingSession::with_policy(ReconnectPolicy::BENCHMARK, Counter::default(), home, random);
         self.pool.clients.push(session);
         self.pool.connect(index, self.pool.now())
-    }
-
-    fn with_session_count(&self, mut failure: Failure) -> Failure {
-        if let Failure::Rejected { established, .. } = &mut failure {
-            *established = self.pool.observations.established;
-        }
-        failure
     }
 
     /// Reconnects sessions, pings idle ones, and detects silent servers.
@@ -226,6 +216,8 @@ pub enum Failure {
          limit), require TLS (--tls-ca), or not accept TLS"
     )]
     Rejected { server: String, established: usize },
+    #[error("only {open} of {all} sessions are connected: {cause}")]
+    NotAllConnected { open: usize, all: usize, cause: String },
     #[error("{server} reports that session 0x{session:x} has expired")]
     SessionExpired { server: String, session: i64 },
     #[error("lost the connection to {server} with {in_flight} operations in flight: {cause}")]
@@ -259,7 +251,7 @@ impl Failure {
     /// Returns the name under which losses are counted.
     pub fn kind(&self) -> &'static str {
         match self {
-            Failure::Connect { .. } => "connect",
+            Failure::Connect { .. } | Failure::NotAllConnected { .. } => "connect",
             Failure::ConnectTimeout { .. } => "connect timeout",
             Failure::Rejected { .. } => "turned away",
             Failure::SessionExpired { .. } => "session expired",

@@ -2,7 +2,7 @@
 //! to another server.
 //!
 //! A [`ReconnectingSession`] is such a session; its [`SessionHandler`] makes the requests and handles the replies. A
-//! [`SessionPool`] has all sessions of a thread. [`Reconnector`] decides where and when they reconnect.
+//! [`SessionPool`] has all sessions of a thread. A reconnect policy decides where and when they reconnect.
 
 use super::{
     CheckResult, Clock, ConnectOptions, Connection, ConnectionEvent, Failure, Identity, Nanos, ReconnectPolicy,
@@ -80,10 +80,6 @@ impl<T: SessionHandler> ReconnectingSession<T> {
         self.is(&[State::Ready])
     }
 
-    pub fn is_at_home(&self) -> bool {
-        self.is_connected() && self.at() == self.home
-    }
-
     /// Returns true while the close of the session awaits its answer.
     pub fn is_closing(&self) -> bool {
         self.is(&[State::Closing])
@@ -103,7 +99,7 @@ impl<T: SessionHandler> ReconnectingSession<T> {
     /// flight.
     pub fn pin_to_home(&mut self) {
         self.reconnector.pin(Some(self.home));
-        if !self.is_at_home() {
+        if !(self.is_connected() && self.at() == self.home) {
             debug_assert_eq!(self.in_flight(), 0, "a client moves when it has all answers");
             if let Some(connection) = self.connection.take_if(|connection| connection.state == State::Ready) {
                 self.reconnector.resume(connection.identity().clone());
@@ -161,6 +157,8 @@ pub struct SessionPool<T: SessionHandler> {
     timer: Timer,
     scratch: Vec<u8>,
     clock: Clock,
+    /// Sessions that have been established at least once.
+    pub(super) established: usize,
     pub connect_options: ConnectOptions,
     pub clients: Vec<ReconnectingSession<T>>,
     pub observations: T::Observations,
@@ -189,6 +187,7 @@ impl<T: SessionHandler> SessionPool<T> {
             timer,
             scratch,
             clock,
+            established: 0,
             connect_options,
             clients,
             observations,
@@ -300,7 +299,7 @@ impl<T: SessionHandler> SessionPool<T> {
             let handled = connection.handle_io(&mut self.scratch, self.clock, ended, |connection, arrived, now| {
                 match arrived {
                     Some(ConnectionEvent::Session) => {
-                        reconnector.on_connected();
+                        self.established += usize::from(reconnector.on_connected());
                         handler.established(connection, now, &mut self.observations);
                         return Ok(());
                     }
@@ -340,7 +339,10 @@ impl<T: SessionHandler> SessionPool<T> {
     }
 
     /// Schedules the next attempt to connect. Returns the failure if it is fatal.
-    fn retry(&mut self, index: usize, failure: Failure, now: Nanos) -> Result<()> {
+    fn retry(&mut self, index: usize, mut failure: Failure, now: Nanos) -> Result<()> {
+        if let Failure::Rejected { established, .. } = &mut failure {
+            *established = self.established;
+        }
         let (client, message) = (&mut self.clients[index], failure.to_string());
         client.reconnector.on_failure(failure, &self.connect_options, &mut client.random, now)?;
         client.last_error = message;
@@ -363,6 +365,31 @@ impl<T: SessionHandler> SessionPool<T> {
             self.pass(now + SECOND / 100)?;
         }
         Ok(true)
+    }
+
+    /// Runs the pool until all sessions are connected, and reports each increase of their number to `progress`. It fails after
+    /// `timeout`, or when a session has failed `attempts` times in a row.
+    pub fn connect_all(
+        &mut self,
+        timeout: Nanos,
+        attempts: usize,
+        stop: &Stop,
+        mut progress: impl FnMut(usize),
+    ) -> Result<()> {
+        let (deadline, all, mut reported) = (self.now() + timeout, self.clients.len(), 0);
+        while let Some(worst) = self.clients.iter().filter(|c| !c.is_connected()).max_by_key(|c| c.attempts()) {
+            let open = self.clients.iter().filter(|client| client.is_connected()).count();
+            if stop.is_set() {
+                return Err(Failure::Interrupted);
+            } else if worst.attempts() >= attempts || self.now() > deadline {
+                let cause = if worst.last_error.is_empty() { "no reply within the timeout" } else { &worst.last_error };
+                return Err(Failure::NotAllConnected { open, all, cause: cause.into() });
+            }
+            progress(open.saturating_sub(reported));
+            reported = reported.max(open);
+            self.pass(self.now() + SECOND / 100)?;
+        }
+        Ok(())
     }
 
     /// Closes all sessions. Servers have `timeout` to answer.

@@ -51,6 +51,7 @@ impl ReconnectPolicy {
             | Failure::Unresponsive { .. } => true,
             Failure::Skipped { .. } => self.retries_skipped_reply,
             Failure::Protocol { .. }
+            | Failure::NotAllConnected { .. }
             | Failure::ErrorReply { .. }
             | Failure::Generator { .. }
             | Failure::Abandoned
@@ -138,9 +139,10 @@ impl Reconnector {
         Connection::begin(options.servers[self.server], options, self.identity.clone(), registration, now)
     }
 
-    /// Ends the outage: the next failure starts a new rotation, without backoff.
-    pub fn on_connected(&mut self) {
-        (self.was_connected, self.failures) = (true, 0);
+    /// Ends the outage: the next failure starts a new rotation, without backoff. Returns true for the first connection.
+    pub fn on_connected(&mut self) -> bool {
+        self.failures = 0;
+        !std::mem::replace(&mut self.was_connected, true)
     }
 
     /// Schedules the attempt that follows a failed connection or attempt. Returns the failure if there is none.

@@ -1,0 +1,168 @@
+//! A metric: a named quantity in the JSON result of a command. Thresholds, comparisons and reports all read results this way,
+//! so they agree with each other and with the documents.
+
+mod compared;
+mod unit;
+
+pub use compared::of_command;
+pub use unit::Unit;
+
+use serde_json::Value;
+
+#[derive(Clone, PartialEq, Debug)]
+pub struct Metric {
+    /// Name for programs: in a threshold, or in the JSON of a comparison.
+    pub key: String,
+    /// Name in tables and sentences.
+    pub label: String,
+    /// See [`select`]. Several paths are separated by spaces.
+    paths: String,
+    /// The values at the paths are added up; otherwise the greatest counts.
+    is_sum: bool,
+    pub unit: Unit,
+    pub better: Better,
+    pub summary: Summary,
+    /// The metric is central to comparisons: it gets bars in a report.
+    pub is_headline: bool,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Better {
+    More,
+    Less,
+    /// The metric only describes: it is shown, but gets no verdict.
+    Neither,
+}
+
+/// How one value is made of all repetitions.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Summary {
+    Median,
+    /// A median of maxima or of losses would hide the worst repetition.
+    Maximum,
+    /// The median of the values at this path, which has one or more for each round of a repetition.
+    OfRounds(&'static str),
+}
+
+/// Percentiles of a histogram, as thresholds name them.
+pub const PERCENTILES: [&str; 7] = ["mean", "p50", "p90", "p99", "p99.9", "p99.99", "max"];
+
+impl Metric {
+    /// Makes a metric of which less is better, unless it is a rate.
+    pub fn new(key: &str, paths: &str, unit: Unit) -> Metric {
+        let better = if unit == Unit::Rate { Better::More } else { Better::Less };
+        let (key, label, paths) = (key.into(), key.into(), paths.into());
+        Metric { key, label, paths, is_sum: false, unit, better, summary: Summary::Median, is_headline: false }
+    }
+
+    /// Makes a metric `NAME.PERCENTILE` for each percentile of the distribution at `path`.
+    pub fn percentiles(name: &str, path: &str, unit: Unit, percentiles: &[&str]) -> Vec<Metric> {
+        let one = |percentile: &&str| {
+            let path = format!("{path}/{}", percentile.replace('.', "_"));
+            Metric::new(format!("{name}.{percentile}").trim_start_matches('.'), &path, unit)
+        };
+        percentiles.iter().map(one).collect()
+    }
+
+    /// Makes the [`PERCENTILES`] of histograms in microseconds, each given by its name and path.
+    pub fn latencies(histograms: &[(&str, &str)]) -> Vec<Metric> {
+        let of = |(name, path): &(&str, &str)| Metric::percentiles(name, path, Unit::MICROS, &PERCENTILES);
+        histograms.iter().flat_map(of).collect()
+    }
+
+    /// Makes metrics whose thresholds have no unit, each given by its name and path.
+    pub fn numbers(numbers: &[(&str, &str)]) -> Vec<Metric> {
+        numbers.iter().map(|(name, path)| Metric::new(name, path, Unit::Plain)).collect()
+    }
+
+    /// Makes a counter that is the sum of the values at its paths.
+    pub fn sum(key: &str, paths: &str) -> Metric {
+        Metric { is_sum: true, ..Metric::new(key, paths, Unit::Count) }
+    }
+
+    pub fn labelled(self, label: &str) -> Metric {
+        Metric { label: label.into(), ..self }
+    }
+
+    pub fn headline(self) -> Metric {
+        Metric { is_headline: true, ..self }
+    }
+
+    pub fn descriptive(self) -> Metric {
+        Metric { better: Better::Neither, ..self }
+    }
+
+    pub fn worst(self) -> Metric {
+        Metric { summary: Summary::Maximum, ..self }
+    }
+
+    /// Returns the value in a result; `None` if it was not measured.
+    pub fn of(&self, result: &Value) -> Option<f64> {
+        let values = self.paths.split(' ').flat_map(|path| select(result, path));
+        if self.is_sum { Some(values.fold(0.0, |sum, value| sum + value)) } else { values.reduce(f64::max) }
+    }
+
+    /// Returns the values of all rounds in a result, or else its one value.
+    pub fn samples(&self, result: &Value) -> Vec<f64> {
+        match self.summary {
+            Summary::OfRounds(path) => select(result, path),
+            Summary::Median | Summary::Maximum => self.of(result).into_iter().collect(),
+        }
+    }
+}
+
+/// Returns the numbers at a path. It is a JSON pointer with two more kinds of step: `*` continues at every item or field, and
+/// `FIELD=VALUE` or `FIELD!=VALUE` continues only if that holds.
+pub fn select(result: &Value, path: &str) -> Vec<f64> {
+    let mut found = vec![result];
+    for step in path.split('/').skip(1) {
+        found = found.into_iter().flat_map(|value| follow(value, step)).collect();
+    }
+    found.into_iter().filter_map(Value::as_f64).collect()
+}
+
+fn follow<'v>(value: &'v Value, step: &str) -> Vec<&'v Value> {
+    match (value, step.split_once('=')) {
+        (_, Some((field, wanted))) => {
+            let is_equal = value[field.trim_end_matches('!')].to_string().trim_matches('"') == wanted;
+            if is_equal == field.ends_with('!') { Vec::new() } else { vec![value] }
+        }
+        (Value::Array(items), _) if step == "*" => items.iter().collect(),
+        (Value::Object(fields), _) if step == "*" => fields.values().collect(),
+        _ => value.pointer(&format!("/{step}")).into_iter().collect(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn paths_select_fields_items_and_matching_objects() {
+        let result =
+            json!({"cuts": [{"led": true, "way": "a", "ms": 5}, {"led": false, "way": "b", "ms": 7}, {"ms": null}]});
+        for (path, values) in [
+            ("/cuts/*/ms", &[5.0, 7.0][..]),
+            ("/cuts/1/ms", &[7.0]),
+            ("/cuts/0/*", &[5.0]),
+            ("/cuts/*/led=true/ms", &[5.0]),
+            ("/cuts/*/way=b/ms", &[7.0]),
+            ("/cuts/*/ms!=5/ms", &[7.0]),
+            ("/missing/*/ms", &[]),
+        ] {
+            assert_eq!(select(&result, path), values, "{path}");
+        }
+    }
+
+    #[test]
+    fn several_values_give_their_maximum_or_their_sum() {
+        let result = json!({"a": [1, 4], "b": 2});
+        assert_eq!(Metric::new("m", "/a/* /b", Unit::Count).of(&result), Some(4.0));
+        assert_eq!(Metric::sum("m", "/a/* /b").of(&result), Some(7.0));
+        assert_eq!(
+            (Metric::new("m", "/c", Unit::Count).of(&result), Metric::sum("m", "/c/*").of(&result)),
+            (None, Some(0.0))
+        );
+    }
+}
