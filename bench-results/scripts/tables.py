@@ -207,7 +207,7 @@ def fsync() -> str:
     ]
     head = ["fsync", "Setting", "1 client: p50", "Ratio", "4,096 in flight: throughput", "Ratio", "Writes per fsync"]
     machine = load("fsync")["environment"]
-    return table(head, rows, labels=2) + f"\n\nMeasured on {machine['cores']} cores ({machine['cpu']})."
+    return table(head, rows, labels=2) + f"\n\nMeasured on {machine['cores']} cores ({machine['cpu'].replace(' Processor', '')})."
 
 
 def tuning() -> str:
