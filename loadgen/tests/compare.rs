@@ -237,13 +237,33 @@ fn every_server_gets_a_log_directory_of_its_own_and_the_disk_of_the_data_is_repo
     comparison.assert_clean();
 }
 
+/// Variants on which a comparison gives advice.
+const DURABILITY: &str = "servers = 1\nsteady_warmup = false\nbaseline = 'r'\n[settings]\nlog.segment.bytes = 1048576\n\
+                          [[variant]]\nname = 'r'\n[[variant]]\nname = 'os'\nsettings = { forceSync = 'no' }\n";
+
+#[test]
+fn one_repetition_gives_no_recommendation() {
+    let Some(_) = ringkeeper() else { return };
+    let ran = Comparison::new().compare(&format!("repetitions = 1\n{DURABILITY}{QUICK}")).expect(0);
+    assert!(ran.stdout.contains("No recommendation"), "{}", ran.stdout);
+}
+
+#[test]
+fn an_interrupted_comparison_says_so_and_gives_no_recommendation() {
+    let Some(_) = ringkeeper() else { return };
+    let comparison = Comparison::new();
+    let running = start(&comparison.arguments(&format!("repetitions = 1000\n{DURABILITY}{QUICK}")));
+    wait_until("the third repetition", || comparison.path("out/runs/r-w-3.txt").exists());
+    signal(&running.0, libc::SIGINT);
+    let ran = finish(running).expect(130);
+    assert!(ran.stdout.contains("status: interrupted") && ran.stdout.contains("No recommendation"), "{}", ran.stdout);
+}
+
 #[test]
 fn data_on_a_tmpfs_gets_a_warning_above_the_chart_and_no_recommendation() {
     let Some(_) = ringkeeper() else { return };
     let (comparison, memory) = (Comparison::new(), tempfile::tempdir_in("/dev/shm").unwrap());
-    let definition = "servers = 1\nrepetitions = 1\nbaseline = 'r'\n[settings]\nlog.segment.bytes = 1048576\n\
-                      [[variant]]\nname = 'r'\n[[variant]]\nname = 'os'\nsettings = { forceSync = 'no' }\n";
-    let arguments = comparison.arguments(&format!("{definition}{QUICK}"));
+    let arguments = comparison.arguments(&format!("repetitions = 2\n{DURABILITY}{QUICK}"));
     let (arguments, _) = arguments.split_once(" --dir ").unwrap();
     loadgen(&format!("{arguments} --dir {}", memory.path().display())).expect(0);
     let environment = &comparison.document()["environment"];
