@@ -3,8 +3,8 @@
 //! [`engine`] drives sessions from an event loop per thread; [`workers`] runs the loops and collects their counts ([`stats`]);
 //! [`run`] and [`fill`] are the commands; [`results`] are for programs, [`summary`] is for people. [`failover`] is a command
 //! with sessions that survive their servers; [`probe`] needs no server, [`compare`] and [`distance`] start servers themselves,
-//! [`report`] draws the results of the others, and [`self_test`] measures loadgen itself. loadgen shares only the wire format
-//! with the server.
+//! [`report`] draws the results of the others, and [`self_test`] measures loadgen itself. Thresholds, comparisons and reports
+//! read results as [`metric`]s, and [`verdict`] decides whether two differ. loadgen shares only the wire format with the server.
 
 mod cli;
 mod compare;
