@@ -13,7 +13,10 @@
 FROM rust:1.95-bookworm AS build
 WORKDIR /src
 COPY . .
-RUN cargo build --release --locked -p ringkeeper && install -s -D target/release/ringkeeper /out/ringkeeper
+# A profile of this commit within the build context, such as that of a release. Without one, the build includes a
+# training run, which cannot cover the io_uring log driver if Docker blocks that.
+ARG PGO_PROFILE
+RUN rustup component add llvm-tools && deploy/pgo-build target/image && install -s -D target/image/ringkeeper /out/ringkeeper
 RUN deploy/third-party-notices ringkeeper >/out/THIRD-PARTY-NOTICES.txt
 
 # Not distroless: the entry point, health checks and interactive debugging need a shell. The server needs only glibc.
