@@ -134,7 +134,7 @@ impl Connection {
         self.received.extend_from_slice(chunk);
         let mut frames = self.framer.feed(rules, chunk);
         while let Some(frame) = frames.next() {
-            server.frontend.receive(server.now, self.id, frame, &server.tree);
+            server.frontend.receive_shareable(server.now, self.id, frame, &server.tree);
             self.frames.push(frame.to_vec());
         }
         self.outcome = frames.finish();

@@ -1,8 +1,6 @@
 //! Event loop of the client connections: waits for the readiness set, receives, and hands frames to the service. The
 //! executor's iteration sends the replies.
 //!
-//! All connections share one receive buffer, so an idle connection owns none.
-//!
 //! The work of one pass is bounded. Connections with little to do are handled as their events arrive. Bulk transfers (unsent
 //! output, or more input than one read takes) queue for a budget of their own, so a light client does not wait for them.
 
@@ -161,7 +159,7 @@ impl Sockets {
                 if conn.discard(taken) > DISCARD_BYTES {
                     return true;
                 }
-            } else if bytes > 0 {
+            } else if bytes > 0 || !conn.is_tls() {
                 self.hand_over(conn, &scratch.plain[..bytes]);
             } else if taken > 0 {
                 // A part of a TLS record.

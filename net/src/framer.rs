@@ -1,8 +1,8 @@
-//! Cuts length-prefixed frames out of the bytes that a connection has received. Pure: bytes in, frames out.
+//! Cuts length-prefixed frames out of the bytes that a connection has received.
 //!
-//! A frame is a big-endian `i32` payload length and the payload. Complete frames are handed out in place, from the
-//! shared receive buffer. Only incomplete frames, and those that the consumer has not taken yet, are copied into the
-//! connection's own buffer, which is freed as soon as it is empty. So an idle connection owns no buffer.
+//! A frame is a big-endian `i32` payload length and the payload. Frames are handed out in place: those of a short read
+//! from the executor's buffer, all others from the connection's own [`ReceiveBuffer`], which the consumer can keep. A
+//! connection frees its buffer as soon as that is empty, so an idle one has none.
 //!
 //! The first four bytes of a connection may be an operator's four-letter word instead of a length (ZooKeeper's
 //! `NIOServerCnxn.readLength`).
@@ -10,11 +10,19 @@
 //! ClickHouse's client can add bytes that no length counts: a few in its first frame, and behind each later one the trace
 //! that the request belongs to. The former are handed out with the frame, the latter are dropped.
 
+use crate::receive_buffer::ReceiveBuffer;
 use ringkeeper_protocol::jute::clickhouse;
+use ringkeeper_protocol::shared_bytes::Shareable;
+use std::io;
+use std::os::fd::BorrowedFd;
 use thiserror::Error;
 
 /// Bytes of the length prefix.
 const PREFIX: usize = 4;
+/// Length from which a read gets a buffer of its own. A shorter one has so few requests that each can be copied.
+const OWN_BUFFER_BYTES: usize = 512;
+/// Room behind a long frame. A read that does not fill it shows that the socket is empty, without another system call.
+const SLACK: usize = 16;
 /// Bytes that a telnet client sends on interrupt: IAC IP IAC DM without its last byte.
 const TELNET_INTERRUPT: [u8; PREFIX] = [0xFF, 0xF4, 0xFF, 0xFD];
 /// Longest trace behind a request, in bytes.
@@ -125,9 +133,9 @@ pub enum Outcome {
 #[derive(Debug, Default)]
 pub struct Framer {
     /// Bytes received and not handed out: at most one incomplete frame, unless the consumer stopped early.
-    held: Vec<u8>,
-    /// Bytes of `held` that have been handed out.
-    start: usize,
+    held: ReceiveBuffer,
+    /// True if the last read was long enough for a buffer of its own. The next one probably is, too.
+    expects_much: bool,
     /// The first four bytes have been checked for a word or a foreign protocol.
     begun: bool,
     /// A frame was handed out.
@@ -141,12 +149,34 @@ pub struct Framer {
 impl Framer {
     /// Starts to cut the frames out of `chunk`, which follows everything that was fed before.
     pub fn feed<'a>(&'a mut self, rules: &'a Rules, chunk: &'a [u8]) -> Frames<'a> {
+        if !chunk.is_empty() {
+            self.expects_much = chunk.len() >= OWN_BUFFER_BYTES;
+            if self.receives_directly() {
+                self.held.reserve(chunk.len()).extend_from_slice(chunk);
+                return self.feed(rules, &[]);
+            }
+        }
         Frames { framer: self, rules, chunk, outcome: Outcome::More }
+    }
+
+    /// Returns true if the next bytes would be copied by [`Framer::feed`], so that [`Framer::receive`] is faster.
+    pub(crate) fn receives_directly(&self) -> bool {
+        self.expects_much || !self.held().is_empty()
+    }
+
+    /// Receives up to `wanted` bytes into the connection's own buffer. An empty chunk must be fed to get their frames.
+    pub(crate) fn receive(&mut self, socket: BorrowedFd<'_>, wanted: usize) -> io::Result<Option<usize>> {
+        let received = self.held.receive(socket, wanted);
+        match received {
+            Ok(Some(bytes @ 1..)) => self.expects_much = bytes >= OWN_BUFFER_BYTES,
+            _ => self.shrink(),
+        }
+        received
     }
 
     /// Bytes received and not yet handed out.
     pub fn held(&self) -> &[u8] {
-        &self.held[self.start..]
+        self.held.bytes()
     }
 
     /// Returns the number of bytes that are missing from the frame that has begun to arrive; 0 if none has. While the
@@ -183,7 +213,12 @@ impl Framer {
     /// Allocates `bytes` for the frame that has begun to arrive, so that it is not copied while it grows.
     pub(crate) fn reserve(&mut self, bytes: usize) {
         self.reserved = bytes;
-        self.held.reserve_exact(bytes.saturating_sub(self.held.len()));
+        self.held.reserve((bytes + SLACK).saturating_sub(self.held().len()));
+    }
+
+    /// Returns the number of bytes that fit into the reservation.
+    pub(crate) fn room(&self) -> usize {
+        self.reserved.saturating_sub(self.held().len()) + SLACK
     }
 
     pub(crate) fn reserved(&self) -> usize {
@@ -191,7 +226,7 @@ impl Framer {
     }
 
     pub(crate) fn allocated(&self) -> usize {
-        self.held.capacity()
+        self.held.allocated()
     }
 
     /// Returns the bytes that a frame has beside those of its length; `None` if too few have arrived to tell. Only the first
@@ -216,16 +251,10 @@ impl Framer {
         ends.nth(TRACE_LINES - 1).map(|(at, _)| at + 2)
     }
 
-    /// Drops the bytes that were handed out, and frees the buffer if none are left.
-    fn release(&mut self) {
-        if self.start == self.held.len() {
-            self.held = Vec::new();
-        } else {
-            self.held.drain(..self.start);
-            // The beginning of the next frame must not keep the memory of a long one.
-            self.held.shrink_to(2 * self.held.len());
+    fn shrink(&mut self) {
+        if self.reserved == 0 {
+            self.held.shrink();
         }
-        self.start = 0;
     }
 }
 
@@ -234,6 +263,7 @@ impl Framer {
 pub struct Frames<'a> {
     framer: &'a mut Framer,
     rules: &'a Rules,
+    /// Rest of a short read; empty if the framer holds the input.
     chunk: &'a [u8],
     outcome: Outcome,
 }
@@ -242,41 +272,41 @@ impl Frames<'_> {
     /// Returns the payload of the next complete frame. `None`: there is none yet, or the framing has ended;
     /// [`Frames::finish`] tells which.
     #[allow(clippy::should_implement_trait, reason = "lends from itself, which Iterator cannot")]
-    pub fn next(&mut self) -> Option<&[u8]> {
+    pub fn next(&mut self) -> Option<Shareable<'_>> {
         if self.outcome != Outcome::More {
             return None;
         }
-        if self.framer.held().is_empty() { self.next_in_place() } else { self.next_held() }
+        let (chunk, held) = (self.chunk, std::mem::take(&mut self.framer.held));
+        let cut = self.cut(if chunk.is_empty() { held.bytes() } else { chunk });
+        self.framer.held = held;
+        let (len, payload_len) = cut?;
+        let taken = if chunk.is_empty() {
+            let taken = self.framer.held.take(len);
+            // No limit counts the traces that a kept frame would keep allocated.
+            if self.framer.traced { taken.unshared() } else { taken }
+        } else {
+            self.chunk = &chunk[len..];
+            chunk[..len].into()
+        };
+        Some(taken.slice(PREFIX..PREFIX + payload_len?))
     }
 
     /// Ends the pass: keeps the bytes that were not handed out, and returns the outcome.
     pub fn finish(self) -> Outcome {
-        let framer = self.framer;
-        if framer.start > 0 {
-            framer.release();
-        }
-        if !self.chunk.is_empty() {
-            framer.held.extend_from_slice(self.chunk);
+        if self.chunk.is_empty() {
+            self.framer.shrink();
+        } else {
+            self.framer.held.reserve(self.chunk.len()).extend_from_slice(self.chunk);
         }
         self.outcome
     }
 
-    fn next_in_place(&mut self) -> Option<&[u8]> {
-        let len = match self.next_length(self.chunk)? {
-            Next::Frame(len) => len,
-            Next::End => {
-                self.chunk = &self.chunk[PREFIX..];
-                return None;
-            }
-        };
-        if self.chunk.len() - PREFIX < len {
-            return None;
-        }
-        let chunk = self.chunk;
-        let trace = self.trace_len(&chunk[PREFIX + len..])?;
-        self.chunk = &chunk[PREFIX + len + trace..];
-        self.framer.greeted = true;
-        Some(&chunk[PREFIX..PREFIX + len])
+    /// Returns the length of what `bytes` begin with, and that of its payload if it is a frame; `None` if it is incomplete.
+    fn cut(&mut self, bytes: &[u8]) -> Option<(usize, Option<usize>)> {
+        let Next::Frame(len) = self.next_length(bytes)? else { return Some((PREFIX, None)) };
+        let trace = self.trace_len(bytes.get(PREFIX + len..)?)?;
+        (self.framer.reserved, self.framer.greeted) = (0, true);
+        Some((PREFIX + len + trace, Some(len)))
     }
 
     /// As [`Framer::trace_len`]; a trace without an end is a fault.
@@ -286,45 +316,6 @@ impl Frames<'_> {
             self.outcome = Outcome::Fault(Fault::Trace);
         }
         len
-    }
-
-    /// Returns the frame at the front of `held`, completed from the chunk if necessary.
-    fn next_held(&mut self) -> Option<&[u8]> {
-        self.complete(PREFIX);
-        if !self.framer.greeted || self.framer.traced {
-            // Only their bytes tell the length of a four-letter word, a first frame or a trace.
-            self.complete(usize::MAX);
-        }
-        let held = std::mem::take(&mut self.framer.held);
-        let next = self.next_length(&held[self.framer.start..]);
-        self.framer.held = held;
-        let len = match next? {
-            Next::Frame(len) => len,
-            Next::End => {
-                self.framer.start += PREFIX;
-                return None;
-            }
-        };
-        self.complete(PREFIX + len);
-        if self.framer.held().len() < PREFIX + len {
-            return None;
-        }
-        let at = self.framer.start + PREFIX;
-        let held = std::mem::take(&mut self.framer.held);
-        let trace = self.trace_len(&held[at + len..]);
-        self.framer.held = held;
-        self.framer.start = at + len + trace?;
-        self.framer.reserved = 0;
-        self.framer.greeted = true;
-        Some(&self.framer.held[at..at + len])
-    }
-
-    /// Moves bytes from the chunk until `held` has `want` of them, or the chunk is used up.
-    fn complete(&mut self, want: usize) {
-        let take = want.saturating_sub(self.framer.held().len()).min(self.chunk.len());
-        let (front, rest) = self.chunk.split_at(take);
-        self.framer.held.extend_from_slice(front);
-        self.chunk = rest;
     }
 
     /// Parses the word or length at the front; `None` if there are too few bytes.
@@ -425,7 +416,7 @@ mod tests {
                 got.extend(frames);
             }
             assert_eq!(got, payloads, "chunks of {step}");
-            assert_eq!((framer.held.capacity(), framer.missing()), (0, 0), "a quiet connection owns no buffer");
+            assert_eq!((framer.allocated(), framer.missing()), (0, 0), "a quiet connection owns no buffer");
         }
     }
 
@@ -445,6 +436,38 @@ mod tests {
                 assert_eq!(got, payloads, "chunks of {step}, {limit} at a time");
                 assert_eq!(framer.held().len(), 0);
             }
+        }
+    }
+
+    #[test]
+    fn kept_frames_are_not_copied_and_stay_intact_while_more_is_received() {
+        use std::io::Write;
+        use std::os::fd::AsFd;
+        let rules = Rules { max_frame: 1 << 20, ..rules() };
+        let mut rng = ringkeeper_base::rng::SplitMix64::new(58);
+        let lengths = [&[44, 100_000, 30][..], &[1_050; 70], &[3; 300], &[50_000]].concat();
+        let payloads: Vec<Vec<u8>> = lengths.iter().map(|len| [vec![0; 3], rng.bytes(len - 3)].concat()).collect();
+        let bytes: Vec<u8> = payloads.iter().flat_map(|payload| frame(payload)).collect();
+        for (step, limit) in [(700, 1), (4_001, 2), (32 << 10, 7), (32 << 10, usize::MAX)] {
+            let (mut client, server) = std::os::unix::net::UnixStream::pair().unwrap();
+            let (mut framer, mut kept) = (Framer::default(), Vec::new());
+            for chunk in bytes.chunks(step) {
+                client.write_all(chunk).unwrap();
+                assert_eq!(framer.receive(server.as_fd(), 40_000).unwrap(), Some(chunk.len()));
+                while !framer.held().is_empty() && (framer.missing() == 0 || !framer.begun) {
+                    let mut frames = framer.feed(&rules, &[]);
+                    for _ in 0..limit {
+                        let Some(frame) = frames.next() else { break };
+                        kept.push(frame.keep());
+                        assert!(frame.len() < 1_000 || kept.last().unwrap().as_ptr() == frame.as_ptr());
+                    }
+                    assert_eq!(frames.finish(), Outcome::More);
+                    assert!(framer.allocated() <= 8 * framer.held().len(), "a short rest keeps no long buffer");
+                }
+            }
+            assert_eq!(framer.receive(server.as_fd(), 40_000).unwrap(), None);
+            assert_eq!(framer.allocated(), 0, "a quiet connection owns no buffer");
+            assert!(kept.iter().map(|frame| &**frame).eq(&payloads), "steps of {step}, {limit} at a time");
         }
     }
 
@@ -536,6 +559,17 @@ mod tests {
                 );
             }
         }
+    }
+
+    #[test]
+    fn kept_frames_do_not_keep_their_trace_contexts() {
+        let greeting = [frame(&[&i32::to_be_bytes(12)[..], &[0; 40]].concat()), vec![0; 2]].concat();
+        let (mut framer, rules) = (Framer::default(), rules());
+        take(&mut framer, &greeting, 9);
+        let bytes = [&frame(b"a")[..], &[1; 30_000], b"\n\n\n\n"].concat();
+        let mut frames = framer.feed(&rules, &bytes);
+        let frame = frames.next().unwrap();
+        assert!(*frame == *b"a" && frame.keep().as_ptr() != frame.as_ptr());
     }
 
     #[test]

@@ -139,7 +139,7 @@ impl Sockets {
             throttle(conn, input);
             return Read::Later;
         }
-        Read::Bytes(framer.missing().clamp(step, SCRATCH_BYTES))
+        Read::Bytes(SCRATCH_BYTES.min(if conn.is_tls() { framer.missing().max(step) } else { framer.room() }))
     }
 
     /// Counts bytes that were received.

@@ -16,6 +16,7 @@ pub mod links;
 mod nonblocking;
 mod output;
 mod readiness;
+mod receive_buffer;
 mod sending;
 mod sockets;
 mod stalls;

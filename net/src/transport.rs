@@ -1,6 +1,6 @@
 //! Transport layer between sockets and framers: plain or TLS.
 //!
-//! Without TLS nothing is copied: a connection receives straight into the shared buffer, from which frames are cut, and
+//! Without TLS nothing is copied: a connection receives straight into the buffer from which its frames are cut, and
 //! sends from the buffer of the iteration. Its only cost is one check of its transport per system call.
 
 use crate::connection::{Connection, Phase};
@@ -48,8 +48,8 @@ impl Scratch {
 
 /// Result of one receive.
 pub(crate) enum Received {
-    /// The scratch has `bytes` of plain input, made from `taken` bytes of the socket. `ended`: the peer will send no
-    /// more.
+    /// The scratch has `bytes` of plain input, made from `taken` bytes of the socket; none if the connection's framer
+    /// has received them itself. `ended`: the peer will send no more.
     Bytes {
         bytes: usize,
         taken: usize,
@@ -111,14 +111,16 @@ impl Sockets {
                 conn.phase() == Phase::Open
             }
         };
-        let into = match is_tls {
-            true => {
-                scratch.wire.resize(scratch.wire.len().max(wanted), 0);
-                &mut scratch.wire[..wanted]
-            }
-            false => &mut scratch.plain[..wanted],
+        let is_direct = !is_tls && conn.phase() == Phase::Open && conn.framer.borrow().receives_directly();
+        let received = if is_tls {
+            scratch.wire.resize(scratch.wire.len().max(wanted), 0);
+            nonblocking::receive(conn.fd(), &mut scratch.wire[..wanted])
+        } else if is_direct {
+            conn.framer.borrow_mut().receive(conn.fd(), wanted)
+        } else {
+            nonblocking::receive(conn.fd(), &mut scratch.plain[..wanted])
         };
-        let taken = match nonblocking::receive(conn.fd(), into) {
+        let taken = match received {
             Ok(None) => return Received::Nothing,
             // The client has sent its request and shut its sending side; it still reads the answer.
             Ok(Some(0)) if matches!(conn.phase(), Phase::Deaf | Phase::Flushing) => return Received::Nothing,
@@ -128,7 +130,7 @@ impl Sockets {
         if is_tls {
             return self.open(conn, scratch, taken);
         }
-        Received::Bytes { bytes: taken, taken, ended: false }
+        Received::Bytes { bytes: if is_direct { 0 } else { taken }, taken, ended: false }
     }
 
     /// Begins a handshake. Returns false if the connection gets none; it is then closed.

@@ -163,6 +163,7 @@ impl Service for Echo {
 
     fn receive(&self, conn: ConnId, frames: &mut Frames<'_>) {
         while let Some(frame) = frames.next() {
+            let frame = &*frame;
             match frame {
                 LONG => self.reply(conn, &vec![1; LONG_REPLY], false),
                 CLOSE => {

@@ -1,6 +1,7 @@
 //! Bytes of segments: names, the segment header, the batch header. `docs/formats.md` is the reference.
 
 use crate::error::{Corruption, OpenError};
+use ringkeeper_protocol::checksum::{append, crc32c};
 use ringkeeper_protocol::frame::{ALIGN as FRAME_ALIGN, HEADER_LEN as FRAME_HEADER};
 pub(crate) use ringkeeper_protocol::frame::{u32_at, u64_at};
 use ringkeeper_protocol::ids::Zxid;
@@ -48,7 +49,7 @@ pub(crate) fn head_block(magic: &[u8; 8], version: u32, checked: usize, write: i
 }
 
 pub(crate) fn head_crc(block: &[u8], checked: usize) -> u32 {
-    crc32c::crc32c_append(crc32c::crc32c(&block[0..12]), &block[16..checked])
+    append(crc32c(&block[0..12]), &block[16..checked])
 }
 
 /// Checks that `block` is the intact first block of the file `name`, with a checksum over the whole block. `flaw`
@@ -181,7 +182,7 @@ pub enum NoBatch {
 
 /// Seed of all checksums in a generation.
 pub fn seed(generation: u64) -> u32 {
-    crc32c::crc32c(&generation.to_le_bytes())
+    crc32c(&generation.to_le_bytes())
 }
 
 impl BatchHeader {
@@ -265,7 +266,7 @@ impl BatchHeader {
 }
 
 fn batch_header_crc(bytes: &[u8], generation: u64) -> u32 {
-    crc32c::crc32c_append(crc32c::crc32c_append(seed(generation), &bytes[0..4]), &bytes[8..BATCH_HEADER])
+    append(append(seed(generation), &bytes[0..4]), &bytes[8..BATCH_HEADER])
 }
 
 #[cfg(test)]

@@ -4,14 +4,12 @@
 
 use crate::acl::Id;
 use crate::error_code::ErrorCode;
-use crate::frame::{Frame, FrameBatch, FrameBuf};
+use crate::frame::{Frame, FrameBatch};
 use crate::ids::{ConnId, Instant, SessionId, Stat, Tag, Zxid};
 use crate::jute::{OpCode, Reader, Refusal};
 use crate::shared_bytes::SharedBytes;
 use crate::tree::path::plain_hash;
 use crate::tree::{Applied, Tree};
-use core::ops::Range;
-use std::collections::VecDeque;
 use std::sync::Arc;
 
 pub use crate::jute::{ACT_FOR, END_SERVICE, RESTORE};
@@ -22,8 +20,8 @@ pub enum FrontendRequest {
     /// A client wants a session: a new one (`session` is [`SessionId::NONE`]) or its own back. `passwd` proves that the session
     /// is the client's; it is valid only with 16 bytes. `read_only`: a server that takes no writes is enough.
     Connect { conn: ConnId, session: SessionId, passwd: Box<[u8]>, timeout_ms: i32, read_only: bool },
-    /// A request that only the replica can decide: a write, a sync, the end of the session. Its body is in the inbox's arena.
-    Request { conn: ConnId, session: SessionId, since: Instant, request: Request<Range<usize>> },
+    /// A request that only the replica can decide: a write, a sync, the end of the session.
+    Request { conn: ConnId, session: SessionId, since: Instant, request: Request<SharedBytes> },
     /// A read waits between the connection's first `after` requests and the next one, and the frontend is on another executor:
     /// it needs the znode as it is at that point.
     Capture { conn: ConnId, after: u64, path: Box<str> },
@@ -38,7 +36,7 @@ pub enum FrontendRequest {
     Touch { session: SessionId },
 }
 
-/// A request of an open session. `B` is where its body is: a range of a buffer, or a slice.
+/// A request of an open session. `B` is its body: shared bytes, or a slice.
 #[derive(Clone, Debug)]
 pub struct Request<B> {
     /// Tag of the request that made the connection speak for the session, see [`Answer::Connected`]. The replica adds it for
@@ -54,11 +52,13 @@ pub struct Request<B> {
     pub body: B,
 }
 
-/// Validates and hashes the path of a setData. That needs no order, so a client executor can do it, or the leader for a group of
-/// requests. Returns `None` for other requests and for unusual paths, which are checked when they are prepared.
+/// Validates and hashes the path of a setData, a create or a delete. That needs no order, so a client executor can do it, or the
+/// leader for a group of requests. Returns `None` for other requests and for unusual paths, which are checked when they are
+/// prepared.
 pub(crate) fn hash_of_path(op: i32, body: &[u8]) -> Option<u64> {
-    let path = (op == OpCode::SetData.wire()).then(|| Reader::new(body).buffer().ok().flatten())??;
-    plain_hash(path)
+    use OpCode::{Create, Create2, Delete, SetData};
+    let begins_with_path = matches!(OpCode::from_wire(op)?, SetData | Create | Create2 | Delete);
+    plain_hash(begins_with_path.then(|| Reader::new(body).buffer().ok().flatten())??)
 }
 
 impl<B> Request<B> {
@@ -69,96 +69,37 @@ impl<B> Request<B> {
     }
 }
 
-/// Requests on their way to the replica.
+/// Requests on their way to the replica, in order.
 #[derive(Debug, Default)]
-pub struct Inbox {
-    /// Requests of other inboxes that were appended. They come before `open`.
-    earlier: Vec<Arrivals>,
-    open: Arrivals,
-}
-
-/// Requests of one frontend, and the arena with their bodies.
-#[derive(Debug, Default)]
-struct Arrivals {
-    requests: VecDeque<FrontendRequest>,
-    arena: FrameBuf,
-}
-
-/// Most bytes that are reserved for the requests of the next iteration.
-const ARENA_KEPT: usize = 2 << 20;
-
-/// Returns an empty arena for an iteration that is similar to the one that filled `arena`.
-fn arena_like(arena: &FrameBuf) -> FrameBuf {
-    FrameBuf::with_capacity((2 * arena.len()).min(ARENA_KEPT))
-}
-
-impl Arrivals {
-    /// Takes the arena. Its owners keep it until their requests are answered, so a mostly empty one is copied instead.
-    fn take_bodies(&mut self) -> SharedBytes {
-        if self.arena.len() < self.arena.capacity() / 8 {
-            let bodies = SharedBytes::from(&self.arena[..]);
-            self.arena.clear();
-            return bodies;
-        }
-        let next = arena_like(&self.arena);
-        core::mem::replace(&mut self.arena, next).into()
-    }
-}
+pub struct Inbox(Vec<FrontendRequest>);
 
 impl Inbox {
     pub fn new() -> Inbox {
         Inbox::default()
     }
 
-    /// Adds a request without a body.
-    pub fn push(&mut self, ask: FrontendRequest) {
-        self.open.requests.push_back(ask);
-    }
-
-    /// Adds a request with a copy of its body. That is the only copy until the leader makes a frame of it.
-    pub fn push_request(&mut self, conn: ConnId, session: SessionId, since: Instant, request: Request<&[u8]>) {
-        let Arrivals { requests, arena } = &mut self.open;
-        let start = arena.len();
-        arena.extend_from_slice(request.body);
-        requests.push_back(FrontendRequest::Request {
-            conn,
-            session,
-            since,
-            request: request.map(|_| start..arena.len()),
-        });
+    pub fn push(&mut self, request: FrontendRequest) {
+        self.0.push(request);
     }
 
     pub fn is_empty(&self) -> bool {
-        self.open.requests.is_empty() && self.earlier.iter().all(|arrivals| arrivals.requests.is_empty())
+        self.0.is_empty()
     }
 
-    /// Takes all requests, in the order in which they were added. Those with a body come with the arena that holds it.
-    pub fn drain(&mut self, mut each: impl FnMut(FrontendRequest, Option<&SharedBytes>)) {
-        for arrivals in self.earlier.iter_mut().chain([&mut self.open]) {
-            let has_bodies = arrivals.requests.iter().any(|ask| matches!(ask, FrontendRequest::Request { .. }));
-            let bodies = has_bodies.then(|| arrivals.take_bodies());
-            arrivals.requests.drain(..).for_each(|ask| each(ask, bodies.as_ref()));
-        }
-        self.earlier.clear();
+    pub fn drain(&mut self) -> impl Iterator<Item = FrontendRequest> {
+        self.0.drain(..)
     }
 
     /// Moves all requests that wait in `other` behind those that wait here.
     pub fn append(&mut self, other: &mut Inbox) {
-        if !self.open.requests.is_empty() {
-            self.earlier.push(core::mem::take(&mut self.open));
-        }
-        self.earlier.append(&mut other.earlier);
-        core::mem::swap(&mut self.open, &mut other.open);
+        if self.is_empty() { core::mem::swap(self, other) } else { self.0.append(&mut other.0) }
     }
 
     /// Takes all requests for another thread, and keeps memory for a similar number.
     #[must_use]
     pub fn split_off(&mut self) -> Inbox {
-        let open = Arrivals {
-            requests: VecDeque::with_capacity(self.open.requests.len()),
-            arena: arena_like(&self.open.arena),
-        };
-        core::mem::replace(self, Inbox { earlier: Vec::new(), open })
+        let next = Inbox(Vec::with_capacity(self.0.len()));
+        core::mem::replace(self, next)
     }
 }
 
@@ -268,70 +209,17 @@ pub trait ClientSink {
 mod tests {
     use super::*;
 
-    const CONN: ConnId = ConnId { frontend: 0, slot: 0, generation: 0 };
-
-    fn push(inbox: &mut Inbox, body: &str) {
-        let (op, body) = (OpCode::SetData.wire(), body.as_bytes());
-        let request = Request { attached: Tag::NONE, cxid: 1, op, auth: Arc::new([]), path_hash: None, body };
-        inbox.push_request(CONN, SessionId(1), Instant(1), request);
-    }
-
-    fn inbox_of(bodies: &[&str]) -> Inbox {
-        let mut inbox = Inbox::new();
-        bodies.iter().for_each(|body| push(&mut inbox, body));
-        inbox
-    }
-
-    /// Returns the body of a request, or "-" if it has none.
-    fn body_of(request: &FrontendRequest, arena: &[u8]) -> String {
-        let FrontendRequest::Request { request, .. } = request else { return "-".to_owned() };
-        String::from_utf8(arena[request.body.clone()].to_vec()).unwrap()
-    }
-
-    fn drain(inbox: &mut Inbox) -> Vec<String> {
-        let mut bodies = Vec::new();
-        inbox.drain(|request, arena| bodies.push(body_of(&request, arena.map_or(&[], |arena| arena))));
-        bodies
+    fn inbox_of(sessions: &[i64]) -> Inbox {
+        Inbox(sessions.iter().map(|id| FrontendRequest::Touch { session: SessionId(*id) }).collect())
     }
 
     #[test]
-    fn requests_keep_their_order_and_bodies_across_append_and_split_off() {
-        let (mut replica, mut first, mut second) = (inbox_of(&["a", "bb"]), inbox_of(&["ccc"]), inbox_of(&["d"]));
-        first.push(FrontendRequest::Touch { session: SessionId(1) });
-        first.append(&mut second);
+    fn requests_keep_their_order_across_append_and_split_off() {
+        let (mut replica, mut first, mut second) = (Inbox::new(), inbox_of(&[1, 2]), inbox_of(&[3]));
         replica.append(&mut first.split_off());
-        assert!(first.is_empty() && second.is_empty());
-        push(&mut replica, "ee");
-        push(&mut first, "fff");
-        push(&mut second, "g");
         replica.append(&mut second);
-        replica.append(&mut first.split_off());
         replica.append(&mut Inbox::new());
-        assert!(!replica.is_empty());
-        assert_eq!(drain(&mut replica), ["a", "bb", "ccc", "-", "d", "ee", "g", "fff"]);
-        assert!(replica.is_empty() && first.is_empty() && second.is_empty());
-    }
-
-    #[test]
-    fn shared_bodies_stay_intact_while_the_inbox_is_reused() {
-        let (mut inbox, mut shared, mut expected) = (Inbox::new(), Vec::new(), Vec::new());
-        // Short bodies leave the arena that follows long ones mostly empty: they are copied, and it is used again.
-        let rounds =
-            [("ab", 1_000, false), ("cd", 10, true), ("ef", 20, true), ("gh", 1_000, false), ("ij", 900, false)];
-        for (letters, length, is_copied) in rounds {
-            for letter in letters.chars() {
-                let body = letter.to_string().repeat(length);
-                push(&mut inbox, &body);
-                expected.push(body);
-            }
-            let filled = inbox.open.arena.as_ptr();
-            inbox.drain(|request, arena| {
-                let arena = arena.unwrap();
-                assert_eq!((arena.len(), arena.as_ptr() != filled), (2 * length, is_copied), "{letters}");
-                shared.push((request, arena.clone()));
-            });
-        }
-        push(&mut inbox, &"z".repeat(2_000));
-        assert_eq!(shared.iter().map(|(request, arena)| body_of(request, arena)).collect::<Vec<_>>(), expected);
+        assert!(first.is_empty() && second.is_empty());
+        assert_eq!(format!("{replica:?}"), format!("{:?}", inbox_of(&[1, 2, 3])));
     }
 }

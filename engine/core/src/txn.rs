@@ -6,7 +6,7 @@
 //!
 //! A frame's `txn_type`, ZooKeeper's opcode, names the type of its body: see [`TxnType`].
 
-use crate::frame::FrameBuf;
+use crate::frame::{Frame, FrameBuf};
 use ringkeeper_base::numbered;
 use rkyv::api::high::to_bytes_in;
 use rkyv::rancor::Error as RkyvError;
@@ -165,11 +165,18 @@ pub mod v1 {
 #[error("transaction body does not match its type")]
 pub struct BadBody;
 
-/// Returns the bytes that are the path if the body is a [`v1::SetData`] as this program archives it. Nothing is validated.
-pub(crate) fn path_of_set_data(body: &[u8]) -> Option<&[u8]> {
+/// Returns the bytes that are the path if the frame is a setData, a create or a delete as this program archives it. Nothing is
+/// validated.
+pub(crate) fn path_of<'a>(frame: &Frame<'a>) -> Option<&'a [u8]> {
+    let root_len = match TxnType::from_wire(frame.txn_type())? {
+        TxnType::SetData => size_of::<v1::ArchivedSetData<'_>>(),
+        TxnType::Create => size_of::<v1::ArchivedCreate<'_>>(),
+        TxnType::Delete => size_of::<v1::ArchivedDelete<'_>>(),
+        _ => return None,
+    };
     // The struct is at the end, and begins with the path's offset and length. The path is written first.
-    let root = body.len().checked_sub(size_of::<v1::ArchivedSetData<'_>>())?;
-    body.get(..crate::frame::u32_at(body, root + 4) as usize)
+    let body = frame.body();
+    body.get(..crate::frame::u32_at(body, body.len().checked_sub(root_len)? + 4) as usize)
 }
 
 macro_rules! bodies {

@@ -11,6 +11,7 @@ mod console_users;
 mod fairness;
 mod jute;
 mod large_deletions;
+mod large_values;
 mod limits;
 mod listings;
 mod local_sessions;

@@ -3,6 +3,7 @@
 
 use ringkeeper_base::rng::SplitMix64;
 use ringkeeper_core::exchange::Inbox;
+use ringkeeper_core::frame::FrameBatch;
 use ringkeeper_core::frontend::{Frontend, FrontendConfig};
 use ringkeeper_core::ids::{ConnId, Instant, ServerId, WallMs, Zxid};
 use ringkeeper_core::jute::{
@@ -15,6 +16,7 @@ use ringkeeper_core::work::{ITERATION, Work};
 use ringkeeper_core::zab::{Epochs, Message, RoleChange};
 use std::borrow::Cow;
 use std::collections::HashMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 pub const MAX_FRAME: usize = 1 << 20;
@@ -35,6 +37,8 @@ pub struct Server {
     pub snapshots_asked: usize,
     pub halted: Option<String>,
     pub outbox: Vec<(ServerId, Message)>,
+    /// Everything that was appended to the log.
+    pub batches: Vec<Arc<FrameBatch>>,
 }
 
 /// Reply or event that a client reads from its socket.
@@ -72,6 +76,7 @@ impl Server {
             snapshots_asked: 0,
             halted: None,
             outbox: Vec::new(),
+            batches: Vec::new(),
         };
         server.iterate();
         server
@@ -123,7 +128,10 @@ impl Server {
                     self.epochs = epochs;
                     self.inputs.push(Input::EpochsSaved(epochs));
                 }
-                Effect::Append(batch) => self.appended = Some(batch.last()),
+                Effect::Append(batch) => {
+                    self.appended = Some(batch.last());
+                    self.batches.push(batch);
+                }
                 Effect::TakeSnapshot => self.snapshots_asked += 1,
                 Effect::RoleEnded(_) | Effect::Synchronised(_) | Effect::Notice(_) => {}
                 Effect::Send(to, message) => self.outbox.push((to, message)),

@@ -24,7 +24,9 @@
 //!
 //! Nothing in a frame depends on the server that stores it (no offsets, no segment generation).
 
+use crate::checksum::{self, DERIVED_BYTES};
 use crate::ids::{SessionId, Tag, WallMs, Zxid};
+use core::ops::Range;
 use rkyv::util::AlignedVec;
 use std::sync::Arc;
 use thiserror::Error;
@@ -41,6 +43,8 @@ pub const ALIGN: usize = 16;
 /// Longest frame that is ever made or accepted. A request is at most `jute.maxbuffer`, which is capped below this.
 pub const MAX_LEN: usize = 64 << 20;
 
+/// Offset of the first byte that a frame's checksum covers.
+const CHECKED_FROM: usize = 8;
 const MAGIC: u16 = 0x5A01;
 const KIND_TXN: u8 = 1;
 
@@ -96,7 +100,7 @@ impl<'a> Frame<'a> {
             return Err(FrameError::Short { have: bytes.len(), need });
         }
         let frame = Frame { bytes: &bytes[..need] };
-        let (stored, computed) = (u32_at(bytes, 4), crate::checksum::crc32c(&bytes[8..need]));
+        let (stored, computed) = (u32_at(bytes, 4), checksum::crc32c(&bytes[CHECKED_FROM..need]));
         if stored != computed {
             return Err(FrameError::Checksum { stored, computed });
         }
@@ -127,6 +131,20 @@ impl<'a> Frame<'a> {
     #[inline]
     pub fn body(&self) -> &'a [u8] {
         &self.bytes[HEADER_LEN..HEADER_LEN + u32_at(self.bytes, 12) as usize]
+    }
+
+    /// Returns the CRC-32C of `value`. If that is most of this frame, it is derived from the frame's checksum: the
+    /// value is not scanned again, and has the checksum that the leader gave it.
+    #[inline]
+    pub fn checksum_of(&self, value: &[u8]) -> u32 {
+        let checked = &self.bytes[CHECKED_FROM..];
+        let is_most = value.len() >= DERIVED_BYTES.max(checked.len() / 2);
+        match is_most.then(|| range_within(checked, value)).flatten() {
+            Some(Range { start, end }) => {
+                checksum::of_middle(u32_at(self.bytes, 4), &checked[..start], value.len() as u32, &checked[end..])
+            }
+            None => checksum::crc32c(value),
+        }
     }
 
     #[inline]
@@ -192,7 +210,7 @@ pub fn encode(out: &mut FrameBuf, header: &FrameHeader, write_body: impl FnOnce(
     bytes[48..52].copy_from_slice(&header.cxid.to_le_bytes());
     bytes[52..56].copy_from_slice(&header.txn_type.to_le_bytes());
     bytes[56..64].copy_from_slice(&header.tag.0.to_le_bytes());
-    let crc = crate::checksum::crc32c(&bytes[8..]);
+    let crc = checksum::crc32c(&bytes[CHECKED_FROM..]);
     bytes[4..8].copy_from_slice(&crc.to_le_bytes());
     len
 }
@@ -247,6 +265,24 @@ impl FrameBatch {
     #[inline]
     pub fn as_bytes(&self) -> &[u8] {
         &self.bytes
+    }
+
+    /// Returns the bytes of memory that the batch occupies.
+    #[inline]
+    pub fn allocated(&self) -> usize {
+        self.bytes.capacity()
+    }
+
+    /// Continues `crc` over the whole frames in this range. Long frames are not scanned again.
+    pub fn append_checksum(&self, crc: u32, range: Range<usize>) -> u32 {
+        let rest = &self.bytes[range];
+        if self.bytes.len() < DERIVED_BYTES * self.count as usize {
+            return checksum::append(crc, rest);
+        }
+        Frames { rest }.fold(crc, |crc, Frame { bytes }| {
+            let (front, checked) = bytes.split_at(CHECKED_FROM);
+            checksum::combine(checksum::append(crc, front), u32_at(front, 4), checked.len() as u32)
+        })
     }
 
     #[inline]
@@ -336,6 +372,13 @@ impl<'a> Iterator for Frames<'a> {
     }
 }
 
+/// Returns where `part` lies in the memory of `whole`, if it does.
+#[inline]
+pub fn range_within(whole: &[u8], part: &[u8]) -> Option<Range<usize>> {
+    let start = part.as_ptr().addr().checked_sub(whole.as_ptr().addr())?;
+    Some(start..start + part.len()).filter(|range| range.end <= whole.len())
+}
+
 #[inline]
 fn read_u16(b: &[u8], at: usize) -> u16 {
     u16::from_le_bytes([b[at], b[at + 1]])
@@ -393,6 +436,24 @@ mod tests {
             let mut bad = buf.clone();
             bad[bit / 8] ^= 1 << (bit % 8);
             assert!(Frame::parse(&bad).is_err(), "bit {bit}");
+        }
+    }
+
+    /// The flipped bit shows that the checksums are not those of a second scan, and that it is still caught.
+    #[test]
+    fn long_frames_are_not_scanned_again_for_values_and_batches() {
+        let value = ringkeeper_base::rng::SplitMix64::new(56).bytes(20_001);
+        let mut buf = one(7, &[b"path", &value[..], b"fields"].concat());
+        let (first_len, at) = (buf.len(), HEADER_LEN + 4..HEADER_LEN + 4 + value.len());
+        encode(&mut buf, &header(8), |out| out.extend_from_slice(b"short"));
+        let (both, second) = (crc32c::crc32c_append(9, &buf), crc32c::crc32c_append(9, &buf[first_len..]));
+        buf[at.start + 1_000] ^= 4;
+        let (frame, batch) = (Frame::trusted(&buf), FrameBatch::new(buf.clone()));
+        assert_eq!(frame.checksum_of(&buf[at.clone()]), crc32c::crc32c(&value));
+        assert_eq!(batch.append_checksum(9, 0..buf.len()), both);
+        assert_eq!(batch.append_checksum(9, first_len..buf.len()), second);
+        for other in [&value[1..], &buf[at.start..at.start + 2_000], &[]] {
+            assert_eq!(frame.checksum_of(other), crc32c::crc32c(other));
         }
     }
 

@@ -1,12 +1,15 @@
 //! Bytes that several owners share, so that a request's body is not copied on its way from the client to the leader's frame.
 
-use crate::frame::FrameBuf;
+use crate::frame::{FrameBuf, range_within};
 use core::ops::{Deref, Range};
 use rkyv::rancor::Fallible;
 use rkyv::ser::Writer;
 use rkyv::vec::{ArchivedVec, VecResolver};
 use rkyv::{Archive, Place, Serialize};
 use std::sync::Arc;
+
+/// A longer buffer is that of a long request. A short one that was received with it must not keep it allocated.
+const LONG_BUFFER_BYTES: usize = 128 << 10;
 
 /// A range of a shared buffer. It keeps the whole buffer allocated.
 #[derive(Clone)]
@@ -26,6 +29,62 @@ impl SharedBytes {
         assert!(range.start <= range.end && range.end <= self.range.len(), "{range:?} of {} bytes", self.range.len());
         let start = self.range.start;
         SharedBytes { buffer: Arc::clone(&self.buffer), range: start + range.start..start + range.end }
+    }
+}
+
+/// Borrowed bytes, which can be kept without a copy if they are part of a shared buffer.
+#[derive(Clone, Copy, Debug)]
+pub struct Shareable<'a> {
+    bytes: &'a [u8],
+    buffer: Option<&'a Arc<FrameBuf>>,
+}
+
+impl<'a> Shareable<'a> {
+    /// Returns a range of these bytes.
+    #[must_use]
+    #[inline]
+    pub fn slice(self, range: Range<usize>) -> Shareable<'a> {
+        Shareable { bytes: &self.bytes[range], ..self }
+    }
+
+    /// Returns the same bytes, to be copied if they are kept.
+    #[must_use]
+    #[inline]
+    pub fn unshared(self) -> Shareable<'a> {
+        self.bytes.into()
+    }
+
+    /// Returns the same bytes with an owner: their buffer, or else a copy.
+    #[inline]
+    pub fn keep(self) -> SharedBytes {
+        let buffer = self.buffer.filter(|buffer| buffer.len() <= LONG_BUFFER_BYTES.max(8 * self.len()));
+        match buffer.and_then(|buffer| Some((buffer, range_within(buffer, self.bytes)?))) {
+            Some((buffer, range)) => SharedBytes { buffer: Arc::clone(buffer), range },
+            None => self.bytes.into(),
+        }
+    }
+}
+
+impl Deref for Shareable<'_> {
+    type Target = [u8];
+
+    #[inline]
+    fn deref(&self) -> &[u8] {
+        self.bytes
+    }
+}
+
+impl<'a> From<&'a [u8]> for Shareable<'a> {
+    #[inline]
+    fn from(bytes: &'a [u8]) -> Shareable<'a> {
+        Shareable { bytes, buffer: None }
+    }
+}
+
+impl<'a> From<&'a SharedBytes> for Shareable<'a> {
+    #[inline]
+    fn from(shared: &'a SharedBytes) -> Shareable<'a> {
+        Shareable { bytes: shared, buffer: Some(&shared.buffer) }
     }
 }
 
@@ -158,6 +217,21 @@ impl<S: Fallible + Writer + ?Sized> Serialize<S> for Payload {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn kept_bytes_are_copied_only_without_a_buffer_or_from_a_much_longer_one() {
+        let is_shared = |bytes: Shareable<'_>| {
+            let kept = bytes.keep();
+            assert_eq!(*kept, *bytes);
+            kept.as_ptr() == bytes.as_ptr()
+        };
+        let bytes = ringkeeper_base::rng::SplitMix64::new(57).bytes(1 << 20);
+        let (read, long) = (SharedBytes::from(&bytes[..32 << 10]).slice(5..900), SharedBytes::from(&bytes[..]));
+        assert!(is_shared(Shareable::from(&read).slice(10..30)));
+        assert!(is_shared(Shareable::from(&long).slice(12..1_000_000)));
+        assert!(!is_shared(Shareable::from(&long).slice(1_000_000..1_000_040)));
+        assert!(!is_shared(Shareable::from(&bytes[..30])));
+    }
 
     #[test]
     fn adjacent_ranges_of_one_buffer_become_one_part() {

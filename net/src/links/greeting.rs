@@ -20,7 +20,7 @@
 //! This layout is the same in all versions. The server that connects greets first; the other one answers when it has
 //! checked that greeting.
 
-use crc32c::{crc32c, crc32c_append};
+use ringkeeper_protocol::checksum::{self, crc32c};
 use ringkeeper_protocol::frame;
 use ringkeeper_protocol::ids::ServerId;
 use std::io;
@@ -59,7 +59,7 @@ impl Ensemble {
 
     /// Returns the name in a form that only the process with this incarnation accepts, whatever the receiver's version.
     pub(crate) fn for_process(self, incarnation: u64) -> Ensemble {
-        Ensemble { crc: crc32c_append(self.crc, &incarnation.to_le_bytes()), ..self }
+        Ensemble { crc: checksum::append(self.crc, &incarnation.to_le_bytes()), ..self }
     }
 
     /// Returns the name for a log line, escaped: it may come from an unknown peer.
@@ -244,7 +244,7 @@ pub(crate) fn tail_sum(tail: &[u8]) -> u32 {
 }
 
 fn sum(envelope: &[u8; ENVELOPE_BYTES], tail_crc: u32, head: &[u8]) -> u32 {
-    crc32c_append(crc32c_append(tail_crc, &envelope[..ENVELOPE_SUMMED]), head)
+    checksum::append(checksum::append(tail_crc, &envelope[..ENVELOPE_SUMMED]), head)
 }
 
 fn word(bytes: &[u8; ENVELOPE_BYTES], at: usize) -> u32 {

@@ -13,7 +13,7 @@ use crate::links::link::{End, Link, Stage};
 use crate::links::receiving::Transport;
 use crate::readiness::Readiness;
 use crate::transport::ListenerProtocol;
-use crc32c::crc32c_append;
+use ringkeeper_protocol::checksum;
 use ringkeeper_protocol::frame::FrameBuf;
 use std::cell::Cell;
 use std::io;
@@ -92,7 +92,7 @@ impl Inbound {
     /// Adds the tail's bytes from this offset on to its checksum.
     fn sum_tail(&mut self, from: usize) {
         if self.sums_tail {
-            self.crc = crc32c_append(self.crc, &self.tail[from..]);
+            self.crc = checksum::append(self.crc, &self.tail[from..]);
         }
     }
 

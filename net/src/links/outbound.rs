@@ -3,7 +3,7 @@
 use crate::links::greeting::{ENVELOPE_BYTES, Envelope};
 use crate::nonblocking::send_vectored;
 use crate::tls::Session;
-use crc32c::crc32c_append;
+use ringkeeper_protocol::checksum;
 use ringkeeper_protocol::frame::FrameBatch;
 use ringkeeper_protocol::shared_bytes::{Payload, SharedBytes};
 use std::collections::VecDeque;
@@ -104,7 +104,7 @@ impl Outbound {
 
     /// Queues a message whose tail has several parts.
     pub(crate) fn push_parts(&mut self, head: &[u8], tail: &Payload) {
-        let crc = tail.parts().iter().fold(0, |crc, part| crc32c_append(crc, part));
+        let crc = tail.parts().iter().fold(0, |crc, part| checksum::append(crc, part));
         self.push_raw(&Envelope::seal(head, tail.len(), Some(crc)));
         self.push_raw(head);
         for part in tail.parts() {

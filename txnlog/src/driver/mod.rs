@@ -3,6 +3,7 @@
 
 pub(crate) mod sim;
 mod uring;
+mod write_buffer;
 
 pub use uring::UringDevice;
 
@@ -10,7 +11,7 @@ use crate::bug::{InjectedBug, inject_bug};
 use crate::config::LogConfig;
 use crate::disk::{Disk, DiskFile, FsDisk};
 use crate::epochs::{Epochs, SaveError};
-use crate::format::{BlockBuf, segment_name};
+use crate::format::segment_name;
 use crate::inventory::Found;
 use crate::reader::{ReadOutcome, ReadTicket};
 use crate::segment::{self, Pacer, sync_file};
@@ -24,6 +25,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll, Waker};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
+use write_buffer::WriteBuffer;
 
 /// Returns true if the calling executor can write a log in this directory through io_uring.
 pub(crate) fn can_use_uring(disk: &FsDisk) -> bool {
@@ -54,13 +56,13 @@ pub trait LogDevice {
 struct Files {
     disk: Arc<dyn Disk>,
     open: BTreeMap<u64, Arc<dyn DiskFile>>,
-    buf: BlockBuf,
+    buf: WriteBuffer,
     bug: InjectedBug,
 }
 
 impl Files {
     fn new(disk: Arc<dyn Disk>, bug: InjectedBug) -> Files {
-        Files { disk, open: BTreeMap::new(), buf: BlockBuf::new(), bug }
+        Files { disk, open: BTreeMap::new(), buf: WriteBuffer::default(), bug }
     }
 
     /// `pace` is told the bytes that a segment's making has just written, and may take its time.
@@ -103,10 +105,9 @@ impl Files {
         };
         // A segment is entered only when the ones before it are finished.
         self.open.retain(|&segment, _| segment >= op.segment);
-        let len = op.batch.padded_len();
-        self.buf.resize(len, 0);
-        op.batch.fill(&mut self.buf[..len]);
-        file.write_at(op.offset, &self.buf[..len])
+        let bytes = self.buf.bytes(op.batch.padded_len());
+        op.batch.fill(bytes);
+        file.write_at(op.offset, bytes)
     }
 
     fn sync(&mut self, segment: u64) -> io::Result<()> {
@@ -223,7 +224,8 @@ pub struct ThreadDevice {
 impl ThreadDevice {
     /// Starts the log thread and the one that prepares segments.
     pub fn start(disk: Arc<dyn Disk>, config: &LogConfig, completions: Arc<Completions>) -> io::Result<ThreadDevice> {
-        let (mut files, answers) = (Files::new(Arc::clone(&disk), config.bug), Arc::clone(&completions));
+        let mut files = Files { buf: WriteBuffer::on_huge_page(), ..Files::new(Arc::clone(&disk), config.bug) };
+        let answers = Arc::clone(&completions);
         let sync_delay = config.sync_delay;
         let log = Worker::start("log", move |op| {
             let syncs = matches!(op, LogOp::Sync { .. } | LogOp::Write(WriteOp { sync: true, .. }));

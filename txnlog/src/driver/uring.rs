@@ -4,12 +4,13 @@
 //! With synchronous writes a commit is one operation; without, a write and then a fdatasync, which the kernel hands to a
 //! worker thread.
 
+use super::write_buffer::{USUAL_BYTES, WriteBuffer};
 use super::{Completion, Completions, LogDevice, Preparer};
 use crate::bug::InjectedBug;
 use crate::config::{DriverKind, Durability, LogConfig};
 use crate::disk::FsDisk;
 use crate::error::{Attempt, OpenError};
-use crate::format::{BlockBuf, segment_name};
+use crate::format::segment_name;
 use crate::segment;
 use crate::writer::{Done, LogOp, WriteError, WriteOp};
 use io_uring::{IoUring, opcode, squeue, types};
@@ -28,9 +29,8 @@ use std::time::Duration;
 
 /// Room for requests that are not submitted yet. Each is submitted at once.
 const ENTRIES: u32 = 16;
-/// Buffers that are kept for the next writes, and how long they may be: a single large transaction makes a large batch.
+/// Buffers of the usual size that are kept for the next writes. A single large transaction may need a longer one.
 const SPARE_BUFFERS: usize = 4;
-const SPARE_BYTES: usize = 4 << 20;
 /// Pause between two looks at the ring while the process lacks the resources to wait for it.
 const EXHAUSTED_PAUSE: Duration = Duration::from_millis(1);
 
@@ -79,7 +79,7 @@ impl UringDevice {
             sync_delay: (!config.sync_delay.is_zero()).then(|| Box::leak(Box::new(config.sync_delay.into())) as &_),
             uring,
             under_way: ManuallyDrop::default(),
-            spare: Vec::new(),
+            spare: vec![WriteBuffer::on_huge_page()],
             completions: Arc::clone(&completions),
         }));
         let reaper = spawn_local(reap(Rc::downgrade(&ring), ended));
@@ -138,16 +138,12 @@ impl UringDevice {
         let delay = if op.sync { Delay::Due } else { Delay::No };
         let flags = if op.sync && self.dsync { libc::RWF_DSYNC } else { 0 };
         let mut ring = self.ring.borrow_mut();
-        let mut buf = ring.spare.pop().unwrap_or_default();
         let len = op.batch.padded_len();
-        // A buffer keeps its length: growing it again would fill it with zeros.
-        if buf.len() < len {
-            buf = BlockBuf::new();
-            buf.resize(len.next_power_of_two().min(SPARE_BYTES).max(len), 0);
-        }
-        op.batch.fill(&mut buf[..len]);
+        let mut buf = ring.spare.pop_if(|_| len <= USUAL_BYTES).unwrap_or_default();
+        let bytes = buf.bytes(len);
+        op.batch.fill(bytes);
         let (fd, size) = (types::Fd(file.as_raw_fd()), u32::try_from(len).expect("batches are far smaller"));
-        let entry = opcode::Write::new(fd, buf.as_ptr(), size).offset(op.offset).rw_flags(flags).build();
+        let entry = opcode::Write::new(fd, bytes.as_ptr(), size).offset(op.offset).rw_flags(flags).build();
         ring.begin(entry, Operation { id: op.id, step, delay, file, buf, len });
     }
 }
@@ -157,7 +153,7 @@ impl LogDevice for UringDevice {
         match op {
             LogOp::Write(op) => self.write(&op),
             LogOp::Sync { id, segment } => {
-                let (file, buf) = (self.file(segment), BlockBuf::new());
+                let (file, buf) = (self.file(segment), WriteBuffer::default());
                 let operation = Operation { id, step: Step::Sync, delay: Delay::Due, file, buf, len: 0 };
                 self.ring.borrow_mut().begin_sync(operation);
             }
@@ -188,7 +184,7 @@ struct Operation {
     step: Step,
     delay: Delay,
     file: Rc<File>,
-    buf: BlockBuf,
+    buf: WriteBuffer,
     /// Bytes of `buf` that are written.
     len: usize,
 }
@@ -218,7 +214,7 @@ struct Ring {
     uring: IoUring,
     /// Operations in flight, by the number under which the kernel knows them.
     under_way: ManuallyDrop<Vec<Option<Operation>>>,
-    spare: Vec<BlockBuf>,
+    spare: Vec<WriteBuffer>,
     completions: Arc<Completions>,
 }
 
@@ -301,7 +297,7 @@ impl Ring {
             Step::Write | Step::WriteThenSync => Done::Write { id, result: result.map_err(WriteError::from) },
             Step::Sync => Done::Sync { id, result: result.map_err(|e| e.to_string()) },
         };
-        if step != Step::Sync && self.spare.len() < SPARE_BUFFERS && written <= SPARE_BYTES {
+        if step != Step::Sync && self.spare.len() < SPARE_BUFFERS && written <= USUAL_BYTES {
             self.spare.push(operation.buf);
         }
         self.completions.push(Completion::Log(done));

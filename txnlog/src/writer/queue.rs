@@ -199,7 +199,7 @@ impl BatchWrite {
         for part in &self.parts {
             let bytes = &part.batch.as_bytes()[part.range.clone()];
             out[at..at + bytes.len()].copy_from_slice(bytes);
-            crc = crc32c::crc32c_append(crc, bytes);
+            crc = part.batch.append_checksum(crc, part.range.clone());
             at += bytes.len();
         }
         assert_eq!(at, BATCH_HEADER + self.header.payload as usize, "the header states the payload's length");

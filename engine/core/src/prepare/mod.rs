@@ -17,11 +17,12 @@ use crate::frame::{FrameBuf, FrameHeader, MAX_LEN, encode};
 use crate::ids::Stat;
 use crate::jute::{AclItem, AclList, Create, List, MultiOp, OpCode, Request, SetData};
 use crate::tree::path::Key;
-use crate::tree::{self, CONFIG_PATH, ENDED_PATH, Kind, NodeLocation, Tree, path};
+use crate::tree::{self, CONFIG_PATH, ENDED_PATH, GROUP, Kind, NodeLocation, Tree, path};
 use crate::txn::{self, TxnType, v1};
 use crate::work::{self, Work};
 use core::fmt::Write as _;
 use removal::DeleteBudget;
+use smallvec::SmallVec;
 use std::borrow::Cow;
 
 /// Longest body of a transaction, in bytes.
@@ -66,7 +67,7 @@ pub struct Prepare<'a> {
     expanded: usize,
     /// Only the client's server knows its session. Such a session owns no ephemeral nodes.
     pub is_local_session: bool,
-    /// If the request is a setData whose path was validated already, the hash of that.
+    /// Hash of the path of the request, or of the present step of a multi, if that path was validated already.
     pub(crate) path_hash: Option<u64>,
     /// Limit of what the end of a session, or recursive deletes, may still put into the transaction.
     allowance: DeleteBudget,
@@ -116,13 +117,16 @@ impl<'a> Prepare<'a> {
     }
 
     fn multi(&mut self, ops: &List<'_, MultiOp<'_>>, out: &mut FrameBuf) -> Result<(), Outcome> {
-        if ops.iter().any(|op| is_impossible(&op)) {
-            return Err(ErrorCode::MarshallingError.into());
-        }
+        let hashes = ops.iter().map(|op| (!is_impossible(&op)).then(|| hash_of_path(&op)));
+        let hashes: SmallVec<[_; GROUP]> = hashes.collect::<Option<_>>().ok_or(ErrorCode::MarshallingError)?;
         self.overlay.charge(ops.len() as Work * work::CHANGE / 2);
         self.overlay.begin();
         let (mut steps, mut length) = (Vec::with_capacity(ops.len()), 0);
         for (failed, op) in ops.iter().enumerate() {
+            if failed % GROUP == 0 {
+                self.tree.prefetch(hashes[failed..].iter().take(GROUP).flatten().copied().map(NodeLocation::of), false);
+            }
+            self.path_hash = hashes[failed];
             let before = steps.len();
             let checked = self.multi_step(&op, &mut steps);
             length += steps[before..].iter().map(Step::length).sum::<usize>();
@@ -256,6 +260,16 @@ fn write_multi(steps: &[Step<'_>], header: FrameHeader, out: &mut FrameBuf) {
     encode(out, &FrameHeader { txn_type: TxnType::Multi as i32, ..header }, |buf| {
         txn::write_multi(buf, &v1::Multi { ops: &ops });
     });
+}
+
+/// Returns the hash of a step's path, if that is valid and of the usual kind.
+fn hash_of_path(op: &MultiOp<'_>) -> Option<u64> {
+    let path = match op {
+        MultiOp::Create(create) => create.path.as_ref()?,
+        MultiOp::SetData(SetData { path, .. }) | MultiOp::Delete { path, .. } | MultiOp::Check { path, .. } => path,
+        _ => return None,
+    };
+    path::plain_hash(path.as_bytes())
 }
 
 /// Returns true for creates that ZooKeeper cannot even read within a multi (`MultiOperationRecord`): with unknown flags, with a
@@ -394,7 +408,9 @@ impl Prepare<'_> {
         let mut parent = self.node_by_key(parent_key)?;
         self.allow(&parent.acl, perms::CREATE)?;
         let node_path = if sequential { numbered(asked, parent.creates).into() } else { asked.clone() };
-        valid(&node_path)?;
+        if sequential || self.path_hash.take().is_none() {
+            valid(&node_path)?;
+        }
         if node_path == ENDED_PATH || self.config.clickhouse && clickhouse::is_served(&node_path) {
             return Err(ErrorCode::BadArguments);
         }

@@ -236,12 +236,12 @@ impl Overlay {
         sorted.range::<str, _>((Bound::Included(&*first), Bound::Excluded(&*end)))
     }
 
-    /// Returns the changes in their order, each with its transaction and the place of its znode unless it deletes that.
+    /// Returns the changes in their order, each with its transaction and the place of its znode.
     pub(crate) fn places(&self) -> impl Iterator<Item = (Zxid, Option<NodeLocation>)> {
-        let place = |change: &Change| {
-            change.record.as_ref().map(|record| NodeLocation { hash: change.hash, slot: record.slot })
-        };
-        self.changes.queue.iter().map(move |change| (change.zxid, place(change)))
+        self.changes.queue.iter().map(|change| {
+            let slot = change.record.as_ref().map_or(NodeLocation::UNKNOWN, |record| record.slot);
+            (change.zxid, Some(NodeLocation { hash: change.hash, slot }))
+        })
     }
 
     /// Returns true if a proposal changes the node.

@@ -6,9 +6,10 @@ use super::history::{Changing, Image};
 use super::node::{Kind, NONE, NodeRecord, ROOT, Slot};
 use super::path::{Hashed, PathHash};
 use super::twin::Twin;
-use super::{NodeLocation, SessionEntry, Tree, digest};
+use super::value::Source;
+use super::{GROUP, NodeLocation, SessionEntry, Tree, digest};
 use crate::acl::AclRef;
-use crate::frame::Frame;
+use crate::frame::{Frame, FrameBatch};
 use crate::ids::{SessionId, Stat, Zxid};
 use crate::txn::{self, BadBody, TxnType, v1};
 use crate::watch::EventType;
@@ -20,26 +21,21 @@ use thiserror::Error;
 /// that number itself, and names servers of ZooKeeper.
 pub(super) const MEMBERSHIP: i32 = i32::MIN;
 
-/// Zxid and time of a transaction, common to all its changes.
-#[derive(Clone, Copy)]
-struct Stamp {
-    zxid: u64,
-    wall: i64,
-}
-
 impl Tree {
     /// Applies the next transaction. `out` gets its results and changes.
     ///
     /// # Errors
     /// [`ApplyError`] if the transaction contradicts the tree. It may then be half applied: the caller must halt.
     pub fn apply(&mut self, frame: &Frame<'_>, out: &mut Applied) -> Result<(), ApplyError> {
-        self.apply_at(frame, None, out)
+        self.apply_at(frame, None, None, out)
     }
 
-    /// As [`Tree::apply`]. For a setData, `place` may be that of [`txn::path_of_set_data`].
+    /// As [`Tree::apply`]. A large value may stay in `batch`, which holds the frame. For a setData, `place` may be that
+    /// of [`txn::path_of`].
     pub(crate) fn apply_at(
         &mut self,
         frame: &Frame<'_>,
+        batch: Option<&Arc<FrameBatch>>,
         place: Option<NodeLocation>,
         out: &mut Applied,
     ) -> Result<(), ApplyError> {
@@ -48,27 +44,27 @@ impl Tree {
         if prev != last || zxid <= last {
             return Err(ApplyError::Chain { zxid, prev, last });
         }
-        let stamp = Stamp { zxid: zxid.0, wall: frame.wall().0 };
+        let source = Source { frame: *frame, batch };
         let kind = TxnType::from_wire(frame.txn_type()).ok_or(ApplyError::UnknownType(frame.txn_type()))?;
         self.begin_images();
         match kind {
-            TxnType::Create => self.create(stamp, txn::read_create(frame.body())?, false, out)?,
-            TxnType::Delete => self.delete(stamp, &txn::read_delete(frame.body())?.path, out)?,
+            TxnType::Create => self.create(source, txn::read_create(frame.body())?, false, out)?,
+            TxnType::Delete => self.delete(source, &txn::read_delete(frame.body())?.path, out)?,
             TxnType::SetData => {
                 let txn = txn::read_set_data(frame.body())?;
                 let is_its_path = |path: &[u8]| core::ptr::eq(path, txn.path.as_bytes());
-                let place = place.filter(|_| txn::path_of_set_data(frame.body()).is_some_and(is_its_path));
-                self.set_data(stamp, txn, place, out)?;
+                let place = place.filter(|_| txn::path_of(frame).is_some_and(is_its_path));
+                self.set_data(source, txn, place, out)?;
             }
             TxnType::Reconfig => {
                 let text: &str = &txn::read_reconfig(frame.body())?.text;
-                self.put_data(stamp, (super::CONFIG_PATH, None), Some(text.as_bytes()), MEMBERSHIP, out)?;
+                self.put_data(source, (super::CONFIG_PATH, None), Some(text.as_bytes()), MEMBERSHIP, out)?;
             }
             TxnType::Finalize | TxnType::Admit => self.admissions.apply(frame)?,
             TxnType::SetAcl => self.set_acl(txn::read_set_acl(frame.body())?, out)?,
-            TxnType::Multi => self.multi(stamp, txn::read_multi(frame.body())?, out)?,
+            TxnType::Multi => self.multi(source, txn::read_multi(frame.body())?, out)?,
             TxnType::CreateSession => self.create_session(frame, out)?,
-            TxnType::CloseSession => self.close_session(stamp, frame.session(), out),
+            TxnType::CloseSession => self.close_session(source, frame.session(), out),
             TxnType::MoveSession => self.move_session(frame, out)?,
             TxnType::Restore => {
                 let (pins, twin) = (Arc::clone(&self.pins), core::mem::take(&mut self.twin));
@@ -86,13 +82,20 @@ impl Tree {
         Ok(())
     }
 
-    fn multi(&mut self, stamp: Stamp, txn: &v1::ArchivedMulti<'_>, out: &mut Applied) -> Result<(), ApplyError> {
-        for op in txn.ops.iter() {
-            match op {
-                v1::ArchivedOp::Create { txn, create2 } => self.create(stamp, txn, *create2, out)?,
-                v1::ArchivedOp::Delete(txn) => self.delete(stamp, &txn.path, out)?,
-                v1::ArchivedOp::SetData(txn) => self.set_data(stamp, txn, None, out)?,
-                v1::ArchivedOp::Check => out.results.push(OpResult::Checked),
+    fn multi(&mut self, source: Source<'_>, txn: &v1::ArchivedMulti<'_>, out: &mut Applied) -> Result<(), ApplyError> {
+        for group in txn.ops.chunks(GROUP) {
+            let mut places = [None; GROUP];
+            if !self.twin.is_repeating() {
+                places.iter_mut().zip(group).for_each(|(place, op)| *place = place_of(op));
+                self.prefetch(places.into_iter().flatten(), true);
+            }
+            for (op, place) in group.iter().zip(places) {
+                match op {
+                    v1::ArchivedOp::Create { txn, create2 } => self.create(source, txn, *create2, out)?,
+                    v1::ArchivedOp::Delete(txn) => self.delete(source, &txn.path, out)?,
+                    v1::ArchivedOp::SetData(txn) => self.set_data(source, txn, place, out)?,
+                    v1::ArchivedOp::Check => out.results.push(OpResult::Checked),
+                }
             }
         }
         Ok(())
@@ -100,7 +103,7 @@ impl Tree {
 
     fn create(
         &mut self,
-        stamp: Stamp,
+        source: Source<'_>,
         txn: &v1::ArchivedCreate<'_>,
         create2: bool,
         out: &mut Applied,
@@ -112,9 +115,10 @@ impl Tree {
         let acl = self.acls.acquire(acl_entries(&txn.acl));
 
         self.save_for_snapshot(parent);
-        let mut record = self.twin.new_record(at.name, data, kind, acl);
-        (record.czxid, record.mzxid, record.pzxid) = (stamp.zxid, stamp.zxid, stamp.zxid);
-        (record.ctime, record.mtime) = (stamp.wall, stamp.wall);
+        let mut record = self.twin.new_record(source, (at.name, data), kind, acl);
+        let (zxid, wall) = (source.frame.zxid().0, source.frame.wall().0);
+        (record.czxid, record.mzxid, record.pzxid) = (zxid, zxid, zxid);
+        (record.ctime, record.mtime) = (wall, wall);
         let slot = self.insert(at.hash, record, kind);
         self.size += path.len() as u64;
         self.change_children(at.parent_hash, parent, |tree| {
@@ -122,7 +126,7 @@ impl Tree {
             let above = &mut tree.slab[parent];
             // At its maximum the count stays, and pzxid with it.
             if parent_cversion > above.create_count {
-                (above.create_count, above.pzxid) = (parent_cversion, stamp.zxid);
+                (above.create_count, above.pzxid) = (parent_cversion, zxid);
             }
         });
 
@@ -187,7 +191,7 @@ impl Tree {
         }
     }
 
-    fn delete(&mut self, stamp: Stamp, path: &str, out: &mut Applied) -> Result<(), ApplyError> {
+    fn delete(&mut self, source: Source<'_>, path: &str, out: &mut Applied) -> Result<(), ApplyError> {
         let (at, slot) = self.existing(path)?;
         if slot == ROOT {
             return Err(ApplyError::BadPath(path.into()));
@@ -196,7 +200,7 @@ impl Tree {
             return Err(ApplyError::NotEmpty(path.into()));
         }
         let range = out.push_path(path);
-        self.remove(stamp, at.hash, at.parent_hash, slot, range, out);
+        self.remove(source, at.hash, at.parent_hash, slot, range, out);
         out.results.push(OpResult::Deleted);
         Ok(())
     }
@@ -204,7 +208,7 @@ impl Tree {
     /// Removes a childless node from every table.
     fn remove(
         &mut self,
-        stamp: Stamp,
+        source: Source<'_>,
         hash: PathHash,
         parent_hash: PathHash,
         slot: Slot,
@@ -229,7 +233,7 @@ impl Tree {
         self.change_children(parent_hash, parent, |tree| {
             tree.unlink(slot);
             let above = &mut tree.slab[parent];
-            above.pzxid = above.pzxid.max(stamp.zxid);
+            above.pzxid = above.pzxid.max(source.frame.zxid().0);
         });
         let record = self.slab.remove(slot);
         self.digest = self.digest.wrapping_sub(digest::of_node(hash, &record, kind, &self.acls));
@@ -240,17 +244,17 @@ impl Tree {
 
     fn set_data(
         &mut self,
-        stamp: Stamp,
+        source: Source<'_>,
         txn: &v1::ArchivedSetData<'_>,
         place: Option<NodeLocation>,
         out: &mut Applied,
     ) -> Result<(), ApplyError> {
-        self.put_data(stamp, (&txn.path, place), txn.data.as_ref().map(|data| &**data), txn.version.to_native(), out)
+        self.put_data(source, (&txn.path, place), txn.data.as_ref().map(|data| &**data), txn.version.to_native(), out)
     }
 
     fn put_data(
         &mut self,
-        stamp: Stamp,
+        source: Source<'_>,
         (path, place): (&str, Option<NodeLocation>),
         data: Option<&[u8]>,
         version: i32,
@@ -266,7 +270,8 @@ impl Tree {
         };
         debug_assert_eq!(self.existing(path).ok().map(|(at, slot)| (at.hash, slot)), Some((hash, slot)), "{path}");
         self.save_for_snapshot(slot);
-        let more = self.overwrite(hash, slot, data, (stamp.zxid, stamp.wall, version));
+        let more =
+            self.overwrite(hash, slot, (data, Some(source)), (source.frame.zxid().0, source.frame.wall().0, version));
         if self.twin.is_repeating() {
             self.quota_set(path, slot, more);
             return Ok(());
@@ -283,7 +288,7 @@ impl Tree {
         &mut self,
         hash: PathHash,
         slot: Slot,
-        data: Option<&[u8]>,
+        (data, source): (Option<&[u8]>, Option<Source<'_>>),
         (mzxid, mtime, version): (u64, i64, i32),
     ) -> i64 {
         self.save_image(slot, Changing::Data);
@@ -294,7 +299,7 @@ impl Tree {
         }
         let less = digest::of_data(hash, node);
         let more = data.map_or(0, <[u8]>::len) as i64 - node.data_len() as i64;
-        self.twin.set_data(node, NodeLocation { hash, slot }, data);
+        self.twin.set_data(source, node, NodeLocation { hash, slot }, data);
         (node.mzxid, node.mtime, node.version) = (mzxid, mtime, version);
         self.digest = self.digest.wrapping_sub(less).wrapping_add(digest::of_data(hash, node));
         if reapable {
@@ -345,11 +350,11 @@ impl Tree {
     }
 
     /// Closes a session. Closing it twice is no contradiction: its client and its leader can both ask for it.
-    fn close_session(&mut self, stamp: Stamp, id: SessionId, out: &mut Applied) {
+    fn close_session(&mut self, source: Source<'_>, id: SessionId, out: &mut Applied) {
         for (_, range, slot) in self.ephemerals_to_close(id, out) {
             let at = Hashed::new(out.path(&range)).expect("a path");
             let (hash, parent_hash) = (at.hash, at.parent_hash);
-            self.remove(stamp, hash, parent_hash, slot, range, out);
+            self.remove(source, hash, parent_hash, slot, range, out);
         }
         self.save_session_for_snapshot(id);
         self.set_session(id, None);
@@ -405,6 +410,16 @@ impl Tree {
         let parent_acl = parent.and_then(|parent| self.acls.get(self.slab[parent].acl).clone());
         out.changes.push(Change { kind, path, acl: self.acls.get(acl).clone(), parent_acl });
     }
+}
+
+fn place_of(op: &v1::ArchivedOp<'_>) -> Option<NodeLocation> {
+    let path = match op {
+        v1::ArchivedOp::Create { txn, .. } => &txn.path,
+        v1::ArchivedOp::Delete(txn) => &txn.path,
+        v1::ArchivedOp::SetData(txn) => &txn.path,
+        v1::ArchivedOp::Check => return None,
+    };
+    Hashed::new(path).map(|at| NodeLocation::of(at.hash))
 }
 
 fn acl_entries<'a>(

@@ -35,6 +35,7 @@ mod restore;
 mod slab;
 mod snapshot;
 mod twin;
+mod value;
 mod view;
 pub mod zookeeper_digest;
 
@@ -54,6 +55,7 @@ pub(crate) use quota::{counted_root, namespace};
 pub(crate) use removal::Bookmark;
 pub use restore::RestoreError;
 pub use twin::Journal;
+pub(crate) use value::SHARED_VALUE_BYTES;
 pub use view::{CapturedNode, Layout, NodeId, View, ViewNode};
 
 use crate::acl::{AclRef, perms};

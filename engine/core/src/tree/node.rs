@@ -2,6 +2,7 @@
 //! name.
 
 use super::digest;
+use super::value::SharedContent;
 use crate::acl::{Acl, AclRef, perms};
 use crate::ids::{SessionId, Stat};
 use hashbrown::HashTable;
@@ -125,16 +126,14 @@ pub(super) struct NodeRecord {
     pub acl: u32,
 }
 
-/// Content that both copies of a tree refer to. The second indirection keeps the record as small as it is with a `Box`.
-pub(super) type SharedContent = Arc<Box<[u8]>>;
-
 /// Shortest content that is shared. Two copies of shorter ones take hardly more memory, and are overwritten in place.
 const SHARED_MIN: usize = 128;
 
 #[derive(Clone)]
 enum Content {
     Own(Box<[u8]>),
-    Shared(SharedContent),
+    /// The second indirection keeps the record as small as it is with a `Box`.
+    Shared(Arc<SharedContent>),
 }
 
 impl core::ops::Deref for Content {
@@ -251,6 +250,11 @@ impl NodeRecord {
         (self.bits & NAME_MASK) as usize
     }
 
+    /// Returns the name if it is part of the content, and nothing otherwise.
+    pub fn long_name(&self) -> &[u8] {
+        &self.content[..self.data_start()]
+    }
+
     /// Returns the offset of the data in the content.
     fn data_start(&self) -> usize {
         let len = self.name_len();
@@ -276,8 +280,8 @@ impl NodeRecord {
         self.set_known_data(data, crc32c(data.unwrap_or_default()), None);
     }
 
-    /// Sets data whose checksum is known, as is the whole content if the other copy of the tree shares it.
-    pub fn set_known_data(&mut self, data: Option<&[u8]>, checksum: u32, shared: Option<SharedContent>) {
+    /// Sets data whose checksum is known, as is the whole content if it is shared.
+    pub fn set_known_data(&mut self, data: Option<&[u8]>, checksum: u32, shared: Option<Arc<SharedContent>>) {
         let (bytes, start) = (data.unwrap_or_default(), self.data_start());
         match (shared, &mut self.content) {
             (Some(shared), content) => *content = Content::Shared(shared),
@@ -303,11 +307,11 @@ impl NodeRecord {
         if let Content::Own(bytes) = &mut self.content
             && bytes.len() >= SHARED_MIN
         {
-            self.content = Content::Shared(Arc::new(core::mem::take(bytes)));
+            self.content = Content::Shared(Arc::new(SharedContent::Boxed(core::mem::take(bytes))));
         }
     }
 
-    pub fn shared_content(&self) -> Option<SharedContent> {
+    pub fn shared_content(&self) -> Option<Arc<SharedContent>> {
         if let Content::Shared(bytes) = &self.content { Some(Arc::clone(bytes)) } else { None }
     }
 

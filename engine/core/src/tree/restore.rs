@@ -108,7 +108,7 @@ impl Tree {
         let (Some(from), Some(to)) = (find(present), find(self)) else { return };
         let node = &present.slab[from];
         if node.version == MEMBERSHIP || self.slab[to].version == MEMBERSHIP {
-            self.overwrite(at.hash, to, node.data(), (node.mzxid, node.mtime, node.version));
+            self.overwrite(at.hash, to, (node.data(), None), (node.mzxid, node.mtime, node.version));
         }
     }
 

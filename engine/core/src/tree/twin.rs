@@ -3,10 +3,13 @@
 //! A transaction is applied to one copy, which notes in a [`Journal`] where each value went. The other copy repeats the
 //! transaction later: it neither looks the znode up, nor copies or checksums a long value. Both copies have the same slots.
 
-use super::node::{Kind, NodeRecord, SharedContent};
+use super::node::{Kind, NodeRecord};
+use super::value::{SharedContent, Source};
 use super::{Applied, ApplyError, GROUP, NodeLocation, Tree};
 use crate::frame::Frame;
+use ringkeeper_protocol::checksum::DERIVED_BYTES;
 use std::collections::VecDeque;
+use std::sync::Arc;
 
 /// Entries for which an emptied journal keeps memory.
 const KEPT: usize = 16_384;
@@ -21,7 +24,7 @@ struct Written {
     place: NodeLocation,
     checksum: u32,
     /// `None` if the value is short, and so stored in both copies.
-    content: Option<SharedContent>,
+    content: Option<Arc<SharedContent>>,
 }
 
 /// A tree's part in a pair of copies.
@@ -52,24 +55,39 @@ impl Twin {
         journal.0.front().map(|written| written.place)
     }
 
-    pub(super) fn new_record(&mut self, name: &str, data: Option<&[u8]>, kind: Kind, acl: u32) -> NodeRecord {
-        let mut record = NodeRecord::new(name, data.filter(|_| !self.is_repeating()), kind, acl);
+    pub(super) fn new_record(
+        &mut self,
+        source: Source<'_>,
+        (name, data): (&str, Option<&[u8]>),
+        kind: Kind,
+        acl: u32,
+    ) -> NodeRecord {
+        // A short value and a long name take one allocation.
+        let is_complete = !self.is_repeating() && data.is_none_or(|data| data.len() < DERIVED_BYTES);
+        let mut record = NodeRecord::new(name, data.filter(|_| is_complete), kind, acl);
         match self {
-            Twin::None => {}
+            _ if !is_complete => self.set_data(Some(source), &mut record, NodeLocation::of(0), data),
             Twin::Recording(journal) => journal.record(&mut record, NodeLocation::of(0)),
-            Twin::Repeating(journal) => journal.repeat(&mut record, data),
+            Twin::None | Twin::Repeating(_) => {}
         }
         record
     }
 
-    pub(super) fn set_data(&mut self, node: &mut NodeRecord, place: NodeLocation, data: Option<&[u8]>) {
-        match self {
-            Twin::None => node.set_data(data),
-            Twin::Recording(journal) => {
-                node.set_data(data);
-                journal.record(node, place);
-            }
-            Twin::Repeating(journal) => journal.repeat(node, data),
+    /// `source` is `None` if the data is in no frame.
+    pub(super) fn set_data(
+        &mut self,
+        source: Option<Source<'_>>,
+        node: &mut NodeRecord,
+        place: NodeLocation,
+        data: Option<&[u8]>,
+    ) {
+        match (&mut *self, source) {
+            (Twin::Repeating(journal), _) => journal.repeat(node, data),
+            (_, Some(source)) => source.set_data(node, data),
+            (_, None) => node.set_data(data),
+        }
+        if let Twin::Recording(journal) = self {
+            journal.record(node, place);
         }
     }
 }

@@ -102,10 +102,36 @@ pub struct Zab {
     unsettled: Unsettled,
 }
 
-/// True if another [`Zab::settle`] may do more without a new event. It only saves work, so it does not distinguish
-/// states.
-#[derive(Clone, Copy, Debug, Default)]
-struct Unsettled(bool);
+/// What the events since the last [`Zab::settle`] may have made possible. It only saves work, so it does not
+/// distinguish states.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
+enum Unsettled {
+    #[default]
+    Nothing,
+    /// Steps of the broadcast. They do not change the status of a server that has a leader.
+    Broadcast,
+    Anything,
+}
+
+impl Unsettled {
+    fn by(message: &Message) -> Unsettled {
+        match message {
+            // It only shows that its sender lives, and every tick looks at that.
+            Message::Ping => Unsettled::Nothing,
+            Message::Propose { .. }
+            | Message::Ack { .. }
+            | Message::Commit { .. }
+            | Message::Confirm { .. }
+            | Message::Confirmed { .. }
+            | Message::Payload { .. } => Unsettled::Broadcast,
+            _ => Unsettled::Anything,
+        }
+    }
+
+    fn include(&mut self, more: Unsettled) {
+        *self = more.max(*self);
+    }
+}
 
 impl core::hash::Hash for Unsettled {
     fn hash<H: core::hash::Hasher>(&self, _: &mut H) {}
@@ -152,6 +178,7 @@ impl Zab {
     }
 
     pub fn message(&mut self, from: ServerId, message: Message) {
+        self.unsettled.include(Unsettled::by(&message));
         if let Message::HeartbeatSent { at } = message {
             return self.heartbeat_sent(at);
         }
@@ -214,6 +241,7 @@ impl Zab {
 
     /// Notes that the log has everything through this transaction on disk.
     pub fn log_durable(&mut self, through: Zxid) {
+        self.unsettled.include(Unsettled::Broadcast);
         self.shared.storage.log_durable(through);
     }
 
@@ -289,8 +317,18 @@ impl Zab {
 
     /// Does everything that has become possible. Call it after passing events in, and before taking the output.
     pub fn settle(&mut self) {
+        self.unsettled = Unsettled::Anything;
+        self.settle_again();
+    }
+
+    /// Like [`Zab::settle`], if only messages, proposals and [`Zab::log_durable`] have come since that was called. It
+    /// leaves out the steps that they cannot have made possible.
+    pub fn settle_again(&mut self) {
         self.check_stall();
-        let before = self.shared.out.len();
+        if self.unsettled == Unsettled::Nothing {
+            return;
+        }
+        let (before, was_steady) = (self.shared.out.len(), self.is_steady());
         self.advance_copy();
         // Each step can make another one possible: a vote completes a quorum, a saved epoch an acknowledgement.
         loop {
@@ -301,16 +339,17 @@ impl Zab {
         }
         self.note_change();
         self.watch_completeness();
-        self.send_status();
-        self.unsettled.0 = self.shared.out.len() > before;
+        if self.unsettled == Unsettled::Anything || !was_steady {
+            self.send_status();
+        }
+        if self.shared.out.len() == before {
+            self.unsettled = Unsettled::Nothing;
+        }
     }
 
-    /// Like [`Zab::settle`], if no event has come since that was called. Then there is mostly nothing to do.
-    pub fn settle_again(&mut self) {
-        self.check_stall();
-        if self.unsettled.0 {
-            self.settle();
-        }
+    /// Returns true if this server has a leader, and is not handing its own leadership over.
+    fn is_steady(&self) -> bool {
+        self.role() != RoleChange::Looking && self.leading().is_none_or(|leading| leading.successor().is_none())
     }
 
     fn note_change(&mut self) {
@@ -371,7 +410,7 @@ impl Zab {
     /// Proposes transactions, numbered by [`Zab::proposed_next`].
     pub fn propose(&mut self, batch: Arc<FrameBatch>) {
         assert!(self.broadcast().is_some(), "only an established leader proposes");
-        self.unsettled.0 = true;
+        self.unsettled.include(Unsettled::Broadcast);
         self.shared.append(batch);
     }
 
@@ -384,7 +423,7 @@ impl Zab {
     /// round, or a later one, is the answer. Returns `None` if no other server needs to be asked.
     pub fn confirm(&mut self) -> Option<u64> {
         let Role::Leading(leading) = &mut self.role else { panic!("only a leader can be confirmed") };
-        self.unsettled.0 = true;
+        self.unsettled.include(Unsettled::Broadcast);
         if self.shared.is_only_voter() { None } else { Some(leading.request_confirmation()) }
     }
 
@@ -418,7 +457,7 @@ impl Zab {
     /// Returns the synchronisation of `learner`, and the arguments that its methods need; `None` if it is no learner of
     /// this server.
     fn sync_of(&mut self, learner: ServerId) -> Option<(&mut LearnerSync, &mut Shared, LeaderEpoch)> {
-        self.unsettled.0 = true;
+        self.unsettled = Unsettled::Anything;
         let (sync, leader_epoch) = match &mut self.role {
             Role::Leading(leading) => {
                 let leader_epoch = leading.leader_epoch(&self.shared)?;

@@ -3,7 +3,7 @@
 use super::election::{Electorate, Looking};
 use super::follower::Following;
 use super::leader::Leading;
-use super::{Effect, LeaveLeader, Output, RoleChange, RoleEnded, RoleStatus, StepDown, Zab};
+use super::{Effect, LeaveLeader, Output, RoleChange, RoleEnded, RoleStatus, StepDown, Unsettled, Zab};
 use crate::defect::inject_bug;
 use crate::ids::ServerId;
 use core::time::Duration;
@@ -111,7 +111,7 @@ impl Zab {
     }
 
     fn become_looking(&mut self, ended: RoleEnded) {
-        self.unsettled.0 = true;
+        self.unsettled = Unsettled::Anything;
         if self.stalls.is_stalling {
             self.abstain();
         }

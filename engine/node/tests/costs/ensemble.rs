@@ -1,13 +1,14 @@
 //! Three servers in one thread, on a fixed schedule without faults, so that every count repeats exactly.
 
 use crate::allocations;
-use ringkeeper_core::frame::FrameBuf;
+use ringkeeper_core::frame::{FrameBuf, range_within};
 use ringkeeper_core::frontend::{Frontend, FrontendConfig};
 use ringkeeper_core::ids::{ConnId, Instant, ServerId, WallMs};
 use ringkeeper_core::jute::{ConnectRequest, append_connect_request};
 use ringkeeper_core::peer::{self, Tail};
 use ringkeeper_core::replica::{Input, Replica, ReplicaConfig};
 use ringkeeper_core::session::PasswordKey;
+use ringkeeper_core::shared_bytes::{Shareable, SharedBytes};
 use ringkeeper_core::zab::{Message, Quorum, RoleChange};
 use ringkeeper_node::{
     ClientLoop, Clock, EventLoop, LinkLoop, LinkQueues, OnCorruption, PeerLinks, QueuedLinks, Queues, REPLICA,
@@ -26,6 +27,8 @@ use std::time::Duration;
 const SERVERS: [ServerId; 3] = [ServerId(1), ServerId(2), ServerId(3)];
 /// Number of the executor of the links, if they have their own.
 const LINKS: usize = 63;
+/// Length from which the socket layer gives a read a buffer of its own.
+const OWN_BUFFER_BYTES: usize = 512;
 
 #[derive(Clone, Copy)]
 struct At(Instant);
@@ -78,6 +81,8 @@ pub struct Counts {
     pub wake_ups: u64,
     pub log_writes: u64,
     pub messages: u64,
+    #[cfg(target_arch = "x86_64")]
+    pub instructions: u64,
 }
 
 pub struct Server {
@@ -155,7 +160,13 @@ impl Server {
     /// Runs `work` on an executor, and counts its allocations.
     fn on(&mut self, executor: usize, work: impl FnOnce(&mut EventLoop)) {
         let before = allocations::count();
-        work(&mut self.executors[executor]);
+        let work = || work(&mut self.executors[executor]);
+        #[cfg(target_arch = "x86_64")]
+        {
+            self.counts.instructions += crate::instructions::of(work);
+        }
+        #[cfg(not(target_arch = "x86_64"))]
+        work();
         let Counts { replica_allocations, client_allocations, .. } = &mut self.counts;
         *(if executor == REPLICA { replica_allocations } else { client_allocations }) += allocations::count() - before;
     }
@@ -285,7 +296,11 @@ impl Ensemble {
         let (server, now) = (&mut self.servers[client.server], self.clock.0);
         server.on(client.executor, |event_loop| {
             let (frontend, tree) = event_loop.reading();
-            frames(bytes).for_each(|frame| frontend.receive(now, client.conn, frame, &tree));
+            let buffer = (bytes.len() >= OWN_BUFFER_BYTES).then(|| SharedBytes::from(bytes));
+            let read = buffer.as_ref().map_or(bytes.into(), Shareable::from);
+            for range in frames(bytes).filter_map(|frame| range_within(bytes, frame)) {
+                frontend.receive_shareable(now, client.conn, read.slice(range), &tree);
+            }
         });
         server.wake(client.executor);
         self.requests += frames(bytes).count();

@@ -1,10 +1,12 @@
 //! Fails when a request costs more allocations, wake-ups, log writes or messages than `counts.txt` allows.
 //!
-//! `WRITE_COSTS=1` records the present counts. Instructions, copied bytes and system calls need real processes:
-//! `bench-results/scripts/costs` measures those.
+//! `WRITE_COSTS=1` records the present counts. Copied bytes, system calls and the instructions of a release build need
+//! real processes: `bench-results/scripts/costs` measures those.
 
 mod allocations;
 mod ensemble;
+#[cfg(target_arch = "x86_64")]
+mod instructions;
 mod wake_ups;
 
 use ensemble::{Client, Counts, Ensemble};
@@ -75,7 +77,7 @@ impl Workload {
         (0..ROUNDS).for_each(|_| self.round(ensemble, &clients));
         let operations = ROUNDS * self.connections * self.depth;
         for (role, at) in ["leader", "follower-a", "follower-b"].into_iter().zip(order) {
-            let Counts { replica_allocations, client_allocations, wake_ups, log_writes, messages } =
+            let Counts { replica_allocations, client_allocations, wake_ups, log_writes, messages, .. } =
                 ensemble.servers[at].counts;
             write!(table, "{:<15}{client_loops:>10} {role:<11}{operations:>10}", self.name).expect("a string");
             for count in [replica_allocations, client_allocations, wake_ups, log_writes, messages] {

@@ -1,66 +1,55 @@
 //! Frames of one connection that have been received and not started yet.
 
 use crate::ids::Instant;
+use crate::shared_bytes::{Shareable, SharedBytes};
+use std::collections::VecDeque;
 
-/// Bytes before each frame: its time of arrival and its length.
-const HEADER: usize = 8 + 4;
-
-/// Frames end to end in one buffer, so that queueing one costs no allocation.
+/// Frames with their times of arrival. They stay in the buffers that they were received into.
 #[derive(Debug, Default)]
 pub struct Backlog {
-    buffer: Vec<u8>,
-    start: usize,
-    frames: usize,
+    frames: VecDeque<(SharedBytes, Instant)>,
+    bytes: usize,
 }
 
 impl Backlog {
     pub fn len(&self) -> usize {
-        self.frames
+        self.frames.len()
     }
 
     pub fn is_empty(&self) -> bool {
-        self.frames == 0
+        self.frames.is_empty()
     }
 
     /// Returns the bytes of all frames.
     pub fn bytes(&self) -> usize {
-        self.buffer.len() - self.start - self.frames * HEADER
+        self.bytes
     }
 
-    pub fn push(&mut self, frame: &[u8], since: Instant) {
-        if self.start > self.buffer.len() / 2 {
-            self.buffer.drain(..self.start);
-            self.start = 0;
-        }
-        self.buffer.extend_from_slice(&since.0.to_ne_bytes());
-        self.buffer.extend_from_slice(&(frame.len() as u32).to_ne_bytes());
-        self.buffer.extend_from_slice(frame);
-        self.frames += 1;
+    pub fn push(&mut self, frame: Shareable<'_>, since: Instant) {
+        self.bytes += frame.len();
+        self.frames.push_back((frame.keep(), since));
+    }
+
+    /// Adds a frame that was received before all others.
+    pub fn push_front(&mut self, frame: &[u8], since: Instant) {
+        self.bytes += frame.len();
+        self.frames.push_front((frame.into(), since));
     }
 
     /// Returns the oldest frame, and when it arrived.
-    pub fn front(&self) -> Option<(&[u8], Instant)> {
-        self.frame_at(self.start)
+    pub fn front(&self) -> Option<(Shareable<'_>, Instant)> {
+        self.frames.front().map(|(frame, since)| (frame.into(), *since))
     }
 
     /// Returns the length of each frame.
     pub fn lengths(&self) -> impl Iterator<Item = usize> {
-        let mut at = self.start;
-        core::iter::from_fn(move || self.frame_at(at).map(|(frame, _)| frame.len()).inspect(|len| at += HEADER + len))
-    }
-
-    fn frame_at(&self, at: usize) -> Option<(&[u8], Instant)> {
-        let (since, rest) = self.buffer[at..].split_first_chunk()?;
-        let (len, rest) = rest.split_first_chunk()?;
-        Some((&rest[..u32::from_ne_bytes(*len) as usize], Instant(u64::from_ne_bytes(*since))))
+        self.frames.iter().map(|(frame, _)| frame.len())
     }
 
     /// Removes the oldest frame. An empty backlog holds no memory.
     pub fn pop(&mut self) {
-        let Some((frame, _)) = self.front() else { return };
-        self.start += HEADER + frame.len();
-        self.frames -= 1;
-        if self.frames == 0 {
+        self.bytes -= self.frames.pop_front().map_or(0, |(frame, _)| frame.len());
+        if self.is_empty() {
             *self = Backlog::default();
         }
     }

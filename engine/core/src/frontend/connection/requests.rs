@@ -7,6 +7,7 @@ use crate::frontend::reads::{LongRead, Read, SMALL_REPLY};
 use crate::ids::Instant;
 use crate::invariant::{Violation, require};
 use crate::jute::{OpCode, RequestHeader};
+use crate::shared_bytes::Shareable;
 use std::collections::VecDeque;
 
 /// A request that was started.
@@ -114,6 +115,8 @@ pub struct RequestQueue {
     /// Number of requests that were ever submitted to the replica.
     submitted: u64,
     long_read: Option<Box<LongRead>>,
+    /// True if a long request was answered or dropped while others were outstanding, and some still are.
+    has_dropped_input: bool,
     /// The last long read had a large reply.
     had_large_reply: bool,
     backlog: Backlog,
@@ -133,6 +136,17 @@ impl RequestQueue {
     /// Returns the number of all requests that were received and are not answered.
     pub fn outstanding(&self) -> usize {
         self.started.len() + self.backlog.len() + usize::from(self.long_read.is_some())
+    }
+
+    /// Notes that the bytes of a request do not count as pending, although its neighbours may keep them allocated.
+    pub fn note_dropped_input(&mut self) {
+        self.has_dropped_input = true;
+    }
+
+    /// Returns true if the next request may keep its receive buffer, because what else that holds is counted.
+    pub fn may_keep_buffers(&mut self) -> bool {
+        self.has_dropped_input &= self.outstanding() > 0;
+        !self.has_dropped_input
     }
 
     fn bytes(&self) -> usize {
@@ -196,14 +210,9 @@ impl RequestQueue {
         if self.reads == 0 || self.reads < self.started.len() {
             return;
         }
-        let mut later = core::mem::take(&mut self.backlog);
-        for pending in self.started.drain(..) {
+        for pending in self.started.drain(..).rev() {
             let Pending::Deferred(read) = pending else { unreachable!("an overtaken read has a write behind it") };
-            self.backlog.push(&read.frame, read.arrived_at);
-        }
-        while let Some((frame, arrived_at)) = later.front() {
-            self.backlog.push(frame, arrived_at);
-            later.pop();
+            self.backlog.push_front(&read.frame, read.arrived_at);
         }
         self.reads = 0;
     }
@@ -212,7 +221,7 @@ impl RequestQueue {
         &self.backlog
     }
 
-    pub fn push_to_backlog(&mut self, frame: &[u8], now: Instant, totals: &mut PendingTotals) {
+    pub fn push_to_backlog(&mut self, frame: Shareable<'_>, now: Instant, totals: &mut PendingTotals) {
         totals.add(frame.len());
         self.backlog.push(frame, now);
     }
@@ -284,12 +293,12 @@ mod tests {
     fn reads_return_to_the_front_of_the_backlog_only_when_no_write_is_started() {
         let (mut queue, mut totals) = (RequestQueue::default(), PendingTotals::default());
         [write(1), read(2)].into_iter().for_each(|pending| queue.push(pending, &mut totals));
-        queue.push_to_backlog(&ping(3), Instant(0), &mut totals);
+        queue.push_to_backlog(ping(3)[..].into(), Instant(0), &mut totals);
         queue.return_reads_to_backlog();
         assert_eq!(queue.started(), 2);
         queue.pop_if(&mut totals, |_| true).unwrap();
         queue.return_reads_to_backlog();
-        assert_eq!((queue.started(), queue.backlog().front().unwrap().0), (0, &ping(2)[..]));
+        assert_eq!((queue.started(), &*queue.backlog().front().unwrap().0), (0, &ping(2)[..]));
         assert_eq!((queue.invariants(), totals), (Ok(()), PendingTotals { count: 2, bytes: 16 }));
     }
 }

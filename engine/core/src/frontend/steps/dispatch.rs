@@ -10,6 +10,7 @@ use crate::frontend::protocol::{Dialect, Operation, asks_for_extensions, is_loca
 use crate::frontend::reads::Read;
 use crate::ids::{ConnId, Instant};
 use crate::jute::{self, OpCode, ReplyFrame, RequestHeader};
+use crate::shared_bytes::Shareable;
 use crate::tree::Tree;
 use crate::work::{self, Work};
 use std::sync::Arc;
@@ -20,15 +21,15 @@ const WRITE_MAX: usize = MAX_LEN / 2;
 /// A request whose header is decoded.
 #[derive(Clone, Copy)]
 struct Incoming<'a> {
-    frame: &'a [u8],
+    frame: Shareable<'a>,
     header: RequestHeader,
     body: &'a [u8],
     arrived_at: Instant,
 }
 
 impl Frontend {
-    pub(super) fn dispatch(&mut self, id: ConnId, frame: &[u8], arrived_at: Instant, tree: &Tree) {
-        let Ok((header, body)) = RequestHeader::decode(frame) else { return self.close(id) };
+    pub(super) fn dispatch(&mut self, id: ConnId, frame: Shareable<'_>, arrived_at: Instant, tree: &Tree) {
+        let Ok((header, body)) = RequestHeader::decode(&frame) else { return self.close(id) };
         let (request, op) = (Incoming { frame, header, body, arrived_at }, OpCode::from_wire(header.op));
         // Most of a long write is data, which is only copied; other requests are decoded byte by byte.
         let is_copied = matches!(op, Some(OpCode::SetData | OpCode::Create | OpCode::Create2));
@@ -100,7 +101,7 @@ impl Frontend {
         if requests.started() == 0 {
             self.read(id, &Read { xid: header.xid, op, body, since: arrived_at }, tree);
         } else {
-            requests.push(Pending::Deferred(DeferredRead { frame: frame.into(), arrived_at }), &mut self.pending);
+            requests.push(Pending::Deferred(DeferredRead { frame: (*frame).into(), arrived_at }), &mut self.pending);
         }
     }
 
@@ -136,8 +137,9 @@ impl Frontend {
         }
         // Only the leader needs the hash, but a client executor has time to spare.
         let path_hash = if self.config.with_replica { None } else { hash_of_path(op, body) };
+        let body = frame.slice(frame.len() - body.len()..frame.len()).keep();
         let request = Request { attached, cxid: xid, op, auth, path_hash, body };
-        self.to_replica.push_request(id, session, arrived_at, request);
+        self.to_replica.push(FrontendRequest::Request { conn: id, session, since: arrived_at, request });
     }
 
     /// Moves the requests for the replica to the end of `inbox`.

@@ -28,12 +28,15 @@ use crate::frontend::protocol::{
 };
 use crate::ids::{ConnId, Instant};
 use crate::jute::{OpCode, PREFIX_LEN, ReplyFrame, ReplyHeader, Request, RequestHeader};
+use crate::shared_bytes::Shareable;
 use crate::tree::Tree;
 use crate::work::{self, Work};
 use core::time::Duration;
 
 /// Bytes of a connection's backlog above which its socket is not read.
 const BACKLOG_BYTES: usize = 256 << 10;
+/// Bytes of a request that may stay in a shared receive buffer without counting as pending.
+const UNCOUNTED_BYTES: usize = 256;
 /// Pending requests that a connection may have while those of all connections exceed their memory.
 const SHORT_PIPELINE: usize = 64;
 /// Most deferred reads of a connection. Each is answered right after the write before it, even if the client has not
@@ -60,8 +63,13 @@ impl Frontend {
         })
     }
 
-    /// Handles a whole frame, given without its length prefix.
+    /// Like [`Frontend::receive_shareable`], for a frame that is copied if it has to be kept.
     pub fn receive(&mut self, now: Instant, id: ConnId, frame: &[u8], tree: &Tree) {
+        self.receive_shareable(now, id, frame.into(), tree);
+    }
+
+    /// Handles a whole frame, given without its length prefix.
+    pub fn receive_shareable(&mut self, now: Instant, id: ConnId, frame: Shareable<'_>, tree: &Tree) {
         self.now = now;
         self.counters.stats.packets_received += 1;
         self.counters.measures.bytes_received += (frame.len() + PREFIX_LEN) as u64;
@@ -72,12 +80,19 @@ impl Frontend {
             self.counters.limits.large_requests_rejected += 1;
             return self.close(id);
         }
-        let narrow = self.conns[id].handshake.wide_xids().map(|xids| xids.narrow(frame));
-        let frame = narrow.as_deref().unwrap_or(frame);
+        let narrow = self.conns[id].handshake.wide_xids().map(|xids| xids.narrow(&frame));
+        let frame = narrow.as_deref().map_or(frame, Shareable::from);
+        let frame = if self.conns[id].requests.may_keep_buffers() { frame } else { frame.unshared() };
+        let pending_bytes = self.pending.bytes();
         match self.conns[id].phase() {
-            Phase::New => self.connect_request(id, frame, tree),
+            Phase::New => self.connect_request(id, &frame, tree),
             Phase::Connecting | Phase::Open => self.admit(id, frame, tree),
             Phase::Ending | Phase::Closing => {}
+        }
+        if self.pending.bytes() + UNCOUNTED_BYTES < pending_bytes + frame.len()
+            && let Some(conn) = self.conns.get_mut(id)
+        {
+            conn.requests.note_dropped_input();
         }
     }
 
@@ -92,20 +107,20 @@ impl Frontend {
     }
 
     /// Starts a request that has just arrived, or adds it to the backlog.
-    fn admit(&mut self, id: ConnId, frame: &[u8], tree: &Tree) {
+    fn admit(&mut self, id: ConnId, frame: Shareable<'_>, tree: &Tree) {
         self.liveness.hear(id);
         let conn = &self.conns[id];
         let is_next = conn.starts_requests() && conn.requests.backlog().is_empty();
         // A read behind a write waits for that anyway.
         let is_held =
-            is_next && self.held_reads.is_holding() && conn.requests.started() == 0 && Frontend::may_hold(frame);
+            is_next && self.held_reads.is_holding() && conn.requests.started() == 0 && Frontend::may_hold(&frame);
         let has_memory = !self.congestion.is_congested() || conn.output.bytes() <= SMALL_OUTPUT;
         // One ping in an iteration goes first; a pipeline of them is work like any other.
-        let has_share = self.scheduler.is_uncontended() && has_memory || !conn.output.is_listed() && is_ping(frame);
+        let has_share = self.scheduler.is_uncontended() && has_memory || !conn.output.is_listed() && is_ping(&frame);
         if is_next && !is_held && has_share && self.try_start(id, frame, self.now, tree) {
             return;
         }
-        if !is_next && is_ping(frame) && self.overtake_with_ping(id) {
+        if !is_next && is_ping(&frame) && self.overtake_with_ping(id) {
             return;
         }
         let conn = &mut self.conns[id];
@@ -114,7 +129,7 @@ impl Frontend {
             self.held_reads.hold(id);
         } else if is_next && !has_share {
             // A herd of new connections has no history yet that would put it behind light clients.
-            if may_be_long(frame) { self.scheduler.schedule_bulk(conn) } else { self.scheduler.schedule(conn) }
+            if may_be_long(&frame) { self.scheduler.schedule_bulk(conn) } else { self.scheduler.schedule(conn) }
         }
     }
 
@@ -137,14 +152,15 @@ impl Frontend {
     }
 
     /// Starts a connection's oldest waiting request. Returns false if it must wait.
-    fn try_start(&mut self, id: ConnId, frame: &[u8], arrived_at: Instant, tree: &Tree) -> bool {
+    fn try_start(&mut self, id: ConnId, frame: Shareable<'_>, arrived_at: Instant, tree: &Tree) -> bool {
         let conn = &self.conns[id];
-        let rewritten = if conn.handshake.dialect() == Dialect::ClickHouse { check_as_check_stat(frame) } else { None };
-        let frame = rewritten.as_deref().unwrap_or(frame);
-        let starts = !self.must_wait(conn, frame, tree)
+        let rewritten =
+            if conn.handshake.dialect() == Dialect::ClickHouse { check_as_check_stat(&frame) } else { None };
+        let frame = rewritten.as_deref().map_or(frame, Shareable::from);
+        let starts = !self.must_wait(conn, &frame, tree)
             && (self.congestion.take_permit(id)
-                || (is_read(frame) || self.write_window.admits(conn, frame.len()))
-                    && self.congestion.admits(conn, || may_have_large_reply(frame, tree)));
+                || (is_read(&frame) || self.write_window.admits(conn, frame.len()))
+                    && self.congestion.admits(conn, || may_have_large_reply(&frame, tree)));
         if starts {
             self.dispatch(id, frame, arrived_at, tree);
         }
@@ -189,7 +205,7 @@ impl Frontend {
             if !conn.starts_requests() || self.congestion.stops_pipeline(conn) {
                 break;
             }
-            let is_skipped = conn.is_gone() && is_read(frame);
+            let is_skipped = conn.is_gone() && is_read(&frame);
             if !is_skipped && !self.try_start(id, frame, arrived_at, tree) {
                 break;
             }
@@ -219,7 +235,7 @@ impl Frontend {
         let Some((frame, _)) = conn.requests.backlog().front() else { return };
         let is_queued =
             self.scheduler.is_scheduled(id) || self.write_window.is_waiting(id) && conn.requests.started() > 0;
-        if is_queued || self.must_wait(conn, frame, tree) {
+        if is_queued || self.must_wait(conn, &frame, tree) {
             return;
         }
         if !self.scheduler.is_uncontended() || self.serve_backlog(id, self.scheduler.end_of_quantum(), tree) {
@@ -246,7 +262,7 @@ impl Frontend {
     pub fn release_reads(&mut self, processed: u64, tree: &Tree) {
         while let Some(id) = self.held_reads.release(processed) {
             let Some(conn) = self.conns.get(id) else { continue };
-            let is_long = conn.requests.backlog().front().is_some_and(|(read, _)| may_be_long(read));
+            let is_long = conn.requests.backlog().front().is_some_and(|(read, _)| may_be_long(&read));
             if is_long && !self.scheduler.is_uncontended() {
                 self.scheduler.schedule_bulk(conn);
             } else {

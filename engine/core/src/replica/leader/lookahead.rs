@@ -6,7 +6,7 @@ use crate::frame::{Frame, Frames};
 use crate::ids::Zxid;
 use crate::tree::path::plain_hash;
 use crate::tree::{GROUP, NodeLocation, Tree};
-use crate::txn::{self, TxnType};
+use crate::txn;
 use smallvec::SmallVec;
 
 #[derive(Default)]
@@ -16,7 +16,8 @@ pub(crate) struct Lookahead {
 }
 
 impl Lookahead {
-    /// Returns the place of the znode if the first of `frames` is a setData. They are committed through `committed`.
+    /// Returns the place of the znode if the first of `frames` is a setData; for others it is of no use. They are
+    /// committed through `committed`.
     pub fn next(
         &mut self,
         tree: &Tree,
@@ -44,6 +45,5 @@ impl Lookahead {
 }
 
 fn place_of(frame: Frame<'_>) -> (Zxid, Option<NodeLocation>) {
-    let path = (frame.txn_type() == TxnType::SetData as i32).then(|| txn::path_of_set_data(frame.body())).flatten();
-    (frame.zxid(), path.and_then(plain_hash).map(NodeLocation::of))
+    (frame.zxid(), txn::path_of(&frame).and_then(plain_hash).map(NodeLocation::of))
 }

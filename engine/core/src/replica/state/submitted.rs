@@ -470,7 +470,7 @@ impl Submitted {
         self.handed_over = self.entries.iter().take(self.handed_over).filter(|entry| !entry.is_done()).count();
         let mut entries = core::mem::take(&mut self.entries);
         entries.retain(|entry| !entry.is_done());
-        // The bodies that stay would keep the arenas of the others allocated.
+        // The bodies that stay would keep the receive buffers of the others allocated.
         let mut bodies = FrameBuf::with_capacity(self.unanswered_bytes);
         entries.iter().filter_map(|entry| entry.kind.bytes()).for_each(|bytes| bodies.extend_from_slice(bytes));
         let (bodies, mut end) = (SharedBytes::from(bodies), 0);

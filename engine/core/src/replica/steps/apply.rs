@@ -3,7 +3,7 @@
 
 use super::Replica;
 use crate::exchange::{Answer, Committed, Origin, Outcome};
-use crate::frame::Frame;
+use crate::frame::{Frame, FrameBatch};
 use crate::ids::{ConnId, Epoch, SessionId, Tag, Zxid};
 use crate::jute::{OpCode, Request};
 use crate::replica::iteration::Iteration;
@@ -69,14 +69,14 @@ impl Replica {
                 lookahead.next(&iteration.tree, self.role.leader(), &batch.as_bytes()[at..], self.backlog.committed());
             self.backlog.advance(frame.as_bytes().len());
             self.send_answers(iteration, Some(frame.zxid()), self.role.has_leader());
-            self.apply(iteration, &frame, place)?;
+            self.apply(iteration, (batch, &frame), place)?;
         }
     }
 
     fn apply(
         &mut self,
         iteration: &mut Iteration<'_>,
-        frame: &Frame<'_>,
+        (batch, frame): (&Arc<FrameBatch>, &Frame<'_>),
         place: Option<NodeLocation>,
     ) -> Result<(), String> {
         let tag = frame.tag();
@@ -86,7 +86,7 @@ impl Replica {
             self.answer_earlier(iteration, tag, frame.zxid().epoch());
         }
         let (mut applied, visited) = (core::mem::take(&mut self.applied), iteration.tree.visited_for_quotas());
-        let mut apply = |tree: &mut Tree| tree.apply_at(frame, place, &mut applied);
+        let mut apply = |tree: &mut Tree| tree.apply_at(frame, Some(batch), place, &mut applied);
         let tree = iteration.tree.writable().expect("nothing is applied to a read-only tree");
         let outcome = match self.zab.copy_status() {
             Some(_) => self.comparison.watch(frame, tree, apply),

@@ -12,6 +12,7 @@ use crate::replica::iteration::{Iteration, millis};
 use crate::replica::leader::{Closing, LeaderState, Removing, ReplacementRequest, TreeReplacement, address_of};
 use crate::replica::state::{Decision, RequestKind, RequestedPassword, SubmittedRequest};
 use crate::session::{Password, Rejection};
+use crate::tree::SHARED_VALUE_BYTES;
 use crate::txn::{self, TxnType, v1};
 use std::sync::Arc;
 
@@ -19,6 +20,8 @@ use std::sync::Arc;
 pub(super) const NO_REQUEST: (Tag, SessionId, i32) = (Tag::NONE, SessionId::NONE, 0);
 /// Number of bytes at which a batch is proposed before the iteration ends.
 const BATCH_BYTES: usize = 1 << 20;
+/// Bytes by which a frame is longer than its request, unless it has many steps or a long ACL.
+const FRAME_OVERHEAD: usize = 512;
 
 impl Replica {
     /// Proposes a request, or returns the reason for a refusal.
@@ -136,14 +139,21 @@ impl Replica {
             let removal = Removal::new(path, *limit);
             return self.propose_removal(iteration, session, Box::new(Removing { tag, cxid, attached, auth, removal }));
         }
+        // A large value gets a batch of its own size, in which the tree of every server can leave it.
+        let is_large = body.len() >= SHARED_VALUE_BYTES;
+        if is_large {
+            self.seal_before(body.len() + FRAME_OVERHEAD);
+        }
         let header = self.header(iteration.wall, session, cxid, tag);
         let (prepare_config, znodes) = (self.config.prepare, self.config.txn_znodes);
         let LeaderState { overlay, batch, .. } = self.leader();
         let mut prepare = Prepare::new(&prepare_config, &iteration.tree, overlay, header).splitting_above(znodes);
         (prepare.is_local_session, prepare.path_hash) = (is_local, path_hash);
-        prepare.write(&decoded, &auth, batch)?;
-        self.zab.proposed_next(header.zxid);
-        Ok(())
+        let written = prepare.write(&decoded, &auth, batch).map(|()| self.zab.proposed_next(header.zxid));
+        if is_large {
+            self.seal_before(0);
+        }
+        written
     }
 
     /// Checks that the connection may execute a request for its session, and extends the session's deadline. Returns
@@ -211,10 +221,24 @@ impl Replica {
 
     /// Proposes the transactions of this iteration as one batch.
     pub(super) fn seal(&mut self) {
-        let Some(leader) = self.role.leader_mut().filter(|leader| !leader.batch.is_empty()) else { return };
-        // The next batch is often as large.
-        let next = FrameBuf::with_capacity(leader.batch.len().min(BATCH_BYTES));
-        let batch = core::mem::replace(&mut leader.batch, next);
+        let len = self.role.leader().map_or(0, |leader| leader.batch.len());
+        if len > 0 {
+            // The next batch is often as large.
+            self.seal_before(len.min(BATCH_BYTES));
+        }
+    }
+
+    /// Proposes the batch unless it is empty, and begins one with room for so many bytes.
+    fn seal_before(&mut self, next_bytes: usize) {
+        let mut batch = core::mem::replace(&mut self.leader().batch, FrameBuf::with_capacity(next_bytes));
+        if batch.is_empty() {
+            return;
+        }
+        // The history counts only the length. A clone has no spare capacity, and leaves no large hole in the heap.
+        if batch.len() < batch.capacity() / 8 {
+            batch = batch.clone();
+        }
+        batch.shrink_to_fit();
         self.zab.propose(Arc::new(FrameBatch::new(batch)));
     }
 

@@ -132,11 +132,10 @@ impl Replica {
         self.budgets = Budgets::new(self.config.work_budget);
         self.note_pause(now);
         self.zab.advance_clock(now);
-        // A ping only shows that its sender lives, and every tick looks at that.
-        let has_news = inputs.iter().any(|input| !matches!(input, Input::Message(_, Message::Ping)));
+        let has_news = inputs.iter().any(|input| !matches!(input, Input::Message(..) | Input::LogDurable { .. }));
         inputs.drain(..).for_each(|input| self.input(iteration, input));
         iteration.can_write = self.zab.can_write();
-        inbox.drain(|request, bodies| self.take_request(iteration, request, bodies));
+        inbox.drain().for_each(|request| self.take_request(iteration, request));
         self.drop_foreign_members(iteration);
         if has_news || self.zab.is_looking() {
             self.zab.settle();

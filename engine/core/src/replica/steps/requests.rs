@@ -8,22 +8,16 @@ use crate::ids::{Instant, ServerId, SessionId, Tag};
 use crate::jute::OpCode;
 use crate::replica::iteration::Iteration;
 use crate::replica::state::{ReplicaMessage, RequestKind, SessionRequest};
-use crate::shared_bytes::{Payload, SharedBytes};
+use crate::shared_bytes::Payload;
 use crate::zab::RoleChange;
 
 impl Replica {
-    /// Takes a request from a frontend. `bodies` is the arena that holds its body, if it has one.
-    pub(super) fn take_request(
-        &mut self,
-        iteration: &mut Iteration<'_>,
-        request: FrontendRequest,
-        bodies: Option<&SharedBytes>,
-    ) {
+    /// Takes a request from a frontend.
+    pub(super) fn take_request(&mut self, iteration: &mut Iteration<'_>, request: FrontendRequest) {
         match request {
             FrontendRequest::Request { conn, .. } if self.clients.is_withdrawn(conn) => {}
-            FrontendRequest::Request { conn, session, since, request } => {
+            FrontendRequest::Request { conn, session, since, mut request } => {
                 self.measures.queue.record_time(iteration.now.since(since));
-                let mut request = request.map(|range| bodies.expect("a request comes with its arena").slice(range));
                 if request.attached == Tag::NONE && self.config.local_sessions {
                     // A session that has ended here takes no more requests.
                     let Some(owner) = self.local.owner(conn, session) else { return };

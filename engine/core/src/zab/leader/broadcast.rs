@@ -58,6 +58,9 @@ impl Broadcast {
             return None;
         }
         *durable = through;
+        if through <= self.committed {
+            return None;
+        }
         let reached = self.quorum.reached(|id| self.durable_on(id));
         // Transactions that a quorum has had stay committed, also when one of its servers is gone and has to catch up
         // again.
@@ -69,10 +72,13 @@ impl Broadcast {
 
     /// Returns the newest transaction that is committed as soon as `learner` has it on disk.
     pub fn committed_with(&self, learner: ServerId) -> Zxid {
+        if self.committed == self.proposed {
+            return self.committed;
+        }
         self.quorum.reached(|id| if id == learner { self.proposed } else { self.durable_on(id) }).max(self.committed)
     }
 
-    fn durable_on(&self, voter: ServerId) -> Zxid {
+    pub(super) fn durable_on(&self, voter: ServerId) -> Zxid {
         self.durable.get(&voter).copied().unwrap_or_default()
     }
 

@@ -21,7 +21,8 @@ impl Leading {
         let Phase::Broadcast(broadcast) = &mut self.phase else { return };
         broadcast.acknowledge(shared.id(), shared.storage.durable().min(broadcast.proposed()));
         for (id, learner) in &self.learners {
-            if learner.has_history() && counts_towards_commit(shared, *id, self.ensemble) {
+            let is_new = learner.acked > broadcast.durable_on(*id);
+            if is_new && learner.has_history() && counts_towards_commit(shared, *id, self.ensemble) {
                 broadcast.acknowledge(*id, learner.acked.min(broadcast.proposed()));
             }
         }

@@ -115,6 +115,9 @@ impl Leading {
                 shared.send(*id, Message::Confirm { epoch, round });
             }
         }
+        if self.rounds.confirmed == round {
+            return;
+        }
         let confirmed = shared.voters.quorum().reached(|id| match id == shared.id() {
             true => round,
             false => self.learners.get(&id).map_or(0, |learner| learner.rounds.confirmed),

@@ -9,7 +9,7 @@
 
 use super::Leading;
 use crate::ids::{Instant, ServerId, Zxid};
-use crate::zab::{Shared, Zab};
+use crate::zab::{Shared, Unsettled, Zab};
 
 /// Reason for not transferring the leadership to a server.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
@@ -58,7 +58,7 @@ impl Zab {
             return Err(NoSuccessor::Busy);
         }
         leading.transfer = Some(Transfer { to, since: self.shared.now, step: Step::Draining });
-        self.unsettled.0 = true;
+        self.unsettled = Unsettled::Anything;
         Ok(())
     }
 
@@ -66,7 +66,7 @@ impl Zab {
     pub fn cancel_transfer(&mut self) {
         if let Some(leading) = self.role.leading_mut() {
             leading.transfer = None;
-            self.unsettled.0 = true;
+            self.unsettled = Unsettled::Anything;
         }
     }
 
@@ -126,7 +126,7 @@ impl Leading {
         self.transfer = Some(Transfer { step, ..transfer });
     }
 
-    pub(super) fn successor(&self) -> Option<ServerId> {
+    pub(in crate::zab) fn successor(&self) -> Option<ServerId> {
         self.transfer.map(|transfer| transfer.to)
     }
 

@@ -9,13 +9,13 @@ use super::Leading;
 use crate::defect::inject_bug;
 use crate::ids::{Epoch, ServerId};
 use crate::voters::{ServerSet, VoterSet, VoterSets};
-use crate::zab::{Quorum, Shared, StepDown, Voters, Zab};
+use crate::zab::{Quorum, Shared, StepDown, Unsettled, Voters, Zab};
 
 impl Zab {
     /// Takes the voters of the newest membership that has been applied. A leader uses them only after its epoch: the
     /// commits of an epoch are counted by one voter set, from its beginning to its end.
     pub fn set_voters(&mut self, voters: VoterSet) {
-        self.unsettled.0 = true;
+        self.unsettled = Unsettled::Anything;
         self.shared.voters.set_replicated(true);
         inject_bug!(self.shared.defects(), VotersChangeWithinEpoch => return self.shared.voters.change_now(voters));
         match self.leading() {

@@ -129,8 +129,9 @@ impl Iterations {
         Some(ended.since(began) + now.since(busy_since)).filter(|busy| *busy >= STALL)
     }
 
+    /// Ends a phase. A later one that is left out takes no time.
     pub(in crate::executor) fn end_phase(&mut self, phase: Phase, now: Instant) {
-        self.ends[phase as usize] = now;
+        self.ends[phase as usize..].fill(now);
     }
 
     /// Ends the last phase. Returns the iteration if it is to be logged. `cpu_time` reads the thread's CPU clock, which

@@ -125,15 +125,16 @@ impl Worker {
             while self.link_executor.get().is_some_and(|links| links.is_stalled(self.clock.now())) {
                 sleep(Duration::from_millis(1)).await;
             }
-            if let Err(halted) = self.iterate() {
-                return halted;
-            }
+            let ended_at = match self.iterate() {
+                Ok(at) => at,
+                Err(halted) => return halted,
+            };
             if self.due.is_raised() {
                 // Work is left over. Peers and other clients are read before it continues.
                 yield_to_io().await;
             }
             let deadline = self.event_loop.borrow_mut().replica().and_then(|replica| replica.io.log_deadline());
-            until_due(&self.due, deadline, self.clock.now()).await;
+            until_due(&self.due, deadline, ended_at).await;
         }
     }
 
@@ -156,8 +157,9 @@ impl Worker {
         }
     }
 
-    /// Runs an iteration. Replies are sent after the log's writes have begun, so that both go on at once.
-    fn iterate(&self) -> Result<(), Halted> {
+    /// Runs an iteration, and returns the time of its end. Replies are sent after the log's writes have begun, so that
+    /// both go on at once.
+    fn iterate(&self) -> Result<Instant, Halted> {
         let event_loop = &mut *self.event_loop.borrow_mut();
         let stall = self.iterations.borrow_mut().begin(self.clock.now());
         if let Some((stall, replica)) = stall.zip(event_loop.replica()) {
@@ -189,7 +191,6 @@ impl Worker {
         // replied to clients.
         self.end_phase(Phase::Processing);
         let query = if self.is_woken.take() { self.serve_queries(event_loop) } else { None };
-        self.end_phase(Phase::Queries);
         if let (Some(sockets), Some(frontend)) = (self.sockets.get(), event_loop.frontend()) {
             if let Some(audit) = &self.status.audit {
                 let records = frontend.take_audit();
@@ -209,11 +210,12 @@ impl Worker {
         if event_loop.end_iteration(&self.clock)? {
             self.due.raise();
         }
-        let long = self.iterations.borrow_mut().end(self.clock.now(), Heaviest { request, query }, thread_time);
+        let now = self.clock.now();
+        let long = self.iterations.borrow_mut().end(now, Heaviest { request, query }, thread_time);
         if let Some(long) = long {
             long.log(&self.name());
         }
-        Ok(())
+        Ok(now)
     }
 
     fn run_sasl_steps(&self, frontend: &mut Frontend) {
@@ -319,6 +321,7 @@ impl Worker {
             self.is_woken.set(true);
             self.due.raise();
         }
+        self.end_phase(Phase::Queries);
         served.heaviest
     }
 
@@ -409,7 +412,7 @@ impl Service for Worker {
         self.iterations.borrow_mut().reading(now);
         let mut next = frames.next();
         if let EventLoop::Clients(clients) = event_loop
-            && next.is_some_and(Frontend::may_hold)
+            && next.as_deref().is_some_and(Frontend::may_hold)
             && self.are_links_unchecked.take()
             && self.links.get().is_some_and(Heartbeats::has_unread_input)
         {
@@ -417,7 +420,7 @@ impl Service for Worker {
         }
         let (frontend, tree) = event_loop.reading();
         while let Some(frame) = next {
-            frontend.receive(now, conn, frame, &tree);
+            frontend.receive_shareable(now, conn, frame, &tree);
             if !self.accepts(frontend, conn) {
                 break;
             }

@@ -1,0 +1,60 @@
+//! Memory in which a batch is laid out for direct I/O.
+//!
+//! The device gets one address for each contiguous piece of physical memory. From a huge page, a large batch is one
+//! piece instead of hundreds, which makes its write faster by a third on a virtual disk.
+
+use memmap2::{Advice, MmapMut};
+
+const HUGE_PAGE: usize = 2 << 20;
+/// Least size of a buffer: that of a full batch by default. Only the pages that are used take memory.
+pub(super) const USUAL_BYTES: usize = 4 << 20;
+
+#[derive(Default)]
+pub(super) struct WriteBuffer {
+    mapping: Option<MmapMut>,
+    /// Offset of the buffer in the mapping.
+    start: usize,
+}
+
+impl WriteBuffer {
+    /// Returns a buffer that begins with a huge page, if the kernel grants one. It may have to assemble that first, so
+    /// this is for the start of a server.
+    pub(super) fn on_huge_page() -> WriteBuffer {
+        let mut mapping = map(HUGE_PAGE + USUAL_BYTES);
+        let start = mapping.as_ptr().align_offset(HUGE_PAGE);
+        if mapping.advise_range(Advice::HugePage, start, HUGE_PAGE).is_ok() {
+            mapping[start] = 1;
+        }
+        WriteBuffer { mapping: Some(mapping), start }
+    }
+
+    /// Returns so many bytes, aligned to a page, with arbitrary contents.
+    pub(super) fn bytes(&mut self, len: usize) -> &mut [u8] {
+        if self.mapping.take_if(|mapping| mapping.len() < self.start + len).is_some() {
+            self.start = 0;
+        }
+        &mut self.mapping.get_or_insert_with(|| map(len.max(USUAL_BYTES)))[self.start..][..len]
+    }
+}
+
+fn map(len: usize) -> MmapMut {
+    MmapMut::map_anon(len).expect("out of memory for a batch of the transaction log")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::format::BLOCK;
+
+    #[test]
+    fn a_buffer_is_aligned_and_moves_only_for_a_longer_batch() {
+        for (mut buffer, alignment) in [(WriteBuffer::on_huge_page(), HUGE_PAGE), (WriteBuffer::default(), BLOCK)] {
+            let first = buffer.bytes(BLOCK).as_ptr();
+            assert!(first.addr().is_multiple_of(alignment));
+            assert_eq!(buffer.bytes(USUAL_BYTES).as_ptr(), first);
+            let longer = buffer.bytes(3 * USUAL_BYTES);
+            longer.fill(7);
+            assert_eq!((longer.len(), longer.as_ptr().addr() % BLOCK), (3 * USUAL_BYTES, 0));
+        }
+    }
+}
