@@ -57,6 +57,11 @@ fn regression_seeds_pass() {
     scenario::run_seed(7_008_076, Mode::Safety).unwrap();
 }
 
+#[test]
+fn ping_may_overtake_requests_that_waited_through_a_failover() {
+    scenario::run_seed(1_798_592_400_376, Mode::Liveness).unwrap();
+}
+
 /// With an fsync of 1 s and one expensive request per commit, new sessions overtook an older one again and again.
 #[test]
 fn no_client_of_a_saturated_ensemble_starves() {

@@ -49,6 +49,8 @@ pub struct Client {
     /// The newest zxid of a write of its own in this session.
     last_write: Zxid,
     waiting: VecDeque<Asked>,
+    /// Time of the last reply to a ping that found a request waiting long.
+    waited_long_at: Time,
     watching: Watching,
     heard: Time,
     sent: Time,

@@ -4,7 +4,7 @@ use super::requests::{Asked, HEAP, PAIR, What};
 use super::{Client, Phase, Session};
 use crate::check::{Check, View};
 use crate::codec;
-use crate::trace::MS;
+use crate::trace::{MS, Time};
 use crate::world::World;
 use ringkeeper_core::error_code::ErrorCode;
 use ringkeeper_core::ids::{SessionId, Stat, Zxid};
@@ -15,6 +15,9 @@ use ringkeeper_core::watch::EventType;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::fmt::Arguments;
+
+/// Wait after which servers let a ping overtake a request, less a margin for the drift of their clocks.
+const LONG_WAIT: Time = 240 * MS;
 
 impl Client {
     pub(super) fn read(&mut self, world: &mut World, bytes: &[u8]) {
@@ -97,6 +100,9 @@ impl Client {
         if header.xid == ReplyHeader::NOTIFICATION {
             return self.event(world, header.zxid, body);
         }
+        if header.xid == ReplyHeader::PING && self.take_overtaking_ping(world, Zxid(header.zxid as u64)) {
+            return;
+        }
         let asked =
             self.waiting.pop_front().unwrap_or_else(|| panic!("client {}: response without a request", self.name));
         assert_eq!(header.xid, asked.xid, "client {}: responses must arrive in request order", self.name);
@@ -109,6 +115,19 @@ impl Client {
         self.last_zxid = zxid;
         self.watching.seen(&world.check, zxid);
         self.answer(world, &asked, zxid, header.err, body);
+    }
+
+    /// A ping may overtake requests that have waited long. Returns true if this reply has, and then takes its request.
+    fn take_overtaking_ping(&mut self, world: &World, zxid: Zxid) -> bool {
+        let Some(oldest) = self.waiting.front() else { return false };
+        if world.now - oldest.at >= LONG_WAIT {
+            self.waited_long_at = world.now;
+        }
+        // Replies to pings look alike, so one that has overtaken another ping may only be noticed at the next.
+        let is_in_order = oldest.what == What::Ping && zxid >= self.last_zxid;
+        let has_overtaken = !is_in_order && oldest.at < self.waited_long_at;
+        let ping = self.waiting.iter().position(|asked| asked.what == What::Ping).filter(|_| has_overtaken);
+        ping.and_then(|at| self.waiting.remove(at)).is_some()
     }
 
     fn event(&mut self, world: &mut World, zxid: i64, body: &[u8]) {
