@@ -1,5 +1,6 @@
 """The published tables, as Markdown, made from the committed results."""
 
+import dataclasses
 import datetime
 import json
 import re
@@ -10,9 +11,9 @@ from typing import Any
 from servers import ROOT
 
 RESULTS = ROOT / "bench-results/results"
-OURS = "Ringkeeper"
-ZOOKEEPERS = ["ZooKeeper", "ZooKeeper tuned"]
+OURS, THEIRS = "Ringkeeper", "ZooKeeper tuned"
 PIPELINED, UNPIPELINED, SINGLE = "writes, 64 clients x 64 in flight", "writes, 64 clients", "writes, 1 client"
+LOCKS, WATCH = "locks, 60 clients", "one change, 300 watchers"
 
 
 def load(name: str) -> Any:
@@ -48,6 +49,21 @@ def table(head: list[str], rows: list[list[str]], labels: int = 1) -> str:
     return "\n".join([f"| {' | '.join(head)} |", rule, *(f"| {' | '.join(row)} |" for row in rows)])
 
 
+@dataclasses.dataclass(frozen=True)
+class Ratio:
+    """A ratio with its confidence interval."""
+
+    estimate: float
+    low: float
+    high: float
+    is_different: bool
+
+    def __str__(self) -> str:
+        estimate, low, high = (f"{ratio:.1f}" if ratio >= 2 else f"{ratio:.2f}" if ratio >= 0.1 else f"{ratio:#.2g}"
+                               for ratio in (self.estimate, self.low, self.high))
+        return f"{estimate} ({low} to {high})" + ("" if self.is_different else " †")
+
+
 class Comparison:
     """A result of `loadgen compare`."""
 
@@ -65,32 +81,33 @@ class Comparison:
         overall = self.cells[workload, variant]["overall"]
         return shown(key, overall[key]) if key in overall else "-"
 
-    def ranged(self, workload: str, variant: str, key: str) -> str:
-        spread = self.cells[workload, variant]["spread"][key]
-        return f"{self.plain(workload, variant, key)} ({digits(spread['min'])} to {digits(spread['max'])})"
+    def paired(self, workload: str, variants: list[str], key: str) -> Ratio:
+        """The first variant's value over the second's, from the pairs of each repetition."""
+        found = (one for one in self.result["comparisons"] if (one["workload"], one["figure"]) == (workload, key))
+        comparison = next(one for one in found if set(one["variants"]) == set(variants))
+        estimate, low, high = (comparison["paired_ratio"][name] for name in ("estimate", "low", "high"))
+        if comparison["variants"] != variants:
+            estimate, low, high = 1 / estimate, 1 / high, 1 / low
+        return Ratio(estimate, low, high, comparison["conclusion"] == "different")
 
     def ratio(self, workload: str, variants: list[str], key: str) -> str:
-        """The first variant's value over the second's, with a mark unless the variants are different."""
-        found = (one for one in self.result["comparisons"] if (one["workload"], one["figure"]) == (workload, key))
-        verdict = next(one["verdict"] for one in found if set(one["variants"]) == set(variants))
-        first, second = (self.value(workload, variant, key) for variant in variants)
-        ratio = first / second
-        text = f"{ratio:.1f}" if ratio >= 2 else f"{ratio:.2f}" if ratio >= 0.1 else f"{ratio:#.2g}"
-        return text + ("" if verdict in ("better", "worse") else " †")
+        return str(self.paired(workload, variants, key))
 
     def fell_behind(self, workload: str, variant: str) -> bool:
         behind = [run["kept_up"] is False for run in self.cells[workload, variant]["repetitions"]]
         return 2 * sum(behind) >= len(behind)
 
-    def better_zookeeper(self, workload: str, key: str) -> str:
-        best = max if key == "rate" or key.endswith("per_second") else min
-        return best(ZOOKEEPERS, key=lambda variant: self.value(workload, variant, key))
+    def against_zookeeper(self, workload: str, key: str) -> Ratio:
+        return self.paired(workload, [OURS, THEIRS], key)
 
-    def against_zookeeper(self, workload: str, key: str) -> str:
-        return self.ratio(workload, [OURS, self.better_zookeeper(workload, key)], key)
+    def row(self, label: str, workload: str, key: str) -> list[str]:
+        return [label, *(self.plain(workload, variant, key) for variant in (OURS, THEIRS)), str(self.against_zookeeper(workload, key))]
+
+    def closed_loops(self) -> list[str]:
+        return [name for name in self.workloads if "rate" in self.cells[name, OURS]["overall"] and "offered" not in name]
 
     def zookeeper_version(self) -> str:
-        return self.result["versions"][ZOOKEEPERS[0]].split("-")[0]
+        return self.result["versions"][THEIRS].split("-")[0]
 
 
 def setup() -> str:
@@ -98,69 +115,65 @@ def setup() -> str:
     machine = document["environment"]
     day = datetime.datetime.fromtimestamp(document["started_ms"] / 1e3, datetime.UTC).date()
     way = next(way for way in document["result"]["floor"]["disk"]["ways"] if way["way"] == "uring-dsync")
-    warm_ups = [one["seconds"] for one in document["result"]["warm_ups"] if one["variant"] in ZOOKEEPERS]
+    warm_ups = [one["seconds"] for one in document["result"]["warm_ups"] if one["variant"] == THEIRS]
     warm_up = f"{min(warm_ups):.0f} to {max(warm_ups):.0f} s"
     kind = "virtual machine" if machine["virtual_machine"] else "machine"
     memory = f"{machine['memory_bytes'] / 2**30:.0f} GiB"
-    commit = recording["commit"][:8]
-    versions = [("fsync", "default"), ("tuning", "default"), ("neighbours", OURS)]
-    builds = {name: Comparison(name).result["versions"][variant].split(",")[0].split("-")[3][:8] for name, variant in versions}
-    others = "".join(f"\n  `{name}.toml` ran on commit `{build}`." for name, build in builds.items() if build != commit)
     return "\n".join([
-        f"- **Machine:** one {kind} with {machine['cores']} cores ({machine['cpu']}), {memory}, Linux {machine['kernel'].split('-')[0]}.",
+        f"- **Machine:** one {kind} with {machine['cores']} cores ({machine['cpu'].replace(' Processor', '')}), {memory}, Linux {machine['kernel'].split('-')[0]}.",
         f"- **Disk:** {machine['file_system'].split()[0]}; a synchronous write of 4 KiB through io_uring takes {duration(way['latency_us']['p50'])}.",
-        f"- **Ringkeeper:** commit `{commit}`, release build, default settings; recorded on {day}.{others}",
+        f"- **Ringkeeper:** commit `{recording['commit'][:8]}`, profile-guided build, default settings; recorded on {day}.",
         f"- **ZooKeeper:** {zookeeper.zookeeper_version()} on Java {recording['java']}; the initial warm-up took {warm_up}.",
         f"- **etcd:** {load('etcd')['etcd_version']}, default settings.",
     ])
 
 
 def headline() -> str:
-    found = Comparison("zookeeper")
+    found, apps = Comparison("zookeeper"), Comparison("applications")
+    loads = [(one, name) for one in (found, apps, Comparison("tls")) for name in one.closed_loops()]
+    (weak, weakest), *_, (strong, best) = sorted(loads, key=lambda load: load[0].against_zookeeper(load[1], "rate").estimate)
     rows = [
-        [label, *(found.plain(workload, variant, key) for variant in (OURS, found.better_zookeeper(workload, key))),
-         found.against_zookeeper(workload, key)]
-        for label, workload, key in [
-            ("Write throughput, 64 clients with 64 writes in flight each", PIPELINED, "rate"),
-            ("CPU per write under that load, all servers", PIPELINED, "cpu_us_per_op"),
-            ("Write throughput, 64 clients, unpipelined", UNPIPELINED, "rate"),
-            ("Write latency under that load, p99", UNPIPELINED, "p99_us"),
-            ("Write latency of a single client, p50", SINGLE, "p50_us"),
-            ("Read throughput, 64 clients, unpipelined", "reads, 64 clients", "rate"),
-            ("Failover after SIGKILL of the leader, median of 12", "leader killed", "write_gap_p50_ms"),
-            ("Failover after SIGKILL of the leader, longest of 12", "leader killed", "write_gap_max_ms"),
-        ]
+        strong.row(f"Best throughput ratio: {best}", best, "rate"),
+        weak.row(f"Weakest throughput ratio: {weakest}", weakest, "rate"),
+        found.row("Write throughput, 64 clients x 64 in flight", PIPELINED, "rate"),
+        found.row("CPU per write under that load, all servers", PIPELINED, "cpu_us_per_op"),
+        found.row("Write throughput, 64 clients, unpipelined", UNPIPELINED, "rate"),
+        found.row("Write latency under that load, p99", UNPIPELINED, "p99_us"),
+        found.row("Write latency of a single client, p50", SINGLE, "p50_us"),
+        apps.row("Lock operations, 60 clients, unpipelined", LOCKS, "rate"),
+        apps.row("Delay of a watch event, 300 watchers, p50", WATCH, "event_p50_us"),
+        found.row("Failover after SIGKILL of the leader, median of 12", "leader killed", "write_gap_p50_ms"),
     ]
     text = table(["", OURS, f"ZooKeeper {found.zookeeper_version()}", "Ratio"], rows)
     writes = [name for name in found.workloads if name == PIPELINED or "offered" in name]
-    highest = max(found.value(name, variant, "rate") for name in writes for variant in ZOOKEEPERS)
-    if highest > found.value(PIPELINED, found.better_zookeeper(PIPELINED, "rate"), "rate"):
+    highest = max(found.value(name, THEIRS, "rate") for name in writes)
+    if highest > found.value(PIPELINED, THEIRS, "rate"):
         ratio = found.value(PIPELINED, OURS, "rate") / highest
-        text += f"\n\nZooKeeper's best write throughput in any workload was {shown('rate', highest)}; against that, the first row is {ratio:.1f}."
+        text += f"\n\nAt an offered rate, ZooKeeper reached {shown('rate', highest)}; against that, pipelined writes have a ratio of {ratio:.1f}."
     return text + ("\n\n† marks a difference that three runs could not establish." if "†" in text else "")
-
-
-def closed_loops(found: Comparison) -> list[str]:
-    return [name for name in found.workloads if "rate" in found.cells[name, OURS]["overall"] and "offered" not in name]
 
 
 def throughput() -> str:
     found = Comparison("zookeeper")
-    rows = [[name, *(found.ranged(name, variant, "rate") for variant in found.variants), found.against_zookeeper(name, "rate")]
-            for name in closed_loops(found)]
-    return table(["Throughput", *found.variants, "Ratio"], rows)
+    return table(["Throughput", *found.variants, "Ratio"], [found.row(name, name, "rate") for name in found.closed_loops()])
 
 
 def cost() -> str:
     found = Comparison("zookeeper")
-
-    def row(label: str, name: str, key: str) -> list[str]:
-        return [label, *(found.plain(name, variant, key) for variant in found.variants), found.against_zookeeper(name, key)]
-
     equal_load = [name for name in found.workloads if "offered" in name and not any(found.fell_behind(name, v) for v in found.variants)]
-    rows = [row(name, name, "cpu_us_per_op") for name in closed_loops(found) + equal_load]
-    rows.append(row("resident memory under pipelined writes", PIPELINED, "rss_bytes"))
+    rows = [found.row(name, name, "cpu_us_per_op") for name in found.closed_loops() + equal_load]
+    rows.append(found.row("resident memory under pipelined writes", PIPELINED, "rss_bytes"))
     return table(["CPU per operation and memory, all servers", *found.variants, "Ratio"], rows)
+
+
+def applications() -> str:
+    rows = []
+    for found in (Comparison("applications"), Comparison("tls")):
+        for name in found.workloads:
+            metrics = {"event_p50_us": "event delay, p50", "last_event_p99_us": "last event, p99"} if name == WATCH else {
+                "rate": "throughput", "p99_us": "latency, p99", "cpu_us_per_op": "CPU per operation"}
+            rows += [["" if at else name, *found.row(label, name, key)] for at, (key, label) in enumerate(metrics.items())]
+    return table(["Workload", "", *found.variants, "Ratio"], rows, labels=2)
 
 
 def latency() -> str:
@@ -182,7 +195,7 @@ def failover() -> str:
         rounds = sum(len(run["rounds"]) for run in runs[OURS])
         for label, key in [("median", "write_gap_p50_ms"), ("longest", "write_gap_max_ms")]:
             values = (found.plain(name, variant, key) for variant in found.variants)
-            ratio = found.against_zookeeper(name, key) if name == "leader killed" else ""
+            ratio = str(found.against_zookeeper(name, key)) if name == "leader killed" else ""
             rows.append([f"{name}: write downtime, {label} of {rounds}", *values, ratio])
         for label, group, count in [("connections to surviving servers lost", "survivors", "connections_lost"),
                                     ("acknowledged writes lost", "verification", "lost")]:
@@ -194,11 +207,8 @@ def fsync() -> str:
     found = Comparison("fsync")
 
     def cells(cell: Any) -> list[str]:
-        value, ratio = found.plain(cell["workload"], cell["label"], cell["primary_metric"]), cell["baseline_ratio"]
-        if not ratio:
-            return [value, ""]
-        mark = found.ratio(cell["workload"], [cell["label"], "default"], cell["primary_metric"]).endswith("†")
-        return [value, f"{ratio['estimate']:.2f} ({ratio['low']:.2f} to {ratio['high']:.2f})" + " †" * mark]
+        workload, variant, key = cell["workload"], cell["label"], cell["primary_metric"]
+        return [found.plain(workload, variant, key), "" if variant == "default" else found.ratio(workload, [variant, "default"], key)]
 
     rows = [
         [single.split("fsync ")[-1], variant, *cells(found.cells[single, variant]), *cells(found.cells[saturated, variant]),
@@ -206,8 +216,7 @@ def fsync() -> str:
         for single, saturated in zip(found.workloads[::2], found.workloads[1::2], strict=True) for variant in found.variants
     ]
     head = ["fsync", "Setting", "1 client: p50", "Ratio", "4,096 in flight: throughput", "Ratio", "Writes per fsync"]
-    machine = load("fsync")["environment"]
-    return table(head, rows, labels=2) + f"\n\nMeasured on {machine['cores']} cores ({machine['cpu'].replace(' Processor', '')})."
+    return table(head, rows, labels=2)
 
 
 def tuning() -> str:
@@ -286,7 +295,47 @@ def regions() -> str:
     return table(["", "Median", "Maximum"], [[name, duration(statistics.median(us)), duration(max(us))] for name, us in measured.items()])
 
 
+COST_LOADS = {"set-100": "writes, 64 x 64", "writes": "writes, 64 x 1", "single": "writes, 1 client", "reads": "reads, 64 x 1"}
+LEADER, FOLLOWER, ALL_THREADS = "leader", "other follower", "all threads"
+
+
+def medians(part: str) -> dict[tuple[Any, ...], float]:
+    """Results of `costs` by workload, client executors, role, thread and metric."""
+    return {tuple(record[name] for name in ("workload", "client_cores", "role", "thread", "metric")): record["median"]
+            for record in load("costs")[part]}
+
+
+def counts() -> str:
+    found = medians("counts")
+
+    def cell(workload: str, role: str, metric: str) -> str:
+        value = max(found[workload, 0, role, ALL_THREADS, metric], 0)
+        return digits(value) if value >= 1 else f"{value:.2f}"
+
+    rows = [[label, name, *(cell(workload, role, metric) for metric in ("instructions", "syscalls", "allocations"))]
+            for workload, label in COST_LOADS.items() for role, name in [(LEADER, "leader"), (FOLLOWER, "follower")]
+            if (workload, role) != ("reads", FOLLOWER)]
+    return table(["Load", "Server", "Instructions", "System calls", "Allocations"], rows, labels=2)
+
+
+def times() -> str:
+    found = medians("times")
+    columns = [(0, LEADER, ALL_THREADS), (0, "all servers", ALL_THREADS), (2, LEADER, "replica"), (2, "all servers", ALL_THREADS)]
+    rows = [[label, *(duration(found[workload, *column, "cpu_us"]) for column in columns)] for workload, label in COST_LOADS.items()]
+    return table(["Load", "Default: leader", "All servers", "`client.cores=2`: leader's `replica` thread", "All servers"], rows)
+
+
+def copies() -> str:
+    found = medians("copies")
+    servers = {"the leader, for its own client": ("set-100", LEADER), "the leader, for a forwarded write": ("forwarded-100", LEADER),
+               "the follower that forwards": ("forwarded-100", "forwarding follower"), "another follower": ("set-100", FOLLOWER)}
+    rows = [[label, *(f"{found[workload, cores, role, ALL_THREADS, 'value_copies']:.1f}" for cores in (0, 2))]
+            for label, (workload, role) in servers.items()]
+    return table(["Server", "Default", "`client.cores=2`"], rows)
+
+
 TABLES: dict[str, Callable[[], str]] = {
     make.__name__: make
-    for make in [setup, headline, throughput, cost, latency, failover, fsync, tuning, neighbours, etcd, growth, large_tree, regions]
+    for make in [setup, headline, throughput, cost, latency, failover, applications, fsync, tuning, neighbours, etcd, growth, large_tree,
+                 regions, counts, times, copies]
 }
