@@ -122,7 +122,7 @@ def setup() -> str:
     return "\n".join([
         f"- **Machine:** one {kind} with {machine['cores']} cores ({machine['cpu'].replace(' Processor', '')}), {memory}, Linux {machine['kernel'].split('-')[0]}.",
         f"- **Disk:** {machine['file_system'].split()[0]}; a synchronous write of 4 KiB through io_uring takes {duration(way['latency_us']['p50'])}.",
-        f"- **Ringkeeper:** commit `{recording['commit'][:8]}`, profile-guided build, default settings; recorded on {day}.",
+        f"- **Ringkeeper:** profile-guided build of commit `{recording['commit'][:8]}`, default settings; recorded on {day}.",
         f"- **ZooKeeper:** {zookeeper.zookeeper_version()} on Java {recording['java']}; the initial warm-up took {warm_up}.",
         f"- **etcd:** {load('etcd')['etcd_version']}, default settings.",
     ])
@@ -140,17 +140,19 @@ def headline() -> str:
         found.row("Write throughput, 64 clients, unpipelined", UNPIPELINED, "rate"),
         found.row("Write latency under that load, p99", UNPIPELINED, "p99_us"),
         found.row("Write latency of a single client, p50", SINGLE, "p50_us"),
+        found.row("The same, p99", SINGLE, "p99_us"),
         apps.row("Lock operations, 60 clients, unpipelined", LOCKS, "rate"),
         apps.row("Delay of a watch event, 300 watchers, p50", WATCH, "event_p50_us"),
         found.row("Failover after SIGKILL of the leader, median of 12", "leader killed", "write_gap_p50_ms"),
+        found.row("The same, longest of 12", "leader killed", "write_gap_max_ms"),
     ]
-    text = table(["", OURS, f"ZooKeeper {found.zookeeper_version()}", "Ratio"], rows)
+    text = table(["", OURS, f"ZooKeeper {found.zookeeper_version()}, tuned", "Ratio"], rows)
     writes = [name for name in found.workloads if name == PIPELINED or "offered" in name]
     highest = max(found.value(name, THEIRS, "rate") for name in writes)
     if highest > found.value(PIPELINED, THEIRS, "rate"):
         ratio = found.value(PIPELINED, OURS, "rate") / highest
-        text += f"\n\nAt an offered rate, ZooKeeper reached {shown('rate', highest)}; against that, pipelined writes have a ratio of {ratio:.1f}."
-    return text + ("\n\n† marks a difference that three runs could not establish." if "†" in text else "")
+        text += f"\n\nAt an offered rate, ZooKeeper reached {shown('rate', highest)}; our median for pipelined writes is {ratio:.1f} times that."
+    return text + ("\n\n† marks an interval that allows a difference of less than 5 %." if "†" in text else "")
 
 
 def throughput() -> str:
