@@ -1,5 +1,5 @@
 ---
-# Deploys, upgrades or reconfigures an ensemble. docs/deploy.md has an inventory.
+# Deploys, upgrades or reconfigures an ensemble. docs/guides/deploy-a-tuned-cluster.md has an inventory.
 - name: Deploy Ringkeeper
   hosts: "{{ ringkeeper_group | default('ringkeeper') }}"
   become: true

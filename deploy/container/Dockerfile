@@ -3,7 +3,7 @@
 #   docker build -f deploy/container/Dockerfile -t ringkeeper .
 #   docker run --rm -v ringkeeper:/var/lib/ringkeeper -p 2181:2181 ringkeeper
 #
-# To replace a ZooKeeper image, whose volumes belong to a different user (see docs/containers.md):
+# To replace a ZooKeeper image, whose volumes belong to a different user (see docs/guides/containers.md):
 #
 #   docker build -f deploy/container/Dockerfile --target zookeeper -t ringkeeper:zookeeper .
 #

@@ -6,7 +6,7 @@
 #   kubectl -n coordination rollout status statefulset/ringkeeper
 #
 # The pods and settings are those of the Helm chart's defaults, but the names of the volumes and of the headless Service
-# differ, so the chart cannot take over these volumes: see "Without Helm" in docs/kubernetes.md.
+# differ, so the chart cannot take over these volumes: see docs/reference/helm-chart.md#without-helm.
 #
 # First push the image to a registry that your cluster can pull from. The servers' host names below include the
 # namespace: change them if you do not use `coordination`.

@@ -1,5 +1,5 @@
 # Prometheus alert rules for Ringkeeper. The label `ensemble` of the targets tells several ensembles apart.
-# docs/metrics.md explains the metrics.
+# docs/reference/metrics.md explains the metrics.
 groups:
   - name: ringkeeper
     rules:

@@ -1,10 +1,10 @@
-"""The commands of docs/deploy.md, which the tests run as printed."""
+"""The commands of docs/guides/deploy-a-tuned-cluster.md, which the tests run as printed."""
 
 import re
 
 from hosts import HERE, OPERATOR, Host
 
-PAGE = HERE.parents[1] / "docs/deploy.md"
+PAGE = HERE.parents[1] / "docs/guides/deploy-a-tuned-cluster.md"
 # A fenced block is matched as a whole, so that a comment in it is not mistaken for a heading.
 HEADING_OR_BLOCK = re.compile(r"^## (?P<heading>[^\n]+)|^```(?P<language>\w*)\n(?P<text>.*?)^```$", re.MULTILINE | re.DOTALL)
 

@@ -1,4 +1,4 @@
-"""Follows the numbered steps of docs/deploy.md on three empty hosts."""
+"""Follows the numbered steps of docs/guides/deploy-a-tuned-cluster.md on three empty hosts."""
 
 import json
 import re

@@ -1,4 +1,4 @@
-"""Runs the Ansible role as docs/deploy.md prints it, over SSH."""
+"""Runs the Ansible role as docs/guides/deploy-a-tuned-cluster.md prints it, over SSH."""
 
 import contextlib
 import json

@@ -1,6 +1,6 @@
 """Gives the same JAAS files, name rules and Java flags to ZooKeeper and to Ringkeeper, with a real KDC, and compares who a client is.
 
-A server's settings are tried with ZooKeeper's shell, and a shell's settings on both servers. docs/jaas.md lists the differences.
+A server's settings are tried with ZooKeeper's shell, and a shell's settings on both servers. docs/reference/authentication.md lists the differences.
 """
 
 import os
@@ -279,4 +279,4 @@ def run(directory: pathlib.Path, version: str) -> str:
         problems += problems_of(bench, row, of_shell=True)
     assert not problems, "\n".join(problems)
     differences = sum(row.differs is not None for row in SERVERS + SHELLS)
-    return f"{len(SERVERS + SHELLS) - differences} cases agree; {differences} [differ](jaas.md#differences)"
+    return f"{len(SERVERS + SHELLS) - differences} cases agree; {differences} [differ](authentication.md#differences-from-zookeeper)"

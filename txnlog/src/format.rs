@@ -1,4 +1,4 @@
-//! Bytes of segments: names, the segment header, the batch header. `docs/formats.md` is the reference.
+//! Bytes of segments: names, the segment header, the batch header. `docs/internals/formats.md` is the reference.
 
 use crate::error::{Corruption, OpenError};
 use ringkeeper_protocol::checksum::{append, crc32c};

@@ -1,5 +1,5 @@
 //! Making, wiping and removing segment files. Each function leaves, if it is interrupted anywhere, a directory that
-//! recovery accepts; `docs/formats.md` lists the states.
+//! recovery accepts; `docs/internals/formats.md` lists the states.
 
 use crate::bug::{InjectedBug, inject_bug};
 use crate::disk::{Disk, DiskFile, is_full};

@@ -1,6 +1,5 @@
-# Where possible, values have the same names as in Bitnami's ZooKeeper chart. docs/kubernetes.md explains them, lists
-# the other supported values of that chart and of the older incubator/zookeeper, and describes how to resize a running
-# ensemble (cluster).
+# Where possible, values have the same names as in Bitnami's ZooKeeper chart. docs/guides/kubernetes.md has the common
+# procedures, and docs/reference/helm-chart.md the other supported values of that chart and of incubator/zookeeper.
 
 # Push the image to a registry that your cluster can pull from. The tag defaults to the chart's appVersion.
 image:
@@ -47,7 +46,7 @@ auth:
     existingSecret: ""
   # Require servers to authenticate to each other. The Secret needs the keys `quorum-server-password` and
   # `quorum-learner-password`; a server uses the second to authenticate to its peers.
-  # Enabling this on a running ensemble takes three upgrades; see docs/kubernetes.md.
+  # Enabling this on a running ensemble takes three upgrades; see docs/reference/helm-chart.md.
   quorum:
     enabled: false
     serverUsers: ""
@@ -167,7 +166,7 @@ tls:
     passwordsSecretTruststoreKey: ""
     # Whether clients must present a certificate: need, want or none.
     auth: need
-  # Enabling this on a running ensemble takes three upgrades; see docs/kubernetes.md.
+  # Enabling this on a running ensemble takes three upgrades; see docs/reference/helm-chart.md.
   quorum:
     enabled: false
     existingSecret: ""

@@ -36,7 +36,7 @@ pub use ringkeeper_txnlog::config::{DriverKind, Durability};
 pub use settings::key_type::{Key, server_names};
 pub use settings::masking::masked_file;
 pub use settings::problem::Problems;
-pub use settings::{Change, Inputs, Setting, Settings, Source, changes, key_type, keys, units};
+pub use settings::{Change, Inputs, Setting, Settings, Source, changes, common, key_type, keys, units};
 pub use typed::admin::Admin;
 pub use typed::ensemble::Ensemble;
 pub use typed::jaas_section::{KerberosClient, TicketCache};

@@ -1,5 +1,5 @@
-//! Checks pages against the program: the runbook quotes its real messages, and tests show each guarantee of
-//! `docs/compatibility.md`.
+//! Checks the manual's shape, and its pages against the program: quoted messages are real, and tests show each
+//! supported feature of ZooKeeper. `.ci/links` checks the links.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -32,7 +32,7 @@ fn unfold(text: &str) -> String {
 }
 
 #[test]
-fn messages_quoted_in_the_runbook_exist_in_the_source() {
+fn quoted_log_messages_exist_in_the_source() {
     let sources = [
         "engine/core/src",
         "engine/protocol/src",
@@ -48,14 +48,14 @@ fn messages_quoted_in_the_runbook_exist_in_the_source() {
         "txnlog/src",
     ];
     let program = unfold(&text_of(&sources, &["rs"]));
-    let runbook = fs::read_to_string(root().join("docs/runbook.md")).unwrap();
-    let quotes: Vec<&str> = runbook.lines().flat_map(|line| line.split('"').skip(1).step_by(2)).collect();
-    assert!(quotes.len() > 30, "the runbook quotes messages: {quotes:?}");
+    let page = fs::read_to_string(root().join("docs/reference/log-messages.md")).unwrap();
+    let quotes: Vec<&str> = page.lines().flat_map(|line| line.split('"').skip(1).step_by(2)).collect();
+    assert!(quotes.len() > 30, "the page quotes messages: {quotes:?}");
     let unknown: Vec<&&str> = quotes.iter().filter(|quote| !program.contains(**quote)).collect();
     assert!(unknown.is_empty(), "no message of the program has these words: {unknown:#?}");
 }
 
-/// Guarantees of `docs/compatibility.md`: the first cell of a table row, and the tests that show it.
+/// Guarantees of `docs/reference/differences-from-zookeeper.md`: the first cell of a table row, and the tests that show it.
 const GUARANTEES: &[(&str, &str)] = &[
     (
         "Java, C, Rust `zookeeper-client`",
@@ -238,7 +238,7 @@ fn each_row_of_the_compatibility_table_is_tested() {
         let missing: Vec<&str> = named.split_whitespace().filter(|name| !exists(name)).collect();
         assert!(missing.is_empty() && !named.is_empty(), "{guarantee}: these tests do not exist: {missing:?}");
     }
-    let page = fs::read_to_string(root().join("docs/compatibility.md")).unwrap();
+    let page = fs::read_to_string(root().join("docs/reference/differences-from-zookeeper.md")).unwrap();
     let rows: Vec<(&str, &str)> = page
         .lines()
         .filter(|line| line.starts_with("| ") && !line.ends_with("| Works |"))
@@ -249,71 +249,74 @@ fn each_row_of_the_compatibility_table_is_tested() {
         assert!(is_tested || state.starts_with("no"), "{guarantee}: PROMISES has no tests for this row");
     }
     for (guarantee, _) in GUARANTEES {
-        assert!(rows.iter().any(|(row, _)| row == guarantee), "{guarantee}: docs/compatibility.md has no such row");
+        assert!(
+            rows.iter().any(|(row, _)| row == guarantee),
+            "{guarantee}: docs/reference/differences-from-zookeeper.md has no such row"
+        );
     }
 }
 
 /// Pages that programs write: their rows are as long as their texts.
-const GENERATED: [&str; 3] = ["configuration.md", "metrics.md", "protocol.md"];
+const GENERATED: [&str; 3] = ["reference/settings.md", "reference/metrics.md", "internals/server-protocol.md"];
+
+/// Returns each page of the manual but its index: the path below `docs`, and the text.
+fn manual() -> Vec<(String, String)> {
+    let mut pages = Vec::new();
+    for folder in ["guides", "reference", "internals"] {
+        for file in fs::read_dir(root().join("docs").join(folder)).unwrap().map(Result::unwrap) {
+            if file.path().extension().is_some_and(|extension| extension == "md") {
+                let name = format!("{folder}/{}", file.file_name().display());
+                pages.push((name, fs::read_to_string(file.path()).unwrap()));
+            }
+        }
+    }
+    pages
+}
 
 #[test]
 fn pages_of_the_manual_fit_a_terminal() {
     let mut long = Vec::new();
-    for page in fs::read_dir(root().join("docs")).unwrap().map(|page| page.unwrap().path()) {
-        let name = page.file_name().unwrap().to_str().unwrap().to_owned();
-        if GENERATED.contains(&name.as_str()) || !name.ends_with(".md") {
-            continue;
-        }
+    for (name, text) in manual().iter().filter(|(name, _)| !GENERATED.contains(&name.as_str())) {
         let mut is_code = false;
-        for (number, line) in fs::read_to_string(&page).unwrap().lines().enumerate() {
+        for (number, line) in text.lines().enumerate() {
             is_code ^= line.trim_start().starts_with("```");
             let most = if line.starts_with('|') { 160 } else { 120 };
-            if !is_code && line.chars().count() > most {
-                long.push(format!("{name}:{}: {} columns, {most} at most", number + 1, line.chars().count()));
+            let width = without_link_targets(line).chars().count();
+            if !is_code && width > most {
+                long.push(format!("{name}:{}: {width} columns, {most} at most", number + 1));
             }
         }
     }
     assert!(long.is_empty(), "{long:#?}");
 }
 
-/// Returns the anchor that a Markdown renderer gives to a heading.
-fn anchor(heading: &str) -> String {
-    let kept = heading.trim_start_matches('#').trim().chars().filter(|c| c.is_alphanumeric() || " -_".contains(*c));
-    kept.collect::<String>().to_lowercase().replace(' ', "-")
-}
-
-fn manual() -> impl Iterator<Item = PathBuf> {
-    let files = fs::read_dir(root().join("docs")).unwrap().map(|page| page.unwrap().path());
-    files.filter(|path| path.extension().is_some_and(|extension| extension == "md"))
+/// A link's target cannot be wrapped.
+fn without_link_targets(line: &str) -> String {
+    let mut parts = line.split("](");
+    let first = parts.next().unwrap().to_owned();
+    parts.fold(first, |text, part| text + part.split_once(')').map_or(part, |(_, rest)| rest))
 }
 
 #[test]
-fn links_lead_to_pages_and_headings_that_exist() {
-    let mut broken = Vec::new();
-    let others = ["README.md", "bench-results/README.md", "deploy/README.md", "tests/README.md", "CHANGELOG.md"]
-        .map(|page| root().join(page));
-    for page in manual().chain(others) {
-        let text = fs::read_to_string(&page).unwrap();
-        let links = text.split("](").skip(1).filter_map(|rest| Some(rest.split_once(')')?.0));
-        for link in links.filter(|link| !link.contains("://")) {
-            let (file, wanted) = link.split_once('#').unwrap_or((link, ""));
-            let target = if file.is_empty() { page.clone() } else { page.with_file_name(file) };
-            let has_heading = |text: String| text.lines().any(|line| line.starts_with('#') && anchor(line) == wanted);
-            if !target.exists() || !wanted.is_empty() && !fs::read_to_string(&target).is_ok_and(has_heading) {
-                broken.push(format!("{}: {link}", page.file_name().unwrap().display()));
-            }
-        }
+fn each_page_is_named_as_its_title_and_listed() {
+    let [index, summary] =
+        ["docs/index.md", ".mdbook/SUMMARY.md"].map(|list| fs::read_to_string(root().join(list)).unwrap());
+    for (name, text) in manual() {
+        let title = text.lines().next().unwrap().strip_prefix("# ").expect("a page begins with its title");
+        let file = title.to_lowercase().replace('/', "").replace(' ', "-");
+        assert!(name.ends_with(&format!("/{file}.md")), "{name} has the title {title}");
+        assert!(index.contains(&format!("]({name})")), "the index lacks {name}");
+        assert!(summary.contains(&format!("[{title}](docs/{name})")), "the site's table of contents lacks {name}");
     }
-    assert!(broken.is_empty(), "{broken:#?}");
 }
 
 #[test]
-fn the_index_lists_every_page() {
-    let index = fs::read_to_string(root().join("docs/index.md")).unwrap();
-    let names = manual().map(|page| page.file_name().unwrap().to_str().unwrap().to_owned());
-    let missing: Vec<String> =
-        names.filter(|name| name != "index.md" && !index.contains(&format!("({name}"))).collect();
-    assert!(missing.is_empty(), "{missing:?}");
+fn guides_and_reference_leave_earlier_releases_to_the_changelog() {
+    let phrases = ["earlier release", "older release", "previous release", "elease 0.", "0.1.0", "development build"];
+    for (name, text) in manual().iter().filter(|(name, _)| !name.starts_with("internals/")) {
+        let text = text.split_whitespace().collect::<Vec<_>>().join(" ");
+        assert_eq!(phrases.iter().find(|phrase| text.contains(**phrase)), None, "{name}");
+    }
 }
 
 /// A format or protocol cannot change without a new row in the table, and so not without a new version at the next release.
@@ -325,7 +328,7 @@ fn the_table_of_versions_starts_with_this_version() {
     let (_, range) = handshake.split_once("const VERSIONS: RangeInclusive<u16> = 1..=").unwrap();
     let (link_protocol, _) = range.split_once(';').unwrap();
 
-    let formats = read("docs/formats.md");
+    let formats = read("docs/internals/formats.md");
     let newest = formats.lines().skip_while(|line| !line.starts_with("| Version | Commit |")).nth(2).unwrap();
     let cells: Vec<&str> = newest.split('|').map(str::trim).collect();
     let format_level = ringkeeper_core::tree::FORMAT_LEVEL.to_string();

@@ -1,4 +1,4 @@
-//! Runs the terminal sessions of the README and of `docs/getting-started.md` as they are printed, and compares their output.
+//! Runs the terminal sessions of the README and of `docs/guides/getting-started.md` as they are printed, and compares their output.
 //!
 //! They use ZooKeeper's usual ports, so each runs in a network namespace of its own.
 
@@ -57,7 +57,7 @@ fn follow(page: &str) {
 
 #[test]
 fn the_getting_started_page_works_as_printed() {
-    follow(include_str!("../../../docs/getting-started.md"));
+    follow(include_str!("../../../docs/guides/getting-started.md"));
 }
 
 #[test]

@@ -1,5 +1,5 @@
 //! Tests scripts on the wire: Ringkeeper's side of the deliberate differences that the differential test avoids (named
-//! as in `docs/compatibility.md`), and cases that its clients, which take turns, cannot show: frames that are
+//! as in `docs/reference/differences-from-zookeeper.md`), and cases that its clients, which take turns, cannot show: frames that are
 //! cut anywhere, and requests that are sent before a response has come.
 
 use crate::support::client::{Client, Conn, Fault, create_body, get_body, set_body};

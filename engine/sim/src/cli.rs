@@ -49,7 +49,7 @@ enum Command {
     Operators(Operators),
     /// Model-check the consensus protocol: explore every execution of a small ensemble
     Exhaustive(Exhaustive),
-    /// Print docs/protocol.md: the messages between servers, with example traces
+    /// Print docs/internals/server-protocol.md: the messages between servers, with example traces
     Protocol,
 }
 

@@ -19,7 +19,7 @@ fn files_below(directory: &Path) -> Vec<PathBuf> {
 #[test]
 fn each_safety_rule_names_a_function_and_a_test() {
     let zab = core_source().join("zab");
-    let page = read(&core_source().join("../../../docs/consensus.md"));
+    let page = read(&core_source().join("../../../docs/internals/consensus.md"));
     let section = page.split("\n## ").find(|section| section.starts_with("Safety rules")).expect("the section");
     let all_source: String = files_below(&zab).iter().map(|path| read(path)).collect();
     let rules: Vec<&str> = section.split("\n- **").skip(1).collect();

@@ -250,7 +250,9 @@ fn next_step(name: &str, result: &PollResult) -> Option<String> {
                 format!("wait for {name}: it serves when it has its data, and a restart would only delay that")
             }
             NotServing::NoLeader(cause) if cause.suggests_leaving() => {
-                format!("{name} suggests a recovery command above; see docs/disaster-recovery.md before you run it")
+                format!(
+                    "{name} suggests a recovery command above; see docs/guides/backup-and-recovery.md before you run it"
+                )
             }
             NotServing::NoLeader(Cause::Copying) => {
                 format!("check that {name} can reach the ZooKeeper servers in takeover.from; see its log")

@@ -12,8 +12,9 @@ pub fn command_line(program: &Path) -> BTreeSet<String> {
     let mut all = BTreeSet::new();
     let mut commands = vec![Vec::new()];
     while let Some(words) = commands.pop() {
-        let help = Command::new(program).args(&words).arg("--help").output().unwrap();
-        assert!(help.status.success(), "{name} {words:?} --help");
+        // `--help` may show only the common flags.
+        let help = Command::new(program).arg("help").args(&words).output().unwrap();
+        assert!(help.status.success(), "{name} help {words:?}");
         let help = String::from_utf8(help.stdout).unwrap();
         let command = [vec![name.clone()], words.clone()].concat().join(" ");
         all.extend(flags(&help).map(|flag| format!("{command} {flag}")));

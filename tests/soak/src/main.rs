@@ -2,7 +2,7 @@
 //!
 //! It covers what the simulator does not have: sockets, memory and size. [`plan`] draws a run, [`workloads`] and
 //! [`faults`] carry it out, and [`findings::Failure`] lists the reasons for which it fails. A seed repeats the plan,
-//! but not the timing. `docs/contributing.md` describes the environment variables.
+//! but not the timing. `docs/internals/testing.md` describes the environment variables.
 
 #![allow(clippy::unwrap_used, reason = "a panic here fails the test")]
 

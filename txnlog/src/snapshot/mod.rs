@@ -1,5 +1,5 @@
 //! Snapshot files: the state at one exact transaction, as opaque bytes, compressed and checksummed in blocks.
-//! `docs/formats.md` has the byte tables.
+//! `docs/internals/formats.md` has the byte tables.
 
 mod reader;
 pub mod task;

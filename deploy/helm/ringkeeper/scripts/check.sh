@@ -38,11 +38,11 @@ before_rollback() {
     # Without a leader there is no quorum to protect, and the rollback may be the repair.
     voters=$(pod_voters) || return 0
     if ! check_members "$voters"; then
-        echo 'See "Roll back" in docs/kubernetes.md, also if Helm now rejects upgrades.'
+        echo 'See docs/reference/helm-chart.md#roll-back, also if Helm now rejects upgrades.'
         return 1
     fi
     if [ -n "$ROLLING" ] && [ "$ROLLOUT" != "$RUNNING_ROLLOUT" ] && ! check_restarts "$voters"; then
-        echo 'See "While a server is down" in docs/kubernetes.md, and "Roll back" if Helm now rejects upgrades.'
+        echo 'See docs/reference/helm-chart.md#while-a-server-is-down, and its section "Roll back" if Helm now rejects upgrades.'
         return 1
     fi
 }
@@ -51,7 +51,7 @@ before_upgrade() {
     local voters
     voters=$(pod_voters) || return 0
     if check_members "$voters"; then return; fi
-    echo 'See "Reinstall" in docs/kubernetes.md.'
+    echo 'See docs/reference/helm-chart.md#reinstall.'
     return 1
 }
 
@@ -62,7 +62,7 @@ after_install() {
     elif check_members "$voters"; then
         return
     fi
-    echo 'See "Reinstall" in docs/kubernetes.md.'
+    echo 'See docs/reference/helm-chart.md#reinstall.'
     return 1
 }
 

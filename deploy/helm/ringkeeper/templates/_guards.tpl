@@ -10,10 +10,10 @@ label `servers`. */}}
 {{- $name := get .labels "app.kubernetes.io/name" -}}
 {{- $members := printf "%s-%s" (first .members) (last .members) -}}
 {{- if not (or $label (eq (get .labels "app.kubernetes.io/component") "server")) -}}
-{{- fail (printf "\n\nStatefulSet %s already exists and was not created by this chart. Uninstall its release, or install under another name. To import ZooKeeper's data, see \"Bootstrapping from existing data\" in docs/kubernetes.md.\n" (include "ringkeeper.fullname" $)) -}}
+{{- fail (printf "\n\nStatefulSet %s already exists and was not created by this chart. Uninstall its release, or install under another name. To import ZooKeeper's data, see docs/reference/helm-chart.md#bootstrapping-from-existing-data.\n" (include "ringkeeper.fullname" $)) -}}
 {{- else if and $name (ne $name (get (include "ringkeeper.selector" $ | fromYaml) "app.kubernetes.io/name" | toString)) -}}
 {{- /* Kubernetes would reject the StatefulSet, but only after Helm has changed the Services. */}}
-{{- fail (printf "\n\nnameOverride: cannot be changed, because the Services select the running pods by the name %s. See \"Reinstall\" in docs/kubernetes.md.\n" $name) -}}
+{{- fail (printf "\n\nnameOverride: cannot be changed, because the Services select the running pods by the name %s. See docs/reference/helm-chart.md#reinstall.\n" $name) -}}
 {{- else if and $reconfig (or (not $label) .reconfig) -}}
 {{- $kept := false -}}
 {{- $old := .members -}}
@@ -24,7 +24,7 @@ label `servers`. */}}
 {{- else if or (not $label) (and .reconfig (ne $members $label)) -}}
 {{- fail "\n\nconfig.reconfigEnabled: cannot be disabled once enabled, because the configuration files no longer define the membership.\n" -}}
 {{- else if ne $label $servers -}}
-{{- $remedy := eq $reconfig "yes" | ternary "First set config.reconfigEnabled=true with the current servers, then resize in a second upgrade." "Changing the membership requires config.reconfigEnabled=true; see \"Resizing the ensemble\" in docs/kubernetes.md." -}}
+{{- $remedy := eq $reconfig "yes" | ternary "First set config.reconfigEnabled=true with the current servers, then resize in a second upgrade." "Changing the membership requires config.reconfigEnabled=true; see docs/guides/kubernetes.md#resizing-the-ensemble." -}}
 {{- fail (printf "\n\nreplicaCount, minServerId: this ensemble has servers %s, but the values specify %s. %s\n" $label $servers $remedy) -}}
 {{- end -}}
 {{- /* Selectors are immutable, so this stays as it was before reconfigEnabled was set. */}}
@@ -47,7 +47,7 @@ change the membership. That needs a quorum of the old members. */}}
 {{- range $members }}{{ if and (has . $volumes) (has . $wanted) }}{{ $kept = add1 $kept }}{{ end }}{{ end -}}
 {{- $replicated := dig "data" "reconfigEnabled" "" (lookup "v1" "ConfigMap" .Release.Namespace (printf "%s-members" (include "ringkeeper.fullname" .))) -}}
 {{- if not (and (include "ringkeeper.reconfig" .) (eq $replicated "true") (gt (mul $kept 2) (len $members))) -}}
-{{- fail (printf "\n\nreplicaCount, minServerId: the existing volumes belong to an ensemble of the servers %s, but the values specify %s. Install with replicaCount=%d and minServerId=%s, and then resize; see \"Reinstall\" in docs/kubernetes.md.\n" $recorded $servers (len $members) (first $members)) -}}
+{{- fail (printf "\n\nreplicaCount, minServerId: the existing volumes belong to an ensemble of the servers %s, but the values specify %s. Install with replicaCount=%d and minServerId=%s, and then resize; see docs/reference/helm-chart.md#reinstall.\n" $recorded $servers (len $members) (first $members)) -}}
 {{- end -}}
 {{- end -}}
 {{- end -}}
@@ -102,7 +102,7 @@ ready one is above it. Arguments: a list of the root context and the checksum of
 {{- end -}}
 {{- end -}}
 {{- end -}}
-{{- $advice := "See \"While a server is down\" in docs/kubernetes.md." -}}
+{{- $advice := "See docs/reference/helm-chart.md#while-a-server-is-down." -}}
 {{- if and $down (ge (len $down) (div (sub $count 1) 2)) -}}
 {{- fail (printf "\n\nThis upgrade restarts the servers, which would lose the quorum, because these pods are not ready: %s. Wait for them, or repair them first. If this upgrade is the repair, add --set updateStrategy.type=OnDelete and delete the pods yourself. %s\n" (join ", " $down) $advice) -}}
 {{- else if and $started (not $ready) (gt $count 1) (not $root.Values.persistence.enabled) -}}

@@ -110,5 +110,5 @@ server ignores when it has a configuration file. */}}
 {{- if and (gt (int $values.replicaCount) 1) (or $values.persistence.existingClaim $values.persistence.dataLogDir.existingClaim) -}}
 {{- $wrong = append $wrong "persistence.existingClaim: requires replicaCount=1, because each server needs its own volume" -}}
 {{- end -}}
-{{- with $wrong }}{{ fail (printf "\n\n%s\n\nSee docs/kubernetes.md for details.\n" (join "\n" .)) }}{{ end -}}
+{{- with $wrong }}{{ fail (printf "\n\n%s\n\nSee docs/reference/helm-chart.md for details.\n" (join "\n" .)) }}{{ end -}}
 {{- end -}}

@@ -1,4 +1,4 @@
-"""The code blocks of docs/kubernetes.md, which the tests run as printed."""
+"""The code blocks of the manual's pages on Kubernetes, which the tests run as printed."""
 
 import re
 import textwrap
@@ -10,7 +10,7 @@ from launcher.system import ROOT
 
 from .shell import Output, Shell
 
-PAGE = ROOT / "docs/kubernetes.md"
+PAGES = [ROOT / "docs/guides/kubernetes.md", ROOT / "docs/reference/helm-chart.md"]
 # A fenced block is matched as a whole, so that a comment in it is not mistaken for a heading.
 HEADING_OR_BLOCK = re.compile(
     r"^#+ (?P<heading>[^\n]+)|^(?P<indent> *)```(?P<language>\w*)\n(?P<text>.*?)^(?P=indent)```$", re.MULTILINE | re.DOTALL
@@ -35,7 +35,7 @@ def blocks() -> list[Block]:
     found: list[Block] = []
     counts: Counter[tuple[str, str]] = Counter()
     heading = ""
-    for match in HEADING_OR_BLOCK.finditer(PAGE.read_text()):
+    for match in HEADING_OR_BLOCK.finditer("".join(page.read_text() for page in PAGES)):
         if match["heading"]:
             heading = match["heading"]
         else:
@@ -53,7 +53,7 @@ class Manual:
     def text(self, heading: str, index: int = 0, *, language: str = "sh", replace: dict[str, str] | None = None) -> str:
         """Returns a block and records it as used. Each key of `replace` must occur in it."""
         matching = [block for block in blocks() if (block.heading, block.language, block.index) == (heading, language, index)]
-        assert matching, f'{PAGE.name} has no {language} block {index} under "{heading}"'
+        assert matching, f'the manual has no {language} block {index} under "{heading}"'
         block = matching[0]
         text = block.text
         for old, new in (replace or {}).items():

@@ -22,7 +22,7 @@ pub struct Key {
     /// Unit of the value, or empty.
     pub unit: &'static str,
     pub effect: Effect,
-    /// Meaning of the setting, in one or two sentences.
+    /// Meaning of the setting, in a few short sentences. It may end with ` See docs/FOLDER/PAGE.`
     pub meaning: &'static str,
     /// The name is a prefix, and each key that starts with it is one setting (`server.1`, `ssl.keyStore.location`).
     pub family: bool,
@@ -198,6 +198,12 @@ impl Key {
     /// Returns the name for messages and documentation: families end in `*`.
     pub fn display_name(&self) -> String {
         if self.family { format!("{}*", self.name) } else { self.name.to_owned() }
+    }
+
+    /// Splits the meaning from the page with its details, which is relative to `docs`.
+    pub fn description_and_page(&self) -> (&'static str, Option<&'static str>) {
+        let parts = self.meaning.split_once(" See docs/");
+        parts.map_or((self.meaning, None), |(description, page)| (description, page.strip_suffix('.')))
     }
 
     /// Returns the command-line flag without its dashes: `dataDir` becomes `data-dir`. Families have none.

@@ -39,7 +39,7 @@ keys! {
     CLICKHOUSE_EXTENSIONS = Key::bool("keeper.extensions", Group::Clients, "true")
         .means("Enables the protocol extensions of ClickHouse Keeper. ClickHouse discovers them through hidden znodes under /keeper; other clients are not affected. With false, ClickHouse uses only standard ZooKeeper requests.");
     CLICKHOUSE_COMPATIBILITY = Key::bool("keeper.compatibility", Group::Clients, "false")
-        .means("Answers ClickHouse Keeper's operators and scripts in Keeper's form: `mntr`, `dirs`, `lgif`, `/keeper/config`, `reconfig` and `/ready`. `ringkeeper config --from-keeper` sets it. Use the same value on all servers. See clickhouse.md.");
+        .means("Answers ClickHouse Keeper's operators and scripts in Keeper's form. Use the same value on all servers. See docs/reference/clickhouse.md#keepers-operators-and-scripts.");
     CLICKHOUSE_ZONE = Key::text("keeper.availabilityZone", Group::Clients)
         .means("Availability zone of this server, published in `/keeper/availability_zone` for ClickHouse clients that prefer servers in their own zone.");
 
@@ -68,7 +68,7 @@ keys! {
     SSL_TRUST_STORE_TYPE = Key::one_of("ssl.trustStore.type", Group::Tls, &["PEM", "PKCS12", "JKS", "BCFKS"]).or_derived("detected from the content").live()
         .means("Format of the trust store. See ssl.keyStore.type.");
     SSL_CLIENT_AUTH = Key::one_of("ssl.clientAuth", Group::Tls, &["need", "want", "none"]).or("need").live()
-        .means("Whether clients must present a certificate (mutual TLS). `need`: a certificate from a trusted CA is required. `want`: a certificate is optional, but must be from a trusted CA if presented. `none`: no certificate is requested. The certificate's subject becomes an identity of the client, x509:SUBJECT.");
+        .means("Whether clients must present a certificate from a trusted CA (mutual TLS). With `want` it is optional, but checked if presented; with `none` it is not requested. See docs/reference/authentication.md#client-certificates.");
     SSL_PROTOCOL = Key::text("ssl.protocol", Group::Tls).live()
         .means("Highest TLS version to use: TLSv1.3 (which also enables TLSv1.2) or TLSv1.2. Ignored if ssl.enabledProtocols is set.");
     SSL_ENABLED_PROTOCOLS = Key::text("ssl.enabledProtocols", Group::Tls).or_derived("TLSv1.3,TLSv1.2").live()
@@ -76,7 +76,7 @@ keys! {
     SSL_CIPHER_SUITES = Key::text("ssl.ciphersuites", Group::Tls).or_derived("all supported suites").live()
         .means("Comma-separated list of cipher suites, by their Java names, in order of preference. The server supports the TLS 1.3 suites and, for TLS 1.2, ECDHE with AES-GCM or ChaCha20. Other suites are ignored with a warning.");
     SSL_CRL = Key::bool("ssl.crl", Group::Tls, "false").live()
-        .means("Checks client certificates against certificate revocation lists (CRLs), and rejects revoked ones. The check fails closed: until a CA's CRL is available, all certificates of that CA are rejected. CRLs are read from ssl.crl.location or fetched over HTTP from the distribution points in the certificates, and refreshed every hour.");
+        .means("Rejects client certificates that a certificate revocation list (CRL) names. CRLs come from ssl.crl.location, or over HTTP from the certificates' distribution points, and are refreshed every hour. See docs/reference/certificates.md#renewal-and-revocation.");
     SSL_OCSP = Key::bool("ssl.ocsp", Group::Tls, "false").live()
         .means("Checks client certificates for revocation with OCSP, if they name a responder. Also enables the CRL check of ssl.crl, as the fallback.");
     SSL_CRL_FILE = Key::path("ssl.crl.location", Group::Tls).live()
@@ -92,7 +92,7 @@ keys! {
     X509_SUPER_USER = Key::text("X509AuthenticationProvider.superUser", Group::Tls)
         .means("Certificate subject of the super user, who bypasses all ACL checks. Write it exactly as `whoami` shows it, for example CN=admin,O=example.");
     X509_ID_TYPE = Key::one_of("ssl.x509.clientCertIdType", Group::Tls, &["SDN", "SAN"]).or("SDN")
-        .means("Certificate field that identifies a client in ACLs: `SDN` for the subject distinguished name, or `SAN` for a subject alternative name. With `SAN`, exactly one name must match the ssl.x509.clientCertIdSan* settings; otherwise the client gets no x509 identity.");
+        .means("Certificate field that identifies a client in ACLs: the subject distinguished name (`SDN`), or a subject alternative name (`SAN`). With `SAN`, exactly one name must match the ssl.x509.clientCertIdSan* settings, or the client gets no x509 identity.");
     X509_ID_SAN_TYPE = Key::one_of("ssl.x509.clientCertIdSanMatchType", Group::Tls, &["1", "2", "4", "6", "7"]).or("6")
         .means("Type of subject alternative name to use as the identity: 1 for e-mail address, 2 for DNS name, 4 for distinguished name, 6 for URI, 7 for IP address.");
     X509_ID_SAN_MATCH = Key::shaped("ssl.x509.clientCertIdSanMatchRegex", Group::Tls, "regular expression", "^spiffe://example.com/", key_type::pattern).or(".*")
@@ -107,7 +107,7 @@ keys! {
     PORT_UNIFICATION = Key::bool("portUnification", Group::PeerTls, "false")
         .means("Accepts both TLS and plaintext connections from other servers on the quorum port, detected by the first byte. Intended for use while an ensemble migrates to TLS.");
     QUORUM_KEY_STORE = Key::path("ssl.quorum.keyStore.location", Group::PeerTls).live()
-        .means("Key store for connections between servers, in the same formats as ssl.keyStore.location. The certificate must match the host in this server's server.N entry (by subjectAltName, or by common name if it has none), and be valid for both server and client authentication.");
+        .means("Key store for connections between servers, in the formats of ssl.keyStore.location. The certificate must match the host in this server's server.N entry: by subjectAltName, or by common name if it has none.");
     QUORUM_KEY_STORE_KEY_PATH = Key::path("ssl.quorum.keyStore.keyPath", Group::PeerTls).live()
         .means("PEM file with the private key, if it is not in the key store itself. Applies only to a PEM key store.");
     QUORUM_KEY_STORE_PASSWORD = Key::text("ssl.quorum.keyStore.password", Group::PeerTls).secret().live()
@@ -117,7 +117,7 @@ keys! {
     QUORUM_KEY_STORE_TYPE = Key::one_of("ssl.quorum.keyStore.type", Group::PeerTls, &["PEM", "PKCS12", "JKS", "BCFKS"]).or_derived("detected from the content").live()
         .means("Format of the key store. See ssl.keyStore.type.");
     QUORUM_TRUST_STORE = Key::path("ssl.quorum.trustStore.location", Group::PeerTls).live()
-        .means("Trust store for verifying other servers: a PEM, PKCS12 or JKS file with CA certificates, or with the certificates of the servers themselves. Anyone with a certificate from one of these CAs can act as a server whose host it matches, so use a dedicated CA for the servers.");
+        .means("Trust store for verifying other servers, in the formats of ssl.trustStore.location. Use a dedicated CA for the servers. See docs/reference/threat-model.md#who-may-join-as-a-server.");
     QUORUM_TRUST_STORE_PASSWORD = Key::text("ssl.quorum.trustStore.password", Group::PeerTls).secret().live()
         .means("Password of the trust store, if it is a PKCS12 or JKS file.");
     QUORUM_TRUST_STORE_PASSWORD_PATH = Key::path("ssl.quorum.trustStore.passwordPath", Group::PeerTls).live()
@@ -148,7 +148,7 @@ keys! {
         .means("Timeout for the TLS handshake with another server, on incoming and outgoing connections. The connection is closed if the handshake takes longer.");
 
     QUORUM_SASL = Key::bool("quorum.auth.enableSasl", Group::PeerTls, "false")
-        .means("Enables SASL authentication between servers, using the QuorumServer and QuorumLearner sections of the JAAS file (java.security.auth.login.config). To migrate a running ensemble without downtime, first set this on all servers, then quorum.auth.learnerRequireSasl, then quorum.auth.serverRequireSasl.");
+        .means("Enables SASL authentication between servers, with the QuorumServer and QuorumLearner sections of the JAAS file. See docs/guides/security.md#authentication-between-servers.");
     QUORUM_LEARNER_REQUIRE_SASL = Key::bool("quorum.auth.learnerRequireSasl", Group::PeerTls, "false")
         .means("Requires SASL on outgoing connections: this server authenticates to the servers that it connects to, and rejects any that do not authenticate their peers.");
     QUORUM_SERVER_REQUIRE_SASL = Key::bool("quorum.auth.serverRequireSasl", Group::PeerTls, "false")
@@ -160,7 +160,7 @@ keys! {
     QUORUM_SERVICE = Key::text("quorum.auth.kerberos.servicePrincipal", Group::PeerTls).or("zkquorum/localhost")
         .means("Kerberos service principal of the other servers. In a value such as `zkquorum/_HOST`, `_HOST` is replaced by the host in each server's server.N entry.");
     QUORUM_SERVER_NAMES = Key::shaped("quorum.auth.serverNameRegex", Group::PeerTls, "regular expression", "zk[0-9]+[.]example[.]com", |text| key_type::server_names(text).map(drop)).live()
-        .means("Pattern for the names of all servers, members or not. It must match a whole name, in any letter case: a DNS name or IP address in the peer's certificate (or a host name in the common name, if there is neither), and the host in its Kerberos principal. URIs in the certificate count too if the pattern contains `://`. Peers that present no such name are rejected. If it is set, a server that is not a member may connect from any address.");
+        .means("Pattern for the names of all servers, members or not. Peers whose certificate or principal has no such name are rejected. See docs/reference/threat-model.md#who-may-join-as-a-server.");
 
     MAX_CLIENT_CNXNS = Key::int("maxClientCnxns", Group::Limits, 0, I32_MAX, "60").unit("connections").live()
         .means("Maximum number of concurrent connections from one IP address. Further connections are closed immediately. 0 means no limit.");
@@ -177,7 +177,7 @@ keys! {
     SESSIONS_MAX = Key::int("sessions.max", Group::Limits, 0, I32_MAX, "0").unit("sessions").live()
         .means("Maximum number of sessions in the ensemble. At the limit, this server closes connections that request a new session. Existing sessions can always be resumed, and local sessions are not counted. 0 means no limit.");
     MAX_BUFFER = Key::int("jute.maxbuffer", Group::Limits, 4_096, I32_MAX, "1048575").unit("bytes")
-        .means("Maximum size of a client request. A larger request closes the connection. Responses are not subject to this limit. Regardless of this setting, a write larger than 32 MiB fails with error -5 (marshalling error). ZooKeeper accepts this setting only as a Java system property; Ringkeeper also accepts it in the configuration file.");
+        .means("Maximum size of a client request; a larger one closes the connection. It does not limit responses. Regardless of this setting, a write larger than 32 MiB fails with error -5. ZooKeeper takes it only as a Java system property.");
     LARGE_REQUEST = Key::int("largeRequestThreshold", Group::Limits, -1, I32_MAX, "-1").unit("bytes").live()
         .means("Size above which a request counts as large, and is subject to largeRequestMaxBytes. -1 disables the check.");
     LARGE_REQUEST_BYTES = Key::int("largeRequestMaxBytes", Group::Limits, 1, i64::MAX, "104857600").unit("bytes").live()
@@ -185,21 +185,21 @@ keys! {
     CONNECTION_OUTSTANDING = Key::int("connection.outstanding.requests", Group::Limits, 1, I32_MAX, "1000").unit("requests").live()
         .means("Maximum number of outstanding requests per connection, and so per session. At the limit, the server stops reading from the connection (backpressure).");
     OUTSTANDING_LIMIT = Key::int("globalOutstandingLimit", Group::Limits, 0, I32_MAX, "0").unit("requests").live()
-        .means("Maximum number of outstanding requests across all connections. At the limit, the server reads only from connections with no outstanding request. With 0, only outstanding.bytes applies: outstanding requests use memory, but no threads. ZooKeeper's default is 1000.");
+        .means("Maximum number of outstanding requests across all connections. At the limit, the server reads only from connections with no outstanding request. With 0, only outstanding.bytes applies; ZooKeeper's default is 1000.");
     OUTSTANDING_BYTES = Key::int("outstanding.bytes", Group::Limits, 64 * 1024, i64::MAX, "67108864").unit("bytes").live()
         .means("Maximum total size of outstanding requests across all connections, enforced like globalOutstandingLimit. It is capped at 1/32 of the remaining memory (see memory.limit.bytes).");
     REQUEST_THROTTLE = Key::int("request_throttle_max_requests", Group::Limits, 0, I32_MAX, "0").unit("requests").live()
         .means("ZooKeeper's second limit on the number of outstanding requests. The lower of this and globalOutstandingLimit applies. 0 means no limit.");
     CONNECTION_UNSENT = Key::int("connection.unsent.bytes", Group::Limits, 2 * MIB, i64::MAX, "33554432").unit("bytes")
-        .means("Limit on the backlog of one connection. A client that is this many bytes of watch events behind is disconnected, and so is one with this much unsent output that has received nothing for 5 s. From 1 MiB of unsent output, the server stops reading the client's requests. A single response may reach 32 times this limit, or less if memory.limit.bytes does not allow that much; a larger one is replaced by error -1 (system error).");
+        .means("Backlog of watch events, or of output that is not being read, at which a client is disconnected. See docs/reference/overload.md#memory.");
     WATCHES_MAX = Key::int("watches.max", Group::Limits, 0, I32_MAX, "0").unit("watches").live()
         .means("Maximum number of watches on this server. At the limit, a request that would set a new watch fails with error -127 (throttled). Clients that resume a session keep their watches. 0 means no limit.");
     CONNECTION_WATCHES_MAX = Key::int("connection.watches.max", Group::Limits, 0, I32_MAX, "0").unit("paths").live()
         .means("Maximum number of paths that one connection may watch, enforced like watches.max. 0 means no limit.");
     MEMORY_REFUSE = Key::int("memory.refuse.percent", Group::Limits, 0, 100, "90").unit("%").live()
-        .means("Memory usage, as a percentage of memory.limit.bytes, at which the server is under memory pressure. Creates, and writes that enlarge a znode's data or ACL, then fail with error -127 (throttled). New sessions are rejected, except for a few from the server's own machine or with the super user's certificate. Reads, deletes and reconnects still work. A leader under memory pressure rejects writes from all clients; any other server rejects only those of its own clients. If watches take a tenth of the limit, they stop growing 5 % below this threshold, except for connections with few; otherwise they do so halfway between this threshold and the limit. New watches then fail with -127, and clients that reconnect with watches are disconnected. 0 disables this protection.");
+        .means("Share of memory.limit.bytes from which the server rejects new sessions and writes that add data. 0 disables this protection. See docs/reference/overload.md#memory.");
     MEMORY_LIMIT = Key::int("memory.limit.bytes", Group::Limits, 0, i64::MAX, "0").unit("bytes").live()
-        .means("Memory limit of the server. With 0, the cgroup limit is used, or else the machine's total memory. The server measures its usage every 20 ms, and clients' buffers may take a part of the remaining memory. Beyond that part, large requests and responses wait, and clients that have made no progress for 5 s are disconnected. A request, response or multi that cannot fit at all is rejected. Requests of up to 2 KiB, and reads of one znode's data, never fail because of these limits. See overload.md.");
+        .means("Memory limit of the server. With 0, the cgroup limit is used, or else the machine's total memory. See docs/reference/overload.md#memory.");
 
     TICK_TIME = Key::int("tickTime", Group::Sessions, 1, 600_000, "3000").unit("ms")
         .means("Base time unit, from which the default bounds of the session timeout are derived. A session expires at most one tick after its timeout, and never more than one second after it.");
@@ -232,7 +232,7 @@ keys! {
     SKIP_ACL = Key::yes_no("skipACL", Group::Access, "no")
         .means("With `yes`, disables all ACL checks: every client has full access.");
     JAAS_FILE = Key::path("java.security.auth.login.config", Group::Access)
-        .means("JAAS file for SASL authentication. It lists the users and their passwords, as in `Server { org.apache.zookeeper.server.auth.DigestLoginModule required user_app=\"password\"; };`, or names the server's Kerberos principal and keytab. ZooKeeper accepts this setting only as a Java system property; Ringkeeper also accepts it in the configuration file.");
+        .means("JAAS file for SASL authentication, with the users and their passwords, or the server's Kerberos principal and keytab. ZooKeeper takes it only as a Java system property. See docs/reference/authentication.md#jaas-files.");
     KERBEROS_FILE = Key::path("java.security.krb5.conf", Group::Access)
         .means("Kerberos configuration file, instead of `KRB5_CONFIG` or `/etc/krb5.conf`. ZooKeeper accepts this setting only as a Java system property.");
     JAAS_TEXT = Key::text("sasl.jaas.config", Group::Access).secret()
@@ -267,16 +267,16 @@ keys! {
         .means("Authentication schemes that satisfy enforce.auth.enabled. Required if that setting is true.");
 
     LOG_DRIVER = Key::one_of("log.driver", Group::Log, &["auto", "uring-dsync", "uring-fdatasync", "thread"]).or("auto")
-        .means("I/O method for writing the transaction log. `uring-dsync`: one synchronous io_uring write per batch, which has the least overhead. `uring-fdatasync`: an io_uring write followed by fdatasync. `thread`: a dedicated thread writes and calls fsync. `auto`: uses `uring-dsync`, and falls back to `thread` if the kernel or a container's seccomp profile blocks io_uring, or the file system does not support direct I/O. The fallback is logged.");
+        .means("I/O method for writing the transaction log. `auto` uses io_uring where that works, and a thread elsewhere. See docs/reference/threads-and-io.md#log-driver.");
     LOG_DURABILITY = Key::shaped("log.durability", Group::Log, "always | interval:<ms> | os", "always", |text| key_type::durability(text).map(drop))
         .or_derived("always, or os if forceSync is no")
-        .means("When the transaction log is flushed to disk (fsync), and so which failures an acknowledged write survives. `always`: the write is on disk before it is acknowledged, and survives process and machine crashes. `interval:<ms>`: it survives a process crash, but a machine crash can lose up to that many milliseconds of writes. `os`: it survives a process crash, but a machine crash loses whatever the kernel had not yet flushed. The weaker modes take the fsync out of the write path, which mainly helps on slow disks. See tuning.md.");
+        .means("When the transaction log is flushed to disk (fsync): before a write is acknowledged, at an interval, or when the kernel decides. Only `always` survives a power loss on a quorum. See docs/guides/tuning.md#fsync-and-batching.");
     FORCE_SYNC = Key::yes_no("forceSync", Group::Log, "yes")
         .means("ZooKeeper's setting for durability: `no` is equivalent to log.durability=os. Ignored if log.durability is set.");
     LOG_BATCH_MAX_BYTES = Key::int("log.batch.max.bytes", Group::Log, 4_096, 16 * MIB, "4194304").unit("bytes")
         .means("Maximum size of a batch written to the transaction log in one operation (group commit). A single transaction may exceed it. Small values limit the writes per fsync, and so the throughput.");
     LOG_BATCH_MAX_DELAY = Key::int("log.batch.max.delay.us", Group::Log, 0, 100_000, "0").unit("µs")
-        .means("Maximum time to wait for more transactions before writing a batch to the transaction log. A delay can produce larger batches, but adds write latency. With 0 there is no wait: transactions that arrive during one write form the next batch.");
+        .means("Maximum time to wait for more transactions before a batch is written to the transaction log. It adds write latency. See docs/guides/tuning.md#fsync-and-batching.");
     LOG_SYNC_DELAY = Key::int("log.sync.delay.us", Group::Log, 0, 100_000, "0").unit("µs")
         .means("For benchmarks only: emulates a slower disk by adding this time to every fsync of the transaction log, with any log.driver. It does not limit bandwidth, and does not delay snapshots.");
     LOG_SEGMENT_BYTES = Key::int("log.segment.bytes", Group::Log, MIB, 1024 * MIB, "67108864").unit("bytes")
@@ -285,7 +285,7 @@ keys! {
         .means("Threshold for slow disk warnings. A transaction log write or fsync that takes longer is reported in the server log and counted in the metrics.");
 
     SNAP_COUNT = Key::int("snapCount", Group::Snapshots, 2, I32_MAX, "100000").unit("transactions")
-        .means("Number of transactions between snapshots. Each operation of a multi counts as one, as does each ephemeral znode that the end of a session deletes. Unless this is set explicitly, the transaction log written since the last snapshot must also have reached a quarter of the total data size. Lower values shorten log replay at startup, and cost more disk writes.");
+        .means("Number of transactions between snapshots. Unless this is set, a large tree waits for more. See docs/reference/sizing.md#snapshots-and-restart-time.");
     SNAP_SIZE_LIMIT = Key::int("snapSizeLimitInKb", Group::Snapshots, -1, I32_MAX, "4194304").unit("KiB")
         .means("Amount of transaction log after which a snapshot is taken. 0 or less disables this trigger. The default is capped at 1/16 of the size of the transaction log's disk.");
     SNAP_RETAIN_COUNT = Key::int("autopurge.snapRetainCount", Group::Snapshots, 0, 1_000_000, "3").unit("snapshots")
@@ -298,27 +298,27 @@ keys! {
         .means("Compression level (zstd) for snapshots. Higher levels produce smaller files and use more CPU; negative levels are faster and compress less.");
 
     PROFILE = Key::one_of("profile", Group::Executors, &["shared", "dedicated"]).or("shared")
-        .means("CPU profile, which sets the defaults of client.cores and executor.pin. `shared`: one executor (a thread with an event loop) does all the work; use it if cores are few or shared with other processes. `dedicated`: half of the cores, at most 8, run client executors, and each executor is pinned to a CPU; use it if the machine's cores are reserved for this server.");
+        .means("Whether the machine's cores are shared with other processes, or reserved for this server. It sets the defaults of client.cores and executor.pin. See docs/guides/tuning.md#more-cores.");
     CLIENT_CORES = Key::int("client.cores", Group::Executors, 0, 128, "0").unit("cores").or_derived("0, or half of the cores with profile=dedicated")
-        .means("Number of executors (threads) that serve clients, in addition to the one that orders and logs writes. With 0, that one also serves all clients, which is best on one or two cores. Client executors take over connections, reads and watches, but need a second copy of the tree. The copies share values of 128 bytes and more. From 2 on, one more executor serves the connections to the other servers.");
+        .means("Number of executors (threads) that serve clients, in addition to the one that orders and logs writes. With 0, that one serves all clients, which is best on one or two cores. See docs/reference/threads-and-io.md#client-executors.");
     RUNTIME = Key::one_of("runtime", Group::Executors, &["auto", "epoll", "glommio", "ring", "io_uring"]).or("auto")
-        .means("What the executors' event loops run on. `auto` selects `epoll`, which works everywhere; `ring` is a synonym. `glommio` (or `io_uring`) waits in io_uring and uses more CPU per wake-up; the server does not start with it if io_uring is unavailable. Sockets use epoll with both. How the transaction log is written is selected by log.driver.");
+        .means("What the executors' event loops run on: epoll or glommio. It does not affect how the transaction log is written. See docs/reference/threads-and-io.md#runtime.");
     EXECUTOR_PIN = Key::bool("executor.pin", Group::Executors, "false").or_derived("true with profile=dedicated")
-        .means("Pins each executor to its own CPU among those that the process may use, on separate physical cores as far as possible. Background threads are not pinned. It has no effect, and the server logs a warning, if there are more executors than free CPUs or if a cgroup CPU quota is lower than the number of CPUs. Servers in one network namespace avoid each other's CPUs; containers on one host need separate CPU sets.");
+        .means("Pins each executor to its own CPU among those that the process may use. See docs/reference/threads-and-io.md#pinning-and-busy-polling.");
     EXECUTOR_BUSY_POLL = Key::int("executor.busy.poll.us", Group::Executors, 0, 10_000, "0").unit("µs")
-        .means("Time for which an idle executor polls for work before it sleeps. This saves the latency of a wake-up, but keeps a CPU busy at any steady load, so use it only with cores that are reserved for this server. 0 disables it. It has no effect with runtime=glommio.");
+        .means("Time for which an idle executor polls for work before it sleeps. 0 disables polling. See docs/reference/threads-and-io.md#pinning-and-busy-polling.");
 
     WORDS_WHITELIST = Key::shaped("4lw.commands.whitelist", Group::Operations, "comma-separated four-letter words, or *", "srvr,ruok,mntr", key_type::words)
         .or("srvr").live()
-        .means("Four-letter words (commands) that the server accepts. srvr is always enabled. `*` enables all except csnp, rqld and ydld, which have side effects and must be listed explicitly. dump, wchc and wchp list the paths of protected znodes only if they are listed explicitly.");
+        .means("Four-letter words (commands) that the server accepts. srvr is always enabled. `*` enables all except csnp, rqld and ydld, which have side effects and must be listed. See docs/reference/threat-model.md#client-port.");
     ADMIN_ENABLE = Key::bool("admin.enableServer", Group::Operations, "false").or_derived("true if admin.serverPort is set, otherwise false")
-        .means("Enables the admin server, which serves the admin commands, /metrics and /health over HTTP. ZooKeeper up to 3.9 enables it by default. As in ZooKeeper 3.10, it is opt-in here, because it is open to anyone who can reach the port. If the port is in use, the server does not start.");
+        .means("Enables the admin server, which serves the admin commands, /metrics and /health over HTTP. If its port is in use, the server does not start. See docs/reference/admin-server.md.");
     ADMIN_PORT = Key::int("admin.serverPort", Group::Operations, 0, 65_535, "8080")
         .means("TCP port of the admin server. With 0 the operating system picks a free port, which is logged.");
     ADMIN_ADDRESS = Key::text("admin.serverAddress", Group::Operations).or("0.0.0.0")
         .means("IP address or host name on which the admin server listens. Use 127.0.0.1 to allow only local connections.");
     ADMIN_ALLOWED_HOSTS = Key::shaped("admin.allowedHosts", Group::Operations, "host names, separated by commas", "zk.example.com,*.svc.cluster.local", key_type::host_names)
-        .means("Host names that requests to the admin server may use, as a protection against DNS rebinding; `*.example.com` matches a whole domain, and `*` any name. IP addresses, names without a dot and the machine's host name are always allowed. If this is not set, names are checked only if admin.serverAddress is a loopback address. Health checks and /metrics accept any name.");
+        .means("Host names that requests to the admin server may use, as a protection against DNS rebinding; `*.example.com` matches a whole domain, and `*` any name. See docs/reference/admin-server.md#browsers-and-proxies.");
     ADMIN_COMMAND_URL = Key::shaped("admin.commandURL", Group::Operations, "a URL path", "/commands", key_type::command_url).or("/commands")
         .means("URL path prefix of the admin commands.");
     ADMIN_IDLE = Key::int("admin.idleTimeout", Group::Operations, 1, I32_MAX, "30000").unit("ms")
@@ -390,25 +390,25 @@ keys! {
         .means("Number of rotated audit log files to keep.");
 
     SERVER = Key::family("server.", Group::Ensemble)
-        .means("Defines a member of the ensemble: `server.N=host:quorumPort:electionPort[:role][;[clientHost:]clientPort]`. N is the server ID, from 0 to 255, and the role is participant or observer. All servers of an ensemble have the same entries, at least two; with one entry or none, the server runs standalone. Servers communicate only on quorumPort; electionPort is not used. Separate additional addresses of the same server with `|`. In a server's own entry, the part after the semicolon sets clientPortAddress and clientPort.");
+        .means("Defines a member of the ensemble, for example `server.1=zk1:2888:3888;2181`. All servers have the same entries. See docs/reference/membership.md#entries.");
     GROUP = Key::family("group.", Group::Ensemble)
-        .means("Defines a group of servers for hierarchical quorums, for example `group.N=1:2:3`. A quorum needs more than half of the weight in more than half of the groups. Each voter must be in exactly one group. Groups apply only with reconfigEnabled=true, once the membership is stored in the replicated data. Otherwise a quorum is a majority of all voters, and the server warns if that differs from the configured groups.");
+        .means("Defines a group of servers, for example `group.N=1:2:3`. A quorum needs more than half of the weight in more than half of the groups. Each voter must be in exactly one group. See docs/reference/membership.md#groups-and-weights.");
     WEIGHT = Key::family("weight.", Group::Ensemble)
         .means("Voting weight of server N within its group, for example `weight.N=2`. The default is 1. A server with weight 0 is never elected leader.");
     DYNAMIC_CONFIG_FILE = Key::path("dynamicConfigFile", Group::Ensemble)
         .means("Separate file that holds the server.N entries instead of the main configuration file. With reconfigEnabled=true, the server writes a new file, `zoo.cfg.dynamic.VERSION`, on each membership change and updates this setting to point to it.");
     RECONFIG = Key::bool("reconfigEnabled", Group::Ensemble, "false")
-        .means("Enables dynamic reconfiguration: clients can change the membership of a running ensemble (`reconfig`), and servers that are not members can connect and follow. The first leader with this setting stores the server.N entries in the replicated data. While the setting is on, that copy says who is a member; editing the entries changes only addresses. When it is turned off, the entries decide again. See members.md.");
+        .means("Enables dynamic reconfiguration: clients can change the members of a running ensemble, and servers that are not members can connect and follow. See docs/reference/membership.md#enable-dynamic-reconfiguration.");
     STANDALONE = Key::bool("standaloneEnabled", Group::Ensemble, "true")
         .means("Whether a server with a single server.N entry runs standalone. With false, it forms a one-server ensemble that can grow, and `reconfig` may shrink an ensemble to a single voter.");
     LEADER_SERVES = Key::one_of("leaderServes", Group::Ensemble, &["yes", "no"]).or("yes")
         .means("Whether the leader serves clients. With `no`, a server closes its client connections while it is the leader, and the clients move to other servers.");
     OBSERVER_MASTER_PORT = Key::int("observerMasterPort", Group::Ensemble, 0, 65535, "0")
-        .means("Any value other than 0 makes observers replicate from followers, so that the leader's load does not grow with the number of observers. Use the same value on all servers. No port with this number is opened: followers serve observers on the quorum port. See members.md.");
+        .means("Any value other than 0 makes observers replicate from followers, so that they add no load to the leader. Use the same value on all servers. They use the quorum port, not this one. See docs/reference/membership.md#observers.");
     ORACLE = Key::path("oraclePath", Group::Ensemble)
-        .means("Tie-breaker file for an ensemble of two voters. While the file begins with 1, this server keeps serving alone if the other voter is down. Write the 1 only after the other server has been stopped, or you risk split brain. See members.md.");
+        .means("Tie-breaker file for an ensemble of two voters. While it begins with 1, this server keeps serving alone if the other is down. A wrong 1 risks split brain. See docs/reference/membership.md#two-servers.");
     LOCAL_SESSIONS = Key::bool("localSessionsEnabled", Group::Ensemble, "false")
-        .means("Makes new sessions local to the server that the client connects to. A local session costs no replicated write, but is lost when that server stops. Ignored on a standalone server. See consistency.md.");
+        .means("Makes new sessions local to the server that the client connects to. Ignored on a standalone server. See docs/reference/consistency.md#local-sessions.");
     LOCAL_SESSIONS_UPGRADING = Key::bool("localSessionsUpgradingEnabled", Group::Ensemble, "false")
         .means("Upgrades a local session to a global one when it creates its first ephemeral znode. With false, creating an ephemeral znode in a local session fails with error -120.");
     SERVER_ID = Key::int("server.id", Group::Ensemble, 0, 255, "1").or_derived("read from dataDir/myid")
@@ -429,25 +429,25 @@ keys! {
     HEARTBEAT = Key::int("ensemble.heartbeat.ms", Group::Ensemble, 1, 60_000, "40").unit("ms")
         .means("Heartbeat interval: the maximum time between two messages to each peer. Lower values detect a failed server sooner and use slightly more CPU. Must be at most half of ensemble.silence.min.ms.");
     SILENCE_MIN = Key::int("ensemble.silence.min.ms", Group::Ensemble, 2, 600_000, "170").unit("ms")
-        .means("Lower bound of the failure-detection timeout. The timeout adapts to the recent gaps between a peer's messages, but a peer is declared failed no sooner than this value plus two round trips, and no later than ensemble.silence.max.ms. Lower values speed up failover and risk unnecessary elections. If this is not set, the default is raised to at least two heartbeat intervals.");
+        .means("Lower bound of the failure-detection timeout. Lower values speed up failover and risk unnecessary elections. See docs/reference/failure-detection.md#the-timeout.");
     SILENCE_MAX = Key::int("ensemble.silence.max.ms", Group::Ensemble, 2, 600_000, "1500").unit("ms")
-        .means("Upper bound of the failure-detection timeout. A peer that sends nothing for this long is declared failed, however irregular its messages were before. This value plus the election time is the worst-case write downtime after the leader's machine fails. A leader also steps down if its own transaction log stalls for longer than this value or two seconds, whichever is greater. A connection to another server is re-established if it receives nothing for twice this value.");
+        .means("Upper bound of the failure-detection timeout: a peer that sends nothing for this long is declared failed. See docs/reference/failure-detection.md#the-timeout.");
     HOLD_CLIENTS = Key::int("ensemble.hold.clients.ms", Group::Ensemble, 0, 3_600_000, "5000").unit("ms")
-        .means("How long a server without a leader keeps its client connections open during an election. After that, the clients are disconnected and try another server. A client whose session the other servers might expire sooner is disconnected after two thirds of its session timeout. With 0, clients are disconnected immediately, as in ZooKeeper.");
+        .means("How long a server without a leader keeps its client connections open. With 0, clients are disconnected immediately, as in ZooKeeper. See docs/reference/consistency.md#stale-reads.");
     READ_ONLY = Key::bool("readonlymode.enabled", Group::Ensemble, "false")
-        .means("Enables read-only mode. After two seconds without a leader (or tickTime, if that is longer), the server admits clients that accept a read-only connection. They read the last state that the server knows, and writes fail with error -119 until it has a leader again. Unlike ZooKeeper, Ringkeeper does not require localSessionsEnabled for this. As in ZooKeeper, it can also be set as a Java system property.");
+        .means("Lets a server without a leader serve clients that accept a read-only connection. See docs/reference/consistency.md#reads-without-a-leader.");
     HISTORY_BYTES = Key::int("ensemble.history.bytes", Group::Ensemble, 64 * 1024, 64 * 1024 * MIB, "67108864").unit("bytes")
-        .means("Size of the in-memory buffer of recent transactions that lagging servers catch up from. A server that is further behind is sent the transaction log from disk, or a full snapshot if the log does not go back far enough or would be more expensive to send. The default is capped at 1/16 of memory.limit.bytes at startup.");
+        .means("Size of the in-memory buffer of recent transactions that lagging servers catch up from. A server that is further behind gets the log from disk, or a snapshot. The default is capped at 1/16 of memory.limit.bytes at startup.");
     BOOTSTRAP = Key::bool("ensemble.bootstrap", Group::Ensemble, "false")
         .flagged("bootstrap")
-        .means("Bootstraps a new ensemble with only a majority of the voters. Pass `--bootstrap true` once, to one server, and remove it afterwards. That server may be empty or formerly standalone; the others must be empty, and receive its data. Without this setting, the first start needs all voters. On a member of a multi-server ensemble, it takes effect only if all other voters are reachable and have permanently lost their data; the server then bootstraps the ensemble again from its own data.");
+        .means("Bootstraps a new ensemble with only a majority of the voters. Pass `--bootstrap true` once, to one server, and remove it afterwards. See docs/reference/membership.md#changes-that-need-a-confirmation.");
     LEAVE = Key::shaped("ensemble.leave", Group::Ensemble, "an ensemble ID: up to 16 hexadecimal digits", "4f0c6b1de2a7930d", key_type::ensemble_id)
         .flagged("leave")
-        .means("ID of an ensemble to leave permanently, as shown in the server log. If this server's data belongs to that ensemble, the server bootstraps a new ensemble from that data and the server.N entries in its configuration. The other servers need empty data directories. Has no effect on data of any other ensemble. See disaster-recovery.md.");
+        .means("ID of an ensemble to leave permanently, as shown in the server log. If this server's data belongs to it, the server bootstraps a new ensemble from that data and its server.N entries; the other servers must be empty. See docs/guides/backup-and-recovery.md#a-majority-is-lost.");
     TAKEOVER_FROM = Key::shaped("takeover.from", Group::Ensemble, "comma-separated host:quorumPort:electionPort", "zk1:2888:3888,zk2:2888:3888,zk3:2888:3888", origin::check)
-        .means("Servers of a running ZooKeeper ensemble to take over. A server with no data replicates that ensemble and serves read-only clients until `ringkeeper takeover fence` has fenced the ZooKeeper servers. It then continues with the copied data. A server that has its own data copies nothing, but derives session passwords from IDs until `ringkeeper members finalize`. See takeover.md.");
+        .means("Voters of a running ZooKeeper ensemble to take over. A server with no data copies that ensemble. See docs/guides/migration.md#live-takeover.");
     REPAIR = Key::one_of("ensemble.repair", Group::Ensemble, &["auto", "refuse"]).or("auto")
-        .means("What a server does if it finds a corrupt transaction log, snapshot or epoch record at startup, and there are other voters to recover from. `auto`: it moves the corrupt data aside or overwrites it, logs an error, and fetches the data again from the leader. It does not vote until it has caught up. `refuse`: it does not start. A standalone server never starts with corrupt data.");
+        .means("What a member does if it finds corrupt data at startup. `auto`: it discards that data, and fetches it again from the leader. `refuse`: it does not start, like a standalone server. See docs/internals/formats.md#discarding-corrupt-data.");
 }
 
 /// Returns every known setting, those without effect included.
@@ -487,6 +487,8 @@ mod tests {
             assert!(key.example().is_empty() || key.check(key.example()).is_ok(), "{}", key.name);
             if key.effect == Effect::Honoured {
                 assert!(key.meaning.ends_with('.'), "{}: no meaning", key.name);
+                let (description, _) = key.description_and_page();
+                assert!(description.len() <= 250, "{}: move the details to a page of the manual", key.name);
             }
         }
     }

@@ -1,5 +1,6 @@
 //! Resolves the effective value of each setting: flag over environment over file over flags for Java over default.
 
+pub mod common;
 pub(crate) mod image;
 pub(crate) mod java;
 pub mod key_type;

@@ -370,7 +370,7 @@ impl View<'_> {
 fn no_bootstrap(server: ServerId) -> String {
     format!(
         "no new ensemble is bootstrapped, because server {} has data of an existing one: start its other members. If \
-         they are permanently lost, see docs/disaster-recovery.md to keep that data, or empty that server's data \
+         they are permanently lost, see docs/guides/backup-and-recovery.md to keep that data, or empty that server's data \
          directory",
         server.0
     )

@@ -1,5 +1,5 @@
 //! Identity of disks and ensembles: superseded disks do not vote, and a server leaves its ensemble only on request. The
-//! design is in docs/identity.md.
+//! design is in docs/internals/identity.md.
 
 use super::storage::record_membership;
 use super::{Effect, Notice, Quorum, RoleStatus, Shared, Status, VotingRights, Zab};

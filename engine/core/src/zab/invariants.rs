@@ -1,5 +1,5 @@
 //! What holds for one server between any two calls of [`Zab`]. The simulators check it after every step. Rules that
-//! concern several servers are in docs/consensus.md, and are checked by the simulators themselves.
+//! concern several servers are in docs/internals/consensus.md, and are checked by the simulators themselves.
 
 use super::{Role, Zab};
 use crate::invariant::{Violation, require};

@@ -1,7 +1,7 @@
 //! Consensus on the order of transactions: ZAB. Transactions are opaque here: bytes with a zxid.
 //!
 //! There is no I/O. The driver passes events in (`link_up`, `message`, `log_durable`, …), calls [`Zab::settle`], and
-//! carries out the outputs of [`Zab::take_output`] in order. docs/consensus.md lists the safety rules, each with its
+//! carries out the outputs of [`Zab::take_output`] in order. docs/internals/consensus.md lists the safety rules, each with its
 //! function and its test.
 //!
 //! ```text

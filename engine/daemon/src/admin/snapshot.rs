@@ -1,4 +1,4 @@
-//! The admin command snapshot: takes a snapshot and sends the file, which has this server's own format (docs/formats.md).
+//! The admin command snapshot: takes a snapshot and sends the file, which has this server's own format (docs/internals/formats.md).
 
 use super::answer;
 use super::context::{AdminContext, Call, Refusal, alone};
@@ -102,7 +102,7 @@ impl Drop for TempDirectory {
     }
 }
 
-// The admin command transactions: sends the committed transactions after a zxid, as a piece of a backup (docs/formats.md). With
+// The admin command transactions: sends the committed transactions after a zxid, as a piece of a backup (docs/internals/formats.md). With
 // snapshots this allows incremental backups over the network, which contain every state in between.
 
 /// Folder in the data directory; it exists only while a piece is made.

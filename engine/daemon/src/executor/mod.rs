@@ -209,7 +209,7 @@ fn check_address(addresses: &Addresses, replica: &mut Replica, epochs: Epochs) -
         warn!(
             "the data directory was last used at another address, and keeps its ensemble ID. If this data is a copy, \
              it can be mistaken for the original: give it the server.N entries of a new ensemble, and restart it once \
-             with --leave {:016x}; see docs/disaster-recovery.md",
+             with --leave {:016x}; see docs/reference/backups.md#clone-an-ensemble",
             epochs.ensemble
         );
     }

@@ -1,4 +1,4 @@
-//! A backup's file of transactions: a header, then frames end to end as the log has them. See `docs/formats.md`.
+//! A backup's file of transactions: a header, then frames end to end as the log has them. See `docs/internals/formats.md`.
 
 use super::inventory::Span;
 use super::sync_directory;

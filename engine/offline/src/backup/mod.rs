@@ -1,5 +1,5 @@
 //! Backups: a directory of snapshots and of the transactions after them. Each run adds only new transactions.
-//! `docs/formats.md` describes the files.
+//! `docs/internals/formats.md` describes the files.
 //!
 //! A backup takes only committed transactions: those that the log marks as committed, and all of a stopped server that
 //! ran standalone. So every state between the oldest and the newest can be restored exactly.

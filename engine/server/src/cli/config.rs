@@ -1,7 +1,7 @@
 //! `ringkeeper config`: prints the effective settings with their sources, or checks whether a server would start with
 //! them.
 
-use super::{ConfigFile, Failure, MORE_HELP, SettingFlag, load, machine, print};
+use super::{ConfigFile, Failure, SettingFlag, load, machine, print};
 use clap::builder::PossibleValue;
 use clap::{Arg, ArgAction, Args};
 use ringkeeper_config::clickhouse::{self, ClickHouseConfigError, Loss};
@@ -30,7 +30,7 @@ Examples:
 /// Print each effective setting and its source
 #[derive(Args)]
 #[command(args = super::all(), mut_args = exclude_conversion)]
-#[command(after_help = MORE_HELP, after_long_help = format!("{EXAMPLES}\n\n{}", exit::help()))]
+#[command(after_help = format!("{EXAMPLES}\n\n{}", exit::help()))]
 pub(super) struct Arguments {
     #[command(flatten)]
     file: ConfigFile,

@@ -20,7 +20,7 @@ use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, CommandFactory as _, FromArgMatches as _, Parser};
 use ringkeeper_config::exit::{self, Status};
 use ringkeeper_config::key_type::{Effect, Fallback, Key, Kind};
-use ringkeeper_config::{Config, Inputs, Problems, keys};
+use ringkeeper_config::{Config, Inputs, Problems, common, keys};
 use ringkeeper_daemon::start::{self, RuntimeControls};
 use ringkeeper_daemon::{logging, sasl};
 use ringkeeper_status::version;
@@ -43,8 +43,8 @@ Examples:
   Read settings from the environment, as in a container:
     RINGKEEPER_DATA_DIR=/data RINGKEEPER_LOGGING_FORMAT=json ringkeeper serve
 
-Flags override environment variables, which override the file, which overrides the defaults. docs/configuration.md
-lists all settings; `ringkeeper config` shows their effective values.
+Flags override environment variables, which override the file, which overrides the defaults. `ringkeeper config` shows
+the effective values.
 
 SIGTERM and SIGINT stop the server. SIGHUP reloads the configuration: the server applies the settings that can change
 at run time, and logs which ones changed and which need a restart.";
@@ -54,7 +54,7 @@ at run time, and logs which ones changed and which need a restart.";
 #[command(name = "ringkeeper", version = version::long(), max_term_width = 110, verbatim_doc_comment)]
 enum Invocation {
     /// Run a server
-    #[command(args = all(), after_help = MORE_HELP, after_long_help = format!("{SERVE_EXAMPLES}\n\n{}", exit::help()))]
+    #[command(args = all(), after_help = format!("{SERVE_EXAMPLES}\n\n{}", exit::help()))]
     Serve(ConfigFile),
     Config(config::Arguments),
     Doctor(doctor::Arguments),
@@ -74,7 +74,7 @@ enum Invocation {
 
 pub fn main() -> ExitCode {
     let words = shell::with_long_flags(std::env::args_os());
-    let matches = command().try_get_matches_from(&words).unwrap_or_else(|error| with_tip(error, &words).exit());
+    let matches = parse(&words).unwrap_or_else(|error| with_tip(error, &words).exit());
     let (_, own) = matches.subcommand().expect("clap demands a subcommand");
     let outcome = match Invocation::from_arg_matches(&matches).unwrap_or_else(|error| error.exit()) {
         Invocation::Serve(file) => serve(file, given(own)),
@@ -129,6 +129,12 @@ fn with_tip(mut error: clap::Error, arguments: &[OsString]) -> clap::Error {
     };
     error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![tip.into()]));
     error
+}
+
+/// `ringkeeper help serve` lists the flags of all settings, as the manual pages do; `--help` only the common ones.
+fn parse(words: &[OsString]) -> Result<ArgMatches, clap::Error> {
+    let lists_all = words.get(1).is_some_and(|word| word == "help");
+    (if lists_all { command() } else { command().mut_subcommands(with_common_settings) }).try_get_matches_from(words)
 }
 
 fn command() -> Command {
@@ -250,28 +256,6 @@ fn read(path: &Path) -> Result<(PathBuf, Vec<u8>), Failure> {
 
 const SET: &str = "set";
 
-/// The settings that `-h` shows, each with a one-line summary. `--help` shows all settings in full.
-const COMMON: [(&str, &str); 15] = [
-    ("dataDir", "Directory for snapshots and server state (required)"),
-    ("dataLogDir", "Directory for the transaction log [default: dataDir]"),
-    ("clientPort", "TCP port for clients [default: 2181]"),
-    ("clientPortAddress", "Address to listen on [default: all addresses]"),
-    ("maxClientCnxns", "Connection limit per IP address; 0 for none"),
-    ("secureClientPort", "TCP port for TLS clients"),
-    ("tickTime", "Base time unit for session timeouts"),
-    ("log.durability", "When to fsync the log: always, interval:<ms> or os"),
-    ("profile", "Whether the CPUs are shared or dedicated"),
-    ("4lw.commands.whitelist", "Allowed four-letter words, or *"),
-    ("admin.serverPort", "Serve admin commands and metrics on this port"),
-    ("logging.level", "error, warn, info, debug or trace"),
-    ("logging.format", "Format of the server log"),
-    ("server.id", "ID of this server [default: from dataDir/myid]"),
-    ("ensemble.bootstrap", "Start a new ensemble from this server"),
-];
-
-/// Last line of `-h` for commands that take all settings as flags.
-const MORE_HELP: &str = "These are the common settings. Use --help for all settings, examples and exit statuses.";
-
 /// Returns the flags of all settings, and `--set` for any of them. Flags of settings without effect exist, but are hidden.
 fn all() -> Vec<Arg> {
     let set = Arg::new(SET).long(SET).value_name("KEY=VALUE").action(ArgAction::Append).value_parser(split);
@@ -295,11 +279,23 @@ fn given(arguments: &ArgMatches) -> Vec<SettingFlag> {
 
 fn flag(key: &'static Key) -> Option<Arg> {
     let arg = Arg::new(key.name).long(key.flag()?).value_name(placeholder(key)).help_heading(key.group.title());
-    // Manual pages need the long help of a flag that `-h` hides, and completions need its short help.
-    let arg = arg.hide(key.effect != Effect::Honoured).allow_negative_numbers(true).long_help(help(key));
-    Some(match COMMON.iter().find(|(name, _)| *name == key.name) {
-        Some((_, summary)) => arg.help(*summary),
-        None => arg.help(help(key)).hide_short_help(true),
+    Some(arg.hide(key.effect != Effect::Honoured).allow_negative_numbers(true).help(help(key)))
+}
+
+/// Shortens the help of a command that lists settings: the common ones get one line each, and the others are hidden.
+fn with_common_settings(command: Command) -> Command {
+    if !["serve", "config"].contains(&command.get_name()) {
+        return command;
+    }
+    let after = command.get_after_help().cloned().unwrap_or_default();
+    let pointer =
+        format!("`ringkeeper help {}` lists all settings, as does docs/reference/settings.md.", command.get_name());
+    command.after_help(format!("{after}\n\n{pointer}")).mut_args(|arg| {
+        let Some(key) = keys::find(arg.get_id().as_str()) else { return arg };
+        match common::summary(key) {
+            Some(summary) => arg.help(format!("{summary}{}", default(key))).help_heading("Common settings"),
+            None => arg.hide(true),
+        }
     })
 }
 
@@ -320,13 +316,16 @@ fn help(key: &Key) -> String {
         Kind::Shaped { shape, .. } => format!(" [values: {shape}]"),
         _ => String::new(),
     };
-    let default = match key.default {
+    format!("{}{values}{}", key.meaning, default(key))
+}
+
+fn default(key: &Key) -> String {
+    match key.default {
         Fallback::Required => " [required]".to_owned(),
         Fallback::Unset => String::new(),
         Fallback::Value(value) => format!(" [default: {value}]"),
         Fallback::Derived(how) => format!(" [default: {how}]"),
-    };
-    format!("{}{values}{default}", key.meaning)
+    }
 }
 
 fn split(text: &str) -> Result<(String, String), String> {
@@ -372,28 +371,19 @@ mod tests {
     }
 
     #[test]
-    fn short_help_has_the_common_flags_and_long_help_has_all() {
+    fn the_help_flag_shows_the_common_settings_and_the_help_command_shows_all() {
         for name in ["serve", "config"] {
-            let help = |flag: &str| {
-                command().term_width(100).try_get_matches_from(["ringkeeper", name, flag]).unwrap_err().to_string()
+            let help = |words: [&str; 2]| {
+                parse(&["ringkeeper", words[0], words[1]].map(OsString::from)).unwrap_err().to_string()
             };
-            let (short, long) = (help("-h"), help("--help"));
+            let (short, all) = (help([name, "--help"]), help(["help", name]));
             let shown = keys::all().filter(|key| key.effect == Effect::Honoured);
-            let mut common = 0;
             for (key, flag) in shown.filter_map(|key| Some((key, format!("--{} <", key.flag()?)))) {
-                assert!(long.contains(&flag), "{name} --help lacks {flag}");
-                let line = short.lines().find(|line| line.trim_start().starts_with(&flag));
-                match COMMON.iter().find(|(setting, _)| *setting == key.name) {
-                    Some((_, summary)) => {
-                        assert!(line.is_some_and(|line| line.contains(summary)), "{flag} needs one line: {short}");
-                        common += 1;
-                    }
-                    None => assert_eq!(line, None),
-                }
+                assert!(all.contains(&flag), "help {name} lacks {flag}");
+                assert_eq!(short.contains(&flag), common::summary(key).is_some(), "{flag}: {short}");
             }
-            assert_eq!(common, COMMON.len(), "a common setting has no flag");
-            assert!(short.lines().count() < 70 && short.trim_end().ends_with(MORE_HELP), "{short}");
-            assert!(long.contains("Examples:") && long.contains("Exit status:") && !long.contains(MORE_HELP));
+            assert!(short.lines().count() < 150 && short.contains(&format!("`ringkeeper help {name}`")), "{short}");
+            assert!([short, all].iter().all(|help| help.contains("Examples:") && help.contains("Exit status:")));
         }
     }
 
@@ -401,7 +391,7 @@ mod tests {
     fn flags_and_set_reach_the_configuration() {
         let line =
             ["ringkeeper", "config", "--data-dir", "/d", "--min-session-timeout", "-1", "--set", "tickTime = 500"];
-        let matches = command().try_get_matches_from(line).unwrap();
+        let matches = parse(&line.map(OsString::from)).unwrap();
         let (_, arguments) = matches.subcommand().unwrap();
         let given = given(arguments);
         let expected = [("tickTime", "500", "--set tickTime"), ("dataDir", "/d", "--data-dir")].map(owned);

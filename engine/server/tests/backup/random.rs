@@ -15,7 +15,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-/// The lag that `docs/backup.md` states for a server that loses its leader or hangs.
+/// The lag that `docs/reference/backups.md` states for a server that loses its leader or hangs.
 const LAG: Duration = Duration::from_secs(2).saturating_add(SILENCE);
 /// `ensemble.silence.max.ms` in this test.
 const SILENCE: Duration = Duration::from_secs(1);

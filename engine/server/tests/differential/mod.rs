@@ -19,7 +19,7 @@ use run::{Side, run_case};
 /// Largest number of runs for shrinking a failing case.
 const SHRINK_TRIES: usize = 400;
 
-/// Intended differences from Debian's ZooKeeper 3.8.0; `docs/compatibility.md` gives the reasons. For these, values are
+/// Intended differences from Debian's ZooKeeper 3.8.0; `docs/reference/differences-from-zookeeper.md` gives the reasons. For these, values are
 /// compared by their meaning.
 const MAPPED: &str = "
     session-id failed-write-zxid event-zxid multi-create2-result session-move-zxid close-event-order";
@@ -40,14 +40,14 @@ const APART: &str = "
 /// Compares the lists above with the entries "- `name`: ..." of the page.
 #[test]
 fn the_document_lists_the_same_differences() {
-    let document = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/compatibility.md");
+    let document = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/differences-from-zookeeper.md");
     let text = std::fs::read_to_string(document).expect("the document is there");
     let entries = text.lines().filter_map(|line| line.strip_prefix("- `")?.split_once("`: "));
     let mut documented: Vec<&str> = entries.map(|(name, _)| name).collect();
     let mut known: Vec<&str> = [MAPPED, TRANSLATED, APART].into_iter().flat_map(str::split_whitespace).collect();
     documented.sort_unstable();
     known.sort_unstable();
-    assert_eq!(documented, known, "docs/compatibility.md and this file's lists");
+    assert_eq!(documented, known, "docs/reference/differences-from-zookeeper.md and this file's lists");
 }
 
 /// `cores` is the number of Ringkeeper's client executors.

@@ -36,7 +36,7 @@ fn has_newer_formats_than(release: &Path) -> bool {
     let level = |program: &Path| -> u32 {
         let banner = stdout_of(Command::new(program).arg("--version"));
         let version = format!("| {} |", banner.split_whitespace().nth(1).unwrap());
-        let row = include_str!("../../../../docs/formats.md").lines().find(|line| line.starts_with(&version));
+        let row = include_str!("../../../../docs/internals/formats.md").lines().find(|line| line.starts_with(&version));
         row.expect("the table has each version").split('|').nth(3).unwrap().trim().parse().unwrap()
     };
     level(&ringkeeper_binary()) > level(release)

@@ -120,7 +120,7 @@ fn fits(word: &str, expected: &[String], reported: &[String]) -> bool {
 }
 
 /// Fields of mntr that ZooKeeper lacks: limits that it does not have, memory, the runtime, the last change of leaders.
-/// docs/metrics.md names them.
+/// docs/reference/metrics.md names them.
 const OWN: &str = "
     zk_clock_difference_ms zk_clock_us zk_connections_rejected_by_rate zk_impossible_requests_closed zk_leader_change_elect_us
     zk_leader_change_first_commit_us zk_leader_change_noticed_us zk_leader_change_synchronise_us zk_long_iterations
@@ -170,7 +170,7 @@ fn differences(command: &str, theirs: &Value, ours: &Value) -> Vec<String> {
     all
 }
 
-/// Returns true for intended differences: docs/monitoring.md has the reasons.
+/// Returns true for intended differences: docs/reference/admin-server.md has the reasons.
 fn is_excused(command: &str, path: &str) -> bool {
     match command {
         "monitor" => {

@@ -106,7 +106,7 @@ fn the_manual_shows_where_the_time_goes(metrics: &str) {
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("metrics");
     std::fs::write(&file, metrics).unwrap();
-    let page = include_str!("../../../../docs/monitoring.md");
+    let page = include_str!("../../../../docs/guides/troubleshooting.md");
     let recipe = page.split("```").find_map(|block| block.strip_prefix("sh\nfor server in ")).expect("the recipe");
     let recipe = format!("for server in {recipe}")
         .replace("zk1:8080 zk2:8080 zk3:8080", file.to_str().unwrap())

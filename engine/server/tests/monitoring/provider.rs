@@ -75,17 +75,17 @@ fn every_zookeeper_prometheus_metric_is_served_or_listed_as_absent() {
         |name: &str| name.starts_with("ringkeeper_") || name.starts_with("zookeeper_") || name == "process_threads";
     let unknown: Vec<_> = ours.keys().filter(|name| !served.contains_key(*name) && !own(name)).collect();
     assert!(unknown.is_empty(), "not on the list as served: {unknown:?}; absent are {:?}", absent.keys());
-    let page = include_str!("../../../../docs/metrics.md");
+    let page = include_str!("../../../../docs/reference/metrics.md");
     let undocumented: Vec<_> = ours.keys().filter(|name| !page.contains(&format!("`{name}`"))).collect();
-    assert!(undocumented.is_empty(), "docs/metrics.md lacks {undocumented:?}");
+    assert!(undocumented.is_empty(), "docs/reference/metrics.md lacks {undocumented:?}");
 }
 
 /// The manual names each metric that is missing here.
 #[test]
 fn manual_lists_every_absent_metric() {
-    let page = include_str!("../../../../docs/metrics.md");
+    let page = include_str!("../../../../docs/reference/metrics.md");
     let missing: Vec<&str> = listed(false).into_keys().filter(|name| !page.contains(&format!("`{name}`"))).collect();
-    assert_eq!(missing, Vec::<&str>::new(), "docs/metrics.md lacks them");
+    assert_eq!(missing, Vec::<&str>::new(), "docs/reference/metrics.md lacks them");
 }
 
 /// Returns true if a line of ZooKeeper's mntr (`zk_avg_1_ack_latency`) belongs to a metric that is not served here.

@@ -251,7 +251,7 @@ fn backup_and_restore_work_from_the_command_line() {
 
 // Refused restores: each reason has its status, its message and its counter. The state does not change.
 
-/// Offsets of the format version and of the state's digest in a snapshot's header (docs/formats.md).
+/// Offsets of the format version and of the state's digest in a snapshot's header (docs/internals/formats.md).
 const VERSION: usize = 8;
 const DIGEST: usize = 24;
 const HEADER: usize = 4096;

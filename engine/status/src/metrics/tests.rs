@@ -271,7 +271,7 @@ fn metric_names_are_unique_and_follow_prometheus_conventions() {
     }
 }
 
-// The page `docs/metrics.md`.
+// The page `docs/reference/metrics.md`.
 
 /// Returns the leader of an ensemble that has every metric, each with at least one series.
 fn leader_with_all_metrics() -> ServerStatus {
@@ -320,7 +320,7 @@ fn current_page() -> String {
 /// Set `WRITE_DOCS=1` to write the page before it is compared.
 #[test]
 fn the_page_in_the_repository_is_current() {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/metrics.md");
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/reference/metrics.md");
     // Not a skip: the variable rewrites the expected file.
     if std::env::var_os("WRITE_DOCS").is_some() {
         std::fs::write(&path, current_page()).unwrap();
@@ -328,7 +328,7 @@ fn the_page_in_the_repository_is_current() {
     let stored = std::fs::read_to_string(&path).unwrap_or_default();
     assert!(
         stored == current_page(),
-        "docs/metrics.md is not current: run `WRITE_DOCS=1 cargo test -p ringkeeper-status metrics`"
+        "docs/reference/metrics.md is not current: run `WRITE_DOCS=1 cargo test -p ringkeeper-status metrics`"
     );
 }
 
@@ -341,7 +341,7 @@ fn every_family_is_documented() {
         let families = families(&server);
         let missing: Vec<&str> =
             families.iter().map(|family| family.name).filter(|name| !page.contains(&format!("`{name}`"))).collect();
-        assert_eq!(missing, Vec::<&str>::new(), "docs/metrics.md lacks them");
+        assert_eq!(missing, Vec::<&str>::new(), "docs/reference/metrics.md lacks them");
     }
 }
 

@@ -1,5 +1,5 @@
 ---
-# The configuration of docs/deploy.md, which explains it.
+# The configuration of docs/guides/deploy-a-tuned-cluster.md, which explains it.
 ringkeeper_base_settings:
   dataDir: /var/lib/ringkeeper
   ensemble.name: "{{ ringkeeper_ensemble_name }}"

@@ -1,4 +1,4 @@
-//! Problems of the ensemble, each with the sentence of the runbook that helps.
+//! Problems of the ensemble, each with the sentence of the manual that helps.
 
 use super::ensemble::State;
 use crate::executor::TOLERATED_MS;
@@ -21,7 +21,7 @@ pub(super) struct Server {
 /// Days before the end of a certificate at which it becomes a problem.
 const RENEW_DAYS: i64 = 14;
 
-/// Sentences of docs/runbook.md, without its marks.
+/// Sentences of docs/reference/log-messages.md, without its marks.
 mod help {
     use ringkeeper_core::text::NotServing;
 
@@ -95,9 +95,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn help_texts_are_quoted_from_the_runbook() {
-        let runbook = include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/runbook.md"));
-        let plain = runbook.replace(['`', '['], "").split_whitespace().collect::<Vec<_>>().join(" ");
+    fn help_texts_are_quoted_from_the_manual() {
+        let page = include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/log-messages.md"));
+        let plain = page.replace(['`', '['], "").split_whitespace().collect::<Vec<_>>().join(" ");
         for sentence in help::ALL {
             assert!(plain.contains(sentence), "{sentence}");
         }

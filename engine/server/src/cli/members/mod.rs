@@ -46,7 +46,7 @@ Examples:
     RINGKEEPER_AUTH=digest:super:secret ringkeeper members remove 4 5
 
 Membership changes require reconfigEnabled=true on all servers; lead, balance and finalize do not. See
-docs/members.md for each procedure.
+docs/guides/operations.md for the procedures.
 Exit status: 0 success, 1 rejected or failed, 2 invalid command line.";
 
 const ID_HELP: &str = "Server ID of a member";

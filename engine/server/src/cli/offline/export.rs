@@ -25,7 +25,7 @@ For an ensemble, stop all servers and export from the last leader. Copy the new 
 The output is one snapshot with ZooKeeper's checksum and digest, which ZooKeeper 3.4 to 3.10 can read. Sessions keep
 their IDs and timeouts, but those with random passwords expire: ZooKeeper derives passwords from IDs. Without
 extendedTypesEnabled=true, ZooKeeper treats TTL znodes as ephemeral znodes of expired sessions and deletes them. See
-docs/migration.md for the full procedure.
+docs/guides/migration.md for the full procedure.
 Exit status: 0 exported, 1 failed, 2 invalid command line.";
 
 /// Convert a Ringkeeper data directory to a ZooKeeper data directory

@@ -33,7 +33,7 @@ Everything is imported: znodes with their complete stat, ACLs, ephemeral znodes 
 for their timeout after startup), containers, TTL znodes and quotas. Snapshots and logs of ZooKeeper 3.4 to 3.10 are
 supported, including compressed ones, and every checksum is verified. An incomplete transaction at the end of a log
 is skipped, as in ZooKeeper; any other corrupt or missing data is an error. ZooKeeper's directory is not modified.
-See docs/migration.md for the full procedure.
+See docs/guides/migration.md for the full procedure.
 Exit status: 0 imported, 1 failed, 2 invalid command line.";
 
 /// Convert a ZooKeeper data directory to a Ringkeeper data directory

@@ -143,7 +143,7 @@ fn wait_for(
         anyhow::ensure!(
             begun.elapsed() < ENDS_WITHIN,
             "Ringkeeper has no quorum, so it cannot stop its writes{}: start a majority of its servers. Without one, \
-             see docs/takeover.md",
+             see docs/reference/takeover.md",
             survey.silence()
         );
         pause();

@@ -39,7 +39,7 @@ Examples:
   Make session passwords random, once a rollback no longer has to keep the sessions:
     ringkeeper members -s rk1:2181 finalize
 
-See docs/takeover.md for the full procedure.
+See docs/guides/migration.md for the full procedure.
 Exit status: 0 success, 1 rejected or failed, 2 invalid command line.";
 
 const TO_HELP: &str = "Comma-separated Ringkeeper admin servers: [http[s]://]HOST[:8080][/commands]";
