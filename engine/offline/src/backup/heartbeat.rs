@@ -1,5 +1,5 @@
 //! The status that a running server writes into its lock file, so that a backup of its directory can tell whether the
-//! server is current. The file is no stored state: it is never synced, and no server reads it.
+//! server is current. The file is no stored state: it is never synced, and no start reads it.
 
 use super::Checkpoint;
 use ringkeeper_core::ids::Zxid;

@@ -120,6 +120,9 @@ fn read_log(
     each: &mut dyn FnMut(&Frame<'_>) -> bool,
 ) -> (Option<u64>, anyhow::Result<Reach>) {
     let mut ensemble = None;
+    // What a serving server has applied is committed. An idle log records that only after an fsync, which may never come.
+    let heartbeat = Heartbeat::read(&from.data).ok().flatten().filter(|beat| beat.serving && beat.is_recent());
+    let applied = heartbeat.map_or(Zxid::ZERO, |beat| beat.applied.zxid);
     // A repeated attempt continues after the transactions that `each` already has.
     let read = with_log(from, |recovery| {
         ensemble = Some(recovery.epochs().ensemble);
@@ -133,7 +136,7 @@ fn read_log(
         let mut is_stopped = false;
         let read = recovery.frames(Some(after), |frame, committed| {
             // Transactions that a leader may still truncate are left for the next backup.
-            if committed || whole_log || frame.zxid() <= newest_snapshot {
+            if committed || whole_log || frame.zxid() <= newest_snapshot.max(applied) {
                 after = frame.zxid();
                 is_stopped = !each(frame);
             }

@@ -238,3 +238,18 @@ fn backups_of_the_last_release_are_extended_verified_and_restored() {
     run_old([Path::new("restore"), &backup, &dir.path().join("rolled-back")]);
     assert_eq!(dumped(&dir.path().join("rolled-back")), dumped(&dir.path().join("restored")));
 }
+
+/// Without an fsync, no seal follows the last batch, so the log never records that it is committed.
+#[test]
+fn the_last_write_is_backed_up_with_every_durability() {
+    for durability in ["always", "interval:60000", "os"] {
+        let (server, dir) = (start(&[("log.durability", durability)]), scratch());
+        let (remote, local, _client) = (dir.path().join("remote"), dir.path().join("local"), nodes(&server, 3));
+        let current = back_up(&server, &remote, "1h");
+        wait_until("a local run has the last write", || {
+            json_object(&[&"backup", &server.data_dir(), &local])["reaches_zxid"] == current["reaches_zxid"]
+        });
+        json_object(&[&"restore", &local, &dir.path().join("restored")]);
+        assert!(dumped(&dir.path().join("restored")).contains("/n2"), "{durability}");
+    }
+}
