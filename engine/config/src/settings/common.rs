@@ -12,7 +12,7 @@ pub static COMMON: [(&Key, &str); 20] = [
     (&keys::SECURE_CLIENT_PORT, "TCP port for TLS clients"),
     (&keys::MAX_CLIENT_CNXNS, "Connections per IP address; 0 for no limit"),
     (&keys::MAX_BUFFER, "Largest request, and so the largest znode"),
-    (&keys::MEMORY_LIMIT, "Memory limit; 0 for the cgroup's limit"),
+    (&keys::MEMORY_LIMIT, "Memory limit; 0 for the cgroup's or the machine's"),
     (&keys::TICK_TIME, "Base time unit for session timeouts"),
     (&keys::SUPER_DIGEST, "Password digest of the super user"),
     (&keys::LOG_DURABILITY, "When to fsync the log: always, interval:<ms> or os"),

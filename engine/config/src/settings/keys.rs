@@ -107,7 +107,7 @@ keys! {
     PORT_UNIFICATION = Key::bool("portUnification", Group::PeerTls, "false")
         .means("Accepts both TLS and plaintext connections from other servers on the quorum port, detected by the first byte. Intended for use while an ensemble migrates to TLS.");
     QUORUM_KEY_STORE = Key::path("ssl.quorum.keyStore.location", Group::PeerTls).live()
-        .means("Key store for connections between servers, in the formats of ssl.keyStore.location. The certificate must match the host in this server's server.N entry: by subjectAltName, or by common name if it has none.");
+        .means("Key store for connections between servers, in the formats of ssl.keyStore.location. The certificate must match the host in this server's server.N entry: by subjectAltName, or by common name if it has none. See docs/reference/certificates.md#key-stores.");
     QUORUM_KEY_STORE_KEY_PATH = Key::path("ssl.quorum.keyStore.keyPath", Group::PeerTls).live()
         .means("PEM file with the private key, if it is not in the key store itself. Applies only to a PEM key store.");
     QUORUM_KEY_STORE_PASSWORD = Key::text("ssl.quorum.keyStore.password", Group::PeerTls).secret().live()

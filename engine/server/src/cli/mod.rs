@@ -229,9 +229,10 @@ fn inputs(file: &ConfigFile, flags: &[SettingFlag]) -> Result<Inputs, Failure> {
     Ok(Inputs { file, env: environment(), flags: flags.to_vec() })
 }
 
-/// Returns the environment variables that are text. Others cannot be meant for this program.
+/// Returns the environment variables that can be settings: those that are text, but not the commands' credentials.
 fn environment() -> Vec<(String, String)> {
-    std::env::vars_os().filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok())).collect()
+    let others = std::env::vars_os().filter(|(name, _)| name != "RINGKEEPER_AUTH");
+    others.filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok())).collect()
 }
 
 /// Applies `java.security.krb5.conf`, before the first thread starts. Returns a warning if it is ignored.

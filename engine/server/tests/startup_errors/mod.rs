@@ -4,7 +4,7 @@
 mod cases;
 
 use crate::sandbox;
-use crate::support::program::{ProgramOutput, run, without_settings};
+use crate::support::program::{ProgramOutput, command, run, without_settings};
 use crate::support::server::checked;
 use crate::support::skipped;
 use cases::{Case, Fixture};
@@ -111,6 +111,12 @@ fn warnings_fail_a_strict_config_check() {
         assert_eq!((output.status, output.err.lines().collect::<Vec<_>>()), (Some(0), vec![warning.as_str()]));
         assert_eq!(check(&["--strict"]).status, Some(78));
     }
+}
+
+#[test]
+fn the_credentials_of_the_commands_are_no_unknown_setting() {
+    let output = run(command(&[&"config", &"--data-dir", &"/data"]).env("RINGKEEPER_AUTH", "digest:super:secret"));
+    assert!(output.status == Some(0) && !output.err.contains("RINGKEEPER_AUTH"), "{output:?}");
 }
 
 // Obstacles outside the configuration.
