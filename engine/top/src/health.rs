@@ -90,6 +90,9 @@ impl Health {
             let hint = "unless an election has just finished, they belong to different ensembles";
             next.insert(0, format!("multiple leaders ({}): {hint}", leaders.join(", ")));
         }
+        if let (Some(alone), Some(_)) = (role(&["standalone"]), role(&["leader", "follower", "observer"])) {
+            next.insert(0, format!("{alone} runs standalone, with other data: check its server.N entries"));
+        }
         let of = format!("{} of {} servers serving", serving.len(), servers.len());
         let (status, summary) = match (leader, servers.len()) {
             (_, 1) if is_quorum_lost => (HealthStatus::Down, format!("{} is running but has no leader", servers[0].0)),
@@ -336,6 +339,12 @@ mod tests {
                 HealthStatus::Impaired,
                 "1 of 2 servers serving; leader is zk0:2181",
                 "free up disk space",
+            ),
+            (
+                vec![serving_as("leader"), serving_as("standalone")],
+                HealthStatus::Impaired,
+                "2 of 2 servers serving",
+                "zk1:2181 runs standalone",
             ),
             (vec![short], HealthStatus::Impaired, "zk0:2181 is serving", "memory pressure"),
             (vec![down(), full()], HealthStatus::Down, "no server is serving", "start zk0:2181;"),
