@@ -64,7 +64,7 @@ impl Health {
             let has = |sample: &Sample| sample.role.as_deref().is_some_and(|role| wanted.contains(&role));
             serving.iter().find(|(_, sample)| has(sample)).map(|(name, _)| *name)
         };
-        let leader = role(&["leader", "standalone"]);
+        let leader = role(&["leader"]).or_else(|| role(&["standalone"]));
         let is_quorum_lost = serving.is_empty() && servers.iter().any(|(_, result)| has_no_leader(result));
         let mut next: Vec<String> = if is_quorum_lost {
             quorum_recovery_steps(&servers)
@@ -90,7 +90,9 @@ impl Health {
             let hint = "unless an election has just finished, they belong to different ensembles";
             next.insert(0, format!("multiple leaders ({}): {hint}", leaders.join(", ")));
         }
-        if let (Some(alone), Some(_)) = (role(&["standalone"]), role(&["leader", "follower", "observer"])) {
+        let has_member = role(&["leader", "follower", "observer", "read-only"]).is_some()
+            || servers.iter().any(|(_, result)| has_no_leader(result));
+        if let Some(alone) = role(&["standalone"]).filter(|_| has_member) {
             next.insert(0, format!("{alone} runs standalone, with other data: check its server.N entries"));
         }
         let of = format!("{} of {} servers serving", serving.len(), servers.len());
@@ -341,10 +343,16 @@ mod tests {
                 "free up disk space",
             ),
             (
-                vec![serving_as("leader"), serving_as("standalone")],
+                vec![serving_as("standalone"), serving_as("leader")],
+                HealthStatus::Impaired,
+                "2 of 2 servers serving; leader is zk1:2181",
+                "zk0:2181 runs standalone",
+            ),
+            (
+                vec![serving_as("standalone"), serving_as("read-only")],
                 HealthStatus::Impaired,
                 "2 of 2 servers serving",
-                "zk1:2181 runs standalone",
+                "zk0:2181 runs standalone",
             ),
             (vec![short], HealthStatus::Impaired, "zk0:2181 is serving", "memory pressure"),
             (vec![down(), full()], HealthStatus::Down, "no server is serving", "start zk0:2181;"),
