@@ -1,23 +1,32 @@
-//! Executors of glommio, which waits in io_uring. They stay for comparisons on your kernel, and go when a new Rust no longer builds the pinned
-//! version, or a new kernel no longer runs it. Rules for its version 0.9, each learnt from a measurement or its source:
-//! - an executor goes to sleep with tasks that are ready to run if its preempt timer (100 ms) expires before the first
-//!   of them has run, as when the thread is not scheduled for that long. No task can bound that sleep, because its
-//!   timer may have expired already: a thread does, see [`nudge`];
-//! - no task queue with `Latency::Matters`, and the default preempt timer: a shorter one makes such sleeps frequent;
-//! - no spinning: servers share small machines, and a spinning executor starves the kernel
-//!   threads that complete its own writes.
+//! Executors of glommio, which waits in io_uring. They exist for comparisons with the default scheduler.
+//!
+//! Check these rules against glommio's source whenever its version changes:
+//! - **No preemption.** If the preempt timer expires before the first ready task has run, as when the thread is not
+//!   scheduled for that long, the executor sleeps although tasks are ready. So that timer never expires, no task queue
+//!   has `Latency::Matters`, and [`yield_now`] bounds the time between two polls for I/O instead.
+//! - **None of glommio's timers.** With more than 256 of them, an executor switches to a timing wheel, which first
+//!   steps through every millisecond of its uptime. Each poll of a timer adds one, and after 2^32 timers cancelling
+//!   no longer removes any. So our own [`Timers`] share one timerfd.
+//! - **No spinning.** Servers share small machines, and a spinning executor starves the kernel threads that complete
+//!   its own writes.
 
-use crate::{ExecutorError, spawn_thread};
-use futures_io::AsyncRead;
-use glommio::net::TcpStream;
+use crate::ExecutorError;
+use crate::scheduler::POLLS_MAX;
+use crate::signal::Signal;
+use crate::timers::Timers;
+use glommio::io::PollableFd;
 use glommio::{BuilderErrorKind, ExecutorJoinHandle, GlommioError, LocalExecutorBuilder, Placement};
+use rustix::event::{EventfdFlags, eventfd};
+use rustix::time::{
+    Itimerspec, TimerfdClockId, TimerfdFlags, TimerfdTimerFlags, Timespec, timerfd_create, timerfd_settime,
+};
+use std::cell::{Cell, OnceCell, RefCell};
 use std::future::poll_fn;
 use std::io;
-use std::os::fd::{BorrowedFd, FromRawFd, IntoRawFd};
-use std::pin::Pin;
-use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, TryRecvError, channel};
+use std::os::fd::OwnedFd;
+use std::rc::Rc;
 use std::task::{Poll, Waker};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// Submission entries of a ring. Little is armed at a time: sockets are waited for through one epoll set.
 pub(crate) const RING_DEPTH: u32 = 256;
@@ -25,73 +34,50 @@ pub(crate) const RING_DEPTH: u32 = 256;
 pub(crate) const EXECUTOR_RINGS: usize = 3;
 /// Registered buffer memory of an executor; glommio's default of 10 MiB does not fit usual memlock limits.
 const IO_MEMORY: usize = 512 << 10;
-/// Time between two wake-ups by [`nudge`].
-const NUDGE_INTERVAL: Duration = Duration::from_millis(100);
-/// Time after which an executor that has not run its first task is replaced. It doubles with each attempt.
-const START_TIMEOUT: Duration = Duration::from_secs(2);
+/// The preempt timer cannot be switched off, so it is set to ten years. Each poll for I/O restarts it.
+const PREEMPT_NEVER: Duration = Duration::from_secs(10 * 365 * 86_400);
 
-/// Only an executor that was replaced at its start returns `None`.
-pub(crate) type Executor<T> = ExecutorJoinHandle<Option<T>>;
+pub(crate) type Executor<T> = ExecutorJoinHandle<io::Result<T>>;
+
+/// The tasks of one executor that wait for a timer, or for the next poll for I/O.
+struct Waiters {
+    timers: Timers,
+    timerfd: PollableFd<OwnedFd>,
+    /// Deadline that `timerfd` is set to. It is no later than the first timer, and earlier if one was cancelled.
+    armed: Cell<Option<Instant>>,
+    /// An eventfd that is never written to. Waiting until it is writable takes exactly one poll for I/O.
+    always_writable: PollableFd<OwnedFd>,
+    after_io: RefCell<Vec<Waker>>,
+    /// Raised when a task is added to `after_io`.
+    has_yielded: Signal,
+    /// Number of calls of [`yield_now`].
+    yields: Cell<usize>,
+}
+
+thread_local! {
+    static WAITERS: OnceCell<Rc<Waiters>> = const { OnceCell::new() };
+}
 
 pub(crate) fn start<T: Send + 'static, F: Future<Output = T> + 'static>(
     name: &str,
     main: impl FnOnce() -> F + Send + 'static,
 ) -> io::Result<Executor<T>> {
-    let (wakers, received) = channel();
-    spawn_thread("nudge", move || nudge(&received))?;
-    start_until_running(name, move || async move {
-        let _nudged = glommio::spawn_local(answer_nudges(wakers));
-        main().await
-    })
-}
-
-/// Gives `main` to an executor that has run its first task. One that falls asleep before has no waker yet, so it can
-/// only be left behind.
-fn start_until_running<T: Send + 'static, F: Future<Output = T> + 'static, M: FnOnce() -> F + Send + 'static>(
-    name: &str,
-    main: M,
-) -> io::Result<Executor<T>> {
-    let mut timeout = START_TIMEOUT;
-    loop {
-        let ((report, running), (assign, assigned)) = (channel(), channel::<M>());
-        let builder = LocalExecutorBuilder::new(Placement::Unbound)
-            .name(name)
-            .ring_depth(RING_DEPTH as usize)
-            .io_memory(IO_MEMORY);
-        let executor = builder.spawn(move || async move {
-            report.send(()).ok()?;
-            let main = assigned.recv().ok()?;
-            Some(main().await)
-        })?;
-        if running.recv_timeout(timeout) != Err(RecvTimeoutError::Timeout) {
-            // Sending fails if the executor could not be made: joining it returns the reason.
-            let _ = assign.send(main);
-            return Ok(executor);
-        }
-        timeout *= 2;
-    }
-}
-
-/// Wakes an executor periodically, until the task of [`answer_nudges`] is dropped. A wake-up from another thread ends
-/// glommio's sleep even if the task is ready already.
-fn nudge(wakers: &Receiver<Waker>) {
-    let Ok(waker) = wakers.recv() else { return };
-    let mut intervals = 1;
-    loop {
-        waker.wake_by_ref();
-        std::thread::sleep(NUDGE_INTERVAL * intervals);
-        intervals = match wakers.try_recv() {
-            Ok(_) => 1,
-            // Back off: wake-ups queue up while the executor is blocked, and glommio panics at 32,767 of them.
-            Err(TryRecvError::Empty) => intervals + 1,
-            Err(TryRecvError::Disconnected) => return,
-        };
-    }
-}
-
-/// Sends its waker to [`nudge`] whenever it is polled.
-async fn answer_nudges(wakers: Sender<Waker>) {
-    poll_fn(|cx| wakers.send(cx.waker().clone()).map_or(Poll::Ready(()), |()| Poll::Pending)).await;
+    let builder = LocalExecutorBuilder::new(Placement::Unbound)
+        .name(name)
+        .ring_depth(RING_DEPTH as usize)
+        .io_memory(IO_MEMORY)
+        .preempt_timer(PREEMPT_NEVER);
+    Ok(builder.spawn(move || async move {
+        let waiters = Rc::new(Waiters::new()?);
+        WAITERS.with(|current| _ = current.set(Rc::clone(&waiters)));
+        let timer_task = glommio::spawn_local(Rc::clone(&waiters).run_timers());
+        let yield_task = glommio::spawn_local(waiters.run_yields());
+        let result = main().await;
+        // glommio does not drop unfinished tasks, so their descriptors would stay open.
+        timer_task.cancel().await;
+        yield_task.cancel().await;
+        Ok(result)
+    })?)
 }
 
 pub(crate) fn join<T: Send + 'static>(executor: Executor<T>) -> Result<T, ExecutorError> {
@@ -99,42 +85,86 @@ pub(crate) fn join<T: Send + 'static>(executor: Executor<T>) -> Result<T, Execut
         GlommioError::BuilderError(BuilderErrorKind::ThreadPanic(_)) => ExecutorError::Panic,
         other => ExecutorError::Start(io::Error::from(other)),
     })?;
-    Ok(result.expect("an executor that was replaced is not joined"))
+    result.map_err(ExecutorError::Start)
 }
 
-/// Waits for a timer that is due at once. glommio polls for I/O only when no task is ready, or after 100 ms; its own yield
-/// leaves the task ready.
-pub(crate) async fn yield_to_io() {
-    let (mut delay, mut has_waited) = (Duration::from_micros(1), false);
-    while !has_waited {
-        let mut timer = glommio::timer::Timer::new(delay);
-        poll_fn(|cx| {
-            let state = Pin::new(&mut timer).poll(cx);
-            has_waited |= state.is_pending();
-            state
-        })
-        .await;
-        // A timer that has expired before its first poll does not wait.
-        delay *= 2;
+pub(crate) async fn sleep(time: Duration) {
+    let waiters = Waiters::here();
+    let deadline = Instant::now() + time;
+    if waiters.armed.get().is_none_or(|armed| deadline < armed) {
+        waiters.arm(Some(deadline));
     }
+    waiters.timers.wait_until(deadline).await;
 }
 
-/// Waits until any kind of descriptor is readable.
-///
-/// glommio has no call for that, but a `TcpStream` polls its descriptor once, when it is made, whatever it is; being
-/// woken means that it has become readable. (Asked again, the stream would try to receive, and fail.) It owns its
-/// descriptor, hence the duplicate.
-pub(crate) async fn readable(fd: BorrowedFd<'_>) -> io::Result<()> {
-    let duplicate = fd.try_clone_to_owned()?;
-    // SAFETY: the duplicate is open, and its ownership passes to the stream.
-    let mut stream = unsafe { TcpStream::from_raw_fd(duplicate.into_raw_fd()) };
-    let mut waiting = false;
+/// glommio polls for I/O only when no task is ready, and a task that yields stays ready. So some calls wait for a poll,
+/// as often as the default scheduler makes one.
+pub(crate) async fn yield_now() {
+    let waiters = Waiters::here();
+    waiters.yields.set((waiters.yields.get() + 1) % POLLS_MAX);
+    if waiters.yields.get() == 0 { yield_to_io().await } else { crate::scheduler::yield_now().await }
+}
+
+pub(crate) async fn yield_to_io() {
+    let mut has_waited = false;
     poll_fn(|cx| {
-        if std::mem::replace(&mut waiting, true) {
+        if std::mem::replace(&mut has_waited, true) {
             return Poll::Ready(());
         }
-        Pin::new(&mut stream).poll_read(cx, &mut [0]).map(|_| ())
+        let waiters = Waiters::here();
+        waiters.after_io.borrow_mut().push(cx.waker().clone());
+        waiters.has_yielded.raise();
+        Poll::Pending
     })
     .await;
-    Ok(())
+}
+
+impl Waiters {
+    fn new() -> io::Result<Waiters> {
+        let timerfd = timerfd_create(TimerfdClockId::Monotonic, TimerfdFlags::CLOEXEC | TimerfdFlags::NONBLOCK)?;
+        Ok(Waiters {
+            timers: Timers::default(),
+            timerfd: PollableFd::new(timerfd)?,
+            armed: Cell::new(None),
+            always_writable: PollableFd::new(eventfd(0, EventfdFlags::CLOEXEC | EventfdFlags::NONBLOCK)?)?,
+            after_io: RefCell::default(),
+            has_yielded: Signal::default(),
+            yields: Cell::new(0),
+        })
+    }
+
+    fn here() -> Rc<Waiters> {
+        WAITERS.with(|current| current.get().cloned()).expect("the caller is a task of a glommio executor")
+    }
+
+    /// Sets or stops the timerfd. Either way, it is no longer readable for an earlier deadline.
+    fn arm(&self, deadline: Option<Instant>) {
+        // Zero stops the timer.
+        let wait = deadline.map(|at| at.saturating_duration_since(Instant::now()).max(Duration::from_nanos(1)));
+        let it_value = Timespec::try_from(wait.unwrap_or_default()).expect("the difference of two instants fits");
+        let setting = Itimerspec { it_interval: Timespec::default(), it_value };
+        timerfd_settime(self.timerfd.get_ref(), TimerfdTimerFlags::empty(), &setting).expect("the time is valid");
+        self.armed.set(deadline);
+    }
+
+    async fn run_timers(self: Rc<Self>) {
+        loop {
+            // The clock decides what has expired, so a failed wait is only an early one.
+            let _ = self.timerfd.readable().await;
+            self.timers.wake_expired(Instant::now());
+            self.arm(self.timers.next_deadline());
+        }
+    }
+
+    async fn run_yields(self: Rc<Self>) {
+        let mut waiting = Vec::new();
+        loop {
+            poll_fn(|cx| self.has_yielded.poll(cx)).await;
+            // A task that yields during this wait may have run after the poll, so it waits for the next one.
+            waiting.append(&mut self.after_io.borrow_mut());
+            // A failed wait has taken a poll, too.
+            let _ = self.always_writable.writable().await;
+            waiting.drain(..).for_each(Waker::wake);
+        }
+    }
 }

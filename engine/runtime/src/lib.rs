@@ -11,8 +11,10 @@ mod placement;
 mod probe;
 mod scheduler;
 mod signal;
+mod timers;
 
 pub use all_cores::AllCores;
+use glommio::io::PollableFd;
 pub use placement::{allowed_cpus, pin, spawn_thread};
 pub use probe::{MEMLOCK_BYTES, Unavailable, probe, probe_ring};
 use scheduler::Scheduler;
@@ -182,22 +184,17 @@ impl<T> Future for Task<T> {
 /// Waits for `time`, or a little longer.
 pub async fn sleep(time: Duration) {
     match current() {
-        Runtime::Glommio => glommio::timer::sleep(time).await,
+        Runtime::Glommio => glommio_executor::sleep(time).await,
         Runtime::Epoll => scheduler::sleep(time).await,
     }
 }
 
 /// Lets every task that is ready run first.
 pub async fn yield_now() {
-    let mut has_waited = false;
-    std::future::poll_fn(|cx| {
-        if std::mem::replace(&mut has_waited, true) {
-            return Poll::Ready(());
-        }
-        cx.waker().wake_by_ref();
-        Poll::Pending
-    })
-    .await;
+    match current() {
+        Runtime::Glommio => glommio_executor::yield_now().await,
+        Runtime::Epoll => scheduler::yield_now().await,
+    }
 }
 
 /// As [`yield_now`], but the runtime first polls for I/O and timers. A task that always has work must call this, or the
@@ -220,7 +217,7 @@ pub fn set_busy_poll(time: Duration) {
 pub struct Arrivals(ArrivalsOn);
 
 enum ArrivalsOn {
-    Glommio(OwnedFd),
+    Glommio(PollableFd<OwnedFd>),
     /// With its number in the scheduler's epoll set.
     Own(OwnedFd, Rc<Signal>, usize),
 }
@@ -229,7 +226,7 @@ impl Arrivals {
     /// Takes a descriptor that epoll can watch.
     pub fn new(fd: OwnedFd) -> io::Result<Arrivals> {
         Ok(Arrivals(match current() {
-            Runtime::Glommio => ArrivalsOn::Glommio(fd),
+            Runtime::Glommio => ArrivalsOn::Glommio(PollableFd::new(fd)?),
             Runtime::Epoll => {
                 let signal = Rc::default();
                 let number = Scheduler::here().epoll.watch(fd.as_fd(), &signal)?;
@@ -242,7 +239,7 @@ impl Arrivals {
     /// not, and the wait may end without any data.
     pub async fn wait(&self) -> io::Result<()> {
         match &self.0 {
-            ArrivalsOn::Glommio(fd) => glommio_executor::readable(fd.as_fd()).await,
+            ArrivalsOn::Glommio(fd) => Ok(fd.readable().await?),
             ArrivalsOn::Own(_, signal, _) => std::future::poll_fn(|cx| signal.poll(cx).map(Ok)).await,
         }
     }
@@ -250,7 +247,7 @@ impl Arrivals {
     /// Resets an eventfd, so that its past events are not reported again. Only glommio would report them.
     pub fn silence(&self) {
         if let ArrivalsOn::Glommio(fd) = &self.0 {
-            let _ = rustix::io::read(fd, &mut [0; 8]);
+            let _ = rustix::io::read(fd.get_ref(), &mut [0; 8]);
         }
     }
 }
@@ -266,7 +263,8 @@ impl Drop for Arrivals {
 impl AsFd for Arrivals {
     fn as_fd(&self) -> BorrowedFd<'_> {
         match &self.0 {
-            ArrivalsOn::Glommio(fd) | ArrivalsOn::Own(fd, ..) => fd.as_fd(),
+            ArrivalsOn::Glommio(fd) => fd.get_ref().as_fd(),
+            ArrivalsOn::Own(fd, ..) => fd.as_fd(),
         }
     }
 }

@@ -1,5 +1,5 @@
-//! Checks that io_uring is available, for the log and for glommio. The checks must run before either is started: if
-//! something is missing, glommio 0.9 panics, or ends the process.
+//! Checks that io_uring is available, for the log and for glommio. The checks run before either is started, so that the
+//! server can fall back or name the remedy, and is not killed by a sandbox.
 
 use crate::glommio_executor::{EXECUTOR_RINGS, RING_DEPTH};
 use io_uring::{IoUring, Probe, opcode};
@@ -29,7 +29,7 @@ pub enum Unavailable {
 }
 
 /// Operations that glommio checks for when it starts, whether or not Ringkeeper uses them.
-const OPERATIONS: [(u8, &str); 23] = [
+const OPERATIONS: [(u8, &str); 24] = [
     (opcode::Nop::CODE, "IORING_OP_NOP"),
     (opcode::Readv::CODE, "IORING_OP_READV"),
     (opcode::Writev::CODE, "IORING_OP_WRITEV"),
@@ -53,6 +53,7 @@ const OPERATIONS: [(u8, &str); 23] = [
     (opcode::Write::CODE, "IORING_OP_WRITE"),
     (opcode::Send::CODE, "IORING_OP_SEND"),
     (opcode::Recv::CODE, "IORING_OP_RECV"),
+    (opcode::AsyncCancel::CODE, "IORING_OP_ASYNC_CANCEL"),
 ];
 
 /// Returns an error if no ring can write and sync files. glommio needs more.

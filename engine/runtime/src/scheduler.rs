@@ -4,9 +4,10 @@
 
 use crate::epoll::Epoll;
 use crate::signal::Signal;
+use crate::timers::Timers;
 use rustix::event::{EventfdFlags, eventfd};
 use std::cell::{Cell, RefCell};
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::io;
 use std::os::fd::{AsFd, OwnedFd};
 use std::pin::Pin;
@@ -17,7 +18,7 @@ use std::task::{Context, Poll, Wake, Waker};
 use std::time::{Duration, Instant};
 
 /// Polls of tasks after which I/O and timers are checked although more tasks are ready.
-const POLLS_MAX: usize = 61;
+pub(crate) const POLLS_MAX: usize = 61;
 
 /// The part of a scheduler that other threads use.
 struct Remote {
@@ -79,8 +80,7 @@ pub(crate) struct Scheduler {
     ready: RefCell<VecDeque<Arc<Header>>>,
     /// Tasks that continue after the next check for I/O.
     after_io: RefCell<Vec<Waker>>,
-    timers: RefCell<BTreeMap<(Instant, u64), Waker>>,
-    timers_set: Cell<u64>,
+    timers: Timers,
     /// Time for which it polls instead of sleeping, after a task has run.
     pub(crate) busy_poll: Cell<Duration>,
     remote: Arc<Remote>,
@@ -123,8 +123,7 @@ impl Scheduler {
             free: RefCell::default(),
             ready: RefCell::default(),
             after_io: RefCell::default(),
-            timers: RefCell::default(),
-            timers_set: Cell::new(0),
+            timers: Timers::default(),
             busy_poll: Cell::default(),
             remote: Arc::new(Remote { state: Mutex::default(), eventfd }),
             epoll,
@@ -198,7 +197,7 @@ impl Scheduler {
             remote.is_asleep = remote.woken.is_empty();
             remote.is_asleep
         };
-        let next_timer = self.timers.borrow().first_key_value().map(|((at, _), _)| *at);
+        let next_timer = self.timers.next_deadline();
         let timeout = next_timer.map_or(Duration::from_secs(60), |at| at.saturating_duration_since(now));
         self.epoll.wait(if sleeps { timeout } else { Duration::ZERO });
         let mut remote = self.remote.state();
@@ -206,10 +205,7 @@ impl Scheduler {
         self.ready.borrow_mut().extend(remote.woken.drain(..));
         drop(remote);
         if next_timer.is_some() {
-            let (now, mut timers) = (Instant::now(), self.timers.borrow_mut());
-            while let Some(due) = timers.first_entry().filter(|first| first.key().0 <= now) {
-                due.remove().wake();
-            }
+            self.timers.wake_expired(Instant::now());
         }
         self.after_io.borrow_mut().drain(..).for_each(Waker::wake);
     }
@@ -261,25 +257,18 @@ impl<T> Future for Task<T> {
     }
 }
 
-/// Removes its timer when it is dropped.
-struct Timer(Rc<Scheduler>, (Instant, u64));
-
-impl Drop for Timer {
-    fn drop(&mut self) {
-        self.0.timers.borrow_mut().remove(&self.1);
-    }
+pub(crate) async fn sleep(time: Duration) {
+    Scheduler::here().timers.wait_until(Instant::now() + time).await;
 }
 
-pub(crate) async fn sleep(time: Duration) {
-    let scheduler = Scheduler::here();
-    let key = (Instant::now() + time, scheduler.timers_set.replace(scheduler.timers_set.get() + 1));
-    let (timer, mut is_set) = (Timer(scheduler, key), false);
+/// Puts the calling task at the end of the ready ones. It works on any runtime.
+pub(crate) async fn yield_now() {
+    let mut has_waited = false;
     std::future::poll_fn(|cx| {
-        let mut timers = timer.0.timers.borrow_mut();
-        if std::mem::replace(&mut is_set, true) && !timers.contains_key(&key) {
+        if std::mem::replace(&mut has_waited, true) {
             return Poll::Ready(());
         }
-        timers.insert(key, cx.waker().clone());
+        cx.waker().wake_by_ref();
         Poll::Pending
     })
     .await;

@@ -1,5 +1,9 @@
 //! Executors whose thread is held by ptrace after each system call, as if the machine were overloaded.
 
+mod available;
+#[path = "../../../tests/harness/src/skip.rs"]
+mod skip;
+
 use ringkeeper_runtime::{Executor, Runtime, sleep};
 use std::io::{self, BufRead, BufReader, Read};
 use std::process::{Child, Command, Stdio};
@@ -9,7 +13,7 @@ use std::time::{Duration, Instant};
 
 /// Set in the child process, which runs the same test.
 const CHILD: &str = "RINGKEEPER_TEST_DESCHEDULED";
-/// Longer than glommio's preempt timer.
+/// Longer than glommio's default preempt timer.
 const HOLD: Duration = Duration::from_millis(110);
 /// More than two iterations of glommio's loop make.
 const SYSTEM_CALLS: usize = 24;
@@ -60,17 +64,20 @@ fn a_glommio_executor_continues_after_its_thread_was_not_scheduled() {
         // Not a skip: this is the child process.
         return tick_until_end_of_input();
     }
+    if !available::has_glommio("a thread that is not scheduled") {
+        return;
+    }
     let mut command = Command::new(std::env::current_exe().unwrap());
     command.args(["--nocapture", "a_glommio_executor_continues"]).env(CHILD, "");
     let mut child = Killed(command.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap());
     let line = BufReader::new(child.0.stderr.as_mut().unwrap()).lines().next().unwrap().unwrap();
     let thread: libc::pid_t = line.parse().expect(&line);
-    let trace = |request| {
-        // SAFETY: a thread of this test's own child; none of the requests uses its pointers.
-        let result = unsafe { libc::ptrace(request, thread, null_mut::<u8>(), null_mut::<u8>()) };
-        assert_eq!(result, 0, "ptrace: {}", io::Error::last_os_error());
-    };
-    trace(libc::PTRACE_SEIZE);
+    // SAFETY: a thread of this test's own child; none of the requests uses its pointers.
+    let try_trace = |request| unsafe { libc::ptrace(request, thread, null_mut::<u8>(), null_mut::<u8>()) } == 0;
+    let trace = |request| assert!(try_trace(request), "ptrace: {}", io::Error::last_os_error());
+    if !try_trace(libc::PTRACE_SEIZE) {
+        return skip::skipped("a thread that is not scheduled", &format!("ptrace: {}", io::Error::last_os_error()));
+    }
     trace(libc::PTRACE_INTERRUPT);
     wait_until_stopped(thread);
     for _ in 0..SYSTEM_CALLS {
