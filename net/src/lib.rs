@@ -7,6 +7,9 @@
 //! one system call for all output of a connection in an iteration.
 
 mod accept;
+#[cfg(test)]
+#[path = "../../engine/runtime/tests/available/mod.rs"]
+mod available;
 mod backpressure;
 mod connection;
 mod events;
@@ -18,6 +21,9 @@ mod output;
 mod readiness;
 mod receive_buffer;
 mod sending;
+#[cfg(test)]
+#[path = "../../tests/harness/src/skip.rs"]
+mod skip;
 mod sockets;
 mod stalls;
 mod tls;

@@ -82,7 +82,7 @@ impl Signal {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use ringkeeper_runtime::{Arrivals, Executor, Runtime, spawn_local, yield_now, yield_to_io};
+    use ringkeeper_runtime::{Arrivals, Executor, spawn_local, yield_now, yield_to_io};
     use std::io::Write;
     use std::os::unix::net::UnixStream;
     use std::rc::Rc;
@@ -117,7 +117,7 @@ mod tests {
 
     #[test]
     fn a_loop_that_raises_its_own_signal_still_lets_the_runtime_poll() {
-        for runtime in [Runtime::Epoll, Runtime::Glommio] {
+        for runtime in crate::available::runtimes("a busy loop") {
             let executor = Executor::start(runtime, "test", iterations_until_input).expect("an executor");
             let iterations = executor.join().expect("no panic");
             assert!(iterations <= 3, "{runtime:?}: {iterations}");

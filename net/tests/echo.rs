@@ -74,8 +74,7 @@ pub fn start_limited(config: SocketsConfig, protocol: ListenerProtocol, limits: 
         let echo = Rc::new(Echo { hears: Some(hears), ..Echo::default() });
         run(echo, config, Listening::new(listener, protocol), limits, counted).await;
     };
-    // The tests of whole servers run on epoll.
-    let _ = Executor::start(Runtime::Glommio, "echo", body).expect("an executor");
+    let _ = Executor::start(Runtime::Epoll, "echo", body).expect("an executor");
     has_started.recv().expect("the executor starts");
     Server { addr, stats, heard }
 }

@@ -2,6 +2,8 @@
 
 #![allow(clippy::unwrap_used, reason = "failing here is what a test is for")]
 
+#[path = "../../engine/runtime/tests/available/mod.rs"]
+mod available;
 mod chains;
 mod echo;
 mod greetings;

@@ -406,7 +406,7 @@ fn a_part_of_a_frame_or_of_a_tls_record_shows_that_its_client_is_alive() {
 #[test]
 fn other_descriptors_are_polled_while_many_connections_have_input() {
     const CLIENTS: usize = 250;
-    for runtime in [Runtime::Epoll, Runtime::Glommio] {
+    for runtime in crate::available::runtimes("many connections with input") {
         let body = || async {
             let reader = Rc::new(Reader::default());
             let sockets = Sockets::new(config(), Rc::clone(&reader) as Rc<dyn Service>).unwrap();

@@ -28,6 +28,9 @@ mod log_macros;
 mod admin;
 mod admission;
 mod audit;
+#[cfg(test)]
+#[path = "../../../engine/runtime/tests/available/mod.rs"]
+mod available;
 pub mod directory;
 pub mod error;
 pub mod executor;
@@ -40,6 +43,9 @@ mod read_policy;
 mod reload;
 mod reports;
 pub mod sasl;
+#[cfg(test)]
+#[path = "../../../tests/harness/src/skip.rs"]
+mod skip;
 pub mod start;
 mod storage;
 pub mod takeover;

@@ -63,7 +63,7 @@ fn the_getting_started_page_works_as_printed() {
 #[test]
 fn the_quick_start_of_the_readme_works_as_printed() {
     if !ringkeeper_binary().with_file_name("loadgen").exists() {
-        return skipped("the README's quick start", "loadgen is not built: use `cargo test --workspace`");
+        return skipped("the README's quick start", "loadgen is not built: cargo build -p loadgen");
     }
     follow(include_str!("../../../README.md"));
 }

@@ -268,6 +268,9 @@ fn certificates_revoked_by_ocsp_are_rejected() {
         printf 'R\t400101000000Z\t240101000000Z\t03\tunknown\t/CN=bad\n' >> index.txt
         "#
     );
+    if Command::new("openssl").arg("version").output().is_err() {
+        return crate::support::skipped("OCSP with OpenSSL's responder", "openssl is not installed");
+    }
     let made = Command::new("sh").args(["-ec", &script]).current_dir(dir.path()).output().unwrap();
     assert!(made.status.success(), "{made:?}");
     let mut responder = Command::new("openssl");

@@ -252,6 +252,9 @@ fn mounted(at: &Path, files: &Forgetful) -> Option<BackgroundSession> {
 #[test]
 fn a_synchronous_write_is_synced_on_every_file_system() {
     for kind in [DriverKind::Auto, DriverKind::UringDsync, DriverKind::UringFdatasync, DriverKind::Thread] {
+        if !crate::can_run("power failures", Runtime::Epoll, kind) {
+            continue;
+        }
         let (tmp, files) = (tempfile::tempdir().unwrap(), Forgetful::default());
         let Some(session) = mounted(tmp.path(), &files) else { return };
         let (dir, disk_of) = (tmp.path().to_path_buf(), files.clone());

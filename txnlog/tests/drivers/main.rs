@@ -2,6 +2,8 @@
 
 #![allow(clippy::unwrap_used, reason = "tests")]
 
+#[path = "../../../engine/runtime/tests/available/mod.rs"]
+mod available;
 mod forgetful;
 #[path = "../../../tests/harness/src/skip.rs"]
 mod skip;
@@ -155,6 +157,15 @@ fn on_executor<F: Future<Output = ()> + 'static>(runtime: Runtime, test: impl Fn
     Executor::start(runtime, "test", test).unwrap().join().unwrap();
 }
 
+/// Returns true if this machine has the runtime and the driver; otherwise reports `test` as skipped.
+fn can_run(test: &str, runtime: Runtime, kind: DriverKind) -> bool {
+    match (runtime, kind) {
+        (Runtime::Glommio, _) => available::has_glommio(test),
+        (_, DriverKind::UringDsync | DriverKind::UringFdatasync) => available::has_io_uring(test),
+        (_, DriverKind::Auto | DriverKind::Thread) => true,
+    }
+}
+
 fn write_restart_read(runtime: Runtime, kind: DriverKind, log_config: LogConfig) {
     let tmp = tempfile::tempdir().unwrap();
     let dir = tmp.path().to_path_buf();
@@ -205,6 +216,9 @@ macro_rules! write_restart_read {
     ($($test:ident: $runtime:ident, $kind:expr, $durability:expr, $writes_in_flight:expr;)*) => {$(
         #[test]
         fn $test() {
+            if !can_run(stringify!($test), Runtime::$runtime, $kind) {
+                return;
+            }
             let (durability, writes_in_flight) = ($durability, $writes_in_flight);
             write_restart_read(Runtime::$runtime, $kind, LogConfig { durability, writes_in_flight, ..config() });
         }
@@ -229,6 +243,9 @@ write_restart_read! {
 fn every_driver_adds_the_sync_delay() {
     let sync_delay = Duration::from_millis(40);
     for kind in [DriverKind::Thread, DriverKind::UringDsync, DriverKind::UringFdatasync] {
+        if !can_run("the sync delay", Runtime::Epoll, kind) {
+            continue;
+        }
         for durability in [Durability::Always, INTERVAL] {
             let tmp = tempfile::tempdir().unwrap();
             let dir = tmp.path().to_path_buf();
@@ -258,6 +275,9 @@ fn every_driver_adds_the_sync_delay() {
 fn no_completion_is_missed_with_several_operations_in_flight() {
     const ROUNDS: u32 = 2500;
     const FRAMES: u32 = 60;
+    if !available::has_io_uring("several operations in flight") {
+        return;
+    }
     let run = || {
         let tmp = tempfile::tempdir().unwrap();
         let dir = tmp.path().to_path_buf();

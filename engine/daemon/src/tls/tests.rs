@@ -1,8 +1,5 @@
 //! Tests certificates and stores as operators make them.
 
-#[path = "../../../../tests/harness/src/skip.rs"]
-mod skip;
-
 use super::certificate::facts;
 use super::*;
 use rcgen::{
@@ -169,7 +166,7 @@ fn expired_and_expiring_certificates_cause_warnings() {
 fn passwords_open_keys_and_stores() {
     let bench = Bench::new();
     if !bench.openssl("version") {
-        return skip::skipped("passwords_open_keys_and_stores", "openssl is not installed");
+        return crate::skip::skipped("passwords_open_keys_and_stores", "openssl is not installed");
     }
     let (certificate, key) = bench.certificate(server_name(), 2040);
     bench.file("cert.pem", &certificate);

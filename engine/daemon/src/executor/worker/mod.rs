@@ -481,7 +481,7 @@ async fn until_due(due: &Signal, deadline: Option<Instant>, now: Instant) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use ringkeeper_runtime::{Executor, Runtime};
+    use ringkeeper_runtime::Executor;
 
     const NOW: Instant = Instant(5_000_000_000);
     /// Longer than any iteration takes; elapses only if a test fails.
@@ -489,7 +489,7 @@ mod tests {
 
     /// Runs a test on either runtime.
     fn on_both<F: Future<Output = ()> + 'static>(test: fn() -> F) {
-        for runtime in [Runtime::Epoll, Runtime::Glommio] {
+        for runtime in crate::available::runtimes("the wait for the next iteration") {
             Executor::start(runtime, "test", test).expect("an executor").join().expect("the test passes");
         }
     }
