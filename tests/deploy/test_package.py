@@ -63,6 +63,10 @@ def test_a_restart_loses_no_data(host: Host, package: Path, directory: str) -> N
 
 def test_an_upgrade_keeps_the_service_its_alias_and_its_configuration(host: Host, package: Path, old_package: Path) -> None:
     install(host, old_package)
+    # The first package of 0.2.0 has done both by itself. With later ones, the manual says to.
+    alias = "/etc/systemd/system/zookeeper.service"
+    host.run(f"test -e {alias} || ln -s /lib/systemd/system/ringkeeper.service {alias}")
+    host.run("systemctl daemon-reload; systemctl enable --now ringkeeper")
     host.run(f"ringkeeper cli create /kept; echo snapCount=5000 >>{CONFIGURATION}; rm /etc/default/ringkeeper")
     running = host.unit("MainPID")
     install(host, package)

@@ -106,10 +106,10 @@ def test_role_stops_at_the_first_failure(cluster: dict[str, Host]) -> None:
 
 def test_role_upgrades_from_the_last_release_under_load(cluster: dict[str, Host], old_package: Path) -> None:
     admin = cluster["admin"]
-    # The last release's package starts a standalone server, whose data must go before the first start as an ensemble.
+    # The first package of 0.2.0 starts a standalone server, whose data must go before the first start as an ensemble.
     for name in SERVERS:
         cluster[name].write("old.deb", old_package.read_bytes())
-        cluster[name].run("dpkg --install old.deb; systemctl stop ringkeeper; rm -r /var/lib/ringkeeper/*")
+        cluster[name].run("dpkg --install old.deb; systemctl stop ringkeeper; rm -rf /var/lib/ringkeeper/*")
     inventory = sections()["With Ansible"].split(PLAYBOOK)[0]
     follow(admin, steps()[0], sections()["4. Configure"], "each systemctl start ringkeeper\n", inventory)
     wait_until("the old ensemble", lambda: admin.attempt("release/bin/ringkeeper status zk1", OPERATOR).returncode == 0)

@@ -319,7 +319,7 @@ fn guides_and_reference_leave_earlier_releases_to_the_changelog() {
     }
 }
 
-/// A format or protocol cannot change without a new row in the table, and so not without a new version at the next release.
+/// A format or protocol cannot change without the row of this version in the table.
 #[test]
 fn the_table_of_versions_starts_with_this_version() {
     let read = |file: &str| fs::read_to_string(root().join(file)).unwrap();
@@ -335,9 +335,8 @@ fn the_table_of_versions_starts_with_this_version() {
     assert_eq!([cells[3], cells[4]], [&format_level, link_protocol]);
 
     let changelog = read("CHANGELOG.md");
-    assert!(cells[1] == version || cells[1] == "Unreleased" && changelog.contains("\n## Unreleased\n"), "{newest}");
-    let section =
-        changelog.lines().filter_map(|line| line.strip_prefix("## ")).find(|name| *name != "Unreleased").unwrap();
+    assert_eq!(cells[1], version);
+    let section = changelog.lines().find_map(|line| line.strip_prefix("## ")).unwrap();
     assert_eq!(section.split(' ').next(), Some(version));
     assert!(read("deploy/helm/ringkeeper/Chart.yaml").contains(&format!("appVersion: {version}\n")));
     assert!(read("deploy/kubernetes/ringkeeper.yaml").contains(&format!("image: ringkeeper:{version}\n")));

@@ -21,7 +21,7 @@ static ZOOKEEPER: LazyLock<String> =
 static LONG: LazyLock<String> =
     LazyLock::new(|| format!("{NUMBER} (commit {COMMIT}, {} UTC; clients see ZooKeeper {COMPATIBLE_WITH})", built()));
 
-/// Returns the version as four-letter words show it: `3.9.5-ringkeeper-0.2.0-<commit>, built on 2026-01-01 00:00 UTC`.
+/// Returns the version as four-letter words show it: `3.9.5-ringkeeper-0.3.0-<commit>, built on 2026-01-01 00:00 UTC`.
 pub fn zookeeper() -> &'static str {
     &ZOOKEEPER
 }

@@ -1,6 +1,6 @@
 //! Learners that get the leader's newest snapshot file, and the log after it.
 
-use super::upgrade::old_program;
+use super::upgrade::{old_program, sends_stored_snapshots};
 use crate::support::client::Client;
 use crate::support::ensemble::{Ensemble, HOLD, Plan};
 use crate::support::load::{Load, check};
@@ -142,6 +142,7 @@ fn status_shows_a_transfer_and_advises_to_wait() {
 #[test]
 fn snapshots_go_to_and_come_from_the_last_release() {
     let Some(old) = old_program() else { return };
+    let is_compressed = sends_stored_snapshots(&old);
     for (leaders, learners) in [(ringkeeper_binary(), old.clone()), (old, ringkeeper_binary())] {
         let mut ensemble = prepare(&[]);
         ensemble.iter_mut().for_each(|server| server.program.clone_from(&leaders));
@@ -153,7 +154,8 @@ fn snapshots_go_to_and_come_from_the_last_release() {
         ensemble[follower].program = learners;
         launch_empty(&mut ensemble[follower]);
         ensemble[follower].wait_until_serving();
-        assert!(bytes_sent(&ensemble[leader]) > (NODES * NODE_BYTES) as u64, "the last release needs it uncompressed");
+        let sent = bytes_sent(&ensemble[leader]);
+        assert_eq!(sent < (NODES * NODE_BYTES) as u64, is_compressed, "{sent} bytes");
         check(&ensemble, [writers]);
     }
 }

@@ -31,6 +31,13 @@ pub fn old_program() -> Option<PathBuf> {
     program
 }
 
+/// Returns true if a release has link protocol 7 or later, in which snapshots travel as they are stored.
+pub fn sends_stored_snapshots(release: &Path) -> bool {
+    // Of the two releases that report 0.2.0, only the second one has it.
+    let banner = stdout_of(Command::new(release).arg("--version"));
+    !matches!(banner.split_whitespace().nth(1), Some("0.1.0" | "0.2.0")) || banner.contains("2c486a78")
+}
+
 /// Returns true if this build has a higher format level than the release, by the manual's table of versions.
 fn has_newer_formats_than(release: &Path) -> bool {
     let level = |program: &Path| -> u32 {
