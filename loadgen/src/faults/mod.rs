@@ -185,8 +185,9 @@ mod tests {
 
     #[test]
     fn servers_have_ids_hosts_and_addresses() {
-        let named: Server = "a=localhost:99".parse().unwrap();
-        assert_eq!((named.id.as_str(), named.host.as_str(), named.address.port()), ("a", "localhost", 99));
+        // 127.1 goes to the resolver like a name, but needs no /etc/hosts.
+        let named: Server = "a=127.1:99".parse().unwrap();
+        assert_eq!((named.id.as_str(), named.host.as_str(), named.address.port()), ("a", "127.1", 99));
         let plain: Server = "127.0.0.1".parse().unwrap();
         assert_eq!((plain.host.as_str(), plain.to_string().as_str()), ("127.0.0.1", "127.0.0.1:2181"));
         let six: Server = "[::1]:99".parse().unwrap();
@@ -197,8 +198,8 @@ mod tests {
 
     #[test]
     fn command_placeholders_are_substituted() {
-        let server: Server = "7=localhost:99".parse().unwrap();
+        let server: Server = "7=127.1:99".parse().unwrap();
         let filled = server.fill_in("ssh {host} kill {pid} # {id} {port} {server} {other}", Some(5));
-        assert!(filled.starts_with("ssh localhost kill 5 # 7 99 ") && filled.ends_with(":99 {other}"), "{filled}");
+        assert!(filled.starts_with("ssh 127.1 kill 5 # 7 99 ") && filled.ends_with(":99 {other}"), "{filled}");
     }
 }

@@ -89,7 +89,8 @@ mod tests {
     #[test]
     fn lookups_are_shared_limited_and_expire() {
         let mut lookups = Lookups::new(Arc::new(ThreadWaker::new().unwrap()));
-        let (names, start) = (["localhost".to_owned()], Instant::now());
+        // 127.1 goes to the resolver like a name, but needs no /etc/hosts.
+        let (names, start) = (["127.1".to_owned()], Instant::now());
         let address = |last: usize| IpAddr::from([127, 0, 0, last as u8]);
         for last in (1..=MAX_RUNNING).flat_map(|last| [last; 2]) {
             assert_eq!(lookups.get(&names, address(last), start), Lookup::Running);
