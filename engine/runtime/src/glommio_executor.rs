@@ -3,7 +3,9 @@
 //! Check these rules against glommio's source whenever its version changes:
 //! - **No preemption.** If the preempt timer expires before the first ready task has run, as when the thread is not
 //!   scheduled for that long, the executor sleeps although tasks are ready. So that timer never expires, no task queue
-//!   has `Latency::Matters`, and [`yield_now`] bounds the time between two polls for I/O instead.
+//!   has `Latency::Matters`, and [`yield_now`] bounds the time between two polls for I/O instead. One way remains: if
+//!   `io_uring_enter` fails for lack of kernel memory, a late cancellation of that timer has the same effect, until the
+//!   next event.
 //! - **None of glommio's timers.** With more than 256 of them, an executor switches to a timing wheel, which first
 //!   steps through every millisecond of its uptime. Each poll of a timer adds one, and after 2^32 timers cancelling
 //!   no longer removes any. So our own [`Timers`] share one timerfd.
