@@ -1,4 +1,4 @@
-//! Uses the public items of version 0.1.0 as a program of that time does. It must compile without changes.
+//! Uses the public items of each release as a program of that time does. Add to this file, but change nothing in it.
 
 #![allow(deprecated, reason = "the former names are the subject")]
 
@@ -89,6 +89,53 @@ fn calls(options: Options, config: std::sync::Arc<rustls::ClientConfig>) -> Resu
     let _ = [RECONFIG_IN_PROGRESS, NO_NODE, NO_AUTH, BAD_VERSION, NO_CHILDREN_FOR_EPHEMERALS, NODE_EXISTS, NOT_EMPTY];
     let _ = [SESSION_EXPIRED, INVALID_ACL, AUTH_FAILED, NOT_READ_ONLY, NO_WATCHER, RECONFIG_DISABLED, QUOTA_EXCEEDED];
     Err(Error::refused(THROTTLED_OP, None))
+}
+
+/// The items that the two releases of 0.2.0 have added.
+#[expect(dead_code, reason = "only has to compile")]
+fn calls_of_0_2_0(options: Options, stream: std::net::TcpStream) -> Result<(), Box<dyn std::error::Error>> {
+    use four_letter::{Fields, is_not_allowed, is_not_serving, send_command, send_command_on, send_command_tls};
+    use ringkeeper_client::{DEFAULT_PORT, MultiError, Op, OpResult, ProbeError, io_error_message, rustls};
+    #[expect(unused_imports, reason = "only has to exist")]
+    use ringkeeper_client::{DigestMd5Login, Initiator, ReadError};
+
+    let client: Client = Client::try_open(options.with_session_timeout(TIMEOUT), |_| ())?;
+    let _: [(); 3] = [client.transfer_leadership(1)?, client.shed_clients(1)?, client.finalize_upgrade()?];
+    let ops = [
+        Op::Create { path: "/a", data: None, acl: &[], mode: CreateMode::Persistent },
+        Op::Delete { path: "/a", version: -1 },
+        Op::SetData { path: "/a", data: b"", version: -1 },
+        Op::Check { path: "/a", version: -1 },
+    ];
+    let _: bool = match client.multi(&ops) {
+        Ok(results) => matches!(
+            results[..],
+            [OpResult::Created(_), OpResult::Deleted, OpResult::DataSet(Stat { .. }), OpResult::Checked]
+        ),
+        Err(MultiError::Operation { index, error: _ }) => ops[index].path().is_empty(),
+        Err(error @ MultiError::Request(_)) => Error::from(error).is_connection_loss(),
+    };
+
+    let server = std::net::SocketAddr::from(([127, 0, 0, 1], DEFAULT_PORT));
+    let _: Option<rustls::ClientConfig> = None;
+    let [response, ..]: [String; 4] = [
+        send_command(server, "srvr", TIMEOUT)?,
+        send_command_tls(None, ("", server), "srvr", TIMEOUT)?,
+        send_command_on(stream, "srvr", 1)?,
+        io_error_message(&io::ErrorKind::TimedOut.into()),
+    ];
+    let _: [bool; 2] = [is_not_allowed(&response), is_not_serving(&response)];
+    for fields in [Fields::from_srvr(&response), Fields::from_mntr(&response), Fields::from_envi(&response)] {
+        let _: (Option<&str>, Option<u64>) = (fields.get("a"), fields.number("a"));
+        let _: Option<(&str, &str)> = fields.iter().next_back();
+    }
+    let _: [Option<ProbeError>; 3] = [
+        ProbeError::from_srvr(&response),
+        ProbeError::probe(server, TIMEOUT),
+        ProbeError::from_io_error(&io::ErrorKind::TimedOut.into(), server, TIMEOUT),
+    ];
+    let _: &str = ProbeError::from_empty_response(server, TIMEOUT).summary();
+    Ok(())
 }
 
 /// A new variant would break exhaustive matches.
