@@ -28,7 +28,8 @@ fn one_of_two_servers_continues_when_its_oracle_file_permits_it() {
         ensemble[stays].wait_until_without_leader();
         fs::write(&files[stays], "1\n").unwrap();
         ensemble[stays].wait_until_serving();
-        let writers = Load::start(&[ensemble[stays].addr()], 2, &stays.to_string());
+        // They reconnect, because the election after the other one's return may outlast `ensemble.hold.clients.ms`.
+        let writers = Load::moving(&[ensemble[stays].addr()], 2, &stays.to_string(), 0);
         writers.progress(100);
 
         // The other one joins, gets what it lacks, and both decide again.
