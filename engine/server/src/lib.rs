@@ -5,8 +5,14 @@
 
 #![cfg_attr(test, allow(clippy::unwrap_used, reason = "a test may panic"))]
 
+#[cfg(test)]
+#[path = "../../runtime/tests/available/mod.rs"]
+mod available;
 pub mod cli;
 mod doctor;
+#[cfg(test)]
+#[path = "../../../tests/harness/src/skip.rs"]
+mod skip;
 
 pub use ringkeeper_config::exit;
 

@@ -234,8 +234,11 @@ mod tests {
         let mut last = (0, 0);
         let timings = measure(dir.path(), 13, &Arc::default(), |done, all| last = (done, all)).unwrap();
         assert_eq!(timings.iter().map(|timing| timing.driver).collect::<Vec<_>>(), DRIVERS.map(driver_name));
+        let has_io_uring = crate::available::has_io_uring("the timing of the log drivers");
         for timing in &timings {
-            assert_eq!((timing.writes, timing.unavailable.as_deref()), (13, None), "{timing:?}");
+            let is_timed = has_io_uring || timing.driver == driver_name(DriverKind::Thread);
+            let expected = if is_timed { (13, false) } else { (0, true) };
+            assert_eq!((timing.writes, timing.unavailable.is_some()), expected, "{timing:?}");
         }
         assert_eq!(last, (39, 39));
         assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 0);
