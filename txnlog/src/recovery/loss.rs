@@ -3,7 +3,7 @@
 //! A log ends before what the data directory knows of it if the two were copied one after the other while the server
 //! ran, or if the newest log files were removed.
 
-use super::{Base, Outcome, Recovery};
+use super::{Base, Candidate, Outcome, Recovery};
 use crate::epochs::{self, EPOCHS, Epochs};
 use crate::error::{Attempt, Corruption, OpenError};
 use crate::format::{segment_name, segment_tmp_name};
@@ -100,6 +100,16 @@ impl Recovery {
         epochs::save(data, epochs, bug).attempt(|| format!("saving {}", data.describe(EPOCHS)))?;
         if let Some(zxid) = loss.log.as_ref().and_then(|log| log.snapshot) {
             let next_batch = outcome.end.map_or(0, |(_, expected)| expected.sequence);
+            // An older snapshot that was installed after the end of this log would make the new origin void. Those that
+            // it has made void go first, or they would count again.
+            let outranks =
+                |c: &&Candidate| c.zxid < zxid && c.head.as_ref().is_ok_and(|head| head.log_batch > next_batch);
+            let (void, valid): (Vec<_>, Vec<_>) = self.snapshots.iter().partition(|c| c.void);
+            for Candidate { name, .. } in void.into_iter().chain(valid.into_iter().filter(outranks)) {
+                data.remove(name)
+                    .and_then(|()| data.sync_dir())
+                    .attempt(|| format!("removing {}", data.describe(name)))?;
+            }
             task::make_origin(data, &snapshot_name(zxid), next_batch, bug)?;
         }
         inventory::forget(data)?;
