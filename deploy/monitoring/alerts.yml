@@ -60,6 +60,18 @@ groups:
           summary: "Server {{ $labels.server }} lags behind the leader by {{ $value }} s"
           description: "Its disk or its network connection is slow. It does not contribute to the quorum until it has caught up."
 
+      - alert: RingkeeperDiskSpaceLow
+        expr: |
+          min without (directory) (
+            ringkeeper_disk_free_bytes{job="ringkeeper"} < 2 * ringkeeper_disk_reserve_bytes{job="ringkeeper"}
+              or ringkeeper_disk_free_bytes{job="ringkeeper"} < 0.1 * ringkeeper_disk_size_bytes{job="ringkeeper"}
+          )
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has only {{ $value | humanize1024 }}B of free disk space"
+          description: "To keep serving, the server deletes old snapshots and transaction logs early. Enlarge the disk, or move other files away."
+
       - alert: RingkeeperDiskFull
         expr: ringkeeper_log_room{job="ringkeeper"} == 0
         labels: {severity: critical}
@@ -121,6 +133,13 @@ groups:
         annotations:
           summary: "The TLS certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
           description: "Clients or peers will reject the certificate once it has expired. Replace the file that contains it (ssl.keyStore.location or ssl.quorum.keyStore.location), and send SIGHUP."
+
+      - alert: RingkeeperSequenceNumbersRunOut
+        expr: max by (ensemble) (ringkeeper_highest_sequence_number{job="ringkeeper"}) / 2147483647 > 0.5
+        labels: {severity: warning}
+        annotations:
+          summary: "A znode{{ with $labels.ensemble }} of {{ . }}{{ end }} has used {{ $value | humanizePercentage }} of its sequence numbers"
+          description: "At 100%, locks below it no longer exclude. The server log names it. Stop its clients, and delete and recreate it."
 
       - alert: RingkeeperFewDescriptors
         expr: process_open_fds{job="ringkeeper"} / process_max_fds{job="ringkeeper"} > 0.8

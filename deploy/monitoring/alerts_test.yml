@@ -94,3 +94,25 @@ tests:
             exp_annotations:
               summary: Most servers cannot be scraped
               description: *majority
+
+  - name: disk space and sequence numbers that run out
+    interval: 1m
+    input_series:
+      - {series: 'ringkeeper_disk_size_bytes{job="ringkeeper", instance="small", directory="log"}', values: 1000x10}
+      - {series: 'ringkeeper_disk_free_bytes{job="ringkeeper", instance="small", directory="log"}', values: 200x10}
+      - {series: 'ringkeeper_disk_reserve_bytes{job="ringkeeper", instance="small", directory="log"}', values: 130x10}
+      - {series: 'ringkeeper_disk_size_bytes{job="ringkeeper", instance="large", directory="data"}', values: 10000x10}
+      - {series: 'ringkeeper_disk_free_bytes{job="ringkeeper", instance="large", directory="data"}', values: 900x10}
+      - {series: 'ringkeeper_disk_reserve_bytes{job="ringkeeper", instance="large", directory="data"}', values: 130x10}
+      - {series: 'ringkeeper_disk_size_bytes{job="ringkeeper", instance="fine", directory="log"}', values: 1000x10}
+      - {series: 'ringkeeper_disk_free_bytes{job="ringkeeper", instance="fine", directory="log"}', values: 500x10}
+      - {series: 'ringkeeper_disk_reserve_bytes{job="ringkeeper", instance="fine", directory="log"}', values: 130x10}
+      - {series: 'ringkeeper_highest_sequence_number{job="ringkeeper", ensemble="old"}', values: 1100000000x10}
+      - {series: 'ringkeeper_highest_sequence_number{job="ringkeeper", ensemble="young"}', values: 1000000000x10}
+    promql_expr_test:
+      - expr: count by (alertname, instance, ensemble) (ALERTS{alertstate="firing"})
+        eval_time: 8m
+        exp_samples:
+          - {labels: '{alertname="RingkeeperDiskSpaceLow", instance="small"}', value: 1}
+          - {labels: '{alertname="RingkeeperDiskSpaceLow", instance="large"}', value: 1}
+          - {labels: '{alertname="RingkeeperSequenceNumbersRunOut", ensemble="old"}', value: 1}

@@ -56,7 +56,8 @@ settings! {
         pub sync_delay: Duration = Duration::ZERO,
         /// Writes that may be under way at once. Acknowledgements keep their order with any number.
         pub writes_in_flight: usize = 1,
-        /// Segments no longer needed that are kept for reuse; the rest is removed.
+        /// Segments no longer needed that are kept for reuse, or as many as the log filled between the last two snapshots.
+        /// The rest is removed.
         pub recycle: usize = 2,
         /// An idle log gets a small closing mark after this long, so that rot of its last transactions cannot be taken
         /// for a torn write. `None` turns the mark off.

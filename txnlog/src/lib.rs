@@ -13,8 +13,8 @@
 //!      └──────── Log ────────┘             ties them together for the server's executor
 //! ```
 //!
-//! [`LogWriter`](writer::LogWriter), [`recovery::decide`], [`snapshot::task::plan`] and [`segment::Pacer`] are pure.
-//! Recovery, snapshots, the epoch record and segment preparation see the disk through [`disk::Disk`] alone, so that a
+//! [`LogWriter`](writer::LogWriter), [`recovery::decide`], [`snapshot::task::plan`], [`space`] and [`segment::Pacer`] are
+//! pure. Recovery, snapshots, the epoch record and segment preparation see the disk through [`disk::Disk`] alone, so that a
 //! simulated one (`sim`) can stand in for it; what runs beside the writes is handed out as [`background::Job`]s. Only
 //! `driver`, `disk::fs` and [`background::Threads`] know the operating system.
 
@@ -35,6 +35,7 @@ pub mod reader;
 pub mod recovery;
 pub mod segment;
 pub mod snapshot;
+pub mod space;
 #[cfg(test)]
 mod testing;
 #[cfg(test)]

@@ -5,6 +5,7 @@ use crate::bug::{InjectedBug, inject_bug};
 use crate::disk::{Disk, DiskFile, is_full};
 use crate::error::OpenError;
 use crate::format::{BLOCK, SegmentHeader, segment_name, segment_tmp_name, zeros};
+use crate::space::RESERVE_SEGMENTS;
 use crate::writer::{PrepareOp, WriteError, WriteOp};
 use std::io;
 use std::sync::Arc;
@@ -24,7 +25,7 @@ pub(crate) fn prepare(
     make(disk, op, bug, pace).map_err(|error| {
         // The next attempt starts afresh; a file that stays because even this fails is removed at the next start.
         if !is_full(&error) {
-            keep_from_use(disk, op.segment);
+            keep_from_use(disk, op);
             return WriteError::Failed(error.to_string());
         }
         let _ = disk.remove(&segment_tmp_name(op.segment));
@@ -35,12 +36,14 @@ pub(crate) fn prepare(
 /// Largest number of files with bad blocks that are kept of one segment.
 const BAD_FILES: u32 = 4;
 
-/// Keeps a file that could not be written: its blocks would be given to the next one.
-fn keep_from_use(disk: &dyn Disk, segment: u64) {
-    let tmp = segment_tmp_name(segment);
+/// Keeps a file that could not be written: its blocks would be given to the next one. It has no data, so it must not
+/// take the space for that one, or the reserve.
+fn keep_from_use(disk: &dyn Disk, op: &PrepareOp) {
+    let (segment, tmp) = (op.segment, segment_tmp_name(op.segment));
+    let has_space = disk.space().is_none_or(|space| space.free >= (RESERVE_SEGMENTS + 1) * op.len);
     let names = (1..=BAD_FILES).map(|n| format!("{}.unusable.{n}.damaged", segment_name(segment)));
     let free = names.into_iter().find(|name| disk.open(name).is_err());
-    let _ = match free {
+    let _ = match free.filter(|_| has_space) {
         Some(name) => disk.rename(&tmp, &name),
         None => disk.remove(&tmp),
     };

@@ -15,7 +15,8 @@ const BUCKETS: usize = (POWERS - 1) * PARTS;
 pub struct Histogram {
     buckets: [u64; BUCKETS],
     count: u64,
-    sum: u64,
+    /// With a thousand requests in flight, their nanoseconds would fill 64 bits in seven months.
+    sum: u128,
     min: u64,
     max: u64,
 }
@@ -67,7 +68,7 @@ impl Histogram {
         self.min = if self.count == 0 { value } else { self.min.min(value) };
         self.max = self.max.max(value);
         self.count += times;
-        self.sum = self.sum.saturating_add(value.saturating_mul(times));
+        self.sum += u128::from(value) * u128::from(times);
         self.buckets[bucket(value)] += times;
     }
 
@@ -79,7 +80,7 @@ impl Histogram {
         self.min = if self.count == 0 { other.min } else { self.min.min(other.min) };
         self.max = self.max.max(other.max);
         self.count += other.count;
-        self.sum = self.sum.saturating_add(other.sum);
+        self.sum += other.sum;
         for (mine, theirs) in self.buckets.iter_mut().zip(&other.buckets) {
             *mine += theirs;
         }
@@ -105,7 +106,7 @@ impl Histogram {
     }
 
     #[inline]
-    pub fn sum(&self) -> u64 {
+    pub fn sum(&self) -> u128 {
         self.sum
     }
 
@@ -197,6 +198,14 @@ mod tests {
         let mut reset = Histogram::default();
         reset.record(5);
         assert_eq!(reset.since(&before), reset);
+    }
+
+    #[test]
+    fn the_sum_does_not_saturate() {
+        let mut seen = Histogram::default();
+        seen.record_many(1 << 40, 1 << 30);
+        seen.merge(&seen.clone());
+        assert_eq!((seen.sum(), seen.mean()), (1 << 71, (1_u64 << 40) as f64));
     }
 
     #[test]

@@ -370,7 +370,7 @@ fn each_operation_of_a_multi_counts_towards_a_snapshot() {
 
 #[test]
 fn large_tree_is_not_snapshotted_after_few_writes() {
-    let config = ReplicaConfig { snap_count: 10, snap_part: 4, ..ReplicaConfig::default() };
+    let config = ReplicaConfig { snap_count: 10, snap_log_ratio: 2, ..ReplicaConfig::default() };
     let mut server = Server::start_with(config, FrontendConfig::default());
     let client = server.client();
     server.call(client, &create("/large", &[7; 100_000], 0)).unwrap();
@@ -381,9 +381,9 @@ fn large_tree_is_not_snapshotted_after_few_writes() {
         server.snapshots_asked
     };
     server.call(client, &create("/small", b"", 0)).unwrap();
-    assert_eq!(write(&mut server, 10), 1, "the log has all of the tree");
+    assert_eq!([write(&mut server, 80), write(&mut server, 20)], [0, 1], "the log has the tree, and as much again");
     server.input(Input::SnapshotEnded);
-    assert_eq!([write(&mut server, 15), write(&mut server, 10)], [1, 2], "a quarter of it was written");
+    assert_eq!([write(&mut server, 170), write(&mut server, 30)], [1, 2], "twice the tree was written");
 }
 
 #[test]

@@ -35,9 +35,11 @@ use ringkeeper_net::{
     ConnectionLimiter, DEFAULT_BACKLOG, ListenOptions, ListenerProtocol, Listening, Rules, SocketOptions,
     SocketsConfig, TlsEndpoint, first_that_listens, raise_fd_limit,
 };
+use ringkeeper_offline::Directories;
 use ringkeeper_status::four_letter::Environment;
 use ringkeeper_status::version;
-use rustix::fs::statvfs;
+use ringkeeper_txnlog::disk::space_of;
+use ringkeeper_txnlog::space::SNAPSHOTS_PER_DISK;
 use std::hash::{BuildHasher, RandomState};
 use std::io::{self, IsTerminal as _};
 use std::net::{SocketAddr, TcpListener, UdpSocket};
@@ -51,11 +53,9 @@ const EXPIRY_GRANULARITY: Duration = Duration::from_secs(1);
 const RESERVED_DESCRIPTORS: u64 = 128;
 /// Longest response, as a multiple of `connection.unsent.bytes`.
 const LONGEST_RESPONSE: usize = 32;
-/// By default a snapshot is taken at the latest when the log has grown by this fraction (1/16) of its disk.
-const SNAPSHOTS_PER_DISK: u64 = 16;
-/// A snapshot of a large tree waits until the log since the last one has a quarter of the data's size. A start then reads little
-/// more than the snapshot itself.
-const SNAPSHOT_PART: u64 = 4;
+/// A snapshot of a large tree waits until the log since the last one is twice as large as the tree in memory. Snapshots then
+/// take a small, constant share of the CPU time of the writes.
+const SNAPSHOT_LOG_RATIO: u64 = 2;
 
 /// Means to change the settings and the log level of a running server.
 pub struct RuntimeControls {
@@ -119,7 +119,8 @@ pub fn run(config: Config, controls: RuntimeControls) -> Result<(), ServerFailed
     operator.start().map_err(start("the configuration reload thread"))?;
     let takeover = Takeover::of(&config, peer_endpoint.clone(), Arc::clone(&shared_ports)).map(Arc::new);
     let (environment, reports) = (Environment::gather(), Arc::<Reports>::default());
-    let audit = config.audit.as_ref().map(|audit| AuditLog::open(audit, &environment.user_name, wall()));
+    let directories = Directories::new(&config.data.dir, Some(&config.data.log_dir));
+    let audit = config.audit.as_ref().map(|audit| AuditLog::open(audit, directories, &environment.user_name, wall()));
     let audit = audit.transpose().map_err(start("the audit log"))?.map(Arc::new);
     let given = |open: u16, address: &Address| if address.port == 0 { open } else { address.port };
     let given_plain = ports.plain.map(|open| given(open, &config.clients.address));
@@ -128,6 +129,7 @@ pub fn run(config: Config, controls: RuntimeControls) -> Result<(), ServerFailed
         live,
         environment,
         data: config.data.clone(),
+        quantile_window: parking_lot::Mutex::default(),
         client_port: Arc::new(ClientPort::new(ports.plain, given_plain, client_port_options(&config))),
         secure_client_port: ports.secure.zip(config.clients.secure.as_ref()).map(|(open, at)| given(open, at)),
         tls: endpoint.clone(),
@@ -147,10 +149,7 @@ pub fn run(config: Config, controls: RuntimeControls) -> Result<(), ServerFailed
     let executors = Executors::new(u8::try_from(config.executors.client_cores).unwrap_or(u8::MAX));
     let admin = AdminContext::new(&config, executors.clone(), Arc::clone(&status), takeover, Arc::clone(&reports));
     serve_http(admin, admin_tls, metrics_tls)?;
-    if config.ensemble.is_some() || config.admin.listen.is_some() {
-        reports::start(reports, Arc::clone(&status), executors.clone())
-            .map_err(start("the status reporting thread"))?;
-    }
+    reports::start(reports, Arc::clone(&status), executors.clone()).map_err(start("the status reporting thread"))?;
     lock_file::start(Arc::clone(&status), executors.clone()).map_err(start("the lock file thread"))?;
     let sockets = sockets(&config, limiter, endpoint);
     let mut secret = [0; 32];
@@ -453,7 +452,12 @@ fn replica(config: &Config, seed: u64) -> ReplicaConfig {
             clickhouse: config.clients.clickhouse.is_some(),
         },
         snap_count: u64::from(snapshots.every_transactions),
-        snap_part: if config.settings.given(&keys::SNAP_COUNT).is_some() { 0 } else { SNAPSHOT_PART },
+        // Many files spell out ZooKeeper's default. Only a lower count asks for short restarts at any price.
+        snap_log_ratio: if u64::from(snapshots.every_transactions) < within.snap_count {
+            0
+        } else {
+            SNAPSHOT_LOG_RATIO
+        },
         snap_bytes: snapshot_bytes(config),
         reap_interval: tree.container_check_interval,
         reap_per_minute: tree.container_max_per_minute,
@@ -481,8 +485,10 @@ fn snapshot_bytes(config: &Config) -> u64 {
     if config.settings.given(&keys::SNAP_SIZE_LIMIT).is_some() {
         return set;
     }
-    let space = config.data.log_dir.ancestors().find_map(|there| statvfs(there).ok());
-    space.map_or(set, |space| set.min(space.f_blocks * space.f_frsize / SNAPSHOTS_PER_DISK))
+    // The directory may not exist yet.
+    let dir = std::path::absolute(&config.data.log_dir).unwrap_or_default();
+    let space = dir.ancestors().find(|there| there.exists()).and_then(space_of);
+    space.map_or(set, |space| set.min(space.total / SNAPSHOTS_PER_DISK))
 }
 
 fn frontend(config: &Config) -> FrontendConfig {

@@ -41,6 +41,7 @@ pub use queues::{Queues, REPLICA};
 pub use recovery::{OnCorruption, Recovered, recover, recover_for_ensemble, recover_or_give_up};
 pub use replica_io::{Halted, PeerLinks, ReplicaIo};
 pub use replica_loop::ReplicaLoop;
+pub use ringkeeper_txnlog::space::DiskUse;
 pub use role_log::{RoleMeasures, SyncCounts};
 pub use watchdog::{BusyPeriod, HUNG_AFTER, Watchdog, WatchdogAction, restore_time};
 pub use write_stages::{StageMeasures, Stages};

@@ -4,8 +4,10 @@
 use crate::{Clock, ReplicaIo};
 use ringkeeper_core::ids::{Instant, Zxid};
 use ringkeeper_core::replica::Input;
-use ringkeeper_core::tree::Tree;
-use ringkeeper_txnlog::snapshot::{Chunk, Origin, SnapshotHead};
+use ringkeeper_core::tree::{Tree, Verifier};
+use ringkeeper_txnlog::error::OpenError;
+use ringkeeper_txnlog::snapshot::{Chunk, Origin, SnapshotHead, SnapshotReader};
+use ringkeeper_txnlog::space::DiskUse;
 use std::time::Duration;
 
 /// Time limit of a slice, which delays every reply of the next iteration.
@@ -26,6 +28,13 @@ pub(crate) struct LocalSnapshot {
     is_tree_walked: bool,
     /// Index of the copy of the tree that is walked.
     copy: usize,
+}
+
+/// Recomputes the digest of a snapshot that was just written, before anything is deleted for it.
+pub(crate) fn verify_state(snapshot: &SnapshotReader) -> Result<(), OpenError> {
+    let mut verifier = Verifier::default();
+    snapshot.read(|bytes| verifier.feed(bytes).map_err(|error| error.to_string()))?;
+    verifier.finish().map_err(|error| OpenError::Refused(error.to_string()))
 }
 
 impl ReplicaIo {
@@ -52,6 +61,8 @@ impl ReplicaIo {
             self.inputs.push(Input::SnapshotEnded);
             return;
         }
+        // It has all that was applied when another one was requested.
+        self.snapshot_wanted = false;
         tracing::debug!(zxid = %head.zxid, nodes = head.nodes, "snapshot started");
         self.snapshot = Some(LocalSnapshot {
             began_at: clock.now(),
@@ -84,11 +95,17 @@ impl ReplicaIo {
         self.log.as_ref().and_then(ringkeeper_txnlog::Log::reaches_back_to).unwrap_or_default()
     }
 
+    /// Returns the disks of the log and of the snapshots, as last measured.
+    pub fn disks(&self) -> [Option<DiskUse>; 2] {
+        self.log.as_ref().map(ringkeeper_txnlog::Log::disks).unwrap_or_default()
+    }
+
     pub(crate) fn begin_wanted_snapshot(&mut self, tree: &mut Tree, copy: usize, clock: &dyn Clock) {
         if self.newest_snapshot() == Some(tree.last_zxid()) {
             self.snapshot_wanted = false;
         } else if !self.log().snapshot_under_way() && tree.snapshot_running().is_none() && self.install.is_none() {
             self.snapshot_wanted = false;
+            self.replica.snapshot_begun();
             self.begin_snapshot(tree, copy, clock);
         }
     }

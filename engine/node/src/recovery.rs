@@ -2,8 +2,8 @@
 
 use ringkeeper_core::frame::{Frame, FrameBatch};
 use ringkeeper_core::ids::{Epochs, Standing};
-use ringkeeper_core::replica::{Input, LogSinceSnapshot};
-use ringkeeper_core::tree::{Applied, Loader, Tree};
+use ringkeeper_core::replica::{Input, LogSinceSnapshot, Replay};
+use ringkeeper_core::tree::{Loader, Tree};
 use ringkeeper_core::txn::TxnType;
 use ringkeeper_core::workers::Workers;
 use ringkeeper_txnlog::LogEvent;
@@ -44,7 +44,8 @@ impl Recovered {
 pub fn recover(recovery: &mut Recovery) -> Result<Recovered, OpenError> {
     let mut state = Rebuilding::new(recovery.snapshot_config().workers());
     let summary = recovery.replay(&mut state)?;
-    let Rebuilding { tree, replayed_log, .. } = state;
+    let Rebuilding { tree, replay, .. } = state;
+    let replayed_log = LogSinceSnapshot { disk_bytes: summary.disk_bytes, ..replay.log };
     Ok(Recovered { tree, epochs: recovery.epochs(), tail: recovery.take_tail(), summary, replayed_log })
 }
 
@@ -236,14 +237,13 @@ struct Rebuilding {
     workers: &'static dyn Workers,
     tree: Tree,
     loader: Loader,
-    applied: Applied,
-    replayed_log: LogSinceSnapshot,
+    replay: Replay,
 }
 
 impl Rebuilding {
     fn new(workers: &'static dyn Workers) -> Rebuilding {
         let (tree, loader) = (Tree::new(), Loader::with_workers(workers));
-        Rebuilding { workers, tree, loader, applied: Applied::default(), replayed_log: LogSinceSnapshot::default() }
+        Rebuilding { workers, tree, loader, replay: Replay::default() }
     }
 }
 
@@ -266,9 +266,11 @@ impl Rebuild for Rebuilding {
     }
 
     fn frame(&mut self, frame: &Frame<'_>) -> Result<(), String> {
-        self.tree.apply(frame, &mut self.applied).map_err(|error| error.to_string())?;
-        self.replayed_log.add(frame, &self.applied);
-        Ok(())
+        self.first_of(frame.as_bytes())
+    }
+
+    fn first_of(&mut self, frames: &[u8]) -> Result<(), String> {
+        self.replay.apply_first(&mut self.tree, frames).map_err(|error| error.to_string())
     }
 }
 
@@ -280,6 +282,7 @@ pub(crate) fn input(event: LogEvent) -> Result<Input, String> {
     Ok(match event {
         LogEvent::Durable { through, generation } => Input::LogDurable { through, generation },
         LogEvent::Room(room) => Input::LogRoom(room),
+        LogEvent::SpaceLow(is_low) => Input::LogSpaceLow(is_low),
         LogEvent::EpochsSaved(epochs) => Input::EpochsSaved(epochs),
         LogEvent::SnapshotDone { .. } | LogEvent::SnapshotFailed { .. } => Input::SnapshotEnded,
         LogEvent::Read { .. } | LogEvent::SnapshotNeeded => unreachable!("these are for whoever owns the log"),

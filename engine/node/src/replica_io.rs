@@ -1,6 +1,6 @@
 //! Passes events of the log, the snapshots and the links to the replica, and carries out the replica's effects.
 
-use crate::local_snapshot::LocalSnapshot;
+use crate::local_snapshot::{LocalSnapshot, verify_state};
 use crate::log_reads::LogReads;
 use crate::role_log::RoleLog;
 use crate::snapshot_install::Install;
@@ -89,6 +89,8 @@ pub struct ReplicaIo {
     pub(crate) snapshot_failures: u64,
     /// A snapshot was requested, and is not begun yet.
     pub(crate) snapshot_wanted: bool,
+    /// The log has asked for one since the last [`ReplicaIo::act`]. Writes may be waiting for it.
+    has_snapshot_request: bool,
     /// Time at which the current iteration began.
     pub(crate) now: Instant,
     /// Members that the links were told of; `None` before the first iteration.
@@ -114,7 +116,8 @@ pub struct ReplicaIo {
 
 impl ReplicaIo {
     /// Creates the I/O of a replica that has not been started.
-    pub(crate) fn new(replica: Replica, log: Log, copies: usize) -> ReplicaIo {
+    pub(crate) fn new(replica: Replica, mut log: Log, copies: usize) -> ReplicaIo {
+        log.check_snapshots_with(verify_state);
         let (inbox, inputs, effects, events) = (Inbox::new(), Vec::new(), Vec::new(), Vec::new());
         ReplicaIo {
             peers_not_to_dial: replica.peers_not_to_dial(),
@@ -130,6 +133,7 @@ impl ReplicaIo {
             snapshot_times: Histogram::default(),
             snapshot_failures: 0,
             snapshot_wanted: false,
+            has_snapshot_request: false,
             now: Instant::default(),
             members: None,
             peers: None,
@@ -172,6 +176,8 @@ impl ReplicaIo {
     pub(crate) fn poll_log(&mut self, now: Instant) -> Result<(), Halted> {
         let mut events = std::mem::take(&mut self.events);
         self.log().poll(now, &mut events);
+        let growth = self.log().take_growth();
+        self.replica.log_grew(growth);
         for event in events.drain(..) {
             let is_install = self.install.as_ref().is_some_and(Install::is_being_written);
             match &event {
@@ -184,7 +190,7 @@ impl ReplicaIo {
                     continue;
                 }
                 LogEvent::SnapshotNeeded => {
-                    self.snapshot_wanted = true;
+                    (self.snapshot_wanted, self.has_snapshot_request) = (true, true);
                     continue;
                 }
                 LogEvent::Durable { through, .. } => self.timeline.durable(now, *through),
@@ -229,6 +235,7 @@ impl ReplicaIo {
         if let Some(tree) = tree.writable() {
             self.drop_abandoned_walk(tree, copy);
         }
+        self.has_snapshot_request = false;
         let mut effects = std::mem::take(&mut self.effects);
         for effect in effects.drain(..) {
             match effect {
@@ -266,6 +273,7 @@ impl ReplicaIo {
         self.log_progress();
         // Everything that the tree shows is committed, and the log's next writes record that.
         self.log().committed(tree.last_zxid());
+        self.log().set_state_bytes(tree.approximate_snapshot_size());
         if let Some(peers) = &self.peers {
             peers.flush();
         }
@@ -327,6 +335,10 @@ impl ReplicaIo {
         }
         let mut obstacles = self.peers.as_ref().map_or_else(Vec::new, |peers| peers.contradictions());
         obstacles.extend(self.learner_warning());
+        if self.lacks_space_to_install() {
+            obstacles
+                .push("this server's disk is full, so it cannot store the leader's snapshot: free some space".into());
+        }
         self.replica.explain_no_leader(&obstacles)
     }
 
@@ -394,6 +406,9 @@ impl ReplicaIo {
 
     /// Returns true if another iteration is due at once.
     pub(crate) fn is_due(&self) -> bool {
-        !self.inputs.is_empty() || self.replica.is_due() || self.install.as_ref().is_some_and(Install::replaces_tree)
+        !self.inputs.is_empty()
+            || self.has_snapshot_request
+            || self.replica.is_due()
+            || self.install.as_ref().is_some_and(Install::replaces_tree)
     }
 }

@@ -36,7 +36,8 @@ pub(crate) struct Install {
 
 /// The steps in their order.
 enum Step {
-    /// `chunks` have arrived, and wait for the log. That has not begun the snapshot while it ends another one.
+    /// `chunks` have arrived, and wait for the log. That has not begun the snapshot while it ends another one, or
+    /// before the first chunk has announced the size.
     Receiving {
         chunks: VecDeque<SnapshotChunk>,
         is_begun: bool,
@@ -73,13 +74,20 @@ impl ReplicaIo {
         self.install.as_ref().map(|install| install.head).filter(|_| self.replica.is_loading())
     }
 
+    /// Returns true if the leader's snapshot did not fit on this server's disk at the last attempt.
+    pub fn lacks_space_to_install(&self) -> bool {
+        self.log.as_ref().is_some_and(ringkeeper_txnlog::Log::lacks_space_to_install)
+    }
+
     /// Prepares to receive a full snapshot from the leader.
     pub(crate) fn begin_install(&mut self, head: StateHead, tree: &mut Tree, clock: &dyn Clock) {
         let StateHead { zxid, digest, nodes, sessions } = head;
         tracing::info!(%zxid, nodes, "receiving a snapshot from the leader");
-        // A snapshot of a state that will be replaced is of no use.
-        self.log().abort_snapshot();
-        tree.snapshot_abort();
+        // A snapshot of a state that will be replaced is of no use, except to free the space of its log.
+        if !self.lacks_space_to_install() {
+            self.log().abort_snapshot();
+            tree.snapshot_abort();
+        }
         let head = SnapshotHead { zxid, digest, nodes, sessions, wall: clock.wall() };
         let step = Step::Receiving { chunks: VecDeque::new(), is_begun: false };
         let (may_load_early, began_at) = (tree.is_unwritten(), self.now);
@@ -97,7 +105,10 @@ impl ReplicaIo {
 
     pub(crate) fn install_chunk(&mut self, chunk: SnapshotChunk) {
         let Some(install) = &mut self.install else { return };
-        let Step::Receiving { chunks, .. } = &mut install.step else { return };
+        let Step::Receiving { chunks, is_begun } = &mut install.step else { return };
+        if let Some(log) = self.log.as_mut().filter(|_| !*is_begun && chunks.is_empty()) {
+            log.expect_snapshot(chunk.file_bytes);
+        }
         install.total = chunk.file_bytes;
         if let (true, Some(total), Some(log)) = (std::mem::take(&mut install.may_load_early), install.total, &self.log)
         {
@@ -168,7 +179,8 @@ impl ReplicaIo {
         let log = self.log.as_mut().expect("iterations end before the log is closed");
         match &mut install.step {
             Step::Receiving { chunks, is_begun } => {
-                *is_begun = *is_begun || log.begin_snapshot(install.head, Origin::Installed).is_ok();
+                *is_begun =
+                    *is_begun || !chunks.is_empty() && log.begin_snapshot(install.head, Origin::Installed).is_ok();
                 while *is_begun
                     && log.snapshot_wants_more()
                     && let Some(SnapshotChunk { bytes, last, file_bytes }) =

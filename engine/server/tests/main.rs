@@ -32,6 +32,7 @@ mod random;
 mod repair;
 mod sandbox;
 mod sasl;
+mod small_disks;
 mod startup_errors;
 mod support;
 mod takeover;

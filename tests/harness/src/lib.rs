@@ -15,6 +15,7 @@ pub mod server;
 mod skip;
 pub mod surface;
 pub mod target;
+pub mod volume;
 
 pub use skip::skipped;
 

@@ -1,13 +1,13 @@
 //! A real directory.
 
-use super::{Disk, DiskFile, Entry};
+use super::{Disk, DiskFile, Entry, Space};
 use crate::error::{Attempt, OpenError};
 use crate::format::{BLOCK, zeros};
-use rustix::fs::{Advice, fadvise, fstatfs};
+use rustix::fs::{Advice, fadvise, fstatfs, statvfs};
 use std::fs::{File, OpenOptions, TryLockError};
 use std::io;
 use std::os::fd::AsRawFd;
-use std::os::unix::fs::{FileExt, OpenOptionsExt};
+use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -155,9 +155,16 @@ fn probe(path: &Path) -> io::Result<bool> {
     }
 }
 
+/// Returns the space of the file system that holds `path`. Some, such as ramfs, report none.
+pub fn space_of(path: &Path) -> Option<Space> {
+    let found = statvfs(path).ok().filter(|found| found.f_blocks > 0)?;
+    let [free, total] = [found.f_bavail, found.f_blocks].map(|blocks| blocks.saturating_mul(found.f_frsize));
+    Some(Space { free, total, device: path.metadata().ok()?.dev() })
+}
+
 impl Disk for FsDisk {
-    fn is_half_free(&self) -> bool {
-        File::open(&self.dir).is_ok_and(|dir| fstatfs(dir).is_ok_and(|found| found.f_bavail >= found.f_blocks / 2))
+    fn space(&self) -> Option<Space> {
+        space_of(&self.dir)
     }
 
     fn describe(&self, name: &str) -> String {

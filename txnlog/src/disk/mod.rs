@@ -7,7 +7,7 @@ mod fs;
 pub(crate) mod sim;
 mod view;
 
-pub use fs::{FsDisk, LOCK, PROBE};
+pub use fs::{FsDisk, LOCK, PROBE, space_of};
 pub use view::ViewDisk;
 
 use std::io;
@@ -17,6 +17,22 @@ use std::sync::Arc;
 pub struct Entry {
     pub name: String,
     pub len: u64,
+}
+
+/// The space of a file system, in bytes.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Space {
+    /// Without the blocks that only root may use.
+    pub free: u64,
+    pub total: u64,
+    /// Equal for directories of one file system.
+    pub device: u64,
+}
+
+impl Space {
+    pub fn is_half_free(self) -> bool {
+        self.free >= self.total / 2
+    }
 }
 
 /// One directory.
@@ -37,9 +53,9 @@ pub trait Disk: Send + Sync {
     fn remove(&self, name: &str) -> io::Result<()>;
     /// Makes all changes of names durable.
     fn sync_dir(&self) -> io::Result<()>;
-    /// Returns true if at least half of the file system is known to be free.
-    fn is_half_free(&self) -> bool {
-        false
+    /// Returns the space of the file system, if it reports any. This may block.
+    fn space(&self) -> Option<Space> {
+        None
     }
     /// Makes the directory again if it was removed under a running server.
     fn make_again(&self) -> io::Result<()> {

@@ -11,7 +11,7 @@
 //! The same seed and the same calls give the same disk. It serves the tests of this crate and simulations of whole
 //! ensembles alike.
 
-use super::{Disk, DiskFile, Entry};
+use super::{Disk, DiskFile, Entry, Space};
 pub use ringkeeper_base::rng::SplitMix64 as Rng;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -419,6 +419,12 @@ impl Content {
 }
 
 impl Disk for SimDisk {
+    fn space(&self) -> Option<Space> {
+        let state = self.state();
+        let total = Some(state.capacity).filter(|capacity| *capacity != u64::MAX)?;
+        Some(Space { free: total.saturating_sub(state.used()), total, device: Arc::as_ptr(&self.state) as u64 })
+    }
+
     fn describe(&self, name: &str) -> String {
         format!("sim:{name}")
     }

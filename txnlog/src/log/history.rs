@@ -2,15 +2,13 @@
 //! another.
 
 use super::{Log, LogEvent};
-use crate::background::Job;
 use crate::driver::Completion;
 use crate::error::{Attempt, LogFailed, OpenError};
 use crate::segment::sync_dir;
-use crate::snapshot::task::{self, SnapshotEnd, SnapshotJob, SnapshotTask};
-use crate::snapshot::{Chunk, Origin, SnapshotHead, snapshot_name};
+use crate::snapshot::task::{self, Failure, SnapshotEnd, SnapshotJob, SnapshotTask};
+use crate::snapshot::{Chunk, Origin, SnapshotHead, StateCheck, snapshot_name};
 use ringkeeper_protocol::ids::{Instant, Zxid};
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 pub(super) struct Snapshot {
     head: SnapshotHead,
@@ -115,7 +113,8 @@ impl Log {
     /// Starts the snapshot's job; for an installed one only when every batch of the log is on stable storage, so
     /// that the number of the next one tells whether the log was restarted.
     fn start_task(&mut self) -> Result<(), OpenError> {
-        let Some(snapshot) = &mut self.snapshot else { return Ok(()) };
+        let has_space = !self.is_making_space();
+        let Some(snapshot) = self.snapshot.as_mut().filter(|_| has_space) else { return Ok(()) };
         let local = snapshot.origin == Origin::Local;
         if snapshot.task.is_some() || snapshot.finished || !(local || self.writer.is_still()) {
             return Ok(());
@@ -126,6 +125,7 @@ impl Log {
             origin: snapshot.origin,
             log_batch: self.writer.durable_before(),
             config: self.snapshot_config.clone(),
+            state_check: self.state_check.filter(|_| local),
         };
         match SnapshotTask::start(making, &*self.background, &self.completions) {
             Ok(task) => snapshot.task = Some(task),
@@ -136,6 +136,20 @@ impl Log {
             }
         }
         Ok(())
+    }
+
+    /// Makes each of this server's own snapshots pass `check` before it counts. The log fails if one does not.
+    pub fn check_snapshots_with(&mut self, check: StateCheck) {
+        self.state_check = Some(check);
+    }
+
+    pub(super) fn is_naming_snapshot(&self) -> bool {
+        self.snapshot.as_ref().is_some_and(Snapshot::is_being_named)
+    }
+
+    /// Returns true if a snapshot of this server's state is under way, and needs no further write to the log.
+    pub(super) fn can_finish_snapshot(&self) -> bool {
+        self.snapshot.as_ref().is_some_and(|s| s.origin == Origin::Local && s.head.zxid <= self.writer.written())
     }
 
     pub fn snapshot_under_way(&self) -> bool {
@@ -174,7 +188,7 @@ impl Log {
             // It was given up already; the answer has not arrived yet.
             None if snapshot.finished => {}
             None => {
-                let result = Err("the snapshot was aborted".into());
+                let result = Err(Failure::Aborted);
                 let end = SnapshotEnd { zxid: snapshot.head.zxid, result, named: false };
                 self.completions.push(Completion::Snapshot(end));
             }
@@ -200,7 +214,7 @@ impl Log {
         let Some(task) = &mut snapshot.task else { return };
         // Also hands over the message that had no room before.
         let has_room = task.wants_more();
-        if snapshot.complete && !snapshot.finished && has_room && covered {
+        if snapshot.complete && !snapshot.finished && has_room && covered && !self.reserve.is_releasing() {
             task.finish();
             snapshot.finished = true;
         }
@@ -210,6 +224,7 @@ impl Log {
         let Some(snapshot) = self.snapshot.take() else { return };
         let SnapshotEnd { zxid, result, named } = end;
         let installed = snapshot.origin == Origin::Installed;
+        self.review_reserve();
         match result {
             // The next one removes its file; until then the log itself says that it does not count.
             Ok(()) if snapshot.void => {
@@ -219,9 +234,21 @@ impl Log {
             Err(error) if installed && named => {
                 // The next start may or may not find it; to go on in the old history would contradict it.
                 let what = format!("installing the snapshot of {zxid}");
-                self.fail(LogFailed { what, error, durable: self.writer.durable() }, events);
+                self.fail(LogFailed { what, error: error.to_string(), durable: self.writer.durable() }, events);
             }
-            Err(reason) => self.snapshot_failed(zxid, reason, events),
+            // Every later snapshot would be as wrong. A restart rebuilds the state from the files, which are all still there.
+            Err(error @ Failure::WrongState(_)) => {
+                let what = format!("verifying the snapshot of {zxid}");
+                self.fail(LogFailed { what, error: error.to_string(), durable: self.writer.durable() }, events);
+            }
+            Err(error) => {
+                match error {
+                    Failure::Aborted => {}
+                    _ if installed => self.reserve.has_refused_install = error.is_disk_full(),
+                    _ => self.reserve.pause_snapshots(now, self.log_config.retry_after),
+                }
+                self.snapshot_failed(zxid, error.to_string(), events);
+            }
         }
     }
 
@@ -238,23 +265,20 @@ impl Log {
             self.retention.unneeded_through = Zxid::ZERO;
             self.generation += 1;
             self.writer.restart_at(zxid);
+            self.reserve.caught_up();
+        } else if let Some(previous) = self.snapshots.last() {
+            // The next interval will need as many segments, and a new one would have to be filled with zeros.
+            let interval = self.writer.segments_before(zxid).saturating_sub(self.writer.segments_before(*previous));
+            self.writer.segments.set_interval(interval);
         }
+        self.reserve.verified = Some(zxid);
         self.snapshots.retain(|&z| z != zxid);
         self.snapshots.push(zxid);
-        self.retention.snapshot_taken(now, &self.snapshot_config);
+        self.retention.snapshot_taken(now, &self.snapshot_config, self.reserve.is_half_free());
         let plan = task::plan(&self.snapshots, self.retention.keep(&self.snapshot_config));
         self.snapshots.retain(|z| !plan.snapshots.contains(z));
         self.purging = Some(zxid);
-        let (disk, bug) = (Arc::clone(&self.dirs.data), self.log_config.bug);
-        let kept = self.snapshots.clone();
-        let (log, has_space) = (Arc::clone(&self.dirs.log), Arc::clone(&self.retention.has_space));
-        let job = Job::once("purge", Arc::clone(&self.completions), move || {
-            has_space.store(disk.is_half_free() && log.is_half_free(), Ordering::Relaxed);
-            Completion::Purged(task::purge(&*disk, &kept, bug).map_err(|e| e.to_string()))
-        });
-        if let Err(e) = self.background.start(job) {
-            self.completions.push(Completion::Purged(Err(format!("starting a thread: {e}"))));
-        }
+        self.remove_other_snapshots(Completion::Purged);
     }
 
     /// Releases the part of the log that no kept snapshot needs.

@@ -25,11 +25,13 @@
 mod files;
 mod history;
 mod jobs;
+mod reserve;
 mod retention;
 #[cfg(test)]
 mod tests;
 
 pub use jobs::{Pending, SnapshotFile};
+pub use reserve::Measurement;
 
 use crate::background::{Background, Job, Threads};
 use crate::config::{DriverKind, LogConfig, SnapshotConfig};
@@ -41,6 +43,7 @@ use crate::format::segment_name;
 use crate::reader::{LogReader, ReadOutcome, ReadTicket, Reading};
 use crate::recovery::{Dirs, Recovery, Repaired};
 use crate::sim::SimDevice;
+use crate::snapshot::StateCheck;
 use crate::writer::{Done, LogMeasures, LogWriter, WriteError};
 use files::Files;
 use history::Snapshot;
@@ -58,13 +61,15 @@ pub enum LogEvent {
     Durable { through: Zxid, generation: u32 },
     /// The disk is full and no new transactions can be taken (`false`), or there is space again (`true`).
     Room(bool),
+    /// Another segment would take a part of the [reserve](crate::space) (`true`), or no longer would.
+    SpaceLow(bool),
     /// The epoch record holds these.
     EpochsSaved(Epochs),
     /// A snapshot is durable, verified, and replaces what it makes superfluous.
     SnapshotDone { zxid: Zxid },
     /// There is no such snapshot. The one before stays, nothing was removed.
     SnapshotFailed { zxid: Zxid, reason: String },
-    /// A snapshot should be made at once: files were removed that the next start would need.
+    /// A snapshot should be made at once: files were removed that the next start would need, or disk space is low.
     SnapshotNeeded,
     /// The answer to [`Log::read_after`].
     Read { ticket: ReadTicket, outcome: ReadOutcome },
@@ -89,7 +94,9 @@ pub struct Log {
     /// Snapshots that exist, oldest first. Invariant: none is of a later transaction than the log's last written one.
     snapshots: Vec<Zxid>,
     snapshot: Option<Snapshot>,
+    state_check: Option<StateCheck>,
     retention: retention::Retention,
+    reserve: reserve::Reserve,
     /// The newest snapshot, while the files that it makes superfluous are being removed.
     purging: Option<Zxid>,
     /// Reads in flight, and the number of the newest.
@@ -168,6 +175,8 @@ impl Log {
             snapshots: repaired.snapshots,
             snapshot: None,
             retention: retention::Retention::new(now),
+            reserve: reserve::Reserve::new(repaired.loaded),
+            state_check: None,
             purging: None,
             reads: 0,
             next_ticket: 0,
@@ -200,7 +209,13 @@ impl Log {
     pub fn append(&mut self, batch: Arc<FrameBatch>) {
         let epoch = batch.last().epoch();
         assert!(epoch <= self.epochs.accepted, "{epoch:?} is accepted durably before anything of it is logged");
+        self.reserve.caught_up();
         self.writer.append(batch);
+    }
+
+    /// Returns the bytes by which the log has grown on the disk since the last call, padding included.
+    pub fn take_growth(&mut self) -> u64 {
+        self.writer.take_growth()
     }
 
     /// Everything through this zxid is durable, as the durability policy defines it.
@@ -227,8 +242,9 @@ impl Log {
         }
         self.retry_epochs(now);
         self.advance_snapshot(events);
-        while let Some(op) = self.writer.poll_op() {
-            self.device.submit(op);
+        self.submit();
+        if self.keep_reserve(now, events) {
+            self.submit();
         }
         self.watch_files(now);
         if self.writer.needs_segment_soon() {
@@ -236,6 +252,12 @@ impl Log {
         }
         self.tell(events);
         self.invariants();
+    }
+
+    fn submit(&mut self) {
+        while let Some(op) = self.writer.poll_op() {
+            self.device.submit(op);
+        }
     }
 
     fn completed(&mut self, now: Instant, completion: Completion, events: &mut Vec<LogEvent>) {
@@ -254,6 +276,8 @@ impl Log {
             Completion::Recorded => self.recorded(),
             Completion::Found(found) => self.files_found(found, events),
             Completion::Purged(result) => self.purged(result, events),
+            Completion::Space(found) => self.measured(now, &found, events),
+            Completion::Released(result) => self.released(result),
             Completion::Read { ticket, generation, outcome } => self.read_ended(ticket, generation, outcome, events),
         }
     }
@@ -334,7 +358,8 @@ impl Log {
     pub fn next_deadline(&self) -> Option<(Instant, &'static str)> {
         let retry = self.saving.retry_at.map(|at| (at, "epoch record retry"));
         let look = self.log_config.look_every.map(|_| (self.files.look_at, "data directory check"));
-        self.writer.next_deadline().into_iter().chain(retry).chain(look).min()
+        let space = self.reserve_deadline().map(|at| (at, "disk space check"));
+        self.writer.next_deadline().into_iter().chain(retry).chain(look).chain(space).min()
     }
 
     /// Completes when [`poll`](Self::poll) has something to process.
@@ -357,7 +382,12 @@ impl Log {
     pub fn is_finished(&self) -> bool {
         let written = self.writer.is_finished() || self.writer.waits_for_space();
         let saved = self.saving.is_idle() || self.saving.retry_at.is_some();
-        written && saved && !self.snapshot_under_way() && self.reads == 0 && self.files.is_idle()
+        written
+            && saved
+            && !self.snapshot_under_way()
+            && self.reads == 0
+            && self.files.is_idle()
+            && self.reserve.is_idle()
     }
 
     /// Writes, syncs and seals everything, then stops the driver. Events that come up are dropped.

@@ -2,15 +2,11 @@
 
 use crate::config::SnapshotConfig;
 use ringkeeper_protocol::ids::{Instant, Zxid};
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 
 pub(super) struct Retention {
     last_purge: Instant,
     /// True if the newest snapshot has removed nothing.
     is_deferred: bool,
-    /// Set by the job that follows each snapshot, because asking a file system may block.
-    pub(super) has_space: Arc<AtomicBool>,
     /// No kept snapshot needs the log through this transaction.
     pub(super) unneeded_through: Zxid,
     /// A learner needs the log after this transaction.
@@ -20,8 +16,7 @@ pub(super) struct Retention {
 impl Retention {
     /// A start purges, as in ZooKeeper.
     pub(super) fn new(now: Instant) -> Retention {
-        let has_space = Arc::new(AtomicBool::new(true));
-        Retention { last_purge: now, is_deferred: false, has_space, unneeded_through: Zxid::ZERO, kept_after: None }
+        Retention { last_purge: now, is_deferred: false, unneeded_through: Zxid::ZERO, kept_after: None }
     }
 
     /// Returns the transaction through which the log may be removed.
@@ -30,8 +25,8 @@ impl Retention {
     }
 
     /// Decides whether a new snapshot removes older ones.
-    pub(super) fn snapshot_taken(&mut self, now: Instant, config: &SnapshotConfig) {
-        self.is_deferred = now.since(self.last_purge) < config.purge_interval && self.has_space.load(Ordering::Relaxed);
+    pub(super) fn snapshot_taken(&mut self, now: Instant, config: &SnapshotConfig, has_space: bool) {
+        self.is_deferred = now.since(self.last_purge) < config.purge_interval && has_space;
         if !self.is_deferred {
             self.last_purge = now;
         }
@@ -53,8 +48,7 @@ mod tests {
         let config = SnapshotConfig { purge_interval: Duration::from_nanos(100), ..SnapshotConfig::default() };
         let mut retention = Retention::new(Instant(0));
         for (now, has_space, purges) in [(99, true, false), (100, true, true), (150, true, false), (160, false, true)] {
-            retention.has_space.store(has_space, Ordering::Relaxed);
-            retention.snapshot_taken(Instant(now), &config);
+            retention.snapshot_taken(Instant(now), &config, has_space);
             assert_eq!(retention.keep(&config) == config.keep, purges, "at {now}");
         }
     }

@@ -9,7 +9,7 @@ use super::scan::{Expected, Found, Scanner, Segment};
 use super::{Dirs, Outcome, Recovery};
 use crate::bug::{InjectedBug, inject_bug};
 use crate::config::LogConfig;
-use crate::disk::{Disk, Entry};
+use crate::disk::{Disk, Entry, Space};
 use crate::epochs::{self, EPOCHS, Epochs};
 use crate::error::{Attempt, Corruption, OpenError};
 use crate::format::{
@@ -125,7 +125,7 @@ impl Recovery {
         };
         let data = &*self.dirs.data;
         let intact = self.snapshots.iter().rev().any(|c| {
-            let fits = !c.void && c.reader.is_ok() && c.zxid <= range.good_through && begins(c.zxid);
+            let fits = !c.void && c.head.is_ok() && c.zxid <= range.good_through && begins(c.zxid);
             fits && snapshot::verify(data, &c.name).is_ok()
         });
         if intact || begins(Zxid::ZERO) {
@@ -144,8 +144,10 @@ impl Recovery {
         let after = self.snapshots.iter().filter(|c| c.void || c.zxid > range.good_through);
         put_aside(&**data, after.map(|c| &*c.name), bug)?;
         let segment = &self.segments[index];
-        let wiped = write_zeros(&*segment.file, expected.offset, segment.header.len, &mut |_| {});
-        let wiped = wiped.and_then(|()| sync_file(&*segment.file, bug));
+        let wiped = segment.file().and_then(|file| {
+            write_zeros(&*file, expected.offset, segment.header.len, &mut |_| {})?;
+            sync_file(&*file, bug)
+        });
         wiped.attempt(|| format!("wiping {} from offset {}", log.describe(&segment.name), expected.offset))?;
         for segment in self.segments[index + 1..].iter().rev() {
             // Each durably before the next, so that no gap can be left.
@@ -188,8 +190,9 @@ pub fn start_over(dirs: &Dirs) -> Result<Epochs, OpenError> {
     let epochs = Epochs { current: Epoch(0), standing: Standing::LostData, ..before };
     epochs::save(&**data, epochs, bug).attempt(|| format!("saving {}", data.describe(EPOCHS)))?;
     inventory::forget(&**data)?;
-    put_all_aside(&**data, |name| snapshot_zxid(name).is_some(), bug)?;
-    put_all_aside(&**log, |name| segment_sequence(name).is_some(), bug)?;
+    let is_repeated = before.standing == Standing::LostData && before.current == Epoch(0);
+    put_all_aside(&**data, |name| snapshot_zxid(name).is_some(), is_repeated)?;
+    put_all_aside(&**log, |name| segment_sequence(name).is_some(), is_repeated)?;
     tracing::error!(target: LOG_TARGET,
         accepted = epochs.accepted.0,
         "this server starts again without data, and is no longer a member of its ensemble"
@@ -199,12 +202,26 @@ pub fn start_over(dirs: &Dirs) -> Result<Epochs, OpenError> {
 
 /// Puts files aside from the first one on, each durably before the next: the files that a crash leaves then never pass
 /// for a whole log, and a mark that ends a part of the history does not go before that part.
-fn put_all_aside(disk: &dyn Disk, which: impl Fn(&str) -> bool, bug: InjectedBug) -> Result<(), OpenError> {
+///
+/// `is_repeated`: the server has not caught up since it last started over. A third file of one name then has only what a
+/// leader has sent since, and is deleted, so that a crash loop does not fill the disk.
+fn put_all_aside(disk: &dyn Disk, which: impl Fn(&str) -> bool, is_repeated: bool) -> Result<(), OpenError> {
     let entries = disk.list().attempt(|| format!("listing {}", disk.describe("")))?;
     for entry in entries.iter().filter(|e| which(&e.name)) {
-        put_aside(disk, [&*entry.name], bug)?;
+        let second = format!("{}.2.damaged", entry.name);
+        match is_repeated && entries.iter().any(|other| other.name == second) {
+            true => delete_redundant(disk, &entry.name)?,
+            false => put_aside(disk, [&*entry.name], InjectedBug::default())?,
+        }
     }
     Ok(())
+}
+
+/// Deletes a file that would otherwise be put aside, durably.
+fn delete_redundant(disk: &dyn Disk, name: &str) -> Result<(), OpenError> {
+    let file = disk.describe(name);
+    tracing::warn!(target: LOG_TARGET, file, "file deleted instead of moved aside, to save disk space; it is not the only copy");
+    disk.remove(name).and_then(|()| disk.sync_dir()).attempt(|| format!("removing {file}"))
 }
 
 /// Removes files that were put aside before the server became a member again: its peers have sent all of that again,
@@ -259,6 +276,8 @@ pub struct Repaired {
     pub restart_at: Option<Zxid>,
     /// Snapshots that exist, can be relied on and are to be kept, oldest first.
     pub snapshots: Vec<Zxid>,
+    /// The snapshot that the state was loaded from.
+    pub loaded: Option<Zxid>,
     /// With these snapshots, the log is not needed through this transaction.
     pub log_through: Zxid,
 }
@@ -300,7 +319,13 @@ impl Recovery {
             // seem to be the corrupt ones when it is corrupt.
             snapshot::task::purge(&*self.dirs.data, &snapshots, self.log_config.bug)?;
         }
-        Ok(Repaired { tail, restart_at: outcome.restart_at, snapshots, log_through: purge.log_through })
+        Ok(Repaired {
+            tail,
+            restart_at: outcome.restart_at,
+            snapshots,
+            loaded: outcome.summary.snapshot,
+            log_through: purge.log_through,
+        })
     }
 
     /// Drops segments behind the end of the log from the record that names them. They were never written to, so nothing
@@ -314,7 +339,7 @@ impl Recovery {
         Ok(())
     }
 
-    /// Removes unfinished files and void snapshots; corrupt snapshots are put aside.
+    /// Removes unfinished files and void snapshots; corrupt snapshots are put aside if there is ample space.
     fn remove_remains(&self, outcome: &Outcome) -> Result<(), OpenError> {
         for disk in [&self.dirs.log, &self.dirs.data] {
             let entries = disk.list().attempt(|| format!("listing {}", disk.describe("")))?;
@@ -328,7 +353,11 @@ impl Recovery {
         for candidate in self.snapshots.iter().filter(|c| c.void) {
             data.remove(&candidate.name).attempt(|| format!("removing {}", data.describe(&candidate.name)))?;
         }
-        put_aside(&**data, outcome.damaged.iter().map(|n| &**n), self.log_config.bug)
+        if data.space().is_none_or(Space::is_half_free) {
+            return put_aside(&**data, outcome.damaged.iter().map(|n| &**n), self.log_config.bug);
+        }
+        // The state was recovered without them, so they are the only copy of nothing.
+        outcome.damaged.iter().try_for_each(|name| delete_redundant(&**data, name))
     }
 
     /// Segments behind the end of the log hold no batch that counts. One is kept as the next segment, if it is clean;
@@ -353,8 +382,10 @@ impl Recovery {
     /// Rewrites headers that were corrupt.
     fn mend_headers(&self) -> Result<(), OpenError> {
         for segment in self.segments.iter().filter(|segment| segment.rebuilt) {
-            let written = segment.file.write_at(0, &segment.header.encode());
-            let synced = written.and_then(|()| sync_file(&*segment.file, self.log_config.bug));
+            let synced = segment.file().and_then(|file| {
+                file.write_at(0, &segment.header.encode())?;
+                sync_file(&*file, self.log_config.bug)
+            });
             synced.attempt(|| format!("repairing {}", self.dirs.log.describe(&segment.name)))?;
         }
         Ok(())
@@ -365,14 +396,14 @@ impl Recovery {
         let Some((index, expected)) = &outcome.end else { return Ok(()) };
         let segment = &self.segments[*index];
         let attempt = |what: &str| format!("{what} {}", self.dirs.log.describe(&segment.name));
+        let file = segment.file().attempt(|| attempt("opening"))?;
         let mut must_wipe = outcome.summary.torn.is_some();
         inject_bug!(self.log_config.bug, TailNotWiped => must_wipe = false);
         if must_wipe {
-            write_zeros(&*segment.file, expected.offset, segment.header.len, &mut |_| {})
-                .attempt(|| attempt("wiping"))?;
+            write_zeros(&*file, expected.offset, segment.header.len, &mut |_| {}).attempt(|| attempt("wiping"))?;
         }
         inject_bug!(self.log_config.bug, RecoveredTailNotSynced => return Ok(()));
-        sync_file(&*segment.file, self.log_config.bug).attempt(|| attempt("syncing"))
+        sync_file(&*file, self.log_config.bug).attempt(|| attempt("syncing"))
     }
 
     fn tail(&self, outcome: &Outcome, blank: Option<u64>) -> Tail {
@@ -442,6 +473,17 @@ impl Recovery {
 mod tests {
     use super::*;
     use crate::disk::sim::SimDisk;
+
+    #[test]
+    fn a_server_that_starts_over_again_and_again_keeps_only_the_first_files() {
+        let (disk, name) = (SimDisk::new(0), segment_name(1));
+        for round in 1..=5 {
+            disk.create(&name).unwrap().write_at(0, &[round; BLOCK]).unwrap();
+            start_over(&Dirs::one(std::sync::Arc::new(disk.clone()))).unwrap();
+        }
+        let kept = disk.names().into_iter().filter(|file| file.starts_with(&name));
+        assert_eq!(kept.map(|file| disk.content(&file).unwrap()[0]).collect::<Vec<_>>(), [2, 1]);
+    }
 
     #[test]
     fn files_moved_aside_earlier_are_not_overwritten() {

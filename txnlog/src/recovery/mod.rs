@@ -23,7 +23,7 @@ use crate::epochs::{self, EPOCHS, Epochs};
 use crate::error::{Attempt, Corruption, OpenError};
 use crate::format::{BLOCK, BatchHeader, BatchKind, segment_name};
 use crate::inventory::{self, EnteredSegment};
-use crate::snapshot::{Origin, SnapshotHead, SnapshotReader, snapshot_zxid};
+use crate::snapshot::{FileHead, Origin, SnapshotHead, SnapshotReader, snapshot_zxid};
 use ringkeeper_base::progress::Stage;
 use ringkeeper_protocol::frame::{Frame, FrameBatch};
 use ringkeeper_protocol::ids::Zxid;
@@ -63,6 +63,10 @@ pub trait Rebuild {
     fn empty(&mut self) {}
     /// The next transaction after the snapshot, which is committed.
     fn frame(&mut self, frame: &Frame<'_>) -> Result<(), String>;
+    /// As [`Rebuild::frame`], for the first of `frames`. The others are intact, and may follow: their data can be prefetched.
+    fn first_of(&mut self, frames: &[u8]) -> Result<(), String> {
+        self.frame(&Frame::trusted(frames))
+    }
 }
 
 /// Builds nothing: the stored data is only checked.
@@ -96,6 +100,8 @@ pub struct Summary {
     /// Transactions replayed after the snapshot, without the tail.
     pub frames: u64,
     pub bytes: u64,
+    /// Bytes that the log after the snapshot takes on the disk, padding included.
+    pub disk_bytes: u64,
     /// Name and offset of a torn tail that is to be wiped.
     pub torn: Option<(String, u64)>,
     /// Losses beside this state. The log goes on only after the caller has accepted them: see
@@ -173,7 +179,7 @@ impl Recovery {
         while let Some(behind) = recovery.behind_gap() {
             let first = recovery.segments[behind..].iter().find_map(|segment| segment.first.as_ref());
             let is_covered = |first: &BatchHeader| {
-                recovery.snapshots.iter().any(|c| !c.void && c.reader.is_ok() && c.zxid >= first.prev)
+                recovery.snapshots.iter().any(|c| !c.void && c.head.is_ok() && c.zxid >= first.prev)
             };
             if first.is_some_and(is_covered) {
                 break;
@@ -200,7 +206,7 @@ impl Recovery {
         };
         let entered = inventory::load(&*dirs.data);
         let mut passed_over = Vec::new();
-        let segments = open_segments(&*dirs.log, (purpose == Purpose::Save).then_some(&mut passed_over))?;
+        let segments = open_segments(&dirs.log, (purpose == Purpose::Save).then_some(&mut passed_over))?;
         let snapshots = list(&*dirs.data)?;
         let mut recovery = Recovery {
             purpose,
@@ -438,7 +444,7 @@ impl Recovery {
         }
         outcome.restart_at = Some(base.zxid);
         (outcome.summary.last, outcome.summary.committed) = (base.zxid, base.zxid);
-        (outcome.summary.frames, outcome.summary.bytes) = (0, 0);
+        (outcome.summary.frames, outcome.summary.bytes, outcome.summary.disk_bytes) = (0, 0, 0);
         Ok(())
     }
 
@@ -475,7 +481,7 @@ impl Recovery {
         outcome.kind = run.kind;
         outcome.end = Some((index, run.expected));
         let summary = &mut outcome.summary;
-        (summary.frames, summary.bytes) = (run.frames, run.bytes);
+        (summary.frames, summary.bytes, summary.disk_bytes) = (run.frames, run.bytes, run.disk_bytes);
         (summary.last, summary.committed) = (run.expected.last, run.committed);
         summary.torn = torn.then(|| (self.segments[index].name.clone(), run.expected.offset));
         Ok((run.joined, run.pending))
@@ -517,8 +523,8 @@ struct Base {
 pub(crate) struct Candidate {
     pub(crate) name: String,
     pub(crate) zxid: Zxid,
-    /// The open file, or the flaw of its header.
-    pub(crate) reader: Result<SnapshotReader, OpenError>,
+    /// Its header, or the flaw of that.
+    pub(crate) head: Result<FileHead, OpenError>,
     /// The log was cut back or restarted below it after it was made: it is of a history that is no more.
     pub(crate) void: bool,
 }
@@ -528,8 +534,8 @@ pub(crate) fn list(disk: &dyn Disk) -> Result<Vec<Candidate>, OpenError> {
     let entries = disk.list().attempt(|| format!("listing {}", disk.describe("")))?;
     let candidate = |name: String| {
         let zxid = snapshot_zxid(&name)?;
-        let reader = SnapshotReader::open(disk, &name);
-        Some(Candidate { name, zxid, reader, void: false })
+        let head = SnapshotReader::open(disk, &name).map(|reader| *reader.file_head());
+        Some(Candidate { name, zxid, head, void: false })
     };
     Ok(entries.into_iter().filter_map(|e| candidate(e.name)).collect())
 }
@@ -540,8 +546,7 @@ impl Recovery {
         for segment in &self.segments {
             let Some(first) = segment.first.as_ref() else { continue };
             for candidate in &mut self.snapshots {
-                let Ok(reader) = &candidate.reader else { continue };
-                let head = reader.file_head();
+                let Ok(head) = &candidate.head else { continue };
                 if head.log_batch > first.sequence {
                     continue;
                 }
@@ -558,7 +563,7 @@ impl Recovery {
 
     /// An installed snapshot makes those from before it void at once: the log's mark follows.
     fn void_before_installed(&mut self) {
-        let head = |c: &Candidate| c.reader.as_ref().ok().map(|r| *r.file_head());
+        let head = |c: &Candidate| c.head.as_ref().ok().copied();
         let installed = self.snapshots.iter().filter(|c| !c.void).filter_map(head);
         let newest = installed.filter(|h| h.origin == Origin::Installed).map(|h| h.log_batch).max();
         let Some(newest) = newest else { return };
@@ -610,21 +615,24 @@ impl Recovery {
     }
 
     fn try_load(&self, candidate: &Candidate, state: &mut impl Rebuild) -> Result<Base, UnusableSnapshot> {
-        let reader = match &candidate.reader {
-            Ok(reader) => reader,
+        let head = match &candidate.head {
+            Ok(head) => head,
             Err(OpenError::Version { file, version, known }) => {
                 let (file, version, known) = (file.clone(), *version, *known);
                 return Err(UnusableSnapshot::Fatal(OpenError::Version { file, version, known }));
             }
             Err(e) => return Err(UnusableSnapshot::from(e)),
         };
-        let head = reader.file_head();
         let installed = head.origin == Origin::Installed;
         let base = Base { zxid: candidate.zxid, installed, log_batch: head.log_batch };
         let begins_log = installed && !self.restarted_after(head.log_batch);
         if !begins_log && self.start_for(base.zxid).is_none() && self.purpose != Purpose::Save {
             return Err(UnusableSnapshot::OutOfReach);
         }
+        let reader = SnapshotReader::open(&*self.dirs.data, &candidate.name).map_err(|e| match e {
+            OpenError::Io { .. } => UnusableSnapshot::Fatal(e),
+            _ => UnusableSnapshot::from(&e),
+        })?;
         state.begin(reader.head());
         let read = reader.read_in_parallel(&self.snapshot_config, |piece, position| {
             self.snapshot_config.recovery_progress.set(Stage::LoadingSnapshot, position);

@@ -37,11 +37,13 @@ pub(super) struct Run<'a, S> {
     pub(super) kind: BatchKind,
     /// Newest transaction known to be committed.
     pub(super) committed: Zxid,
-    /// Transactions after `committed`.
+    /// Transactions that the state does not have yet. At the end of a segment, these are the ones after `committed`.
     pub(super) pending: Pending,
     /// Number of transactions given to the state, and their bytes.
     pub(super) frames: u64,
     pub(super) bytes: u64,
+    /// Bytes of the batches after the base.
+    pub(super) disk_bytes: u64,
     /// Corruption at which the reader of what can be saved has stopped.
     pub(super) ended_by: Option<Corruption>,
     state: &'a mut S,
@@ -62,6 +64,7 @@ impl<'a, S: Rebuild> Run<'a, S> {
             pending: Pending::default(),
             frames: 0,
             bytes: 0,
+            disk_bytes: 0,
             ended_by: None,
             state,
         }
@@ -74,11 +77,17 @@ impl<'a, S: Rebuild> Run<'a, S> {
         loop {
             let (slot, detail) = match scanner.read(self.expected) {
                 Found::Batch(header, payload) => {
-                    self.batch(segment, &header, payload, limit)?;
+                    let taken = self.batch(segment, &header, payload, limit);
+                    // Small batches are collected, so that the state can look ahead.
+                    if taken.is_err() || self.pending.pieces.len() > 1 {
+                        self.release()?;
+                    }
+                    taken?;
                     continue;
                 }
                 Found::Else(slot, detail) => (slot, detail),
             };
+            self.release()?;
             let evidence = self.behind(index, &mut scanner);
             match decide(slot, evidence.behind) {
                 RecoveryDecision::NextSegment => {
@@ -170,7 +179,10 @@ impl<'a, S: Rebuild> Run<'a, S> {
 
     fn batch(&mut self, segment: &Segment, header: &BatchHeader, payload: &[u8], limit: Zxid) -> Result<(), OpenError> {
         // Transactions that a later cut has removed were never committed, even if a batch says so.
-        self.release(header.committed.min(limit))?;
+        self.committed = self.committed.max(header.committed.min(limit));
+        if header.last > self.base {
+            self.disk_bytes += header.padded_len();
+        }
         let mut frames = BatchFrames::new(header, payload, self.recovery.log_config.bug);
         for frame in &mut frames {
             let frame = frame.map_err(|bad| self.bad_frame(segment, header, bad.after, &bad.why))?;
@@ -215,27 +227,18 @@ impl<'a, S: Rebuild> Run<'a, S> {
             )));
         }
         self.joined = true;
-        if frame.zxid() > self.committed {
-            self.pending.push(frame);
-            return Ok(());
-        }
-        self.give(frame)
+        self.pending.push(frame);
+        Ok(())
     }
 
-    fn give(&mut self, frame: &Frame<'_>) -> Result<(), OpenError> {
-        self.frames += 1;
-        self.bytes += frame.as_bytes().len() as u64;
-        self.state.frame(frame).map_err(|e| OpenError::Refused(format!("transaction {}: {e}", frame.zxid())))
-    }
-
-    /// Notes that everything through `committed` is committed, and hands the transactions that waited for that to the
-    /// state.
-    fn release(&mut self, committed: Zxid) -> Result<(), OpenError> {
-        self.committed = self.committed.max(committed);
-        let mut pending = std::mem::take(&mut self.pending);
-        let given = pending.release(self.committed, |frame| self.give(frame));
-        self.pending = pending;
-        given
+    /// Hands the transactions that are known to be committed to the state.
+    fn release(&mut self) -> Result<(), OpenError> {
+        self.pending.release(self.committed, |frames| {
+            let frame = Frame::trusted(frames);
+            self.frames += 1;
+            self.bytes += frame.as_bytes().len() as u64;
+            self.state.first_of(frames).map_err(|e| OpenError::Refused(format!("transaction {}: {e}", frame.zxid())))
+        })
     }
 
     fn bad_frame(&self, segment: &Segment, header: &BatchHeader, last: Zxid, why: &str) -> OpenError {
@@ -276,18 +279,18 @@ impl Pending {
         }
     }
 
-    /// Gives away the frames through `committed`, up to the first error.
+    /// Gives away the frames through `committed`, up to the first error. `give` gets each with some that follow it.
     pub(super) fn release<E>(
         &mut self,
         committed: Zxid,
-        mut give: impl FnMut(&Frame<'_>) -> Result<(), E>,
+        mut give: impl FnMut(&[u8]) -> Result<(), E>,
     ) -> Result<(), E> {
         while let Some(piece) = self.pieces.front() {
             let frame = Frame::trusted(&piece[self.released..]);
             if frame.zxid() > committed {
                 break;
             }
-            give(&frame)?;
+            give(&piece[self.released..])?;
             self.released += frame.as_bytes().len();
             if self.released == piece.len() {
                 self.spare = self.pieces.pop_front().unwrap_or_default();
@@ -395,8 +398,8 @@ mod tests {
     /// Returns the released transactions as a list.
     fn release(pending: &mut Pending, committed: u64) -> Vec<u64> {
         let mut given = Vec::new();
-        let done: Result<(), ()> = pending.release(Zxid(committed), |frame| {
-            given.push(frame.zxid().0);
+        let done: Result<(), ()> = pending.release(Zxid(committed), |frames| {
+            given.push(Frame::trusted(frames).zxid().0);
             Ok(())
         });
         assert_eq!(done, Ok(()));

@@ -24,14 +24,27 @@ const CHUNK: usize = 1 << 20;
 pub(crate) struct Segment {
     pub(crate) name: String,
     pub(crate) header: SegmentHeader,
-    pub(crate) file: Arc<dyn DiskFile>,
+    handle: Handle,
     /// The header of its first batch, if there is one.
     pub(crate) first: Option<BatchHeader>,
     /// The first block was corrupt: `header` is made up from the name, the length and the first batch.
     pub(crate) rebuilt: bool,
 }
 
+enum Handle {
+    Open(Arc<dyn DiskFile>),
+    /// A log can have more segments than the process has file descriptors.
+    Closed(Arc<dyn Disk>),
+}
+
 impl Segment {
+    pub(crate) fn file(&self) -> io::Result<Arc<dyn DiskFile>> {
+        match &self.handle {
+            Handle::Open(file) => Ok(Arc::clone(file)),
+            Handle::Closed(disk) => disk.open(&self.name),
+        }
+    }
+
     /// Opens a segment and reads its first two blocks. A corrupt header is no loss if the first batch is intact, which
     /// repeats the generation.
     pub(crate) fn open(disk: &dyn Disk, sequence: u64, len: u64) -> Result<Segment, OpenError> {
@@ -54,12 +67,12 @@ impl Segment {
         match parsed {
             Ok(header) => {
                 let first = first(&|block| BatchHeader::parse(block, header.generation));
-                Ok(Segment { name, header, file, first, rebuilt: false })
+                Ok(Segment { name, header, handle: Handle::Open(file), first, rebuilt: false })
             }
             Err(OpenError::Corrupt(corruption)) => {
                 let Some(first) = first(&BatchHeader::parse_any) else { return Err(corruption.into()) };
                 let header = SegmentHeader { generation: first.generation, sequence, len };
-                Ok(Segment { name, header, file, first: Some(first), rebuilt: true })
+                Ok(Segment { name, header, handle: Handle::Open(file), first: Some(first), rebuilt: true })
             }
             Err(other) => Err(other),
         }
@@ -83,7 +96,7 @@ impl Segment {
         }
         // Any generation but that of the remains.
         let header = SegmentHeader { generation: !old.unwrap_or_default(), sequence, len };
-        Some(Segment { name, header, file, first: None, rebuilt: true })
+        Some(Segment { name, header, handle: Handle::Open(file), first: None, rebuilt: true })
     }
 
     pub(crate) fn sequence(&self) -> u64 {
@@ -156,14 +169,19 @@ pub(crate) enum Found<'b> {
 
 pub(crate) struct Scanner<'a> {
     segment: &'a Segment,
-    window: Window<&'a (dyn DiskFile + 'static)>,
+    window: io::Result<Window<Arc<dyn DiskFile>>>,
     bug: InjectedBug,
 }
 
 impl<'a> Scanner<'a> {
     pub(crate) fn new(segment: &'a Segment, bug: InjectedBug) -> Scanner<'a> {
-        let window = Window::new(&*segment.file, segment.header.len);
+        let window = segment.file().map(|file| Window::new(file, segment.header.len));
         Scanner { segment, window, bug }
+    }
+
+    /// A file that cannot be opened is unreadable everywhere.
+    fn slice(&mut self, offset: u64, len: usize) -> io::Result<&[u8]> {
+        self.window.as_mut().map_err(|error| io::Error::new(error.kind(), error.to_string()))?.slice(offset, len)
     }
 
     pub(crate) fn read(&mut self, expected: Expected) -> Found<'_> {
@@ -180,14 +198,14 @@ impl<'a> Scanner<'a> {
         if let Some(why) = self.misfit(&header, expected) {
             return Found::Else(Slot::Stray, why);
         }
-        let generation = header.generation;
+        let (generation, bug) = (header.generation, self.bug);
         let padded = header.padded_len() as usize;
-        let batch = match self.window.slice(expected.offset, padded) {
+        let batch = match self.slice(expected.offset, padded) {
             Err(e) => return Found::Else(Slot::Unreadable, e.to_string()),
             Ok(batch) => batch,
         };
         let payload = &batch[BATCH_HEADER..BATCH_HEADER + header.payload as usize];
-        inject_bug!(self.bug, NoChecksum => return Found::Batch(header, payload));
+        inject_bug!(bug, NoChecksum => return Found::Batch(header, payload));
         let crc = crc32c::crc32c_append(format::seed(generation), payload);
         if crc != header.payload_crc {
             let why = format!("payload checksum mismatch: stored {:08x}, computed {crc:08x}", header.payload_crc);
@@ -197,9 +215,9 @@ impl<'a> Scanner<'a> {
     }
 
     fn header_at(&mut self, offset: u64) -> io::Result<Result<BatchHeader, NoBatch>> {
-        let generation = self.segment.header.generation;
-        let block = self.window.slice(offset, BLOCK)?;
-        inject_bug!(self.bug, GenerationNotChecked => return Ok(BatchHeader::parse_any(block)));
+        let (generation, bug) = (self.segment.header.generation, self.bug);
+        let block = self.slice(offset, BLOCK)?;
+        inject_bug!(bug, GenerationNotChecked => return Ok(BatchHeader::parse_any(block)));
         Ok(BatchHeader::parse(block, generation))
     }
 
@@ -271,11 +289,12 @@ pub(crate) fn judge_later(first: &BatchHeader, expected: Expected) -> LaterEvide
     }
 }
 
-/// Opens all segments. With `passed_over`, corrupt ones are named there and left out.
+/// Reads the beginning of each segment. With `passed_over`, corrupt ones are named there and left out.
 pub(super) fn open_segments(
-    disk: &dyn Disk,
+    shared: &Arc<dyn Disk>,
     mut passed_over: Option<&mut Vec<String>>,
 ) -> Result<Vec<Segment>, OpenError> {
+    let disk = &**shared;
     let entries = disk.list().attempt(|| format!("listing {}", disk.describe("")))?;
     let mut segments: Vec<Segment> = Vec::new();
     for entry in entries {
@@ -306,7 +325,7 @@ pub(super) fn open_segments(
                 "the header of this transaction log file is corrupt; rewriting it, no data is lost"
             );
         }
-        segments.push(segment);
+        segments.push(Segment { handle: Handle::Closed(Arc::clone(shared)), ..segment });
     }
     Ok(segments)
 }
@@ -438,8 +457,8 @@ impl Recovery {
 
     /// Returns true if an installed snapshot has made the log void, and the log has not been restarted yet.
     fn is_void(&self) -> bool {
-        let heads = self.snapshots.iter().filter(|c| !c.void).filter_map(|c| c.reader.as_ref().ok());
-        let mut installed = heads.map(|reader| reader.file_head()).filter(|head| head.origin == Origin::Installed);
+        let heads = self.snapshots.iter().filter(|c| !c.void).filter_map(|c| c.head.as_ref().ok());
+        let mut installed = heads.filter(|head| head.origin == Origin::Installed);
         installed.any(|head| !self.restarted_after(head.log_batch))
     }
 }

@@ -5,7 +5,7 @@ mod reader;
 pub mod task;
 
 pub use reader::{Blocks, SnapshotReader, verify};
-pub use task::{Chunk, SnapshotWriter};
+pub use task::{Chunk, SnapshotWriter, StateCheck};
 
 use crate::error::{Corruption, OpenError};
 use crate::format::{BLOCK, BlockBuf, check_head, head_block, numbered, seed, u32_at, u64_at};

@@ -7,7 +7,7 @@ use super::{
 use crate::background::{Background, Job, Step};
 use crate::bug::{InjectedBug, inject_bug};
 use crate::config::SnapshotConfig;
-use crate::disk::{Disk, DiskFile};
+use crate::disk::{Disk, DiskFile, is_full};
 use crate::driver::{Completion, Completions};
 use crate::error::{Attempt, OpenError};
 use crate::format::{BLOCK, BlockBuf, padded, zeros};
@@ -25,10 +25,37 @@ const WAITING: usize = 2;
 pub struct SnapshotEnd {
     pub zxid: Zxid,
     /// The error, if there is no snapshot.
-    pub result: Result<(), String>,
+    pub result: Result<(), Failure>,
     /// It may be found under its name, even if something failed.
     pub named: bool,
 }
+
+/// Reason why a snapshot was not stored.
+#[derive(Debug, thiserror::Error)]
+pub enum Failure {
+    #[error("the snapshot was aborted")]
+    Aborted,
+    /// The file is intact, but has failed its [`StateCheck`].
+    #[error("the data in memory is corrupt ({0}): restart this server, whose files are intact, and test its memory")]
+    WrongState(String),
+    #[error(transparent)]
+    Disk(OpenError),
+}
+
+impl Failure {
+    pub(crate) fn is_disk_full(&self) -> bool {
+        matches!(self, Failure::Disk(OpenError::Io { source, .. }) if is_full(source))
+    }
+}
+
+impl From<OpenError> for Failure {
+    fn from(error: OpenError) -> Failure {
+        if let OpenError::Refused(why) = error { Failure::WrongState(why) } else { Failure::Disk(error) }
+    }
+}
+
+/// Reads a whole snapshot, and returns [`OpenError::Refused`] if its state is inconsistent.
+pub type StateCheck = fn(&reader::SnapshotReader) -> Result<(), OpenError>;
 
 /// The next bytes of a snapshot. All of its chunks are of one kind.
 pub enum Chunk {
@@ -59,6 +86,7 @@ pub(crate) struct SnapshotJob {
     /// See [`SnapshotWriter::create`].
     pub(crate) log_batch: u64,
     pub(crate) config: SnapshotConfig,
+    pub(crate) state_check: Option<StateCheck>,
 }
 
 impl SnapshotTask {
@@ -150,8 +178,7 @@ impl Writing {
         let result = match self.advance() {
             Ok(Some(piece)) => return piece,
             Ok(None) => Ok(()),
-            Err(OpenError::Refused(why)) => Err(why),
-            Err(e) => Err(e.to_string()),
+            Err(failure) => Err(failure),
         };
         if let Stage::Write(writer) = std::mem::replace(&mut self.stage, Stage::Over) {
             writer.abandon();
@@ -160,21 +187,21 @@ impl Writing {
     }
 
     /// The next piece; `None` when the snapshot has its name.
-    fn advance(&mut self) -> Result<Option<Step<Completion>>, OpenError> {
+    fn advance(&mut self) -> Result<Option<Step<Completion>>, Failure> {
         match &mut self.stage {
             Stage::Begin => {
-                let SnapshotJob { disk, head, origin, log_batch, config } = &self.making;
+                let SnapshotJob { disk, head, origin, log_batch, config, state_check } = &self.making;
                 let writer = SnapshotWriter::create(Arc::clone(disk), *head, *origin, *log_batch, config)?;
-                self.stage = Stage::Write(Box::new(writer));
+                self.stage = Stage::Write(Box::new(SnapshotWriter { state_check: *state_check, ..writer }));
                 Ok(Some(Step::More { written: 0 }))
             }
             Stage::Write(_) => self.write().map(Some),
-            Stage::Name(writer) => writer.publish().map(|()| None),
+            Stage::Name(writer) => Ok(writer.publish().map(|()| None)?),
             Stage::Over => unreachable!("a job is not stepped after its end"),
         }
     }
 
-    fn write(&mut self) -> Result<Step<Completion>, OpenError> {
+    fn write(&mut self) -> Result<Step<Completion>, Failure> {
         let Stage::Write(writer) = &mut self.stage else { unreachable!("only called while writing") };
         match self.messages.try_recv() {
             Ok(Message::Chunk(Chunk::Stored(bytes))) => Ok(Step::More { written: writer.write_stored(&bytes)? }),
@@ -195,7 +222,7 @@ impl Writing {
                 self.completions.ring();
                 Ok(Step::Wait)
             }
-            Err(TryRecvError::Disconnected) => Err(OpenError::Refused("the snapshot was aborted".into())),
+            Err(TryRecvError::Disconnected) => Err(Failure::Aborted),
         }
     }
 }
@@ -257,6 +284,7 @@ pub struct SnapshotWriter {
     totals: Totals,
     /// True if the blocks, with the last one, come from another file.
     is_copy: bool,
+    state_check: Option<StateCheck>,
 }
 
 impl SnapshotWriter {
@@ -283,6 +311,7 @@ impl SnapshotWriter {
             at: 0,
             totals: Totals::default(),
             is_copy: false,
+            state_check: None,
         })
     }
 
@@ -375,7 +404,11 @@ impl SnapshotWriter {
         let (tmp, bug) = (snapshot_tmp_name(self.zxid), self.config.bug);
         sync_before_rename(&*self.file, bug).attempt(|| format!("syncing {}", self.disk.describe(&tmp)))?;
         inject_bug!(bug, PurgeBeforeVerify => return Ok(()));
-        if self.is_copy { reader::verify_copy(&*self.disk, &tmp) } else { reader::verify(&*self.disk, &tmp) }
+        match self.state_check {
+            Some(check) => check(&reader::SnapshotReader::open(&*self.disk, &tmp)?),
+            None if self.is_copy => reader::verify_copy(&*self.disk, &tmp),
+            None => reader::verify(&*self.disk, &tmp),
+        }
     }
 
     /// Gives the completed file its name. Only when this has succeeded may anything older be removed.

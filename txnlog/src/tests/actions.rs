@@ -65,6 +65,11 @@ impl World {
                 self.note("no room");
                 break;
             }
+            if life.log.writer().segments.is_held() {
+                self.note("snapshot for space");
+                self.take_snapshot(life);
+                return self.poll(life);
+            }
             if life.log.writer().queue.bytes() < 1_000 {
                 self.append_sizes(life, 1, |rng| rng.below(500));
             }
@@ -95,7 +100,9 @@ impl World {
     /// All segments that are to be made or removed.
     fn chores(&mut self, life: &mut Incarnation) -> Result<(), End> {
         self.poll(life)?;
-        let is_chore = |w: &Waiting| matches!(w, Waiting::Prepare { .. } | Waiting::Delete { .. });
+        let is_chore = |w: &Waiting| {
+            matches!(w, Waiting::Prepare { .. } | Waiting::Delete { .. } | Waiting::Job("space" | "purge"))
+        };
         while let Some(index) = life.device.waiting().iter().position(is_chore) {
             self.step(life, index)?;
         }

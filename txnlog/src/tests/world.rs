@@ -306,7 +306,7 @@ impl World {
                     (life.making, self.model.installing) = (None, None);
                 }
                 LogEvent::Read { ticket, outcome } => self.answered(life, ticket, outcome),
-                LogEvent::Durable { .. } | LogEvent::Room(_) | LogEvent::SnapshotNeeded => {}
+                LogEvent::Durable { .. } | LogEvent::Room(_) | LogEvent::SpaceLow(_) | LogEvent::SnapshotNeeded => {}
             }
         }
         self.hand_over(life);

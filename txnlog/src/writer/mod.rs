@@ -118,6 +118,8 @@ pub struct LogWriter {
     idle_since: Instant,
     failed: Option<LogFailed>,
     measures: LogMeasures,
+    /// Bytes of the batches since [`LogWriter::take_growth`], padding included.
+    growth: u64,
 }
 
 impl LogWriter {
@@ -199,7 +201,7 @@ impl LogWriter {
             Done::Prepared { segment, result } => {
                 return self.segments.prepared(segment, result, self.now, self.config.retry_after);
             }
-            Done::Deleted { result: Ok(()), .. } => return,
+            Done::Deleted { result: Ok(()), .. } => return self.segments.deleted(),
             Done::Deleted { segment, result: Err(e) } => (format!("removing segment {segment:016x}"), e),
         };
         self.failed.get_or_insert(LogFailed { what, error, durable: self.durable });
@@ -273,6 +275,10 @@ impl LogWriter {
 
     pub fn measures(&self) -> &LogMeasures {
         &self.measures
+    }
+
+    pub(crate) fn take_growth(&mut self) -> u64 {
+        std::mem::take(&mut self.growth)
     }
 
     pub fn reset_measures(&mut self) {
@@ -430,6 +436,10 @@ impl LogWriter {
         self.finishing = true;
         self.config.batch_delay = Duration::ZERO;
         self.config.seal_after = self.config.seal_after.map(|_| Duration::ZERO);
+    }
+
+    pub(crate) fn is_finishing(&self) -> bool {
+        self.finishing
     }
 
     /// Returns true if nothing is left to be done after [`finish`](Self::finish).
@@ -631,6 +641,7 @@ impl LogWriter {
         self.kind = kind;
         self.queued_since = self.now;
         self.segments.advance(batch.padded_len() as u64);
+        self.growth += batch.padded_len() as u64;
         self.measures.placed(batch.header.frames, batch.padded_len());
         // Cuts and restarts are made durable under every policy, before anything follows them.
         let synced =

@@ -55,7 +55,7 @@ pub struct CurrentSegment {
 /// The segment after the current one.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 enum Next {
-    /// To be asked for at once.
+    /// To be asked for as soon as that is [allowed](Permit).
     #[default]
     Wanted,
     /// Being prepared. `full`: the disk had no room for it before.
@@ -67,6 +67,17 @@ enum Next {
     /// It could not be written, for example because of a bad block. It is requested again as another file, after a
     /// pause that doubles with each failure, or at `if_urgent` if transactions wait for it.
     Failed { retry_at: Instant, if_urgent: Instant },
+}
+
+/// Permission to make the next segment, which the log gives when it has checked the disk space.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+enum Permit {
+    #[default]
+    None,
+    Requested,
+    /// The log has seen the request.
+    Pending,
+    Given,
 }
 
 /// Attempts to make the next segment that may fail while transactions wait for it.
@@ -92,7 +103,16 @@ pub(crate) struct Segments {
     /// Number and length of the segments that no recovery needs any more, oldest first. Invariant: all of them are older
     /// than the chain.
     retired: VecDeque<(u64, u64)>,
+    /// Retired segments through this number are not kept for reuse: their space is needed.
+    unwanted_through: u64,
+    /// Number of segments that the log filled between the last two snapshots.
+    interval: usize,
+    /// Removals in flight.
+    deleting: usize,
+    /// What the last [`Segments::retire`] depended on.
+    retired_for: Option<(Zxid, u64, bool)>,
     next: Next,
+    permit: Permit,
     /// Length that the next segment must have at least.
     min_len: u64,
     salt: u64,
@@ -169,6 +189,11 @@ impl Segments {
         if self.next != Next::Wanted && !due {
             return None;
         }
+        if self.permit != Permit::Given {
+            self.permit = if self.permit == Permit::None { Permit::Requested } else { self.permit };
+            return None;
+        }
+        self.permit = Permit::None;
         let len = config.segment_bytes.max(self.min_len);
         let sequence = self.chain.next_sequence;
         // A blank segment found at start has the number already. If its length does not fit, the new one replaces it.
@@ -185,6 +210,31 @@ impl Segments {
             filled: !self.writes_are_large(),
             urgent,
         }))
+    }
+
+    /// Returns true once for each segment that begins to wait for [`Segments::allow_next`].
+    pub(crate) fn take_request(&mut self) -> bool {
+        let is_new = self.permit == Permit::Requested;
+        if is_new {
+            self.permit = Permit::Pending;
+        }
+        is_new
+    }
+
+    pub(crate) fn is_held(&self) -> bool {
+        self.permit == Permit::Pending
+    }
+
+    pub(crate) fn allow_next(&mut self) {
+        if self.is_held() {
+            self.permit = Permit::Given;
+        }
+    }
+
+    /// Returns the disk space that the segment that is held will take.
+    pub(crate) fn bytes_wanted(&self, config: &LogConfig) -> u64 {
+        let len = config.segment_bytes.max(self.min_len);
+        if self.is_held() && self.chain.blank != Some(len) { len } else { 0 }
     }
 
     /// Returns true if the last segment was filled by large writes. These cost the disk less without zeros in the next
@@ -270,9 +320,19 @@ impl Segments {
         }
     }
 
-    /// Retires the segments that recovery from a snapshot of `zxid` or later would not read. They go only when the
-    /// first batch of the segment to start with is on stable storage: the log must never lack its beginning.
+    /// Retires the segments that recovery from a snapshot of `zxid` or later would not read.
     pub(crate) fn retire(&mut self, zxid: Zxid, synced_before: u64, bug: InjectedBug) {
+        // This runs for every write, and a long retention keeps thousands of segments.
+        let is_begun = self.chain.segments.back().and_then(|s| s.first).is_some_and(|f| f.batch < synced_before);
+        let inputs = (zxid, self.chain.next_sequence, is_begun);
+        if self.retired_for.replace(inputs) != Some(inputs) {
+            self.retire_oldest(self.first_needed(zxid, synced_before, bug));
+        }
+    }
+
+    /// Returns the index of the segment that recovery from a snapshot of `zxid` starts with. Its first batch must be on
+    /// stable storage: the log must never lack its beginning.
+    fn first_needed(&self, zxid: Zxid, synced_before: u64, bug: InjectedBug) -> usize {
         let may_begin = |f: FirstBatch| (f.restart || f.prev <= zxid) && f.batch < synced_before;
         let begins = |s: &SegmentStart| s.first.is_some_and(may_begin);
         let mut begin = self.chain.segments.iter().rposition(begins).unwrap_or(0);
@@ -284,10 +344,14 @@ impl Segments {
         if let Some(mark) = self.chain.segments.iter().rposition(is_needed_mark) {
             begin = begin.min(mark);
         }
-        for SegmentStart { sequence, len, .. } in self.chain.segments.drain(..begin) {
+        begin
+    }
+
+    fn retire_oldest(&mut self, count: usize) {
+        for SegmentStart { sequence, len, .. } in self.chain.segments.drain(..count) {
             self.retired.push_back((sequence, len));
         }
-        if cfg!(debug_assertions) && begin > 0 {
+        if cfg!(debug_assertions) && count > 0 {
             self.invariants();
         }
     }
@@ -300,11 +364,51 @@ impl Segments {
 
     /// Returns the request to remove a segment that is not kept for reuse.
     pub(crate) fn poll_delete(&mut self, config: &LogConfig) -> Option<LogOp> {
-        let unfit = self.retired.front().is_some_and(|&(_, len)| len != config.segment_bytes);
-        if self.retired.len() > config.recycle || unfit {
-            return self.retired.pop_front().map(|(segment, _)| LogOp::Delete { segment });
-        }
-        None
+        let &(segment, len) = self.retired.front()?;
+        // The last one that has to go becomes the next segment, if one is to be made.
+        let is_reused = segment == self.unwanted_through && self.permit == Permit::Given && self.chain.blank.is_none();
+        let is_unwanted = segment <= self.unwanted_through && !(is_reused && len >= self.min_len);
+        let is_surplus = self.retired.len() > config.recycle.max(self.interval);
+        (is_unwanted || is_surplus || len != config.segment_bytes).then(|| {
+            self.retired.pop_front();
+            self.deleting += 1;
+            LogOp::Delete { segment }
+        })
+    }
+
+    pub(crate) fn deleted(&mut self) {
+        self.deleting -= 1;
+    }
+
+    pub(crate) fn is_deleting(&self) -> bool {
+        self.deleting > 0 || self.retired.front().is_some_and(|&(segment, _)| segment <= self.unwanted_through)
+    }
+
+    pub(crate) fn set_interval(&mut self, segments: usize) {
+        self.interval = segments;
+    }
+
+    /// Frees the space of the segments through this number, which no recovery may need.
+    pub(crate) fn delete_through(&mut self, sequence: u64) {
+        self.unwanted_through = self.unwanted_through.max(sequence);
+        self.retire_oldest(self.chain.segments.partition_point(|segment| segment.sequence <= sequence));
+    }
+
+    /// Returns the number and length of each segment, oldest first: the [spare](Segments::spare) ones, then the log.
+    pub(crate) fn lengths(&self) -> impl Iterator<Item = (u64, u64)> {
+        self.retired.iter().copied().chain(self.chain.segments.iter().map(|segment| (segment.sequence, segment.len)))
+    }
+
+    /// Returns the number of segments that are kept for reuse.
+    pub(crate) fn spare(&self) -> usize {
+        self.retired.len()
+    }
+
+    /// Returns the last transaction that counts of a segment that the log has left, by its index in
+    /// [`Segments::lengths`].
+    pub(crate) fn end_of(&self, index: usize) -> Option<Zxid> {
+        let later = self.chain.segments.iter().skip(index.checked_sub(self.spare())? + 1);
+        later.filter_map(|segment| Some(segment.first?.prev)).min()
     }
 
     /// Returns the segments of the valid log, oldest first. While a reset [is under way](LogWriter::is_resetting) they
@@ -342,6 +446,13 @@ impl Segments {
 /// A number that no client can guess and that no segment has had before: SplitMix64's finaliser over a random salt.
 fn generation(salt: u64, count: u64) -> u64 {
     SplitMix64::new(salt.wrapping_add(count.wrapping_mul(SplitMix64::GAMMA))).next_u64()
+}
+
+impl LogWriter {
+    /// Returns how many of [`Segments::lengths`] a recovery from a snapshot of `zxid` would not read.
+    pub(crate) fn segments_before(&self, zxid: Zxid) -> usize {
+        self.segments.spare() + self.segments.first_needed(zxid, self.synced_before, self.config.bug)
+    }
 }
 
 // The newest committed transaction, as the writer knows it and as the log states it.
@@ -397,7 +508,8 @@ mod tests {
                 next_sequence: 3,
                 blank: None,
             };
-            match Segments::new(chain, 1).poll_prepare(&config, Instant(1), false) {
+            let mut segments = Segments { permit: Permit::Given, ..Segments::new(chain, 1) };
+            match segments.poll_prepare(&config, Instant(1), false) {
                 Some(LogOp::Prepare(op)) => op.filled,
                 other => panic!("{other:?} does not ask for the next segment"),
             }

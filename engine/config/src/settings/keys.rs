@@ -285,11 +285,11 @@ keys! {
         .means("Threshold for slow disk warnings. A transaction log write or fsync that takes longer is reported in the server log and counted in the metrics.");
 
     SNAP_COUNT = Key::int("snapCount", Group::Snapshots, 2, I32_MAX, "100000").unit("transactions")
-        .means("Number of transactions between snapshots. Unless this is set, a large tree waits for more. See docs/reference/sizing.md#snapshots-and-restart-time.");
+        .means("Number of transactions between snapshots. Unless this is below the default, a large tree waits for more. See docs/reference/sizing.md#snapshots-and-restart-time.");
     SNAP_SIZE_LIMIT = Key::int("snapSizeLimitInKb", Group::Snapshots, -1, I32_MAX, "4194304").unit("KiB")
-        .means("Amount of transaction log after which a snapshot is taken. 0 or less disables this trigger. The default is capped at 1/16 of the size of the transaction log's disk.");
+        .means("Amount of transaction log on disk, padding included, after which a snapshot is taken. 0 or less disables this trigger. The default is capped at 1/16 of the size of the transaction log's disk.");
     SNAP_RETAIN_COUNT = Key::int("autopurge.snapRetainCount", Group::Snapshots, 0, 1_000_000, "3").unit("snapshots")
-        .means("Number of snapshots to keep, together with the transaction log that they need. Values below 3 are treated as 3.");
+        .means("Number of snapshots to keep, together with the transaction log that they need. Values below 3 are treated as 3. Fewer are kept when the disk is nearly full. See docs/reference/disks.md#low-disk-space.");
     PURGE_INTERVAL = Key::shaped("autopurge.purgeInterval", Group::Snapshots, "hours, or a number with ms, s, m, h or d", "1", key_type::purge_interval)
         .means("Minimum interval between purges of old snapshots and transaction logs. 0 keeps them until the next start. They are purged earlier when less than half of a disk is free. If this is not set, they are purged after every snapshot, unlike in ZooKeeper.");
     SNAPSHOT_RATE = Key::int("snapshot.rate.bytes", Group::Snapshots, 0, i64::MAX, "134217728").unit("bytes/s")
@@ -436,7 +436,7 @@ keys! {
         .means("How long a server without a leader keeps its client connections open. With 0, clients are disconnected immediately, as in ZooKeeper. See docs/reference/consistency.md#stale-reads.");
     READ_ONLY = Key::bool("readonlymode.enabled", Group::Ensemble, "false")
         .means("Lets a server without a leader serve clients that accept a read-only connection. See docs/reference/consistency.md#reads-without-a-leader.");
-    HISTORY_BYTES = Key::int("ensemble.history.bytes", Group::Ensemble, 64 * 1024, 64 * 1024 * MIB, "67108864").unit("bytes")
+    HISTORY_BYTES = Key::int("ensemble.history.bytes", Group::Ensemble, 64 * 1024, 64 * 1024 * MIB, "16777216").unit("bytes")
         .means("Size of the in-memory buffer of recent transactions that lagging servers catch up from. A server that is further behind gets the log from disk, or a snapshot. The default is capped at 1/16 of memory.limit.bytes at startup.");
     BOOTSTRAP = Key::bool("ensemble.bootstrap", Group::Ensemble, "false")
         .flagged("bootstrap")

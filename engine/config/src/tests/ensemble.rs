@@ -37,7 +37,7 @@ fn ensemble_config_has_its_members_and_timeouts() {
     assert_eq!((ensemble.heartbeat, ensemble.hold_clients), (millis(40), millis(5000)));
     assert_eq!(ensemble.read_only_after, None);
     assert_eq!((ensemble.silence_min, ensemble.silence_max), (millis(170), millis(1500)));
-    assert_eq!((ensemble.catch_up, ensemble.history_bytes), (millis(10_000), 64 << 20));
+    assert_eq!((ensemble.catch_up, ensemble.history_bytes), (millis(10_000), 16 << 20));
     let refuses = self::ensemble(&format!("{LINES}ensemble.repair=refuse\n"), "2").0.ensemble.unwrap();
     assert_eq!((ensemble.bootstrap, ensemble.repair, refuses.repair), (false, true, false));
     assert_eq!(config.clients.address.port, 2199, "the client port of its own line");

@@ -17,7 +17,7 @@ settings! {
         pub quorum: Quorum = Quorum::majority([ServerId(1)]),
         pub timing: Timing = Timing::default(),
         /// Bytes of recent transactions that are kept in memory for followers that must catch up.
-        pub history_bytes: u64 = 64 << 20,
+        pub history_bytes: u64 = 16 << 20,
         /// Random: tags, and the identity of an ensemble that this server bootstraps, are made from it.
         pub seed: u64 = 1,
         /// Makes session passwords unpredictable; without it they are ZooKeeper's. `seed` is no secret.
@@ -67,10 +67,10 @@ settings! {
         pub txn_znodes: usize = TXN_ZNODES,
         /// Number of transactions after which a snapshot is taken.
         pub snap_count: u64 = 100_000,
-        /// `snap_count` applies only if the log since the last snapshot has at least one part in so many of the size of
-        /// the tree's data; 0: any length. So the cost of snapshots grows with the writes, not with the tree.
-        pub snap_part: u64 = 0,
-        /// Bytes of log after which a snapshot is taken.
+        /// `snap_count` applies only if the log since the last snapshot is this many times as large as the tree in
+        /// memory. So the cost of snapshots grows with the writes, not with the tree.
+        pub snap_log_ratio: u64 = 0,
+        /// Bytes of log on the disk after which a snapshot is taken.
         pub snap_bytes: u64 = 4 << 30,
         /// Interval between searches for containers and nodes with a time to live (`znode.container.checkIntervalMs`).
         pub reap_interval: Duration = Duration::from_secs(60),

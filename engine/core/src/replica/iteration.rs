@@ -16,6 +16,8 @@ pub enum Input {
     LogDurable { through: Zxid, generation: u32 },
     /// True if the log can take more. If it cannot (disk full), writes are rejected and reads continue.
     LogRoom(bool),
+    /// The log can grow only as snapshots free space (`true`), or has enough again.
+    LogSpaceLow(bool),
     /// True under memory pressure. The leader then rejects writes that make the tree larger.
     MemoryShort(bool),
     /// True while an event loop of this server makes next to no progress. Another server should lead then.

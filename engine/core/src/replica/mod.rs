@@ -11,12 +11,14 @@
 //! | `config`, `iteration` | settings; what the driver passes and lends to a step |
 //! | `state` | the parts that every server has |
 //! | `leader` | the parts that only the leader has |
+//! | `replay` | application of the log at startup |
 //! | `role` | whether this server leads, follows or has no leader |
 //! | `steps` | the methods of [`Replica`] |
 
 mod config;
 mod iteration;
 mod leader;
+mod replay;
 mod role;
 mod state;
 mod steps;
@@ -24,5 +26,6 @@ mod steps;
 pub use crate::zab::Effect;
 pub use config::{ReconfigConfig, ReplicaConfig};
 pub use iteration::{Input, LentTree};
+pub use replay::Replay;
 pub use state::{CopyReport, CurrentMembership, LogSinceSnapshot, ReplicaMeasures};
 pub use steps::{DeadlineCursor, ListedDeadline, Replica, ReplicaStatus};

@@ -129,6 +129,9 @@ impl Tree {
                 (above.create_count, above.pzxid) = (parent_cversion, zxid);
             }
         });
+        if super::sequences::is_tracked(parent_cversion) {
+            self.busy_parents.insert(parent);
+        }
 
         let stat = self.stat_of(slot);
         self.quota_created(path, slot, data.map_or(0, <[u8]>::len));
@@ -219,6 +222,7 @@ impl Tree {
         self.push_change(EventType::NodeDeleted, range.clone(), self.slab[slot].acl, Some(parent), out);
         self.save_for_snapshot(slot);
         self.save_for_snapshot(parent);
+        self.busy_parents.remove(&slot);
         self.save_image(slot, Changing::Deleted(hash));
         // That sibling's link leads to this node.
         if self.slab[slot].prev != NONE {

@@ -9,7 +9,7 @@ use super::node::{AclTable, NONE, ROOT, Slot};
 use super::path::{PathHash, ROOT_HASH, child_hash};
 use super::reap::Reapable;
 use super::slab::{CHUNK, Part, Slab};
-use super::{Tree, digest};
+use super::{Tree, digest, sequences};
 use hashbrown::HashMap;
 use ringkeeper_base::workers::Workers;
 use std::collections::BTreeMap;
@@ -37,6 +37,7 @@ struct Siblings {
 #[derive(Default)]
 struct PartSummary {
     siblings: Vec<Siblings>,
+    busy_parents: Vec<Slot>,
     digest: u64,
     size: u64,
 }
@@ -63,6 +64,7 @@ pub(super) fn assemble(
     for part in workers.map(parts, |(part, numbers)| link_part(part, numbers, &parents, &tree.acls, &tree.reap)) {
         tree.digest = tree.digest.wrapping_add(part.digest);
         tree.size += part.size;
+        tree.busy_parents.extend(part.busy_parents);
         part.siblings.iter().for_each(|siblings| link_to_parent(&mut tree.slab, siblings));
     }
     drop(parents);
@@ -148,6 +150,9 @@ fn link_part(
         }
         summary.digest = summary.digest.wrapping_add(digest::of_node(hash, node, reap.kind_of(slot, node), acls));
         summary.size += path_len + node.data_len() as u64;
+        if sequences::is_tracked(node.create_count) {
+            summary.busy_parents.push(slot);
+        }
         *number = hash as u32;
         if older != NONE {
             part.record(older).prev = slot;

@@ -4,10 +4,11 @@
 //! A node adds three hashes, one for each group of fields that changes together, so that creating a child does not hash
 //! the parent's data again. Each is bound to the node by the hash of its path.
 
-use super::SessionEntry;
 use super::node::{AclTable, Kind, NodeRecord};
 use super::path::{PathHash, fold};
+use super::{NodeState, SessionEntry};
 use crate::ids::{SessionId, Zxid};
+use ringkeeper_protocol::checksum::crc32c;
 
 const DATA: u64 = 0x8CB9_2BA7_2F3D_8DD7;
 const CHILDREN: u64 = 0xA076_1D64_78BD_642F;
@@ -17,23 +18,37 @@ const RESTORE: u64 = 0x1D8E_4E27_C47D_124F;
 
 /// Hashes the fields that setting the data changes.
 pub(super) fn of_data(path: PathHash, node: &NodeRecord) -> u64 {
-    let data = match node.data() {
-        Some(data) => u64::from(node.data_checksum) | ((data.len() as u64) << 32),
-        None => u64::MAX,
-    };
-    chain(DATA ^ path, [data, node.mzxid, node.mtime as u64, u64::from(node.version as u32)])
+    data(path, node.data().map(|data| (node.data_checksum, data.len())), node.mzxid, node.mtime, node.version)
+}
+
+fn data(path: PathHash, checksum_and_len: Option<(u32, usize)>, mzxid: u64, mtime: i64, version: i32) -> u64 {
+    let data = checksum_and_len.map_or(u64::MAX, |(checksum, len)| u64::from(checksum) | ((len as u64) << 32));
+    chain(DATA ^ path, [data, mzxid, mtime as u64, u64::from(version as u32)])
 }
 
 /// Hashes the fields that creating and deleting children changes.
 pub(super) fn of_children(path: PathHash, node: &NodeRecord) -> u64 {
-    chain(CHILDREN ^ path, [node.pzxid, u64::from(node.create_count as u32)])
+    children(path, node.pzxid, node.create_count)
+}
+
+fn children(path: PathHash, pzxid: u64, create_count: i32) -> u64 {
+    chain(CHILDREN ^ path, [pzxid, u64::from(create_count as u32)])
 }
 
 /// Hashes the fields that never change, and the ACL.
 pub(super) fn of_birth(path: PathHash, node: &NodeRecord, kind: Kind, acls: &AclTable) -> u64 {
-    let rest =
-        [node.czxid, node.ctime as u64, kind.owner() as u64, u64::from(node.aversion as u32), acls.hash(node.acl)];
-    chain(BIRTH ^ path, rest)
+    birth(path, node.czxid, node.ctime, kind.owner(), node.aversion, acls.hash(node.acl))
+}
+
+fn birth(path: PathHash, czxid: u64, ctime: i64, owner: i64, aversion: i32, acl_hash: u64) -> u64 {
+    chain(BIRTH ^ path, [czxid, ctime as u64, owner as u64, u64::from(aversion as u32), acl_hash])
+}
+
+/// As [`of_node`], for a snapshot's record. No cached checksum is involved.
+pub(super) fn of_state(path: PathHash, node: &NodeState<'_>, acl_hash: u64) -> u64 {
+    data(path, node.data.map(|data| (crc32c(data), data.len())), node.mzxid, node.mtime, node.version)
+        .wrapping_add(children(path, node.pzxid, node.create_count))
+        .wrapping_add(birth(path, node.czxid, node.ctime, node.owner, node.aversion, acl_hash))
 }
 
 /// Returns the sum of a node's hashes.

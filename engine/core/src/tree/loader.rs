@@ -364,7 +364,7 @@ fn build(node: &NodeState<'_>, acl: u32, content: Vec<u8>) -> NodeRecord {
     record
 }
 
-fn check(what: &'static str, stated: u64, found: u64) -> Result<(), LoadError> {
+pub(super) fn check(what: &'static str, stated: u64, found: u64) -> Result<(), LoadError> {
     if stated == found { Ok(()) } else { Err(LoadError::Mismatch { what, stated, found }) }
 }
 

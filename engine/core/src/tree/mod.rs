@@ -16,6 +16,8 @@
 //! | `quota`, `reap` | usage of subtrees; containers and TTL nodes that may be deleted |
 //! | `zookeeper_digest` | the number by which ZooKeeper's servers compare their trees |
 //! | `snapshot`, `loader`, `assembly` | the state of one zxid as bytes, and back; a tree built from nodes of another source |
+//! | `verifier` | the check of a new snapshot against its digest |
+//! | `sequences` | parents that approach the last sequence number |
 
 mod admissions;
 mod apply;
@@ -32,10 +34,12 @@ mod quota;
 mod reap;
 mod removal;
 mod restore;
+mod sequences;
 mod slab;
 mod snapshot;
 mod twin;
 mod value;
+mod verifier;
 mod view;
 pub mod zookeeper_digest;
 
@@ -56,6 +60,7 @@ pub(crate) use removal::Bookmark;
 pub use restore::RestoreError;
 pub use twin::Journal;
 pub(crate) use value::SHARED_VALUE_BYTES;
+pub use verifier::Verifier;
 pub use view::{CapturedNode, Layout, NodeId, View, ViewNode};
 
 use crate::acl::{AclRef, perms};
@@ -96,6 +101,8 @@ pub struct Tree {
     ephemeral_count: usize,
     reap: Reapable,
     quotas: QuotaTable,
+    /// Nodes whose count of creates is [tracked](sequences::is_tracked).
+    busy_parents: BTreeSet<Slot>,
     digest: u64,
     /// Bytes of all paths and data.
     size: u64,
@@ -170,6 +177,7 @@ impl Tree {
             ephemeral_count: 0,
             reap: Reapable::default(),
             quotas: QuotaTable::default(),
+            busy_parents: BTreeSet::new(),
             digest: 0,
             // ZooKeeper counts the root's second name, `/`.
             size: 1,

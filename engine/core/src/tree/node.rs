@@ -489,7 +489,7 @@ fn equal<'a>(acl: &[Acl], entries: impl ExactSizeIterator<Item = (i32, &'a str, 
     acl.len() == entries.len() && acl.iter().zip(entries).all(same)
 }
 
-fn content_hash<'a>(entries: impl Iterator<Item = (i32, &'a str, &'a str)>) -> u64 {
+pub(super) fn content_hash<'a>(entries: impl Iterator<Item = (i32, &'a str, &'a str)>) -> u64 {
     entries.fold(1, |hash, (perms, scheme, id)| {
         let scheme = digest::of_bytes(hash, scheme.as_bytes());
         digest::chain(digest::of_bytes(scheme, id.as_bytes()), [u64::from(perms as u32)])

@@ -4,7 +4,7 @@
 //! the cache. Done for a group of znodes step by step, the misses of each step overlap.
 
 use super::Tree;
-use super::node::{NONE, Slot};
+use super::node::{NONE, NodeRecord, Slot};
 use super::path::PathHash;
 
 /// Number of znodes in a group: about as many as the CPU has loads in flight.
@@ -60,6 +60,14 @@ pub(super) fn prefetch<T: ?Sized>(value: &T) {
 }
 
 impl Tree {
+    /// Loads what a walk through the slots needs soon: a record, and the content of one that was loaded before.
+    #[inline]
+    pub(super) fn prefetch_ahead_of(&self, slot: Slot) {
+        let ahead = |groups: Slot| self.slab.get(slot.saturating_add(groups * GROUP as Slot));
+        ahead(2).into_iter().for_each(prefetch);
+        ahead(1).into_iter().for_each(NodeRecord::prefetch_content);
+    }
+
     /// Loads the first [`GROUP`] of these znodes, if they exist, and `with_data` their values too.
     pub(crate) fn prefetch(&self, places: impl Iterator<Item = NodeLocation>, with_data: bool) {
         let (mut group, mut count) = ([NodeLocation::of(0); GROUP], 0);

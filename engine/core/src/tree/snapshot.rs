@@ -4,7 +4,8 @@
 //! reached it is written first, as it is (its pre-image), and marked so that the walk passes over it; a node created
 //! since the beginning is marked at once. Every mark below the limit is cleared as the walk passes. Sessions are
 //! treated likewise, in the order of their ids. So beginning costs nothing, and a transaction at most one copy of each
-//! node that it changes. A tree that is replaced as a whole stays until its snapshot has been taken.
+//! node that it changes and of its ancestors, which always come first, for the [`Verifier`](super::Verifier).
+//! A tree that is replaced as a whole stays until its snapshot has been taken.
 
 use super::node::{AclTable, Kind, NodeRecord, OPEN, Slot};
 use super::{Admissions, NodeState, SessionEntry, Tree, path};
@@ -121,6 +122,12 @@ impl Tree {
         head
     }
 
+    /// Returns an upper bound of a snapshot's uncompressed size, without its ACLs.
+    pub fn approximate_snapshot_size(&self) -> u64 {
+        // A session's record is shorter than a node's.
+        self.size + ((LEN_SIZE + 1 + NODE_FIXED_BYTES) * (self.node_count() + self.sessions.len())) as u64
+    }
+
     /// Returns the head of the running snapshot, if there is one.
     pub fn snapshot_running(&self) -> Option<StateHead> {
         match &self.replaced {
@@ -175,6 +182,7 @@ impl Tree {
     fn walk_node(&mut self, walk: &mut Walk, out: &mut Vec<u8>) {
         let slot = walk.cursor;
         walk.cursor = self.slab.after(slot).min(walk.limit);
+        self.prefetch_ahead_of(slot);
         if self.slab[slot].is_vacant() {
             return;
         }
@@ -182,6 +190,7 @@ impl Tree {
             self.slab[slot].set_skipped(false);
             return;
         }
+        self.write_early(walk, self.slab[slot].parent, out);
         let kind = self.kind_of(slot);
         walk.write(slot, &self.slab[slot], kind, &mut self.acls, out);
     }
@@ -206,13 +215,24 @@ impl Tree {
     /// snapshot has.
     pub(super) fn save_for_snapshot(&mut self, slot: Slot) {
         if self.walk.as_ref().is_some_and(|walk| walk.has_ahead(slot)) && !self.slab[slot].is_skipped() {
-            let kind = self.kind_of(slot);
-            let walk = self.walk.as_mut().expect("seen just now");
+            let mut walk = self.walk.take().expect("seen just now");
             let mut pending = std::mem::take(&mut walk.pending);
-            walk.write(slot, &self.slab[slot], kind, &mut self.acls, &mut pending);
-            walk.pending = pending;
+            self.write_early(&mut walk, slot, &mut pending);
+            self.walk = Some(Walk { pending, ..walk });
+        }
+    }
+
+    /// Writes a node that the walk has not reached, after its ancestors, unless the snapshot has them already.
+    fn write_early(&mut self, walk: &mut Walk, mut slot: Slot, out: &mut Vec<u8>) {
+        let before = walk.marked.len();
+        while walk.has_ahead(slot) && !self.slab[slot].is_skipped() {
             walk.marked.push(slot);
             self.slab[slot].set_skipped(true);
+            slot = self.slab[slot].parent;
+        }
+        for at in (before..walk.marked.len()).rev() {
+            let (slot, kind) = (walk.marked[at], self.kind_of(walk.marked[at]));
+            walk.write(slot, &self.slab[slot], kind, &mut self.acls, out);
         }
     }
 

@@ -250,6 +250,11 @@ impl Zab {
         self.shared.storage.set_full(!has_space, self.shared.now);
     }
 
+    /// Notes whether the log can grow only as snapshots free space. Commits then wait for this server's own disk.
+    pub fn set_space_low(&mut self, is_low: bool) {
+        self.shared.storage.set_space_low(is_low);
+    }
+
     /// Returns true if the log is to be truncated and the driver has not taken that output yet. The log's reports
     /// still refer to the history before the truncation.
     pub fn has_pending_truncation(&self) -> bool {

@@ -31,6 +31,8 @@ pub(super) struct Storage {
     installing: Option<Zxid>,
     /// Time since which the disk of the log is full.
     full_since: Option<Instant>,
+    /// True while the log can grow only as snapshots free space.
+    is_space_low: bool,
     /// Number of log reads requested so far.
     reads: u64,
 }
@@ -57,6 +59,7 @@ impl Storage {
             committed: state,
             installing: None,
             full_since: None,
+            is_space_low: false,
             reads: 0,
         }
     }
@@ -142,6 +145,16 @@ impl Storage {
 
     pub(super) fn set_full(&mut self, is_full: bool, now: Instant) {
         self.full_since = is_full.then(|| self.full_since.unwrap_or(now));
+    }
+
+    pub(super) fn set_space_low(&mut self, is_low: bool) {
+        self.is_space_low = is_low;
+    }
+
+    /// Returns the last transaction that the disks of other servers may commit here. A snapshot counts only once the log
+    /// has its transactions. So if the tree ran ahead of a log without space, neither could ever continue.
+    pub(super) fn commit_limit(&self) -> Zxid {
+        if self.is_space_low { self.durable() } else { self.last() }
     }
 
     /// Returns the number of a new read of the log.

@@ -16,7 +16,9 @@ pub(super) fn metrics(site: Site, call: Call<'_>) -> Response {
     let viewer = call.viewer_with(certificate);
     match viewer.and_then(|viewer| call.context.query_for(&viewer, Needs { metrics: true, ..Needs::default() }, None)) {
         Ok(server) => {
-            let text = prometheus::text(&metrics::families(&server));
+            let mut families = metrics::families(&server);
+            call.context.status.quantile_window.lock().apply(server.process.uptime_ms, &mut families);
+            let text = prometheus::text(&families);
             Response::new(Status::OK, prometheus::CONTENT_TYPE, text.into_bytes())
         }
         Err(why) => Response::text(Status::SERVICE_UNAVAILABLE, format!("metrics unavailable: {why}\n")),

@@ -10,11 +10,13 @@ use ringkeeper_config::keys;
 use ringkeeper_core::error_code::ErrorCode;
 use ringkeeper_core::jute::{self, AclItem, AclList, Create, OpCode};
 use ringkeeper_core::tree::{RESTORE_PATH, Tree};
+use ringkeeper_offline::Directories;
+use ringkeeper_offline::reserve::Reserve;
 use ringkeeper_offline::source::read_snapshot;
 use ringkeeper_status::{MemoryUse, Needs};
+use ringkeeper_txnlog::disk::space_of;
 use ringkeeper_txnlog::error::OpenError;
 use ringkeeper_txnlog::snapshot::{snapshot_name, zxid_of_file};
-use rustix::fs::statvfs;
 use serde_json::{Value, json};
 use std::borrow::Cow;
 use std::fs::{self, File};
@@ -46,7 +48,8 @@ fn restore(call: Call<'_>, upload: &mut Upload<'_>) -> Result<Value, Refusal> {
         let why = "the Content-Length header is required to upload a snapshot";
         return Err(Refusal::new(Status::LENGTH_REQUIRED, why));
     };
-    check_disk_space(length, &context.status.data.dir)?;
+    let data = &context.status.data;
+    check_disk_space(length, &Directories::new(&data.dir, Some(&data.log_dir)))?;
     let _alone = alone(&context.restoring, "another restore is in progress")?;
     let begun = Instant::now();
     if !context.restores.take(begun) {
@@ -62,12 +65,16 @@ fn restore(call: Call<'_>, upload: &mut Upload<'_>) -> Result<Value, Refusal> {
 }
 
 /// Checks that the upload cannot fill the disk: it is stored once as received, and again in the transaction log.
-fn check_disk_space(length: u64, data_dir: &Path) -> Result<(), Refusal> {
-    let free = statvfs(data_dir).map_or(u64::MAX, |space| space.f_bavail.saturating_mul(space.f_frsize));
+fn check_disk_space(length: u64, server: &Directories) -> Result<(), Refusal> {
+    let reserve = Reserve::minimum(server, &server.data).bytes;
+    let free = space_of(&server.data).map_or(u64::MAX, |space| space.free.saturating_sub(reserve));
     if length <= free / 2 {
         return Ok(());
     }
-    let why = format!("the snapshot has {length} bytes and needs twice as much disk space, but only {free} are free");
+    let why = format!(
+        "the snapshot has {length} bytes and needs twice as much disk space, but only {free} are free beyond the \
+         server's reserve"
+    );
     Err(Refusal::new(Status::PAYLOAD_TOO_LARGE, why))
 }
 

@@ -3,6 +3,7 @@
 mod file;
 mod limits;
 mod line;
+mod space;
 
 use crate::logging::REPORT_INTERVAL;
 use file::AuditFile;
@@ -12,7 +13,9 @@ use parking_lot::Mutex;
 use ringkeeper_config::Audit;
 use ringkeeper_core::frontend::{AuditOutcome, AuditRecord};
 use ringkeeper_core::ids::{SessionId, WallMs};
+use ringkeeper_offline::Directories;
 use serde_json::{Value, json};
+use space::SpaceCheck;
 use std::collections::VecDeque;
 use std::io::{self, Write};
 use std::sync::Arc;
@@ -77,14 +80,16 @@ impl Shared {
 enum Sink {
     /// Standard error, among the server's own messages.
     Log,
-    File(AuditFile),
+    File(AuditFile, SpaceCheck),
 }
 
 impl AuditLog {
     /// Opens the log and records the start of the server. `user` is the user that the server runs as.
-    pub(crate) fn open(config: &Audit, user: &str, now: WallMs) -> io::Result<AuditLog> {
+    pub(crate) fn open(config: &Audit, server: Directories, user: &str, now: WallMs) -> io::Result<AuditLog> {
         let sink = match &config.file {
-            Some(path) => Sink::File(AuditFile::open(path, config.max_bytes, config.files)?),
+            Some(path) => {
+                Sink::File(AuditFile::open(path, config.max_bytes, config.files)?, SpaceCheck::new(server, path))
+            }
             None => Sink::Log,
         };
         let (shared, form) = (Arc::<Shared>::default(), Form { json: config.json, user: user.to_owned() });
@@ -203,7 +208,7 @@ impl Writer {
     fn put(&mut self, lines: &mut String, count: &mut usize) {
         let result = match &mut self.sink {
             Sink::Log => io::stderr().lock().write_all(lines.as_bytes()),
-            Sink::File(file) => file.write(lines),
+            Sink::File(file, space) => space.check(lines.len()).and_then(|()| file.write(lines)),
         };
         if let Err(error) = result {
             self.shared.lost.fetch_add(*count as u64, Ordering::Relaxed);

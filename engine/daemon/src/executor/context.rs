@@ -18,12 +18,15 @@ use ringkeeper_net::{Handover, TlsEndpoint};
 use ringkeeper_node::ReplicaIo;
 use ringkeeper_runtime::Runtime;
 use ringkeeper_status::four_letter::Environment;
-use ringkeeper_status::metrics::{own_lines, resident_bytes};
+use ringkeeper_status::metrics::{QuantileWindow, own_lines, resident_bytes};
 use ringkeeper_status::{
     AdminMeasures, ChangeTimes, ClientsStatus, ConsensusStatus, Deadlines, Descriptors, Directories, Measures, Members,
     Mode, Needs, ProcessStatus, ServerStatus, StorageStatus, TreeStatus,
 };
 use std::sync::{Arc, OnceLock};
+
+/// Number of parents whose sequence counters are reported.
+const REPORTED_SEQUENCES: usize = 10;
 
 /// Settings, services and features that all executors of a server share.
 #[derive(Debug)]
@@ -31,6 +34,7 @@ pub(crate) struct ServerContext {
     pub(crate) live: Arc<Live>,
     pub(crate) environment: Environment,
     pub(crate) data: Data,
+    pub(crate) quantile_window: Mutex<QuantileWindow>,
     /// Port for clients without TLS.
     pub(crate) client_port: Arc<ClientPort>,
     /// Port for clients with TLS.
@@ -57,6 +61,7 @@ impl ServerContext {
     /// Resets the counters that client executors do not have.
     pub(crate) fn reset_measures(&self, replica: &mut ReplicaIo) {
         replica.reset_measures();
+        *self.quantile_window.lock() = QuantileWindow::default();
         self.live.count_admin(|measures| *measures = AdminMeasures::default());
     }
 
@@ -119,7 +124,8 @@ impl ServerContext {
                 ..ClientsStatus::default()
             },
             storage: StorageStatus {
-                log_room: status.log_room,
+                log_room: status.log_room && (status.serving || !io.lacks_space_to_install()),
+                disks: io.disks(),
                 newest_snapshot: io.newest_snapshot(),
                 logged: io.durable(),
                 log_base: io.log_base(),
@@ -139,6 +145,7 @@ impl ServerContext {
             facts.tree.root_acl = tree.get("/").and_then(|root| root.acl().clone());
         }
         if needs.metrics {
+            facts.tree.highest_sequences = tree.highest_sequences(REPORTED_SEQUENCES);
             let measures = io.measures();
             facts.consensus.part_since_ms = now.since(measures.role.since).as_millis() as u64;
             facts.process.clock_us = wall_us;

@@ -1,10 +1,12 @@
 //! Reports that each server makes of itself every two seconds, and sends to the others: so the console of any server shows the
-//! whole ensemble, also while there is no leader.
+//! whole ensemble, also while there is no leader. The same samples move the window of the quantiles, and reveal sequence numbers
+//! that run out.
 
 mod clients;
 mod history;
 mod peer_queries;
 mod report;
+mod sequences;
 mod sessions;
 
 pub(crate) use history::Point;
@@ -29,6 +31,7 @@ use ringkeeper_host::clock;
 use ringkeeper_node::REPLICA;
 use ringkeeper_status::{ClientLoad, Needs};
 use rustix::fs::statvfs;
+use sequences::SequenceWarnings;
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::io;
@@ -228,7 +231,7 @@ pub(crate) fn start(reports: Arc<Reports>, status: Arc<ServerContext>, executors
     thread::Builder::new().name("reports".to_owned()).spawn(move || {
         reports.answering.get_or_init(thread::current);
         let (mut reporter, mut made, mut next) = (Reporter::default(), 0u32, Instant::now() + INTERVAL);
-        let mut ranking = Ranking::new(Instant::now());
+        let (mut ranking, mut sequences) = (Ranking::new(Instant::now()), SequenceWarnings::default());
         loop {
             // Waiting for an executor also parks this thread, and may have consumed the wake-up of a query.
             if reports.incoming.is_empty() {
@@ -250,6 +253,8 @@ pub(crate) fn start(reports: Arc<Reports>, status: Arc<ServerContext>, executors
             }
             reports.rank_clients(&mut ranking, &executors);
             let Some(server) = executors.query(needs, None).wait(TIMEOUT) else { continue };
+            status.quantile_window.lock().observe(&server);
+            sequences.warn(Instant::now(), &server.tree.highest_sequences);
             let space = statvfs(&status.data.log_dir).ok();
             let disk = space.map_or(Usage::default(), |space| Usage {
                 used: (space.f_blocks - space.f_bfree) * space.f_frsize,

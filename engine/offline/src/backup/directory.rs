@@ -4,6 +4,7 @@ use super::Checkpoint;
 use super::frames_file::{self, Head};
 use super::inventory::{CORRUPT, Chain, DataFile, Inventory, REACHED};
 use crate::directories::{NO_CONTENT, create, names};
+use crate::reserve::Reserve;
 use crate::zookeeper::{self, whole_file};
 use anyhow::Context as _;
 use ringkeeper_core::ids::{WallMs, Zxid};
@@ -12,7 +13,7 @@ use ringkeeper_txnlog::snapshot::{self, SnapshotReader, snapshot_name, snapshot_
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::fs::{self, File, TryLockError};
-use std::io::{self, Read as _, Write as _};
+use std::io::{self, Read as _, Write};
 use std::os::unix::fs::{FileExt as _, MetadataExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 
@@ -27,6 +28,8 @@ pub struct BackupDir {
     identity: File,
     /// True if this process has created the directory.
     is_new: bool,
+    /// Space that new files leave to the server.
+    pub(super) reserve: Reserve,
 }
 
 /// Facts from the header of a file.
@@ -63,7 +66,7 @@ impl BackupDir {
             opened => opened.with_context(|| format!("opening {}", file.display()))?,
         };
         let ensemble = read_identity(&identity, path).with_context(|| file.display().to_string())?;
-        Ok(BackupDir { path: path.to_owned(), ensemble, identity, is_new: false })
+        Ok(BackupDir { path: path.to_owned(), ensemble, identity, is_new: false, reserve: Reserve::default() })
     }
 
     /// Opens or begins a backup, and locks it against other writers.
@@ -93,7 +96,7 @@ impl BackupDir {
             }
         }
         let ensemble = read_identity(&identity, path).with_context(|| file.display().to_string())?;
-        Ok(BackupDir { path: path.to_owned(), ensemble, identity, is_new })
+        Ok(BackupDir { path: path.to_owned(), ensemble, identity, is_new, reserve: Reserve::default() })
     }
 
     /// Removes what a first run has created, if it has not reached a server.
@@ -172,6 +175,11 @@ impl BackupDir {
         Ok(FileFacts { wall: head.wall, transactions: head.frames, length, is_complete: length >= head.file_length() })
     }
 
+    /// Returns the disk space that a file takes; 0 if that is not known.
+    pub(super) fn disk_bytes(&self, file: DataFile) -> u64 {
+        fs::metadata(self.path.join(file.name())).map_or(0, |metadata| metadata.blocks() * 512)
+    }
+
     /// As [`BackupDir::facts`], but a truncated file is an error.
     pub(super) fn check_length(&self, file: DataFile) -> anyhow::Result<FileFacts> {
         let facts = self.facts(file)?;
@@ -211,11 +219,15 @@ impl BackupDir {
     }
 
     /// Adds a snapshot that `fill` writes, once it has passed all checks.
-    pub fn add_snapshot(&self, zxid: Zxid, fill: impl FnOnce(&mut File) -> anyhow::Result<()>) -> anyhow::Result<()> {
+    pub fn add_snapshot(
+        &self,
+        zxid: Zxid,
+        fill: impl FnOnce(&mut dyn Write) -> anyhow::Result<()>,
+    ) -> anyhow::Result<()> {
         let (tmp, name) = (snapshot_tmp_name(zxid), snapshot_name(zxid));
         let path = self.path.join(&tmp);
         let written = create(&path).map_err(anyhow::Error::from).and_then(|mut file| {
-            fill(&mut file)?;
+            fill(&mut self.reserve.guard(&mut file))?;
             file.sync_all()?;
             drop(file);
             snapshot::verify(&*ViewDisk::new(&self.path), &tmp)?;

@@ -22,7 +22,7 @@ pub(super) fn frame(prev: u64, zxid: u64, wall: i64) -> FrameBuf {
 
 /// Writes a file of transactions, which are given by zxid and time.
 pub(super) fn frames_file(dir: &Path, ensemble: u64, mut prev: u64, transactions: &[(u64, i64)]) -> Head {
-    let mut writer = FramesWriter::new(dir, Zxid(prev));
+    let mut writer = FramesWriter::new(dir, Zxid(prev), crate::reserve::Reserve::default());
     for (zxid, wall) in transactions {
         writer.add(&Frame::parse(&frame(prev, *zxid, *wall)).unwrap());
         prev = *zxid;

@@ -3,11 +3,13 @@
 use super::inventory::Span;
 use super::sync_directory;
 use crate::directories::create;
+use crate::reserve::{Guarded, Reserve};
 use anyhow::Context as _;
 use ringkeeper_core::frame::{Frame, FrameBuf, MAX_LEN};
 use ringkeeper_core::ids::{WallMs, Zxid};
 use std::fs::{self, File};
-use std::io::{self, BufReader, BufWriter, Read, Seek, SeekFrom, Write};
+use std::io::{self, BufReader, BufWriter, Read, Write};
+use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 
 const TEMPORARY: &str = "frames.tmp";
@@ -84,15 +86,16 @@ impl Head {
 pub(super) struct FramesWriter {
     dir: PathBuf,
     /// Created for the first transaction.
-    file: Option<BufWriter<File>>,
+    file: Option<BufWriter<Guarded<File>>>,
+    reserve: Reserve,
     head: Head,
     error: Option<anyhow::Error>,
 }
 
 impl FramesWriter {
-    pub(super) fn new(dir: &Path, prev: Zxid) -> FramesWriter {
+    pub(super) fn new(dir: &Path, prev: Zxid, reserve: Reserve) -> FramesWriter {
         let head = Head { prev, last: prev, frames: 0, bytes: 0, ensemble: 0, wall: WallMs(0) };
-        FramesWriter { dir: dir.to_owned(), file: None, head, error: None }
+        FramesWriter { dir: dir.to_owned(), file: None, reserve, head, error: None }
     }
 
     /// Returns false after an error, which [`FramesWriter::finish`] reports.
@@ -109,7 +112,8 @@ impl FramesWriter {
         let file = match &mut self.file {
             Some(file) => file,
             None => {
-                let file = self.file.insert(BufWriter::with_capacity(BUFFER, create(&self.dir.join(TEMPORARY))?));
+                let file = self.reserve.guard(create(&self.dir.join(TEMPORARY))?);
+                let file = self.file.insert(BufWriter::with_capacity(BUFFER, file));
                 file.write_all(&[0; HEADER])?;
                 file
             }
@@ -127,10 +131,9 @@ impl FramesWriter {
         let (head, tmp) = (Head { ensemble, ..self.head }, self.dir.join(TEMPORARY));
         let written = self.error.take().map_or(Ok(()), Err).and_then(|()| {
             let Some(file) = &mut self.file else { return Ok(()) };
-            file.seek(SeekFrom::Start(0))?;
-            file.write_all(&head.encode())?;
             file.flush()?;
-            file.get_ref().sync_all()?;
+            file.get_ref().file.write_all_at(&head.encode(), 0)?;
+            file.get_ref().file.sync_all()?;
             // SMB cannot rename an open file, and some FUSE file systems store a file only when it is closed.
             self.file = None;
             fs::rename(&tmp, self.dir.join(head.name()))?;
@@ -225,7 +228,7 @@ mod tests {
     #[test]
     fn gap_is_rejected_and_no_frames_create_no_file() {
         let tmp = tempfile::tempdir().unwrap();
-        let mut writer = FramesWriter::new(tmp.path(), Zxid(3));
+        let mut writer = FramesWriter::new(tmp.path(), Zxid(3), Reserve::default());
         assert!(writer.add(&Frame::parse(&frame(3, 4, 0)).unwrap()));
         assert!(!writer.add(&Frame::parse(&frame(5, 6, 0)).unwrap()));
         assert!(writer.finish(7).is_err());

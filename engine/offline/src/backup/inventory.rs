@@ -149,6 +149,12 @@ impl Inventory {
         }
     }
 
+    /// Drops the files that [`Inventory::before`] returns.
+    pub(super) fn forget_before(&mut self, snapshot: Zxid) {
+        self.snapshots.retain(|zxid| *zxid >= snapshot);
+        self.spans.retain(|span| span.last >= snapshot);
+    }
+
     /// Returns the file with the newest transaction, whether or not a chain leads to it.
     pub(super) fn newest_span(&self) -> Option<Span> {
         self.spans.iter().copied().max_by_key(|span| span.last)

@@ -4,6 +4,7 @@ use super::frames_file::{FramesWriter, Head};
 use super::heartbeat::Heartbeat;
 use super::{BackupDir, Fetched, NoNewerSnapshot, Reach, ServerState, Source};
 use crate::Directories;
+use crate::reserve::{Reserve, is_disk_full};
 use anyhow::Context as _;
 use ringkeeper_core::frame::Frame;
 use ringkeeper_core::ids::Zxid;
@@ -62,6 +63,10 @@ impl Source for LocalSource<'_> {
         }
     }
 
+    fn directories(&self) -> Option<Directories> {
+        Some(self.from.clone())
+    }
+
     fn transactions(&mut self, after: Zxid, each: &mut dyn FnMut(&Frame<'_>) -> bool) -> anyhow::Result<Fetched> {
         // A first backup begins with the newest snapshot, even if the log is still complete.
         let begins_later = |recovery: &Recovery| {
@@ -89,9 +94,10 @@ impl Source for LocalSource<'_> {
         // If the newest one is corrupt, the log also continues from an older one.
         for (name, zxid) in snapshots.into_iter().rev().take_while(|(_, zxid)| *zxid > after) {
             let path = self.from.data.join(name);
-            let copy = |copy: &mut File| Ok(io::copy(&mut File::open(&path)?, copy).map(drop)?);
+            let copy = |copy: &mut dyn io::Write| Ok(io::copy(&mut File::open(&path)?, copy).map(drop)?);
             match to.add_snapshot(zxid, copy).with_context(|| format!("copying {}", path.display())) {
                 Ok(()) => return Ok(zxid),
+                Err(failed) if is_disk_full(&failed) => return Err(failed),
                 Err(failed) => error = failed,
             }
         }
@@ -103,7 +109,7 @@ impl Source for LocalSource<'_> {
 /// and the file's header, or `None` if the log does not go back so far.
 /// Errors: the server's directories are corrupt, `after` is none of its transactions, or the file system fails.
 pub fn take_after(from: &Directories, to: &Path, after: Zxid) -> (Option<u64>, anyhow::Result<Option<Head>>) {
-    let mut writer = FramesWriter::new(to, after);
+    let mut writer = FramesWriter::new(to, after, Reserve::minimum(from, to));
     let (ensemble, read) = read_log(from, after, &mut |frame| writer.add(frame));
     let finish = |reach| (reach == Reach::Continues).then(|| writer.finish(ensemble.unwrap_or(0))).transpose();
     (ensemble, read.and_then(finish))

@@ -1,6 +1,7 @@
 //! The server that a backup is taken from: its directories, or its admin server.
 
 use super::BackupDir;
+use crate::Directories;
 use ringkeeper_core::frame::Frame;
 use ringkeeper_core::ids::Zxid;
 use ringkeeper_core::text::ErrorPhrase;
@@ -59,6 +60,9 @@ pub struct NoNewerSnapshot(pub String);
 
 pub trait Source {
     fn state(&mut self) -> anyhow::Result<ServerState>;
+
+    /// Returns the server's directories, if they may be on this host.
+    fn directories(&self) -> Option<Directories>;
 
     /// Passes the committed transactions after a zxid to `each`, in order and once each, until it returns false.
     fn transactions(&mut self, after: Zxid, each: &mut dyn FnMut(&Frame<'_>) -> bool) -> anyhow::Result<Fetched>;

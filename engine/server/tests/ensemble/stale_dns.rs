@@ -19,10 +19,9 @@ QuorumLearner { org.apache.zookeeper.server.auth.DigestLoginModule required user
 /// Makes this file `/etc/hosts` for the processes that this thread starts from now on.
 fn use_hosts_file(path: &str) {
     let path = CString::new(path).unwrap();
-    // SAFETY: the strings outlive the calls, which concern a new mount namespace of this thread alone.
+    ringkeeper_test_harness::volume::isolate_mounts().unwrap();
+    // SAFETY: the strings outlive the call.
     unsafe {
-        checked(libc::unshare(libc::CLONE_NEWNS)).unwrap();
-        checked(libc::mount(null(), c"/".as_ptr(), null(), libc::MS_REC | libc::MS_PRIVATE, null())).unwrap();
         checked(libc::mount(path.as_ptr(), c"/etc/hosts".as_ptr(), null(), libc::MS_BIND, null())).unwrap();
     }
 }

@@ -367,23 +367,23 @@ fn of_family(family: &Family, all: &mut Vec<(String, String)>) {
                 |labels: &Labels| labels.iter().map(|(_, of)| format!("{of}_")).collect::<String>() + family.name;
             all.extend(numbers.iter().map(|(labels, number)| (name(labels), format!("{number:.0}"))));
         }
-        Series::Summary(seen, unit, depth) => summary(family.name, seen, *unit, *depth, all),
+        Series::Summary(seen, unit, depth) => summary(family.name, &seen.all, *unit, *depth, all),
         Series::Histogram(..) => {}
     }
 }
 
 /// Adds five lines for a distribution, and four quantiles at [`Depth::Advanced`]. ZooKeeper counts whole milliseconds.
 fn summary(name: &str, seen: &Histogram, unit: Unit, depth: Depth, all: &mut Vec<(String, String)>) {
-    let whole = |value: u64| format!("{:.0}", unit.shown(value as f64).floor());
+    let whole = |value: u128| format!("{:.0}", unit.shown(value as f64).floor());
     let mut add = |prefix: &str, value: String| all.push((format!("{prefix}_{name}"), value));
     add("avg", decimals(unit.shown(seen.mean())));
-    add("min", whole(seen.min()));
-    add("max", whole(seen.max()));
+    add("min", whole(seen.min().into()));
+    add("max", whole(seen.max().into()));
     add("cnt", seen.count().to_string());
     add("sum", whole(seen.sum()));
     if depth == Depth::Advanced {
         for (prefix, part) in [("p50", 0.5), ("p95", 0.95), ("p99", 0.99), ("p999", 0.999)] {
-            add(prefix, whole(seen.quantile(part)));
+            add(prefix, whole(seen.quantile(part).into()));
         }
     }
 }

@@ -12,10 +12,12 @@ mod ringkeeper;
 mod takeover;
 #[cfg(test)]
 mod tests;
+mod window;
 mod zookeeper;
 
 pub use prometheus::{Depth, Family, Labels, Series, Unit};
 pub use ringkeeper::{op_name, resident_bytes};
+pub use window::QuantileWindow;
 pub(crate) use zookeeper::decimals;
 pub use zookeeper::gauges;
 
@@ -39,7 +41,7 @@ pub fn families(server: &ServerStatus) -> Vec<Family> {
 pub fn zookeeper_families(server: &ServerStatus) -> Vec<Family> {
     let mut all = zookeeper::counters(server);
     all.extend(zookeeper::quotas(server));
-    all.extend(zookeeper::summaries(server));
+    all.extend(zookeeper::summaries(server.mode, &server.measures));
     all
 }
 

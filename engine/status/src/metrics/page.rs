@@ -27,7 +27,9 @@ const ZOOKEEPERS: &str = "
 ## ZooKeeper's names
 
 `mntr` and `monitor` also report these metrics; `mntr` adds the prefix `zk_`. Summary quantiles are approximate, and
-may be up to 25% too high.
+may be up to 25% too high. At `/metrics` they cover the last nine to ten minutes, and are NaN if nothing has happened in
+that time. Counts, sums, the quantiles in `mntr` and `monitor`, and those of rare events (startup, elections, catch-ups,
+snapshots and restores) cover the whole uptime.
 
 ";
 

@@ -30,18 +30,19 @@ fn body(family: &Family, out: &mut String) {
 }
 
 /// Writes the quantiles that ZooKeeper 3.9 has.
-fn summary(name: &str, seen: &Histogram, unit: Unit, depth: Depth, out: &mut String) {
+fn summary(name: &str, Observations { all, recent }: &Observations, unit: Unit, depth: Depth, out: &mut String) {
     let parts: &[(f64, &str)] = match depth {
         Depth::Basic => &[(0.5, "0.5")],
         Depth::Advanced => &[(0.5, "0.5"), (0.9, "0.9"), (0.99, "0.99")],
     };
+    let seen = recent.as_ref().unwrap_or(all);
     for (part, text) in parts {
         // An empty distribution has no quantiles.
         let value = if seen.count() == 0 { f64::NAN } else { unit.shown(seen.quantile(*part) as f64) };
         sample(name, "", &[], Some(("quantile", text)), value, out);
     }
-    sample(name, "_sum", &[], None, unit.shown(seen.sum() as f64), out);
-    sample(name, "_count", &[], None, seen.count() as f64, out);
+    sample(name, "_sum", &[], None, unit.shown(all.sum() as f64), out);
+    sample(name, "_count", &[], None, all.count() as f64, out);
 }
 
 fn histogram(name: &str, labels: &[(&'static str, String)], seen: &Histogram, unit: Unit, out: &mut String) {
@@ -99,9 +100,17 @@ pub enum Series {
     /// Numbers that rise and fall.
     Gauge(Vec<(Labels, f64)>),
     /// ZooKeeper's form of a distribution: count, sum and quantiles.
-    Summary(Box<Histogram>, Unit, Depth),
+    Summary(Box<Observations>, Unit, Depth),
     /// Distributions in buckets.
     Histogram(Vec<(Labels, Histogram)>, Unit),
+}
+
+/// The values of a summary.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Observations {
+    pub all: Histogram,
+    /// Those that Prometheus gets the quantiles of, if not all.
+    pub recent: Option<Histogram>,
 }
 
 impl Series {
@@ -217,7 +226,11 @@ impl Family {
 
     /// Returns a distribution in ZooKeeper's form.
     pub fn summary(name: &'static str, help: &'static str, unit: Unit, depth: Depth, seen: &Histogram) -> Family {
-        Family { name, help, series: Series::Summary(Box::new(seen.clone()), unit, depth) }
+        Family {
+            name,
+            help,
+            series: Series::Summary(Box::new(Observations { all: seen.clone(), recent: None }), unit, depth),
+        }
     }
 }
 

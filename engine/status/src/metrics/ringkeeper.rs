@@ -6,6 +6,7 @@ use crate::version;
 use ringkeeper_core::histogram::Histogram;
 use ringkeeper_core::jute::OpCode;
 use ringkeeper_core::zab::RoleChange;
+use ringkeeper_node::DiskUse;
 use ringkeeper_node::Learner;
 use ringkeeper_runtime::Runtime;
 use rustix::param::{clock_ticks_per_second, page_size};
@@ -14,6 +15,7 @@ use std::fs;
 pub fn families(server: &ServerStatus) -> Vec<Family> {
     let measures = &*server.measures;
     let mut all = state(server);
+    all.extend(disks(server));
     all.extend(ensemble(server));
     all.extend(change(server.consensus.leader_change));
     all.extend(clients(measures));
@@ -71,12 +73,44 @@ fn state(server: &ServerStatus) -> Vec<Family> {
             "1 if there is disk space for the transaction log; 0 while the disk is full and writes are rejected.",
             server.storage.log_room,
         ),
+        Family::gauge(
+            "ringkeeper_highest_sequence_number",
+            "Highest number of children ever created below one existing znode; 0 while all are below 2^24. At \
+             2147483647, sequential znodes repeat their number and locks no longer exclude. The server log names the \
+             znode from half of that on.",
+            server.tree.highest_sequences.first().map_or(0, |(_, count)| *count),
+        ),
     ];
     let clock = server.measures.clock_difference_ms.map(|ms| {
         let help = "Clock skew: seconds by which this server's clock is ahead of most servers. Only in an ensemble.";
         Family::gauge("ringkeeper_clock_difference_seconds", help, ms as f64 / 1_000.0)
     });
     always.into_iter().chain(certificate).chain(clock).collect()
+}
+
+fn disks(server: &ServerStatus) -> [Family; 3] {
+    let each = |name, help, bytes: fn(DiskUse) -> u64| {
+        let disks = ["log", "data"].into_iter().zip(server.storage.disks);
+        Family::gauges(name, help, "directory", disks.filter_map(|(which, disk)| Some((which, bytes(disk?) as f64))))
+    };
+    [
+        each(
+            "ringkeeper_disk_size_bytes",
+            "Size of the file system of dataLogDir (log) and of dataDir (data).",
+            |disk| disk.space.total,
+        ),
+        each(
+            "ringkeeper_disk_free_bytes",
+            "Free space on the file system, measured at least every ten seconds.",
+            |disk| disk.space.free,
+        ),
+        each(
+            "ringkeeper_disk_reserve_bytes",
+            "Space that the server keeps free on the file system, if necessary by deleting old snapshots and \
+             transaction logs early.",
+            |disk| disk.reserve,
+        ),
+    ]
 }
 
 fn ensemble(server: &ServerStatus) -> Vec<Family> {
@@ -173,7 +207,7 @@ fn clients(measures: &Measures) -> Vec<Family> {
             "ringkeeper_watch_events_total",
             "Watch events sent, by type of znode change.",
             "event",
-            events.map(|(event, told)| (event, told.sum())),
+            events.map(|(event, told)| (event, told.sum() as u64)),
         ),
         Family::counter(
             "ringkeeper_connections_accepted_total",

@@ -287,7 +287,10 @@ fn leader_with_all_metrics() -> ServerStatus {
     measures.executors.push(ExecutorLoad { name, iterations: 1, busy, long_iterations: 0, long_time: Duration::ZERO });
     let phase = Duration::from_millis(1);
     let change = ChangeTimes { noticed_us: 1, elect: phase, synchronise: phase, first_commit: Some(phase) };
+    let space = ringkeeper_txnlog::disk::Space { free: 2, total: 3, device: 1 };
+    let disks = [Some(ringkeeper_node::DiskUse { space, reserve: 1 }); 2];
     ServerStatus {
+        storage: crate::StorageStatus { disks, ..leader().storage },
         measures: Box::new(measures),
         consensus: ConsensusStatus {
             role: Some(RoleChange::Leading { epoch: Epoch(1) }),

@@ -4,7 +4,7 @@
 
 use super::Family;
 use super::prometheus::{Depth, Unit};
-use crate::model::{Mode, ServerStatus};
+use crate::model::{Measures, Mode, ServerStatus};
 use ringkeeper_core::histogram::Histogram;
 use ringkeeper_core::tree::NamespaceQuota;
 use ringkeeper_core::zab::LearnerStatus;
@@ -99,7 +99,7 @@ fn leader_gauges(server: &ServerStatus) -> [Gauge; 9] {
 pub(super) fn counters(server: &ServerStatus) -> Vec<Family> {
     let (backend, frontend, sockets) = (&server.measures.io, &server.measures.frontend, &server.measures.sockets);
     let (limits, admin) = (&server.measures.limits, &server.measures.admin);
-    let logged = backend.log.batch_frames.sum();
+    let logged = backend.log.batch_frames.sum() as u64;
     let (replica, stages, synced) = (&backend.replica, &backend.stages, backend.learner_syncs);
     let leads = |count: u64| if matches!(server.mode, Mode::Leader | Mode::Standalone) { count } else { 0 };
     let follows = |count: u64| if matches!(server.mode, Mode::Follower | Mode::Observer) { count } else { 0 };
@@ -220,12 +220,25 @@ pub(super) fn quotas(server: &ServerStatus) -> [Family; 5] {
     ]
 }
 
-pub(super) fn summaries(server: &ServerStatus) -> Vec<Family> {
-    let (backend, frontend) = (&server.measures.io, &server.measures.frontend);
+/// Summaries of events that are too rare for a window, in which they would have no quantiles most of the time.
+pub(super) const RARE_EVENTS: [&str; 9] = [
+    "snapshottime",
+    "restore_time",
+    "unavailable_time",
+    "leader_unavailable_time",
+    "election_time",
+    "follower_sync_time",
+    "observer_sync_time",
+    "dbinittime",
+    "startup_txns_loaded",
+];
+
+pub(super) fn summaries(mode: Mode, measures: &Measures) -> Vec<Family> {
+    let (backend, frontend) = (&measures.io, &measures.frontend);
     let (log, stages) = (&backend.log, &backend.stages);
     let [created, deleted, changed, children] = &frontend.notified;
-    let leads = server.mode == Mode::Leader || server.mode == Mode::Standalone;
-    let observes = server.mode == Mode::Observer;
+    let leads = mode == Mode::Leader || mode == Mode::Standalone;
+    let observes = mode == Mode::Observer;
     let nothing = Histogram::default();
     let quorum = if leads { &stages.quorum } else { &nothing };
     let basic = |name, help, seen: &Histogram| Family::summary(name, help, Unit::Millis, Depth::Basic, seen);
@@ -240,7 +253,7 @@ pub(super) fn summaries(server: &ServerStatus) -> Vec<Family> {
             &log.synced,
         ),
         basic("snapshottime", "Time to take a snapshot, in milliseconds.", &backend.snapshots),
-        basic("restore_time", "Duration of restores over HTTP, in milliseconds.", &server.measures.admin.restores),
+        basic("restore_time", "Duration of restores over HTTP, in milliseconds.", &measures.admin.restores),
         basic(
             "unavailable_time",
             "Duration of periods without a leader, until this server had caught up with the new one, in milliseconds.",
@@ -298,7 +311,7 @@ pub(super) fn summaries(server: &ServerStatus) -> Vec<Family> {
         plain("node_changed_watch_count", "Watchers notified of changed data.", changed),
         plain("node_children_watch_count", "Watchers notified of changed children.", children),
     ];
-    if let Some(loaded) = server.measures.loaded {
+    if let Some(loaded) = measures.loaded {
         // A server loads its state once, but ZooKeeper's metrics are distributions.
         let (mut took, mut transactions) = (Histogram::default(), Histogram::default());
         took.record_time(loaded.took);

@@ -13,6 +13,7 @@ use ringkeeper_core::progress::Progress;
 use ringkeeper_core::text::{Cause, NotServing};
 use ringkeeper_core::tree::NamespaceQuota;
 use ringkeeper_core::zab::RoleChange;
+use ringkeeper_node::DiskUse;
 use ringkeeper_node::Learner;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -115,6 +116,8 @@ pub struct StorageStatus {
     /// Zxid of the newest snapshot on disk.
     pub newest_snapshot: Option<Zxid>,
     pub snapshot_failures: u64,
+    /// File systems of the log and of the snapshots.
+    pub disks: [Option<DiskUse>; 2],
     pub directories: Directories,
 }
 
@@ -130,6 +133,8 @@ pub struct TreeStatus {
     pub data_size: u64,
     /// Quotas, grouped by child of the root.
     pub quotas: BTreeMap<String, NamespaceQuota>,
+    /// Paths and counters of the parents that have used the most sequence numbers, the highest first.
+    pub highest_sequences: Vec<(String, u32)>,
     /// Digests of the tree at past transactions, oldest first.
     pub digests: Vec<(Zxid, u64)>,
     /// ACL of the root; `None` for the open one.

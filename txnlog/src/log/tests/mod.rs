@@ -2,6 +2,7 @@
 
 mod committed;
 mod full_disk;
+mod reserve;
 
 use super::*;
 use crate::disk::Disk;
@@ -667,6 +668,6 @@ fn a_stall_of_the_executor_is_not_blamed_on_the_disk() {
         bench.log.discount_stall(Duration::from_secs(stall));
         bench.settle_at(at(5));
         let measures = bench.log.measures();
-        assert_eq!((measures.slow, measures.synced.sum()), (slow, (5 - stall) * 1_000_000_000));
+        assert_eq!((measures.slow, measures.synced.sum()), (slow, u128::from(5 - stall) * 1_000_000_000));
     }
 }

@@ -253,7 +253,7 @@ mod tests {
         let mut all = FrontendStats::default();
         [of(&[5, 9], 1), of(&[], 2), of(&[3, 4], 4)].iter().for_each(|one| all.merge(one));
         let Latency { count, total_ns, min_ns, max_ns } = all.latency;
-        assert_eq!([count, total_ns, min_ns, max_ns], [4, 21_000_000, 3_000_000, 9_000_000]);
+        assert_eq!((count, total_ns, min_ns, max_ns), (4, 21_000_000, 3_000_000, 9_000_000));
         assert_eq!(all.response_size, ResponseSize { last: 4, min: 3, max: 9 });
         assert_eq!((all.connections, all.outstanding, all.auth_failed), (7, 6, 3));
     }

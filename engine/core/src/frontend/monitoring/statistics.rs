@@ -9,7 +9,7 @@ use core::time::Duration;
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Latency {
     pub count: u64,
-    pub total_ns: u64,
+    pub total_ns: u128,
     pub min_ns: u64,
     pub max_ns: u64,
 }
@@ -17,14 +17,14 @@ pub struct Latency {
 impl Latency {
     pub fn record(&mut self, latency: Duration) {
         let ns = u64::try_from(latency.as_nanos()).unwrap_or(u64::MAX);
-        self.merge(&Latency { count: 1, total_ns: ns, min_ns: ns, max_ns: ns });
+        self.merge(&Latency { count: 1, total_ns: ns.into(), min_ns: ns, max_ns: ns });
     }
 
     pub fn merge(&mut self, other: &Latency) {
         if other.count > 0 {
             self.min_ns = if self.count == 0 { other.min_ns } else { self.min_ns.min(other.min_ns) };
             self.max_ns = self.max_ns.max(other.max_ns);
-            self.total_ns = self.total_ns.saturating_add(other.total_ns);
+            self.total_ns += other.total_ns;
             self.count += other.count;
         }
     }

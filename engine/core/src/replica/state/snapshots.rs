@@ -9,7 +9,10 @@ use crate::tree::{Applied, Tree};
 pub struct LogSinceSnapshot {
     /// Each operation of a multi counts, and each znode that the end of a session deletes.
     pub operations: u64,
+    /// Bytes of the transactions. They can be applied before this server has written them.
     pub bytes: u64,
+    /// Bytes of log on the disk, where each write is padded to a whole block.
+    pub disk_bytes: u64,
 }
 
 impl LogSinceSnapshot {
@@ -40,14 +43,19 @@ impl Snapshots {
         self.log.add(frame, applied);
     }
 
+    pub fn log_grew(&mut self, disk_bytes: u64) {
+        self.log.disk_bytes += disk_bytes;
+    }
+
     pub fn set_overdue(&mut self) {
         self.is_overdue = true;
     }
 
     pub fn is_due(&self, config: &ReplicaConfig, tree: &Tree) -> bool {
-        let (part, LogSinceSnapshot { operations, bytes }) = (config.snap_part, self.log);
-        let is_worth_it = || part == 0 || bytes.saturating_mul(part) >= tree.approximate_data_size();
-        let has_grown = bytes >= config.snap_bytes || operations >= config.snap_count && is_worth_it();
+        let (operations, bytes) = (self.log.operations, self.log.bytes.max(self.log.disk_bytes));
+        let is_worth_it = || bytes >= config.snap_log_ratio * tree.approximate_memory();
+        let has_grown =
+            operations > 0 && bytes >= config.snap_bytes || operations >= config.snap_count && is_worth_it();
         (self.is_overdue || has_grown) && !self.is_being_taken
     }
 
@@ -80,10 +88,25 @@ mod tests {
     use super::*;
 
     #[test]
+    fn padding_counts_towards_the_size_limit() {
+        let (config, tree) = (ReplicaConfig { snap_bytes: 8192, ..ReplicaConfig::default() }, Tree::new());
+        let mut snapshots = Snapshots::new(LogSinceSnapshot { operations: 1, bytes: 190, disk_bytes: 4096 }, &config);
+        assert!(!snapshots.is_due(&config, &tree));
+        snapshots.log_grew(4096);
+        assert!(snapshots.is_due(&config, &tree));
+        snapshots.installed();
+        snapshots.log_grew(8192);
+        assert!(!snapshots.is_due(&config, &tree), "the state is still that of the last snapshot");
+    }
+
+    #[test]
     fn a_long_replay_makes_one_snapshot_due_and_none_begins_during_another() {
         let (config, tree) = (ReplicaConfig { snap_count: 10, ..ReplicaConfig::default() }, Tree::new());
-        assert!(!Snapshots::new(LogSinceSnapshot { operations: 9, bytes: 1 }, &config).is_due(&config, &tree));
-        let mut snapshots = Snapshots::new(LogSinceSnapshot { operations: 10, bytes: 1 }, &config);
+        assert!(
+            !Snapshots::new(LogSinceSnapshot { operations: 9, bytes: 1, disk_bytes: 1 }, &config)
+                .is_due(&config, &tree)
+        );
+        let mut snapshots = Snapshots::new(LogSinceSnapshot { operations: 10, bytes: 1, disk_bytes: 1 }, &config);
         assert!(snapshots.is_due(&config, &tree));
         snapshots.begin();
         snapshots.set_overdue();

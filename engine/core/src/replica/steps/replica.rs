@@ -199,6 +199,7 @@ impl Replica {
                 self.has_log_space = has_space;
                 self.zab.set_disk_space(has_space);
             }
+            Input::LogSpaceLow(is_low) => self.zab.set_space_low(is_low),
             Input::MemoryShort(short) => self.config.prepare.memory_short = short,
             Input::Stalling(is_stalling) => self.zab.set_stalling(is_stalling),
             Input::Oracle { permits } => self.zab.set_oracle(permits),
@@ -317,6 +318,16 @@ impl Replica {
             self.zab.settle();
             self.act_on_output(iteration);
         }
+    }
+
+    /// Notes that the log takes this many more bytes on the disk.
+    pub fn log_grew(&mut self, disk_bytes: u64) {
+        self.snapshots.log_grew(disk_bytes);
+    }
+
+    /// Notes a snapshot that the replica has not asked for. [`Input::SnapshotEnded`] must follow.
+    pub fn snapshot_begun(&mut self) {
+        self.snapshots.begin();
     }
 
     fn ask_for_snapshot(&mut self, iteration: &mut Iteration<'_>) {

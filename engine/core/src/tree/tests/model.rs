@@ -3,7 +3,7 @@
 
 use super::super::*;
 use super::rules::{PASSWD, TTL_5, Writer};
-use super::snapshots::{dump, load, take};
+use super::snapshots::{dump, load, take, verify};
 use crate::ids::{Stat, Tag};
 use crate::testing::Rng;
 use crate::txn::{self, TxnType, v1};
@@ -373,6 +373,7 @@ impl Story {
             return;
         }
         assert_eq!(self.writer.tree.snapshot_running(), None);
+        assert_eq!(verify(&bytes, 61), Ok(()));
         let loaded = load(&bytes, self.dice.roll(300) + 1).unwrap();
         assert_eq!((dump(&loaded), loaded.digest()), (was, digest));
         self.seen.loaded += 1;

@@ -41,6 +41,46 @@ pub fn load(bytes: &[u8], piece: usize) -> Result<Tree, LoadError> {
     loader.finish()
 }
 
+pub fn verify(bytes: &[u8], chunk: usize) -> Result<(), LoadError> {
+    let mut verifier = Verifier::default();
+    bytes.chunks(chunk).try_for_each(|chunk| verifier.feed(chunk))?;
+    verifier.finish()
+}
+
+#[test]
+fn the_verifier_finds_a_tree_that_is_corrupt_in_memory() {
+    let corruptions: [fn(&mut NodeRecord); 4] = [
+        |node| node.set_known_data(Some(b"dbta"), node.data_checksum, None),
+        |node| node.version ^= 1,
+        |node| node.create_count ^= 1,
+        |node| node.parent = 1,
+    ];
+    for corrupt in corruptions {
+        let mut tree = some_tree().tree;
+        assert_eq!(verify(&take(&mut tree, 3), 7), Ok(()));
+        let slot = tree.get("/a").unwrap().slot;
+        corrupt(&mut tree.slab[slot]);
+        assert!(matches!(verify(&take(&mut tree, 3), 7), Err(LoadError::Mismatch { what: "digest", .. })));
+    }
+}
+
+#[test]
+fn high_sequence_counters_are_known_after_a_load_and_until_their_znode_is_deleted() {
+    let mut w = some_tree();
+    w.create("/lock", b"").unwrap();
+    let lock = w.tree.get("/lock").unwrap().slot;
+    w.tree.slab[lock].create_count = (1 << 24) - 1;
+    w.tree.digest = w.tree.recomputed_digest();
+    w.create("/lock/a", b"").unwrap();
+    w.delete("/lock/a").unwrap();
+    let loaded = load(&take(&mut w.tree, 3), 100).unwrap();
+    for tree in [&w.tree, &loaded] {
+        assert_eq!(tree.highest_sequences(5), [("/lock".to_owned(), 1 << 24)]);
+    }
+    w.delete("/lock").unwrap();
+    assert_eq!(w.tree.highest_sequences(5), []);
+}
+
 /// Divides work as five cores would, and runs the tasks in reverse order.
 struct FiveWorkers;
 
@@ -64,6 +104,7 @@ fn several_workers_load_the_same_tree_as_one() {
     let path = |n: usize| format!("/p{}/{}{n}", n % 96, "long".repeat(n % 9));
     (0..45_000).for_each(|n| w.create(&path(n), &vec![7; n % 50]).unwrap());
     let bytes = take(&mut w.tree, 1000);
+    assert_eq!(verify(&bytes, 100_000), Ok(()));
 
     let mut loader = Loader::with_workers(&FiveWorkers);
     bytes.chunks(700_001).for_each(|piece| loader.feed(piece).unwrap());

@@ -68,7 +68,7 @@ impl Following {
         }
         let mut durable = shared.storage.durable();
         inject_bug!(shared.defects(), CountedBeforeDurable => durable = shared.storage.last());
-        let by_leader = self.leader_committed.min(shared.storage.last());
+        let by_leader = self.leader_committed.min(shared.storage.commit_limit());
         let by_own_disk = self.committed_with_ours.min(durable);
         shared.commit(by_leader.max(by_own_disk));
     }

@@ -20,10 +20,13 @@ impl Leading {
     pub(super) fn commit_acknowledged(&mut self, shared: &mut Shared) {
         let Phase::Broadcast(broadcast) = &mut self.phase else { return };
         broadcast.acknowledge(shared.id(), shared.storage.durable().min(broadcast.proposed()));
+        // With a full disk, the others commit what is left before this leader hands over.
+        let limit = if shared.storage.is_full() { shared.storage.last() } else { shared.storage.commit_limit() };
         for (id, learner) in &self.learners {
-            let is_new = learner.acked > broadcast.durable_on(*id);
+            let acked = learner.acked.min(limit);
+            let is_new = acked > broadcast.durable_on(*id);
             if is_new && learner.has_history() && counts_towards_commit(shared, *id, self.ensemble) {
-                broadcast.acknowledge(*id, learner.acked.min(broadcast.proposed()));
+                broadcast.acknowledge(*id, acked.min(broadcast.proposed()));
             }
         }
         inject_bug!(shared.defects(), CommitWithoutQuorum => return shared.commit(broadcast.proposed()));

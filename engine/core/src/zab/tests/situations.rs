@@ -334,6 +334,25 @@ fn server_without_a_leader_explains_why() {
 // Disks that are full, or do not keep up.
 
 #[test]
+fn servers_with_low_space_commit_only_what_their_own_disks_have() {
+    for seed in 0..10 {
+        let mut world = World::at_work(seed);
+        world.until("a leader", |world| world.leader().is_some());
+        for at in 0..3 {
+            world.zab(at).set_space_low(true);
+            let (before, writes) = (world.zab(at).shared.storage.committed(), world.committed.len());
+            for _ in 0..2_000 {
+                world.step();
+                let storage = &world.zab(at).shared.storage;
+                assert!(storage.committed() <= storage.durable().max(before), "seed {seed}");
+            }
+            assert!(world.committed.len() > writes, "seed {seed}: writes continue");
+            world.zab(at).set_space_low(false);
+        }
+    }
+}
+
+#[test]
 fn leader_with_a_full_disk_steps_down_and_is_not_reelected_while_it_is_full() {
     for seed in 0..10 {
         let mut world = World::at_work(seed);

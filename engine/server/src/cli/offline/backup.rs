@@ -31,7 +31,8 @@ The first run copies the newest snapshot and the transaction log after it. Later
 add a snapshot when these have outgrown the last one. Only committed transactions are included. Any member of an
 ensemble has all data, but the run fails if that member is stopped, has no leader, or is behind the backup. Run it
 often enough that the log still goes back to the previous run (autopurge.snapRetainCount snapshots). Otherwise a new
-snapshot is taken, and the states in between cannot be restored.
+snapshot is taken, and the states in between cannot be restored. On the server's own file system, a backup leaves
+the server a reserve: with `--keep` it deletes its oldest states early and warns, and otherwise it fails.
 
 `ringkeeper restore BACKUP_DIR --verify` checks all files of a backup. `--to` writes only the current state, as one
 file that cannot be extended and has no earlier states. Set RINGKEEPER_AUTH instead of `--auth` to keep the password
@@ -109,10 +110,11 @@ fn to_file(server: &Address, arguments: &Arguments) -> anyhow::Result<ExitCode> 
         "{} is an incremental backup directory: use --into instead of --to, or pass a file name",
         to.display()
     );
+    let directories = RemoteSource(server).directories();
     let mut response = server.get("snapshot")?.or_refusal()?;
     let zxid = response.last_zxid()?;
     let to = if to.is_dir() { to.join(snapshot_name(zxid)) } else { to.to_owned() };
-    let bytes = save_snapshot(&to, |file| super::download::receive(&mut response, file))?;
+    let bytes = save_snapshot(&to, directories.as_ref(), |file| super::download::receive(&mut response, file))?;
     let facts = json!({"backup": to.display().to_string(), "zxid": zxid.to_string(), "bytes": bytes});
     tell([facts], arguments.json)
 }

@@ -5,12 +5,15 @@ use crate::cli::admin_client::{Address, HttpResponse};
 use anyhow::Context as _;
 use ringkeeper_core::frame::Frame;
 use ringkeeper_core::ids::Zxid;
+use ringkeeper_offline::Directories;
 use ringkeeper_offline::backup::{
     BackupDir, Checkpoint, Fetched, NoNewerSnapshot, Reach, ServerState, Source, read_frames, sync_directory,
 };
 use ringkeeper_offline::directories::create;
+use ringkeeper_offline::reserve::{Reserve, directory_of, is_disk_full};
 use ringkeeper_offline::source::check_snapshot;
-use std::fs::{self, File};
+use std::fs;
+use std::io::Write;
 use std::path::Path;
 
 pub(super) const MIB: u64 = 1 << 20;
@@ -33,6 +36,12 @@ impl Source for RemoteSource<'_> {
         let number = |name| hash["digests"][0][name].as_u64();
         let reported = number("zxid").zip(number("digest"));
         Ok(ServerState::Serving(reported.map(|(zxid, digest)| Checkpoint { zxid: Zxid(zxid), digest })))
+    }
+
+    fn directories(&self) -> Option<Directories> {
+        let configuration = self.0.get("configuration").ok()?.json().ok()?;
+        let path = |name| configuration[name].as_str().map(Path::new);
+        Some(Directories::new(path("data_dir")?, path("data_log_dir")))
     }
 
     fn transactions(&mut self, after: Zxid, each: &mut dyn FnMut(&Frame<'_>) -> bool) -> anyhow::Result<Fetched> {
@@ -75,16 +84,24 @@ impl Source for RemoteSource<'_> {
 }
 
 /// Writes the body of a response to a file, and shows the progress. Returns its length.
-pub(super) fn receive(response: &mut HttpResponse, file: &mut File) -> anyhow::Result<u64> {
+pub(super) fn receive(response: &mut HttpResponse, mut file: &mut dyn Write) -> anyhow::Result<u64> {
     let mut progress = Progress::new("received:");
-    response.save(file, &mut |done| progress.say(&format!("received {} MiB", done / MIB)))
+    response.save(&mut file, &mut |done| progress.say(&format!("received {} MiB", done / MIB)))
 }
 
 /// Saves a snapshot that `fill` writes. The file gets its name only when it is on the disk and has passed all checksums.
-pub(super) fn save_snapshot<T>(to: &Path, fill: impl FnOnce(&mut File) -> anyhow::Result<T>) -> anyhow::Result<T> {
+pub(super) fn save_snapshot<T>(
+    to: &Path,
+    server: Option<&Directories>,
+    fill: impl FnOnce(&mut dyn Write) -> anyhow::Result<T>,
+) -> anyhow::Result<T> {
     let partial = to.with_added_extension("part");
+    let reserve = server.map(|server| Reserve::for_backups(server, directory_of(to))).unwrap_or_default();
     let mut file = create(&partial).with_context(|| partial.display().to_string())?;
-    let filled = fill(&mut file).and_then(|filled| Ok(file.sync_all().map(|()| filled)?));
+    let filled = fill(&mut reserve.guard(&mut file)).and_then(|filled| Ok(file.sync_all().map(|()| filled)?));
+    if filled.as_ref().is_err_and(is_disk_full) && fs::remove_file(&partial).is_ok() {
+        return filled.with_context(|| format!("writing {}", to.display()));
+    }
     let filled = filled.with_context(|| format!("{} is not complete", partial.display()))?;
     drop(file);
     check_snapshot(&partial)?;

@@ -11,7 +11,8 @@ use clap::Args;
 use ringkeeper_core::ids::{WallMs, Zxid};
 use ringkeeper_host::scratch::private_dir;
 use ringkeeper_offline::Directories;
-use ringkeeper_offline::backup::{self, BackupDir, BackupTooShort, Target};
+use ringkeeper_offline::backup::{self, BackupDir, BackupTooShort, Source as _, Target};
+use ringkeeper_offline::reserve::directory_of;
 use ringkeeper_offline::source::{bootstrap, read_snapshot};
 use ringkeeper_txnlog::snapshot::snapshot_zxid;
 use serde_json::{Value, json};
@@ -134,7 +135,7 @@ fn plan(server: &Address, (snapshot, wall): &Snapshot, from: &Path, arguments: &
 
 /// Saves the present state to a file beside the source of the restore.
 fn keep_present(server: &Address, from: &Path) -> anyhow::Result<PathBuf> {
-    let dir = from.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."));
+    let (dir, directories) = (directory_of(from), RemoteSource(server).directories());
     let named = |zxid: Zxid| dir.join(format!("before-restore.{:016x}", zxid.0));
     let answer = server.get("snapshot")?;
     // The backup may have used up the server's snapshot. Transactions have no such limit.
@@ -142,12 +143,12 @@ fn keep_present(server: &Address, from: &Path) -> anyhow::Result<PathBuf> {
         let kept = named(grow_to_present(server, from)?);
         let scratch = private_dir(&std::env::temp_dir(), "ringkeeper-present")?;
         let (snapshot, _) = rebuilt(from, Target::Newest, scratch.path())?;
-        save_snapshot(&kept, |file| Ok(std::io::copy(&mut File::open(snapshot)?, file)?))?;
+        save_snapshot(&kept, directories.as_ref(), |file| Ok(std::io::copy(&mut File::open(snapshot)?, file)?))?;
         return Ok(kept);
     }
     let mut answer = answer.or_refusal()?;
     let kept = named(answer.last_zxid()?);
-    save_snapshot(&kept, |file| receive(&mut answer, file))?;
+    save_snapshot(&kept, directories.as_ref(), |file| receive(&mut answer, file))?;
     Ok(kept)
 }
 

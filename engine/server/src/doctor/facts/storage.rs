@@ -42,6 +42,9 @@ pub(in crate::doctor) struct Storage {
     pub alignment: Option<u64>,
     /// Length of the largest existing snapshot, bytes.
     pub snapshot: Option<u64>,
+    /// Bytes of `*.damaged` files.
+    #[serde(skip)]
+    pub set_aside: u64,
     /// Process that has locked the directory.
     pub in_use_by: Option<u32>,
 }
@@ -78,7 +81,8 @@ impl Storage {
             Ok(scratch) => self.try_direct(scratch.path()),
             Err(error) => self.not_writable = Some(error.to_string()),
         }
-        self.snapshot = largest_snapshot(&path);
+        self.snapshot = file_lengths(&path, |name| name.starts_with("snap.")).max();
+        self.set_aside = file_lengths(&path, |name| name.ends_with(".damaged")).sum();
         let locks = files.text("/proc/locks").unwrap_or_default();
         let lock = path.join("lock").metadata().ok();
         self.in_use_by = lock.and_then(|lock| holder(&locks, lock.dev(), lock.ino()));
@@ -147,10 +151,10 @@ fn whole(files: &dyn Files, dir: &str) -> Option<String> {
     candidates.into_iter().flatten().find(|dir| !files.names(&format!("{dir}/queue")).is_empty()).map(str::to_owned)
 }
 
-fn largest_snapshot(dir: &Path) -> Option<u64> {
-    let entries = std::fs::read_dir(dir).ok()?.flatten();
-    let snapshots = entries.filter(|entry| entry.file_name().to_string_lossy().starts_with("snap."));
-    snapshots.filter_map(|entry| Some(entry.metadata().ok()?.len())).max()
+fn file_lengths(dir: &Path, is_wanted: fn(&str) -> bool) -> impl Iterator<Item = u64> {
+    let entries = std::fs::read_dir(dir).into_iter().flatten().flatten();
+    let wanted = entries.filter(move |entry| is_wanted(&entry.file_name().to_string_lossy()));
+    wanted.filter_map(|entry| Some(entry.metadata().ok()?.len()))
 }
 
 /// Returns the process that holds a lock on a file. Fields of `/proc/locks`: number, kind, mode, access, process,

@@ -175,11 +175,15 @@ pub(super) fn scheduler(facts: &Facts) -> Vec<CheckResult> {
 pub(super) fn space(facts: &Facts) -> Vec<CheckResult> {
     each(facts, |storage| {
         let (free, size) = (storage.free?, storage.size?);
-        let found = format!("{} free of {}", bytes(free), bytes(size));
+        let mut found = format!("{} free of {}", bytes(free), bytes(size));
+        if storage.set_aside > 0 {
+            found += &format!(" (*.damaged files take {}, and are never deleted for space)", bytes(storage.set_aside));
+        }
         // A new snapshot is written before an older one is removed, beside those that are kept.
         let snapshots = storage.snapshot.unwrap_or(0) * 2;
         let need = facts.wanted.segment_bytes * FEW_SEGMENTS + snapshots;
-        let why = "when the disk is full, the server rejects writes and continues to serve reads";
+        let why = "when space is low, the server deletes old snapshots and transaction logs early; when the disk is full, \
+                   it rejects writes and continues to serve reads";
         Some(if free < need {
             CheckResult::error(format!("{found}; the transaction log and snapshots need {}", bytes(need)))
                 .because(why)

@@ -1,6 +1,8 @@
 //! One run of a backup. It succeeds only if the backup then has the server's present state, in one history, and in
 //! files that pass the checks that are cheap. Its cost depends on the newest chain, not on the age of the backup.
 
+mod pruning;
+
 use super::directory::{IDENTITY, Misplaced};
 use super::frames_file::{self, FramesWriter};
 use super::inventory::{DataFile, Inventory, Span};
@@ -8,12 +10,12 @@ use super::restore::replay;
 use super::verify::is_io_error;
 use super::{BackupDir, Chain, Fetched, NoNewerSnapshot, Reach, Restored, ServerState, Source};
 use crate::Directories;
+use crate::reserve::{Reserve, is_disk_full};
 use crate::source::write_snapshot;
 use anyhow::Context as _;
 use ringkeeper_core::frame::Frame;
 use ringkeeper_core::ids::{WallMs, Zxid};
 use ringkeeper_host::scratch::private_dir;
-use ringkeeper_txnlog::disk::is_full;
 use std::fs::File;
 use std::io;
 use std::path::Path;
@@ -44,7 +46,8 @@ pub struct BackupResult {
     pub deleted: u64,
 }
 
-/// Brings a backup up to date. Deletes the files that only states before `keep_from` need.
+/// Brings a backup up to date. Deletes the files that only states before `keep_from` need, and newer ones if the
+/// server needs their space.
 /// Errors: the server is not current, it has another ensemble or history than the backup, or a file cannot be read or
 /// written.
 pub fn take(
@@ -54,12 +57,14 @@ pub fn take(
     warn: &mut dyn FnMut(String),
 ) -> anyhow::Result<BackupResult> {
     let state = source.state()?;
-    let dir = BackupDir::lock(to)?;
+    let mut dir = BackupDir::lock(to)?;
+    dir.reserve = source.directories().map(|server| Reserve::for_backups(&server, to)).unwrap_or_default();
     let inventory = dir.inventory()?;
     let (excluded, result) = (Vec::new(), BackupResult::default());
     let mut run = Run {
         source,
         dir,
+        keep_from,
         inventory,
         anchor: None,
         is_unproven: false,
@@ -69,14 +74,13 @@ pub fn take(
         warn,
     };
     run.exclude_corrupt_files()?;
-    let updated = run.update(&state).and_then(|()| run.renew_snapshot());
+    let updated = run.update_within_reserve(&state);
     if updated.is_err() {
         run.dir.remove_if_unused();
     }
     // On a full disk, deleting makes space for the next run.
-    let is_disk_full = |error: &anyhow::Error| error.downcast_ref().is_some_and(is_full);
-    let keep_from = keep_from.filter(|_| updated.as_ref().err().is_none_or(is_disk_full));
-    updated.and(keep_from.map_or(Ok(()), |keep_from| run.delete_before(keep_from)))?;
+    let may_delete = updated.as_ref().err().is_none_or(is_disk_full);
+    updated.and(if may_delete { run.prune(0).map(drop) } else { Ok(()) })?;
     Ok(BackupResult { last: run.inventory.reached, ..run.result })
 }
 
@@ -105,6 +109,7 @@ struct Sizes {
 struct Run<'a> {
     source: &'a mut dyn Source,
     dir: BackupDir,
+    keep_from: Option<WallMs>,
     /// The files, without those that are known to be corrupt.
     inventory: Inventory,
     excluded: Vec<DataFile>,
@@ -175,6 +180,18 @@ impl Run<'_> {
         Ok(())
     }
 
+    fn update_within_reserve(&mut self, state: &ServerState) -> anyhow::Result<()> {
+        match self.with_space(|run| run.update(state)) {
+            Err(error) if is_disk_full(&error) && self.replace_newest_chain()? => self.update(state)?,
+            updated => updated?,
+        }
+        match self.with_space(Run::renew_snapshot) {
+            Err(error) if is_disk_full(&error) => (self.warn)(format!("cannot add a new snapshot: {error:#}")),
+            renewed => renewed?,
+        }
+        Ok(())
+    }
+
     /// Extends the backup until it has all that it ever had, and all that the server had applied when the run began.
     fn update(&mut self, state: &ServerState) -> anyhow::Result<()> {
         let reported = if let ServerState::Serving(reported) = state { *reported } else { None };
@@ -241,7 +258,7 @@ impl Run<'_> {
         if Zxid::ZERO < before && before < zxid {
             (self.warn)(format!(
                 "the transaction log no longer goes back to {before}: a new snapshot was taken, and states between \
-                 the two cannot be restored; run backups more often"
+                 the two cannot be restored; run backups more often, and check the server's free disk space"
             ));
         }
         let reach = self.fetch(zxid, None)?;
@@ -267,7 +284,7 @@ impl Run<'_> {
 
     /// Adds a file with the transactions after `after`. With an anchor, the server must have the same transaction there.
     fn fetch(&mut self, after: Zxid, anchor: Option<Anchor>) -> anyhow::Result<Reach> {
-        let mut writer = FramesWriter::new(&self.dir.path, after);
+        let mut writer = FramesWriter::new(&self.dir.path, after, self.dir.reserve.clone());
         let (mut compared, mut last) = (None, None);
         let request = anchor.map_or(after, |anchor| anchor.span.prev);
         let Fetched { ensemble, reach } = self.source.transactions(request, &mut |frame| {
@@ -348,6 +365,7 @@ impl Run<'_> {
         match replayed.map_or_else(|| self.source.snapshot(chain.first(), &self.dir), Ok) {
             Ok(zxid) => self.added_snapshot(zxid)?,
             Err(error) if error.is::<NoNewerSnapshot>() => {}
+            Err(error) if is_disk_full(&error) => return Err(error),
             // The backup is current without it.
             Err(error) => (self.warn)(format!("cannot add a new snapshot: {error:#}")),
         }
@@ -376,26 +394,6 @@ impl Run<'_> {
         let path = write_snapshot(&Directories::new(scratch.path(), None), &mut tree, wall.unwrap_or(WallMs(0)))?;
         self.dir.add_snapshot(tree.last_zxid(), |copy| Ok(io::copy(&mut File::open(path)?, copy).map(drop)?))?;
         Ok(tree.last_zxid())
-    }
-
-    /// Deletes the files before the newest snapshot that was taken by `keep_from`.
-    fn delete_before(&mut self, keep_from: WallMs) -> anyhow::Result<()> {
-        let dated = self.inventory.snapshots.iter().filter_map(|zxid| {
-            let facts = self.dir.check_length(DataFile::Snapshot(*zxid)).ok()?;
-            Some((*zxid, facts.wall))
-        });
-        let Some((oldest_kept, _)) = dated.take_while(|(_, wall)| *wall <= keep_from).last() else { return Ok(()) };
-        let mut expired = self.inventory.before(oldest_kept);
-        expired.splice(..0, self.excluded.iter().copied().filter(|file| file.last() < oldest_kept));
-        let newest = self.inventory.newest();
-        if expired.is_empty() || newest.last() < self.inventory.reached {
-            return Ok(());
-        }
-        // The older files are the only substitute for a corrupt snapshot.
-        let kept = (newest.base != Some(oldest_kept)).then_some(DataFile::Snapshot(oldest_kept));
-        self.check_contents(newest.files().chain(kept))?;
-        self.result.deleted = expired.len() as u64;
-        expired.into_iter().try_for_each(|file| self.dir.remove(&file.name()))
     }
 
     fn check_contents(&self, mut files: impl Iterator<Item = DataFile>) -> anyhow::Result<()> {

@@ -1,0 +1,29 @@
+//! Keeps the audit log from taking the last disk space of the server.
+
+use ringkeeper_offline::Directories;
+use ringkeeper_offline::reserve::{Reserve, directory_of};
+use std::io;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+/// The reserve is estimated from directory listings, which are too expensive for every write.
+const ESTIMATE_LIFETIME: Duration = Duration::from_secs(1);
+
+pub(super) struct SpaceCheck {
+    server: Directories,
+    dir: PathBuf,
+    estimate: Option<(Instant, Reserve)>,
+}
+
+impl SpaceCheck {
+    pub(super) fn new(server: Directories, file: &Path) -> SpaceCheck {
+        SpaceCheck { server, dir: directory_of(file).to_owned(), estimate: None }
+    }
+
+    /// Fails unless this many bytes may be written.
+    pub(super) fn check(&mut self, bytes: usize) -> io::Result<()> {
+        self.estimate.take_if(|(at, _)| at.elapsed() > ESTIMATE_LIFETIME);
+        let estimate = || (Instant::now(), Reserve::minimum(&self.server, &self.dir));
+        self.estimate.get_or_insert_with(estimate).1.check(bytes as u64)
+    }
+}

@@ -1,0 +1,49 @@
+//! Warns of parents whose sequence numbers are running out.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+const LIMIT: u32 = i32::MAX.cast_unsigned();
+/// At 10,000 creates per second, the other half lasts for 30 hours.
+const WARN_FROM_PERCENT: u64 = 50;
+/// A warning is repeated with each further percent, and after this time.
+const REPEAT: Duration = Duration::from_secs(24 * 3600);
+
+/// Time and percentage of the last warning, by path.
+#[derive(Default)]
+pub(super) struct SequenceWarnings(BTreeMap<String, (Instant, u64)>);
+
+impl SequenceWarnings {
+    pub(super) fn warn(&mut self, now: Instant, highest: &[(String, u32)]) {
+        for (path, used) in highest.iter().filter(|(path, used)| self.is_due(now, path, *used)) {
+            warn!(
+                path,
+                remaining = LIMIT.saturating_sub(*used),
+                "this znode is running out of sequence numbers for its children; without any, locks and queues below \
+                 it break. Stop its clients, and delete and recreate it"
+            );
+        }
+    }
+
+    fn is_due(&mut self, now: Instant, path: &str, used: u32) -> bool {
+        self.0.retain(|_, (at, _)| now.duration_since(*at) < REPEAT);
+        let percent = 100 * u64::from(used) / u64::from(LIMIT);
+        let is_due = percent >= WARN_FROM_PERCENT && self.0.get(path).is_none_or(|(_, warned)| *warned != percent);
+        if is_due {
+            self.0.insert(path.to_owned(), (now, percent));
+        }
+        is_due
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn warnings_begin_at_half_and_repeat_with_progress_and_daily() {
+        let (mut warnings, now, half) = (SequenceWarnings::default(), Instant::now(), 1 << 30);
+        let steps = [(now, half - 1), (now, half), (now, half + 1), (now, LIMIT), (now, LIMIT), (now + REPEAT, LIMIT)];
+        assert_eq!(steps.map(|(at, used)| warnings.is_due(at, "/lock", used)), [false, true, false, true, false, true]);
+    }
+}

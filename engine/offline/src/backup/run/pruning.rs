@@ -1,0 +1,109 @@
+//! Deletes a backup's oldest chains for `--keep`: those that have expired, and those whose space the server needs.
+
+use super::{DataFile, Run};
+use crate::reserve::{Reserve, is_disk_full};
+use ringkeeper_core::ids::{WallMs, Zxid};
+
+/// Old chains are not sacrificed for less than this fraction of a shortage, which other files have then caused.
+const WORTHWHILE_FRACTION: u64 = 4;
+/// Space beyond the reserve that the first retry asks for. Each further one doubles it.
+const FIRST_RETRY_BYTES: u64 = 64 << 10;
+
+impl Run<'_> {
+    /// Repeats a step that runs into the server's reserve, as long as old chains can be deleted for it.
+    pub(super) fn with_space(&mut self, step: impl Fn(&mut Self) -> anyhow::Result<()>) -> anyhow::Result<()> {
+        let mut wanted = FIRST_RETRY_BYTES;
+        loop {
+            let result = step(self);
+            if self.dir.reserve.bytes == 0 || !result.as_ref().is_err_and(is_disk_full) {
+                return result;
+            }
+            // The step's size is not known in advance, only that what is free now was too little.
+            while self.dir.reserve.shortage(wanted) == 0 && wanted < u64::MAX {
+                wanted = wanted.saturating_mul(2);
+            }
+            if !self.prune(wanted)? {
+                return result;
+            }
+        }
+    }
+
+    /// Deletes what has expired, and then what keeps `wanted` more bytes from being written. Returns true if there was any.
+    pub(super) fn prune(&mut self, wanted: u64) -> anyhow::Result<bool> {
+        let Some(keep_from) = self.keep_from else { return Ok(false) };
+        let has_expired = self.newest_taken_by(keep_from).map_or(Ok(false), |kept| self.delete_before(kept))?;
+        Ok(self.oldest_affordable(wanted).map_or(Ok(false), |kept| self.delete_early(kept))? || has_expired)
+    }
+
+    fn delete_early(&mut self, oldest_kept: Zxid) -> anyhow::Result<bool> {
+        let has_deleted = self.delete_before(oldest_kept)?;
+        if has_deleted {
+            (self.warn)(format!(
+                "deleted the states before {oldest_kept} earlier than --keep asks for, because the server needs the \
+                 disk space: move {} to another file system",
+                self.dir.path.display()
+            ));
+        }
+        Ok(has_deleted)
+    }
+
+    /// Skips to a newer snapshot of the server, for a newest chain that has no space to grow. Otherwise every later run
+    /// would fail, too. Returns false if there is none, or if that would not help.
+    pub(super) fn replace_newest_chain(&mut self) -> anyhow::Result<bool> {
+        let (chain, reserve) = (self.inventory.newest(), &self.dir.reserve);
+        let may_help = self.keep_from.is_some() && reserve.bytes > 0 && reserve.shortage(0) <= self.sizes.log;
+        let Some(server) = self.source.directories().filter(|_| may_help && chain.last() != Zxid::ZERO) else {
+            return Ok(false);
+        };
+        // The old chain is deleted only afterwards, so both borrow from the reserve for a moment.
+        let reserve = std::mem::replace(&mut self.dir.reserve, Reserve::minimum(&server, &self.dir.path));
+        let added = self.source.snapshot(chain.first(), &self.dir);
+        self.dir.reserve = reserve;
+        let Ok(zxid) = added else { return Ok(false) };
+        self.added_snapshot(zxid)?;
+        let has_deleted = self.delete_early(zxid)?;
+        self.anchor.take_if(|anchor| anchor.span.last < zxid);
+        Ok(has_deleted)
+    }
+
+    fn newest_taken_by(&self, time: WallMs) -> Option<Zxid> {
+        let dated = self.inventory.snapshots.iter().filter_map(|zxid| {
+            let facts = self.dir.check_length(DataFile::Snapshot(*zxid)).ok()?;
+            Some((*zxid, facts.wall))
+        });
+        dated.take_while(|(_, wall)| *wall <= time).last().map(|(zxid, _)| zxid)
+    }
+
+    /// Returns the oldest snapshot that can stay, or else the newest, if there is a shortage.
+    fn oldest_affordable(&self, wanted: u64) -> Option<Zxid> {
+        let shortage = Some(self.dir.reserve.shortage(wanted)).filter(|shortage| *shortage > 0)?;
+        let newest = *self.inventory.snapshots.last()?;
+        let mut freed = 0;
+        for file in self.inventory.before(newest).into_iter().rev() {
+            // A file of one minute's light traffic takes far more space than its length.
+            freed += self.dir.disk_bytes(file);
+            if freed >= shortage {
+                return self.inventory.snapshots.iter().copied().find(|snapshot| *snapshot > file.last());
+            }
+        }
+        (freed >= self.dir.reserve.shortage(0) / WORTHWHILE_FRACTION).then_some(newest)
+    }
+
+    /// Deletes the files that only states before a snapshot need. Returns true if there were any.
+    fn delete_before(&mut self, oldest_kept: Zxid) -> anyhow::Result<bool> {
+        let mut expired = self.inventory.before(oldest_kept);
+        expired.splice(..0, self.excluded.iter().copied().filter(|file| file.last() < oldest_kept));
+        let newest = self.inventory.newest();
+        if expired.is_empty() || newest.last() < self.inventory.reached {
+            return Ok(false);
+        }
+        // The older files are the only substitute for a corrupt snapshot.
+        let kept = (newest.base != Some(oldest_kept)).then_some(DataFile::Snapshot(oldest_kept));
+        self.check_contents(newest.files().chain(kept))?;
+        self.result.deleted += expired.len() as u64;
+        expired.into_iter().try_for_each(|file| self.dir.remove(&file.name()))?;
+        self.excluded.retain(|file| file.last() >= oldest_kept);
+        self.inventory.forget_before(oldest_kept);
+        Ok(true)
+    }
+}

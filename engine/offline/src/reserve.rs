@@ -1,0 +1,115 @@
+//! The free space that backups, downloads and the audit log leave to a server on the same file system.
+//!
+//! It is estimated from the server's files, so it also protects a server of an earlier release, or one that is stopped.
+
+use crate::Directories;
+use ringkeeper_txnlog::config::LogConfig;
+use ringkeeper_txnlog::disk::{Disk as _, Entry, ViewDisk, space_of};
+use ringkeeper_txnlog::format::segment_sequence;
+use ringkeeper_txnlog::snapshot::snapshot_zxid;
+use ringkeeper_txnlog::space::{RESERVE_SEGMENTS, SNAPSHOTS_PER_DISK};
+use std::io::{self, ErrorKind, Write};
+use std::path::{Path, PathBuf};
+
+/// Bytes that must stay free in a directory. The default is none.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Reserve {
+    dir: PathBuf,
+    pub bytes: u64,
+}
+
+/// Sizes of what a server writes to one file system.
+#[derive(Default)]
+struct Sizes {
+    snapshot: u64,
+    /// Most that the next snapshot can be larger.
+    growth: u64,
+    segment: u64,
+}
+
+impl Sizes {
+    /// Returns `None` if this host has no such server.
+    fn of(server: &Directories, dir: &Path) -> Option<Sizes> {
+        let (here, log) = (space_of(dir)?, space_of(&server.log)?);
+        let lengths = |dir: &Path, is_wanted: fn(&Entry) -> bool| -> io::Result<Vec<u64>> {
+            Ok(ViewDisk::new(dir).list()?.into_iter().filter(is_wanted).map(|entry| entry.len).collect())
+        };
+        // The directories may be closed to this user.
+        let segments = lengths(&server.log, |entry| segment_sequence(&entry.name).is_some())
+            .unwrap_or_else(|_| vec![LogConfig::default().segment_bytes]);
+        let snapshots = lengths(&server.data, |entry| snapshot_zxid(&entry.name).is_some()).unwrap_or_default();
+        // On a disk of a few segments, the server itself does with less than its full reserve.
+        let interval = log.total / SNAPSHOTS_PER_DISK;
+        let segment = if log.device == here.device { interval.min(*segments.last()?) } else { 0 };
+        if space_of(&server.data)?.device != here.device {
+            return Some(Sizes { segment, ..Sizes::default() });
+        }
+        let growth = interval.min(here.total / SNAPSHOTS_PER_DISK).min(segments.iter().sum());
+        Some(Sizes { snapshot: snapshots.last().copied().unwrap_or(0), growth, segment })
+    }
+}
+
+impl Reserve {
+    /// For backups. It is above the level at which the server deletes old files, so backups never displace those.
+    pub fn for_backups(server: &Directories, dir: &Path) -> Reserve {
+        let Sizes { snapshot, growth, segment } = Sizes::of(server, dir).unwrap_or_default();
+        Reserve { dir: dir.to_owned(), bytes: snapshot + growth + (RESERVE_SEGMENTS + 1) * segment }
+    }
+
+    /// For the audit log and temporary files. It is below that level, so the server deletes its old files before these are
+    /// rejected.
+    pub fn minimum(server: &Directories, dir: &Path) -> Reserve {
+        let Sizes { snapshot, segment, .. } = Sizes::of(server, dir).unwrap_or_default();
+        Reserve { dir: dir.to_owned(), bytes: snapshot + segment }
+    }
+
+    /// Returns the bytes that must be freed before `added` more may be written.
+    pub fn shortage(&self, added: u64) -> u64 {
+        let space = if self.bytes > 0 { space_of(&self.dir) } else { None };
+        space.map_or(0, |space| self.bytes.saturating_add(added).saturating_sub(space.free))
+    }
+
+    /// Fails like a full disk unless `added` more bytes may be written.
+    pub fn check(&self, added: u64) -> io::Result<()> {
+        if self.shortage(added) == 0 {
+            return Ok(());
+        }
+        let (dir, mib) = (self.dir.display(), self.bytes.div_ceil(1 << 20));
+        let why = format!(
+            "not enough disk space: {dir} is on the server's file system, whose last {mib} MiB are reserved for the \
+             server; free some space, or use another file system"
+        );
+        Err(io::Error::new(ErrorKind::StorageFull, why))
+    }
+
+    /// Returns a writer that checks before each write, because the server writes meanwhile.
+    pub fn guard<W: Write>(&self, file: W) -> Guarded<W> {
+        Guarded { file, reserve: self.clone() }
+    }
+}
+
+pub struct Guarded<W> {
+    pub file: W,
+    reserve: Reserve,
+}
+
+impl<W: Write> Write for Guarded<W> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.reserve.check(bytes.len() as u64)?;
+        self.file.write(bytes)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.file.flush()
+    }
+}
+
+/// Returns true if the cause of an error is a full disk, or the reserve.
+pub fn is_disk_full(error: &anyhow::Error) -> bool {
+    error.downcast_ref().is_some_and(ringkeeper_txnlog::disk::is_full)
+}
+
+/// Returns the directory of a file.
+pub fn directory_of(file: &Path) -> &Path {
+    file.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."))
+}

@@ -1,0 +1,163 @@
+//! Servers on volumes that really fill up: what they free, and what our other writers leave to them.
+
+use crate::ensemble::upgrade::old_program;
+use crate::support::client::Client;
+use crate::support::ensemble::{Ensemble, Plan};
+use crate::support::program::{assert_fails, json_object, ringkeeper};
+use crate::support::server::{ADMIN, SUPER, Server, Settings, Target};
+use crate::support::{Rng, skipped, wait_until};
+use ringkeeper_test_harness::volume::Volume;
+use std::fs;
+use std::os::unix::fs::PermissionsExt as _;
+
+const MIB: u64 = 1 << 20;
+const SMALL_SEGMENTS: (&str, &str) = ("log.segment.bytes", "1048576");
+
+fn mount(server: &Server, mib: u64) -> Option<Volume> {
+    Volume::mount(&server.data_dir(), mib * MIB).inspect_err(|why| skipped("small disks", why)).ok()
+}
+
+/// Returns a standalone server on 16 MiB, which is not started yet.
+fn prepare(settings: Settings<'_>) -> Option<(Server, Volume)> {
+    let server = Server::prepare(Target::Ringkeeper, &[&[SMALL_SEGMENTS], settings].concat());
+    mount(&server, 16).map(|volume| (server, volume))
+}
+
+fn write(server: &Server, bytes: u64) {
+    let mut client = Client::connect(server.addr());
+    let _ = client.create("/a", b"", 0);
+    for _ in 0..bytes >> 16 {
+        client.set("/a", &[7; 1 << 16], -1).unwrap();
+    }
+    client.close();
+}
+
+#[test]
+fn a_server_that_the_last_release_has_filled_recovers_at_its_start() {
+    let Some(old) = old_program() else { return };
+    let Some((mut server, _volume)) = prepare(&[("snapSizeLimitInKb", "-1")]) else { return };
+    let new = std::mem::replace(&mut server.program, old);
+    server.restart();
+    let mut client = Client::connect(server.addr());
+    client.create("/a", b"", 0).unwrap();
+    let written = (0..2_000).take_while(|_| client.set("/a", &[7; 10_000], -1).is_ok()).count();
+    server.assert_logged(&["the disk is full"]);
+    server.kill();
+    server.program = new;
+    server.restart();
+    server.assert_logged(&["disk space is low"]);
+    assert_eq!(Client::connect(server.addr()).exists("/a", false).unwrap().version, written as i32);
+    write(&server, 20 * MIB);
+}
+
+#[test]
+fn a_learner_makes_space_for_the_snapshot_or_reports_its_disk() {
+    // The failure-detection timeout is also the pause between two transfers.
+    let settings = &[
+        SMALL_SEGMENTS,
+        ("snapSizeLimitInKb", "1024"),
+        ("ensemble.history.bytes", "65536"),
+        ("ensemble.silence.min.ms", "8000"),
+        ("ensemble.silence.max.ms", "8000"),
+    ];
+    let mut ensemble = Ensemble::prepare(&Plan { settings, ..Plan::default() });
+    let Some(volume) = mount(&ensemble[0], 64) else { return };
+    ensemble[0].configure(&[("autopurge.snapRetainCount", "100")]);
+    ensemble.launch_all();
+    write(&ensemble[1], 8 * MIB);
+    for (tree_mib, fits) in [(4, true), (8, false)] {
+        ensemble.wait_until_equal();
+        ensemble[0].stop();
+        let leader = ensemble.leader();
+        let (mut client, mut rng) = (Client::connect(ensemble[leader].addr()), Rng::new(tree_mib));
+        (0..2 * tree_mib).for_each(|_| drop(client.create("/random-", &rng.bytes(1 << 19), 2).unwrap()));
+        for _ in 0..4 {
+            write(&ensemble[leader], 2 * MIB);
+            let taken = || ensemble[leader].metric("cnt_snapshottime");
+            let before = taken();
+            wait_until("another snapshot", || client.set("/a", &[7; 1 << 18], -1).is_ok() && taken() > before);
+        }
+        let ballast = volume.fill(MIB);
+        ensemble[0].launch();
+        if fits {
+            ensemble[0].wait_until_serving();
+            ensemble[0].assert_logged(&["installed the leader's snapshot"]);
+            assert!(!ensemble[0].has_logged(&["was not stored"]));
+        } else {
+            wait_until("status names the disk", || {
+                ringkeeper(&[&"status", &ensemble.hosts()]).out.contains("disk full")
+            });
+        }
+        fs::remove_file(ballast).unwrap();
+    }
+    ensemble.wait_until_equal();
+}
+
+#[test]
+fn backups_leave_the_server_a_reserve() {
+    let Some((mut server, volume)) = prepare(&[ADMIN, SUPER]) else { return };
+    server.restart();
+    let (data, backup) = (server.data_dir(), server.data_dir().join("backup"));
+    let is_rejected = |_| {
+        write(&server, MIB);
+        ringkeeper(&[&"backup", &data, &backup]).err.contains("reserved for the server")
+    };
+    assert!((0..16).any(is_rejected));
+    let mut warnings = String::new();
+    for _ in 0..6 {
+        write(&server, MIB);
+        let output = ringkeeper(&[&"backup", &data, &backup, &"--keep", &"7d"]);
+        assert!(output.status == Some(0) && volume.free() >= 2 * MIB, "{output:?}");
+        warnings += &output.err;
+    }
+    assert!(warnings.contains("earlier than --keep"), "{warnings}");
+    json_object(&[&"restore", &backup, &"--verify"]);
+
+    volume.fill(2 * MIB);
+    let (url, file) = (format!("http://{}", server.admin()), data.join("today"));
+    assert_fails(&[&"backup", &"--server", &url, &"--to", &file], "reserved for the server");
+    assert!(!file.with_extension("part").exists());
+}
+
+#[test]
+fn a_backup_whose_backlog_does_not_fit_continues_from_a_snapshot() {
+    let Some((mut server, _volume)) = prepare(&[("autopurge.snapRetainCount", "100")]) else { return };
+    server.restart();
+    let (data, backup) = (server.data_dir(), server.data_dir().join("backup"));
+    for bytes in [MIB / 8, 6 * MIB] {
+        write(&server, bytes);
+        wait_until("a run succeeds", || ringkeeper(&[&"backup", &data, &backup, &"--keep", &"7d"]).status == Some(0));
+    }
+    json_object(&[&"restore", &backup, &"--verify"]);
+}
+
+#[test]
+fn the_audit_log_stops_growing_before_the_disk_is_full() {
+    let Some((mut server, _volume)) = prepare(&[("audit.enable", "true")]) else { return };
+    let file = server.data_dir().join("audit.log");
+    server.configure(&[("audit.file", file.to_str().unwrap())]);
+    server.restart();
+    let (mut client, path) = (Client::connect(server.addr()), format!("/{}", "x".repeat(20_000)));
+    client.create(&path, b"", 0).unwrap();
+    for _ in 0..1_000 {
+        client.set(&path, b"", -1).unwrap();
+    }
+    server.assert_logged(&["audit log records were dropped", "reserved for the server"]);
+    let oldest = fs::read_to_string(file.with_extension("log.1")).or_else(|_| fs::read_to_string(&file));
+    assert!(oldest.unwrap().contains("serverStart"));
+}
+
+#[test]
+fn a_server_restarts_with_more_segments_than_file_descriptors() {
+    let mut server = Server::start(Target::Ringkeeper, &[SMALL_SEGMENTS, ("forceSync", "no")]);
+    write(&server, 200 * MIB);
+    server.stop();
+    let limited = server.dir().join("limited");
+    fs::write(&limited, format!("#!/bin/sh\nulimit -n 180 && exec '{}' \"$@\"\n", server.program.display())).unwrap();
+    fs::set_permissions(&limited, fs::Permissions::from_mode(0o755)).unwrap();
+    // A child that another test is forking may still have the script open for writing.
+    wait_until("the script can run", || std::process::Command::new(&limited).arg("--version").output().is_ok());
+    server.program = limited;
+    server.restart();
+    assert_eq!(Client::connect(server.addr()).exists("/a", false).unwrap().version, 3_200);
+}

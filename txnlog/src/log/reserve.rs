@@ -1,0 +1,344 @@
+//! Keeps the [reserve of disk space](crate::space) of a running log: measures the disks before each new segment and after
+//! each snapshot, deletes old files, and requests the snapshot that makes more of them obsolete.
+
+use super::{Log, LogEvent};
+use crate::background::Job;
+use crate::disk::Space;
+use crate::driver::Completion;
+use crate::format::BLOCK;
+use crate::recovery::Dirs;
+use crate::snapshot::{snapshot_zxid, task};
+use crate::space::{self, DiskUse, OldSnapshot, RESERVE_SEGMENTS, Release, Shortage};
+use ringkeeper_protocol::ids::{Instant, Zxid};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Interval of the measurements of an idle log, and pause after a failed snapshot, in units of `LogConfig::retry_after`.
+const LONG_PAUSE: u32 = 10;
+const WARNING_INTERVAL: Duration = Duration::from_secs(600);
+
+/// What a job has found on the disks.
+#[derive(Debug, Default)]
+pub struct Measurement {
+    log: Option<Space>,
+    data: Option<Space>,
+    snapshot_lens: BTreeMap<Zxid, u64>,
+    /// Bytes of the snapshot that is being written.
+    unfinished: u64,
+}
+
+impl Measurement {
+    fn take(dirs: &Dirs) -> Measurement {
+        let mut found = Measurement::default();
+        for entry in dirs.data.list().unwrap_or_default() {
+            if let Some(zxid) = snapshot_zxid(&entry.name) {
+                found.snapshot_lens.insert(zxid, entry.len);
+            } else if entry.name.strip_suffix(".tmp").and_then(snapshot_zxid).is_some() {
+                found.unfinished += entry.len;
+            }
+        }
+        Measurement { log: dirs.log.space(), data: dirs.data.space(), ..found }
+    }
+
+    fn is_one_disk(&self) -> bool {
+        self.log.zip(self.data).is_some_and(|(log, data)| log.device == data.device)
+    }
+
+    fn len_of(&self, snapshot: &Zxid) -> u64 {
+        self.snapshot_lens.get(snapshot).copied().unwrap_or(0)
+    }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+enum Phase {
+    #[default]
+    Idle,
+    /// From `overdue_at` on, segments are made without the result: a stalled data disk must not stop the log.
+    Measuring { overdue_at: Instant },
+    /// Old snapshots are being removed. The segments through this number go next.
+    Releasing { through: u64, allows_segment: bool },
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Reserve {
+    phase: Phase,
+    /// True if the last measurement is outdated.
+    is_due: bool,
+    measure_at: Option<Instant>,
+    /// The disks of the log and of the snapshots, as last measured.
+    disks: [Option<DiskUse>; 2],
+    is_low: bool,
+    /// Upper bound of the state's uncompressed size.
+    state_bytes: u64,
+    /// Size of the leader's snapshot, until this server has caught up.
+    incoming: Option<u64>,
+    /// True if the last attempt to store that snapshot found the disk full.
+    pub(super) has_refused_install: bool,
+    /// The snapshot that this process has loaded or checked last. Files are released only behind it.
+    pub(super) verified: Option<Zxid>,
+    /// A snapshot of this transaction or a later one would free space that is needed.
+    wanted_snapshot: Option<Zxid>,
+    has_requested_snapshot: bool,
+    snapshots_paused_until: Instant,
+    quiet_until: Instant,
+}
+
+impl Reserve {
+    pub(super) fn new(verified: Option<Zxid>) -> Reserve {
+        Reserve { verified, ..Reserve::default() }
+    }
+
+    pub(super) fn is_idle(&self) -> bool {
+        self.phase == Phase::Idle
+    }
+
+    /// Returns true while a job removes snapshots. It would remove a new one, too.
+    pub(super) fn is_releasing(&self) -> bool {
+        matches!(self.phase, Phase::Releasing { .. })
+    }
+
+    pub(super) fn is_half_free(&self) -> bool {
+        self.disks.iter().all(|disk| disk.is_some_and(|disk| disk.space.is_half_free()))
+    }
+
+    pub(super) fn caught_up(&mut self) {
+        (self.incoming, self.has_refused_install) = (None, false);
+    }
+
+    pub(super) fn pause_snapshots(&mut self, now: Instant, retry_after: Duration) {
+        self.snapshots_paused_until = now.plus(retry_after * LONG_PAUSE);
+    }
+}
+
+impl Log {
+    /// Sets an upper bound of the state's uncompressed size, for the estimate of the next snapshot.
+    pub fn set_state_bytes(&mut self, bytes: u64) {
+        self.reserve.state_bytes = bytes;
+    }
+
+    /// Returns the disks of the log and of the snapshots, as last measured.
+    pub fn disks(&self) -> [Option<DiskUse>; 2] {
+        self.reserve.disks
+    }
+
+    /// Begins to make space for the leader's snapshot, before [`begin_snapshot`](Self::begin_snapshot). Leaders of
+    /// earlier releases do not announce its size: if it did not fit before, it gets all the space that can be freed.
+    pub fn expect_snapshot(&mut self, bytes: Option<u64>) {
+        self.reserve.incoming = bytes.or(self.reserve.has_refused_install.then_some(u64::MAX));
+        self.reserve.is_due = true;
+    }
+
+    /// Returns true if a snapshot should not be written yet, because files may have to be deleted for it.
+    pub(super) fn is_making_space(&self) -> bool {
+        let is_busy = self.reserve.is_due || !self.reserve.is_idle() || self.writer.segments.is_deleting();
+        is_busy && self.reserve.disks[1].is_some()
+    }
+
+    /// Returns true if this server cannot catch up, because the leader's snapshot did not fit on its disk.
+    pub fn lacks_space_to_install(&self) -> bool {
+        self.reserve.has_refused_install
+    }
+
+    pub(super) fn reserve_deadline(&self) -> Option<Instant> {
+        match self.reserve.phase {
+            Phase::Idle => self.reserve.measure_at,
+            Phase::Measuring { overdue_at } => self.writer.segments.is_held().then_some(overdue_at),
+            Phase::Releasing { .. } => None,
+        }
+    }
+
+    /// Starts what is due. Returns true if the writer may now make a segment that it had to wait for.
+    pub(super) fn keep_reserve(&mut self, now: Instant, events: &mut Vec<LogEvent>) -> bool {
+        let is_time = self.reserve.measure_at.take_if(|at| *at <= now).is_some();
+        self.reserve.is_due |= self.writer.segments.take_request() | is_time;
+        let is_closing = self.writer.is_finishing();
+        // Files that are about to go would count as used.
+        let is_settled = self.purging.is_none() && !self.writer.segments.is_deleting();
+        if self.reserve.is_due && self.reserve.is_idle() && is_settled && !is_closing {
+            self.measure(now);
+        }
+        if !self.reserve.has_requested_snapshot && self.can_begin_wanted_snapshot() {
+            self.reserve.has_requested_snapshot = true;
+            events.push(LogEvent::SnapshotNeeded);
+        }
+        let is_futile = self.writer.segments.is_held() && (is_closing || !self.is_worth_waiting(now));
+        if is_futile {
+            self.writer.segments.allow_next();
+        }
+        is_futile
+    }
+
+    /// Returns true if the next segment should still wait for space to be freed.
+    fn is_worth_waiting(&self, now: Instant) -> bool {
+        match self.reserve.phase {
+            Phase::Measuring { overdue_at } => now < overdue_at,
+            Phase::Releasing { .. } => true,
+            // A snapshot may itself wait for the segment, if it has transactions that are not written yet.
+            Phase::Idle => {
+                self.reserve.is_due
+                    || !self.writer.waits_for_segment()
+                    || self.can_begin_wanted_snapshot()
+                    || self.can_finish_snapshot()
+            }
+        }
+    }
+
+    fn can_begin_wanted_snapshot(&self) -> bool {
+        let (writer, state) = (&self.writer, self.writer.known_committed());
+        self.reserve.wanted_snapshot.is_some_and(|wanted| wanted <= state)
+            && (state <= writer.written() || !writer.segments.is_full())
+            && !self.snapshot_under_way()
+            && !writer.is_resetting()
+    }
+
+    /// Notes that a snapshot has ended, with or without success.
+    pub(super) fn review_reserve(&mut self) {
+        (self.reserve.is_due, self.reserve.wanted_snapshot) = (true, None);
+    }
+
+    fn measure(&mut self, now: Instant) {
+        self.reserve.is_due = false;
+        self.reserve.phase = Phase::Measuring { overdue_at: now.plus(self.log_config.retry_after) };
+        let dirs = self.dirs.clone();
+        let job =
+            Job::once("space", Arc::clone(&self.completions), move || Completion::Space(Measurement::take(&dirs)));
+        if self.background.start(job).is_err() {
+            self.completions.push(Completion::Space(Measurement::default()));
+        }
+    }
+
+    pub(super) fn measured(&mut self, now: Instant, found: &Measurement, events: &mut Vec<LogEvent>) {
+        self.reserve.phase = Phase::Idle;
+        let shortage = self.shortage(found);
+        let is_low = self.reserve.disks[0]
+            .is_some_and(|disk| disk.space.free.saturating_sub(disk.reserve) < self.log_config.segment_bytes);
+        if std::mem::replace(&mut self.reserve.is_low, is_low) != is_low {
+            events.push(LogEvent::SpaceLow(is_low));
+        }
+        if shortage.total() == 0 {
+            self.reserve.wanted_snapshot = None;
+            self.writer.segments.allow_next();
+        } else if !self.reserve.is_due && !self.writer.is_finishing() {
+            self.relieve(now, shortage, found);
+        }
+        let pause = match self.writer.segments.is_held() {
+            true => Some(self.log_config.retry_after),
+            false => self.log_config.look_every.map(|_| self.log_config.retry_after * LONG_PAUSE),
+        };
+        self.reserve.measure_at = pause.map(|pause| now.plus(pause));
+    }
+
+    /// Returns an upper bound of the next snapshot's size: the last one has grown by no more than the log.
+    fn next_snapshot_bytes(&self, found: &Measurement) -> u64 {
+        let newest = self.snapshots.last();
+        let last = newest.map_or(0, |newest| found.len_of(newest));
+        let obsolete = newest.map_or(0, |newest| self.writer.segments_before(*newest));
+        let logged: u64 = self.writer.segments.lengths().skip(obsolete).map(|(_, len)| len).sum();
+        let own = self.reserve.state_bytes.clamp(last, last + logged);
+        own.max(self.reserve.incoming.unwrap_or(0)).saturating_add(2 * BLOCK as u64)
+    }
+
+    /// Records the disks, and returns what they lack for the reserve and for a segment that is to be made.
+    fn shortage(&mut self, found: &Measurement) -> Shortage {
+        let (snapshot, segment) = (self.next_snapshot_bytes(found), self.log_config.segment_bytes);
+        let both = snapshot.saturating_add(RESERVE_SEGMENTS * segment);
+        let (log, data) = if found.is_one_disk() { (both, both) } else { (RESERVE_SEGMENTS * segment, snapshot) };
+        let disk = |space: Option<Space>, reserve| space.map(|space| DiskUse { space, reserve });
+        self.reserve.disks = [disk(found.log, log), disk(found.data, data)];
+        let missing = |space: Option<Space>, needed: u64| space.map_or(0, |space| needed.saturating_sub(space.free));
+        let log = missing(found.log, log.saturating_add(self.writer.segments.bytes_wanted(&self.log_config)));
+        let written = found.unfinished.min(snapshot);
+        match found.is_one_disk() {
+            true => Shortage { log: log.saturating_sub(written), data: None },
+            false => Shortage { log, data: Some(missing(found.data, data - written)) },
+        }
+    }
+
+    /// Deletes what recovery does not need, and wants a snapshot before that runs out.
+    fn relieve(&mut self, now: Instant, shortage: Shortage, found: &Measurement) {
+        let (numbers, lens): (Vec<u64>, Vec<u64>) = self.writer.segments.lengths().unzip();
+        let spare = self.writer.segments.spare();
+        let base = self.verified_snapshot();
+        let obsolete = base.map_or(spare, |base| self.writer.segments_before(base));
+        // The job that removes snapshots must not meet a new one.
+        let is_blocked = self.is_naming_snapshot() || self.purging.is_some();
+        let older = if base.is_some() && !is_blocked { &self.snapshots[..self.snapshots.len() - 1] } else { &[] };
+        let plan = |segments: usize| {
+            let old = |zxid| OldSnapshot { len: found.len_of(zxid), first_segment: self.writer.segments_before(*zxid) };
+            space::plan(shortage, &lens[..if is_blocked { spare } else { segments }], older.iter().map(old))
+        };
+        // A new segment may take the part of the reserve that is meant for segments, but not the snapshot's.
+        let leaves_snapshot =
+            |release: &Release| release.shortage.log <= RESERVE_SEGMENTS * self.log_config.segment_bytes;
+        let for_learner = self.retention.kept_after.map(|kept| plan(self.writer.segments_before(kept).min(obsolete)));
+        let release = for_learner.filter(leaves_snapshot).unwrap_or_else(|| plan(obsolete));
+
+        let cuts_retention = release.segments > spare || release.snapshots > 0 || release.shortage.total() > 0;
+        let needs_log = release.segments > spare || release.shortage.log > 0;
+        let (left, gain) = (obsolete - release.segments, lens.len().saturating_sub(obsolete + 1));
+        let wants_snapshot = needs_log && left < gain && now >= self.reserve.snapshots_paused_until;
+        let newer = self.snapshots.last().map_or(Zxid::ZERO, |newest| Zxid(newest.0 + 1));
+        let wanted = self.writer.segments.end_of(obsolete).filter(|_| wants_snapshot).map(|end| end.max(newer));
+        let allows_segment = leaves_snapshot(&release) || wanted.is_none() && !is_blocked;
+        (self.reserve.wanted_snapshot, self.reserve.has_requested_snapshot) = (wanted, false);
+        if cuts_retention {
+            self.warn_of_shortage(now, shortage);
+        }
+
+        let through = numbers[..release.segments].last().copied().unwrap_or(0);
+        if release.segments > spare || release.snapshots > 0 {
+            self.snapshots.drain(..release.snapshots);
+            self.reserve.phase = Phase::Releasing { through, allows_segment };
+            self.remove_other_snapshots(Completion::Released);
+        } else {
+            self.delete_segments(through, allows_segment);
+        }
+    }
+
+    fn verified_snapshot(&self) -> Option<Zxid> {
+        self.reserve.verified.filter(|verified| self.snapshots.last() == Some(verified))
+    }
+
+    /// Starts a job that removes the files of all snapshots that are no longer listed.
+    pub(super) fn remove_other_snapshots(&self, done: fn(Result<(), String>) -> Completion) {
+        let (disk, kept, bug) = (Arc::clone(&self.dirs.data), self.snapshots.clone(), self.log_config.bug);
+        let job = Job::once("purge", Arc::clone(&self.completions), move || {
+            done(task::purge(&*disk, &kept, bug).map_err(|e| e.to_string()))
+        });
+        if let Err(e) = self.background.start(job) {
+            self.completions.push(done(Err(format!("starting a thread: {e}"))));
+        }
+    }
+
+    pub(super) fn released(&mut self, result: Result<(), String>) {
+        let Phase::Releasing { through, allows_segment } = std::mem::take(&mut self.reserve.phase) else { return };
+        if let Err(error) = &result {
+            tracing::warn!(error, "cannot remove the files that the snapshot made obsolete");
+        }
+        match result.is_ok() && self.verified_snapshot().is_some() {
+            true => self.delete_segments(through, allows_segment),
+            false => self.writer.segments.allow_next(),
+        }
+    }
+
+    fn delete_segments(&mut self, through: u64, allows_segment: bool) {
+        self.writer.segments.delete_through(through);
+        if allows_segment {
+            self.writer.segments.allow_next();
+        }
+    }
+
+    fn warn_of_shortage(&mut self, now: Instant, shortage: Shortage) {
+        let (dir, disk) = if shortage.log > 0 { (&self.dirs.log, 0) } else { (&self.dirs.data, 1) };
+        let Some(disk) = self.reserve.disks[disk].filter(|_| now >= self.reserve.quiet_until) else { return };
+        self.reserve.quiet_until = now.plus(WARNING_INTERVAL);
+        tracing::warn!(
+            dir = dir.describe(""),
+            free_bytes = disk.space.free,
+            reserve_bytes = disk.reserve,
+            "disk space is low: old snapshots and transaction logs are deleted earlier than the autopurge settings ask \
+             for. Enlarge the disk, or move other files away; backups, audit logs and *.damaged files are not deleted"
+        );
+    }
+}

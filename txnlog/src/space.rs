@@ -1,0 +1,97 @@
+//! Decides which files a server deletes, whatever its retention settings, to keep a reserve of disk space. PURE.
+//!
+//! Only a snapshot makes the log obsolete. A server that has no space for one can therefore never free any.
+
+use crate::disk::Space;
+
+/// The reserve has space for the next snapshot, and for this many segments, which take the writes meanwhile.
+pub const RESERVE_SEGMENTS: u64 = 2;
+/// By default a snapshot is taken at the latest when the log has grown by this fraction (1/16) of its disk.
+pub const SNAPSHOTS_PER_DISK: u64 = 16;
+
+/// A directory's file system, and the bytes that the server keeps free on it.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct DiskUse {
+    pub space: Space,
+    pub reserve: u64,
+}
+
+/// Bytes on the log's file system, and on that of the snapshots if it is another one.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(crate) struct Shortage {
+    pub log: u64,
+    pub data: Option<u64>,
+}
+
+impl Shortage {
+    pub fn total(self) -> u64 {
+        self.log.saturating_add(self.data.unwrap_or(0))
+    }
+}
+
+/// A snapshot other than the newest.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct OldSnapshot {
+    pub len: u64,
+    /// Index of the first segment that a recovery from it would read.
+    pub first_segment: usize,
+}
+
+/// The numbers of oldest files to delete.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(crate) struct Release {
+    pub segments: usize,
+    pub snapshots: usize,
+    /// What is still missing after that.
+    pub shortage: Shortage,
+}
+
+/// Chooses among the files that recovery does not need, oldest first, until they cover the shortage. `segments` has their
+/// lengths. A snapshot goes before the log that follows it, without which it is useless.
+pub(crate) fn plan(shortage: Shortage, segments: &[u64], snapshots: impl Iterator<Item = OldSnapshot>) -> Release {
+    let (mut release, mut snapshots) = (Release { shortage, ..Release::default() }, snapshots.peekable());
+    while release.shortage.total() > 0 {
+        let Shortage { log, data } = &mut release.shortage;
+        let segment = segments.get(release.segments).filter(|_| *log > 0);
+        let is_next = |snapshot: &OldSnapshot| match segment {
+            Some(_) => snapshot.first_segment <= release.segments,
+            None => *data != Some(0),
+        };
+        let (missing, len) = if let Some(snapshot) = snapshots.next_if(is_next) {
+            release.snapshots += 1;
+            (data.as_mut().unwrap_or(log), snapshot.len)
+        } else if let Some(len) = segment {
+            release.segments += 1;
+            (log, *len)
+        } else {
+            break;
+        };
+        *missing = missing.saturating_sub(len);
+    }
+    release
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns segments, snapshots and the remaining shortage, for the files: segment, snapshot, two segments, snapshot.
+    fn released(log: u64, data: Option<u64>) -> (usize, usize, u64) {
+        let snapshots = [1, 3].map(|first_segment| OldSnapshot { len: 10, first_segment });
+        let release = plan(Shortage { log, data }, &[100; 3], snapshots.into_iter());
+        (release.segments, release.snapshots, release.shortage.total())
+    }
+
+    #[test]
+    fn the_oldest_files_go_first_and_no_more_than_needed() {
+        let expected = [(0, 0, 0), (1, 0, 0), (1, 1, 0), (2, 1, 0), (3, 1, 0), (3, 2, 0), (3, 2, 80)];
+        assert_eq!([0, 100, 101, 111, 310, 311, 400].map(|log| released(log, None)), expected);
+    }
+
+    #[test]
+    fn a_file_counts_only_for_its_own_disk() {
+        assert_eq!(released(0, Some(15)), (0, 2, 0));
+        assert_eq!(released(101, Some(0)), (2, 1, 0));
+        assert_eq!(released(400, Some(0)), (3, 1, 100));
+    }
+}
