@@ -3,9 +3,12 @@
 //! It covers what the simulator does not have: sockets, memory and size. [`plan`] draws a run, [`workloads`] and
 //! [`faults`] carry it out, and [`findings::Failure`] lists the reasons for which it fails. A seed repeats the plan,
 //! but not the timing. `docs/internals/testing.md` describes the environment variables.
+//!
+//! [`ageing`] is its second part, about time instead of load.
 
 #![allow(clippy::unwrap_used, reason = "a panic here fails the test")]
 
+mod ageing;
 mod checks;
 mod client;
 mod cluster;
@@ -23,6 +26,7 @@ mod workloads;
 
 use findings::Findings;
 use plan::Plan;
+use ringkeeper_test_harness::volume::isolate_mounts;
 use ringkeeper_test_harness::{Suite, skipped};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use std::io::{self, Write};
@@ -33,6 +37,8 @@ use std::{env, fs, thread};
 
 /// Together these have every workload and runtime, and most faults. Choose again after a change to [`Plan::draw`].
 const DEFAULT_SEEDS: &str = "42,224,204,208,481";
+/// Small volumes, on which the retention settings or the backups would fill the disk.
+const DEFAULT_AGEING_SEEDS: &str = "1,2,3";
 
 struct Soak;
 
@@ -52,13 +58,34 @@ fn loadgen() -> PathBuf {
 
 #[test]
 fn healthy_clients_are_served_under_random_load_and_faults() {
-    if let Some(missing) = [Soak::binary(), loadgen()].iter().find(|program| !program.exists()) {
-        assert!(env::var_os("RINGKEEPER_BIN").is_none(), "there is no {}", missing.display());
-        return skipped("soak", &format!("{} is not built (cargo build -p ringkeeper -p loadgen)", missing.display()));
+    if let Some(why) = missing_program() {
+        return skipped("soak", &why);
     }
     raise_descriptor_limit();
-    let seeds = parse_seeds(&env::var("RINGKEEPER_SOAK_SEEDS").unwrap_or(DEFAULT_SEEDS.to_owned()));
     let seconds = env_number("RINGKEEPER_SOAK_SECONDS", 30);
+    run_seeds(DEFAULT_SEEDS, |seed| passes(seed, seconds));
+}
+
+#[test]
+fn ageing_servers_reject_no_write_and_stop_growing() {
+    if let Some(why) = missing_program().or_else(|| isolate_mounts().err().map(|e| format!("mounts need root: {e}"))) {
+        return skipped("ageing", &why);
+    }
+    let fills = env_number("RINGKEEPER_SOAK_FILLS", 4);
+    run_seeds(DEFAULT_AGEING_SEEDS, |seed| ageing::passes(seed, fills));
+}
+
+fn missing_program() -> Option<String> {
+    let missing = [Soak::binary(), loadgen()].into_iter().find(|program| !program.exists())?;
+    assert!(env::var_os("RINGKEEPER_BIN").is_none(), "there is no {}", missing.display());
+    Some(format!("{} is not built (cargo build -p ringkeeper -p loadgen)", missing.display()))
+}
+
+fn run_seeds(default: &str, passes: impl Fn(u64) -> bool + Sync) {
+    // Either test keeps a small machine busy.
+    static MACHINE: Mutex<()> = Mutex::new(());
+    let _alone = MACHINE.lock();
+    let seeds = parse_seeds(&env::var("RINGKEEPER_SOAK_SEEDS").unwrap_or(default.to_owned()));
     let (queue, failed) = (Mutex::new(seeds.iter()), Mutex::new(Vec::new()));
     let next = || queue.lock().unwrap().next().copied();
     thread::scope(|scope| {
@@ -66,7 +93,7 @@ fn healthy_clients_are_served_under_random_load_and_faults() {
             scope.spawn(|| {
                 while let Some(seed) = next() {
                     // Not a skip: `passes` reads only its options from the environment.
-                    if !passes(seed, seconds) {
+                    if !passes(seed) {
                         failed.lock().unwrap().push(seed);
                     }
                 }
@@ -89,7 +116,7 @@ fn passes(seed: u64, seconds: u64) -> bool {
     if let Some(kept) = &kept {
         report += &format!(
             "  logs: {}\n  repeat: RINGKEEPER_BIN={} RINGKEEPER_SOAK_SEEDS={seed} RINGKEEPER_SOAK_SECONDS={seconds} \
-             cargo test -p ringkeeper-soak\n",
+             cargo test -p ringkeeper-soak healthy\n",
             kept.display(),
             Soak::binary().display()
         );
