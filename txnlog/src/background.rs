@@ -5,6 +5,7 @@ use crate::driver::{Completion, Completions};
 use crate::segment::Pacer;
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Wake, Waker};
 use std::thread::Thread;
 use std::time::Instant;
@@ -35,6 +36,8 @@ pub struct Job {
     pub(crate) name: &'static str,
     /// Bytes per second that it should write at most; 0 for no bound.
     rate: u64,
+    /// Lifts that bound, once the job is woken.
+    pub(crate) is_urgent: Arc<AtomicBool>,
     /// Does the next piece of the job. `None` after the last one.
     task: Option<Box<dyn FnMut() -> Step<Completion> + Send>>,
     completions: Arc<Completions>,
@@ -47,7 +50,7 @@ impl Job {
         task: Box<dyn FnMut() -> Step<Completion> + Send>,
         completions: Arc<Completions>,
     ) -> Job {
-        Job { name, rate, task: Some(task), completions }
+        Job { name, rate, is_urgent: Arc::default(), task: Some(task), completions }
     }
 
     /// A job of one piece.
@@ -103,7 +106,11 @@ fn run(mut job: Job) {
     loop {
         match job.step() {
             Step::More { written } => {
-                std::thread::sleep(pacer.pause(written, started.elapsed()));
+                let mut pause = pacer.pause(written, started.elapsed());
+                while !pause.is_zero() && !job.is_urgent.load(Ordering::Relaxed) {
+                    std::thread::park_timeout(pause);
+                    pause = pacer.pause(0, started.elapsed());
+                }
             }
             Step::Wait => std::thread::park(),
             Step::Done(()) => return,

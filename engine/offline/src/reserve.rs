@@ -16,12 +16,17 @@ use std::path::{Path, PathBuf};
 pub struct Reserve {
     dir: PathBuf,
     pub bytes: u64,
+    /// The reserve grows with what is written, up to this. So small files still fit when large ones no longer do.
+    most: u64,
 }
 
 /// Sizes of what a server writes to one file system.
 #[derive(Default)]
 struct Sizes {
+    /// The next snapshot with a margin, less what is already written of it.
     snapshot: u64,
+    /// Snapshots that the server would delete for it.
+    old_snapshots: u64,
     /// Most that the next snapshot can be larger.
     growth: u64,
     segment: u64,
@@ -31,42 +36,66 @@ impl Sizes {
     /// Returns `None` if this host has no such server.
     fn of(server: &Directories, dir: &Path) -> Option<Sizes> {
         let (here, log) = (space_of(dir)?, space_of(&server.log)?);
-        let lengths = |dir: &Path, is_wanted: fn(&Entry) -> bool| -> io::Result<Vec<u64>> {
-            Ok(ViewDisk::new(dir).list()?.into_iter().filter(is_wanted).map(|entry| entry.len).collect())
+        let lengths = |entries: &[Entry], is_wanted: fn(&str) -> bool| -> Vec<u64> {
+            entries.iter().filter(|entry| is_wanted(&entry.name)).map(|entry| entry.len).collect()
         };
-        // The directories may be closed to this user.
-        let segments = lengths(&server.log, |entry| segment_sequence(&entry.name).is_some())
-            .unwrap_or_else(|_| vec![LogConfig::default().segment_bytes]);
-        let snapshots = lengths(&server.data, |entry| snapshot_zxid(&entry.name).is_some()).unwrap_or_default();
+        let segments = match ViewDisk::new(&server.log).list() {
+            Ok(entries) => lengths(&entries, |name| segment_sequence(name).is_some()),
+            // The directories may be closed to this user.
+            Err(_) => vec![LogConfig::default().segment_bytes],
+        };
         // On a disk of a few segments, the server itself does with less than its full reserve.
-        let interval = log.total / SNAPSHOTS_PER_DISK;
+        let interval = log.total.min(here.total) / SNAPSHOTS_PER_DISK;
         let segment = if log.device == here.device { interval.min(*segments.last()?) } else { 0 };
         if space_of(&server.data)?.device != here.device {
             return Some(Sizes { segment, ..Sizes::default() });
         }
-        let growth = interval.min(here.total / SNAPSHOTS_PER_DISK).min(segments.iter().sum());
-        Some(Sizes { snapshot: snapshots.last().copied().unwrap_or(0), growth, segment })
+        let entries = ViewDisk::new(&server.data).list().unwrap_or_default();
+        let mut snapshots = lengths(&entries, |name| snapshot_zxid(name).is_some());
+        let unfinished = lengths(&entries, |name| name.strip_suffix(".tmp").and_then(snapshot_zxid).is_some());
+        let growth = interval.min(segments.iter().sum());
+        let next = snapshots.pop().map_or(growth, |newest| newest + growth.min(newest) / 4);
+        let snapshot = next.saturating_sub(unfinished.iter().sum());
+        Some(Sizes { snapshot, old_snapshots: snapshots.iter().sum(), growth, segment })
     }
 }
 
 impl Reserve {
-    /// For backups. It is above the level at which the server deletes old files, so backups never displace those.
+    /// For backups. It grows beyond the level at which the server deletes old files, so a large backup does not displace those.
     pub fn for_backups(server: &Directories, dir: &Path) -> Reserve {
-        let Sizes { snapshot, growth, segment } = Sizes::of(server, dir).unwrap_or_default();
-        Reserve { dir: dir.to_owned(), bytes: snapshot + growth + (RESERVE_SEGMENTS + 1) * segment }
+        let Sizes { snapshot, growth, segment, .. } = Sizes::of(server, dir).unwrap_or_default();
+        let most = snapshot + growth + (RESERVE_SEGMENTS + 1) * segment;
+        Reserve { dir: dir.to_owned(), bytes: snapshot + segment / 4, most }
     }
 
     /// For the audit log and temporary files. It is below that level, so the server deletes its old files before these are
     /// rejected.
     pub fn minimum(server: &Directories, dir: &Path) -> Reserve {
-        let Sizes { snapshot, segment, .. } = Sizes::of(server, dir).unwrap_or_default();
-        Reserve { dir: dir.to_owned(), bytes: snapshot + segment }
+        let Sizes { snapshot, old_snapshots, segment, .. } = Sizes::of(server, dir).unwrap_or_default();
+        let bytes = snapshot.saturating_sub(old_snapshots) + segment / 4;
+        Reserve { dir: dir.to_owned(), bytes, most: bytes }
+    }
+
+    /// Counts files that the writer already has. It stops when more would make no difference.
+    pub fn grow(&mut self, lengths: impl IntoIterator<Item = u64>) {
+        let mut lengths = lengths.into_iter();
+        while self.bytes < self.most
+            && let Some(length) = lengths.next()
+        {
+            self.bytes = self.most.min(self.bytes + length);
+        }
+    }
+
+    /// Returns the free bytes beyond the reserve.
+    pub fn available(&self) -> u64 {
+        space_of(&self.dir).map_or(u64::MAX, |space| space.free.saturating_sub(self.bytes))
     }
 
     /// Returns the bytes that must be freed before `added` more may be written.
     pub fn shortage(&self, added: u64) -> u64 {
         let space = if self.bytes > 0 { space_of(&self.dir) } else { None };
-        space.map_or(0, |space| self.bytes.saturating_add(added).saturating_sub(space.free))
+        let reserve = self.most.min(self.bytes.saturating_add(added));
+        space.map_or(0, |space| reserve.saturating_add(added).saturating_sub(space.free))
     }
 
     /// Fails like a full disk unless `added` more bytes may be written.
@@ -96,7 +125,7 @@ pub struct Guarded<W> {
 impl<W: Write> Write for Guarded<W> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.reserve.check(bytes.len() as u64)?;
-        self.file.write(bytes)
+        self.file.write(bytes).inspect(|written| self.reserve.grow([*written as u64]))
     }
 
     fn flush(&mut self) -> io::Result<()> {

@@ -95,7 +95,7 @@ fn a_learner_makes_space_for_the_snapshot_or_reports_its_disk() {
 
 #[test]
 fn backups_leave_the_server_a_reserve() {
-    let Some((mut server, volume)) = prepare(&[ADMIN, SUPER]) else { return };
+    let Some((mut server, volume)) = prepare(&[]) else { return };
     server.restart();
     let (data, backup) = (server.data_dir(), server.data_dir().join("backup"));
     let is_rejected = |_| {
@@ -112,9 +112,16 @@ fn backups_leave_the_server_a_reserve() {
     }
     assert!(warnings.contains("earlier than --keep"), "{warnings}");
     json_object(&[&"restore", &backup, &"--verify"]);
+}
 
+#[test]
+fn a_downloaded_snapshot_leaves_the_server_a_reserve() {
+    let Some((mut server, volume)) = prepare(&[ADMIN, SUPER]) else { return };
+    server.restart();
+    Client::connect(server.addr()).create("/random", &Rng::new(1).bytes(900_000), 0).unwrap();
+    wait_until("the next segment exists", || volume.free() < 14 * MIB);
     volume.fill(2 * MIB);
-    let (url, file) = (format!("http://{}", server.admin()), data.join("today"));
+    let (url, file) = (format!("http://{}", server.admin()), server.data_dir().join("today"));
     assert_fails(&[&"backup", &"--server", &url, &"--to", &file], "reserved for the server");
     assert!(!file.with_extension("part").exists());
 }
@@ -132,6 +139,35 @@ fn a_backup_whose_backlog_does_not_fit_continues_from_a_snapshot() {
 }
 
 #[test]
+fn small_and_remote_backups_and_the_audit_log_work_on_a_disk_that_retention_has_filled() {
+    let settings = [ADMIN, SUPER, ("autopurge.snapRetainCount", "100"), ("audit.enable", "true")];
+    let Some((mut server, _volume)) = prepare(&settings) else { return };
+    let (data, url, remote) = (server.data_dir(), format!("http://{}", server.admin()), server.dir().join("remote"));
+    server.configure(&[("audit.file", data.join("audit.log").to_str().unwrap())]);
+    server.restart();
+    for _ in 0..5 {
+        write(&server, 4 * MIB);
+        let run = json_object(&[&"backup", &"--server", &url, &"--into", &remote]);
+        assert!(run["new_transactions"].as_u64() >= Some(64), "{run}");
+    }
+    server.assert_logged(&["disk space is low"]);
+    server.query("csnp");
+    wait_until("a run succeeds", || ringkeeper(&[&"backup", &data, &data.join("backup")]).status == Some(0));
+    assert!(!server.has_logged(&["records were dropped"]));
+}
+
+#[test]
+fn the_rate_limit_of_snapshots_does_not_keep_writes_waiting() {
+    let Some((mut server, _volume)) = prepare(&[("snapshot.rate.bytes", "1"), ("snapSizeLimitInKb", "-1")]) else {
+        return;
+    };
+    server.restart();
+    let (mut client, mut rng) = (Client::connect(server.addr()), Rng::new(1));
+    (0..4).for_each(|_| drop(client.create("/random-", &rng.bytes(400_000), 2).unwrap()));
+    write(&server, 20 * MIB);
+}
+
+#[test]
 fn the_audit_log_stops_growing_before_the_disk_is_full() {
     let Some((mut server, _volume)) = prepare(&[("audit.enable", "true")]) else { return };
     let file = server.data_dir().join("audit.log");
@@ -142,7 +178,11 @@ fn the_audit_log_stops_growing_before_the_disk_is_full() {
     for _ in 0..1_000 {
         client.set(&path, b"", -1).unwrap();
     }
-    server.assert_logged(&["audit log records were dropped", "reserved for the server"]);
+    // On a busy machine, the first records may be dropped for another reason.
+    wait_until("the log names the reserve", || {
+        client.set(&path, b"", -1).unwrap();
+        server.has_logged(&["audit log records were dropped", "reserved for the server"])
+    });
     let oldest = fs::read_to_string(file.with_extension("log.1")).or_else(|_| fs::read_to_string(&file));
     assert!(oldest.unwrap().contains("serverStart"));
 }

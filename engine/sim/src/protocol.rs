@@ -93,6 +93,7 @@ const STORIES: [Story; 6] = [
         about: "A leader whose messages no longer reach the other servers proposes a transaction, then crashes. When \
                 it restarts, the uncommitted transaction is truncated from its log.",
         make: |plan| {
+            plan.limits.client_pause = 10 * MS;
             at(plan, 300, Fault::Mute(Who::Leader, 150 * MS));
             at(plan, 400, Fault::Kill(Who::Leader, 200 * MS));
         },
@@ -219,5 +220,8 @@ mod tests {
         let written = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/internals/server-protocol.md");
         let written = std::fs::read_to_string(written).unwrap_or_default();
         assert!(written == page(), "run: cargo run -p ringkeeper-sim -- protocol > docs/internals/server-protocol.md");
+        for subject in ["Sync: TRUNC", "Sync: SNAP"] {
+            assert!(written.contains(subject), "no trace shows {subject}: adjust the times of its faults");
+        }
     }
 }

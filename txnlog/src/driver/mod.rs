@@ -13,7 +13,7 @@ use crate::disk::{Disk, DiskFile, FsDisk};
 use crate::epochs::{Epochs, SaveError};
 use crate::format::segment_name;
 use crate::inventory::Found;
-use crate::log::Measurement;
+use crate::log::{Measurement, ReleaseError};
 use crate::reader::{ReadOutcome, ReadTicket};
 use crate::segment::{self, Pacer, sync_file};
 use crate::snapshot::task::SnapshotEnd;
@@ -275,7 +275,7 @@ pub enum Completion {
     /// The disks were measured.
     Space(Measurement),
     /// Snapshots were removed for lack of space, or not.
-    Released(Result<(), String>),
+    Released(Result<(), ReleaseError>),
     /// The log was read, as it was when it had been cut back or restarted `generation` times.
     Read { ticket: ReadTicket, generation: u32, outcome: ReadOutcome },
 }

@@ -2,6 +2,7 @@
 //! another.
 
 use super::{Log, LogEvent};
+use crate::background::Job;
 use crate::driver::Completion;
 use crate::error::{Attempt, LogFailed, OpenError};
 use crate::segment::sync_dir;
@@ -143,6 +144,11 @@ impl Log {
         self.state_check = Some(check);
     }
 
+    /// Lifts the rate limit of the snapshot that is being made. It protects the log, which is about to wait for the snapshot.
+    pub(super) fn hurry_snapshot(&self) {
+        self.snapshot.iter().flat_map(|snapshot| &snapshot.task).for_each(SnapshotTask::hurry);
+    }
+
     pub(super) fn is_naming_snapshot(&self) -> bool {
         self.snapshot.as_ref().is_some_and(Snapshot::is_being_named)
     }
@@ -278,7 +284,14 @@ impl Log {
         let plan = task::plan(&self.snapshots, self.retention.keep(&self.snapshot_config));
         self.snapshots.retain(|z| !plan.snapshots.contains(z));
         self.purging = Some(zxid);
-        self.remove_other_snapshots(Completion::Purged);
+        let (disk, bug) = (Arc::clone(&self.dirs.data), self.log_config.bug);
+        let kept = self.snapshots.clone();
+        let job = Job::once("purge", Arc::clone(&self.completions), move || {
+            Completion::Purged(task::purge(&*disk, &kept, bug).map_err(|e| e.to_string()))
+        });
+        if let Err(e) = self.background.start(job) {
+            self.completions.push(Completion::Purged(Err(format!("starting a thread: {e}"))));
+        }
     }
 
     /// Releases the part of the log that no kept snapshot needs.

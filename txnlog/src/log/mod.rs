@@ -31,7 +31,7 @@ mod retention;
 mod tests;
 
 pub use jobs::{Pending, SnapshotFile};
-pub use reserve::Measurement;
+pub use reserve::{Measurement, ReleaseError};
 
 use crate::background::{Background, Job, Threads};
 use crate::config::{DriverKind, LogConfig, SnapshotConfig};
@@ -277,7 +277,7 @@ impl Log {
             Completion::Found(found) => self.files_found(found, events),
             Completion::Purged(result) => self.purged(result, events),
             Completion::Space(found) => self.measured(now, &found, events),
-            Completion::Released(result) => self.released(result),
+            Completion::Released(result) => self.released(result, events),
             Completion::Read { ticket, generation, outcome } => self.read_ended(ticket, generation, outcome, events),
         }
     }

@@ -7,7 +7,7 @@ use crate::disk::Space;
 use crate::driver::Completion;
 use crate::format::BLOCK;
 use crate::recovery::Dirs;
-use crate::snapshot::{snapshot_zxid, task};
+use crate::snapshot::{snapshot_name, snapshot_zxid, task, verify_copy};
 use crate::space::{self, DiskUse, OldSnapshot, RESERVE_SEGMENTS, Release, Shortage};
 use ringkeeper_protocol::ids::{Instant, Zxid};
 use std::collections::BTreeMap;
@@ -50,6 +50,13 @@ impl Measurement {
     }
 }
 
+#[derive(Debug)]
+pub enum ReleaseError {
+    /// The snapshot that would remain cannot be read. Nothing was removed.
+    UnusableBase(String),
+    NotRemoved(String),
+}
+
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 enum Phase {
     #[default]
@@ -63,6 +70,10 @@ enum Phase {
 #[derive(Debug, Default)]
 pub(super) struct Reserve {
     phase: Phase,
+    /// The snapshots that are being removed.
+    dropped: Vec<Zxid>,
+    /// Time at which the next segment was requested.
+    held_since: Instant,
     /// True if the last measurement is outdated.
     is_due: bool,
     measure_at: Option<Instant>,
@@ -151,7 +162,10 @@ impl Log {
     /// Starts what is due. Returns true if the writer may now make a segment that it had to wait for.
     pub(super) fn keep_reserve(&mut self, now: Instant, events: &mut Vec<LogEvent>) -> bool {
         let is_time = self.reserve.measure_at.take_if(|at| *at <= now).is_some();
-        self.reserve.is_due |= self.writer.segments.take_request() | is_time;
+        self.reserve.is_due |= is_time;
+        if self.writer.segments.take_request() {
+            (self.reserve.is_due, self.reserve.held_since) = (true, now);
+        }
         let is_closing = self.writer.is_finishing();
         // Files that are about to go would count as used.
         let is_settled = self.purging.is_none() && !self.writer.segments.is_deleting();
@@ -165,6 +179,8 @@ impl Log {
         let is_futile = self.writer.segments.is_held() && (is_closing || !self.is_worth_waiting(now));
         if is_futile {
             self.writer.segments.allow_next();
+        } else if self.writer.segments.is_held() && self.reserve.wanted_snapshot.is_some() {
+            self.hurry_snapshot();
         }
         is_futile
     }
@@ -176,7 +192,11 @@ impl Log {
             Phase::Releasing { .. } => true,
             // A snapshot may itself wait for the segment, if it has transactions that are not written yet.
             Phase::Idle => {
+                let awaits_commit = self.reserve.wanted_snapshot > Some(self.writer.known_committed())
+                    && !self.writer.is_resetting()
+                    && now.since(self.reserve.held_since) < self.log_config.retry_after;
                 self.reserve.is_due
+                    || awaits_commit
                     || !self.writer.waits_for_segment()
                     || self.can_begin_wanted_snapshot()
                     || self.can_finish_snapshot()
@@ -288,9 +308,9 @@ impl Log {
 
         let through = numbers[..release.segments].last().copied().unwrap_or(0);
         if release.segments > spare || release.snapshots > 0 {
-            self.snapshots.drain(..release.snapshots);
+            self.reserve.dropped = self.snapshots.drain(..release.snapshots).collect();
             self.reserve.phase = Phase::Releasing { through, allows_segment };
-            self.remove_other_snapshots(Completion::Released);
+            self.start_release();
         } else {
             self.delete_segments(through, allows_segment);
         }
@@ -300,25 +320,45 @@ impl Log {
         self.reserve.verified.filter(|verified| self.snapshots.last() == Some(verified))
     }
 
-    /// Starts a job that removes the files of all snapshots that are no longer listed.
-    pub(super) fn remove_other_snapshots(&self, done: fn(Result<(), String>) -> Completion) {
+    /// Starts the job that precedes the deletion of segments: it removes the snapshots that are no longer listed.
+    fn start_release(&self) {
+        // The newest snapshot may be weeks old. It is read again if it is about to lose a substitute.
+        let has_substitute = !self.reserve.dropped.is_empty() || self.reaches_back_to() == Some(Zxid::ZERO);
+        let base = self.verified_snapshot().filter(|_| has_substitute).map(snapshot_name);
         let (disk, kept, bug) = (Arc::clone(&self.dirs.data), self.snapshots.clone(), self.log_config.bug);
         let job = Job::once("purge", Arc::clone(&self.completions), move || {
-            done(task::purge(&*disk, &kept, bug).map_err(|e| e.to_string()))
+            let checked = base.map_or(Ok(()), |base| verify_copy(&*disk, &base));
+            Completion::Released(match checked {
+                Ok(()) => task::purge(&*disk, &kept, bug).map_err(|e| ReleaseError::NotRemoved(e.to_string())),
+                Err(error) => Err(ReleaseError::UnusableBase(error.to_string())),
+            })
         });
         if let Err(e) = self.background.start(job) {
-            self.completions.push(done(Err(format!("starting a thread: {e}"))));
+            self.completions
+                .push(Completion::Released(Err(ReleaseError::NotRemoved(format!("starting a thread: {e}")))));
         }
     }
 
-    pub(super) fn released(&mut self, result: Result<(), String>) {
+    pub(super) fn released(&mut self, result: Result<(), ReleaseError>, events: &mut Vec<LogEvent>) {
         let Phase::Releasing { through, allows_segment } = std::mem::take(&mut self.reserve.phase) else { return };
-        if let Err(error) = &result {
-            tracing::warn!(error, "cannot remove the files that the snapshot made obsolete");
-        }
-        match result.is_ok() && self.verified_snapshot().is_some() {
-            true => self.delete_segments(through, allows_segment),
-            false => self.writer.segments.allow_next(),
+        let dropped = std::mem::take(&mut self.reserve.dropped);
+        match result {
+            Ok(()) if self.verified_snapshot().is_some() => self.delete_segments(through, allows_segment),
+            Ok(()) => self.review_reserve(),
+            Err(ReleaseError::NotRemoved(error)) => {
+                tracing::warn!(error, "cannot remove the files that the snapshot made obsolete");
+                self.writer.segments.allow_next();
+            }
+            Err(ReleaseError::UnusableBase(error)) => {
+                tracing::error!(
+                    error,
+                    "the newest snapshot is missing or corrupt: taking a new one before older files are deleted"
+                );
+                self.snapshots.splice(..0, dropped);
+                self.reserve.verified.take().into_iter().for_each(|base| self.forget_snapshot(base));
+                self.review_reserve();
+                events.push(LogEvent::SnapshotNeeded);
+            }
         }
     }
 

@@ -4,6 +4,7 @@
 mod reader;
 pub mod task;
 
+pub(crate) use reader::verify_copy;
 pub use reader::{Blocks, SnapshotReader, verify};
 pub use task::{Chunk, SnapshotWriter, StateCheck};
 

@@ -100,7 +100,7 @@ pub fn verify(disk: &dyn Disk, name: &str) -> Result<(), OpenError> {
 
 /// As [`verify`], without decompressing. For a copy of a file that has passed that: each block is bound to its place,
 /// and to the checksum of its uncompressed bytes.
-pub(super) fn verify_copy(disk: &dyn Disk, name: &str) -> Result<(), OpenError> {
+pub(crate) fn verify_copy(disk: &dyn Disk, name: &str) -> Result<(), OpenError> {
     let mut blocks = SnapshotReader::open(disk, name)?.blocks();
     while !blocks.has_ended() {
         blocks.read_stored(1)?;

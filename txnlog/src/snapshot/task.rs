@@ -15,6 +15,7 @@ use crate::segment::{sync_before_rename, sync_dir, sync_file};
 use ringkeeper_protocol::ids::Zxid;
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, SyncSender, TryRecvError, TrySendError, sync_channel};
 use std::task::Waker;
 
@@ -77,6 +78,7 @@ pub struct SnapshotTask {
     /// Message for which the channel had no room yet.
     held: Option<Message>,
     waker: Waker,
+    is_urgent: Arc<AtomicBool>,
 }
 
 pub(crate) struct SnapshotJob {
@@ -100,9 +102,17 @@ impl SnapshotTask {
         let (used, spare) = sync_channel(WAITING + 1);
         let rate = making.config.rate;
         let mut work = Writing { making, messages, used, completions: Arc::clone(completions), stage: Stage::Begin };
-        let waker =
-            background.start(Job::new("snapshot", rate, Box::new(move || work.step()), Arc::clone(completions)))?;
-        Ok(SnapshotTask { to_job: Some(to_job), spare, held: None, waker })
+        let job = Job::new("snapshot", rate, Box::new(move || work.step()), Arc::clone(completions));
+        let is_urgent = Arc::clone(&job.is_urgent);
+        let waker = background.start(job)?;
+        Ok(SnapshotTask { to_job: Some(to_job), spare, held: None, waker, is_urgent })
+    }
+
+    /// Lifts the rate limit.
+    pub(crate) fn hurry(&self) {
+        if !self.is_urgent.swap(true, Ordering::Relaxed) {
+            self.waker.wake_by_ref();
+        }
     }
 
     pub fn wants_more(&mut self) -> bool {

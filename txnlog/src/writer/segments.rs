@@ -390,6 +390,11 @@ impl Segments {
 
     /// Frees the space of the segments through this number, which no recovery may need.
     pub(crate) fn delete_through(&mut self, sequence: u64) {
+        if sequence > self.unwanted_through
+            && let Next::NoSpace { retry_at } = &mut self.next
+        {
+            *retry_at = Instant::default();
+        }
         self.unwanted_through = self.unwanted_through.max(sequence);
         self.retire_oldest(self.chain.segments.partition_point(|segment| segment.sequence <= sequence));
     }

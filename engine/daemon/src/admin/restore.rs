@@ -14,7 +14,6 @@ use ringkeeper_offline::Directories;
 use ringkeeper_offline::reserve::Reserve;
 use ringkeeper_offline::source::read_snapshot;
 use ringkeeper_status::{MemoryUse, Needs};
-use ringkeeper_txnlog::disk::space_of;
 use ringkeeper_txnlog::error::OpenError;
 use ringkeeper_txnlog::snapshot::{snapshot_name, zxid_of_file};
 use serde_json::{Value, json};
@@ -66,8 +65,7 @@ fn restore(call: Call<'_>, upload: &mut Upload<'_>) -> Result<Value, Refusal> {
 
 /// Checks that the upload cannot fill the disk: it is stored once as received, and again in the transaction log.
 fn check_disk_space(length: u64, server: &Directories) -> Result<(), Refusal> {
-    let reserve = Reserve::minimum(server, &server.data).bytes;
-    let free = space_of(&server.data).map_or(u64::MAX, |space| space.free.saturating_sub(reserve));
+    let free = Reserve::minimum(server, &server.data).available();
     if length <= free / 2 {
         return Ok(());
     }

@@ -7,7 +7,6 @@ use crate::executor::AdminCommand;
 use ringkeeper_core::ids::Zxid;
 use ringkeeper_offline::Directories;
 use ringkeeper_offline::backup;
-use ringkeeper_offline::reserve::is_disk_full;
 use ringkeeper_status::{Needs, ServerStatus};
 use ringkeeper_txnlog::snapshot::snapshot_name;
 use serde_json::Value;
@@ -127,12 +126,6 @@ pub(super) fn transactions(call: Call<'_>, upload: &Upload<'_>) -> Result<Respon
     // Each request reads the log, so they are served one at a time.
     let _alone = alone(&context.sending, "another transaction download is in progress: try again")?;
     let failed = |error: anyhow::Error| {
-        // A later request would be for even more. A backup continues from a snapshot instead, and reports the gap.
-        if is_disk_full(&error) {
-            let why =
-                format!("too little disk space to collect the transactions after {after}: download a snapshot first");
-            return Refusal::new(Status::GONE, why);
-        }
         Refusal::new(Status::INTERNAL_SERVER_ERROR, format!("cannot read the transaction log: {error:#}"))
     };
     let data = &context.status.data;

@@ -94,7 +94,7 @@ impl AuditLog {
         };
         let (shared, form) = (Arc::<Shared>::default(), Form { json: config.json, user: user.to_owned() });
         let (send, receive) = channel();
-        let writer = Writer { sink, form, shared: Arc::clone(&shared), complained: None };
+        let writer = Writer { sink, form, shared: Arc::clone(&shared), complained: None, error: None };
         let thread = std::thread::Builder::new().name("audit".to_owned()).spawn(move || writer.run(&receive))?;
         let log = AuditLog { shared, writer: Mutex::new(Some((send, thread))) };
         log.write(now, vec![of_server("serverStart", AuditOutcome::Success)]);
@@ -170,6 +170,8 @@ struct Writer {
     form: Form,
     shared: Arc<Shared>,
     complained: Option<Instant>,
+    /// The last error since then.
+    error: Option<io::Error>,
 }
 
 impl Writer {
@@ -178,7 +180,10 @@ impl Writer {
             self.shared.failures.report(Instant::now());
             let first = match batches.recv_timeout(REPORT_INTERVAL) {
                 Ok(first) => first,
-                Err(RecvTimeoutError::Timeout) => continue,
+                Err(RecvTimeoutError::Timeout) => {
+                    self.complain();
+                    continue;
+                }
                 // The last report is due at once.
                 Err(RecvTimeoutError::Disconnected) => {
                     return self.shared.failures.report(Instant::now() + REPORT_INTERVAL);
@@ -200,7 +205,7 @@ impl Writer {
                 self.shared.keep(now, records.split_off(records.len().saturating_sub(KEPT)));
             }
             self.put(&mut lines, &mut count);
-            self.complain("the disk is too slow");
+            self.complain();
         }
     }
 
@@ -212,20 +217,22 @@ impl Writer {
         };
         if let Err(error) = result {
             self.shared.lost.fetch_add(*count as u64, Ordering::Relaxed);
-            self.complain(&error.to_string());
+            self.error = Some(error);
+            self.complain();
         }
         self.shared.waiting.fetch_sub(std::mem::take(count), Ordering::Relaxed);
         lines.clear();
     }
 
     /// Logs how many records were lost, if any were, and the reason.
-    fn complain(&mut self, why: &str) {
+    fn complain(&mut self) {
         if self.complained.is_some_and(|last| last.elapsed() < COMPLAINTS) {
             return;
         }
         let lost = self.shared.lost.swap(0, Ordering::Relaxed);
         if lost > 0 {
             self.complained = Some(Instant::now());
+            let why = self.error.take().map_or_else(|| "the disk is too slow".to_owned(), |error| error.to_string());
             error!(lost, "audit log records were dropped: {why}");
         }
     }

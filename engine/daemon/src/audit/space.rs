@@ -22,8 +22,13 @@ impl SpaceCheck {
 
     /// Fails unless this many bytes may be written.
     pub(super) fn check(&mut self, bytes: usize) -> io::Result<()> {
-        self.estimate.take_if(|(at, _)| at.elapsed() > ESTIMATE_LIFETIME);
-        let estimate = || (Instant::now(), Reserve::minimum(&self.server, &self.dir));
-        self.estimate.get_or_insert_with(estimate).1.check(bytes as u64)
+        let allows = |(at, reserve): &(Instant, Reserve)| {
+            at.elapsed() < ESTIMATE_LIFETIME && reserve.shortage(bytes as u64) == 0
+        };
+        if self.estimate.as_ref().is_some_and(allows) {
+            return Ok(());
+        }
+        // No record is dropped by an old estimate: a snapshot may have begun to use its space since.
+        self.estimate.insert((Instant::now(), Reserve::minimum(&self.server, &self.dir))).1.check(bytes as u64)
     }
 }

@@ -105,12 +105,18 @@ impl Source for LocalSource<'_> {
     }
 }
 
-/// Writes a file with the transactions after `after` into a directory. Returns the server's ensemble if it is known,
-/// and the file's header, or `None` if the log does not go back so far.
+/// Writes a file with the transactions after `after` into a directory, as many as half of its free space holds.
+/// Returns the server's ensemble if it is known, and the file's header, or `None` if the log does not go back so far.
 /// Errors: the server's directories are corrupt, `after` is none of its transactions, or the file system fails.
 pub fn take_after(from: &Directories, to: &Path, after: Zxid) -> (Option<u64>, anyhow::Result<Option<Head>>) {
-    let mut writer = FramesWriter::new(to, after, Reserve::minimum(from, to));
-    let (ensemble, read) = read_log(from, after, &mut |frame| writer.add(frame));
+    let reserve = Reserve::minimum(from, to);
+    let (most, mut bytes, mut count) = (reserve.available() / 2, 0, 0);
+    let mut writer = FramesWriter::new(to, after, reserve);
+    let (ensemble, read) = read_log(from, after, &mut |frame| {
+        (bytes, count) = (bytes + frame.as_bytes().len() as u64, count + 1);
+        // A backup asks for its last transaction again, so it takes two to make progress.
+        (bytes <= most || count <= 2) && writer.add(frame)
+    });
     let finish = |reach| (reach == Reach::Continues).then(|| writer.finish(ensemble.unwrap_or(0))).transpose();
     (ensemble, read.and_then(finish))
 }

@@ -56,6 +56,8 @@ fn log_closes_although_pending_writes_do_not_fit_on_the_disk() {
         let more = |bench: &mut Bench, zxid: u64| bench.log.append(Arc::new(batch(zxid - 1, &[3000])));
         (3..=20).for_each(|zxid| more(&mut bench, zxid));
         bench.settle();
+        // Nothing is committed, so the snapshot that could free space never begins.
+        bench.settle_at(LATER);
         let durable = bench.log.durable();
         assert!(durable < Zxid(20) && !bench.log.has_room());
         let epochs = Epochs { accepted: Epoch(3), ..Epochs::default() };

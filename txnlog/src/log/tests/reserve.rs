@@ -67,6 +67,28 @@ fn nothing_is_released_behind_a_snapshot_that_was_not_verified_by_this_process()
 }
 
 #[test]
+fn nothing_is_released_behind_a_snapshot_that_was_deleted_or_has_rotted() {
+    for (is_deleted, has_older) in [(true, true), (false, true), (false, false)] {
+        let mut bench = Bench::new(&config(SEGMENT), KEEP_ALL);
+        bench.serve(14);
+        if has_older {
+            bench.snapshot(10, Origin::Local);
+        }
+        bench.snapshot(14, Origin::Local);
+        let newest = snapshot_name(Zxid(14));
+        if is_deleted {
+            bench.disk.lose_file(&newest)
+        } else {
+            bench.disk.flip(&newest, BLOCK as u64 + 35, 1)
+        }
+        bench.disk.set_capacity(bench.disk.used());
+        bench.append(15, 22, 100);
+        assert!(bench.events.contains(&LogEvent::SnapshotNeeded));
+        assert_eq!(bench.restart(&config(SEGMENT), KEEP_ALL).1.summary.last, Zxid(22));
+    }
+}
+
+#[test]
 fn a_snapshot_with_a_wrong_state_fails_the_log_and_replaces_nothing() {
     let mut bench = Bench::new(&config(SEGMENT), 1);
     bench.serve(30);

@@ -10,7 +10,7 @@ use super::restore::replay;
 use super::verify::is_io_error;
 use super::{BackupDir, Chain, Fetched, NoNewerSnapshot, Reach, Restored, ServerState, Source};
 use crate::Directories;
-use crate::reserve::{Reserve, is_disk_full};
+use crate::reserve::is_disk_full;
 use crate::source::write_snapshot;
 use anyhow::Context as _;
 use ringkeeper_core::frame::Frame;
@@ -57,11 +57,11 @@ pub fn take(
     warn: &mut dyn FnMut(String),
 ) -> anyhow::Result<BackupResult> {
     let state = source.state()?;
-    let mut dir = BackupDir::lock(to)?;
-    dir.reserve = source.directories().map(|server| Reserve::for_backups(&server, to)).unwrap_or_default();
+    let dir = BackupDir::lock(to)?;
     let inventory = dir.inventory()?;
     let (excluded, result) = (Vec::new(), BackupResult::default());
     let mut run = Run {
+        server: source.directories(),
         source,
         dir,
         keep_from,
@@ -108,6 +108,8 @@ struct Sizes {
 
 struct Run<'a> {
     source: &'a mut dyn Source,
+    /// Its directories, if they may be on this host.
+    server: Option<Directories>,
     dir: BackupDir,
     keep_from: Option<WallMs>,
     /// The files, without those that are known to be corrupt.
@@ -195,10 +197,15 @@ impl Run<'_> {
     /// Extends the backup until it has all that it ever had, and all that the server had applied when the run began.
     fn update(&mut self, state: &ServerState) -> anyhow::Result<()> {
         let reported = if let ServerState::Serving(reported) = state { *reported } else { None };
-        let (before, started) = (self.inventory.reached, Instant::now());
+        let (before, mut started) = (self.inventory.reached, Instant::now());
         let wanted = reported.map_or(before, |reported| reported.zxid.max(before));
         let is_current = loop {
+            let reached = self.inventory.reached;
             let is_current = self.extend()? && self.inventory.newest().last() >= wanted;
+            // A server that is low on disk space sends its transactions in several parts.
+            if reached < self.inventory.reached && reached < wanted {
+                started = Instant::now();
+            }
             if is_current || !matches!(state, ServerState::Serving(_)) || started.elapsed() > CATCH_UP_TIMEOUT {
                 break is_current;
             }

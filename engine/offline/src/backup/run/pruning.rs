@@ -10,10 +10,18 @@ const WORTHWHILE_FRACTION: u64 = 4;
 const FIRST_RETRY_BYTES: u64 = 64 << 10;
 
 impl Run<'_> {
+    fn estimate_reserve(&mut self) {
+        let Some(server) = &self.server else { return };
+        let mut reserve = Reserve::for_backups(server, &self.dir.path);
+        reserve.grow(self.inventory.files().map(|file| self.dir.disk_bytes(file)));
+        self.dir.reserve = reserve;
+    }
+
     /// Repeats a step that runs into the server's reserve, as long as old chains can be deleted for it.
     pub(super) fn with_space(&mut self, step: impl Fn(&mut Self) -> anyhow::Result<()>) -> anyhow::Result<()> {
         let mut wanted = FIRST_RETRY_BYTES;
         loop {
+            self.estimate_reserve();
             let result = step(self);
             if self.dir.reserve.bytes == 0 || !result.as_ref().is_err_and(is_disk_full) {
                 return result;
@@ -32,6 +40,7 @@ impl Run<'_> {
     pub(super) fn prune(&mut self, wanted: u64) -> anyhow::Result<bool> {
         let Some(keep_from) = self.keep_from else { return Ok(false) };
         let has_expired = self.newest_taken_by(keep_from).map_or(Ok(false), |kept| self.delete_before(kept))?;
+        self.estimate_reserve();
         Ok(self.oldest_affordable(wanted).map_or(Ok(false), |kept| self.delete_early(kept))? || has_expired)
     }
 
@@ -52,14 +61,12 @@ impl Run<'_> {
     pub(super) fn replace_newest_chain(&mut self) -> anyhow::Result<bool> {
         let (chain, reserve) = (self.inventory.newest(), &self.dir.reserve);
         let may_help = self.keep_from.is_some() && reserve.bytes > 0 && reserve.shortage(0) <= self.sizes.log;
-        let Some(server) = self.source.directories().filter(|_| may_help && chain.last() != Zxid::ZERO) else {
+        let Some(server) = self.server.as_ref().filter(|_| may_help && chain.last() != Zxid::ZERO) else {
             return Ok(false);
         };
-        // The old chain is deleted only afterwards, so both borrow from the reserve for a moment.
-        let reserve = std::mem::replace(&mut self.dir.reserve, Reserve::minimum(&server, &self.dir.path));
-        let added = self.source.snapshot(chain.first(), &self.dir);
-        self.dir.reserve = reserve;
-        let Ok(zxid) = added else { return Ok(false) };
+        // The old chain is about to be deleted, so it does not count.
+        self.dir.reserve = Reserve::for_backups(server, &self.dir.path);
+        let Ok(zxid) = self.source.snapshot(chain.first(), &self.dir) else { return Ok(false) };
         self.added_snapshot(zxid)?;
         let has_deleted = self.delete_early(zxid)?;
         self.anchor.take_if(|anchor| anchor.span.last < zxid);

@@ -42,6 +42,9 @@ pub(in crate::doctor) struct Storage {
     pub alignment: Option<u64>,
     /// Length of the largest existing snapshot, bytes.
     pub snapshot: Option<u64>,
+    /// Bytes of the existing transaction log.
+    #[serde(skip)]
+    pub log: u64,
     /// Bytes of `*.damaged` files.
     #[serde(skip)]
     pub set_aside: u64,
@@ -82,6 +85,7 @@ impl Storage {
             Err(error) => self.not_writable = Some(error.to_string()),
         }
         self.snapshot = file_lengths(&path, |name| name.starts_with("snap.")).max();
+        self.log = file_lengths(&path, |name| ringkeeper_txnlog::format::segment_sequence(name).is_some()).sum();
         self.set_aside = file_lengths(&path, |name| name.ends_with(".damaged")).sum();
         let locks = files.text("/proc/locks").unwrap_or_default();
         let lock = path.join("lock").metadata().ok();

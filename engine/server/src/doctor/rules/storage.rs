@@ -6,6 +6,7 @@ use crate::doctor::facts::{Facts, Storage};
 use crate::doctor::timing::{Percentiles, Timing};
 use crate::doctor::{CheckResult, Severity};
 use ringkeeper_daemon::directory::Mount;
+use ringkeeper_txnlog::space::RESERVE_SEGMENTS;
 
 /// Alignment of the log's writes, bytes.
 const BLOCK: u64 = 4096;
@@ -181,14 +182,16 @@ pub(super) fn space(facts: &Facts) -> Vec<CheckResult> {
         }
         // A new snapshot is written before an older one is removed, beside those that are kept.
         let snapshots = storage.snapshot.unwrap_or(0) * 2;
-        let need = facts.wanted.segment_bytes * FEW_SEGMENTS + snapshots;
+        let (segment, reserve) = (facts.wanted.segment_bytes, RESERVE_SEGMENTS * facts.wanted.segment_bytes);
+        // The space of an existing log is reused.
+        let need = (segment * FEW_SEGMENTS).saturating_sub(storage.log).max(reserve) + snapshots;
         let why = "when space is low, the server deletes old snapshots and transaction logs early; when the disk is full, \
                    it rejects writes and continues to serve reads";
         Some(if free < need {
             CheckResult::error(format!("{found}; the transaction log and snapshots need {}", bytes(need)))
                 .because(why)
                 .remedy(format!("free disk space in {}, or choose another directory", storage.examined))
-        } else if (free as f64) < size as f64 * LITTLE_SPACE {
+        } else if free < 2 * reserve + snapshots || (free as f64) < size as f64 * LITTLE_SPACE {
             CheckResult::warning(found).because(why).remedy("free disk space: a nearly full file system is also slower")
         } else if storage.free_inodes.is_some_and(|inodes| inodes < FEW_INODES) {
             CheckResult::warning(format!("{found}, but only {} free inodes", storage.free_inodes.unwrap_or(0)))
