@@ -82,11 +82,6 @@ settings! {
 }
 
 impl LogConfig {
-    /// Returns true if the log never has more than one write or sync in flight.
-    pub(crate) fn is_serial(&self) -> bool {
-        self.durability == Durability::Always && self.writes_in_flight == 1
-    }
-
     pub fn check(&self) -> Result<(), String> {
         let block = BLOCK as u64;
         if !self.segment_bytes.is_multiple_of(block) || self.segment_bytes < 4 * block || self.segment_bytes > 1 << 40 {

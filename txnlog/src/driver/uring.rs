@@ -74,7 +74,7 @@ impl UringDevice {
                 "{obstacle}, so this log driver cannot be used: use the driver `auto` or `thread`"
             )));
         }
-        let (uring, ended) = new_ring(config).attempt(|| "creating an io_uring".into())?;
+        let (uring, ended) = new_ring().attempt(|| "creating an io_uring".into())?;
         let ring = Rc::new(RefCell::new(Ring {
             sync_delay: (!config.sync_delay.is_zero()).then(|| Box::leak(Box::new(config.sync_delay.into())) as &_),
             uring,
@@ -219,14 +219,10 @@ struct Ring {
 }
 
 /// Makes a ring, and the eventfd that becomes readable when an operation has ended.
-fn new_ring(config: &LogConfig) -> io::Result<(IoUring, Arrivals)> {
-    // Completions are posted when this thread asks for them, and do not interrupt it. This needs Linux 6.1.
-    let mut deferred = IoUring::builder();
-    deferred.setup_single_issuer().setup_defer_taskrun().setup_taskrun_flag();
-    // With several operations in flight, Linux 7.3 at times leaves deferred completions pending without signalling the
-    // eventfd, and the log would wait for ever. With one operation, or without deferral, every completion is signalled.
-    let deferred = config.is_serial().then(|| deferred.build(ENTRIES).ok()).flatten();
-    let uring = deferred.map_or_else(|| IoUring::new(ENTRIES), Ok)?;
+fn new_ring() -> io::Result<(IoUring, Arrivals)> {
+    // Not with IORING_SETUP_DEFER_TASKRUN: Linux 7.3 at times leaves a deferred completion pending without signalling the
+    // eventfd, even with one operation in flight, and the log would wait for ever.
+    let uring = IoUring::new(ENTRIES)?;
     let eventfd = eventfd(0, EventfdFlags::CLOEXEC | EventfdFlags::NONBLOCK)?;
     uring.submitter().register_eventfd(eventfd.as_raw_fd())?;
     let ended = Arrivals::new(eventfd)?;
@@ -254,9 +250,6 @@ impl Ring {
 
     /// Takes completed operations out of the ring and answers them.
     fn reap(&mut self) {
-        if self.uring.submission().taskrun() {
-            enter(&self.uring);
-        }
         loop {
             let Some(entry) = self.uring.completion().next() else { return };
             self.completed(entry.user_data() as usize, entry.result());
@@ -304,7 +297,7 @@ impl Ring {
     }
 }
 
-/// Submits new operations, and has the kernel post the completed ones.
+/// Submits new operations.
 fn enter(uring: &IoUring) {
     loop {
         match uring.submit() {

@@ -168,8 +168,6 @@ impl LogWriter {
         assert_eq!(self.queue.is_empty(), all_written, "appended through {appended}, written through {written}");
         let oldest: u64 = self.in_flight.front().map_or(self.next_batch, |write| write.sequence);
         assert!(self.synced_before <= oldest, "batch {oldest} is in flight, and not on stable storage");
-        let operations: usize = self.in_flight.len() + usize::from(self.syncing.is_some());
-        assert!(operations <= 1 || !self.config.is_serial(), "{operations} operations in flight on a serial log");
         let refused: bool = self.in_flight.iter().any(|write| write.refused);
         assert!(!refused || self.refused_until.is_some(), "a write for which the disk had no room is tried again");
     }
