@@ -192,10 +192,12 @@ impl Log {
             Phase::Releasing { .. } => true,
             // A snapshot may itself wait for the segment, if it has transactions that are not written yet.
             Phase::Idle => {
+                let is_recent = now.since(self.reserve.held_since) < self.log_config.retry_after;
                 let awaits_commit = self.reserve.wanted_snapshot > Some(self.writer.known_committed())
                     && !self.writer.is_resetting()
-                    && now.since(self.reserve.held_since) < self.log_config.retry_after;
-                self.reserve.is_due
+                    && is_recent;
+                // The measurement may wait for a purge on a stalled data disk.
+                self.reserve.is_due && (is_recent || self.reserve.is_low)
                     || awaits_commit
                     || !self.writer.waits_for_segment()
                     || self.can_begin_wanted_snapshot()

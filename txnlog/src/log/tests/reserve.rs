@@ -103,16 +103,20 @@ fn a_snapshot_with_a_wrong_state_fails_the_log_and_replaces_nothing() {
 }
 
 #[test]
-fn a_stalled_measurement_does_not_stop_the_log() {
-    let mut bench = Bench::new(&config(SEGMENT), 1);
-    bench.poll();
-    (1..=50).for_each(|zxid| bench.log.append(Arc::new(batch(zxid - 1, &[3000]))));
-    loop {
-        bench.poll_at(Instant(2_000_000_000));
-        let Some(other) = bench.device.waiting().iter().position(|job| *job != Waiting::Job("space")) else { break };
-        bench.device.step(other);
+fn a_stalled_data_disk_does_not_stop_the_log() {
+    for stalled in ["space", "purge"].map(Waiting::Job) {
+        let mut bench = Bench::new(&config(SEGMENT), 1);
+        bench.serve(1);
+        bench.hand_over(1, Origin::Local);
+        (2..=50).for_each(|zxid| bench.log.append(Arc::new(batch(zxid - 1, &[3000]))));
+        for second in 0..500 {
+            bench.poll_at(Instant(second * 1_000_000_000));
+            if let Some(other) = bench.device.waiting().iter().position(|job| *job != stalled) {
+                bench.device.step(other);
+            }
+        }
+        assert_eq!(bench.log.durable(), Zxid(50), "{stalled:?}");
     }
-    assert_eq!(bench.log.durable(), Zxid(50));
 }
 
 #[test]
