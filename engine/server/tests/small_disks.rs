@@ -131,10 +131,16 @@ fn a_backup_whose_backlog_does_not_fit_continues_from_a_snapshot() {
     let Some((mut server, _volume)) = prepare(&[("autopurge.snapRetainCount", "100")]) else { return };
     server.restart();
     let (data, backup) = (server.data_dir(), server.data_dir().join("backup"));
-    for bytes in [MIB / 8, 6 * MIB] {
+    let mut warnings = String::new();
+    for bytes in [MIB / 8, 8 * MIB] {
         write(&server, bytes);
-        wait_until("a run succeeds", || ringkeeper(&[&"backup", &data, &backup, &"--keep", &"7d"]).status == Some(0));
+        wait_until("a run succeeds", || {
+            let output = ringkeeper(&[&"backup", &data, &backup, &"--keep", &"7d"]);
+            warnings += &output.err;
+            output.status == Some(0)
+        });
     }
+    assert!(warnings.contains("earlier than --keep"), "{warnings}");
     json_object(&[&"restore", &backup, &"--verify"]);
 }
 

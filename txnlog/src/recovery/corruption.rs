@@ -9,7 +9,7 @@ use super::scan::{Expected, Found, Scanner, Segment};
 use super::{Dirs, Outcome, Recovery};
 use crate::bug::{InjectedBug, inject_bug};
 use crate::config::LogConfig;
-use crate::disk::{Disk, Entry, Space};
+use crate::disk::{Disk, Entry};
 use crate::epochs::{self, EPOCHS, Epochs};
 use crate::error::{Attempt, Corruption, OpenError};
 use crate::format::{
@@ -18,6 +18,7 @@ use crate::format::{
 use crate::inventory;
 use crate::segment::{self, sync_dir, sync_file, write_zeros};
 use crate::snapshot::{self, snapshot_zxid, task};
+use crate::space::RESERVE_SEGMENTS;
 use crate::writer::{Chain, CurrentSegment, FirstBatch, PrepareOp, SegmentStart, Tail};
 use ringkeeper_base::rng::SplitMix64;
 use ringkeeper_protocol::ids::Standing;
@@ -353,7 +354,9 @@ impl Recovery {
         for candidate in self.snapshots.iter().filter(|c| c.void) {
             data.remove(&candidate.name).attempt(|| format!("removing {}", data.describe(&candidate.name)))?;
         }
-        if data.space().is_none_or(Space::is_half_free) {
+        let lengths = outcome.damaged.iter().filter_map(|name| data.open(name).and_then(|file| file.len()).ok());
+        let reserve = lengths.max().unwrap_or(0) + RESERVE_SEGMENTS * self.log_config.segment_bytes;
+        if data.space().is_none_or(|space| space.free >= 2 * reserve) {
             return put_aside(&**data, outcome.damaged.iter().map(|n| &**n), self.log_config.bug);
         }
         // The state was recovered without them, so they are the only copy of nothing.

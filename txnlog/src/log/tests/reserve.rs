@@ -108,8 +108,11 @@ fn a_stalled_data_disk_does_not_stop_the_log() {
         let mut bench = Bench::new(&config(SEGMENT), 1);
         bench.serve(1);
         bench.hand_over(1, Origin::Local);
-        (2..=50).for_each(|zxid| bench.log.append(Arc::new(batch(zxid - 1, &[3000]))));
         for second in 0..500 {
+            if second == 20 {
+                assert!(bench.device.waiting().contains(&stalled));
+                (2..=50).for_each(|zxid| bench.log.append(Arc::new(batch(zxid - 1, &[3000]))));
+            }
             bench.poll_at(Instant(second * 1_000_000_000));
             if let Some(other) = bench.device.waiting().iter().position(|job| *job != stalled) {
                 bench.device.step(other);

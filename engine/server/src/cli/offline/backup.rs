@@ -110,10 +110,10 @@ fn to_file(server: &Address, arguments: &Arguments) -> anyhow::Result<ExitCode> 
         "{} is an incremental backup directory: use --into instead of --to, or pass a file name",
         to.display()
     );
-    let directories = RemoteSource(server).directories();
     let mut response = server.get("snapshot")?.or_refusal()?;
     let zxid = response.last_zxid()?;
     let to = if to.is_dir() { to.join(snapshot_name(zxid)) } else { to.to_owned() };
+    let directories = RemoteSource(server).directories();
     let bytes = save_snapshot(&to, directories.as_ref(), |file| super::download::receive(&mut response, file))?;
     let facts = json!({"backup": to.display().to_string(), "zxid": zxid.to_string(), "bytes": bytes});
     tell([facts], arguments.json)
