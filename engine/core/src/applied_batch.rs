@@ -8,11 +8,13 @@
 use crate::exchange::{Answer, ClientSink, Committed, Origin};
 use crate::frame::{Frame, FrameBatch, Frames};
 use crate::frontend::Frontend;
-use crate::ids::{ConnId, Zxid};
-use crate::tree::{Applied, CapturedNode, Change, Image, OpResult, Tree};
+use crate::ids::{ConnId, Tag, Zxid};
+use crate::tree::{Applied, Change, Image, OpResult, Tree, UndoIndex, View};
+use crate::txn::TxnType;
 use crate::watch::WatchFilter;
+use core::borrow::Borrow;
+use core::cell::OnceCell;
 use core::ops::Range;
-use std::collections::VecDeque;
 use std::sync::Arc;
 
 /// Most entries for which a new batch reserves memory.
@@ -30,24 +32,22 @@ pub struct AppliedBatch {
     results: Vec<OpResult>,
     changes: Vec<Change>,
     text: String,
+    images: Vec<(Zxid, Image)>,
+    /// No image leads back across this transaction.
+    last_without_images: Zxid,
     /// One bit for each frontend that has a connection among the entries.
     addressed: [u64; 4],
 }
 
 #[derive(Debug)]
 enum Entry {
-    /// The next frame, with the numbers of its results, its changes and the bytes of its text.
+    /// The next frame, with the numbers of its results, its changes, the bytes of its text, and its images.
     Committed {
         origin: Option<Origin>,
-        lengths: [usize; 3],
-        images: Option<Box<[Image]>>,
+        lengths: [usize; 4],
+        has_images: bool,
     },
     Answer(Box<(Zxid, Answer)>),
-    Captured {
-        conn: ConnId,
-        zxid: Zxid,
-        node: Box<CapturedNode>,
-    },
 }
 
 impl AppliedBatch {
@@ -73,7 +73,7 @@ impl AppliedBatch {
         let (mut changes, mut text) = (&self.changes[..], &self.text[..]);
         sizes.iter().zip(FILTERED_MAX).any(|(size, most)| *size > most)
             || self.entries.iter().any(|entry| {
-                let Entry::Committed { lengths: [_, count, bytes], .. } = entry else { return false };
+                let Entry::Committed { lengths: [_, count, bytes, _], .. } = entry else { return false };
                 let (own_changes, own_text);
                 ((own_changes, changes), (own_text, text)) = (changes.split_at(*count), text.split_at(*bytes));
                 own_changes.iter().any(|change| watches.may_match(&own_text[change.path.clone()]))
@@ -85,35 +85,61 @@ impl AppliedBatch {
         self.frames.iter().flat_map(|(batch, range)| Frames { rest: &batch.as_bytes()[range.clone()] })
     }
 
-    /// Passes the batch to a frontend, which uses the entries for its own connections. The tree must include the batch. It may be
-    /// newer, but then [`Frontend::catch_up`] and [`Frontend::settle`] must wait until all batches through its state have been delivered.
-    pub fn deliver(&self, tree: &Tree, frontend: &mut Frontend) {
-        let index = frontend.index();
-        if !self.is_for(index) && !frontend.follows_all_transactions() {
-            return;
+    /// Passes batches to a frontend, which uses the entries for its own connections. They must be all that `tree` shows
+    /// and the frontend has not seen.
+    pub fn deliver(batches: &[impl Borrow<AppliedBatch>], tree: &Tree, frontend: &mut Frontend) {
+        let batches = || batches.iter().map(Borrow::<AppliedBatch>::borrow);
+        let undo = OnceCell::new();
+        // A tree that has replaced the pinned one has other slots.
+        let has_overtaken_reads = frontend.has_overtaken_reads(tree);
+        let oldest = batches().map(|batch| batch.last_without_images).max().unwrap_or_default();
+        let view_of = |state: Zxid| {
+            if state == tree.last_zxid() {
+                return Some(View::current(tree));
+            }
+            let build = || UndoIndex::new(batches().flat_map(|batch| &batch.images));
+            (has_overtaken_reads && state >= oldest).then(|| View::undoing(tree, undo.get_or_init(build), state))
+        };
+        for batch in batches() {
+            if batch.is_for(frontend.index()) || frontend.follows_all_transactions() || has_overtaken_reads {
+                batch.deliver_entries(tree, &view_of, frontend);
+            }
         }
-        let (mut frames, mut applied, mut ends) = (self.transactions(), Applied::default(), [0; 3]);
+    }
+
+    /// `view_of` returns the state after a transaction, if that can still be read.
+    fn deliver_entries<'a>(&self, tree: &Tree, view_of: &dyn Fn(Zxid) -> Option<View<'a>>, frontend: &mut Frontend) {
+        let (mut frames, mut applied, mut ends) = (self.transactions(), Applied::default(), [0; 4]);
         for entry in &self.entries {
             match entry {
-                Entry::Committed { origin, lengths, images } => {
+                Entry::Committed { origin, lengths, has_images } => {
                     let (frame, starts) = (frames.next().expect("each transaction has its frame"), ends);
-                    ends = [0, 1, 2].map(|at| starts[at] + lengths[at]);
-                    let is_own = origin.is_some_and(|origin| origin.conn.frontend == index);
-                    if !is_own && !frontend.follows_all_transactions() {
+                    ends = [0, 1, 2, 3].map(|at| starts[at] + lengths[at]);
+                    let own = origin.map(|origin| origin.conn).filter(|conn| conn.frontend == frontend.index());
+                    if let Some(conn) = own {
+                        frontend.run_reads_at(conn, frame.prev_zxid(), view_of, tree);
+                    } else if *has_images && precedes_its_reply(&frame) {
+                        frontend.run_all_reads_at(frame.prev_zxid(), view_of, tree);
+                    }
+                    if own.is_none() && !frontend.follows_all_transactions() {
                         continue;
                     }
                     self.results[starts[0]..ends[0]].clone_into(&mut applied.results);
                     self.changes[starts[1]..ends[1]].clone_into(&mut applied.changes);
                     self.text[starts[2]..ends[2]].clone_into(&mut applied.text);
-                    (applied.zxid, applied.images) = (frame.zxid(), images.as_deref().map(<[Image]>::to_vec));
+                    let images = || self.images[starts[3]..ends[3]].iter().map(|(_, image)| image.clone()).collect();
+                    applied.images = (*has_images && frontend.has_long_reads()).then(images);
+                    applied.zxid = frame.zxid();
                     frontend
                         .committed(tree, &Committed { zxid: frame.zxid(), origin: *origin, frame, applied: &applied });
                 }
-                Entry::Answer(answer) if answer.1.conn().frontend == index => {
+                Entry::Answer(answer) if answer.1.conn().frontend == frontend.index() => {
+                    if let Answer::Decided { conn, .. } | Answer::Reconfigured { conn, .. } = answer.1 {
+                        frontend.run_reads_at(conn, answer.0, view_of, tree);
+                    }
                     frontend.answer(tree, answer.0, answer.1.clone());
                 }
                 Entry::Answer(_) => {}
-                Entry::Captured { conn, zxid, node } => frontend.read_captured(*conn, *zxid, node, tree),
             }
         }
     }
@@ -121,14 +147,15 @@ impl AppliedBatch {
     fn address(&mut self, conn: ConnId) {
         self.addressed[usize::from(conn.frontend / 64)] |= 1 << (conn.frontend % 64);
     }
-
-    fn capture(&mut self, tree: &Tree, conn: ConnId, path: &str) {
-        self.address(conn);
-        self.entries.push(Entry::Captured { conn, zxid: tree.last_zxid(), node: Box::new(tree.capture(path)) });
-    }
 }
 
-/// Records everything but the znodes of overtaken reads, which need an [`Outbox`].
+/// Returns true for a transaction that has no origin although a client may have asked for it: a reconfiguration, or a
+/// part of a large deletion.
+fn precedes_its_reply(frame: &Frame<'_>) -> bool {
+    frame.txn_type() == TxnType::Reconfig as i32
+        || frame.txn_type() == TxnType::Multi as i32 && frame.tag() == Tag::NONE
+}
+
 impl ClientSink for AppliedBatch {
     fn next_frames(&mut self, batch: &Arc<FrameBatch>, at: usize) {
         self.frames.push((Arc::clone(batch), at..at));
@@ -144,8 +171,12 @@ impl ClientSink for AppliedBatch {
         self.results.extend_from_slice(results);
         self.changes.extend_from_slice(changes);
         self.text.push_str(text);
-        let (lengths, images) = ([results.len(), changes.len(), text.len()], images.as_deref().map(Box::from));
-        self.entries.push(Entry::Committed { origin: committed.origin, lengths, images });
+        match images {
+            Some(images) => self.images.extend(images.iter().map(|image| (committed.zxid, image.clone()))),
+            None => self.last_without_images = committed.zxid,
+        }
+        let lengths = [results.len(), changes.len(), text.len(), images.as_ref().map_or(0, Vec::len)];
+        self.entries.push(Entry::Committed { origin: committed.origin, lengths, has_images: images.is_some() });
         if let Some(Origin { conn, .. }) = committed.origin {
             self.address(conn);
         }
@@ -161,19 +192,8 @@ impl ClientSink for AppliedBatch {
 #[derive(Debug, Default)]
 pub struct Outbox {
     batch: AppliedBatch,
-    /// The connections by frontend and slot.
-    conns: Vec<Vec<Progress>>,
     /// See [`ClientSink::is_behind_with_events`]: true if any frontend is.
     pub is_behind_with_events: bool,
-}
-
-/// How far the requests of a connection are answered.
-#[derive(Debug, Default)]
-struct Progress {
-    generation: u32,
-    answered: u64,
-    /// Reads between its requests: the number of requests before each, and its path.
-    reads: VecDeque<(u64, Box<str>)>,
 }
 
 impl Outbox {
@@ -189,36 +209,11 @@ impl Outbox {
             results: Vec::with_capacity(entries),
             changes: Vec::with_capacity(entries),
             text: String::with_capacity((2 * self.batch.text.len()).min(64 * RESERVED_MAX)),
+            images: Vec::with_capacity(self.batch.images.len().min(RESERVED_MAX)),
             ..AppliedBatch::default()
         };
         Some(core::mem::replace(&mut self.batch, next))
     }
-
-    /// Counts an answered request, and captures the znodes of the reads that follow it.
-    fn answered(&mut self, tree: &Tree, conn: ConnId) {
-        let Some(progress) = progress_of(&mut self.conns, conn) else { return };
-        progress.answered += 1;
-        while let Some((_, path)) = progress.reads.pop_front_if(|(after, _)| *after <= progress.answered) {
-            self.batch.capture(tree, conn, &path);
-        }
-    }
-}
-
-/// Returns `None` if a newer connection has the slot.
-fn progress_of(conns: &mut Vec<Vec<Progress>>, conn: ConnId) -> Option<&mut Progress> {
-    let (frontend, slot) = (usize::from(conn.frontend), conn.slot as usize);
-    if conns.len() <= frontend {
-        conns.resize_with(frontend + 1, Vec::new);
-    }
-    let slots = &mut conns[frontend];
-    if slots.len() <= slot {
-        slots.resize_with(slot + 1, Progress::default);
-    }
-    let progress = &mut slots[slot];
-    if conn.generation.wrapping_sub(progress.generation).cast_signed() > 0 {
-        *progress = Progress { generation: conn.generation, ..Progress::default() };
-    }
-    (progress.generation == conn.generation).then_some(progress)
 }
 
 impl ClientSink for Outbox {
@@ -232,28 +227,13 @@ impl ClientSink for Outbox {
 
     fn committed(&mut self, tree: &Tree, committed: &Committed<'_>) {
         self.batch.committed(tree, committed);
-        if let Some(Origin { conn, .. }) = committed.origin {
-            self.answered(tree, conn);
-        }
     }
 
     fn answer(&mut self, tree: &Tree, zxid: Zxid, answer: Answer) {
-        let (conn, is_reply) = (answer.conn(), matches!(answer, Answer::Decided { .. } | Answer::Reconfigured { .. }));
         self.batch.answer(tree, zxid, answer);
-        if is_reply {
-            self.answered(tree, conn);
-        }
     }
 
     fn is_behind_with_events(&self) -> bool {
         self.is_behind_with_events
-    }
-
-    fn capture(&mut self, tree: &Tree, conn: ConnId, after: u64, path: &str) {
-        match progress_of(&mut self.conns, conn) {
-            Some(progress) if progress.answered < after => progress.reads.push_back((after, path.into())),
-            Some(_) => self.batch.capture(tree, conn, path),
-            None => {}
-        }
     }
 }

@@ -30,6 +30,8 @@ pub enum Defect {
     ResubmittedTooEarly,
     /// A watch event is sent after the reply to the change that it announces.
     WatchAfterData,
+    /// With client executors, a read between two writes shows the end of their batch.
+    ReadShowsLaterWrite,
     /// The tree is replaced, and writes of others are prepared, while earlier proposals have not been applied.
     RestoreWithoutBarrier,
     /// A server appends to a history that was truncated, before the truncation is durable.

@@ -22,9 +22,6 @@ pub enum FrontendRequest {
     Connect { conn: ConnId, session: SessionId, passwd: Box<[u8]>, timeout_ms: i32, read_only: bool },
     /// A request that only the replica can decide: a write, a sync, the end of the session.
     Request { conn: ConnId, session: SessionId, since: Instant, request: Request<SharedBytes> },
-    /// A read waits between the connection's first `after` requests and the next one, and the frontend is on another executor:
-    /// it needs the znode as it is at that point.
-    Capture { conn: ConnId, after: u64, path: Box<str> },
     /// The connection is gone; it may have had a session.
     Gone { conn: ConnId, session: SessionId },
     /// The client has ended its session, which only this server knows.
@@ -188,8 +185,6 @@ pub trait ClientSink {
     fn has_transactions(&self) -> bool {
         false
     }
-    /// Receives a [`FrontendRequest::Capture`].
-    fn capture(&mut self, _tree: &Tree, _conn: ConnId, _after: u64, _path: &str) {}
     fn committed(&mut self, tree: &Tree, committed: &Committed<'_>);
     /// Receives an answer that changes nothing; `zxid` is the newest transaction applied by then.
     fn answer(&mut self, tree: &Tree, zxid: Zxid, answer: Answer);

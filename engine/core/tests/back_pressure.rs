@@ -228,3 +228,44 @@ fn a_watcher_that_stays_slower_than_the_writes_is_closed_at_its_limit() {
     });
     assert_eq!(closed_after, Some(2_050), "each event of 1 KiB adds half of it to the backlog");
 }
+
+/// Sends reads that are small now, between a write that makes them large and one that makes them small again.
+fn send_growing_reads(server: &mut Server, conn: ConnId, path: &str, reads: i32) {
+    server.send(conn, 0, &set(path, &vec![7; MIB / 4], -1));
+    (1..=reads).for_each(|xid| server.send(conn, xid, &get(path, false)));
+    server.send(conn, reads + 1, &set(path, b"", -1));
+}
+
+#[test]
+fn overtaken_reads_that_have_grown_wait_for_their_clients() {
+    let mut sockets = SlowSockets::start(FrontendConfig::default());
+    let path = |conn: ConnId| format!("/{}", conn.slot);
+    let clients = sockets.slow_clients(12, |server, conn| server.create_all(conn, [path(conn)], 0));
+    clients.iter().for_each(|conn| send_growing_reads(&mut sockets.server, *conn, &path(*conn), 30));
+    let peak = (0..100).map(|_| sockets.iteration(|_| 0)).max().unwrap();
+    assert_eq!(sockets.server.tree.get(&path(clients[0])).unwrap().stat().version, 2, "the write has not waited");
+    let peak = peak.max(sockets.drain(50_000));
+    assert!(peak < BUFFERS * 3 / 2, "{peak} bytes");
+    for conn in clients {
+        let is_large = |read: &&Read| matches!(read, Read::Reply { body, .. } if body.len() > MIB / 4);
+        let reads = sockets.server.reads(conn);
+        assert_eq!((reads.len(), reads.iter().filter(is_large).count()), (32, 30));
+    }
+}
+
+#[test]
+fn overtaken_reads_of_a_stalled_client_keep_old_values_only_up_to_the_memory_for_responses() {
+    for (overwritten, is_closed) in [(BUFFERS / 2, false), (2 * BUFFERS, true)] {
+        let mut sockets = SlowSockets::start(FrontendConfig::default());
+        let writer = sockets.server.client();
+        let paths: Vec<String> = (0..overwritten / (MIB / 2)).map(|n| format!("/{n}")).collect();
+        paths.iter().for_each(|path| _ = sockets.server.call(writer, &create(path, &vec![7; MIB / 2], 0)).unwrap());
+        let slow = sockets.slow_clients(1, |server, conn| send_growing_reads(server, conn, "/", 100));
+        (0..20).for_each(|_| _ = sockets.iteration(|_| 0));
+        paths.iter().for_each(|path| _ = sockets.server.call(writer, &set(path, b"", -1)).unwrap());
+        sockets.drain(MIB);
+        let xids = sockets.server.xids(slow[0]);
+        assert!(xids.iter().copied().eq(0..xids.len() as i32), "no reply is skipped");
+        assert_eq!((sockets.server.closed == slow, xids.len() < 102), (is_closed, is_closed));
+    }
+}

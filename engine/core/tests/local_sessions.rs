@@ -1,5 +1,6 @@
 //! Sessions that only one server knows, until they create an ephemeral node.
 
+use crate::pipelines::{Session, encode};
 use crate::support::{Read, Server, create, exchange, exchange_with, exists, get, list, set, unite};
 use core::time::Duration;
 use ringkeeper_core::error_code::ErrorCode;
@@ -145,30 +146,18 @@ fn first_ephemeral_upgrades_a_local_session_to_global() {
 
 #[test]
 fn requests_around_an_upgrade_are_executed_and_answered_in_order() {
-    for with_replica in [true, false] {
-        let frontend = FrontendConfig { upgrade_sessions: true, with_replica, ..FrontendConfig::default() };
-        let mut server = Server::start_with(config(), frontend);
-        server.sync();
-        let (conn, ..) = connect(&mut server, 0, &NONE);
-        server.send(conn, 1, &create("/a", b"", 0));
-        // This server has no outbox to capture the znode of a short read.
-        let read =
-            if with_replica { exists("/e", false) } else { Request::GetChildren { path: "/e".into(), watch: false } };
-        server.send(conn, 2, &read);
-        server.send(conn, 3, &create("/e", b"", 1));
-        server.send(conn, 4, &read);
-        server.send(conn, 5, &create("/e", b"", 1));
-        server.send(conn, 6, &set("/a", b"", -1));
-        server.send(conn, 7, &Request::CloseSession);
-        for _ in 0..9 {
-            server.sync();
-            server.frontend.settle(&server.tree);
+    for has_executors in [false, true] {
+        let frontend = FrontendConfig { upgrade_sessions: true, ..FrontendConfig::default() };
+        let mut session = Session::open_with(has_executors, config(), frontend);
+        let (read, ephemeral) = (|| exists("/e", false), || create("/e", b"", 1));
+        let requests =
+            [create("/a", b"", 0), read(), ephemeral(), read(), ephemeral(), set("/a", b"", -1), Request::CloseSession];
+        let error = |read| if let Read::Reply { err, .. } = read { err } else { panic!("{read:?}") };
+        let errors: Vec<i32> = session.pipeline(&requests.each_ref().map(encode)).0.into_iter().map(error).collect();
+        assert_eq!(errors, [0, ErrorCode::NoNode.wire(), 0, 0, ErrorCode::NodeExists.wire(), 0, 0], "{has_executors}");
+        if let Session::Whole(server, _) = session {
+            assert_eq!((local_and_global(&server), server.tree.ephemeral_count()), ((0, 0), 0));
         }
-        let error = |read| if let Read::Reply { xid, err, .. } = read { (xid, err) } else { panic!("{read:?}") };
-        let errors: Vec<(i32, i32)> = server.reads(conn).into_iter().map(error).collect();
-        let (no, exists) = (ErrorCode::NoNode.wire(), ErrorCode::NodeExists.wire());
-        assert_eq!(errors, [(1, 0), (2, no), (3, 0), (4, 0), (5, exists), (6, 0), (7, 0)], "{with_replica}");
-        assert_eq!((local_and_global(&server), server.tree.ephemeral_count()), ((0, 0), 0));
     }
 }
 

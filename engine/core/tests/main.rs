@@ -17,6 +17,7 @@ mod listings;
 mod local_sessions;
 mod memory;
 mod one_server;
+mod pipelines;
 mod read_only;
 mod session_passwords;
 mod spread;

@@ -16,7 +16,7 @@ use std::sync::Arc;
 const NOW: Instant = Instant(1);
 
 /// One replica, two frontends, one published copy of the tree.
-struct Spread {
+pub struct Spread {
     replica: Replica,
     tree: Tree,
     published: Tree,
@@ -27,14 +27,18 @@ struct Spread {
 
 impl Spread {
     fn start() -> Spread {
+        Spread::start_with(ReplicaConfig::default(), &FrontendConfig::default())
+    }
+
+    pub fn start_with(replica: ReplicaConfig, frontend: &FrontendConfig) -> Spread {
         let tree = Tree::new();
-        let replica = Replica::new(ReplicaConfig::default(), Epochs::default(), &tree, Vec::new(), Default::default());
-        let config = |index| FrontendConfig { index, with_replica: false, ..FrontendConfig::default() };
+        let replica = Replica::new(replica, Epochs::default(), &tree, Vec::new(), Default::default());
+        let config = |index| FrontendConfig { index, with_replica: false, ..frontend.clone() };
         let frontends = (0..2).map(|index| Frontend::new(config(index))).collect();
         Spread {
             replica,
+            published: tree.clone(),
             tree,
-            published: Tree::new(),
             frontends,
             inputs: vec![Input::Tick],
             outbox: Outbox::default(),
@@ -71,12 +75,12 @@ impl Spread {
 
     fn deliver(&mut self, bulletin: &AppliedBatch) {
         for frontend in &mut self.frontends {
-            bulletin.deliver(&self.published, frontend);
+            AppliedBatch::deliver(&[bulletin], &self.published, frontend);
             frontend.settle(&self.published);
         }
     }
 
-    fn settle(&mut self) {
+    pub fn settle(&mut self) {
         while self.frontends.iter().any(Frontend::has_requests) || !self.inputs.is_empty() {
             let bulletin = self.iterate_replica();
             self.publish(&bulletin);
@@ -86,7 +90,29 @@ impl Spread {
         }
     }
 
-    fn client(&mut self, frontend: usize) -> ConnId {
+    /// Runs until nothing is left to do, and commits only when the frontend has submitted all that it can. Returns the
+    /// connection's output, and the number of commits.
+    pub fn finish(&mut self, conn: ConnId) -> (Vec<u8>, usize) {
+        let (mut output, mut commits) = (Vec::new(), 0);
+        loop {
+            output.extend(self.output(conn));
+            let frontend = &mut self.frontends[usize::from(conn.frontend)];
+            frontend.end_iteration();
+            assert_eq!(frontend.invariants(), Ok(()));
+            if frontend.is_due() {
+                frontend.settle(&self.published);
+            } else if frontend.has_requests() || self.replica.is_due() {
+                let batch = self.iterate_replica();
+                commits += usize::from(batch.has_transactions());
+                self.publish(&batch);
+                self.deliver(&batch);
+            } else {
+                return (output, commits);
+            }
+        }
+    }
+
+    pub fn client(&mut self, frontend: usize) -> ConnId {
         let conn = self.frontends[frontend].open(NOW, "127.0.0.1:1".parse().unwrap());
         self.receive(conn, &connect_request(0, 0, &[], None));
         self.settle();
@@ -95,7 +121,7 @@ impl Spread {
         conn
     }
 
-    fn receive(&mut self, conn: ConnId, bytes: &[u8]) {
+    pub fn receive(&mut self, conn: ConnId, bytes: &[u8]) {
         self.frontends[usize::from(conn.frontend)].receive(NOW, conn, &bytes[4..], &self.published);
     }
 

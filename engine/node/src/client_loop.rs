@@ -4,6 +4,7 @@ use crate::progress::Progress;
 use crate::published_tree::{HeldTree, PublishedTree, TreeRef};
 use crate::queues::{Numbered, Queues, ToReplica};
 use crate::{Clock, ReplicaLoop};
+use ringkeeper_core::applied_batch::AppliedBatch;
 use ringkeeper_core::exchange::{ClientSink, Inbox};
 use ringkeeper_core::frontend::{Frontend, FrontendConfig};
 use ringkeeper_core::ids::Instant;
@@ -21,6 +22,8 @@ pub struct ClientLoop {
     published_tree: PublishedTree,
     /// Batch that was taken from the queue before the tree that shows it was published.
     early: Option<Numbered>,
+    /// Batches that are being delivered; empty otherwise.
+    batches: Vec<Arc<AppliedBatch>>,
     requests: Inbox,
     stall: ReplicaStall,
     progress: Progress,
@@ -60,6 +63,7 @@ impl ClientLoop {
             queues,
             published_tree,
             early: None,
+            batches: Vec::new(),
             requests: Inbox::new(),
             stall: ReplicaStall::default(),
             progress: Progress::default(),
@@ -129,7 +133,7 @@ impl ClientLoop {
 
     /// Returns the published tree, after everything that it shows was reported to the frontend.
     pub(crate) fn up_to_date(&mut self) -> (&mut Frontend, TreeRef<'_>) {
-        let ClientLoop { frontend, index, queues, published_tree, early, stall, .. } = self;
+        let ClientLoop { frontend, index, queues, published_tree, early, batches, stall, .. } = self;
         let (arrived, processed) = (queues.commits.arrived(), queues.commits.processed());
         frontend.hold_reads(Some(arrived).filter(|_| arrived > processed && !stall.is_overdue(processed)));
         let copy = published_tree.read();
@@ -141,7 +145,11 @@ impl ClientLoop {
                 *early = Some((number, batch));
                 break;
             }
-            batch.deliver(&tree, frontend);
+            batches.push(batch);
+        }
+        if !batches.is_empty() {
+            AppliedBatch::deliver(batches, &tree, frontend);
+            batches.clear();
         }
         frontend.catch_up(&tree);
         (frontend, tree)
@@ -170,6 +178,7 @@ mod tests {
             queues: Arc::clone(&queues),
             published_tree,
             early: None,
+            batches: Vec::new(),
             requests,
             stall,
             progress: Progress::default(),
@@ -214,6 +223,7 @@ mod tests {
             queues: Arc::clone(&queues),
             published_tree,
             early: None,
+            batches: Vec::new(),
             requests,
             stall: ReplicaStall::default(),
             progress: Progress::default(),

@@ -502,6 +502,7 @@ pub const BUGS: &[Bug] = &[
     bug("session moved without fencing", Defect::MovedWithoutFencing, Mode::Safety),
     bug("committed request submitted again", Defect::ResubmittedTooEarly, Mode::Safety),
     bug("watch event after the data", Defect::WatchAfterData, Mode::Safety),
+    bug("read shows a later write", Defect::ReadShowsLaterWrite, Mode::Safety),
     bug("tree replaced before all is applied", Defect::RestoreWithoutBarrier, Mode::Safety),
     bug("built on a cut that is not durable", Defect::TruncationNotDurable, Mode::Safety),
     forced("promise lost with the disk", Defect::LostEpochIgnored, new_disk_meets_deposed),

@@ -46,7 +46,7 @@ impl Tree {
         }
         let source = Source { frame: *frame, batch };
         let kind = TxnType::from_wire(frame.txn_type()).ok_or(ApplyError::UnknownType(frame.txn_type()))?;
-        self.begin_images();
+        self.begin_images(out.images.take());
         match kind {
             TxnType::Create => self.create(source, txn::read_create(frame.body())?, false, out)?,
             TxnType::Delete => self.delete(source, &txn::read_delete(frame.body())?.path, out)?,

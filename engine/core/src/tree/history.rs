@@ -1,4 +1,4 @@
-//! Earlier versions of znodes, so that a read that takes several iterations sees one state while writes continue.
+//! Earlier versions of znodes, so that a read sees one state although later writes have been applied.
 //!
 //! While a [`Pin`] exists, every transaction reports the [`Image`]s of the records that it changes. A reader's
 //! [`History`] keeps those that one of its states needs. The tree itself keeps nothing, so a reader on another thread
@@ -14,9 +14,19 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+/// Images for which a buffer keeps its memory from one transaction to the next.
+const KEPT_IMAGES: usize = 256;
+
 /// Makes a tree and its clones report images until it is dropped.
 #[derive(Debug)]
 pub struct Pin(Arc<AtomicUsize>);
+
+impl Pin {
+    /// Returns false if `tree` has replaced the one that was pinned.
+    pub fn holds(&self, tree: &Tree) -> bool {
+        Arc::ptr_eq(&self.0, &tree.pins)
+    }
+}
 
 impl Drop for Pin {
     fn drop(&mut self) {
@@ -27,7 +37,7 @@ impl Drop for Pin {
 /// The state of a slot before a change.
 #[derive(Clone)]
 pub struct Image {
-    slot: Slot,
+    pub(super) slot: Slot,
     /// The record without its name and data; `None` if the slot was vacant.
     pub(super) record: Option<NodeRecord>,
     pub(super) acl: AclRef,
@@ -36,7 +46,7 @@ pub struct Image {
     /// Length of the data that `content` had, even if the data was not kept.
     pub(super) data_len: usize,
     /// Hash of the path, if the change deletes the znode.
-    deleted: Option<PathHash>,
+    pub(super) deleted: Option<PathHash>,
 }
 
 impl core::fmt::Debug for Image {
@@ -71,8 +81,13 @@ impl Tree {
 
     /// Starts to collect the images of a transaction if a reader wants them. A reader on another thread that pins the
     /// tree a moment later notices the gap, and starts again.
-    pub(super) fn begin_images(&mut self) {
-        self.images = (self.pins.load(Ordering::Relaxed) > 0 && !self.twin.is_repeating()).then(Vec::new);
+    pub(super) fn begin_images(&mut self, buffer: Option<Vec<Image>>) {
+        self.images = (self.pins.load(Ordering::Relaxed) > 0 && !self.twin.is_repeating()).then(|| {
+            let mut images = buffer.unwrap_or_default();
+            images.clear();
+            images.shrink_to(KEPT_IMAGES);
+            images
+        });
     }
 
     #[inline]
@@ -82,7 +97,7 @@ impl Tree {
         }
     }
 
-    #[cold]
+    #[inline(never)]
     fn push_image(&mut self, slot: Slot, changing: Changing) {
         let node = &self.slab[slot];
         let image = Image {
@@ -98,7 +113,7 @@ impl Tree {
 }
 
 /// An image, and the transaction that replaced it.
-pub(super) type Version = (Zxid, Image);
+pub type Version = (Zxid, Image);
 
 /// The versions that the open states of one reader need.
 #[derive(Debug, Default)]
@@ -114,16 +129,17 @@ pub struct History {
     deletions: VecDeque<(PathHash, Zxid, Slot)>,
     /// Slot after which the sweep continues.
     swept: Option<Slot>,
+    /// Versions that earlier sweeps have looked at beyond their count.
+    swept_ahead: usize,
     /// States before this one cannot be read any more.
     oldest_readable: Zxid,
     bytes: usize,
 }
 
 impl History {
-    /// Keeps the present state of `tree` readable until [`History::close`]. The tree must be pinned, and every later
-    /// transaction must be recorded.
-    pub fn open(&mut self, tree: &Tree) -> Zxid {
-        let state = tree.last_zxid();
+    /// Keeps a state readable until [`History::close`]. The tree must be pinned, and every transaction after `state`
+    /// must be recorded from now on.
+    pub fn open(&mut self, state: Zxid) -> Zxid {
         if state < self.through {
             self.clear();
         }
@@ -183,7 +199,7 @@ impl History {
                 None => self.add(newest, applied.zxid, image),
             }
         }
-        self.sweep(2 * images.len());
+        self.sweep(4 * images.len());
         images.len()
     }
 
@@ -212,24 +228,29 @@ impl History {
         self.states.is_empty() && !(self.versions.is_empty() && self.deletions.is_empty())
     }
 
-    /// Looks at the next `count` slots, and frees their versions that no readable state needs.
+    /// Looks at the next `count` versions, and frees those that no readable state needs.
     pub fn sweep(&mut self, count: usize) {
-        let History { states, versions, deleted, deletions, swept, oldest_readable, bytes, .. } = self;
+        let History { states, versions, deleted, deletions, swept, swept_ahead, oldest_readable, bytes, .. } = self;
         let oldest = states.range(*oldest_readable..).next().map(|(state, _)| *state);
         for _ in 0..count.min(deletions.len()) {
             let is_unused = |(_, zxid, _): &mut (PathHash, Zxid, Slot)| oldest.is_none_or(|oldest| *zxid <= oldest);
             let Some(deletion) = deletions.pop_front_if(is_unused) else { break };
             deleted.remove(&deletion);
         }
-        for _ in 0..count.min(versions.len()) {
+        // A slot is swept as a whole, and may have a version for each of thousands of states.
+        for _ in 0..versions.len() {
+            if *swept_ahead >= count {
+                break;
+            }
             let after = swept.map_or(Bound::Unbounded, Bound::Excluded);
             *swept = versions.range((after, Bound::Unbounded)).next().map(|(slot, _)| *slot);
             let Some(slot) = *swept else { continue };
-            let mut kept: Vec<Version> = Vec::new();
+            let all = versions.remove(&slot).unwrap_or_default();
+            let mut kept: Vec<Version> = Vec::with_capacity(all.len());
             let mut since = *oldest_readable;
-            for (replaced, image) in versions.remove(&slot).unwrap_or_default() {
+            for (replaced, image) in all {
+                *swept_ahead += 1;
                 if since < replaced && states.range(since..replaced).next().is_some() {
-                    kept.reserve_exact(1);
                     kept.push((replaced, image));
                 } else {
                     *bytes += kept.last_mut().map_or(0, |(_, earlier)| inherit_content(earlier, &image));
@@ -238,15 +259,18 @@ impl History {
                 since = since.max(replaced);
             }
             if !kept.is_empty() {
+                kept.shrink_to_fit();
                 versions.insert(slot, kept);
             }
         }
+        *swept_ahead = swept_ahead.saturating_sub(count);
     }
 
-    /// Returns the versions of a slot that were replaced after `state`.
-    pub(super) fn after(&self, slot: Slot, state: Zxid) -> &[Version] {
-        let Some(versions) = self.versions.get(&slot) else { return &[] };
-        &versions[versions.partition_point(|(replaced, _)| *replaced <= state)..]
+    /// Returns what a slot was in `state`, if it has changed since: its image, and its content if that has changed.
+    pub(super) fn at(&self, slot: Slot, state: Zxid) -> Option<(&Image, Option<&NodeRecord>)> {
+        let versions = self.versions.get(&slot)?;
+        let later = &versions[versions.partition_point(|(replaced, _)| *replaced <= state)..];
+        Some((&later.first()?.1, later.iter().find_map(|(_, image)| image.content.as_deref())))
     }
 
     /// Returns the slots of znodes with this hash that were deleted after `state`.

@@ -1,8 +1,10 @@
-//! Read access to one state of the tree: the present one, or an earlier one that a [`History`] keeps.
+//! Read access to one state of the tree: the present one, or an earlier one from a [`History`] or an
+//! [`UndoIndex`].
 
 use super::history::History;
 use super::node::{NONE, NodeRecord, ROOT, Slot};
 use super::path::Hashed;
+use super::undo::UndoIndex;
 use super::{MEMBERSHIP, Stat, Tree, name_of};
 use crate::acl::AclRef;
 use crate::ids::{SessionId, Zxid};
@@ -13,26 +15,13 @@ use std::sync::atomic::AtomicUsize;
 #[derive(Clone, Copy)]
 pub struct View<'a> {
     tree: &'a Tree,
-    past: Option<(&'a History, Zxid)>,
-    /// Stands for the znode at every path.
-    captured: Option<&'a CapturedNode>,
+    past: Option<(Past<'a>, Zxid)>,
 }
 
-/// One znode, or its absence, as it was after some transaction.
-#[derive(Clone)]
-pub struct CapturedNode(Option<(Slot, NodeRecord, AclRef)>);
-
-impl core::fmt::Debug for CapturedNode {
-    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
-        write!(f, "CapturedNode({:?})", self.0.as_ref().map(|(slot, ..)| slot))
-    }
-}
-
-impl Tree {
-    /// Copies the znode at `path`, for a read on another thread. A shared value is not copied.
-    pub fn capture(&self, path: &str) -> CapturedNode {
-        CapturedNode(self.get(path).map(|node| (node.slot, node.record.clone(), node.acl().clone())))
-    }
+#[derive(Clone, Copy)]
+enum Past<'a> {
+    History(&'a History),
+    Undo(&'a UndoIndex<'a>),
 }
 
 /// Identifies a znode within one state, so that a walk can continue there in a later iteration.
@@ -69,18 +58,18 @@ impl Layout {
 
 impl<'a> View<'a> {
     pub fn current(tree: &'a Tree) -> View<'a> {
-        View { tree, past: None, captured: None }
-    }
-
-    /// Returns a view for a read that looks at nothing but the path of the captured znode.
-    pub fn of_captured(tree: &'a Tree, node: &'a CapturedNode) -> View<'a> {
-        View { tree, past: None, captured: Some(node) }
+        View { tree, past: None }
     }
 
     /// Returns the view of an open state; `None` if the history has lost it.
     pub fn at(tree: &'a Tree, history: &'a History, state: Zxid) -> Option<View<'a>> {
-        let past = (state != tree.last_zxid()).then_some((history, state));
-        history.has(tree, state).then_some(View { tree, past, captured: None })
+        let past = (state != tree.last_zxid()).then_some((Past::History(history), state));
+        history.has(tree, state).then_some(View { tree, past })
+    }
+
+    /// Returns the view of an earlier state. `undo` must have the images of all transactions since.
+    pub fn undoing(tree: &'a Tree, undo: &'a UndoIndex<'a>, state: Zxid) -> View<'a> {
+        View { tree, past: Some((Past::Undo(undo), state)) }
     }
 
     /// Returns the transaction that has last replaced the whole tree; zero if none has.
@@ -101,14 +90,17 @@ impl<'a> View<'a> {
     /// Returns the znode at `path`, as [`Tree::get`] does.
     #[inline]
     pub fn get(&self, path: &str) -> Option<ViewNode<'a>> {
-        if let Some(CapturedNode(captured)) = self.captured {
-            let (slot, record, acl) = captured.as_ref()?;
-            return Some(ViewNode { id: NodeId(*slot), record, content: record, data_len: None, acl });
-        }
         let hash = Hashed::new(path)?.hash;
         let present = self.tree.find_hashed(hash, path);
-        let Some((history, state)) = self.past else { return present.map(|slot| self.present(slot)) };
-        let mut candidates = history.deleted_after(hash, state).chain(present).filter_map(|slot| self.in_slot(slot));
+        match self.past {
+            None => present.map(|slot| self.present(slot)),
+            Some((Past::History(history), state)) => self.find(history.deleted_after(hash, state).chain(present), path),
+            Some((Past::Undo(undo), state)) => self.find(undo.deleted_after(hash, state).chain(present), path),
+        }
+    }
+
+    fn find(&self, slots: impl Iterator<Item = Slot>, path: &str) -> Option<ViewNode<'a>> {
+        let mut candidates = slots.filter_map(|slot| self.in_slot(slot));
         candidates.find(|node| if node.is_root() { path.len() <= 1 } else { self.is_at(*node, path) })
     }
 
@@ -135,7 +127,10 @@ impl<'a> View<'a> {
     /// id to continue from; `None` at the end.
     pub fn next_ephemeral(&self, session: SessionId, from: NodeId) -> Option<(Option<ViewNode<'a>>, NodeId)> {
         let owned = self.tree.ephemerals.get(&session).and_then(|slots| slots.range(from.0..).next().copied());
-        let changed = self.past.and_then(|(history, _)| history.next_changed(from.0));
+        let changed = self.past.and_then(|(past, _)| match past {
+            Past::History(history) => history.next_changed(from.0),
+            Past::Undo(undo) => undo.next_changed(from.0),
+        });
         let slot = owned.into_iter().chain(changed).min()?;
         Some((self.in_slot(slot).filter(|node| node.record.session() == Some(session)), NodeId(slot + 1)))
     }
@@ -163,9 +158,11 @@ impl<'a> View<'a> {
 
     #[inline]
     fn in_slot(&self, slot: Slot) -> Option<ViewNode<'a>> {
-        let versions = self.past.map_or(&[][..], |(history, state)| history.after(slot, state));
-        let Some((_, image)) = versions.first() else { return Some(self.present(slot)) };
-        let content = versions.iter().find_map(|(_, image)| image.content.as_deref());
+        let changed = self.past.and_then(|(past, state)| match past {
+            Past::History(history) => history.at(slot, state),
+            Past::Undo(undo) => undo.at(slot, state),
+        });
+        let Some((image, content)) = changed else { return Some(self.present(slot)) };
         let content = content.unwrap_or_else(|| &self.tree.slab[slot]);
         Some(ViewNode {
             id: NodeId(slot),

@@ -72,6 +72,8 @@ pub struct Client {
     keeper: bool,
     /// Decides on logins and moves between its requests, if there are any.
     whims: Option<Rng>,
+    /// Many threads share its session, so it sends bursts of writes with reads between them.
+    is_shared: bool,
 }
 
 impl Client {
@@ -86,6 +88,7 @@ impl Client {
             // Seeds that have found a mistake are none of these: they go on as before.
             keeper: matches!(plan.seed % 6, 3 | 5),
             whims: plan.restless.then(|| Rng::new(plan.seed ^ name as u64)),
+            is_shared: plan.seed % 5 == 4 && name < 2,
             ..Client::default()
         }
     }

@@ -9,7 +9,8 @@ use ringkeeper_core::error_code::ErrorCode;
 use ringkeeper_core::ids::{ServerId, Zxid};
 use ringkeeper_core::jute::clickhouse::{ListChildren, ListFields};
 use ringkeeper_core::jute::{
-    AuthPacket, List, MultiOp, OpCode, Reconfig, ReplyHeader, Request, SetData, SetWatches, append_restore_request,
+    AuthPacket, List, MultiOp, MultiRead, OpCode, Reconfig, ReplyHeader, Request, SetData, SetWatches,
+    append_restore_request,
 };
 use ringkeeper_core::voters::VoterSet;
 use ringkeeper_txnlog::sim::Rng;
@@ -17,8 +18,11 @@ use std::borrow::Cow;
 use std::collections::VecDeque;
 use std::fmt::Arguments;
 
-/// Most requests of one client in flight.
+/// Requests in flight from which on a client waits.
 const WINDOW: usize = 4;
+/// Chance, in percent, that a shared session sends a burst, and the most requests in one.
+const BURSTS: u64 = 10;
+const BURST_MAX: u64 = 48;
 /// Chance, in percent, that a request changes the members.
 const MEMBERS: u64 = 4;
 /// Nodes that come and go.
@@ -113,12 +117,29 @@ impl Client {
     pub(super) fn ask(&mut self, world: &mut World, wire: usize) {
         let full = self.waiting.len() >= WINDOW;
         if !self.stopped && !full {
+            if self.is_shared && self.rng.percent(BURSTS) {
+                return self.send_burst(world, wire);
+            }
             let what = self.next_members(world).or_else(|| self.next_of_restore(world));
             let what = what.unwrap_or_else(|| self.choose());
             return self.submit(world, wire, what);
         }
         if world.now - self.sent > self.timeout() / 3 && self.waiting.is_empty() {
             self.submit(world, wire, What::Ping);
+        }
+    }
+
+    fn send_burst(&mut self, world: &mut World, wire: usize) {
+        world.seen.note("pipelines of reads and writes");
+        for _ in 0..=self.rng.below(BURST_MAX) {
+            let watch = self.rng.percent(40);
+            let what = match self.rng.below(10) {
+                0 => What::Read(OpCode::GetChildren2, "/queue".into(), watch),
+                1 => What::Read(OpCode::GetChildren2, HEAP.into(), watch),
+                2 => What::Read(OpCode::MultiRead, self.key(), false),
+                _ => self.choose(),
+            };
+            self.submit(world, wire, what);
         }
     }
 
@@ -204,6 +225,7 @@ impl Client {
         let lists = Kind::ALL.map(|kind| self.watching.paths(kind));
         let [data_list, exist, child] = lists.each_ref().map(|list| List::new(list));
         let (nothing, relative_zxid) = (List::new(&[]), self.last_zxid.wire());
+        let parts;
         let request = match what {
             What::Stage(path, piece) => create(path, piece, 0),
             What::Restore(path) => return codec::payload(|frame| append_restore_request(frame, xid, path)),
@@ -221,6 +243,10 @@ impl Client {
                 match op {
                     OpCode::GetData => Request::GetData { path, watch },
                     OpCode::Exists => Request::Exists { path, watch },
+                    OpCode::MultiRead => {
+                        parts = [Cow::Borrowed(PAIR[0]), path].map(|path| MultiRead::GetData { path, watch });
+                        Request::MultiRead(List::new(&parts))
+                    }
                     OpCode::ListWithStatsAndData => {
                         let with = Some(ListFields { stats: true, data: true });
                         Request::ListChildren(ListChildren { path, watch, filter: 0, with })

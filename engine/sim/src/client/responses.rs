@@ -112,6 +112,8 @@ impl Client {
         let zxid = Zxid(header.zxid as u64);
         let before = self.last_zxid;
         assert!(zxid >= before, "client {}: {asked:?} is answered with {zxid} after {before}", self.name);
+        let is_new = zxid > before || header.err != 0 || !matches!(asked.what, What::Create(_) | What::Set(_));
+        assert!(is_new, "client {}: an earlier response has shown {asked:?}", self.name);
         self.last_zxid = zxid;
         self.watching.seen(&world.check, zxid);
         self.answer(world, &asked, zxid, header.err, body);
@@ -293,6 +295,13 @@ impl Client {
                     Some(stat)
                 }
                 Ok(Response::Stat(stat)) => Some(stat),
+                Ok(Response::Multi(parts)) => match parts.iter().last() {
+                    Some(MultiResult::Data { data, stat }) => {
+                        assert_eq!(data, view.and_then(|view| view.data.as_deref()), "{who}");
+                        Some(stat)
+                    }
+                    _ => None,
+                },
                 Ok(Response::Children2 { children, stat }) => {
                     assert_eq!(children.len(), stat.num_children as usize, "{who}");
                     Some(stat)

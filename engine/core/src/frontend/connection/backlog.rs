@@ -30,12 +30,6 @@ impl Backlog {
         self.frames.push_back((frame.keep(), since));
     }
 
-    /// Adds a frame that was received before all others.
-    pub fn push_front(&mut self, frame: &[u8], since: Instant) {
-        self.bytes += frame.len();
-        self.frames.push_front((frame.into(), since));
-    }
-
     /// Returns the oldest frame, and when it arrived.
     pub fn front(&self) -> Option<(Shareable<'_>, Instant)> {
         self.frames.front().map(|(frame, since)| (frame.into(), *since))

@@ -22,6 +22,8 @@ pub enum Phase {
     Open,
     /// A queued reply will close the connection. Frames received after its request are ignored.
     Ending,
+    /// That reply is in the output, behind long reads. Nothing more is added.
+    Finishing,
     /// The connection closes as soon as its output is sent.
     Closing,
 }
@@ -131,13 +133,14 @@ impl Conn {
 
     pub fn invariants(&self) -> Result<(), Violation> {
         self.requests.invariants()?;
-        self.output.invariants(self.requests.long_read().is_some())?;
+        self.output.invariants(self.requests.long_reads().len())?;
         let has_session = self.session.id() != SessionId::NONE;
         match self.phase {
             Phase::New => require(!has_session && self.requests.outstanding() == 0, "the handshake comes first"),
             Phase::Connecting => require(!has_session && self.requests.started() == 0, "requests wait for the session"),
             Phase::Open => require(has_session, "an open connection has a session"),
             Phase::Ending => require(self.requests.started() > 0, "an ending connection waits for its last reply"),
+            Phase::Finishing => require(self.requests.long_read().is_some(), "it closes after its last long read"),
             Phase::Closing => require(self.requests.long_read().is_none(), "closing cancels a long read"),
         }
     }

@@ -26,7 +26,7 @@ enum Queued {
     /// Whole frames.
     Replies(Vec<u8>),
     Events(QueuedEvents),
-    /// The place of the reply to the connection's long read.
+    /// The place of the reply to one of the connection's long reads.
     LongRead,
 }
 
@@ -170,8 +170,13 @@ impl OutputQueue {
         self.queued.iter().filter_map(|output| if let Queued::Events(events) = output { Some(events) } else { None })
     }
 
-    /// Reserves the place of a long read's reply behind all other output, or moves it there.
+    /// Reserves the place of a long read's reply behind all other output.
     pub fn push_long_read(&mut self) {
+        self.push(Queued::LongRead);
+    }
+
+    /// Moves the place of the only long read behind all other output.
+    pub fn move_long_read(&mut self) {
         self.queued.retain(|output| !matches!(output, Queued::LongRead));
         self.push(Queued::LongRead);
     }
@@ -281,8 +286,9 @@ impl OutputQueue {
         work
     }
 
-    /// Drops the place of the long read, and the events behind it.
-    pub fn discard_long_read(&mut self, store: &mut EventStore, measures: &mut FrontendMeasures) {
+    /// Drops the place of the first long read, and all output behind it.
+    pub fn discard_long_reads(&mut self, store: &mut EventStore, measures: &mut FrontendMeasures) {
+        self.tail = Vec::new();
         self.discard_from(self.long_read_position().expect("a long read is queued"), store, measures);
     }
 
@@ -317,13 +323,13 @@ impl OutputQueue {
         }
     }
 
-    pub(super) fn invariants(&self, has_long_read: bool) -> Result<(), Violation> {
+    pub(super) fn invariants(&self, long_reads: usize) -> Result<(), Violation> {
         let replies = |output: &Queued| if let Queued::Replies(replies) = output { replies.len() } else { 0 };
         require(self.queued_bytes == self.queued.iter().map(replies).sum(), "queued replies are counted")?;
         let backlog_bytes = self.events().map(QueuedEvents::backlog_bytes).sum();
         require(self.backlog_bytes == backlog_bytes, "events in the backlog are counted")?;
         let places = self.queued.iter().filter(|output| matches!(output, Queued::LongRead)).count();
-        require(places == usize::from(has_long_read), "a long read has one place in the output")?;
+        require(places == long_reads, "a long read has one place in the output")?;
         require(self.ready.is_empty() || self.is_listed, "the driver gets every connection with ready output")
     }
 }
@@ -343,7 +349,7 @@ mod tests {
         output.complete_long_read(b"long ".into());
         assert_eq!([(); 3].map(|()| output.advance(0)), [Next::Replies, Next::Replies, Next::Nothing]);
         assert_eq!(output.take_ready(), b"first ping long last");
-        assert_eq!((output.invariants(false), output.bytes()), (Ok(()), 0));
+        assert_eq!((output.invariants(0), output.bytes()), (Ok(()), 0));
     }
 
     #[test]

@@ -1,5 +1,5 @@
-//! The requests of one connection that have no reply yet, in the order of their arrival: first the started ones or a
-//! long read, then the backlog. Only the first of them can be answered.
+//! The requests of one connection that have no reply yet, in the order of their arrival: first the long reads, whose
+//! replies have their place in the output, then the started requests, then the backlog.
 
 use super::backlog::Backlog;
 use crate::frontend::protocol::Operation;
@@ -8,6 +8,7 @@ use crate::ids::Instant;
 use crate::invariant::{Violation, require};
 use crate::jute::{OpCode, RequestHeader};
 use crate::shared_bytes::Shareable;
+use crate::work::Work;
 use std::collections::VecDeque;
 
 /// A request that was started.
@@ -15,11 +16,8 @@ use std::collections::VecDeque;
 pub enum Pending {
     /// It waits for the replica's answer.
     Submitted(Submission),
-    /// A short read that waits for the writes before it. Later writes are submitted without waiting for it.
+    /// A read that waits for the writes before it. Later writes may overtake it.
     Deferred(DeferredRead),
-    /// A deferred read that a later write has overtaken while the replica is on another executor. It waits for a copy
-    /// of its znode as that was between the writes.
-    Overtaken(DeferredRead),
     /// It has its reply, which waits for those before it.
     Ready(ReadyReply),
 }
@@ -31,14 +29,18 @@ pub struct Submission {
     pub arrived_at: Instant,
     pub submitted_at: Instant,
     pub bytes: usize,
+    /// Its share of the write window.
+    pub weight: Work,
     /// The namespace that each step writes to; empty if the tree has no quotas.
     pub namespaces: Box<[Box<str>]>,
 }
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct DeferredRead {
     pub frame: Box<[u8]>,
     pub arrived_at: Instant,
+    /// Its estimated work when it was deferred; never 0.
+    pub cost: Work,
 }
 
 #[derive(Debug)]
@@ -52,13 +54,9 @@ impl Pending {
     pub fn bytes(&self) -> usize {
         match self {
             Pending::Submitted(submission) => submission.bytes,
-            Pending::Deferred(read) | Pending::Overtaken(read) => read.frame.len(),
+            Pending::Deferred(read) => read.frame.len(),
             Pending::Ready(ready) => ready.reply.len(),
         }
-    }
-
-    fn is_read(&self) -> bool {
-        matches!(self, Pending::Deferred(_) | Pending::Overtaken(_))
     }
 }
 
@@ -110,11 +108,17 @@ impl PendingTotals {
 #[derive(Debug, Default)]
 pub struct RequestQueue {
     started: VecDeque<Pending>,
-    /// Number of deferred and overtaken reads among them.
-    reads: usize,
-    /// Number of requests that were ever submitted to the replica.
-    submitted: u64,
-    long_read: Option<Box<LongRead>>,
+    /// Number of submitted requests among them, and their bytes.
+    submitted: usize,
+    submitted_bytes: usize,
+    /// Cost of the deferred reads among them, and of those that no write has overtaken.
+    read_cost: Work,
+    trailing_read_cost: Work,
+    /// Bytes of the reads that were deferred since the last write.
+    read_bytes_since_write: usize,
+    /// Work by which overtaken reads have exceeded what their costs allowed.
+    pub read_debt: Work,
+    long_reads: VecDeque<Box<LongRead>>,
     /// True if a long request was answered or dropped while others were outstanding, and some still are.
     has_dropped_input: bool,
     /// The last long read had a large reply.
@@ -123,19 +127,51 @@ pub struct RequestQueue {
 }
 
 impl RequestQueue {
-    /// Returns the number of requests that were started and are not answered, without a long read.
+    /// Returns the number of requests that were started and are not answered, without long reads.
     pub fn started(&self) -> usize {
         self.started.len()
     }
 
-    /// Returns the number of reads among them.
-    pub fn started_reads(&self) -> usize {
-        self.reads
+    /// Returns the number of those that are with the replica.
+    pub fn submitted(&self) -> usize {
+        self.submitted
+    }
+
+    pub fn submitted_bytes(&self) -> usize {
+        self.submitted_bytes
+    }
+
+    /// Returns the cost of all deferred reads.
+    pub fn read_cost(&self) -> Work {
+        self.read_cost
+    }
+
+    /// Returns the cost of the deferred reads that the next write would be the first to overtake.
+    pub fn trailing_read_cost(&self) -> Work {
+        self.trailing_read_cost
+    }
+
+    pub fn read_bytes_since_write(&self) -> usize {
+        self.read_bytes_since_write
+    }
+
+    pub fn has_overtaken_reads(&self) -> bool {
+        self.read_cost > self.trailing_read_cost
+    }
+
+    /// Returns true if started requests remain after the last write was answered. They wait as the backlog does.
+    pub fn has_trailing(&self) -> bool {
+        self.submitted == 0 && !self.started.is_empty()
+    }
+
+    /// Returns true if there are trailing requests or a backlog.
+    pub fn has_waiting(&self) -> bool {
+        self.has_trailing() || !self.backlog.is_empty()
     }
 
     /// Returns the number of all requests that were received and are not answered.
     pub fn outstanding(&self) -> usize {
-        self.started.len() + self.backlog.len() + usize::from(self.long_read.is_some())
+        self.started.len() + self.backlog.len() + self.long_reads.len()
     }
 
     /// Notes that the bytes of a request do not count as pending, although its neighbours may keep them allocated.
@@ -150,17 +186,17 @@ impl RequestQueue {
     }
 
     fn bytes(&self) -> usize {
-        self.started.iter().map(Pending::bytes).chain(self.long_read_length()).sum::<usize>() + self.backlog.bytes()
+        self.started.iter().map(Pending::bytes).chain(self.long_read_lengths()).sum::<usize>() + self.backlog.bytes()
     }
 
-    fn long_read_length(&self) -> Option<usize> {
-        self.long_read().map(|read| read.request().body.len())
+    fn long_read_lengths(&self) -> impl Iterator<Item = usize> {
+        self.long_reads().map(|read| read.request().body.len())
     }
 
     /// Returns the length of each request that has no reply yet.
     pub fn lengths(&self) -> impl Iterator<Item = usize> {
         let started = self.started.iter().filter(|pending| !matches!(pending, Pending::Ready(_)));
-        started.map(Pending::bytes).chain(self.long_read_length()).chain(self.backlog.lengths())
+        started.map(Pending::bytes).chain(self.long_read_lengths()).chain(self.backlog.lengths())
     }
 
     /// Returns the requests that are with the replica.
@@ -170,13 +206,37 @@ impl RequestQueue {
 
     pub fn push(&mut self, pending: Pending, totals: &mut PendingTotals) {
         totals.add(pending.bytes());
-        self.reads += usize::from(pending.is_read());
-        self.submitted += u64::from(matches!(pending, Pending::Submitted(_)));
+        match &pending {
+            Pending::Submitted(submission) => {
+                self.submitted += 1;
+                self.submitted_bytes += submission.bytes;
+                (self.trailing_read_cost, self.read_bytes_since_write) = (0, 0);
+            }
+            Pending::Deferred(read) => {
+                self.read_cost += read.cost;
+                self.trailing_read_cost += read.cost;
+                self.read_bytes_since_write += read.frame.len();
+            }
+            Pending::Ready(_) => {}
+        }
         self.started.push_back(pending);
     }
 
-    pub fn front(&self) -> Option<&Pending> {
-        self.started.front()
+    /// Returns the first started request, if it is a read.
+    pub fn next_read(&self) -> Option<&DeferredRead> {
+        if let Some(Pending::Deferred(read)) = self.started.front() { Some(read) } else { None }
+    }
+
+    pub fn pop_read(&mut self, totals: &mut PendingTotals) -> Option<DeferredRead> {
+        let first = self.pop_if(totals, |first| matches!(first, Pending::Deferred(_)));
+        if let Some(Pending::Deferred(read)) = first { Some(read) } else { None }
+    }
+
+    /// Puts back an overtaken read that was not answered.
+    pub fn unpop_read(&mut self, read: DeferredRead, totals: &mut PendingTotals) {
+        totals.add(read.frame.len());
+        self.read_cost += read.cost;
+        self.started.push_front(Pending::Deferred(read));
     }
 
     /// Takes the first started request, if `is_answered` holds for it.
@@ -188,33 +248,18 @@ impl RequestQueue {
     ) -> Option<Pending> {
         let pending = self.started.pop_front_if(|front| is_answered(front))?;
         totals.remove(pending.bytes());
-        self.reads -= usize::from(pending.is_read());
-        Some(pending)
-    }
-
-    /// Marks the reads behind the last write as overtaken. `capture` gets each, and the number of requests that were
-    /// submitted before it.
-    pub fn overtake_reads(&mut self, mut capture: impl FnMut(Read<'_>, u64)) {
-        let last_write = self.started.iter().rposition(|pending| matches!(pending, Pending::Submitted(_)));
-        for pending in self.started.range_mut(last_write.map_or(0, |at| at + 1)..) {
-            if let Pending::Deferred(read) = pending {
-                capture(read.decode(), self.submitted);
-                *pending = Pending::Overtaken(core::mem::take(read));
+        match &pending {
+            Pending::Submitted(submission) => {
+                self.submitted -= 1;
+                self.submitted_bytes -= submission.bytes;
             }
+            Pending::Deferred(read) => {
+                self.read_cost -= read.cost;
+                self.trailing_read_cost = self.trailing_read_cost.min(self.read_cost);
+            }
+            Pending::Ready(_) => {}
         }
-    }
-
-    /// Moves the deferred reads back to the backlog, where they can wait for the client, unless anything else is
-    /// started: a later write would change what they show.
-    pub fn return_reads_to_backlog(&mut self) {
-        if self.reads == 0 || self.reads < self.started.len() {
-            return;
-        }
-        for pending in self.started.drain(..).rev() {
-            let Pending::Deferred(read) = pending else { unreachable!("an overtaken read has a write behind it") };
-            self.backlog.push_front(&read.frame, read.arrived_at);
-        }
-        self.reads = 0;
+        Some(pending)
     }
 
     pub fn backlog(&self) -> &Backlog {
@@ -231,13 +276,26 @@ impl RequestQueue {
         core::mem::replace(&mut self.backlog, backlog)
     }
 
+    /// Returns the oldest long read.
     pub fn long_read(&self) -> Option<&LongRead> {
-        self.long_read.as_deref()
+        self.long_reads.front().map(AsRef::as_ref)
     }
 
-    /// Sets the long read, takes it for a slice or for good, or puts it back.
-    pub fn replace_long_read(&mut self, read: Option<Box<LongRead>>) -> Option<Box<LongRead>> {
-        core::mem::replace(&mut self.long_read, read)
+    pub fn long_reads(&self) -> impl ExactSizeIterator<Item = &LongRead> {
+        self.long_reads.iter().map(AsRef::as_ref)
+    }
+
+    pub fn push_long_read(&mut self, read: Box<LongRead>) {
+        self.long_reads.push_back(read);
+    }
+
+    /// Takes the oldest long read, for a slice or for good.
+    pub fn pop_long_read(&mut self) -> Option<Box<LongRead>> {
+        self.long_reads.pop_front()
+    }
+
+    pub fn unpop_long_read(&mut self, read: Box<LongRead>) {
+        self.long_reads.push_front(read);
     }
 
     pub fn had_large_reply(&self) -> bool {
@@ -248,14 +306,21 @@ impl RequestQueue {
         self.had_large_reply = bytes >= SMALL_REPLY;
     }
 
-    /// Returns the time of arrival of the long read, or else of the first request in the backlog.
+    /// Returns the time of arrival of the oldest request that does not wait for the replica.
     pub fn waiting_since(&self) -> Option<Instant> {
-        self.long_read().map(|read| read.request().since).or(self.backlog.front().map(|(_, since)| since))
+        let trailing = self.next_read().filter(|_| self.has_trailing()).map(|read| read.arrived_at);
+        self.long_read().map(|read| read.request().since).or(trailing).or(self.backlog.front().map(|(_, since)| since))
     }
 
     pub(super) fn invariants(&self) -> Result<(), Violation> {
-        require(self.reads == self.started.iter().filter(|one| one.is_read()).count(), "started reads are counted")?;
-        require(self.long_read.is_none() || self.started.is_empty(), "no other request runs during a long read")
+        let cost = |one: &Pending| if let Pending::Deferred(read) = one { read.cost } else { 0 };
+        let trailing = self.started.iter().rev().take_while(|one| !matches!(one, Pending::Submitted(_)));
+        let costs = (self.started.iter().map(cost).sum(), trailing.map(cost).sum());
+        require((self.read_cost, self.trailing_read_cost) == costs, "the cost of deferred reads is counted")?;
+        let submitted = (self.submissions().count(), self.submissions().map(|one| one.bytes).sum());
+        require((self.submitted, self.submitted_bytes) == submitted, "submitted requests are counted")?;
+        let is_alone = self.long_reads.len() == 1 && self.submitted == 0;
+        require(is_alone || self.long_reads().all(LongRead::is_overtaken), "nothing overtakes a read that may restart")
     }
 }
 
@@ -263,42 +328,26 @@ impl RequestQueue {
 mod tests {
     use super::*;
 
-    fn write(xid: i32) -> Pending {
+    fn write() -> Pending {
         let (operation, now, namespaces) = (Operation::CloseSession, Instant(0), Box::default());
-        Pending::Submitted(Submission { xid, operation, arrived_at: now, submitted_at: now, bytes: 9, namespaces })
+        let (xid, bytes, weight) = (1, 9, 0);
+        Pending::Submitted(Submission { xid, operation, arrived_at: now, submitted_at: now, bytes, weight, namespaces })
     }
 
-    fn ping(xid: i32) -> Vec<u8> {
-        [xid, OpCode::Ping.wire()].map(i32::to_be_bytes).concat()
-    }
-
-    fn read(xid: i32) -> Pending {
-        Pending::Deferred(DeferredRead { frame: ping(xid).into(), arrived_at: Instant(0) })
+    fn read(cost: Work) -> Pending {
+        Pending::Deferred(DeferredRead { frame: [0; 8].into(), arrived_at: Instant(0), cost })
     }
 
     #[test]
-    fn each_read_is_captured_once_after_the_writes_before_it() {
-        let (mut queue, mut totals, mut captured) = (RequestQueue::default(), PendingTotals::default(), Vec::new());
-        for pending in [write(1), read(2), read(3), write(4), read(5), write(6)] {
-            if !pending.is_read() {
-                queue.overtake_reads(|read, after| captured.push((read.xid, after)));
-            }
-            queue.push(pending, &mut totals);
+    fn reads_are_overtaken_or_trailing_by_their_position() {
+        let (mut queue, mut totals, mut states) = (RequestQueue::default(), PendingTotals::default(), Vec::new());
+        [write(), read(1), write(), read(20), read(300)].into_iter().for_each(|one| queue.push(one, &mut totals));
+        while queue.pop_if(&mut totals, |_| true).is_some() {
+            assert_eq!((queue.invariants(), totals), (Ok(()), PendingTotals::of([&queue].into_iter())));
+            states.push((queue.read_cost(), queue.has_overtaken_reads(), queue.has_trailing()));
         }
-        assert_eq!(captured, [(2, 1), (3, 1), (5, 2)]);
-        assert_eq!((queue.invariants(), totals), (Ok(()), PendingTotals::of([&queue].into_iter())));
-    }
-
-    #[test]
-    fn reads_return_to_the_front_of_the_backlog_only_when_no_write_is_started() {
-        let (mut queue, mut totals) = (RequestQueue::default(), PendingTotals::default());
-        [write(1), read(2)].into_iter().for_each(|pending| queue.push(pending, &mut totals));
-        queue.push_to_backlog(ping(3)[..].into(), Instant(0), &mut totals);
-        queue.return_reads_to_backlog();
-        assert_eq!(queue.started(), 2);
-        queue.pop_if(&mut totals, |_| true).unwrap();
-        queue.return_reads_to_backlog();
-        assert_eq!((queue.started(), &*queue.backlog().front().unwrap().0), (0, &ping(2)[..]));
-        assert_eq!((queue.invariants(), totals), (Ok(()), PendingTotals { count: 2, bytes: 16 }));
+        let expected =
+            [(321, true, false), (320, false, false), (320, false, true), (300, false, true), (0, false, false)];
+        assert_eq!(states, expected);
     }
 }

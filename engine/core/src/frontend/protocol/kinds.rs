@@ -3,9 +3,6 @@
 use crate::jute::clickhouse::ROOT;
 use crate::jute::{OpCode, Reader, RequestHeader};
 
-/// Longest read that a write may overtake. The replica keeps its path, perhaps beyond the end of the connection.
-const CAPTURED_BODY_MAX: usize = 1 << 10;
-
 fn op_of(frame: &[u8]) -> Option<OpCode> {
     OpCode::from_wire(RequestHeader::decode(frame).ok()?.0.op)
 }
@@ -25,7 +22,7 @@ pub fn may_be_long(frame: &[u8]) -> bool {
 }
 
 /// Returns true if a read concerns one znode at most, and so never takes more than one slice.
-pub fn is_short_read(op: OpCode) -> bool {
+fn is_short_read(op: OpCode) -> bool {
     matches!(
         op,
         OpCode::Exists
@@ -75,13 +72,13 @@ pub fn is_clickhouse_path(path: &str) -> bool {
     path.strip_prefix(ROOT).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
 }
 
-/// Returns the path of the only znode that a short read looks at; `None` if a copy of one znode cannot answer the read.
-pub fn path_to_capture(op: OpCode, body: &[u8]) -> Option<&str> {
-    match op {
-        OpCode::Ping | OpCode::WhoAmI => Some("/"),
-        // ClickHouse Keeper's znodes are made from others.
-        _ => path_of(op, body).filter(|path| body.len() <= CAPTURED_BODY_MAX && !is_clickhouse_path(path)),
-    }
+pub fn restores_watches(op: OpCode) -> bool {
+    matches!(op, OpCode::SetWatches | OpCode::SetWatches2)
+}
+
+/// Returns true if the length of a read's request does not bound its work and its reply.
+pub fn has_variable_cost(op: OpCode) -> bool {
+    matches!(op, OpCode::GetData | OpCode::GetAcl | OpCode::WhoAmI) || is_sliced_read(op) && !restores_watches(op)
 }
 
 pub fn path_of(op: OpCode, body: &[u8]) -> Option<&str> {

@@ -25,7 +25,7 @@ const VERSION: &str = "2";
 const ONLY_EPHEMERAL: u8 = 2;
 
 /// A znode that is not in the tree.
-struct VirtualNode {
+pub(super) struct VirtualNode {
     path: &'static str,
     data: Vec<u8>,
     children: Vec<VirtualNode>,
@@ -79,22 +79,24 @@ impl Reader<'_> {
     /// Answers a read of a znode under `/keeper`. Returns false, and writes nothing, for all other requests.
     #[inline]
     pub(super) fn answer_virtual_node(&mut self, request: &Request<'_>, reply: &mut ReplyFrame<'_>) -> bool {
+        let Some(node) = self.virtual_node_of(request) else { return false };
+        write_answer(&node, request, reply);
+        self.effects.switches_dialect |= asks_for_extensions(request);
+        true
+    }
+
+    #[inline]
+    pub(super) fn virtual_node_of(&self, request: &Request<'_>) -> Option<VirtualNode> {
         let path = match request {
             Request::GetData { path, .. } | Request::Exists { path, .. } => path,
-            _ if self.requester.dialect != Dialect::ClickHouse => return false,
+            _ if self.requester.dialect != Dialect::ClickHouse => return None,
             Request::GetChildren { path, .. }
             | Request::GetChildren2 { path, .. }
             | Request::ListChildren(ListChildren { path, .. })
             | Request::ListRecursive { path, .. } => path,
-            _ => return false,
+            _ => return None,
         };
-        if !is_clickhouse_path(path) {
-            return false;
-        }
-        let Some(node) = self.virtual_node(path) else { return false };
-        write_answer(&node, request, reply);
-        self.effects.switches_dialect |= asks_for_extensions(request);
-        true
+        if is_clickhouse_path(path) { self.virtual_node(path) } else { None }
     }
 
     fn virtual_node(&self, path: &str) -> Option<VirtualNode> {

@@ -3,8 +3,12 @@
 //! Such a read shows the state in which it began, however many writes are applied meanwhile. Its connection starts no
 //! further request, and newer events queue behind its reply. If that state is lost (the tree was replaced, or its
 //! history has outgrown the memory limit) the read starts again behind those events.
+//!
+//! A read that later writes have overtaken cannot start again, so its history may take more memory, and it fails if
+//! that is lost. Only of these may a connection have several.
 
 use super::progress::{Progress, Read, Step};
+use crate::frontend::protocol::restores_watches;
 use crate::ids::{Instant, Zxid};
 use crate::invariant::{Violation, require};
 use crate::jute::OpCode;
@@ -18,7 +22,7 @@ use std::collections::BTreeSet;
 const MAX_RESTARTS: u8 = 8;
 /// Length up to which a reply does not wait for those of heavy clients, unless its connection's last one was longer.
 pub const SMALL_REPLY: usize = 2 << 20;
-/// Slots of the history that are freed in one iteration.
+/// Versions of the history that are freed in one iteration.
 const SWEPT_AT_ONCE: usize = 1_000;
 
 #[derive(Debug)]
@@ -35,6 +39,7 @@ pub struct LongRead {
     restarts: u8,
     /// Number among all long reads, in the order in which they began.
     number: u64,
+    is_overtaken: bool,
 }
 
 impl LongRead {
@@ -42,10 +47,15 @@ impl LongRead {
         Read { xid: self.xid, op: self.op, body: &self.body, since: self.since }
     }
 
+    pub fn is_overtaken(&self) -> bool {
+        self.is_overtaken
+    }
+
     /// Counts a restart. Returns false if the read must continue instead.
     pub fn count_restart(&mut self) -> bool {
         // The events that a setWatches has produced so far must not be lost, and it ends soon.
-        let may_restart = !restores_watches(self.op) && (self.restarts < MAX_RESTARTS || self.state.is_none());
+        let may_restart =
+            !self.is_overtaken && !restores_watches(self.op) && (self.restarts < MAX_RESTARTS || self.state.is_none());
         self.restarts += u8::from(may_restart && self.state.is_some());
         may_restart
     }
@@ -66,7 +76,7 @@ pub enum Continuation {
     Wait,
     /// It begins again, behind the events that have queued up.
     Restart,
-    /// It has lost its state too often.
+    /// It has lost its state, and cannot begin again.
     Fail,
 }
 
@@ -82,9 +92,11 @@ pub struct Finished {
 #[derive(Debug, Default)]
 pub struct LongReads {
     history: History,
-    /// Held from the first long read until a tick without any.
+    /// Held from the first long or overtaken read until a tick without any.
     pin: Option<Pin>,
     running: usize,
+    /// Overtaken reads among them.
+    overtaken: usize,
     was_used: bool,
     /// Bytes of all unfinished replies.
     bytes: usize,
@@ -99,16 +111,28 @@ pub struct LongReads {
 }
 
 impl LongReads {
-    /// Makes a long read of one whose first slice has produced `reply` and `progress`.
-    pub fn begin(&mut self, slot: u32, read: &Read<'_>, progress: Progress, reply: Vec<u8>, tree: &Tree) -> LongRead {
-        let Read { xid, op, body, since } = *read;
-        (self.pin, self.was_used) = (Some(tree.pin()), true);
+    /// Makes the transactions that are applied from now on report what they change.
+    pub fn pin(&mut self, tree: &Tree) {
+        self.was_used = true;
+        if !self.has_pinned(tree) {
+            self.pin = Some(tree.pin());
+        }
+    }
+
+    pub fn has_pinned(&self, tree: &Tree) -> bool {
+        self.pin.as_ref().is_some_and(|pin| pin.holds(tree))
+    }
+
+    /// Makes a long read of one whose first slice has produced `reply` and `progress`. The tree must be pinned.
+    pub fn begin(&mut self, slot: u32, read: &Read<'_>, progress: Progress, reply: Vec<u8>, state: Zxid) -> LongRead {
+        let (Read { xid, op, body, since }, is_overtaken) = (*read, progress.is_overtaken());
+        self.overtaken += usize::from(is_overtaken);
         self.running += 1;
         self.begun += 1;
         self.bytes += reply.len();
         self.showing_data += usize::from(shows_data(op));
-        let (state, number) = (Some(self.history.open(tree)), self.begun);
-        LongRead { slot, xid, op, body: body.into(), since, state, progress, reply, restarts: 0, number }
+        let (state, number) = (Some(self.history.open(state)), self.begun);
+        LongRead { slot, xid, op, body: body.into(), since, state, progress, reply, restarts: 0, number, is_overtaken }
     }
 
     /// Returns true if a read whose reply has this length so far must wait for memory, unless it is the favoured one.
@@ -134,7 +158,7 @@ impl LongReads {
         // A setWatches compares each path with the present state.
         match read.state.filter(|state| !restores_watches(read.op) && !self.history.has(tree, *state)) {
             None => Continuation::Run,
-            Some(_) if read.restarts < MAX_RESTARTS => Continuation::Restart,
+            Some(_) if read.restarts < MAX_RESTARTS && !read.is_overtaken => Continuation::Restart,
             Some(_) => Continuation::Fail,
         }
     }
@@ -146,8 +170,8 @@ impl LongReads {
         tree: &Tree,
         run: impl FnOnce(&Read<'_>, (View<'_>, Zxid), &mut Progress, &mut Vec<u8>) -> Step,
     ) -> Step {
-        self.pin = Some(tree.pin());
-        let state = *long.state.get_or_insert_with(|| self.history.open(tree));
+        self.pin(tree);
+        let state = *long.state.get_or_insert_with(|| self.history.open(tree.last_zxid()));
         let view = if restores_watches(long.op) { None } else { View::at(tree, &self.history, state) };
         let read = Read { xid: long.xid, op: long.op, body: &long.body, since: long.since };
         let before = long.reply.len();
@@ -166,6 +190,7 @@ impl LongReads {
     /// Releases what a read holds that is complete, or whose connection closes.
     pub fn end(&mut self, read: &mut LongRead) -> Finished {
         self.running -= 1;
+        self.overtaken -= usize::from(read.is_overtaken);
         self.showing_data -= usize::from(shows_data(read.op));
         self.stop_favouring(read.slot);
         let (zxid, late_events) = (read.state.unwrap_or_default(), core::mem::take(&mut read.progress.late_events));
@@ -218,15 +243,16 @@ impl LongReads {
 
     /// Keeps what the running reads need of the state before a transaction. Returns the work.
     pub fn record(&mut self, applied: &Applied, buffers: usize) -> Work {
-        self.history.record(applied, buffers / 4, self.showing_data > 0) as Work * 3 * work::EVENT
+        let max_bytes = if self.overtaken > 0 { buffers } else { buffers / 4 };
+        self.history.record(applied, max_bytes, self.showing_data > 0) as Work * 3 * work::EVENT
     }
 
     pub fn are_running(&self) -> bool {
         self.running > 0
     }
 
-    pub fn tick(&mut self) {
-        if !core::mem::take(&mut self.was_used) && self.running == 0 {
+    pub fn tick(&mut self, has_overtaken_reads: bool) {
+        if !core::mem::take(&mut self.was_used) && self.running == 0 && !has_overtaken_reads {
             self.pin = None;
         }
     }
@@ -261,11 +287,7 @@ pub struct MemoryPressure {
 }
 
 fn shows_data(op: OpCode) -> bool {
-    matches!(op, OpCode::MultiRead | OpCode::ListWithStatsAndData)
-}
-
-fn restores_watches(op: OpCode) -> bool {
-    matches!(op, OpCode::SetWatches | OpCode::SetWatches2)
+    matches!(op, OpCode::GetData | OpCode::MultiRead | OpCode::ListWithStatsAndData)
 }
 
 #[cfg(test)]
@@ -277,7 +299,7 @@ mod tests {
         let (mut reads, tree) = (LongReads::default(), Tree::new());
         let read = Read { xid: 1, op: OpCode::GetChildren, body: &[], since: Instant(0) };
         let [short, mut long] = [(0, 10), (1, 20)]
-            .map(|(slot, length)| reads.begin(slot, &read, Progress::default(), vec![0; length], &tree));
+            .map(|(slot, length)| reads.begin(slot, &read, Progress::default(), vec![0; length], tree.last_zxid()));
         let full = MemoryPressure { buffers: 8, is_congested: false, had_large_reply: false };
         assert_eq!([&short, &long].map(|read| reads.next(read, &tree, full, false)), [Continuation::Wait; 2]);
         assert_eq!(reads.admit(), 1);

@@ -14,6 +14,6 @@ mod watching;
 pub use clickhouse::clickhouse_features;
 pub use listing_cache::ListingCache;
 pub use long_reads::{Continuation, Finished, LongRead, LongReads, MemoryPressure, SMALL_REPLY};
-pub use progress::{Progress, Read, Step};
+pub use progress::{Progress, Read, Slice, Step};
 pub use reader::{Reader, Requester, Shared};
 pub use viewer::{Viewer, VisibleNode, acl_work};

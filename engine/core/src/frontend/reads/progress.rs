@@ -1,8 +1,10 @@
 //! A read, and what it needs to continue in its next slice.
 
+use crate::frontend::protocol::Dialect;
 use crate::ids::Instant;
 use crate::jute::{OpCode, ReplyHeader, ReplyPart, Vector};
 use crate::tree::NodeId;
+use crate::work::Work;
 use core::ops::Range;
 use smallvec::SmallVec;
 use std::collections::VecDeque;
@@ -23,6 +25,15 @@ impl Read<'_> {
     }
 }
 
+/// How much of a read runs now.
+#[derive(Clone, Copy)]
+pub struct Slice {
+    /// Work after which the read pauses. With `None` it pauses before it looks at any data.
+    pub quantum: Option<Work>,
+    /// A later write was submitted. If the read pauses, it first sets all its watches, and it cannot begin again.
+    pub is_overtaken: bool,
+}
+
 /// Outcome of one slice of a read.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Step {
@@ -32,7 +43,8 @@ pub enum Step {
 
 #[derive(Debug, Default)]
 pub struct Progress {
-    pub(super) has_begun: bool,
+    /// The connection's dialect in the first slice; `None` before that.
+    pub(super) dialect: Option<Dialect>,
     /// Of a multiRead or setWatches: the offset of the current part in the request's body, and the parts left in its
     /// list.
     pub(super) offset: usize,
@@ -47,6 +59,15 @@ pub struct Progress {
     pub(super) watching_parts: SmallVec<[usize; 2]>,
     /// Events that follow the reply: their znodes changed before the read came to set its watch.
     pub(super) late_events: Vec<u8>,
+    /// If the watches were set ahead of the reply: the offsets of the parts whose watch exceeded a limit, in order.
+    pub(super) rejected_watches: Option<Vec<usize>>,
+}
+
+impl Progress {
+    /// See [`Slice::is_overtaken`].
+    pub(super) fn is_overtaken(&self) -> bool {
+        self.rejected_watches.is_some()
+    }
 }
 
 /// Where a read that visits many znodes continues.

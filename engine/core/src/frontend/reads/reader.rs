@@ -3,7 +3,7 @@
 //! Source of the order of checks: `FinalRequestProcessor.processRequest`.
 
 use super::listing_cache::ListingCache;
-use super::progress::{Progress, Read, Step};
+use super::progress::{Progress, Read, Slice, Step};
 use super::viewer::Viewer;
 use crate::acl::{ANY_SASL_USER, Id, perms, user_name};
 use crate::error_code::ErrorCode;
@@ -34,8 +34,7 @@ pub struct Shared<'a> {
     pub limit_counts: &'a mut LimitCounts,
     pub memory: &'a Memory,
     pub leader_knows_clickhouse: bool,
-    /// Work after which the read pauses.
-    pub quantum: Work,
+    pub slice: Slice,
 }
 
 /// What the frontend must do after a slice.
@@ -58,23 +57,33 @@ pub struct Reader<'a> {
     pub(super) effects: Effects,
     /// Length of the reply when the slice began.
     reply_before: usize,
+    pub(super) is_first_slice: bool,
 }
 
 impl<'a> Reader<'a> {
     pub fn new(viewer: Viewer<'a, 'a>, requester: Requester, shared: Shared<'a>) -> Reader<'a> {
-        Reader { viewer, requester, shared, effects: Effects::default(), reply_before: 0 }
+        Reader { viewer, requester, shared, effects: Effects::default(), reply_before: 0, is_first_slice: true }
     }
 
     /// Runs the slice. The first one appends to `out`; for later ones `out` has only what the earlier ones wrote.
     pub fn run(&mut self, read: &Read<'_>, zxid: i64, progress: &mut Progress, out: &mut Vec<u8>) -> (Step, Effects) {
         let before = out.len();
-        self.reply_before = if progress.has_begun { before } else { 0 };
+        self.is_first_slice = progress.dialect.is_none();
+        self.requester.dialect = *progress.dialect.get_or_insert(self.requester.dialect);
+        self.reply_before = if self.is_first_slice { 0 } else { before };
         let step = self.decode_and_answer(read, zxid, progress, out);
+        if step == Step::Paused && self.shared.slice.is_overtaken {
+            self.set_watches_ahead(read, progress);
+        }
         (step, Effects { work: self.viewer.work() + work::reply(out.len().saturating_sub(before)), ..self.effects })
     }
 
     pub(super) fn is_out_of_work(&self, reply: &ReplyFrame<'_>) -> bool {
-        self.viewer.work() + work::reply(reply.len().saturating_sub(self.reply_before)) >= self.shared.quantum
+        self.viewer.work() + work::reply(reply.len().saturating_sub(self.reply_before)) >= self.quantum()
+    }
+
+    pub(super) fn quantum(&self) -> Work {
+        self.shared.slice.quantum.unwrap_or(0)
     }
 
     /// Returns an error if a reply has become too long, and counts it.
@@ -88,7 +97,7 @@ impl<'a> Reader<'a> {
 
     fn decode_and_answer(&mut self, read: &Read<'_>, zxid: i64, progress: &mut Progress, out: &mut Vec<u8>) -> Step {
         let (Read { op, body, .. }, xid, dialect) = (*read, read.reply_xid(), self.requester.dialect);
-        let has_begun = core::mem::replace(&mut progress.has_begun, true);
+        let has_begun = !self.is_first_slice;
         // Requests of many parts are validated once, and then read part by part.
         let decoded = match op {
             OpCode::MultiRead | OpCode::SetWatches | OpCode::SetWatches2 if has_begun => Ok(None),
@@ -116,6 +125,7 @@ impl<'a> Reader<'a> {
             _ => {}
         }
         let answered = match request.filter(|_| op != OpCode::MultiRead) {
+            _ if self.shared.slice.quantum.is_none() => Ok(Step::Paused),
             Some(request) => self.answer_read(&request, progress, &mut reply),
             None => self.multi_read(body, progress, &mut reply),
         };
@@ -222,7 +232,11 @@ impl<'a> Reader<'a> {
             return Ok(Step::Done);
         }
         let watch = watch_of(request).filter(|_| progress.walk.is_none());
-        if watch.is_some_and(|(path, kind)| !self.admits_watch(path, kind)) {
+        let is_rejected = match &progress.rejected_watches {
+            Some(rejected) => rejected.binary_search(&progress.offset).is_ok(),
+            None => watch.is_some_and(|(path, kind)| !self.admits_watch(path, kind)),
+        };
+        if is_rejected {
             return Err(ErrorCode::ThrottledOp);
         }
         match request {

@@ -82,7 +82,7 @@ mod tests {
             limit_counts: &mut LimitCounts::default(),
             memory: &memory,
             leader_knows_clickhouse: true,
-            quantum: 0,
+            slice: crate::frontend::reads::Slice { quantum: None, is_overtaken: false },
         };
         let requester =
             Requester { slot: 0, session: SessionId(1), dialect: Dialect::ZooKeeper, has_new_session: true };

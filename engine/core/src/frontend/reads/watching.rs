@@ -1,8 +1,10 @@
 //! Sets the watches that reads ask for, and restores those of a client that has reconnected.
 
-use super::progress::{Progress, Step};
+use super::progress::{Progress, Read, Step};
 use super::reader::{Reader, watch_of};
 use crate::acl::perms;
+use crate::error_code::ErrorCode;
+use crate::frontend::protocol::Dialect;
 use crate::ids::Stat;
 use crate::jute::clickhouse::Part;
 use crate::jute::{self, Item, OpCode, Request, append_notification};
@@ -12,6 +14,7 @@ use crate::work;
 
 /// Header zxid of events for changes that happened before their watch was set.
 const REPLAYED: i64 = -1;
+const VALID: &str = "the request was validated in its first slice";
 
 /// The lists of a setWatches, in their order.
 #[derive(Clone, Copy)]
@@ -30,8 +33,12 @@ impl Reader<'_> {
     /// Sets a one-shot watch as of the state that is read. If the znode has changed since, the event goes to
     /// `late_events` instead. Returns true if the connection has got a watch that it did not have.
     pub(super) fn watch(&mut self, path: &str, kind: WatchKind, progress: &mut Progress) -> bool {
+        if progress.is_overtaken() {
+            return false;
+        }
         self.viewer.spend(3 * work::EVENT);
-        if let Some(newer) = self.viewer.view.newer() {
+        // In the first slice, the transactions after its state have yet to fire their watches.
+        if let Some(newer) = self.viewer.view.newer().filter(|_| !self.is_first_slice) {
             let now = newer.get(path);
             let (before, after) = (self.viewer.view.get(path).map(|node| node.stat()), now.map(|node| node.stat()));
             if let Some(event) = change_between(before, after, kind) {
@@ -46,6 +53,47 @@ impl Reader<'_> {
             progress.watching_parts.push(progress.offset);
         }
         is_new
+    }
+
+    /// Sets the watches that an overtaken read has not come to in its first slice. Their events then have the same
+    /// order as if it had run to its end. They stay even if it fails: later requests may have asked for the same ones.
+    pub(super) fn set_watches_ahead(&mut self, read: &Read<'_>, progress: &mut Progress) {
+        let mut rejected = Vec::new();
+        // A listing that is under way has its watch.
+        let begun = progress.walk.as_ref().map(|_| progress.offset);
+        let is_dialect = self.requester.dialect != Dialect::ZooKeeper;
+        let mut set = |offset, request: &Request<'_>| {
+            if Some(offset) != begun && !self.set_watch_of(request) {
+                rejected.push(offset);
+            }
+        };
+        if read.op != OpCode::MultiRead {
+            set(0, &Request::decode(read.op.wire(), read.body).expect(VALID));
+        } else if is_dialect {
+            let mut rest = jute::Reader::new(&read.body[progress.offset..]);
+            for _ in 0..progress.parts_left {
+                set(read.body.len() - rest.rest().len(), &Part::read(&mut rest).expect(VALID).0);
+            }
+        }
+        progress.watching_parts.clear();
+        (progress.has_set_watch, progress.rejected_watches) = (false, Some(rejected));
+    }
+
+    /// Sets the watch that answering a single read would set, if any. Returns false if that exceeds a limit.
+    fn set_watch_of(&mut self, request: &Request<'_>) -> bool {
+        let Some((path, kind)) = watch_of(request).filter(|_| self.virtual_node_of(request).is_none()) else {
+            return true;
+        };
+        let is_watched = match self.viewer.readable(path) {
+            Err(ErrorCode::NoNode) => request.op() == OpCode::Exists && !path.contains('\0'),
+            found => found.is_ok(),
+        };
+        let is_admitted = self.admits_watch(path, kind);
+        if is_admitted && is_watched {
+            self.viewer.spend(3 * work::EVENT);
+            self.shared.watches.add(self.requester.slot, path, kind);
+        }
+        is_admitted
     }
 
     /// Takes back the watch of a listing that has failed.
@@ -76,7 +124,6 @@ impl Reader<'_> {
         progress: &mut Progress,
         out: &mut Vec<u8>,
     ) -> Step {
-        const VALID: &str = "the request was validated in its first slice";
         let seen = jute::Reader::new(body).i64().expect(VALID);
         let seen = if seen < self.viewer.view.restored_at().wire() { i64::MIN } else { seen };
         let mut rest = jute::Reader::new(&body[progress.offset.max(size_of::<i64>())..]);
@@ -92,7 +139,7 @@ impl Reader<'_> {
             self.restore_watch(LISTS[progress.lists_begun - 1], &path, seen, out);
             (progress.parts_left, progress.offset) = (progress.parts_left - 1, body.len() - rest.rest().len());
             self.viewer.spend(4 * work::EVENT + path.len() as work::Work);
-            if self.viewer.work() >= self.shared.quantum {
+            if self.viewer.work() >= self.quantum() {
                 return Step::Paused;
             }
         }

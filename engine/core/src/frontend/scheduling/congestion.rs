@@ -82,10 +82,9 @@ impl Congestion {
         if self.memory() > self.limit / 2 { SMALL_OUTPUT } else { usize::MAX }
     }
 
-    /// Returns the untaken output above which a connection's overtaken reads close it. They cannot wait, and their
-    /// znodes may have grown since they were found to be small. This is the last resort against many such reads.
-    pub fn overtaken_output_limit(&self) -> usize {
-        if self.untaken / 2 > self.limit { self.connection_limit } else { usize::MAX }
+    /// Returns true if this much more output would leave the memory far from congested.
+    pub fn has_spare(&self, bytes: Work) -> bool {
+        self.memory() as Work + bytes <= self.limit as Work / 2
     }
 
     /// Returns true, once, if the connection has waited for memory and may start one request now.

@@ -4,37 +4,44 @@
 //! before it. The window keeps that queue short: deep pipelines wait in their backlogs instead, where they get equal
 //! shares by address and connection. Its size is what the ensemble has recently completed in [`TARGET_DELAY`] plus
 //! twice the latency of a write without load. So it follows the bandwidth-delay product, and does not limit the
-//! throughput over a WAN or on slow disks.
+//! throughput over a WAN or on slow disks. After a pause it assumes that only the CPU limits the throughput, so that a
+//! burst is committed together.
 
 use super::queue::ConnQueue;
 use crate::frontend::connection::{Conn, Connections};
+use crate::frontend::protocol::SMALL_OUTPUT;
 use crate::ids::{ConnId, Instant};
 use crate::invariant::{Violation, require};
 use crate::work::{self, Work};
 use core::time::Duration;
 
-/// Queueing delay that deep pipelines may cause.
-const TARGET_DELAY: Duration = Duration::from_millis(15);
+/// Queueing delay that deep pipelines may cause, in addition to the latency of one write.
+const TARGET_DELAY: Duration = Duration::from_millis(2);
 /// Pending requests up to which a connection's short writes never wait for the window.
 const ALWAYS_PENDING: usize = 8;
 const SHORT_BYTES: usize = 4 << 10;
 /// Measurements in a cycle. During the last two the window has its minimum size: in one the queue drains, and the other
 /// finds the latency without load (as BBR's ProbeRTT does).
 const CYCLE: u32 = 40;
+/// Largest size before the throughput is measured, as a multiple of the minimum.
+const INITIAL_MAX: u128 = 32;
 
 #[derive(Debug, Default)]
 pub struct WriteWindow {
     in_flight: Work,
     /// The smallest size: an iteration's budget.
     minimum: Work,
-    /// The size by recent throughput.
-    measured: Work,
+    /// The size by recent throughput; `None` under a light load, which says nothing about the capacity.
+    measured: Option<Work>,
     /// Latency of a write that does not queue.
     base_latency: Duration,
-    /// Start of the current measurement, the writes completed since then, and the lowest latency among them.
+    /// Start of the current measurement, the writes completed since then, their lowest and highest latency, and the
+    /// most that was in flight.
     measuring_since: Instant,
     completed: Work,
     fastest: Option<Duration>,
+    slowest: Duration,
+    peak: Work,
     /// Number of the measurement within the cycle.
     phase: u32,
     /// Connections whose next write waits.
@@ -43,12 +50,8 @@ pub struct WriteWindow {
     serving: Option<(ConnId, Work)>,
 }
 
-fn weight(bytes: usize) -> Work {
-    work::CHANGE + bytes as Work
-}
-
 fn weight_in_flight(conn: &Conn) -> Work {
-    conn.requests.submissions().map(|submission| weight(submission.bytes)).sum()
+    conn.requests.submissions().map(|submission| submission.weight).sum()
 }
 
 impl WriteWindow {
@@ -59,9 +62,10 @@ impl WriteWindow {
     /// Returns true if the connection may submit a write of this length now. Otherwise it waits for the window.
     pub fn admits(&mut self, conn: &Conn, bytes: usize) -> bool {
         let is_next = self.waiting.is_empty() || self.serving.is_some_and(|(id, _)| id == conn.id());
-        let always = if bytes <= SHORT_BYTES { ALWAYS_PENDING } else { 1 };
+        let is_short = bytes <= SHORT_BYTES && conn.requests.trailing_read_cost() <= work::reply(SMALL_OUTPUT);
+        let always = if is_short { ALWAYS_PENDING } else { 1 };
         // A lost connection is closed as soon as it cannot continue.
-        let is_admitted = is_next && self.is_open() || conn.requests.started() < always || conn.is_gone();
+        let is_admitted = is_next && self.is_open() || conn.requests.submitted() < always || conn.is_gone();
         if !is_admitted {
             self.waiting.push(conn, false);
         }
@@ -96,14 +100,20 @@ impl WriteWindow {
         self.in_flight
     }
 
-    pub fn submitted(&mut self, bytes: usize) {
-        self.in_flight += weight(bytes);
+    /// Counts a write, and returns its weight. That includes the cost of the reads that it overtakes: they run before
+    /// it is applied, so all later writes wait for them too.
+    pub fn submitted(&mut self, bytes: usize, read_cost: Work) -> Work {
+        let weight = work::CHANGE + bytes as Work + read_cost;
+        self.in_flight += weight;
+        self.peak = self.peak.max(self.in_flight);
+        weight
     }
 
-    pub fn answered(&mut self, bytes: usize, latency: Duration) {
-        self.in_flight -= weight(bytes);
-        self.completed += weight(bytes);
+    pub fn answered(&mut self, weight: Work, latency: Duration) {
+        self.in_flight -= weight;
+        self.completed += weight;
         self.fastest = Some(self.fastest.map_or(latency, |fastest| fastest.min(latency)));
+        self.slowest = self.slowest.max(latency);
         self.base_latency = self.base_latency.min(latency);
     }
 
@@ -116,21 +126,26 @@ impl WriteWindow {
     /// Adapts the size.
     pub fn tick(&mut self, now: Instant) {
         self.waiting.reset_if_idle();
-        let elapsed = now.since(self.measuring_since);
-        if elapsed < self.period() {
+        let (elapsed, is_light) = (now.since(self.measuring_since), self.peak < self.minimum);
+        if elapsed < self.period() || self.completed == 0 && !is_light {
             return;
         }
         // With a larger window the latency includes queueing, and would make it larger still.
-        let is_unloaded = self.measured <= self.minimum || self.phase == CYCLE - 1;
+        let is_unloaded = is_light || self.measured.is_some_and(|size| size <= self.minimum) || self.phase == CYCLE - 1;
         if let Some(fastest) = self.fastest.take().filter(|_| is_unloaded) {
             // One stall of a disk must not open the window for seconds.
             self.base_latency = fastest.min(self.period());
         }
         let completed = u128::from(core::mem::take(&mut self.completed));
-        if !self.is_probing() {
-            self.measured = (completed * self.period().as_nanos() / elapsed.as_nanos()).try_into().unwrap_or(Work::MAX);
+        let by_throughput = (completed * self.period().as_nanos() / elapsed.as_nanos()).try_into().unwrap_or(Work::MAX);
+        // Without a queue, the throughput only shows how much the clients have sent.
+        let had_queue = core::mem::take(&mut self.slowest) > self.period();
+        if is_light {
+            (self.measured, self.phase) = (None, 0);
+        } else if !self.is_probing() {
+            self.measured = Some(if had_queue { by_throughput } else { by_throughput.max(self.size()) });
         }
-        (self.measuring_since, self.phase) = (now, (self.phase + 1) % CYCLE);
+        (self.measuring_since, self.peak, self.phase) = (now, self.in_flight, (self.phase + 1) % CYCLE);
     }
 
     fn is_probing(&self) -> bool {
@@ -138,7 +153,12 @@ impl WriteWindow {
     }
 
     fn size(&self) -> Work {
-        if self.is_probing() { self.minimum } else { self.measured.max(self.minimum) }
+        match self.measured {
+            _ if self.is_probing() => self.minimum,
+            Some(measured) => measured.max(self.minimum),
+            // An iteration takes about a millisecond.
+            None => self.minimum.saturating_mul(self.period().as_millis().min(INITIAL_MAX) as Work),
+        }
     }
 
     fn period(&self) -> Duration {
@@ -169,8 +189,9 @@ mod tests {
             let size = window.size();
             let latency_ms = base_ms.max(size / capacity);
             let completed = size * 20 / latency_ms;
-            window.submitted(completed as usize);
-            window.answered(completed as usize, Duration::from_millis(latency_ms));
+            let weight = window.submitted(completed as usize, 0);
+            window.answered(weight, Duration::from_millis(latency_ms));
+            window.peak = size;
             *now += 20_000_000;
             window.tick(Instant(*now));
             if tick >= 1_500 {
@@ -187,7 +208,7 @@ mod tests {
         for (base_ms, capacity) in [(1, 500_000), (200, 500_000), (2, 2_000_000), (30, 100_000), (1, 300_000)] {
             let (used, latency_ms) = saturate(&mut window, &mut now, base_ms, capacity);
             assert!(used > 0.9, "{used} of the capacity at {base_ms} ms");
-            assert!(latency_ms <= 2 * base_ms + 25, "{latency_ms} ms instead of {base_ms}");
+            assert!(latency_ms <= 2 * base_ms + 10, "{latency_ms} ms instead of {base_ms}");
         }
     }
 }

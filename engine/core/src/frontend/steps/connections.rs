@@ -62,7 +62,8 @@ impl Frontend {
             self.close(id);
         }
         self.write_window.tick(now);
-        self.long_reads.tick();
+        self.forget_overtaking();
+        self.long_reads.tick(!self.overtaking.is_empty());
         self.listings.tick(now);
         self.audit.tick(now, |id| self.conns.contains(id));
         self.counters.sampler.tick(now);
@@ -92,16 +93,25 @@ impl Frontend {
 
     /// Returns true if the connection only stays until its client has read the output.
     pub fn is_closing(&self, id: ConnId) -> bool {
-        self.conns.get(id).is_some_and(|conn| conn.phase() == Phase::Closing)
+        self.conns.get(id).is_some_and(|conn| conn.phase() >= Phase::Finishing)
     }
 
     /// Closes the connection after its output is sent. Pending requests stay unanswered.
     pub(super) fn close(&mut self, id: ConnId) {
         if self.conns[id].phase() != Phase::Closing {
             self.conns[id].enter(Phase::Closing);
-            self.cancel_long_read(id);
+            self.cancel_long_reads(id);
             self.list_output(id);
         }
+    }
+
+    /// Closes the connection after the reply that was written last, and so after the long reads before that.
+    pub(super) fn close_after_replies(&mut self, id: ConnId) {
+        let conn = &mut self.conns[id];
+        if conn.requests.long_read().is_none() {
+            return self.close(id);
+        }
+        conn.enter(Phase::Finishing);
     }
 
     /// Closes a connection without sending what is queued.
@@ -131,13 +141,13 @@ impl Frontend {
             return self.remove(id);
         }
         conn.lose_socket();
-        self.cancel_long_read(id);
+        self.cancel_long_reads(id);
         self.conns[id].output.discard_queued(&mut self.events, &mut self.counters.measures);
         self.schedule(id);
     }
 
     pub(super) fn remove(&mut self, id: ConnId) {
-        self.cancel_long_read(id);
+        self.cancel_long_reads(id);
         let mut conn = self.conns.remove(id, &self.watches);
         self.liveness.closed(&conn, &mut self.to_replica);
         self.scheduler.remove(&conn);

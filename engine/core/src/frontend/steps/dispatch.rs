@@ -6,12 +6,12 @@ use crate::exchange::{ACT_FOR, END_SERVICE, FrontendRequest, Inbox, RESTORE, Req
 use crate::frame::MAX_LEN;
 use crate::frontend::admission::grows_tree;
 use crate::frontend::connection::{DeferredRead, Pending, SessionKind, Submission};
-use crate::frontend::protocol::{Dialect, Operation, asks_for_extensions, is_local_read, namespaces, path_to_capture};
+use crate::frontend::protocol::{Dialect, Operation, asks_for_extensions, is_local_read, namespaces, read_cost};
 use crate::frontend::reads::Read;
 use crate::ids::{ConnId, Instant};
 use crate::jute::{self, OpCode, ReplyFrame, RequestHeader};
 use crate::shared_bytes::Shareable;
-use crate::tree::Tree;
+use crate::tree::{Tree, View};
 use crate::work::{self, Work};
 use std::sync::Arc;
 
@@ -54,10 +54,7 @@ impl Frontend {
     fn dispatch_known(&mut self, id: ConnId, op: OpCode, request: &Incoming<'_>, tree: &Tree) {
         let (conn, xid, body) = (&self.conns[id], request.header.xid, request.body);
         let (is_read_only, dialect) = (conn.session.kind() == SessionKind::ReadOnly, conn.handshake.dialect());
-        // A deferred read is counted when it runs: it may return to the backlog first.
-        if conn.requests.started() == 0 || !is_local_read(op) {
-            self.counters.count_request(op, body);
-        }
+        self.counters.count_request(op, body);
         match op {
             OpCode::Auth => self.auth(id, xid, body),
             OpCode::Sasl => self.sasl(id, xid, body),
@@ -101,7 +98,9 @@ impl Frontend {
         if requests.started() == 0 {
             self.read(id, &Read { xid: header.xid, op, body, since: arrived_at }, tree);
         } else {
-            requests.push(Pending::Deferred(DeferredRead { frame: (*frame).into(), arrived_at }), &mut self.pending);
+            let read =
+                DeferredRead { frame: (*frame).into(), arrived_at, cost: read_cost(op, body, View::current(tree)) };
+            requests.push(Pending::Deferred(read), &mut self.pending);
         }
     }
 
@@ -110,15 +109,11 @@ impl Frontend {
         if body.len() > WRITE_MAX {
             return self.reject_too_long(id, header.xid, &operation);
         }
-        let (conn, RequestHeader { xid, op }) = (&mut self.conns[id], header);
-        // The published tree shows whole batches. If this write waited for the reads before it, a mixed pipeline would
-        // take one commit per write. So the replica sends a copy of each read's znode as it was between the writes.
-        if !self.config.with_replica && conn.requests.started_reads() > 0 {
-            conn.requests.overtake_reads(|read, after| {
-                let path = path_to_capture(read.op, read.body).unwrap_or("/").into();
-                self.to_replica.push(FrontendRequest::Capture { conn: id, after, path });
-            });
+        let overtaken_cost = self.conns[id].requests.trailing_read_cost();
+        if overtaken_cost > 0 {
+            self.overtake_reads(id, tree);
         }
+        let (conn, RequestHeader { xid, op }) = (&mut self.conns[id], header);
         let (session, attached) = (conn.session.id(), conn.session.attached());
         let creates_ephemeral = || jute::Request::decode(op, body).is_ok_and(|request| request.creates_ephemeral());
         if conn.session.is_local() && self.config.upgrade_sessions && creates_ephemeral() {
@@ -126,10 +121,10 @@ impl Frontend {
             self.to_replica.push(FrontendRequest::Upgrade { conn: id, session });
         }
         let namespaces = if tree.has_quotas() { namespaces(op, body) } else { Box::default() };
+        let weight = self.write_window.submitted(frame.len(), overtaken_cost);
         let submission =
-            Submission { xid, operation, arrived_at, submitted_at: self.now, bytes: frame.len(), namespaces };
+            Submission { xid, operation, arrived_at, submitted_at: self.now, bytes: frame.len(), weight, namespaces };
         conn.requests.push(Pending::Submitted(submission), &mut self.pending);
-        self.write_window.submitted(frame.len());
         let auth = Arc::clone(conn.client.identities());
         if self.config.audit {
             let client = (!conn.client.is_internal()).then(|| (Arc::clone(&auth), conn.client.peer()));

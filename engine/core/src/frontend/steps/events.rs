@@ -48,7 +48,7 @@ impl Frontend {
     fn queue_events(&mut self, all: &Arc<Notifications>, cursors: &[(u32, Cursor)]) -> Vec<ConnId> {
         let (mut watchers, mut behind) = (Vec::new(), Vec::new());
         for &(slot, cursor) in cursors {
-            let takes_events = |conn: &&mut Conn| conn.phase() != Phase::Closing && !conn.is_gone();
+            let takes_events = |conn: &&mut Conn| conn.phase() < Phase::Finishing && !conn.is_gone();
             let Some(conn) = self.conns.in_slot_mut(slot).filter(takes_events) else { continue };
             if conn.output.is_behind(all) {
                 behind.push((slot, cursor));

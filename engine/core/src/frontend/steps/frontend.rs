@@ -13,6 +13,7 @@ use crate::invariant::{Violation, require};
 use crate::memory::Budgets;
 use crate::sasl::Sasl;
 use crate::watch::{WatchFilter, WatchTable};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// All connections of one client executor.
@@ -31,6 +32,8 @@ pub struct Frontend {
     pub(super) to_replica: Inbox,
     /// Connections that a replica on another executor has answered, and that wait for [`Frontend::catch_up`].
     pub(super) answered: Vec<ConnId>,
+    /// With such a replica: the connections that have had overtaken reads since the last tick, by slot.
+    pub(super) overtaking: BTreeMap<u32, ConnId>,
 
     pub(super) memory: Memory,
     pub(super) sessions: SessionAdmission,
@@ -65,6 +68,7 @@ impl Frontend {
             sasl_steps: SaslSteps::default(),
             to_replica: Inbox::new(),
             answered: Vec::new(),
+            overtaking: BTreeMap::new(),
             sessions: SessionAdmission::default(),
             large_requests: LargeRequests::default(),
             scheduler: Scheduler::new(config.iteration_work),
@@ -149,7 +153,7 @@ impl Frontend {
         self.scheduler.invariants(conns)?;
         self.write_window.invariants(conns)?;
         self.congestion.invariants(conns)?;
-        self.long_reads.invariants(&conns.iter().filter_map(|conn| conn.requests.long_read()).collect::<Vec<_>>())?;
+        self.long_reads.invariants(&conns.iter().flat_map(|conn| conn.requests.long_reads()).collect::<Vec<_>>())?;
         let pending = PendingTotals::of(conns.iter().map(|conn| &conn.requests));
         require(self.pending == pending, "the pending requests of all connections are counted")?;
         let events = || conns.iter().flat_map(|conn| conn.output.events());

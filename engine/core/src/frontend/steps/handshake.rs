@@ -67,6 +67,7 @@ impl Frontend {
         assert_eq!(conn.phase(), Phase::Connecting, "a connection gets one session");
         conn.enter(Phase::Open);
         conn.session = session;
+        self.counters.count_sent(&mut conn.traffic, 1);
         let conn = self.begin_reply(id);
         let (granted, kind) = ((conn.session.id().0, conn.session.timeout_ms(), passwd), conn.session.kind());
         let (out, since) = (conn.output.reply_buffer(), conn.handshake.requested_at());
@@ -79,6 +80,7 @@ impl Frontend {
 
     /// Responds that the session has expired, and closes the connection.
     pub(super) fn reject_connect(&mut self, id: ConnId, is_read_only: bool) {
+        self.counters.count_sent(&mut self.conns[id].traffic, 1);
         let conn = self.begin_reply(id);
         conn.handshake.respond(conn.output.reply_buffer(), None, is_read_only);
         self.close(id);

@@ -69,7 +69,11 @@ impl Frontend {
 
     /// Returns true if a large response that has waited for memory may be started or continued.
     pub(super) fn may_start_large_response(&self) -> bool {
-        let is_done = |conn: &Conn| conn.output.bytes() <= SMALL_OUTPUT && conn.requests.started() == 0;
+        let is_done = |conn: &Conn| {
+            // Replies behind a long read cannot be sent before that has got its memory.
+            let unsent = if conn.requests.long_read().is_some() { conn.output.unread() } else { conn.output.bytes() };
+            unsent <= SMALL_OUTPUT && conn.requests.submitted() == 0
+        };
         let has_sent = |id: ConnId| self.conns.get(id).is_some_and(is_done) && !self.long_reads.is_favoured(id.slot);
         self.congestion.may_start_response(self.now, has_sent)
     }
@@ -79,7 +83,7 @@ impl Frontend {
         self.scheduler.renew_budget();
         self.outputs.end_iteration();
         if self.congestion.end_iteration(&self.conns) {
-            let is_stopped = |conn: &&Conn| conn.output.is_stalled() && !conn.requests.backlog().is_empty();
+            let is_stopped = |conn: &&Conn| conn.output.is_stalled() && conn.requests.outstanding() > 0;
             self.conns.iter().filter(is_stopped).for_each(|conn| self.scheduler.schedule(conn));
         }
         self.scheduler.reset_if_idle();

@@ -2,42 +2,52 @@
 
 use super::Frontend;
 use crate::error_code::ErrorCode;
+use crate::frontend::connection::Phase;
 use crate::frontend::reads::{Continuation, Finished, LongRead, MemoryPressure, Progress, Read, Step};
-use crate::ids::ConnId;
+use crate::ids::{ConnId, Zxid};
 use crate::tree::Tree;
 
 /// Reads that leave the wait for memory in one iteration.
 const ADMITTED_AT_ONCE: usize = 8;
 
 impl Frontend {
-    /// Makes a long read of one whose first slice has produced `reply` and `progress`.
+    /// Makes a long read of one whose first slice has produced `reply` and `progress` in `state`.
     pub(super) fn begin_long_read(
         &mut self,
         id: ConnId,
         read: &Read<'_>,
-        progress: Progress,
-        reply: Vec<u8>,
+        (progress, reply): (Progress, Vec<u8>),
+        state: Zxid,
         tree: &Tree,
     ) {
         let lacks_memory = self.long_reads.lacks_memory(read.op, reply.len(), self.memory_pressure(id));
-        let mut long = self.long_reads.begin(id.slot, read, progress, reply, tree);
-        if lacks_memory {
+        self.long_reads.pin(tree);
+        let mut long = self.long_reads.begin(id.slot, read, progress, reply, state);
+        if lacks_memory && !long.is_overtaken() {
             self.abandon_attempt(id, &mut long);
         }
         self.pending.add(read.body.len());
-        self.conns[id].requests.replace_long_read(Some(Box::new(long)));
+        self.conns[id].requests.push_long_read(Box::new(long));
         self.conns[id].output.push_long_read();
         self.schedule(id);
     }
 
-    /// Runs one slice of the long read at the front of the connection's output. Returns false if it waits for memory.
+    /// Runs one slice of the long read at the front of the connection's output. Returns false if it must wait.
     pub(super) fn continue_long_read(&mut self, id: ConnId, tree: &Tree) -> bool {
         let (conn, pressure) = (&self.conns[id], self.memory_pressure(id));
         let long = conn.requests.long_read().expect("a queued long read exists");
+        // Other reads have waited for their client before they began.
+        if long.is_overtaken() && conn.output.unread() > self.config.max_unsent {
+            self.conns[id].output.set_stalled(true);
+            self.long_reads.stop_favouring(id.slot);
+            return false;
+        }
         match self.long_reads.next(long, tree, pressure, conn.output.has_events_behind_long_read()) {
             Continuation::Wait => return false,
             Continuation::Restart => self.restart_long_read(id),
             Continuation::Run => self.run_long_read(id, tree),
+            // After an error its watches would stay. A client retries after a connection loss.
+            Continuation::Fail if long.is_overtaken() => self.close_slow_reader(id),
             Continuation::Fail => self.fail_long_read(id),
         }
         true
@@ -48,12 +58,12 @@ impl Frontend {
         // The view borrows the history while the slice runs.
         let mut long_reads = core::mem::take(&mut self.long_reads);
         let step = long_reads.run_slice(&mut long, tree, |read, state, progress, reply| {
-            self.read_slice(id, read, state, progress, reply)
+            self.read_slice(id, read, state, self.usual_slice(), progress, reply)
         });
         self.long_reads = long_reads;
         self.liveness.hear(id);
         if step == Step::Paused {
-            self.conns[id].requests.replace_long_read(Some(long));
+            self.conns[id].requests.unpop_long_read(long);
         } else {
             let finished = self.end_long_read(&mut long);
             self.send_long_reply(id, &long, finished);
@@ -75,6 +85,9 @@ impl Frontend {
         reply.extend_from_slice(&late_events);
         self.conns[id].requests.note_long_reply(reply.len());
         self.conns[id].output.complete_long_read(reply);
+        if self.conns[id].phase() == Phase::Finishing {
+            self.close_after_replies(id);
+        }
     }
 
     /// Lets the connection's long read begin again, behind the events that have queued up, unless it must continue.
@@ -82,22 +95,24 @@ impl Frontend {
         let mut long = self.take_long_read(id);
         if long.count_restart() {
             self.abandon_attempt(id, &mut long);
-            self.conns[id].output.push_long_read();
+            self.conns[id].output.move_long_read();
             self.schedule(id);
         }
-        self.conns[id].requests.replace_long_read(Some(long));
+        self.conns[id].requests.unpop_long_read(long);
     }
 
-    /// Drops the connection's long read, if it has one, and the events behind it.
-    pub(super) fn cancel_long_read(&mut self, id: ConnId) {
-        if let Some(mut long) = self.conns[id].requests.replace_long_read(None) {
-            self.conns[id].output.discard_long_read(&mut self.events, &mut self.counters.measures);
+    /// Drops the connection's long reads, and the output behind them.
+    pub(super) fn cancel_long_reads(&mut self, id: ConnId) {
+        if self.conns[id].requests.long_read().is_some() {
+            self.conns[id].output.discard_long_reads(&mut self.events, &mut self.counters.measures);
+        }
+        while let Some(mut long) = self.conns[id].requests.pop_long_read() {
             self.end_long_read(&mut long);
         }
     }
 
     fn take_long_read(&mut self, id: ConnId) -> Box<LongRead> {
-        self.conns[id].requests.replace_long_read(None).expect("the connection has a long read")
+        self.conns[id].requests.pop_long_read().expect("the connection has a long read")
     }
 
     fn abandon_attempt(&mut self, id: ConnId, long: &mut LongRead) {
@@ -108,6 +123,10 @@ impl Frontend {
     fn end_long_read(&mut self, long: &mut LongRead) -> Finished {
         self.pending.remove(long.request().body.len());
         self.long_reads.end(long)
+    }
+
+    pub(crate) fn has_long_reads(&self) -> bool {
+        self.long_reads.are_running()
     }
 
     fn memory_pressure(&self, id: ConnId) -> MemoryPressure {

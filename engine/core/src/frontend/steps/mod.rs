@@ -1,8 +1,9 @@
 //! The methods of [`Frontend`]. A request goes through `requests`, `dispatch`, then `reads` or the replica and
-//! `replies`, and leaves through `output`.
+//! `replies`, and leaves through `output`. A read behind a write waits in `deferred_reads`.
 
 mod authentication;
 mod connections;
+mod deferred_reads;
 mod dispatch;
 mod events;
 mod frontend;

@@ -65,18 +65,17 @@ impl Frontend {
         }
     }
 
-    /// Counts a reply, which the caller appends to the connection's reply buffer.
+    /// Prepares for a reply, which the caller appends to the connection's reply buffer.
     pub(super) fn begin_reply(&mut self, id: ConnId) -> &mut Conn {
         if !self.conns[id].output.has_queued() {
             self.list_output(id);
         }
-        let conn = &mut self.conns[id];
-        self.counters.count_sent(&mut conn.traffic, 1);
-        conn
+        &mut self.conns[id]
     }
 
     /// Appends a reply to the connection's output, and returns its length.
     pub(super) fn write_reply(&mut self, id: ConnId, write: impl FnOnce(&mut Vec<u8>, Dialect)) -> usize {
+        self.counters.count_sent(&mut self.conns[id].traffic, 1);
         let conn = self.begin_reply(id);
         let out = conn.output.reply_buffer();
         let start = out.len();

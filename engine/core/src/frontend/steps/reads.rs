@@ -1,64 +1,46 @@
 //! Runs the read that is its connection's oldest request.
 
 use super::Frontend;
-use crate::frontend::connection::{Pending, Phase};
 use crate::frontend::monitoring::Answered;
 use crate::frontend::protocol::path_of;
-use crate::frontend::reads::{Progress, Read, Reader, Requester, Shared, Step, Viewer};
+use crate::frontend::reads::{Progress, Read, Reader, Requester, Shared, Slice, Step, Viewer};
 use crate::ids::{ConnId, Zxid};
-use crate::tree::{CapturedNode, Tree, View};
+use crate::tree::{Tree, View};
 use crate::watch::FiredWatches;
 
 impl Frontend {
     /// Answers a read from the tree, or begins to.
     pub(super) fn read(&mut self, id: ConnId, read: &Read<'_>, tree: &Tree) {
-        self.read_from(id, read, (View::current(tree), tree.last_zxid()), tree);
-    }
-
-    /// Runs the deferred read at the front of the connection's requests.
-    pub(super) fn read_deferred(&mut self, id: ConnId, tree: &Tree) {
-        if let Some(Pending::Deferred(deferred)) = self.conns[id].requests.pop_if(&mut self.pending, |_| true) {
-            let read = deferred.decode();
-            self.counters.count_request(read.op, read.body);
-            self.read(id, &read, tree);
+        let state = tree.last_zxid();
+        if let Some(paused) = self.run_first_slice(id, read, (View::current(tree), state), self.usual_slice()) {
+            self.begin_long_read(id, read, paused, state, tree);
         }
     }
 
-    /// Answers the connection's next overtaken read. `node` is its znode after the transaction `zxid`.
-    pub(crate) fn read_captured(&mut self, id: ConnId, zxid: Zxid, node: &CapturedNode, tree: &Tree) {
-        if !self.conns.contains(id) {
-            return;
-        }
-        while self.send_ready_reply(id) {}
-        let conn = &mut self.conns[id];
-        if conn.phase() == Phase::Closing {
-            return;
-        }
-        if conn.output.untaken() > self.congestion.overtaken_output_limit() {
-            return self.close_slow_reader(id);
-        }
-        let oldest = conn.requests.pop_if(&mut self.pending, |front| matches!(front, Pending::Overtaken(_)));
-        let Some(Pending::Overtaken(overtaken)) = oldest else { return self.close_mismatched(id) };
-        let read = overtaken.decode();
-        self.counters.count_request(read.op, read.body);
-        let step = self.read_from(id, &read, (View::of_captured(tree, node), zxid), tree);
-        assert_eq!(step, Step::Done, "a short read takes one slice");
-        self.after_answer(id, tree);
+    pub(super) fn usual_slice(&self) -> Slice {
+        Slice { quantum: Some(self.scheduler.quantum()), is_overtaken: false }
     }
 
     /// Runs the first slice of a read, which writes straight to the connection's output. `state`: a view and its zxid.
-    fn read_from(&mut self, id: ConnId, read: &Read<'_>, state: (View<'_>, Zxid), tree: &Tree) -> Step {
+    /// If the read pauses, returns its progress and its reply so far.
+    #[inline]
+    pub(super) fn run_first_slice(
+        &mut self,
+        id: ConnId,
+        read: &Read<'_>,
+        state: (View<'_>, Zxid),
+        slice: Slice,
+    ) -> Option<(Progress, Vec<u8>)> {
         let mut out = core::mem::take(self.begin_reply(id).output.reply_buffer());
         let (start, mut progress) = (out.len(), Progress::default());
-        let step = self.read_slice(id, read, state, &mut progress, &mut out);
+        let step = self.read_slice(id, read, state, slice, &mut progress, &mut out);
         let unfinished = (step == Step::Paused).then(|| out.split_off(start));
         let bytes = out.len() - start;
         *self.conns[id].output.reply_buffer() = out;
-        match unfinished {
-            Some(reply) => self.begin_long_read(id, read, progress, reply, tree),
-            None => self.count_read(id, read, state.1, bytes),
+        if step == Step::Done {
+            self.count_read(id, read, state.1, bytes);
         }
-        step
+        unfinished.map(|reply| (progress, reply))
     }
 
     /// Runs one slice of a read, and charges it.
@@ -67,6 +49,7 @@ impl Frontend {
         id: ConnId,
         read: &Read<'_>,
         (view, zxid): (View<'_>, Zxid),
+        slice: Slice,
         progress: &mut Progress,
         out: &mut Vec<u8>,
     ) -> Step {
@@ -83,7 +66,7 @@ impl Frontend {
             limit_counts: &mut self.counters.limits,
             memory: &self.memory,
             leader_knows_clickhouse: self.leader_knows_clickhouse,
-            quantum: self.scheduler.quantum(),
+            slice,
         };
         let viewer = Viewer::new(&self.config, conn.client.identities(), view);
         let (step, effects) = Reader::new(viewer, requester, shared).run(read, zxid.wire(), progress, out);
@@ -96,7 +79,7 @@ impl Frontend {
             self.cancel_events(id, fired);
         }
         if effects.closes {
-            self.close(id);
+            self.close_after_replies(id);
         }
         step
     }
@@ -111,6 +94,7 @@ impl Frontend {
 
     pub(super) fn count_read(&mut self, id: ConnId, read: &Read<'_>, zxid: Zxid, bytes: usize) {
         self.congestion.produced(bytes);
+        self.counters.count_sent(&mut self.conns[id].traffic, 1);
         let answered =
             Answered { op: read.op.wire(), xid: read.reply_xid(), zxid: zxid.wire(), since: read.since, bytes };
         self.count_answer(id, answered, None, || path_of(read.op, read.body));

@@ -170,7 +170,7 @@ impl Frontend {
         tree: &Tree,
         write: impl FnOnce(&mut Vec<u8>, &Operation, Dialect),
     ) {
-        if self.conns[id].phase() == Phase::Closing {
+        if self.conns[id].phase() >= Phase::Finishing {
             return;
         }
         // If the replica runs on another executor, one batch can answer writes before and behind a ready reply.
@@ -178,8 +178,8 @@ impl Frontend {
         let is_answered = |front: &Pending| matches!(front, Pending::Submitted(submission) if submission.xid == cxid);
         let oldest = self.conns[id].requests.pop_if(&mut self.pending, is_answered);
         let Some(Pending::Submitted(submission)) = oldest else { return self.close_mismatched(id) };
-        let Submission { xid, operation, arrived_at, submitted_at, bytes, .. } = submission;
-        self.write_window.answered(bytes, self.now.since(submitted_at));
+        let Submission { xid, operation, arrived_at, submitted_at, weight, .. } = submission;
+        self.write_window.answered(weight, self.now.since(submitted_at));
         let bytes = self.write_reply(id, |out, dialect| write(out, &operation, dialect));
         let answered = Answered { op: operation.opcode(), xid, zxid, since: arrived_at, bytes };
         self.count_answer(id, answered, committed.map(|committed| committed.zxid), || match (&operation, committed) {
@@ -187,7 +187,10 @@ impl Frontend {
             (_, Some(Committed { applied, .. })) => applied.changes.first().map(|change| applied.path(&change.path)),
             (_, None) => None,
         });
-        if operation == Operation::CloseSession { self.close(id) } else { self.after_answer(id, tree) }
+        if operation == Operation::CloseSession {
+            self.close_after_replies(id);
+        }
+        self.after_answer(id, tree);
     }
 
     /// Counts a reply, and notes its request if that was slow. `zxid`: the transaction that the request became.
@@ -215,7 +218,7 @@ impl Frontend {
         if conn.requests.started() == 0 {
             self.write_reply(id, write);
             if closes {
-                self.close(id);
+                self.close_after_replies(id);
             }
             return;
         }
@@ -234,7 +237,7 @@ impl Frontend {
         let Some(Pending::Ready(ReadyReply { reply, closes })) = oldest else { return false };
         self.write_reply(id, |out, _| out.extend_from_slice(&reply));
         if closes {
-            self.close(id);
+            self.close_after_replies(id);
         }
         true
     }
@@ -255,21 +258,9 @@ impl Frontend {
         }
     }
 
-    /// Sends the ready replies and runs the deferred reads up to the next submitted request, then resumes the backlog.
+    /// Answers the requests up to the next submitted one, then resumes those that wait.
     fn advance(&mut self, id: ConnId, tree: &Tree) {
-        let (limit, overtaken_limit) = (self.congestion.output_limit(), self.congestion.overtaken_output_limit());
-        while matches!(self.conns[id].phase(), Phase::Open | Phase::Ending) {
-            let conn = &mut self.conns[id];
-            if conn.requests.started_reads() > 0 && conn.output.bytes() > limit {
-                conn.requests.return_reads_to_backlog();
-            }
-            match conn.requests.front() {
-                Some(Pending::Ready(_)) => drop(self.send_ready_reply(id)),
-                // This read cannot wait for its client: the next write would change what it shows.
-                Some(Pending::Deferred(_)) if conn.output.untaken() > overtaken_limit => self.close_slow_reader(id),
-                Some(Pending::Deferred(_)) => self.read_deferred(id, tree),
-                Some(Pending::Submitted(_) | Pending::Overtaken(_)) | None => return self.resume(id, tree),
-            }
-        }
+        self.run_overtaken_reads(id, tree);
+        self.resume(id, tree);
     }
 }

@@ -8,12 +8,13 @@
 //! | commits that arrived before a read, with client executors | [`Frontend::admit`] | [`Frontend::release_reads`] |
 //! | its share: the budget is spent, or others wait | [`Frontend::admit`] | [`Frontend::settle`] |
 //! | the session, a long read, a SASL step, or earlier requests | [`Frontend::must_wait`] | their end |
+//! | earlier reads that exceed their budget | [`Frontend::must_wait`] | their replies |
 //! | the write window, unless it is a read | [`Frontend::try_start`] | [`Frontend::serve_writers`] |
 //! | memory for a large response | [`Frontend::try_start`] | [`Frontend::serve_large_responses`] |
 //! | its client, which has too much unread output | [`Frontend::serve_backlog`] | the output being taken |
 //!
-//! A read, even a ping, is not answered before an earlier write of its connection. A few short reads may *start* behind
-//! one, so that later writes need not wait for them: they are deferred, and run right after that write (`replies.rs`).
+//! A read, even a ping, is not answered before an earlier write of its connection. It *starts* behind one all the same,
+//! so that later writes need not wait for it (`deferred_reads.rs`).
 //! Only while the backlog or a long read waits long for this server do pings pass ([`Frontend::overtake_with_ping`]).
 //!
 //! A request may also wait in its socket ([`Frontend::accepts_input`]), and a long read between its slices
@@ -23,8 +24,7 @@ use super::Frontend;
 use crate::error_code::ErrorCode;
 use crate::frontend::connection::{Backlog, Conn, Phase};
 use crate::frontend::protocol::{
-    Dialect, SMALL_OUTPUT, check_as_check_stat, is_local_read, is_ping, is_read, is_short_read, may_be_long,
-    may_have_large_reply, path_to_capture,
+    Dialect, SMALL_OUTPUT, check_as_check_stat, is_ping, is_read, may_be_long, may_have_large_reply,
 };
 use crate::ids::{ConnId, Instant};
 use crate::jute::{OpCode, PREFIX_LEN, ReplyFrame, ReplyHeader, Request, RequestHeader};
@@ -39,9 +39,6 @@ const BACKLOG_BYTES: usize = 256 << 10;
 const UNCOUNTED_BYTES: usize = 256;
 /// Pending requests that a connection may have while those of all connections exceed their memory.
 const SHORT_PIPELINE: usize = 64;
-/// Most deferred reads of a connection. Each is answered right after the write before it, even if the client has not
-/// taken its earlier replies.
-const DEFERRED_READS: usize = 16;
 /// Wait after which a connection's pings overtake its requests. Clients drop a connection on which nothing arrives for
 /// two thirds of the session timeout.
 const PING_OVERTAKES_AFTER: Duration = Duration::from_millis(250);
@@ -87,7 +84,7 @@ impl Frontend {
         match self.conns[id].phase() {
             Phase::New => self.connect_request(id, &frame, tree),
             Phase::Connecting | Phase::Open => self.admit(id, frame, tree),
-            Phase::Ending | Phase::Closing => {}
+            Phase::Ending | Phase::Finishing | Phase::Closing => {}
         }
         if self.pending.bytes() + UNCOUNTED_BYTES < pending_bytes + frame.len()
             && let Some(conn) = self.conns.get_mut(id)
@@ -110,7 +107,7 @@ impl Frontend {
     fn admit(&mut self, id: ConnId, frame: Shareable<'_>, tree: &Tree) {
         self.liveness.hear(id);
         let conn = &self.conns[id];
-        let is_next = conn.starts_requests() && conn.requests.backlog().is_empty();
+        let is_next = conn.starts_requests() && !conn.requests.has_waiting();
         // A read behind a write waits for that anyway.
         let is_held =
             is_next && self.held_reads.is_holding() && conn.requests.started() == 0 && Frontend::may_hold(&frame);
@@ -157,8 +154,11 @@ impl Frontend {
         let rewritten =
             if conn.handshake.dialect() == Dialect::ClickHouse { check_as_check_stat(&frame) } else { None };
         let frame = rewritten.as_deref().map_or(frame, Shareable::from);
-        let starts = !self.must_wait(conn, &frame, tree)
-            && (self.congestion.take_permit(id)
+        // It needs no memory before it runs.
+        let is_deferred = conn.requests.started() > 0 && is_read(&frame);
+        let starts = !self.must_wait(conn, &frame)
+            && (is_deferred
+                || self.congestion.take_permit(id)
                 || (is_read(&frame) || self.write_window.admits(conn, frame.len()))
                     && self.congestion.admits(conn, || may_have_large_reply(&frame, tree)));
         if starts {
@@ -168,34 +168,41 @@ impl Frontend {
     }
 
     /// Returns true if a request must wait for something earlier on its own connection.
-    fn must_wait(&self, conn: &Conn, frame: &[u8], tree: &Tree) -> bool {
+    fn must_wait(&self, conn: &Conn, frame: &[u8]) -> bool {
         if !conn.starts_requests() || conn.sasl.is_busy() {
             return true;
         }
         if conn.requests.started() == 0 {
             return false;
         }
+        if conn.requests.has_trailing() || !self.is_within_read_budget(conn) {
+            return true;
+        }
         let Ok((header, body)) = RequestHeader::decode(frame) else { return false };
         match OpCode::from_wire(header.op) {
-            // The state between two writes exists only for a moment, so a deferred read must take one slice, and
-            // cannot wait for memory. With client executors it runs on a copy of one znode.
-            Some(op) if is_local_read(op) => {
-                let may_defer = is_short_read(op)
-                    && conn.requests.started_reads() < DEFERRED_READS
-                    && (self.config.with_replica || path_to_capture(op, body).is_some());
-                !may_defer || may_have_large_reply(frame, tree)
-            }
             // A malformed sync is rejected like a read.
             Some(OpCode::Sync) => Request::decode(header.op, body).is_err(),
             // The replica does not order the end of a local session behind its writes.
             Some(OpCode::CloseSession) => conn.session.is_local(),
             Some(OpCode::Auth | OpCode::Sasl) => conn.client.has_many_identities(),
+            // No history leads back across a restore.
+            None => conn.requests.read_cost() > 0,
             _ => false,
         }
     }
 
-    /// Starts requests of the backlog until the iteration's work reaches `until`. Returns true if more can be started.
+    /// Answers trailing requests and starts those of the backlog, until the iteration's work reaches `until`. Returns
+    /// true if there is more to do.
     pub(super) fn serve_backlog(&mut self, id: ConnId, until: Work, tree: &Tree) -> bool {
+        while self.conns[id].requests.has_trailing() {
+            if !self.serve_trailing(id, tree) {
+                return false;
+            }
+            self.liveness.hear(id);
+            if self.scheduler.spent() >= until {
+                return self.conns[id].requests.has_waiting();
+            }
+        }
         if self.conns[id].requests.backlog().is_empty() {
             return false;
         }
@@ -232,10 +239,16 @@ impl Frontend {
     /// Continues the backlog of a connection, if what its first request waited for has happened.
     pub(super) fn resume(&mut self, id: ConnId, tree: &Tree) {
         let conn = &self.conns[id];
-        let Some((frame, _)) = conn.requests.backlog().front() else { return };
+        if !conn.requests.has_waiting() {
+            return;
+        }
+        let must_wait = || {
+            !conn.requests.has_trailing()
+                && conn.requests.backlog().front().is_some_and(|(frame, _)| self.must_wait(conn, &frame))
+        };
         let is_queued =
-            self.scheduler.is_scheduled(id) || self.write_window.is_waiting(id) && conn.requests.started() > 0;
-        if is_queued || self.must_wait(conn, &frame, tree) {
+            self.scheduler.is_scheduled(id) || self.write_window.is_waiting(id) && conn.requests.submitted() > 0;
+        if is_queued || must_wait() {
             return;
         }
         if !self.scheduler.is_uncontended() || self.serve_backlog(id, self.scheduler.end_of_quantum(), tree) {

@@ -33,9 +33,6 @@ impl Replica {
                     timeout_ms.clamp(self.config.min_session_timeout_ms, self.config.max_session_timeout_ms);
                 self.connect(iteration, SessionRequest { conn, session, passwd, timeout_ms, read_only });
             }
-            FrontendRequest::Capture { conn, after, path } => {
-                iteration.clients.capture(&iteration.tree, conn, after, &path)
-            }
             FrontendRequest::EndLocal { conn, session } => self.local.ended_by(conn, session),
             FrontendRequest::Upgrade { conn, session } => self.upgrade(iteration, conn, session),
             FrontendRequest::Gone { conn, session } => {
