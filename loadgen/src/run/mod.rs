@@ -312,8 +312,8 @@ a set. watch is a get that sets a watch; the resulting events are counted.
 A workload file is TOML, and its keys are the names of the flags: servers, session-timeout,
 connect-timeout, connections, depth, value-size, read-ratio, mix, keys, key-distribution,
 keys-per-parent, prefix, rate, arrival, duration, ops, warmup, threads, seed. mix may be a table.
-Flags override the file. There are examples in loadgen/workloads: service-discovery.toml, locks.toml
-and configuration.toml.
+Flags override the file. There are examples in loadgen/workloads: service-discovery.toml,
+locks.toml, configuration.toml and shared-session.toml.
 
 Results: latency covers every operation that is scheduled to start within the measurement window
 (after the warm-up), however late its reply arrives. Throughput counts the replies that arrive

@@ -2,7 +2,7 @@
 
 use super::VerifyArgs;
 use super::history::{Entry, History, Op, OpRequest, OpResponse};
-use super::script::{self, Script};
+use super::script::{self, Load, Script};
 use crate::engine::pool::{ReconnectingSession, SessionHandler, SessionPool};
 use crate::engine::{
     Arrival, CheckResult, Clock, ConnectOptions, Connection, ConnectionEvent, Failure, InFlight, Nanos, Pacer, SECOND,
@@ -21,6 +21,8 @@ const DRAIN_TIMEOUT: Nanos = 10 * SECOND;
 const CLOSE_TIMEOUT: Nanos = 2 * SECOND;
 /// One in this many operations is the end of a session.
 const LIFE: u64 = 400;
+/// Steps that arrive alone for each step that is part of a burst.
+const STEPS_PER_BURST_STEP: u64 = 2;
 
 /// Runs `work` on a pool of clients, and closes their sessions. Operations without a response by then have an unknown
 /// outcome.
@@ -109,6 +111,13 @@ pub fn play(
             pacer.take();
             let which = turns.below(pool.clients.len() as u64) as usize;
             hand_out(&mut pool.clients[which], args.depth, turns.below(LIFE) == 0, now);
+            // At usual rates, independent arrivals would hardly ever fill a pipeline.
+            if args.load == Load::Mixed && turns.below(STEPS_PER_BURST_STEP * args.depth as u64) == 0 {
+                for _ in 1..args.depth {
+                    pacer.take();
+                    hand_out(&mut pool.clients[which], args.depth, false, now);
+                }
+            }
         }
         pool.pass(pacer.next().min(now + SECOND / 100))?;
     }

@@ -331,7 +331,7 @@ pub struct VerifyArgs {
     /// Operations that clients send.
     #[arg(long, value_enum, default_value_t = Load::Mixed)]
     pub load: Load,
-    /// Maximum number of operations in flight per client.
+    /// Maximum number of operations in flight per client. With the mixed load, a client at times sends that many at once.
     #[arg(short, long, default_value_t = 4, value_parser = |text: &str| within(text, 1, 1_000), value_name = "N")]
     pub depth: usize,
     /// Total operations per second of all clients.

@@ -22,6 +22,7 @@ impl HistoryCheck {
         let file = File::create(&output).unwrap();
         let mut command = Command::new(crate::loadgen());
         command.args(["verify", "--quiet", "--keep", "--clients", "10", "--rate", "60", "--duration", "24h"]);
+        command.args(["--depth", "24"]);
         command.args(["--session-timeout", "20s", "--connect-timeout", "5s", "--seed", &seed.to_string()]);
         command.args(["--servers", &cluster.servers.hosts(), "--history"]).arg(&history);
         command.stdin(Stdio::null()).stdout(file.try_clone().unwrap()).stderr(file);
