@@ -254,18 +254,43 @@ fn overtaken_reads_that_have_grown_wait_for_their_clients() {
 }
 
 #[test]
-fn overtaken_reads_of_a_stalled_client_keep_old_values_only_up_to_the_memory_for_responses() {
-    for (overwritten, is_closed) in [(BUFFERS / 2, false), (2 * BUFFERS, true)] {
+fn a_slow_client_loses_its_overtaken_reads_only_if_the_old_versions_exceed_the_memory() {
+    // Values that it does not read are not kept, but every changed znode takes some memory.
+    for (znodes, bytes, is_closed) in [(40, MIB / 2, false), (25_000, 0, true)] {
         let mut sockets = SlowSockets::start(FrontendConfig::default());
         let writer = sockets.server.client();
-        let paths: Vec<String> = (0..overwritten / (MIB / 2)).map(|n| format!("/{n}")).collect();
-        paths.iter().for_each(|path| _ = sockets.server.call(writer, &create(path, &vec![7; MIB / 2], 0)).unwrap());
+        let paths: Vec<String> = (0..znodes).map(|n| format!("/{n}")).collect();
+        paths.iter().for_each(|path| sockets.server.send(writer, 1, &create(path, &vec![7; bytes], 0)));
+        sockets.server.sync();
         let slow = sockets.slow_clients(1, |server, conn| send_growing_reads(server, conn, "/", 100));
         (0..20).for_each(|_| _ = sockets.iteration(|_| 0));
-        paths.iter().for_each(|path| _ = sockets.server.call(writer, &set(path, b"", -1)).unwrap());
+        paths.iter().for_each(|path| sockets.server.send(writer, 1, &set(path, b"", -1)));
+        sockets.server.sync();
         sockets.drain(MIB);
         let xids = sockets.server.xids(slow[0]);
         assert!(xids.iter().copied().eq(0..xids.len() as i32), "no reply is skipped");
         assert_eq!((sockets.server.closed == slow, xids.len() < 102), (is_closed, is_closed));
     }
+}
+
+#[test]
+fn unfinished_replies_to_underestimated_reads_count_as_memory() {
+    let mut sockets = SlowSockets::start(FrontendConfig::default());
+    let writer = sockets.server.client();
+    // The estimate looks at the newest child.
+    let children = (0..30).map(|n| format!("/{n:06000}")).chain(["/short".to_owned()]);
+    sockets.server.create_all(writer, children, 0);
+    let clients = sockets.slow_clients(250, |_, _| {});
+    let work = |server: &Server| server.frontend.usage().iter().map(|usage| usage.work).sum::<u64>();
+    let before = work(&sockets.server);
+    for conn in clients.iter().flat_map(|conn| [*conn; 3]) {
+        sockets.server.send(conn, 1, &set("/", b"", -1));
+        sockets.server.send(conn, 2, &Request::GetChildren { path: "/".into(), watch: false });
+    }
+    (0..200).for_each(|_| _ = sockets.iteration(|_| 0));
+    // No client has read anything, so the work is an upper bound of the bytes that are held.
+    let held = work(&sockets.server) - before;
+    assert!(held < 3 * BUFFERS as u64, "{held}");
+    sockets.drain(MIB);
+    assert!(clients.into_iter().all(|conn| sockets.server.xids(conn).len() == 6));
 }

@@ -184,3 +184,23 @@ fn a_large_fan_out_is_spread_over_iterations_and_precedes_newer_replies() {
         assert_eq!(reads.into_iter().map(path).collect::<Vec<_>>(), paths);
     }
 }
+
+#[test]
+fn deep_pipelines_get_a_smaller_window_only_while_a_light_client_writes() {
+    let mut server = Server::start();
+    let (light, heavy) = (server.client(), server.client());
+    let in_one_commit = |server: &mut Server| {
+        (0..10_000).for_each(|xid| server.send(heavy, xid, &set("/", b"x", -1)));
+        server.iterate();
+        server.sync_once();
+        let count = server.xids(heavy).len();
+        server.sync();
+        server.sent.clear();
+        count
+    };
+    assert_eq!([(); 2].map(|()| in_one_commit(&mut server)), [10_000; 2]);
+    server.call(light, &set("/", b"", -1)).unwrap();
+    assert!(in_one_commit(&mut server) < 2_500);
+    (0..3).for_each(|_| server.pass(Duration::from_secs(1)));
+    assert_eq!(in_one_commit(&mut server), 10_000);
+}

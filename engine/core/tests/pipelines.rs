@@ -73,8 +73,12 @@ pub fn encode(request: &Request<'_>) -> Vec<u8> {
 fn compare(open: impl Fn() -> Session, setup: &[Vec<u8>], requests: &[Vec<u8>], what: &str) -> usize {
     let [mut pipelined, mut unpipelined] = [open(), open()];
     assert_eq!(pipelined.pipeline(setup), unpipelined.pipeline(setup));
-    let expected: Vec<Read> = requests.chunks(1).flat_map(|request| unpipelined.pipeline(request).0).collect();
-    let (found, fsyncs) = pipelined.pipeline(requests);
+    let mut expected: Vec<Read> = requests.chunks(1).flat_map(|request| unpipelined.pipeline(request).0).collect();
+    let (mut found, fsyncs) = pipelined.pipeline(requests);
+    // The reply to an authentication shows no state, so an event may pass it.
+    for frames in [&mut found, &mut expected] {
+        frames.sort_by_key(|frame| matches!(frame, Read::Reply { zxid: 0, err: 0, .. }));
+    }
     for at in 0..found.len().max(expected.len()) {
         assert_eq!(found.get(at), expected.get(at), "{what}: frame {at}");
     }
@@ -157,7 +161,7 @@ fn random_request(rng: &mut SplitMix64, is_clickhouse: bool) -> Vec<u8> {
         5 => encode(&delete(path, -1)),
         6 if is_clickhouse => encode(&Request::RemoveRecursive { path: path.into(), limit: 9 }),
         7 if rng.percent(50) => encode(&Request::Sync { path: Some(path.into()) }),
-        7 => encode(&auth("ensemble", b"")),
+        7 => encode(&auth("digest", &data[..data.len().min(1)])),
         _ => {
             let mut reads = reads_of_path(path, rng.percent(60), is_clickhouse);
             reads.swap_remove(rng.below(reads.len() as u64) as usize)
@@ -167,14 +171,13 @@ fn random_request(rng: &mut SplitMix64, is_clickhouse: bool) -> Vec<u8> {
 
 #[test]
 fn pipelining_changes_no_reply_and_no_event() {
-    for seed in 0..200 {
+    for seed in 0..1_000 {
         let mut rng = SplitMix64::new(seed);
         let (has_executors, is_clickhouse) = (rng.percent(50), rng.percent(50));
         let config = FrontendConfig {
             iteration_work: rng.pick(&[ITERATION, 20_000, 100]),
             max_unsent: rng.pick(&[1 << 20, 5_000]),
             limits: Limits { connection_watches: rng.pick(&[usize::MAX, 2]), ..Limits::default() },
-            ensemble_names: Some(Vec::new()),
             ..usual()
         };
         let mut requests: Vec<_> = (0..150).map(|_| random_request(&mut rng, is_clickhouse)).collect();

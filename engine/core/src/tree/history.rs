@@ -6,7 +6,7 @@
 
 use super::node::{NodeRecord, Slot};
 use super::path::PathHash;
-use super::{Applied, Tree};
+use super::{Applied, NodeId, Tree};
 use crate::acl::AclRef;
 use crate::ids::Zxid;
 use core::ops::Bound;
@@ -178,8 +178,13 @@ impl History {
 
     /// Records the next transaction, and returns the number of images looked at. If it has no images, or the versions
     /// would exceed `max_bytes`, the open states become unreadable.
-    /// The data of znodes is kept only `with_data`.
-    pub fn record(&mut self, applied: &Applied, max_bytes: usize, with_data: bool) -> usize {
+    /// `keeps_data` decides by a znode and its parent whether its data is kept.
+    pub fn record(
+        &mut self,
+        applied: &Applied,
+        max_bytes: usize,
+        keeps_data: impl Fn(NodeId, NodeId) -> bool,
+    ) -> usize {
         if self.bytes > max_bytes {
             self.clear();
         }
@@ -191,7 +196,8 @@ impl History {
         };
         self.through = applied.zxid;
         for image in images {
-            match image.content.as_ref().filter(|content| !with_data && content.data_len() > 0) {
+            let is_needed = |content: &NodeRecord| keeps_data(NodeId(image.slot), NodeId(content.parent));
+            match image.content.as_ref().filter(|content| content.data_len() > 0 && !is_needed(content)) {
                 Some(content) => {
                     let content = Some(Arc::new(content.without_data()));
                     self.add(newest, applied.zxid, &Image { content, ..image.clone() });

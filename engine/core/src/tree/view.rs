@@ -25,8 +25,8 @@ enum Past<'a> {
 }
 
 /// Identifies a znode within one state, so that a walk can continue there in a later iteration.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct NodeId(Slot);
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub struct NodeId(pub(super) Slot);
 
 impl NodeId {
     /// The lowest id.

@@ -31,6 +31,8 @@ pub struct Submission {
     pub bytes: usize,
     /// Its share of the write window.
     pub weight: Work,
+    /// Started requests of its connection when it was submitted.
+    pub requests_before: usize,
     /// The namespace that each step writes to; empty if the tree has no quotas.
     pub namespaces: Box<[Box<str>]>,
 }
@@ -41,6 +43,8 @@ pub struct DeferredRead {
     pub arrived_at: Instant,
     /// Its estimated work when it was deferred; never 0.
     pub cost: Work,
+    /// The part of that which cannot be left for a long read.
+    pub request_cost: Work,
 }
 
 #[derive(Debug)]
@@ -114,8 +118,8 @@ pub struct RequestQueue {
     /// Cost of the deferred reads among them, and of those that no write has overtaken.
     read_cost: Work,
     trailing_read_cost: Work,
-    /// Bytes of the reads that were deferred since the last write.
-    read_bytes_since_write: usize,
+    /// Sum of [`DeferredRead::request_cost`] of the reads that were deferred since the last write.
+    request_cost_since_write: Work,
     /// Work by which overtaken reads have exceeded what their costs allowed.
     pub read_debt: Work,
     long_reads: VecDeque<Box<LongRead>>,
@@ -151,8 +155,8 @@ impl RequestQueue {
         self.trailing_read_cost
     }
 
-    pub fn read_bytes_since_write(&self) -> usize {
-        self.read_bytes_since_write
+    pub fn request_cost_since_write(&self) -> Work {
+        self.request_cost_since_write
     }
 
     pub fn has_overtaken_reads(&self) -> bool {
@@ -210,12 +214,12 @@ impl RequestQueue {
             Pending::Submitted(submission) => {
                 self.submitted += 1;
                 self.submitted_bytes += submission.bytes;
-                (self.trailing_read_cost, self.read_bytes_since_write) = (0, 0);
+                (self.trailing_read_cost, self.request_cost_since_write) = (0, 0);
             }
             Pending::Deferred(read) => {
                 self.read_cost += read.cost;
                 self.trailing_read_cost += read.cost;
-                self.read_bytes_since_write += read.frame.len();
+                self.request_cost_since_write += read.request_cost;
             }
             Pending::Ready(_) => {}
         }
@@ -331,11 +335,20 @@ mod tests {
     fn write() -> Pending {
         let (operation, now, namespaces) = (Operation::CloseSession, Instant(0), Box::default());
         let (xid, bytes, weight) = (1, 9, 0);
-        Pending::Submitted(Submission { xid, operation, arrived_at: now, submitted_at: now, bytes, weight, namespaces })
+        Pending::Submitted(Submission {
+            xid,
+            operation,
+            arrived_at: now,
+            submitted_at: now,
+            bytes,
+            weight,
+            requests_before: 0,
+            namespaces,
+        })
     }
 
     fn read(cost: Work) -> Pending {
-        Pending::Deferred(DeferredRead { frame: [0; 8].into(), arrived_at: Instant(0), cost })
+        Pending::Deferred(DeferredRead { frame: [0; 8].into(), arrived_at: Instant(0), cost, request_cost: 0 })
     }
 
     #[test]

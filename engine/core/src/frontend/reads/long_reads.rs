@@ -8,6 +8,7 @@
 //! that is lost. Only of these may a connection have several.
 
 use super::progress::{Progress, Read, Step};
+use super::shown_values::ShownValues;
 use crate::frontend::protocol::restores_watches;
 use crate::ids::{Instant, Zxid};
 use crate::invariant::{Violation, require};
@@ -100,7 +101,8 @@ pub struct LongReads {
     was_used: bool,
     /// Bytes of all unfinished replies.
     bytes: usize,
-    /// Running reads that show the data of znodes.
+    /// The values that overtaken reads show, and the number of other reads that may show any value.
+    shown_values: ShownValues,
     showing_data: usize,
     begun: u64,
     /// Reads that wait for memory, and those that wait to be the favoured one.
@@ -130,7 +132,8 @@ impl LongReads {
         self.running += 1;
         self.begun += 1;
         self.bytes += reply.len();
-        self.showing_data += usize::from(shows_data(op));
+        self.showing_data += usize::from(!is_overtaken && shows_data(op));
+        self.shown_values.add(&progress.values);
         let (state, number) = (Some(self.history.open(state)), self.begun);
         LongRead { slot, xid, op, body: body.into(), since, state, progress, reply, restarts: 0, number, is_overtaken }
     }
@@ -191,7 +194,8 @@ impl LongReads {
     pub fn end(&mut self, read: &mut LongRead) -> Finished {
         self.running -= 1;
         self.overtaken -= usize::from(read.is_overtaken);
-        self.showing_data -= usize::from(shows_data(read.op));
+        self.showing_data -= usize::from(!read.is_overtaken && shows_data(read.op));
+        self.shown_values.remove(&read.progress.values);
         self.stop_favouring(read.slot);
         let (zxid, late_events) = (read.state.unwrap_or_default(), core::mem::take(&mut read.progress.late_events));
         Finished { zxid, reply: self.reset(read), late_events }
@@ -244,7 +248,13 @@ impl LongReads {
     /// Keeps what the running reads need of the state before a transaction. Returns the work.
     pub fn record(&mut self, applied: &Applied, buffers: usize) -> Work {
         let max_bytes = if self.overtaken > 0 { buffers } else { buffers / 4 };
-        self.history.record(applied, max_bytes, self.showing_data > 0) as Work * 3 * work::EVENT
+        let keeps_data = |node, parent| self.showing_data > 0 || self.shown_values.contains(node, parent);
+        self.history.record(applied, max_bytes, keeps_data) as Work * 3 * work::EVENT
+    }
+
+    /// Returns the bytes of all unfinished replies.
+    pub fn bytes(&self) -> usize {
+        self.bytes
     }
 
     pub fn are_running(&self) -> bool {
@@ -287,7 +297,7 @@ pub struct MemoryPressure {
 }
 
 fn shows_data(op: OpCode) -> bool {
-    matches!(op, OpCode::GetData | OpCode::MultiRead | OpCode::ListWithStatsAndData)
+    matches!(op, OpCode::MultiRead | OpCode::ListWithStatsAndData)
 }
 
 #[cfg(test)]

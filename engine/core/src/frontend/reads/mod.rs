@@ -6,6 +6,7 @@ mod listing_cache;
 mod long_reads;
 mod progress;
 mod reader;
+mod shown_values;
 mod viewer;
 mod walks;
 mod watch_limits;

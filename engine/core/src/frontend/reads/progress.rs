@@ -1,5 +1,6 @@
 //! A read, and what it needs to continue in its next slice.
 
+use super::shown_values::Values;
 use crate::frontend::protocol::Dialect;
 use crate::ids::Instant;
 use crate::jute::{OpCode, ReplyHeader, ReplyPart, Vector};
@@ -61,6 +62,8 @@ pub struct Progress {
     pub(super) late_events: Vec<u8>,
     /// If the watches were set ahead of the reply: the offsets of the parts whose watch exceeded a limit, in order.
     pub(super) rejected_watches: Option<Vec<usize>>,
+    /// Of an overtaken read: the values that the history must keep for it.
+    pub(super) values: Vec<Values>,
 }
 
 impl Progress {

@@ -4,6 +4,7 @@
 
 use super::listing_cache::ListingCache;
 use super::progress::{Progress, Read, Slice, Step};
+use super::shown_values::values_of;
 use super::viewer::Viewer;
 use crate::acl::{ANY_SASL_USER, Id, perms, user_name};
 use crate::error_code::ErrorCode;
@@ -74,6 +75,8 @@ impl<'a> Reader<'a> {
         let step = self.decode_and_answer(read, zxid, progress, out);
         if step == Step::Paused && self.shared.slice.is_overtaken {
             self.set_watches_ahead(read, progress);
+            progress.values = values_of(read.op, read.body, self.viewer.view);
+            self.viewer.spend(progress.values.len() as Work * work::EVENT);
         }
         (step, Effects { work: self.viewer.work() + work::reply(out.len().saturating_sub(before)), ..self.effects })
     }

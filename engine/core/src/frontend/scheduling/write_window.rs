@@ -8,7 +8,7 @@
 //! burst is committed together.
 
 use super::queue::ConnQueue;
-use crate::frontend::connection::{Conn, Connections};
+use crate::frontend::connection::{Conn, Connections, Submission};
 use crate::frontend::protocol::SMALL_OUTPUT;
 use crate::ids::{ConnId, Instant};
 use crate::invariant::{Violation, require};
@@ -16,7 +16,11 @@ use crate::work::{self, Work};
 use core::time::Duration;
 
 /// Queueing delay that deep pipelines may cause, in addition to the latency of one write.
-const TARGET_DELAY: Duration = Duration::from_millis(2);
+const TARGET_DELAY: Duration = Duration::from_millis(15);
+/// The same while a light client writes at this frontend. It costs up to a tenth of the throughput, in smaller batches.
+const LIGHT_TARGET_DELAY: Duration = Duration::from_millis(2);
+/// Time for which a light client's write is remembered.
+const LIGHT_MEMORY: Duration = Duration::from_secs(2);
 /// Pending requests up to which a connection's short writes never wait for the window.
 const ALWAYS_PENDING: usize = 8;
 const SHORT_BYTES: usize = 4 << 10;
@@ -31,7 +35,7 @@ pub struct WriteWindow {
     in_flight: Work,
     /// The smallest size: an iteration's budget.
     minimum: Work,
-    /// The size by recent throughput; `None` under a light load, which says nothing about the capacity.
+    /// The size by recent throughput; `None` while the load is too low to say anything about the capacity.
     measured: Option<Work>,
     /// Latency of a write that does not queue.
     base_latency: Duration,
@@ -44,6 +48,8 @@ pub struct WriteWindow {
     peak: Work,
     /// Number of the measurement within the cycle.
     phase: u32,
+    /// Time of the last write of a light client, if that is recent.
+    light_write_at: Option<Instant>,
     /// Connections whose next write waits.
     waiting: ConnQueue,
     /// The connection that is being served after waiting, and what was in flight before.
@@ -117,6 +123,13 @@ impl WriteWindow {
         self.base_latency = self.base_latency.min(latency);
     }
 
+    /// Notes whether an answered write has come from a light client: it was short, with few requests before and behind.
+    pub fn note_client(&mut self, submission: &Submission, requests_behind: usize) {
+        if submission.bytes <= SHORT_BYTES && submission.requests_before + requests_behind < ALWAYS_PENDING {
+            self.light_write_at = Some(submission.submitted_at);
+        }
+    }
+
     /// Forgets a connection and its writes.
     pub fn remove(&mut self, conn: &Conn) {
         self.in_flight -= weight_in_flight(conn);
@@ -126,12 +139,14 @@ impl WriteWindow {
     /// Adapts the size.
     pub fn tick(&mut self, now: Instant) {
         self.waiting.reset_if_idle();
-        let (elapsed, is_light) = (now.since(self.measuring_since), self.peak < self.minimum);
-        if elapsed < self.period() || self.completed == 0 && !is_light {
+        self.light_write_at.take_if(|at| now.since(*at) > LIGHT_MEMORY);
+        let (elapsed, is_underused) = (now.since(self.measuring_since), self.peak < self.minimum);
+        if elapsed < self.period() || self.completed == 0 && !is_underused {
             return;
         }
         // With a larger window the latency includes queueing, and would make it larger still.
-        let is_unloaded = is_light || self.measured.is_some_and(|size| size <= self.minimum) || self.phase == CYCLE - 1;
+        let is_unloaded =
+            is_underused || self.measured.is_some_and(|size| size <= self.minimum) || self.phase == CYCLE - 1;
         if let Some(fastest) = self.fastest.take().filter(|_| is_unloaded) {
             // One stall of a disk must not open the window for seconds.
             self.base_latency = fastest.min(self.period());
@@ -140,7 +155,7 @@ impl WriteWindow {
         let by_throughput = (completed * self.period().as_nanos() / elapsed.as_nanos()).try_into().unwrap_or(Work::MAX);
         // Without a queue, the throughput only shows how much the clients have sent.
         let had_queue = core::mem::take(&mut self.slowest) > self.period();
-        if is_light {
+        if is_underused {
             (self.measured, self.phase) = (None, 0);
         } else if !self.is_probing() {
             self.measured = Some(if had_queue { by_throughput } else { by_throughput.max(self.size()) });
@@ -162,7 +177,8 @@ impl WriteWindow {
     }
 
     fn period(&self) -> Duration {
-        TARGET_DELAY + 2 * self.base_latency
+        let target = if self.light_write_at.is_some() { LIGHT_TARGET_DELAY } else { TARGET_DELAY };
+        target + 2 * self.base_latency
     }
 
     fn is_open(&self) -> bool {
@@ -208,7 +224,7 @@ mod tests {
         for (base_ms, capacity) in [(1, 500_000), (200, 500_000), (2, 2_000_000), (30, 100_000), (1, 300_000)] {
             let (used, latency_ms) = saturate(&mut window, &mut now, base_ms, capacity);
             assert!(used > 0.9, "{used} of the capacity at {base_ms} ms");
-            assert!(latency_ms <= 2 * base_ms + 10, "{latency_ms} ms instead of {base_ms}");
+            assert!(latency_ms <= 2 * base_ms + 25, "{latency_ms} ms instead of {base_ms}");
         }
     }
 }

@@ -17,7 +17,7 @@
 use super::Frontend;
 use crate::defect::inject_bug;
 use crate::frontend::connection::{Conn, DeferredRead, Phase};
-use crate::frontend::protocol::{PER_PATH_BYTE, SMALL_OUTPUT, has_variable_cost, may_have_large_reply, read_cost};
+use crate::frontend::protocol::{SMALL_OUTPUT, has_variable_cost, may_have_large_reply, reply_cost};
 use crate::frontend::reads::{Read, Slice};
 use crate::ids::{ConnId, Zxid};
 use crate::tree::{Tree, View};
@@ -41,16 +41,28 @@ impl Frontend {
         // Writes count, because their values may end up in the replies, or in the history.
         let has_memory = || {
             cost + requests.submitted_bytes() as Work <= GUARANTEED_BUDGET
-                || self.congestion.has_spare(self.write_window.in_flight() + requests.trailing_read_cost())
+                || self.has_spare_memory(self.write_window.in_flight() + requests.trailing_read_cost())
         };
         // The reads between two writes are decoded, and set their watches, in a step that cannot be interrupted.
-        let step = (requests.read_bytes_since_write() * PER_PATH_BYTE) as Work;
+        let step = requests.request_cost_since_write();
         let is_short_step = step <= self.config.iteration_work.max(GUARANTEED_BUDGET);
         cost == 0 || conn.is_gone() || cost <= work::reply(self.read_budget()) && is_short_step && has_memory()
     }
 
     fn read_budget(&self) -> usize {
         self.config.max_unsent.saturating_mul(BUDGET_FACTOR)
+    }
+
+    fn has_spare_memory(&self, bytes: Work) -> bool {
+        self.congestion.has_spare(bytes + self.long_reads.bytes() as Work)
+    }
+
+    /// Returns true if the connection's overtaken long reads must wait until its client has read more. They go well
+    /// ahead of it while there is memory, because the history grows for as long as they wait.
+    pub(super) fn is_ahead_of_client(&self, conn: &Conn) -> bool {
+        let unread = conn.output.unread();
+        unread > self.config.max_unsent
+            && (unread / TOLERANCE as usize > self.read_budget() || !self.has_spare_memory(0))
     }
 
     /// Prepares for a write that is about to overtake reads.
@@ -141,11 +153,12 @@ impl Frontend {
         let (conn, read, allowance) = (&self.conns[id], deferred.decode(), deferred.cost.saturating_mul(TOLERANCE));
         // Spare capacity is free. Without it, a connection gets what its writes have reserved in the write window.
         let is_free = !self.scheduler.budget().is_exhausted()
-            && self.congestion.has_spare(0)
+            && self.has_spare_memory(0)
             && conn.output.bytes() <= self.read_budget();
         let quantum = if has_variable_cost(read.op) {
             let is_affordable = is_free || self.is_reserved(conn, &read, deferred.cost, state.0);
-            is_affordable.then(|| allowance.clamp(self.scheduler.quantum(), self.config.iteration_work / 2))
+            let least = if is_free { self.scheduler.quantum() } else { 0 };
+            is_affordable.then(|| allowance.clamp(least, self.config.iteration_work / 2))
         } else {
             Some(Work::MAX)
         };
@@ -169,8 +182,10 @@ impl Frontend {
     fn is_reserved(&self, conn: &Conn, read: &Read<'_>, cost: Work, view: View<'_>) -> bool {
         let has_time = cost <= CHEAP || self.scheduler.spent() / OVERRUN_FACTOR < self.config.iteration_work;
         // The debt stops a connection only after one large reply, which is too late if many connections get one.
-        let has_grown = || read_cost(read.op, read.body, view) > cost * TOLERANCE + work::reply(SMALL_OUTPUT);
-        has_time && conn.requests.read_debt <= GUARANTEED_BUDGET && (self.congestion.has_spare(0) || !has_grown())
+        let has_grown = || reply_cost(read.op, read.body, view) > cost * TOLERANCE + work::reply(SMALL_OUTPUT);
+        // A reply behind a long read cannot be sent yet, and would only take memory.
+        let has_memory = || self.has_spare_memory(0) || conn.requests.long_read().is_none() && !has_grown();
+        has_time && conn.requests.read_debt <= GUARANTEED_BUDGET && has_memory()
     }
 
     /// Answers the first trailing request. Returns false if it must wait.

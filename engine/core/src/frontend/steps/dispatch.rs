@@ -6,7 +6,9 @@ use crate::exchange::{ACT_FOR, END_SERVICE, FrontendRequest, Inbox, RESTORE, Req
 use crate::frame::MAX_LEN;
 use crate::frontend::admission::grows_tree;
 use crate::frontend::connection::{DeferredRead, Pending, SessionKind, Submission};
-use crate::frontend::protocol::{Dialect, Operation, asks_for_extensions, is_local_read, namespaces, read_cost};
+use crate::frontend::protocol::{
+    Dialect, Operation, asks_for_extensions, is_local_read, namespaces, reply_cost, request_cost,
+};
 use crate::frontend::reads::Read;
 use crate::ids::{ConnId, Instant};
 use crate::jute::{self, OpCode, ReplyFrame, RequestHeader};
@@ -98,8 +100,9 @@ impl Frontend {
         if requests.started() == 0 {
             self.read(id, &Read { xid: header.xid, op, body, since: arrived_at }, tree);
         } else {
-            let read =
-                DeferredRead { frame: (*frame).into(), arrived_at, cost: read_cost(op, body, View::current(tree)) };
+            let request_cost = request_cost(op, body);
+            let cost = request_cost + reply_cost(op, body, View::current(tree));
+            let read = DeferredRead { frame: (*frame).into(), arrived_at, cost, request_cost };
             requests.push(Pending::Deferred(read), &mut self.pending);
         }
     }
@@ -122,8 +125,16 @@ impl Frontend {
         }
         let namespaces = if tree.has_quotas() { namespaces(op, body) } else { Box::default() };
         let weight = self.write_window.submitted(frame.len(), overtaken_cost);
-        let submission =
-            Submission { xid, operation, arrived_at, submitted_at: self.now, bytes: frame.len(), weight, namespaces };
+        let submission = Submission {
+            xid,
+            operation,
+            arrived_at,
+            submitted_at: self.now,
+            bytes: frame.len(),
+            weight,
+            requests_before: conn.requests.started(),
+            namespaces,
+        };
         conn.requests.push(Pending::Submitted(submission), &mut self.pending);
         let auth = Arc::clone(conn.client.identities());
         if self.config.audit {

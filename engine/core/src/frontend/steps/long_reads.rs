@@ -37,7 +37,7 @@ impl Frontend {
         let (conn, pressure) = (&self.conns[id], self.memory_pressure(id));
         let long = conn.requests.long_read().expect("a queued long read exists");
         // Other reads have waited for their client before they began.
-        if long.is_overtaken() && conn.output.unread() > self.config.max_unsent {
+        if long.is_overtaken() && self.is_ahead_of_client(conn) {
             self.conns[id].output.set_stalled(true);
             self.long_reads.stop_favouring(id.slot);
             return false;

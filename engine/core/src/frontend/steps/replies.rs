@@ -178,6 +178,7 @@ impl Frontend {
         let is_answered = |front: &Pending| matches!(front, Pending::Submitted(submission) if submission.xid == cxid);
         let oldest = self.conns[id].requests.pop_if(&mut self.pending, is_answered);
         let Some(Pending::Submitted(submission)) = oldest else { return self.close_mismatched(id) };
+        self.write_window.note_client(&submission, self.conns[id].requests.outstanding());
         let Submission { xid, operation, arrived_at, submitted_at, weight, .. } = submission;
         self.write_window.answered(weight, self.now.since(submitted_at));
         let bytes = self.write_reply(id, |out, dialect| write(out, &operation, dialect));

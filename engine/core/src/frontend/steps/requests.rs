@@ -184,7 +184,10 @@ impl Frontend {
             Some(OpCode::Sync) => Request::decode(header.op, body).is_err(),
             // The replica does not order the end of a local session behind its writes.
             Some(OpCode::CloseSession) => conn.session.is_local(),
-            Some(OpCode::Auth | OpCode::Sasl) => conn.client.has_many_identities(),
+            // Earlier reads must not get the new identity.
+            Some(OpCode::Auth | OpCode::Sasl) => {
+                conn.client.has_many_identities() || conn.requests.read_cost() > 0 && !conn.is_gone()
+            }
             // No history leads back across a restore.
             None => conn.requests.read_cost() > 0,
             _ => false,
