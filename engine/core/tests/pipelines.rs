@@ -206,6 +206,7 @@ fn a_burst_of_large_writes_after_a_pause_takes_one_fsync_of_a_slow_disk() {
         server.sync();
     }
     for pause in [1, 38, 39, 100] {
+        server.call(client, &delete("/missing", -1)).expect_err("it is rejected without an fsync");
         (0..=pause).for_each(|_| server.pass(Duration::from_millis(50)));
         (0..60).for_each(|xid| server.send(client, xid, &set("/", &vec![7; 100_000], -1)));
         server.iterate();

@@ -115,9 +115,11 @@ impl WriteWindow {
         weight
     }
 
-    pub fn answered(&mut self, weight: Work, latency: Duration) {
+    /// `latency` is `None` without a transaction: a rejection or a `sync` needs no fsync, so a slow disk would seem fast.
+    pub fn answered(&mut self, weight: Work, latency: Option<Duration>) {
         self.in_flight -= weight;
         self.completed += weight;
+        let Some(latency) = latency else { return };
         self.fastest = Some(self.fastest.map_or(latency, |fastest| fastest.min(latency)));
         self.slowest = self.slowest.max(latency);
         self.base_latency = self.base_latency.min(latency);
@@ -149,7 +151,7 @@ impl WriteWindow {
             is_underused || self.measured.is_some_and(|size| size <= self.minimum) || self.phase == CYCLE - 1;
         if let Some(fastest) = self.fastest.take().filter(|_| is_unloaded) {
             // One stall of a disk must not open the window for seconds.
-            self.base_latency = fastest.min(self.period());
+            self.base_latency = fastest.min(TARGET_DELAY + 2 * self.base_latency);
         }
         let completed = u128::from(core::mem::take(&mut self.completed));
         let by_throughput = (completed * self.period().as_nanos() / elapsed.as_nanos()).try_into().unwrap_or(Work::MAX);
@@ -206,7 +208,7 @@ mod tests {
             let latency_ms = base_ms.max(size / capacity);
             let completed = size * 20 / latency_ms;
             let weight = window.submitted(completed as usize, 0);
-            window.answered(weight, Duration::from_millis(latency_ms));
+            window.answered(weight, Some(Duration::from_millis(latency_ms)));
             window.peak = size;
             *now += 20_000_000;
             window.tick(Instant(*now));

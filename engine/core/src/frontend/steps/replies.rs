@@ -180,7 +180,7 @@ impl Frontend {
         let Some(Pending::Submitted(submission)) = oldest else { return self.close_mismatched(id) };
         self.write_window.note_client(&submission, self.conns[id].requests.outstanding());
         let Submission { xid, operation, arrived_at, submitted_at, weight, .. } = submission;
-        self.write_window.answered(weight, self.now.since(submitted_at));
+        self.write_window.answered(weight, committed.map(|_| self.now.since(submitted_at)));
         let bytes = self.write_reply(id, |out, dialect| write(out, &operation, dialect));
         let answered = Answered { op: operation.opcode(), xid, zxid, since: arrived_at, bytes };
         self.count_answer(id, answered, committed.map(|committed| committed.zxid), || match (&operation, committed) {
