@@ -178,6 +178,13 @@ def applications() -> str:
     return table(["Workload", "", *found.variants, "Ratio"], rows, labels=2)
 
 
+def slow_disk() -> str:
+    found = Comparison("slow-disk")
+    metrics = {"rate": "throughput", "p99_us": "latency, p99", "cpu_us_per_op": "CPU per operation"}
+    rows = [["" if at else name, *found.row(label, name, key)] for name in found.workloads for at, (key, label) in enumerate(metrics.items())]
+    return table(["Workload", "", *found.variants, "Ratio"], rows, labels=2)
+
+
 def latency() -> str:
     found = Comparison("zookeeper")
 
@@ -339,5 +346,5 @@ def copies() -> str:
 TABLES: dict[str, Callable[[], str]] = {
     make.__name__: make
     for make in [setup, headline, throughput, cost, latency, failover, applications, fsync, tuning, neighbours, etcd, growth, large_tree,
-                 regions, counts, times, copies]
+                 slow_disk, regions, counts, times, copies]
 }
