@@ -17,7 +17,7 @@ use core::time::Duration;
 
 /// Queueing delay that deep pipelines may cause, in addition to the latency of one write.
 const TARGET_DELAY: Duration = Duration::from_millis(15);
-/// The same while a light client writes at this frontend. Otherwise nobody would gain from the smaller batches.
+/// The same while a light client writes at this frontend. Those of other frontends are not known here.
 const LIGHT_TARGET_DELAY: Duration = Duration::from_millis(2);
 /// Time for which a light client's write is remembered.
 const LIGHT_MEMORY: Duration = Duration::from_secs(2);
