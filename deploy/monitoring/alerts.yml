@@ -35,6 +35,15 @@ groups:
           summary: "The ensemble{{ with $labels.ensemble }} {{ . }}{{ end }} has no leader"
           description: "Writes are unavailable. Start the servers that are down: a quorum needs a majority of the voters."
 
+      - alert: RingkeeperDataDiffers
+        expr: |
+          increase(digest_mismatches_count{job="ringkeeper"}[1h]) > 0
+            or (digest_mismatches_count{job="ringkeeper"} > 0 and max_over_time(ringkeeper_serving{job="ringkeeper"}[1m]) == 0)
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} and another server have had different data"
+          description: "Keep the directories of all servers, and run `ringkeeper status`. If it reports no problem, a restart has repaired a server's tree: find that server in the logs, and test its memory."
+
       - alert: RingkeeperOneServerFromStandstill
         expr: |
           (synced_followers{job="ringkeeper"} + 1) <= floor(quorum_size{job="ringkeeper"} / 2) + 1

@@ -116,3 +116,23 @@ tests:
           - {labels: '{alertname="RingkeeperDiskSpaceLow", instance="small"}', value: 1}
           - {labels: '{alertname="RingkeeperDiskSpaceLow", instance="large"}', value: 1}
           - {labels: '{alertname="RingkeeperSequenceNumbersRunOut", ensemble="old"}', value: 1}
+
+  - name: a mismatch is reported for an hour, and for as long as it stops a server
+    interval: 30s
+    input_series:
+      - {series: 'digest_mismatches_count{job="ringkeeper", instance="leader"}', values: 0x10 1x230}
+      - {series: 'ringkeeper_serving{job="ringkeeper", instance="leader"}', values: 1x240}
+      - {series: 'digest_mismatches_count{job="ringkeeper", instance="quarantined"}', values: 1x240}
+      - {series: 'ringkeeper_serving{job="ringkeeper", instance="quarantined"}', values: 0x240}
+      - {series: 'digest_mismatches_count{job="ringkeeper", instance="partitioned"}', values: 0x240}
+      - {series: 'ringkeeper_serving{job="ringkeeper", instance="partitioned"}', values: 0x240}
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="RingkeeperDataDiffers", alertstate="firing"})
+        eval_time: 10m
+        exp_samples:
+          - {labels: '{instance="leader"}', value: 1}
+          - {labels: '{instance="quarantined"}', value: 1}
+      - expr: count by (instance) (ALERTS{alertname="RingkeeperDataDiffers", alertstate="firing"})
+        eval_time: 2h
+        exp_samples:
+          - {labels: '{instance="quarantined"}', value: 1}

@@ -33,7 +33,7 @@ fn invalid_handshakes_are_rejected_and_peers_get_the_reason() {
             ("not the protocol", b"GET / HTTP/1.1\r\n\r\n", None),
             ("zeros", &[0; 64], None),
             ("damaged", &damaged, None),
-            ("versions", &greeting(9, 3, |bytes| (bytes[8], bytes[10]) = (8, 9)), Some(1)),
+            ("versions", &greeting(9, 3, |bytes| (bytes[8], bytes[10]) = (90, 99)), Some(1)),
             ("ensemble", &other_ensemble, Some(2)),
             ("ensemble with a long name", &long_name, Some(2)),
             ("own id", &greeting(3, 3, |_| {}), Some(3)),

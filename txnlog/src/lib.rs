@@ -27,6 +27,7 @@ pub mod driver;
 pub mod epochs;
 pub mod error;
 pub mod format;
+pub mod frames_header;
 #[cfg(test)]
 mod golden;
 pub mod inventory;

@@ -13,7 +13,7 @@ use crate::format::{BLOCK, BatchHeader};
 use crate::recovery::BatchFrames;
 use crate::recovery::scan::{Expected, Found, Scanner, Segment};
 use crate::writer::ValidSegment;
-use ringkeeper_protocol::frame::{Frame, FrameBatch, FrameBuf};
+use ringkeeper_protocol::frame::{Fingerprint, Frame, FrameBatch, FrameBuf};
 use ringkeeper_protocol::ids::Zxid;
 use std::io;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -23,6 +23,19 @@ use std::sync::{Arc, Mutex, PoisonError};
 #[derive(Clone, Default, Debug)]
 pub struct LogReader {
     place: Arc<Mutex<Option<ReadPosition>>>,
+    wants_fingerprint: bool,
+}
+
+impl LogReader {
+    /// Returns a reader whose first read also looks at the transaction after which it begins, even in an earlier segment.
+    pub fn with_fingerprint() -> LogReader {
+        LogReader { wants_fingerprint: true, ..LogReader::default() }
+    }
+
+    /// Returns the fingerprint of the transaction before the last [`ReadOutcome::Frames`], if the read has seen it.
+    pub fn fingerprint(&self) -> Option<Fingerprint> {
+        self.place.lock().unwrap_or_else(PoisonError::into_inner).and_then(|place| place.before)
+    }
 }
 
 /// Names a read until its answer comes.
@@ -53,6 +66,7 @@ struct ReadPosition {
     sequence: u64,
     /// The next batch to read.
     expected: Expected,
+    before: Option<Fingerprint>,
 }
 
 pub(crate) struct Reading {
@@ -83,6 +97,8 @@ struct Collected {
     bytes: FrameBuf,
     last: Zxid,
     full: bool,
+    /// The transaction before them.
+    before: Option<Fingerprint>,
 }
 
 impl Reading {
@@ -117,7 +133,7 @@ impl Reading {
         }
         let (log_generation, generation, sequence) =
             (self.log_generation, segment.header.generation, segment.sequence());
-        let place = ReadPosition { log_generation, generation, sequence, expected };
+        let place = ReadPosition { log_generation, generation, sequence, expected, before: collected.before };
         *self.reader.place.lock().unwrap_or_else(PoisonError::into_inner) = Some(place);
         Ok(Some(FrameBatch::new(collected.bytes)))
     }
@@ -142,6 +158,9 @@ impl Reading {
     fn find(&self) -> Option<(usize, Option<ReadPosition>)> {
         let remembered = *self.reader.place.lock().unwrap_or_else(PoisonError::into_inner);
         let index = self.stretches.iter().rposition(|s| s.prev <= self.after)?;
+        if self.reader.wants_fingerprint && remembered.is_none() {
+            return Some((self.stretches.iter().rposition(|s| s.prev < self.after).unwrap_or(index), None));
+        }
         let fits = |p: &ReadPosition| {
             let here = p.sequence == self.stretches[index].sequence && p.log_generation == self.log_generation;
             here && p.expected.last <= self.after
@@ -224,6 +243,8 @@ impl Reading {
             let frame = frame.map_err(|bad| FrameMismatch::Bad(bad.why))?;
             if frame.zxid() > self.after && frame.zxid() <= limit {
                 self.add(&frame, collected)?;
+            } else if frame.zxid() == self.after && frame.zxid() <= limit {
+                collected.before = Some(frame.fingerprint());
             }
             if collected.full {
                 break;
@@ -233,7 +254,7 @@ impl Reading {
     }
 
     fn add(&self, frame: &Frame<'_>, collected: &mut Collected) -> Result<(), FrameMismatch> {
-        let Collected { bytes, last, full } = collected;
+        let Collected { bytes, last, full, .. } = collected;
         if frame.prev_zxid() != *last {
             if bytes.is_empty() {
                 // The log does not have the transaction asked for: the first frame behind it follows an older one.

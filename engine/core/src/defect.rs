@@ -119,6 +119,30 @@ pub enum Defect {
     WildcardReplicated,
     /// A member whose configuration has no server entries leaves its ensemble without having been told to.
     LeavesWithoutRequest,
+    /// Clones of a standalone server elect a leader without comparing their histories.
+    ClonesNotCompared,
+    /// A learner takes equal zxids for equal transactions.
+    FingerprintsNotCompared,
+    /// A learner accepts a snapshot from a leader that lacks its committed transactions.
+    SnapshotReplacesCommits,
+    /// A server knows the epochs of its history only as far as its log has them.
+    EpochStartsNotStored,
+    /// A restart ends a quarantine.
+    QuarantineForgotten,
+    /// Digests are compared only when a learner joins.
+    DigestsComparedOnce,
+    /// A learner serves before it has compared its digest with the leader's.
+    ServesBeforeComparison,
+    /// A leader takes its own digest for the right one, whatever the others have.
+    LeaderIsAlwaysRight,
+    /// Servers whose digests differ continue while no quorum agrees on one.
+    ServesWhileDisputed,
+    /// Every loss of committed transactions is taken for a power failure.
+    AnyLossAccepted,
+    /// A server does not recompute the digest of its own snapshots.
+    OwnSnapshotNotVerified,
+    /// A learner does not recompute the digest of its leader's snapshot before it gives up its data.
+    ReceivedSnapshotNotVerified,
 }
 
 /// The injected defect, if any.
@@ -131,13 +155,15 @@ impl Defects {
     }
 
     /// Only for `inject_bug!`: a defect must not be a term of a real condition.
-    pub(crate) fn is_injected(self, defect: Defect) -> bool {
+    pub fn is_injected(self, defect: Defect) -> bool {
         cfg!(any(test, debug_assertions)) && self.0 == Some(defect)
     }
 }
 
 /// Runs the code after the arrow if this [`Defect`] is injected. It is a statement of its own, so the code around it
 /// reads as it runs in a release.
+#[macro_export]
+#[doc(hidden)]
 macro_rules! inject_bug {
     ($defects:expr, $defect:ident => $wrong:expr) => {
         if $defects.is_injected($crate::defect::Defect::$defect) {
@@ -145,4 +171,4 @@ macro_rules! inject_bug {
         }
     };
 }
-pub(crate) use inject_bug;
+pub use inject_bug;

@@ -7,12 +7,13 @@
 //! Clock readings and the console's messages share the link with consensus. They have no tail, and their heads have an
 //! odd length, which no head of consensus has: see [`Traffic`].
 
-use crate::frame::{FrameBatch, FrameBuf};
+use crate::frame::{Fingerprint, FrameBatch, FrameBuf};
 use crate::ids::{Epoch, ServerId, Zxid};
 use crate::shared_bytes::{Payload, SharedBytes};
 use crate::voters::{ServerSet, VoterSet, VoterSets};
 use crate::zab::{
-    Candidacy, Features, Message, RoleStatus, SnapshotChunk, StateHead, Status, SyncStart, Voters, VotingRights,
+    Candidacy, Features, HistoryProof, Message, RoleStatus, SnapshotChunk, StandaloneHistory, StateHead, Status,
+    SyncStart, Voters, VotingRights,
 };
 use rkyv::rancor::Error as RkyvError;
 use rkyv::util::AlignedVec;
@@ -91,8 +92,8 @@ impl ConsoleMessage {
 
 /// No variant may be larger than `Sync`, for that would move the others' bytes. `StatusWithVoters` has the voter sets
 /// of voters, the configured one first, and is only for servers that have shown that they can read it.
-/// `StatusWithGroups` stands in for it if voters have groups or weights: that needs servers that can read it. So does
-/// `SnapFileChunk`.
+/// `StatusWithGroups` stands in for it if voters have groups or weights: that needs servers that can read it. So do
+/// `SnapFileChunk` and the variants after it.
 #[derive(Archive, Serialize, Deserialize)]
 enum Head {
     Status { role: u8, of: u8, current: Epoch, last: Zxid, ensemble: u64, membership: u8, reaches: Vec<u8> },
@@ -118,6 +119,21 @@ enum Head {
     UpToDateFor { to: u8, attempt: u64, epoch: Epoch, committed: Zxid, proposed: Zxid },
     PayloadFor { to: u8, attempt: u64, epoch: Epoch },
     SnapFileChunk { epoch: Epoch, last: bool, file_bytes: u64 },
+    Proof { epoch: Epoch, is_established: bool, common: Option<Zxid>, fingerprints: Vec<FingerprintFields> },
+    Standalone { current: Epoch, ensemble: u64, last: Zxid, fingerprints: Vec<FingerprintFields> },
+    Quarantined,
+    HistoryConflict,
+    SnapshotWanted,
+}
+
+type FingerprintFields = (Zxid, Zxid, u64);
+
+fn encode_fingerprints(fingerprints: &[Fingerprint]) -> Vec<FingerprintFields> {
+    fingerprints.iter().map(|one| (one.prev, one.zxid, one.origin)).collect()
+}
+
+fn decode_fingerprints(fields: Vec<FingerprintFields>) -> Vec<Fingerprint> {
+    fields.into_iter().map(|(prev, zxid, origin)| Fingerprint { prev, zxid, origin }).collect()
 }
 
 /// A voter set, then its groups and weights.
@@ -155,6 +171,17 @@ fn archive(head: &Head) -> AlignedVec<16> {
 fn head(message: &Message) -> Head {
     match *message {
         Message::Status(ref status) => status_head(status),
+        Message::Standalone(ref history) => {
+            let StandaloneHistory { ensemble, current, last, ref fingerprints } = **history;
+            Head::Standalone { current, ensemble, last, fingerprints: encode_fingerprints(fingerprints) }
+        }
+        Message::Quarantined => Head::Quarantined,
+        Message::HistoryConflict => Head::HistoryConflict,
+        Message::SnapshotWanted => Head::SnapshotWanted,
+        Message::Proof { epoch, ref proof } => {
+            let HistoryProof { is_established, common, ref fingerprints } = **proof;
+            Head::Proof { epoch, is_established, common, fingerprints: encode_fingerprints(fingerprints) }
+        }
         Message::FollowerInfo { accepted } => Head::FollowerInfo { accepted },
         Message::LeaderInfo { epoch } => Head::LeaderInfo { epoch },
         Message::AckEpoch { epoch, fresh, current, last } => Head::AckEpoch { epoch, fresh, current, last },
@@ -327,6 +354,17 @@ pub fn decode(head: &[u8], tail: Option<FrameBuf>) -> Result<Message, BadMessage
         Head::StatusWithGroups { status: fields, voters } => {
             status(fields, Some(decode_voters(voters.into_iter()).ok_or(BadMessage::Head)?))?
         }
+        Head::Standalone { current, ensemble, last, fingerprints } => {
+            let fingerprints = decode_fingerprints(fingerprints);
+            Message::Standalone(Box::new(StandaloneHistory { ensemble, current, last, fingerprints }))
+        }
+        Head::Quarantined => Message::Quarantined,
+        Head::HistoryConflict => Message::HistoryConflict,
+        Head::SnapshotWanted => Message::SnapshotWanted,
+        Head::Proof { epoch, is_established, common, fingerprints } => {
+            let fingerprints = decode_fingerprints(fingerprints);
+            Message::Proof { epoch, proof: Box::new(HistoryProof { is_established, common, fingerprints }) }
+        }
         Head::FollowerInfo { accepted } => Message::FollowerInfo { accepted },
         Head::LeaderInfo { epoch } => Message::LeaderInfo { epoch },
         Head::AckEpoch { epoch, fresh, current, last } => Message::AckEpoch { epoch, fresh, current, last },
@@ -406,6 +444,7 @@ mod tests {
         let knows_clickhouse =
             with(leading, Voters::Unsupported, Features { local_sessions: true, clickhouse_dialect: true, ..none });
         let sync = |start| Message::Sync { epoch, ensemble: 4, start };
+        let fingerprints = || vec![Fingerprint { prev: through, zxid: committed, origin: 11 }];
         vec![
             status(RoleStatus::Looking { vote: None }),
             status(RoleStatus::Looking { vote: Some(ServerId(9)) }),
@@ -452,6 +491,23 @@ mod tests {
             Message::UpToDateFor { to: ServerId(4), attempt: 6, epoch, committed, proposed: through },
             Message::PayloadFor { to: ServerId(4), attempt: 6, epoch, bytes: [7; 40][..].into() },
             knows_clickhouse,
+            Message::Proof {
+                epoch,
+                proof: Box::new(HistoryProof {
+                    is_established: true,
+                    common: Some(through),
+                    fingerprints: fingerprints(),
+                }),
+            },
+            Message::Standalone(Box::new(StandaloneHistory {
+                ensemble: 5,
+                current: epoch,
+                last: committed,
+                fingerprints: fingerprints(),
+            })),
+            Message::Quarantined,
+            Message::HistoryConflict,
+            Message::SnapshotWanted,
         ]
     }
 
@@ -487,7 +543,7 @@ mod tests {
             let (head, _) = encode(&message);
             assert_eq!(Traffic::of(&head, false), Traffic::Consensus, "{message:?}");
         }
-        assert_eq!(kinds.len(), 23, "each variant of Head needs a sample");
+        assert_eq!(kinds.len(), 28, "each variant of Head needs a sample");
     }
 
     #[test]

@@ -138,7 +138,13 @@ impl Pair {
         for (server, other) in self.servers.iter_mut().zip([2, 1]) {
             server.input(Input::LinkTraits(
                 ServerId(other),
-                LinkTraits { can_finalize, takes_files: true, is_at_listed_address: true, is_inbound: false },
+                LinkTraits {
+                    can_finalize,
+                    takes_files: true,
+                    compares_data: can_finalize,
+                    is_at_listed_address: true,
+                    is_inbound: false,
+                },
             ));
         }
         self.settle();

@@ -1,9 +1,9 @@
 //! The thread that tells a backup of the data directory whether the server is current. It has a thread of its own
 //! because a write to a stalled disk blocks.
 
-use crate::executor::{Executors, ServerContext};
+use crate::executor::{AdminCommand, Executors, ServerContext};
 use ringkeeper_offline::backup::Checkpoint;
-use ringkeeper_offline::backup::heartbeat::{Heartbeat, INTERVAL};
+use ringkeeper_offline::backup::heartbeat::{Heartbeat, INTERVAL, is_snapshot_requested};
 use ringkeeper_status::Needs;
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
@@ -14,7 +14,7 @@ const SHORT_INTERVAL: Duration = Duration::from_millis(200);
 /// Longest wait for the executors.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
-pub(crate) fn start(status: Arc<ServerContext>, executors: Executors) -> io::Result<()> {
+pub(crate) fn start(status: Arc<ServerContext>, executors: Executors, defers_fsync: bool) -> io::Result<()> {
     thread::Builder::new().name("lock-file".to_owned()).spawn(move || {
         // Until then, the directory may belong to another process.
         while !status.progress.is_started() {
@@ -26,17 +26,28 @@ pub(crate) fn start(status: Arc<ServerContext>, executors: Executors) -> io::Res
                 return warn!(%error, "cannot open the lock file: a backup cannot tell if this server is current");
             }
         };
-        let mut previous = Instant::now();
+        let (mut previous, mut was_requested) = (Instant::now(), false);
         loop {
             let at = SystemTime::now();
-            let server = executors.query(Needs::default(), None).wait(TIMEOUT);
+            let is_requested = is_snapshot_requested(&file);
+            let is_new_request = !std::mem::replace(&mut was_requested, is_requested) && is_requested;
+            if is_new_request {
+                warn!("a backup has found corruption in the transaction log: taking a snapshot; check the disk");
+            }
+            let server =
+                executors.query(Needs::default(), is_new_request.then_some(AdminCommand::TakeSnapshot)).wait(TIMEOUT);
             // After a pause, the server takes a moment to learn what it has missed.
             let was_paused = std::mem::replace(&mut previous, Instant::now()).elapsed() > 2 * INTERVAL;
             let serving = server.as_ref().is_some_and(|server| server.serving);
             if let Some(&(zxid, digest)) = server.as_ref().and_then(|server| server.tree.digests.last()) {
                 // After a failed write, the backup reports that the heartbeat is old.
-                let _ = Heartbeat { at, serving: serving && !was_paused, applied: Checkpoint { zxid, digest } }
-                    .write(&file);
+                let _ = Heartbeat {
+                    at,
+                    serving: serving && !was_paused,
+                    applied: Checkpoint { zxid, digest },
+                    defers_fsync,
+                }
+                .write(&file);
             }
             thread::sleep(if serving { INTERVAL } else { SHORT_INTERVAL });
         }

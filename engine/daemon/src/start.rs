@@ -38,6 +38,7 @@ use ringkeeper_net::{
 use ringkeeper_offline::Directories;
 use ringkeeper_status::four_letter::Environment;
 use ringkeeper_status::version;
+use ringkeeper_txnlog::config::Durability;
 use ringkeeper_txnlog::disk::space_of;
 use ringkeeper_txnlog::space::SNAPSHOTS_PER_DISK;
 use std::hash::{BuildHasher, RandomState};
@@ -150,7 +151,8 @@ pub fn run(config: Config, controls: RuntimeControls) -> Result<(), ServerFailed
     let admin = AdminContext::new(&config, executors.clone(), Arc::clone(&status), takeover, Arc::clone(&reports));
     serve_http(admin, admin_tls, metrics_tls)?;
     reports::start(reports, Arc::clone(&status), executors.clone()).map_err(start("the status reporting thread"))?;
-    lock_file::start(Arc::clone(&status), executors.clone()).map_err(start("the lock file thread"))?;
+    let defers_fsync = config.log.durability != Durability::Always;
+    lock_file::start(Arc::clone(&status), executors.clone(), defers_fsync).map_err(start("the lock file thread"))?;
     let sockets = sockets(&config, limiter, endpoint);
     let mut secret = [0; 32];
     getrandom::fill(&mut secret).map_err(std::io::Error::other).map_err(start("the key for session passwords"))?;

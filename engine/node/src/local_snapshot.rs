@@ -2,6 +2,7 @@
 //! change it, and a thread of the log writes it.
 
 use crate::{Clock, ReplicaIo};
+use ringkeeper_core::defect::inject_bug;
 use ringkeeper_core::ids::{Instant, Zxid};
 use ringkeeper_core::replica::Input;
 use ringkeeper_core::tree::{Tree, Verifier};
@@ -30,8 +31,11 @@ pub(crate) struct LocalSnapshot {
     copy: usize,
 }
 
-/// Recomputes the digest of a snapshot that was just written, before anything is deleted for it.
-pub(crate) fn verify_state(snapshot: &SnapshotReader) -> Result<(), OpenError> {
+/// Recomputes the digest of a snapshot, before anything is deleted for it.
+///
+/// # Errors
+/// The file is corrupt, or its state is: then [`OpenError::Refused`].
+pub fn verify_state(snapshot: &SnapshotReader) -> Result<(), OpenError> {
     let mut verifier = Verifier::default();
     snapshot.read(|bytes| verifier.feed(bytes).map_err(|error| error.to_string()))?;
     verifier.finish().map_err(|error| OpenError::Refused(error.to_string()))
@@ -53,6 +57,8 @@ impl ReplicaIo {
             sessions: head.sessions,
             wall: clock.wall(),
         };
+        self.log().check_snapshots_with(Some(verify_state));
+        inject_bug!(self.replica.defects(), OwnSnapshotNotVerified => self.log().check_snapshots_with(None));
         if let Err(error) = self.log().begin_snapshot(head, Origin::Local) {
             tracing::error!(zxid = %head.zxid, %error, "cannot start a snapshot");
             self.snapshot_failures += 1;
@@ -101,7 +107,7 @@ impl ReplicaIo {
     }
 
     pub(crate) fn begin_wanted_snapshot(&mut self, tree: &mut Tree, copy: usize, clock: &dyn Clock) {
-        if self.newest_snapshot() == Some(tree.last_zxid()) {
+        if self.newest_snapshot() == Some(tree.last_zxid()) || self.replica.is_suspect() {
             self.snapshot_wanted = false;
         } else if !self.log().snapshot_under_way() && tree.snapshot_running().is_none() && self.install.is_none() {
             self.snapshot_wanted = false;
@@ -159,6 +165,10 @@ impl ReplicaIo {
 }
 
 impl LocalSnapshot {
+    pub(crate) fn zxid(&self) -> Zxid {
+        self.head.zxid
+    }
+
     /// Records the duration of the last slice, and adapts the size of the next one.
     fn sliced(&mut self, took: Duration, bytes: usize) {
         self.longest = self.longest.max(took);

@@ -22,9 +22,16 @@ pub(crate) struct LogReads(BTreeMap<ServerId, Reading>);
 struct Reading {
     /// Position at which the last read ended.
     reader: LogReader,
-    under_way: Option<(ReadTicket, LogRead)>,
+    under_way: Option<(ReadTicket, Request)>,
     /// Request that came meanwhile; the newest one counts.
-    next: Option<LogRead>,
+    next: Option<Request>,
+}
+
+#[derive(Clone, Copy)]
+struct Request {
+    read: LogRead,
+    /// True if the learner gets a snapshot, and the log is read only to compare their histories first.
+    is_too_expensive: bool,
 }
 
 impl ReplicaIo {
@@ -32,22 +39,26 @@ impl ReplicaIo {
     /// without transactions, which has nothing to give up for it.
     pub(crate) fn read_log(&mut self, read: LogRead, tree: &Tree) {
         let is_empty = read.after == Zxid::ZERO && self.newest_snapshot() > Some(Zxid::ZERO);
-        if read.first && (is_empty || self.is_log_too_long(read.after, tree)) {
-            self.inputs.push(Input::LogRead(read, LogOutcome::TooExpensive));
-            return;
+        if read.first && is_empty {
+            return self.inputs.push(Input::LogRead(read, LogOutcome::TooExpensive(None)));
         }
-        self.start_read(read);
+        let is_too_expensive = read.first && self.is_log_too_long(read.after, tree);
+        self.start_read(Request { read, is_too_expensive });
     }
 
-    fn start_read(&mut self, read: LogRead) {
+    fn start_read(&mut self, request: Request) {
+        let read = request.read;
         let reading = self.reads.0.entry(read.learner).or_default();
         if reading.under_way.is_some() {
-            reading.next = Some(read);
+            reading.next = Some(request);
             return;
+        }
+        if read.first {
+            reading.reader = LogReader::with_fingerprint();
         }
         let reader = reading.reader.clone();
         let ticket = self.log().read_after(&reader, read.after, read.bytes);
-        self.reads.0.entry(read.learner).or_default().under_way = Some((ticket, read));
+        self.reads.0.entry(read.learner).or_default().under_way = Some((ticket, request));
     }
 
     /// Returns true if the log after a transaction is so long that a new snapshot is cheaper. It is measured in whole
@@ -60,10 +71,11 @@ impl ReplicaIo {
     pub(crate) fn log_was_read(&mut self, ticket: ReadTicket, outcome: ReadOutcome) {
         let is_it = |reading: &&mut Reading| reading.under_way.as_ref().is_some_and(|(asked, _)| *asked == ticket);
         let Some(reading) = self.reads.0.values_mut().find(is_it) else { return };
-        let Some((_, read)) = reading.under_way.take() else { return };
-        let next = reading.next.take();
+        let Some((_, Request { read, is_too_expensive })) = reading.under_way.take() else { return };
+        let (next, fingerprint) = (reading.next.take(), reading.reader.fingerprint().filter(|_| read.first));
         let outcome = match outcome {
-            ReadOutcome::Frames(batch) => LogOutcome::Frames(batch),
+            ReadOutcome::Frames(_) if is_too_expensive => LogOutcome::TooExpensive(fingerprint),
+            ReadOutcome::Frames(batch) => LogOutcome::Frames(batch, fingerprint),
             ReadOutcome::Diverged(before) => LogOutcome::Diverged(before),
             // Only durable transactions are requested, so if nothing follows, the log was reset.
             ReadOutcome::Gone | ReadOutcome::End => LogOutcome::Gone,

@@ -1,11 +1,13 @@
 //! Recovers a server's state from its disk, and translates the log's events into inputs of the replica.
 
+use crate::epoch_starts;
 use ringkeeper_core::frame::{Frame, FrameBatch};
 use ringkeeper_core::ids::{Epochs, Standing};
-use ringkeeper_core::replica::{Input, LogSinceSnapshot, Replay};
+use ringkeeper_core::replica::{Input, LogSinceSnapshot, Replay, Replica, ReplicaConfig};
 use ringkeeper_core::tree::{Loader, Tree};
 use ringkeeper_core::txn::TxnType;
 use ringkeeper_core::workers::Workers;
+use ringkeeper_core::zab::Fingerprints;
 use ringkeeper_txnlog::LogEvent;
 use ringkeeper_txnlog::config::{LogConfig, SnapshotConfig};
 use ringkeeper_txnlog::error::OpenError;
@@ -25,9 +27,18 @@ pub struct Recovered {
     pub summary: Summary,
     /// The log that was applied after the snapshot.
     pub replayed_log: LogSinceSnapshot,
+    fingerprints: Fingerprints,
 }
 
 impl Recovered {
+    /// Returns a replica that continues from this state. It takes the tail.
+    pub fn replica(&mut self, config: ReplicaConfig) -> Replica {
+        let mut replica =
+            Replica::new(config, self.epochs, &self.tree, std::mem::take(&mut self.tail), self.replayed_log);
+        replica.set_fingerprints(&self.fingerprints);
+        replica
+    }
+
     /// Returns true for the data of a standalone server to which no client has written. Its first start may have been interrupted.
     fn is_unused_standalone(&self) -> bool {
         let sessions = [TxnType::CreateSession, TxnType::MoveSession, TxnType::CloseSession].map(|kind| kind as i32);
@@ -44,9 +55,12 @@ impl Recovered {
 pub fn recover(recovery: &mut Recovery) -> Result<Recovered, OpenError> {
     let mut state = Rebuilding::new(recovery.snapshot_config().workers());
     let summary = recovery.replay(&mut state)?;
-    let Rebuilding { tree, replay, .. } = state;
+    let Rebuilding { tree, replay, mut fingerprints, .. } = state;
+    let stored =
+        summary.snapshot.map(|snapshot| epoch_starts::load(recovery.data_dir(), recovery.epochs().ensemble, snapshot));
+    stored.into_iter().flatten().for_each(|start| fingerprints.add_if_epoch_start(start));
     let replayed_log = LogSinceSnapshot { disk_bytes: summary.disk_bytes, ..replay.log };
-    Ok(Recovered { tree, epochs: recovery.epochs(), tail: recovery.take_tail(), summary, replayed_log })
+    Ok(Recovered { tree, epochs: recovery.epochs(), tail: recovery.take_tail(), summary, replayed_log, fingerprints })
 }
 
 /// Maximum number of attempts to give up damaged data, as one damaged place can hide another. The last attempt gives up
@@ -238,12 +252,13 @@ struct Rebuilding {
     tree: Tree,
     loader: Loader,
     replay: Replay,
+    fingerprints: Fingerprints,
 }
 
 impl Rebuilding {
     fn new(workers: &'static dyn Workers) -> Rebuilding {
         let (tree, loader) = (Tree::new(), Loader::with_workers(workers));
-        Rebuilding { workers, tree, loader, replay: Replay::default() }
+        Rebuilding { workers, tree, loader, replay: Replay::default(), fingerprints: Fingerprints::default() }
     }
 }
 
@@ -265,11 +280,16 @@ impl Rebuild for Rebuilding {
         *self = Rebuilding::new(self.workers);
     }
 
+    fn covered(&mut self, frame: &Frame<'_>) {
+        self.fingerprints.recovered(frame);
+    }
+
     fn frame(&mut self, frame: &Frame<'_>) -> Result<(), String> {
         self.first_of(frame.as_bytes())
     }
 
     fn first_of(&mut self, frames: &[u8]) -> Result<(), String> {
+        self.fingerprints.recovered(&Frame::trusted(frames));
         self.replay.apply_first(&mut self.tree, frames).map_err(|error| error.to_string())
     }
 }

@@ -1,12 +1,14 @@
 //! Passes events of the log, the snapshots and the links to the replica, and carries out the replica's effects.
 
-use crate::local_snapshot::{LocalSnapshot, verify_state};
+use crate::epoch_starts::EpochStarts;
+use crate::local_snapshot::LocalSnapshot;
 use crate::log_reads::LogReads;
+use crate::lost_writes::Saving;
 use crate::role_log::RoleLog;
 use crate::snapshot_install::Install;
 use crate::snapshot_sending::Senders;
 use crate::write_stages::Timeline;
-use crate::{BusyPeriod, Clock, recovery};
+use crate::{BusyPeriod, Clock, quarantine_file, recovery};
 use ringkeeper_core::exchange::{ClientSink, Inbox};
 use ringkeeper_core::histogram::Histogram;
 use ringkeeper_core::ids::{Instant, ServerId, WallMs, Zxid};
@@ -104,8 +106,12 @@ pub struct ReplicaIo {
     busy: Option<BusyPeriod>,
     pub(crate) senders: Senders,
     pub(crate) reads: LogReads,
+    pub(crate) epoch_starts: EpochStarts,
+    pub(crate) lost_writes: Option<Saving>,
     /// The leader's snapshot, until it is the tree.
     pub(crate) install: Option<Install>,
+    /// Time at which the last one was rejected as unloadable.
+    pub(crate) unloadable_at: Option<Instant>,
     /// Number of copies of the tree.
     pub(crate) copies: usize,
     /// Time since which transfers have been running without a log line.
@@ -116,8 +122,8 @@ pub struct ReplicaIo {
 
 impl ReplicaIo {
     /// Creates the I/O of a replica that has not been started.
-    pub(crate) fn new(replica: Replica, mut log: Log, copies: usize) -> ReplicaIo {
-        log.check_snapshots_with(verify_state);
+    pub(crate) fn new(mut replica: Replica, log: Log, copies: usize) -> ReplicaIo {
+        quarantine_file::resume(&*log.data_dir(), &mut replica);
         let (inbox, inputs, effects, events) = (Inbox::new(), Vec::new(), Vec::new(), Vec::new());
         ReplicaIo {
             peers_not_to_dial: replica.peers_not_to_dial(),
@@ -140,6 +146,9 @@ impl ReplicaIo {
             busy: None,
             senders: Senders::default(),
             reads: LogReads::default(),
+            epoch_starts: EpochStarts::default(),
+            unloadable_at: None,
+            lost_writes: None,
             install: None,
             copies,
             progress_logged_at: Instant::default(),
@@ -196,6 +205,12 @@ impl ReplicaIo {
                 LogEvent::Durable { through, .. } => self.timeline.durable(now, *through),
                 LogEvent::SnapshotDone { .. } => self.snapshot_ended(now, None),
                 LogEvent::SnapshotFailed { reason, .. } => self.snapshot_ended(now, Some(reason)),
+                LogEvent::Read { ticket, outcome }
+                    if self.lost_writes.as_ref().is_some_and(|saving| saving.awaits(*ticket)) =>
+                {
+                    self.lost_writes_read(outcome);
+                    continue;
+                }
                 LogEvent::Read { ticket, outcome } => {
                     self.log_was_read(*ticket, outcome.clone());
                     continue;
@@ -205,6 +220,7 @@ impl ReplicaIo {
             self.inputs.push(recovery::input(event).map_err(Halted)?);
         }
         self.events = events;
+        self.poll_lost_writes();
         Ok(())
     }
 
@@ -261,6 +277,8 @@ impl ReplicaIo {
                         self.peers().reject(peer);
                     }
                 }
+                Effect::SaveLostWrites(lost) => self.save_lost_writes(lost),
+                Effect::Quarantine(reason) => quarantine_file::record(&*self.log().data_dir(), &reason),
                 Effect::Halt(reason) => return Err(Halted(reason)),
             }
         }
@@ -270,6 +288,7 @@ impl ReplicaIo {
             self.begin_wanted_snapshot(tree, copy, clock);
         }
         self.continue_install()?;
+        self.store_epoch_starts();
         self.log_progress();
         // Everything that the tree shows is committed, and the log's next writes record that.
         self.log().committed(tree.last_zxid());
@@ -335,6 +354,7 @@ impl ReplicaIo {
         }
         let mut obstacles = self.peers.as_ref().map_or_else(Vec::new, |peers| peers.contradictions());
         obstacles.extend(self.learner_warning());
+        obstacles.extend(self.unloadable_snapshot_warning());
         if self.lacks_space_to_install() {
             obstacles
                 .push("this server's disk is full, so it cannot store the leader's snapshot: free some space".into());

@@ -10,7 +10,7 @@ use ringkeeper_core::exchange::ClientSink;
 use ringkeeper_core::frontend::{Frontend, SlowRequest};
 use ringkeeper_core::ids::Instant;
 use ringkeeper_core::replica::{Input, LentTree, Replica};
-use ringkeeper_core::tree::{Journal, Tree};
+use ringkeeper_core::tree::{Corruption, Journal, Tree};
 use ringkeeper_txnlog::Log;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -61,6 +61,13 @@ impl ReplicaLoop {
     /// Returns the tree as clients read it.
     pub fn tree(&self) -> TreeRef<'_> {
         self.trees.read()
+    }
+
+    /// Injects a fault into the tree of a server without client loops.
+    #[doc(hidden)]
+    pub fn corrupt(&mut self, path: &str, how: Corruption) {
+        let (mut tree, _) = self.trees.write().ok().flatten().expect("no reader holds the tree");
+        tree.corrupt(path, how);
     }
 
     pub(crate) fn for_client_loops(&self) -> (Arc<Queues>, PublishedTree) {

@@ -104,6 +104,7 @@ impl RoleLog {
             let why = replica.explain_no_leader(&contradictions());
             match replica.is_catching_up() {
                 true => tracing::info!("catching up: {why}"),
+                false if replica.is_stopped_by_divergence() => tracing::warn!("diverged: {why}"),
                 false => tracing::warn!("still no leader; {why}"),
             }
         }

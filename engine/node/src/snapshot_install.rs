@@ -1,23 +1,26 @@
 //! Replaces a learner's state by a snapshot of its leader, without ever holding two trees.
 //!
-//! The server keeps its own state until the snapshot is durable. From then on there is no way back, as a start would
-//! load that snapshot: the server frees its tree, and loads the file. An empty server has no tree to free, and loads the
-//! chunks while they arrive.
+//! The server keeps its own state until the snapshot is durable, and its digest has been recomputed. From then on there is
+//! no way back, as a start would load that snapshot: the server frees its tree, and loads the file. An empty server has no
+//! tree to free, and loads the chunks while they arrive.
 
 use crate::published_tree::NewTree;
 use crate::snapshot_load::SnapshotLoad;
-use crate::{Clock, Halted, ReplicaIo};
+use crate::{Clock, Halted, ReplicaIo, verify_state};
+use ringkeeper_core::defect::inject_bug;
 use ringkeeper_core::ids::{Instant, StateHead, Zxid};
 use ringkeeper_core::progress::{Progress, Stage};
 use ringkeeper_core::replica::Input;
 use ringkeeper_core::tree::Tree;
 use ringkeeper_core::zab::SnapshotChunk;
-use ringkeeper_txnlog::snapshot::{Chunk, Origin, SnapshotHead};
+use ringkeeper_txnlog::snapshot::{Chunk, Origin, SnapshotHead, UNLOADABLE};
 use std::collections::VecDeque;
 use std::time::Duration;
 
 /// Interval at which a loading server tells its leader that it makes progress.
 const REPORT_INTERVAL: Duration = Duration::from_millis(100);
+/// Bytes of a file that even a slow server verifies in a millisecond. One that takes longer has a hung disk.
+const VERIFIED_PER_MS: u64 = 2_000;
 
 pub(crate) struct Install {
     head: SnapshotHead,
@@ -32,6 +35,8 @@ pub(crate) struct Install {
     total: Option<u64>,
     /// Time of the last report to the leader.
     reported_at: Instant,
+    /// Time until which the verification of the complete file counts as progress.
+    verifies_until: Instant,
 }
 
 /// The steps in their order.
@@ -79,6 +84,12 @@ impl ReplicaIo {
         self.log.as_ref().is_some_and(ringkeeper_txnlog::Log::lacks_space_to_install)
     }
 
+    /// Returns a warning if this server has rejected a leader's snapshot as unloadable, and has had no leader since.
+    pub(crate) fn unloadable_snapshot_warning(&self) -> Option<String> {
+        let warning = "the leader's snapshot cannot be loaded, so this server keeps its data: restart the leader, and test its memory";
+        (self.unloadable_at >= Some(self.role_log.measures.since)).then(|| warning.to_owned())
+    }
+
     /// Prepares to receive a full snapshot from the leader.
     pub(crate) fn begin_install(&mut self, head: StateHead, tree: &mut Tree, clock: &dyn Clock) {
         let StateHead { zxid, digest, nodes, sessions } = head;
@@ -91,6 +102,11 @@ impl ReplicaIo {
         let head = SnapshotHead { zxid, digest, nodes, sessions, wall: clock.wall() };
         let step = Step::Receiving { chunks: VecDeque::new(), is_begun: false };
         let (may_load_early, began_at) = (tree.is_unwritten(), self.now);
+        // An empty server has nothing to lose, so it trusts a sender that has verified the file itself.
+        let mut is_checked =
+            tree.last_zxid() != Zxid::ZERO || self.durable() != Zxid::ZERO || self.replica.has_older_source();
+        inject_bug!(self.replica.defects(), ReceivedSnapshotNotVerified => is_checked = false);
+        self.log().check_snapshots_with(is_checked.then_some(verify_state));
         self.install = Some(Install {
             head,
             step,
@@ -100,6 +116,7 @@ impl ReplicaIo {
             bytes_done: 0,
             total: None,
             reported_at: began_at,
+            verifies_until: began_at,
         });
     }
 
@@ -129,6 +146,7 @@ impl ReplicaIo {
     /// Notes that the received snapshot is durable, or never will be.
     pub(crate) fn install_written(&mut self, result: Result<(), &str>) {
         let Some(install) = &mut self.install else { return };
+        self.unloadable_at = result.is_err_and(|reason| reason.starts_with(UNLOADABLE)).then_some(self.now);
         if let Err(reason) = result {
             tracing::warn!(reason, "the leader's snapshot was not stored; this server keeps its data");
             if let Some(early) = self.install.take().and_then(|install| install.early) {
@@ -190,6 +208,10 @@ impl ReplicaIo {
                     self.inputs.push(Input::SnapshotChunkStored { bytes: bytes.len() as u64 });
                     let chunk = if file_bytes.is_some() { Chunk::Stored(bytes) } else { Chunk::State(bytes.to_vec()) };
                     log.snapshot_chunk(chunk, last);
+                    if last {
+                        install.verifies_until =
+                            self.now.plus(Duration::from_millis(install.bytes_done / VERIFIED_PER_MS));
+                    }
                 }
                 // The check of the stored file, or its load, reports the error if it lasts.
                 if let Some(failed) = install.early.take_if(|load| load.advance(log).is_err()) {
@@ -207,7 +229,8 @@ impl ReplicaIo {
             Step::Durable | Step::Discarding(_) | Step::Loaded(_) => {}
         }
         // A leader that is not established yet waits only for learners that make progress.
-        if matches!(install.step, Step::Loading(_)) && self.now.since(install.reported_at) >= REPORT_INTERVAL {
+        let is_working = matches!(install.step, Step::Loading(_)) || self.now < install.verifies_until;
+        if is_working && self.now.since(install.reported_at) >= REPORT_INTERVAL {
             install.reported_at = self.now;
             self.inputs.push(Input::SnapshotChunkStored { bytes: 0 });
         }

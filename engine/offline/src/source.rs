@@ -16,7 +16,7 @@ use ringkeeper_txnlog::error::OpenError;
 use ringkeeper_txnlog::format::BLOCK;
 use ringkeeper_txnlog::recovery::{Dirs, Ignore, Loss, Recovery};
 use ringkeeper_txnlog::snapshot::{
-    Chunk, Origin, SnapshotHead, SnapshotReader, snapshot_name, snapshot_zxid, verify, zxid_of_file,
+    Chunk, Origin, SnapshotHead, SnapshotReader, snapshot_name, snapshot_zxid, zxid_of_file,
 };
 use ringkeeper_txnlog::{Log, LogEvent};
 use ringkeeper_zookeeper_files as files;
@@ -103,10 +103,18 @@ pub fn read_snapshot(path: &Path, progress: &mut dyn FnMut()) -> anyhow::Result<
     read.with_context(|| path.display().to_string())
 }
 
-/// Compares every checksum of a snapshot file, under any name, without loading it.
+/// Compares every checksum of a snapshot file and its digest, under any name, without loading it.
 /// Errors: the file is corrupt, or is no snapshot.
 pub fn check_snapshot(path: &Path) -> anyhow::Result<()> {
-    with_snapshot_name(path, |disk, name| Ok(verify(disk, name)?)).with_context(|| path.display().to_string())
+    with_snapshot_name(path, verify_snapshot).with_context(|| path.display().to_string())
+}
+
+/// As [`check_snapshot`]. A server with corrupt memory can write a file whose checksums are right.
+pub(crate) fn verify_snapshot(disk: &dyn Disk, name: &str) -> anyhow::Result<()> {
+    match ringkeeper_node::verify_state(&SnapshotReader::open(disk, name)?) {
+        Err(OpenError::Refused(why)) => anyhow::bail!("{name} cannot be loaded: {why}"),
+        verified => Ok(verified?),
+    }
 }
 
 /// The reader needs a proper name, so a file without one gets a second name.
@@ -322,7 +330,7 @@ pub fn bootstrap(directories: &Directories, tree: &mut Tree, epoch: Epoch) -> an
 }
 
 /// Writes a snapshot of the tree into empty temporary directories, and returns its path.
-pub(crate) fn write_snapshot(scratch: &Directories, tree: &mut Tree, wall: WallMs) -> anyhow::Result<PathBuf> {
+pub fn write_snapshot(scratch: &Directories, tree: &mut Tree, wall: WallMs) -> anyhow::Result<PathBuf> {
     write(scratch, tree, tree.last_zxid().epoch(), wall).with_context(|| scratch.data.display().to_string())?;
     Ok(scratch.data.join(snapshot_name(tree.last_zxid())))
 }

@@ -181,6 +181,30 @@ impl<'a> Frame<'a> {
     pub fn tag(&self) -> Tag {
         Tag(u64_at(self.bytes, 56))
     }
+
+    #[inline]
+    pub fn fingerprint(&self) -> Fingerprint {
+        let fields = [self.wall().0 as u64, self.session().0 as u64, self.cxid() as u64, self.tag().0];
+        let mix = |hash: u64, field: u64| (hash.rotate_left(29) ^ field).wrapping_mul(0x9E37_79B9_7F4A_7C15);
+        Fingerprint { prev: self.prev_zxid(), zxid: self.zxid(), origin: fields.into_iter().fold(0, mix) }
+    }
+}
+
+/// Distinguishes a transaction from one that has the same zxid in another history.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+pub struct Fingerprint {
+    pub prev: Zxid,
+    pub zxid: Zxid,
+    /// Hash of the time and the request. The frame's checksum would not do: in a takeover, each server encodes
+    /// ZooKeeper's transactions itself, and the result depends on the snapshot that it began with.
+    pub origin: u64,
+}
+
+impl Fingerprint {
+    /// Returns true if no history can have both transactions.
+    pub fn contradicts(&self, other: &Fingerprint) -> bool {
+        self.zxid == other.zxid && self.origin != other.origin
+    }
 }
 
 /// Appends one frame to `out`; `write_body` appends the archived body behind the header that is reserved for it.
@@ -219,6 +243,8 @@ pub fn encode(out: &mut FrameBuf, header: &FrameHeader, write_body: impl FnOnce(
 pub struct FrameBatch {
     bytes: FrameBuf,
     count: u32,
+    /// Length of the last frame.
+    last_len: u32,
     first: Zxid,
     last: Zxid,
     prev: Zxid,
@@ -231,13 +257,13 @@ impl FrameBatch {
         assert!(!bytes.is_empty(), "a batch holds at least one frame");
         let begin = Frame::trusted(&bytes);
         let (first, prev) = (begin.zxid(), begin.prev_zxid());
-        let (mut count, mut last) = (0, prev);
+        let (mut count, mut last, mut last_len) = (0, prev, 0);
         for frame in (Frames { rest: &bytes }) {
             assert_eq!(frame.prev_zxid(), last, "frames of a batch form a chain");
-            last = frame.zxid();
+            (last, last_len) = (frame.zxid(), frame.bytes.len() as u32);
             count += 1;
         }
-        FrameBatch { bytes, count, first, last, prev }
+        FrameBatch { bytes, count, last_len, first, last, prev }
     }
 
     /// Takes a buffer from another source, after checking every frame and the chain that they form.
@@ -298,6 +324,11 @@ impl FrameBatch {
     #[inline]
     pub fn last(&self) -> Zxid {
         self.last
+    }
+
+    #[inline]
+    pub fn last_frame(&self) -> Frame<'_> {
+        Frame::trusted(&self.bytes[self.bytes.len() - self.last_len as usize..])
     }
 
     #[inline]

@@ -33,9 +33,14 @@ A *learner* is a follower or an observer. Message names follow ZooKeeper's. *On 
 | `Ack` | learner, leader | All transactions through this zxid | Acknowledges proposals. |
 | `Commit` | leader, learner | The transactions, on a quorum | The learner may apply the transactions. |
 | `Confirm`, `Confirmed` | leader, learner, and back | | Checks that the leader is still the leader. |
-| `Payload` | both | | Forwarded requests, error responses and session heartbeats. |
+| `Payload` | both | | Forwarded requests, error responses, session heartbeats and digests of the tree. |
 | `FedBy` | observer, leader | That history, then the epoch | The observer has received the history from a follower, which relays the leader's messages. |
 | `UpToDateFor`, `PayloadFor` | leader, follower, observer | As for `UpToDate` | `UpToDate` and `Payload` for an observer that replicates from the follower. |
+| `Proof` | leader, learner | | Comes before `Sync`: fingerprints by which the learner [compares the histories](divergence.md). |
+| `SnapshotWanted` | learner, leader | The lost writes, in a file | Comes before `AckEpoch`: the learner has applied transactions that the leader has lost. |
+| `Standalone` | all, all | | The history of a formerly standalone server, which its clones compare with theirs. |
+| `HistoryConflict` | learner, candidate | | The two have different histories, and do not vote together. |
+| `Quarantined` | all, all | | The sender's data differs from a quorum's. |
 | `Ping` | all, all | | Heartbeat on an idle link. The watchdog sends it while the event loop is busy. |
 
 In the traces, times are in milliseconds. Pings and repeated `Status` messages are omitted.

@@ -4,7 +4,7 @@ use crate::discovery::{Discovery, id_in_conf};
 use crate::model::PollResult;
 use crate::sample::{self, Sample};
 use ringkeeper_client::{HostList, ProbeError, Tls};
-use ringkeeper_protocol::text::{Cause, NotServing};
+use ringkeeper_protocol::text::{CHOOSE_A_SIDE, Cause, NotServing};
 use serde_json::{Value, json};
 use std::fmt::Write;
 use std::thread;
@@ -251,6 +251,7 @@ fn next_step(name: &str, result: &PollResult) -> Option<String> {
         }
         PollResult::Unavailable(ProbeError::NotServing(reason)) => match NotServing::parse(reason) {
             NotServing::DiskFull => format!("free up disk space on {name}; the server then resumes automatically"),
+            NotServing::Diverged(_) => format!("{name} has diverged: {CHOOSE_A_SIDE}"),
             NotServing::CatchingUp(_) | NotServing::Starting(_) => {
                 format!("wait for {name}: it serves when it has its data, and a restart would only delay that")
             }

@@ -31,7 +31,7 @@ pub(crate) const GREETING_BYTES: usize = 64;
 /// First bytes of every greeting.
 pub(crate) const MAGIC: [u8; 6] = *b"RKPEER";
 /// Versions of the link protocol that this program speaks.
-pub(crate) const VERSIONS: RangeInclusive<u16> = 1..=7;
+pub(crate) const VERSIONS: RangeInclusive<u16> = 1..=8;
 /// Version from which a tail of frames is sent without a checksum of its own.
 pub(crate) const UNSUMMED_SINCE_VERSION: u16 = 5;
 /// Version from which servers exchange address hints.

@@ -439,9 +439,9 @@ mod tests {
 
     #[test]
     fn valid_peer_handshake_is_accepted() {
-        let three = AcceptedPeer { peer: ServerId(3), port: 2888, incarnation: 33, version: 7, logs_in: false };
+        let three = AcceptedPeer { peer: ServerId(3), port: 2888, incarnation: 33, version: 8, logs_in: false };
         assert_eq!(judge(&from(3, "a", 2, 0), Origin::Accepted), Ok(three));
-        let one = AcceptedPeer { peer: ServerId(1), port: 2888, incarnation: 11, version: 7, logs_in: false };
+        let one = AcceptedPeer { peer: ServerId(1), port: 2888, incarnation: 11, version: 8, logs_in: false };
         assert_eq!(judge(&from(1, "a", 2, 0), Origin::Dialled(ServerId(1))), Ok(one));
     }
 
@@ -494,9 +494,9 @@ mod tests {
         };
         assert_eq!(with(1, 1), Ok(1));
         assert_eq!(with(1, 2), Ok(2));
-        assert_eq!(with(0, 9), Ok(7));
+        assert_eq!(with(0, 9), Ok(8));
         assert_eq!(with(1, 3), Ok(3));
-        assert_eq!(with(8, 9), Err(Mismatch::Versions { min: 8, max: 9 }));
+        assert_eq!(with(9, 10), Err(Mismatch::Versions { min: 9, max: 10 }));
         assert_eq!(with(0, 0), Err(Mismatch::Versions { min: 0, max: 0 }));
         assert_eq!(with(2, 1), Err(Mismatch::Versions { min: 2, max: 1 }));
     }

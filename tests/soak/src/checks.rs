@@ -88,5 +88,10 @@ pub fn check_digests(cluster: &Cluster<'_>) -> Result<(), Aborted> {
     if cluster.poll(RECOVERY, || Some(digests()).filter(agree))?.is_none() {
         cluster.findings.fail(Failure::DigestsDiffer, "servers", format!("{:?}", digests()));
     }
+    for log in cluster.servers.iter().map(Server::output) {
+        if let Some(alarm) = log.lines().find(|line| line.contains("digest mismatch") || line.contains("diverged")) {
+            cluster.findings.fail(Failure::DigestsDiffer, "servers", alarm);
+        }
+    }
     Ok(())
 }

@@ -95,3 +95,12 @@ pub(crate) fn read_exact_at(file: &dyn DiskFile, offset: u64, buf: &mut [u8]) ->
     }
     Err(io::Error::new(io::ErrorKind::UnexpectedEof, format!("{got} of {} bytes at offset {offset}", buf.len())))
 }
+
+/// Writes whole blocks under a temporary name, and then gives them the final one, durably.
+pub fn replace_file(disk: &dyn Disk, (temporary, name): (&str, &str), blocks: &[u8]) -> io::Result<()> {
+    let file = disk.create(temporary)?;
+    file.write_at(0, blocks)?;
+    file.sync_data()?;
+    disk.rename(temporary, name)?;
+    disk.sync_dir()
+}

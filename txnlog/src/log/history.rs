@@ -7,7 +7,7 @@ use crate::driver::Completion;
 use crate::error::{Attempt, LogFailed, OpenError};
 use crate::segment::sync_dir;
 use crate::snapshot::task::{self, Failure, SnapshotEnd, SnapshotJob, SnapshotTask};
-use crate::snapshot::{Chunk, Origin, SnapshotHead, StateCheck, snapshot_name};
+use crate::snapshot::{Chunk, Origin, SnapshotHead, StateCheck, UNLOADABLE, snapshot_name};
 use ringkeeper_protocol::ids::{Instant, Zxid};
 use std::sync::Arc;
 
@@ -126,7 +126,7 @@ impl Log {
             origin: snapshot.origin,
             log_batch: self.writer.durable_before(),
             config: self.snapshot_config.clone(),
-            state_check: self.state_check.filter(|_| local),
+            state_check: self.state_check,
         };
         match SnapshotTask::start(making, &*self.background, &self.completions) {
             Ok(task) => snapshot.task = Some(task),
@@ -139,9 +139,9 @@ impl Log {
         Ok(())
     }
 
-    /// Makes each of this server's own snapshots pass `check` before it counts. The log fails if one does not.
-    pub fn check_snapshots_with(&mut self, check: StateCheck) {
-        self.state_check = Some(check);
+    /// Makes the next snapshots pass `check` before they count. The log fails if one of this server's own does not.
+    pub fn check_snapshots_with(&mut self, check: Option<StateCheck>) {
+        self.state_check = check;
     }
 
     /// Lifts the rate limit of the snapshot that is being made. It protects the log, which is about to wait for the snapshot.
@@ -241,6 +241,10 @@ impl Log {
                 // The next start may or may not find it; to go on in the old history would contradict it.
                 let what = format!("installing the snapshot of {zxid}");
                 self.fail(LogFailed { what, error: error.to_string(), durable: self.writer.durable() }, events);
+            }
+            Err(Failure::WrongState(why)) if installed => {
+                let reason = format!("{UNLOADABLE} ({why}): restart its sender, and test that server's memory");
+                self.snapshot_failed(zxid, reason, events);
             }
             // Every later snapshot would be as wrong. A restart rebuilds the state from the files, which are all still there.
             Err(error @ Failure::WrongState(_)) => {

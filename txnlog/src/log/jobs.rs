@@ -3,7 +3,7 @@
 
 use super::Log;
 use crate::background::{Job, Step};
-use crate::config::SnapshotConfig;
+use crate::config::{LogConfig, SnapshotConfig};
 use crate::disk::Disk;
 use crate::driver::Completion;
 use crate::error::OpenError;
@@ -42,11 +42,20 @@ impl Log {
         SnapshotFile { disk: Arc::clone(&self.dirs.data), zxid }
     }
 
+    /// Returns the data directory, for files that are not the log's.
+    pub fn data_dir(&self) -> Arc<dyn Disk> {
+        Arc::clone(&self.dirs.data)
+    }
+
+    pub fn config(&self) -> &LogConfig {
+        &self.log_config
+    }
+
     pub fn snapshot_config(&self) -> &SnapshotConfig {
         &self.snapshot_config
     }
 
-    /// Runs `work`, which must not write to the directories: closing the log does not wait for it.
+    /// Runs `work`, which must not change the log's files: closing the log does not wait for it.
     pub fn run_job<T: Send + 'static>(
         &self,
         name: &'static str,

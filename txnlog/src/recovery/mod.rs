@@ -61,6 +61,8 @@ pub trait Rebuild {
     }
     /// There is no snapshot: start with the empty state, forgetting everything given before.
     fn empty(&mut self) {}
+    /// A transaction of the log that the snapshot includes.
+    fn covered(&mut self, _frame: &Frame<'_>) {}
     /// The next transaction after the snapshot, which is committed.
     fn frame(&mut self, frame: &Frame<'_>) -> Result<(), String>;
     /// As [`Rebuild::frame`], for the first of `frames`. The others are intact, and may follow: their data can be prefetched.
@@ -234,6 +236,10 @@ impl Recovery {
     /// The epochs that this server has promised; zeros if it never promised any.
     pub fn epochs(&self) -> Epochs {
         self.epochs.unwrap_or_default()
+    }
+
+    pub fn data_dir(&self) -> &dyn Disk {
+        &*self.dirs.data
     }
 
     pub fn log_config(&self) -> &LogConfig {

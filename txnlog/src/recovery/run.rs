@@ -215,6 +215,7 @@ impl<'a, S: Rebuild> Run<'a, S> {
 
     fn frame(&mut self, frame: &Frame<'_>) -> Result<(), OpenError> {
         if frame.zxid() <= self.base {
+            self.state.covered(frame);
             return Ok(());
         }
         if !self.joined && frame.prev_zxid() != self.base {

@@ -12,6 +12,9 @@ use crate::error::{Corruption, OpenError};
 use crate::format::{BLOCK, BlockBuf, check_head, head_block, numbered, seed, u32_at, u64_at};
 use ringkeeper_protocol::ids::{WallMs, Zxid};
 
+/// Beginning of the reason for which a received snapshot fails its [`StateCheck`].
+pub const UNLOADABLE: &str = "the snapshot cannot be loaded";
+
 /// Most bytes of state in one block. A file that claims more is corrupt.
 pub const MAX_BLOCK: usize = 16 << 20;
 

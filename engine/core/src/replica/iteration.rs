@@ -3,7 +3,7 @@
 use crate::exchange::{Answer, ClientSink};
 use crate::ids::{ConnId, Instant, ServerId, WallMs, Zxid};
 use crate::tree::Tree;
-use crate::zab::{Completion, CopyStep, Effect, Epochs, LinkTraits, LogOutcome, LogRead, Message};
+use crate::zab::{Completion, CopyStep, Effect, Epochs, LinkTraits, LogOutcome, LogRead, LossOutcome, Message};
 use core::time::Duration;
 
 /// Event that the driver passes to the replica.
@@ -48,6 +48,8 @@ pub enum Input {
     InstallFailed,
     /// The log's answer to [`Effect::ReadLog`].
     LogRead(LogRead, LogOutcome),
+    /// The result of [`Effect::SaveLostWrites`].
+    LostWritesSaved(LossOutcome),
     /// The next part of the copy of a ZooKeeper ensemble, and digests of the tree that its servers had after
     /// transactions.
     Copy(CopyStep, Vec<(Zxid, u64)>),

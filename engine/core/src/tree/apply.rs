@@ -243,7 +243,7 @@ impl Tree {
         self.digest = self.digest.wrapping_sub(digest::of_node(hash, &record, kind, &self.acls));
         self.acls.release(record.acl);
         self.size -= (out.path(&range).len() + record.data_len()) as u64;
-        self.quota_deleted(out.path(&range), record.data_len());
+        self.quota_deleted(out.path(&range), slot, record.data_len());
     }
 
     fn set_data(

@@ -5,8 +5,8 @@
 //! the parent's data again. Each is bound to the node by the hash of its path.
 
 use super::node::{AclTable, Kind, NodeRecord};
-use super::path::{PathHash, fold};
-use super::{NodeState, SessionEntry};
+use super::path::{Hashed, PathHash, fold};
+use super::{CONFIG_PATH, NodeState, SessionEntry, Tree};
 use crate::ids::{SessionId, Zxid};
 use ringkeeper_protocol::checksum::crc32c;
 
@@ -15,6 +15,18 @@ const CHILDREN: u64 = 0xA076_1D64_78BD_642F;
 const BIRTH: u64 = 0xE703_7ED1_A0B4_28DB;
 const SESSION: u64 = 0x589A_6E5C_1F3B_7C11;
 const RESTORE: u64 = 0x1D8E_4E27_C47D_124F;
+
+impl Tree {
+    /// Returns the digest that servers compare. It leaves out what ZooKeeper changes without a transaction, because each
+    /// server of a takeover may have copied that at another time: `/zookeeper/config`, the usage of quotas, and sessions
+    /// that no client has resumed since.
+    pub fn comparable_digest(&self) -> u64 {
+        let config = Hashed::new(CONFIG_PATH).and_then(|at| Some((self.find_hashed(at.hash, CONFIG_PATH)?, at.hash)));
+        let znodes = config.into_iter().chain(self.quotas.stats_leaves());
+        let hashes = znodes.map(|(slot, path)| of_node(path, &self.slab[slot], self.kind_of(slot), &self.acls));
+        hashes.fold(self.digest.wrapping_sub(self.ownerless_digest), u64::wrapping_sub)
+    }
+}
 
 /// Hashes the fields that setting the data changes.
 pub(super) fn of_data(path: PathHash, node: &NodeRecord) -> u64 {
@@ -44,11 +56,29 @@ fn birth(path: PathHash, czxid: u64, ctime: i64, owner: i64, aversion: i32, acl_
     chain(BIRTH ^ path, [czxid, ctime as u64, owner as u64, u64::from(aversion as u32), acl_hash])
 }
 
-/// As [`of_node`], for a snapshot's record. No cached checksum is involved.
-pub(super) fn of_state(path: PathHash, node: &NodeState<'_>, acl_hash: u64) -> u64 {
-    data(path, node.data.map(|data| (crc32c(data), data.len())), node.mzxid, node.mtime, node.version)
-        .wrapping_add(children(path, node.pzxid, node.create_count))
-        .wrapping_add(birth(path, node.czxid, node.ctime, node.owner, node.aversion, acl_hash))
+/// What the digest covers of a snapshot's record, apart from the path. No cached checksum is involved.
+pub(super) struct HashedFields {
+    /// Without name and data.
+    stat: NodeState<'static>,
+    checksum_and_len: Option<(u32, usize)>,
+    acl_hash: u64,
+}
+
+impl HashedFields {
+    #[inline]
+    pub(super) fn of(node: &NodeState<'_>, acl_hash: u64) -> HashedFields {
+        let checksum_and_len = node.data.map(|data| (crc32c(data), data.len()));
+        HashedFields { stat: NodeState { name: "", data: None, ..*node }, checksum_and_len, acl_hash }
+    }
+
+    /// As [`of_node`].
+    #[inline]
+    pub(super) fn digest(&self, path: PathHash) -> u64 {
+        let node = &self.stat;
+        data(path, self.checksum_and_len, node.mzxid, node.mtime, node.version)
+            .wrapping_add(children(path, node.pzxid, node.create_count))
+            .wrapping_add(birth(path, node.czxid, node.ctime, node.owner, node.aversion, self.acl_hash))
+    }
 }
 
 /// Returns the sum of a node's hashes.

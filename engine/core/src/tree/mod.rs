@@ -22,6 +22,7 @@
 mod admissions;
 mod apply;
 mod assembly;
+mod corruption;
 mod digest;
 mod history;
 mod index;
@@ -49,6 +50,8 @@ pub use crate::ids::{Stat, StateHead};
 pub use admissions::Admissions;
 use apply::MEMBERSHIP;
 pub use apply::{Applied, ApplyError, Change, OpResult, Restored};
+#[doc(hidden)]
+pub use corruption::Corruption;
 pub use history::{History, Image, Pin};
 pub use listing::{ChildCursor, EphemeralCursor, ListedChild, ListedEphemeral, ListedSession};
 pub use loader::{Builder, LoadError, Loader, NodeState};
@@ -106,6 +109,8 @@ pub struct Tree {
     /// Nodes whose count of creates is [tracked](sequences::is_tracked).
     busy_parents: BTreeSet<Slot>,
     digest: u64,
+    /// The part of the digest for sessions that no connection has owned yet.
+    ownerless_digest: u64,
     /// Bytes of all paths and data.
     size: u64,
     /// Highest value that [`Tree::approximate_memory`] has had.
@@ -181,6 +186,7 @@ impl Tree {
             quotas: QuotaTable::default(),
             busy_parents: BTreeSet::new(),
             digest: 0,
+            ownerless_digest: 0,
             // ZooKeeper counts the root's second name, `/`.
             size: 1,
             largest: 0,
@@ -201,6 +207,11 @@ impl Tree {
         let stat = |tree: &Tree, path: &str| tree.get(path).map(|node| node.stat());
         let mut paths = ["/"].into_iter().chain(INITIAL_PATHS);
         self.node_count() == new.node_count() && paths.all(|path| stat(self, path) == stat(&new, path))
+    }
+
+    /// Returns true if the tree was ever replaced by that of a snapshot.
+    pub fn was_restored(&self) -> bool {
+        self.restored_at != Zxid::ZERO
     }
 
     /// Returns the zxid of the last transaction applied; zero before the first.
@@ -306,6 +317,8 @@ impl Tree {
         };
         let hash = |entry: Option<SessionEntry>| entry.map_or(0, |entry| digest::of_session(id, &entry));
         self.digest = self.digest.wrapping_sub(hash(old)).wrapping_add(hash(entry));
+        let [old, new] = [old, entry].map(|entry| hash(entry.filter(|entry| entry.owner == Tag::NONE)));
+        self.ownerless_digest = self.ownerless_digest.wrapping_sub(old).wrapping_add(new);
     }
 
     /// Returns all sessions in the order of ids.

@@ -95,12 +95,18 @@ struct Quota {
 #[derive(Clone, Default)]
 pub(super) struct QuotaTable {
     by_root: BTreeMap<Box<str>, Quota>,
+    /// All stats leaves, also those without a limits leaf, and the hashes of their paths.
+    stats_leaves: BTreeMap<Slot, PathHash>,
     text: String,
     /// Znodes visited so far to find the usage of new quotas.
     visited: u64,
 }
 
 impl QuotaTable {
+    pub(super) fn stats_leaves(&self) -> impl Iterator<Item = (Slot, PathHash)> {
+        self.stats_leaves.iter().map(|(slot, hash)| (*slot, *hash))
+    }
+
     /// Returns the paths that quotas are set on, in their order.
     #[cfg(test)]
     pub fn roots(&self) -> impl Iterator<Item = &str> {
@@ -173,10 +179,13 @@ impl Tree {
     }
 
     /// Updates the quotas after a node with `data_len` bytes of data was deleted.
-    pub(super) fn quota_deleted(&mut self, path: &str, data_len: usize) {
+    pub(super) fn quota_deleted(&mut self, path: &str, slot: Slot, data_len: usize) {
         match leaf_of(path) {
             Some((root, LIMITS)) => drop(self.quotas.by_root.remove(root)),
-            Some((root, _)) => self.quotas.by_root.get_mut(root).into_iter().for_each(|quota| quota.stats = None),
+            Some((root, _)) => {
+                self.quotas.stats_leaves.remove(&slot);
+                self.quotas.by_root.get_mut(root).into_iter().for_each(|quota| quota.stats = None);
+            }
             None => {}
         }
         self.quota_moves(path, -1, -(data_len as i64));
@@ -219,6 +228,7 @@ impl Tree {
             nodes.fold((0, 0), |(count, bytes), slot| (count + 1, bytes + self.slab[slot].data_len() as i64));
         self.quotas.visited += count as u64;
         let hash = Hashed::new(stats_path).expect("a path").hash;
+        self.quotas.stats_leaves.insert(stats, hash);
         if let Some(quota) = self.quotas.by_root.get_mut(root) {
             (quota.stats, quota.count, quota.bytes) = (Some((stats, hash)), count, bytes);
         }
@@ -249,15 +259,17 @@ impl Tree {
         self.digest = self.digest.wrapping_add(digest::of_data(hash, node));
     }
 
-    /// Finds the limits leaves of a loaded tree.
+    /// Finds the leaves of a loaded tree.
     pub(super) fn find_quotas(&mut self) {
         let Some(top) = self.get(QUOTA).map(|node| node.slot) else { return };
-        let is_limits = |slot: &Slot| self.slab[*slot].name() == LIMITS.as_bytes();
-        let found: Vec<Slot> = self.subtree(top).filter(is_limits).collect();
+        let is_leaf = |slot: &Slot| [LIMITS, STATS].map(str::as_bytes).contains(&self.slab[*slot].name());
+        let found: Vec<Slot> = self.subtree(top).filter(is_leaf).collect();
         for slot in found {
             let path = self.path_of(slot);
-            if let Some((root, LIMITS)) = leaf_of(&path) {
-                self.quota_begins(root, slot);
+            match leaf_of(&path) {
+                Some((root, LIMITS)) => self.quota_begins(root, slot),
+                Some(_) => self.quotas.stats_leaves.extend(Hashed::new(&path).map(|at| (slot, at.hash))),
+                None => {}
             }
         }
     }

@@ -4,7 +4,7 @@ use super::election::{Electorate, Statuses};
 use super::{Quorum, Role, RoleStatus, Status, Voters, VotingRights, Zab};
 use crate::ids::{ServerId, Zxid};
 use crate::text::{Cause, LEAVE_FLAG, NEEDS_ALL_VOTERS, NO_QUORUM};
-use crate::voters::VoterSets;
+use crate::voters::{ServerSet, VoterSets};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
@@ -13,6 +13,8 @@ const FULL: &str = "this server's transaction log disk is full: free some space"
 const OTHER_ALONE: &str = "the oracle permits this server to continue alone, but the other server may have done so \
                            while this one was down: start the other server. If its data is lost, start it with an \
                            empty data directory, and this one with ensemble.bootstrap=true";
+const LEADER_TOO_OLD: &str = "this server has applied writes that the others have lost, and the leader's release \
+                              cannot be asked for a snapshot: upgrade the other servers";
 const ORACLE_FORBIDS: &str = "this server continues alone if its oracle file begins with 1: write that if the other \
                               server is stopped or has a new disk";
 
@@ -42,7 +44,11 @@ impl Zab {
         let accepted = self.shared.storage.epochs().accepted;
         let older_leader = leaders.find(|(_, leader)| is_left_out && leader.current < accepted).map(|(id, _)| *id);
         let witness = statuses.witness_of_an_ensemble(quorum).filter(|_| electorate == Electorate::Bootstrap);
-        let contradictions: Vec<String> = contradictions.iter().cloned().chain(witness.map(no_bootstrap)).collect();
+        let is_older_leader =
+            |(id, status): (&ServerId, &Status)| status.role == RoleStatus::Leading && !self.compares_data_with(*id);
+        let needs_upgrade = self.shared.divergence.wants_snapshot && peers.iter().any(is_older_leader);
+        let more = witness.map(no_bootstrap).into_iter().chain(needs_upgrade.then(|| LEADER_TOO_OLD.to_owned()));
+        let contradictions: Vec<String> = contradictions.iter().cloned().chain(more).collect();
         let contradictions = &contradictions[..];
         let (voter_sets, was_standalone) = (self.shared.voter_sets_to_lead(), self.shared.was_standalone());
         let members = || quorum.voters().filter_map(|id| statuses.get(id)).filter(|voter| voter.rights.is_member());
@@ -56,6 +62,7 @@ impl Zab {
             seen,
             zxids: peers.iter().map(|(id, status)| (*id, status.last)).chain([(own, statuses.own.last)]).collect(),
             electorate,
+            differing: self.differing_peers(),
             foreign_leader,
             older_leader,
             voter_sets,
@@ -86,13 +93,14 @@ impl Zab {
         let (ensemble, last) = (self.shared.storage.epochs().ensemble, self.shared.storage.last());
         if self.shared.storage.epochs().has_lost_data() {
             return "recover what is left of this server's data with `ringkeeper restore DATA_DIR NEW_DIR`, start this \
-                    server once on NEW_DIR with --bootstrap true, and start the others with empty data directories"
+                    server once on NEW_DIR with --bootstrap true, and start the others with empty data directories, \
+                    after you have moved their files to a safe place"
                 .to_owned();
         }
         format!(
             "give the servers of the new ensemble its server.N entries, start the one with the highest zxid (this one has \
              {last}; among equals, the lowest ID) once with {LEAVE_FLAG} {ensemble:016x}, and the other new ones with \
-             empty data directories"
+             empty data directories, after you have moved their files to a safe place"
         )
     }
 
@@ -167,6 +175,9 @@ impl Zab {
     }
 }
 
+/// How a server gives up its data. No advice deletes any: it may be the only copy.
+const MOVE_ASIDE: &str = "move this server's files, except myid, to a safe place, and restart it";
+
 const MAY_HAVE_MOVED: &str = "a server that has moved is reported in the same way although its data is intact, so check its \
     own log first";
 
@@ -181,6 +192,8 @@ struct View<'a> {
     /// Last transaction of each server in `seen`.
     zxids: BTreeMap<ServerId, Zxid>,
     electorate: Electorate,
+    /// Servers with different data. A quarantined one sends the rights of a server that has lost data.
+    differing: ServerSet,
     /// A member of another ensemble that leads.
     foreign_leader: Option<ServerId>,
     /// A leader whose epoch is older than one that this server has accepted.
@@ -210,7 +223,8 @@ impl View<'_> {
     }
 
     fn reason(&self) -> String {
-        let lost = self.of(|rights| matches!(rights, VotingRights::LostData { .. }));
+        let mut lost = self.of(|rights| matches!(rights, VotingRights::LostData { .. }));
+        lost.retain(|id| !self.differing.contains(*id));
         let short = self.of(|rights| matches!(rights, VotingRights::LostTail { .. }));
         let reasons = [
             lost_data(&lost),
@@ -253,8 +267,10 @@ impl View<'_> {
     fn foreign_leader(&self) -> Option<String> {
         let leader = self.foreign_leader?.0;
         Some(format!(
-            "server {leader} is the leader of a different ensemble than the one this server's data belongs to: to \
-             join it, start this server with an empty data directory"
+            "server {leader} is the leader of a different ensemble than the one this server's data belongs to, so \
+             this server may have the only copy of its data. If that ensemble began by mistake (ensemble.bootstrap), \
+             stop its servers, and see docs/guides/backup-and-recovery.md#a-majority-is-lost. To join it instead, \
+             {MOVE_ASIDE}"
         ))
     }
 
@@ -263,7 +279,7 @@ impl View<'_> {
         let leader = self.older_leader?.0;
         Some(format!(
             "this server cannot follow server {leader}, the leader, because this server has accepted a newer epoch, \
-             probably in another ensemble. To join this ensemble, start this server with an empty data directory"
+             probably in another ensemble. To join this ensemble, {MOVE_ASIDE}"
         ))
     }
 
@@ -314,7 +330,10 @@ impl View<'_> {
         };
         let step = match others.iter().any(|id| self.zxids[id] != Zxid::ZERO) {
             true => {
-                format!(", and with empty data directories, to keep the data of {kept}, which has the highest zxid")
+                format!(
+                    ", and with empty data directories, to keep the data of {kept}, which has the highest zxid; move \
+                     their files to a safe place first"
+                )
             }
             false => String::new(),
         };
@@ -344,13 +363,13 @@ impl View<'_> {
         let with_data = self.of(VotingRights::is_member);
         Some(match (self.was_standalone, is_last) {
             _ if self.has_standalone_conflict => format!(
-                "{} have data of different ensembles, and only one's can be kept: choose it, and start the other servers \
-                 with empty data directories",
+                "{} have data of different ensembles, and only one's can be kept: choose it, move the other servers' \
+                 files to a safe place, and start those servers with empty data directories",
                 list(&with_data)
             ),
             (true, _) if with_data.len() > 1 => format!(
-                "server {own} has been standalone, and the others have data of another ensemble: to join them, start \
-                 server {own} with an empty data directory"
+                "server {own} has been standalone, and the others have data of another ensemble: to join them, move \
+                 the files of server {own}, except myid, to a safe place, and restart it"
             ),
             (true, _) => format!(
                 "{why}; server {own} has been standalone until now, and bootstraps the ensemble from its data when all \
@@ -370,8 +389,8 @@ impl View<'_> {
 fn no_bootstrap(server: ServerId) -> String {
     format!(
         "no new ensemble is bootstrapped, because server {} has data of an existing one: start its other members. If \
-         they are permanently lost, see docs/guides/backup-and-recovery.md to keep that data, or empty that server's data \
-         directory",
+         they are permanently lost, see docs/guides/backup-and-recovery.md to keep that data, or move that server's \
+         files to a safe place",
         server.0
     )
 }

@@ -1,7 +1,8 @@
 //! Recent transactions in memory. The leader sends them to followers, and compares learners' histories with them. Older
 //! ones are in the log.
 
-use crate::frame::FrameBatch;
+use super::Fingerprints;
+use crate::frame::{Fingerprint, FrameBatch};
 use crate::ids::Zxid;
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -17,6 +18,7 @@ pub struct History {
     bytes: u64,
     limit: u64,
     committed: Zxid,
+    fingerprints: Fingerprints,
 }
 
 /// Relation of another server's history, of which only the last transaction is known, to this one.
@@ -33,7 +35,8 @@ impl History {
     /// Creates the memory of a committed history that ends with `last`. It keeps at most about `limit` bytes of
     /// committed transactions.
     pub fn new(last: Zxid, limit: u64) -> History {
-        History { batches: VecDeque::new(), base: last, last, bytes: 0, limit, committed: last }
+        let fingerprints = Fingerprints::default();
+        History { batches: VecDeque::new(), base: last, last, bytes: 0, limit, committed: last, fingerprints }
     }
 
     pub fn last(&self) -> Zxid {
@@ -47,6 +50,9 @@ impl History {
 
     pub fn append(&mut self, batch: Arc<FrameBatch>) {
         assert_eq!(batch.prev(), self.last, "a history has no gap");
+        if self.last.epoch() != batch.last().epoch() {
+            batch.frames().for_each(|frame| self.fingerprints.add_if_epoch_start(frame.fingerprint()));
+        }
         self.last = batch.last();
         self.push(batch);
         self.forget_old();
@@ -64,6 +70,7 @@ impl History {
             let Some(oldest) = self.batches.pop_front_if(|batch| batch.last() <= committed) else { return };
             self.bytes -= oldest.as_bytes().len() as u64;
             self.base = oldest.last();
+            self.fingerprints.set_base(oldest.last_frame().fingerprint());
         }
     }
 
@@ -71,7 +78,7 @@ impl History {
     pub fn restart(&mut self, zxid: Zxid) {
         self.batches.clear();
         (self.base, self.last, self.bytes) = (zxid, zxid, 0);
-        self.committed = self.committed.max(zxid);
+        (self.committed, self.fingerprints) = (zxid, Fingerprints::default());
     }
 
     fn push(&mut self, batch: Arc<FrameBatch>) {
@@ -95,6 +102,7 @@ impl History {
             }
         }
         self.last = to;
+        self.fingerprints.truncate(to);
         if self.batches.is_empty() {
             self.base = to;
         }
@@ -121,6 +129,42 @@ impl History {
             Some(zxid) if zxid == last => Position::Ours,
             Some(zxid) => Position::After(zxid),
             None => Position::After(batch.prev()),
+        }
+    }
+
+    /// Returns the fingerprint of one of this history's transactions, if it is known.
+    pub(super) fn fingerprint(&self, zxid: Zxid) -> Option<Fingerprint> {
+        self.fingerprints.iter().find(|known| known.zxid == zxid).or_else(|| {
+            let batch = self.batches.get(self.batches.partition_point(|batch| batch.last() < zxid))?;
+            let frame = batch.frames().find(|frame| frame.zxid() >= zxid)?;
+            Some(frame.fingerprint()).filter(|found| found.zxid == zxid)
+        })
+    }
+
+    /// Returns the fingerprints of the epochs' first transactions and of `zxid`, as far as they are known.
+    pub(super) fn fingerprints_with(&self, zxid: Zxid) -> Vec<Fingerprint> {
+        self.fingerprints.iter().chain(self.fingerprint(zxid)).collect()
+    }
+
+    /// Returns a zxid at which another history differs. Only the newest one that can be compared counts: earlier releases
+    /// have joined different histories, and if the trees are equal nevertheless, an upgrade must not stop those servers.
+    pub(super) fn conflict_with(&self, theirs: impl Iterator<Item = Fingerprint>) -> Option<Zxid> {
+        let compared =
+            theirs.filter_map(|theirs| Some((theirs.zxid, self.fingerprint(theirs.zxid)?.contradicts(&theirs))));
+        compared.max().and_then(|(zxid, differs)| differs.then_some(zxid))
+    }
+
+    pub(super) fn fingerprints(&self) -> &Fingerprints {
+        &self.fingerprints
+    }
+
+    /// Remembers fingerprints of a history of which this one is a prefix.
+    pub(super) fn inherit(&mut self, fingerprints: impl Iterator<Item = Fingerprint>) {
+        for known in fingerprints.filter(|known| known.zxid <= self.base) {
+            self.fingerprints.add_if_epoch_start(known);
+            if known.zxid == self.base {
+                self.fingerprints.set_base(known);
+            }
         }
     }
 
@@ -166,6 +210,16 @@ mod tests {
             history.append(batch(first, last));
         }
         history
+    }
+
+    #[test]
+    fn only_the_newest_comparable_fingerprint_decides() {
+        let mut history = History::new(Zxid::ZERO, u64::MAX);
+        (1..=2).for_each(|n| history.append(crate::testing::one(&crate::testing::header(Zxid(n - 1), Zxid(n)))));
+        let same = |n| history.fingerprint(Zxid(n)).unwrap();
+        let other = |n| Fingerprint { prev: Zxid(n - 1), zxid: Zxid(n), origin: 99 };
+        assert_eq!(history.conflict_with([same(1), other(2), other(3)].into_iter()), Some(Zxid(2)));
+        assert_eq!(history.conflict_with([other(1), same(2), other(3)].into_iter()), None);
     }
 
     #[test]

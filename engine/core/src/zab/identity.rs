@@ -21,6 +21,8 @@ pub struct LinkTraits {
     pub can_finalize: bool,
     /// The peer's release accepts a snapshot as it is stored.
     pub takes_files: bool,
+    /// The peer's release compares histories and digests.
+    pub compares_data: bool,
     /// The peer is at the address that this server has for its number.
     pub is_at_listed_address: bool,
     /// The peer has opened the connection, so it has this server's present address.
@@ -62,6 +64,7 @@ impl Zab {
     /// Takes the result of a link's handshake. Call it before the first message of that link.
     pub fn link_traits(&mut self, peer: ServerId, traits: LinkTraits) {
         self.shared.peers.set_traits(peer, traits);
+        self.shared.describe_data_to(peer);
     }
 
     /// Returns true if there is a link to this server, and it reads the formats of a finalized ensemble.
@@ -169,8 +172,18 @@ impl Shared {
             self.was_standalone() && (self.identity.has_empty_peers || self.other_voters_are_empty());
         // Members of an ensemble that exists need a moment to connect.
         let is_early = self.elapsed(started) < self.timing.join * 2;
-        let may_be_mistaken = self.may_belong_to_grown_ensemble() || self.empty_seed().is_some();
+        let may_be_mistaken =
+            self.may_belong_to_grown_ensemble() || self.empty_seed().is_some() || self.may_miss_a_clone();
         if is_early && may_be_mistaken { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+    }
+
+    /// Returns true for a formerly standalone server that has not heard from all voters. One may have other writes.
+    fn may_miss_a_clone(&self) -> bool {
+        let is_missing = |id| id != self.id() && self.reachable(id).is_none();
+        self.was_standalone()
+            && !self.is_seed()
+            && self.storage.epochs().has_no_voters()
+            && self.voters.current().iter().any(is_missing)
     }
 
     /// Returns true for a single voter with an empty disk that sees no leader. An ensemble that has grown from this
@@ -258,9 +271,9 @@ impl Shared {
         status.is_looking() && self.is_superseded(peer, status)
     }
 
-    /// Returns a peer's rights as elections see them: a superseded disk has none in this ensemble.
+    /// Returns a peer's rights as elections see them: a superseded disk has none in this ensemble, nor has other data.
     pub(super) fn effective_rights(&self, peer: ServerId, status: &Status) -> VotingRights {
-        match self.is_superseded_candidate(peer, status) {
+        match self.is_superseded_candidate(peer, status) || self.divergence.has_conflict_with(peer) {
             true => VotingRights::Joining { ensemble: SUPERSEDED },
             false => status.rights,
         }

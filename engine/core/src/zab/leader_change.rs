@@ -3,6 +3,7 @@
 
 use super::RoleChange;
 use crate::ids::{Instant, ServerId, Zxid};
+use crate::text::CHOOSE_A_SIDE;
 use crate::voters::VoterSet;
 use core::time::Duration;
 use thiserror::Error;
@@ -99,6 +100,8 @@ pub enum StepDown {
     Shutdown,
     #[error("a client requested a leadership transfer")]
     HandedOver,
+    #[error("a quorum of the other servers has different data")]
+    DataDiffers,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Error)]
@@ -125,6 +128,8 @@ pub enum LeaveLeader {
     OtherEnsemble,
     #[error("the snapshot that it sent could not be installed")]
     SnapshotFailed,
+    #[error("its data differs from this server's")]
+    DataDiffers,
     #[error("protocol violation: it sent an unexpected message")]
     Protocol,
 }
@@ -159,6 +164,10 @@ pub enum Notice {
          own, restart this server once with --leave {ensemble:016x}", .peer.0
     )]
     JoinsCopy { peer: ServerId, ensemble: u64 },
+    #[error("another server has different data than this one: server {}; {CHOOSE_A_SIDE}", .peer.0)]
+    DataDiffers { peer: ServerId },
+    #[error("digest mismatch: at zxid {zxid}, the tree of server {} differs from this server's", .peer.0)]
+    DigestMismatch { peer: ServerId, zxid: Zxid },
 }
 
 #[cfg(test)]

@@ -6,9 +6,9 @@
 //! learner moves between memory and log as it falls behind or catches up. Its window limits the bytes in flight, so
 //! that neither the links nor a slow learner hold more than that.
 
-use super::{Effect, Message, Position, Shared, SnapshotChunk, StateHead, SyncStart};
+use super::{Effect, HistoryProof, Message, Output, Position, Shared, SnapshotChunk, StateHead, SyncStart};
 use crate::defect::inject_bug;
-use crate::frame::FrameBatch;
+use crate::frame::{Fingerprint, FrameBatch};
 use crate::ids::{Epoch, Instant, ServerId, Zxid};
 use core::time::Duration;
 use std::collections::VecDeque;
@@ -35,15 +35,16 @@ pub struct LogRead {
 
 #[derive(Clone, Hash, Debug)]
 pub enum LogOutcome {
-    /// The transactions directly after [`LogRead::after`], all durable.
-    Frames(Arc<FrameBatch>),
+    /// The transactions directly after [`LogRead::after`], all durable. A first read has the fingerprint of that one,
+    /// if the log has it.
+    Frames(Arc<FrameBatch>, Option<Fingerprint>),
     /// The log lacks [`LogRead::after`]; the newest transaction before it is this one.
     Diverged(Zxid),
     /// The log does not reach back that far.
     Gone,
     Corrupt,
-    /// There is so much to read that a full snapshot is cheaper.
-    TooExpensive,
+    /// There is so much to read that a full snapshot is cheaper. The fingerprint is as for `Frames`.
+    TooExpensive(Option<Fingerprint>),
 }
 
 /// Report on a learner that was brought up to date, for the operator.
@@ -68,7 +69,13 @@ pub(super) struct LearnerSync {
     /// First step of the synchronisation; `None` until the position of the learner's history in ours is known.
     start: Option<SyncStart>,
     source: Source,
-    /// Last transaction sent; before the histories are joined, the last one that the learner has.
+    /// Our newest transaction that is not after the learner's last one, once that is known, and its fingerprint if the
+    /// log was read for it.
+    common: Option<Zxid>,
+    common_fingerprint: Option<Fingerprint>,
+    /// True if the learner has applied transactions that we lack.
+    wants_snapshot: bool,
+    /// Last transaction sent; before the histories are joined, the one at which they may join.
     sent: Zxid,
     flight: InFlight,
     sent_committed: Zxid,
@@ -150,6 +157,7 @@ pub(super) struct LeaderEpoch {
     pub(super) ensemble: u64,
     /// Newest transaction that an established leader knows to be committed; zero before it is established.
     pub(super) committed: Zxid,
+    pub(super) is_established: bool,
 }
 
 impl LearnerSync {
@@ -162,13 +170,14 @@ impl LearnerSync {
     /// full snapshot.
     pub(super) fn start(mut self, shared: &mut Shared, leader: LeaderEpoch, unreadable: Option<Zxid>) -> LearnerSync {
         let last = self.sent;
+        self.wants_snapshot = shared.divergence.take_snapshot_request(self.to);
         if is_foreign(shared, self.to, leader.ensemble) && last > Zxid::ZERO {
             self.request_snapshot(shared, Zxid::ZERO, unreadable);
             return self;
         }
         match shared.storage.history().position(last) {
-            Position::Ours => self.begin(shared, leader, SyncStart::Diff, last),
-            Position::After(to) => self.begin_with_truncation(shared, leader, to),
+            Position::Ours => self.join_at(shared, leader, last),
+            Position::After(to) => self.join_at(shared, leader, to),
             Position::TooOld if unreadable.is_some_and(|after| last <= after) => {
                 self.request_snapshot(shared, last, unreadable);
             }
@@ -178,12 +187,43 @@ impl LearnerSync {
         self
     }
 
+    /// Joins the two histories at `common`, our newest transaction that the learner can have.
+    fn join_at(&mut self, shared: &mut Shared, leader: LeaderEpoch, common: Zxid) {
+        self.common = Some(common);
+        if self.wants_snapshot {
+            // A candidate applies nothing more until it is established, for which it may need this learner.
+            let at_least = common.min(shared.storage.committed());
+            self.source = Source::Snapshot(Snapshot::default());
+            shared.emit(Effect::SendSnapshot { to: self.to, at_least });
+        } else if common == self.from {
+            self.begin(shared, leader, SyncStart::Diff, common);
+        } else {
+            self.begin_with_truncation(shared, leader, common);
+        }
+    }
+
+    /// Returns what is known of our history around the end of the learner's.
+    fn proof(&self, shared: &Shared, leader: LeaderEpoch) -> HistoryProof {
+        let history = shared.storage.history();
+        let mut fingerprints = history.fingerprints_with(self.sent);
+        fingerprints.extend(
+            self.common_fingerprint.or_else(|| history.fingerprint(self.common.filter(|at| *at != self.sent)?)),
+        );
+        // Without the log, the start of an epoch still shows where the one before it ended.
+        let epoch_end =
+            fingerprints.iter().find(|next| (next.prev..next.zxid).contains(&self.from)).map(|next| next.prev);
+        HistoryProof { is_established: leader.is_established, common: self.common.or(epoch_end), fingerprints }
+    }
+
     /// Tells the learner that its history, truncated if necessary, is ours through `sent`; the missing transactions
     /// follow.
     fn begin(&mut self, shared: &mut Shared, leader: LeaderEpoch, start: SyncStart, sent: Zxid) {
         assert!(self.start.is_none(), "a learner's history is joined with ours once");
         (self.start, self.sent) = (Some(start), sent);
         let LeaderEpoch { epoch, ensemble, .. } = leader;
+        if shared.compares_data_with(self.to) {
+            shared.send(self.to, Message::Proof { epoch, proof: Box::new(self.proof(shared, leader)) });
+        }
         shared.send(self.to, Message::Sync { epoch, ensemble, start });
     }
 
@@ -284,18 +324,24 @@ impl LearnerSync {
         if matches!(outcome, LogOutcome::Corrupt) {
             *unreadable = (*unreadable).max(Some(read.after));
         }
+        if let LogOutcome::Frames(_, Some(found)) | LogOutcome::TooExpensive(Some(found)) = outcome {
+            (self.common, self.common_fingerprint) = (Some(found.zxid), Some(found));
+        }
         match outcome {
-            LogOutcome::Frames(batch) if batch.prev() == self.sent => {
+            LogOutcome::Frames(batch, _)
+                if batch.prev() == self.sent && (self.start.is_some() || !self.wants_snapshot) =>
+            {
                 if self.start.is_none() {
-                    self.begin(shared, leader, SyncStart::Diff, batch.prev());
+                    self.join_at(shared, leader, batch.prev());
                 }
                 self.from_log |= !self.up_to_date;
                 self.propose(shared, leader, batch);
             }
+            // The next read brings the fingerprint of that transaction.
             LogOutcome::Diverged(before) if self.start.is_none() && before < self.sent => {
-                self.begin_with_truncation(shared, leader, before);
+                (self.common, self.sent) = (Some(before), before);
             }
-            _ if self.start.is_none() => self.request_snapshot(shared, self.sent, *unreadable),
+            _ if self.start.is_none() => self.request_snapshot(shared, self.from, *unreadable),
             // The learner has been told to begin otherwise. It gets a snapshot when it joins again.
             _ => {
                 shared.emit(Effect::Unlink(self.to));
@@ -372,6 +418,7 @@ impl LearnerSync {
         }
         let LeaderEpoch { epoch, committed, .. } = leader;
         shared.send(self.to, Message::UpToDate { epoch, committed, proposed: shared.storage.last() });
+        shared.out.push(Output::LearnerJoined);
         self.note_up_to_date(shared, committed);
     }
 

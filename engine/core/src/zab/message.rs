@@ -3,8 +3,8 @@
 //! A link keeps order and loses nothing while it is up. Messages between a leader and its learners carry the leader's
 //! epoch, so that late messages of an earlier epoch are ignored.
 
-use super::Status;
-use crate::frame::FrameBatch;
+use super::{StandaloneHistory, Status};
+use crate::frame::{Fingerprint, FrameBatch};
 use crate::ids::{Epoch, Instant, ServerId, StateHead, Zxid};
 use crate::shared_bytes::Payload;
 use std::sync::Arc;
@@ -18,6 +18,17 @@ pub enum SyncStart {
     Trunc(Zxid),
     /// The learner is too far behind: a full snapshot as of this transaction follows.
     Snap(StateHead),
+}
+
+/// What a learner needs to compare its history with its source's.
+#[derive(Clone, Hash, Debug)]
+pub struct HistoryProof {
+    /// True if a quorum has the source's history.
+    pub is_established: bool,
+    /// The source's newest transaction that is not after the learner's last one; `None` if it no longer knows.
+    pub common: Option<Zxid>,
+    /// Of that transaction, and of the first ones of recent epochs, as far as they are known.
+    pub fingerprints: Vec<Fingerprint>,
 }
 
 /// The next bytes of a snapshot.
@@ -41,6 +52,14 @@ impl SnapshotChunk {
 pub enum Message {
     /// See [`Status`].
     Status(Box<Status>),
+    /// To every peer, before the first status: I have only run standalone, and have this history.
+    Standalone(Box<StandaloneHistory>),
+    /// To every peer: my data differs from a quorum's, so I take no part.
+    Quarantined,
+    /// Learner to candidate: our histories differ, so do not count on me.
+    HistoryConflict,
+    /// Learner to leader, before [`Message::AckEpoch`]: replace my state by a snapshot.
+    SnapshotWanted,
     /// Learner to leader: I would follow you. `accepted` is the newest epoch that I have accepted.
     FollowerInfo { accepted: Epoch },
     /// Leader to learner: accept this epoch, newer than any that a quorum had accepted.
@@ -48,6 +67,8 @@ pub enum Message {
     /// Learner to leader: accepted, durably; my history is that of the epoch `current` and ends with `last`. `fresh`:
     /// this leader's message made me accept it. Having accepted it from another leader does not count.
     AckEpoch { epoch: Epoch, fresh: bool, current: Epoch, last: Zxid },
+    /// Leader to learner, directly before [`Message::Sync`].
+    Proof { epoch: Epoch, proof: Box<HistoryProof> },
     /// Leader to learner: synchronisation begins.
     Sync { epoch: Epoch, ensemble: u64, start: SyncStart },
     /// Leader to learner: the next chunk of the snapshot announced by [`SyncStart::Snap`].
@@ -95,9 +116,17 @@ impl Message {
     /// Returns the leader's epoch, for the messages that carry it.
     pub(super) fn epoch(&self) -> Option<Epoch> {
         match *self {
-            Message::Status(_) | Message::FollowerInfo { .. } | Message::Ping | Message::HeartbeatSent { .. } => None,
+            Message::Status(_)
+            | Message::Standalone(_)
+            | Message::Quarantined
+            | Message::HistoryConflict
+            | Message::SnapshotWanted
+            | Message::FollowerInfo { .. }
+            | Message::Ping
+            | Message::HeartbeatSent { .. } => None,
             Message::LeaderInfo { epoch }
             | Message::AckEpoch { epoch, .. }
+            | Message::Proof { epoch, .. }
             | Message::Sync { epoch, .. }
             | Message::SnapChunk { epoch, .. }
             | Message::SnapTaken { epoch, .. }

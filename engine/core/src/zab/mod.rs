@@ -29,8 +29,10 @@ mod backoff;
 mod bootstrap;
 mod config;
 mod diagnosis;
+mod divergence;
 mod election;
 mod failure_detection;
+mod fingerprints;
 mod follower;
 mod history;
 mod identity;
@@ -56,13 +58,15 @@ mod voter_state;
 pub use crate::defect::{Defect, Defects};
 pub use crate::ids::{Epochs, Standing, StateHead};
 pub use config::{Timing, ZabConfig};
+pub use divergence::{LossOutcome, LostWrites, StandaloneHistory};
 pub use election::VotingRights;
+pub use fingerprints::Fingerprints;
 pub use history::{History, Position};
 pub use identity::LinkTraits;
 pub use leader::{Broadcast, LearnerStatus, NoSuccessor};
 pub use leader_change::{LeaderChange, LeaveLeader, Notice, RoleEnded, StepDown};
 pub use learner_sync::{LogOutcome, LogRead, Synchronised};
-pub use message::{Message, SnapshotChunk, SyncStart};
+pub use message::{HistoryProof, Message, SnapshotChunk, SyncStart};
 pub use output::{Effect, Output, RoleChange};
 pub use quorum::Quorum;
 pub use status::{Candidacy, Features, RoleStatus, Status, Voters};
@@ -158,12 +162,17 @@ impl Zab {
 
     pub fn link_up(&mut self, peer: ServerId) {
         self.link_down(peer);
+        self.shared.divergence.forget(peer);
         self.shared.peers.add(peer, self.shared.now);
     }
 
     pub fn link_down(&mut self, peer: ServerId) {
         self.check_stall();
         self.backoff.link_down(peer);
+        // Clones must not take over because the operator has stopped the original first.
+        if !self.shared.has_conflicting_clone() {
+            self.shared.divergence.forget(peer);
+        }
         if !self.shared.peers.remove(peer) {
             return;
         }
@@ -192,6 +201,10 @@ impl Zab {
         }
         match (&mut self.role, message) {
             (_, Message::Status(status)) => self.on_status(from, &status),
+            (_, Message::Standalone(history)) => self.shared.on_standalone(from, &history),
+            (_, Message::Quarantined) => self.shared.on_quarantined(from),
+            (_, Message::HistoryConflict) => self.shared.note_conflict(from),
+            (_, Message::SnapshotWanted) => self.shared.on_snapshot_wanted(from),
             (Role::Following(following), message) => {
                 if let Err(why) = following.message(&mut self.shared, from, message) {
                     self.leave(from, why);
@@ -361,6 +374,7 @@ impl Zab {
         let role = self.role();
         if role != RoleChange::Looking {
             self.shared.attempts.note_success();
+            self.shared.divergence.joined_quorum();
         }
         if let Some(change) = self.change.as_mut().filter(|change| !change.is_complete()) {
             change.note(self.shared.now, role, self.shared.storage.committed());

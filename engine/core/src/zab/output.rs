@@ -1,6 +1,6 @@
 //! Requests of consensus to its driver, and its results for the replica.
 
-use super::{LogRead, Message, Notice, RoleEnded, SnapshotChunk, Synchronised};
+use super::{LogRead, LostWrites, Message, Notice, RoleEnded, SnapshotChunk, Synchronised};
 use crate::frame::FrameBatch;
 use crate::ids::{Epoch, Epochs, ServerId, StateHead, Zxid};
 use crate::shared_bytes::Payload;
@@ -18,6 +18,8 @@ pub enum Output {
     Committed(Zxid),
     /// This server has a new role.
     Role(RoleChange),
+    /// A learner of this leader has become up to date.
+    LearnerJoined,
     /// A learner has stopped following, or starts again; its link may still be up. Once up to date it submits every
     /// request again that it has not seen proposed, so its requests that are not proposed yet must be dropped.
     LearnerLost(ServerId),
@@ -66,6 +68,11 @@ pub enum Effect {
     RoleEnded(RoleEnded),
     /// Log an event of the ensemble.
     Notice(Notice),
+    /// If a power failure can explain the loss, copy these transactions from the log to a file. In any case, call
+    /// [`Zab::lost_writes_saved`].
+    SaveLostWrites(LostWrites),
+    /// This server is quarantined, for this reason. Record that for its next starts.
+    Quarantine(String),
     /// An invariant is broken, by a bug or a disk that lies: stop the process at once, and acknowledge nothing more.
     Halt(String),
 }

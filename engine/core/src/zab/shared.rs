@@ -3,6 +3,7 @@
 
 use super::attempts::Attempts;
 use super::config::Settings;
+use super::divergence::Divergence;
 use super::identity::Identity;
 use super::oracle::Oracle;
 use super::peers::Peers;
@@ -26,6 +27,7 @@ pub(super) struct Shared {
     pub(super) peers: Peers,
     pub(super) attempts: Attempts,
     pub(super) identity: Identity,
+    pub(super) divergence: Divergence,
     pub(super) relocation: Relocation,
     pub(super) oracle: Oracle,
     /// Outputs that the driver has not taken yet.
@@ -43,6 +45,7 @@ impl Shared {
             peers: Peers::default(),
             attempts: Attempts::default(),
             identity: Identity::default(),
+            divergence: Divergence::default(),
             relocation: Relocation::default(),
             oracle: Oracle::default(),
             out: Vec::new(),

@@ -5,7 +5,7 @@
 
 use super::{Effect, History, Output, Shared, ZabConfig};
 use crate::defect::inject_bug;
-use crate::frame::FrameBatch;
+use crate::frame::{Fingerprint, FrameBatch};
 use crate::ids::{Epoch, Epochs, Instant, Standing, StateHead, Zxid};
 use crate::invariant::{Violation, require};
 use crate::voters::VoterSets;
@@ -80,6 +80,11 @@ impl Storage {
 
     pub(super) fn history(&self) -> &History {
         &self.history
+    }
+
+    /// See [`History::inherit`].
+    pub(super) fn inherit(&mut self, fingerprints: impl Iterator<Item = Fingerprint>) {
+        self.history.inherit(fingerprints);
     }
 
     /// The last transaction of the history, durable or not.

@@ -64,6 +64,7 @@ fn readiness(server: &ServerStatus) -> Response {
     }
     let why = match server.consensus.why_no_leader.as_str() {
         "" => "no leader; the first epoch has not been written to disk yet".to_owned(),
+        how if server.consensus.has_diverged => format!("diverged; {how}"),
         why if server.consensus.is_catching_up => format!("catching up; {why}"),
         why if matches!(server.consensus.role, Some(RoleChange::Following { .. })) => why.to_owned(),
         why => format!("no leader; {why}"),

@@ -138,7 +138,7 @@ pub(super) fn transactions(call: Call<'_>, upload: &Upload<'_>) -> Result<Respon
         with_ensemble(Refusal::new(Status::GONE, why))
     })?;
     // An open file can be read to its end, even after it is removed.
-    let open = || File::open(folder.path().join(head.name())).map_err(|error| failed(error.into()));
+    let open = || File::open(folder.path().join(backup::file_name(head))).map_err(|error| failed(error.into()));
     let body = if head.frames > 0 { Body::File(open()?, head.file_length()) } else { Body::Bytes(Vec::new()) };
     info!(peer = %call.caller.addr, after = %head.prev, through = %head.last, "transactions sent by the admin server");
     let headers = vec![("last_zxid", head.last.to_string()), ("ensemble", format!("{:016x}", head.ensemble))];

@@ -85,7 +85,13 @@ impl ServerContext {
             has_ended: status.has_ended,
             answers: status.serving || status.read_only,
             mode: self.mode(&status, members.as_ref()),
-            warnings: io.replica.copy_warning().into_iter().chain(io.learner_warning()).collect(),
+            warnings: io
+                .replica
+                .copy_warning()
+                .into_iter()
+                .chain(io.learner_warning())
+                .chain(io.replica.explain_divergence().filter(|_| status.serving))
+                .collect(),
             settings: Arc::clone(&self.live.current().settings),
             consensus: ConsensusStatus {
                 ensemble_id: io.replica.ensemble_id(),
@@ -93,6 +99,7 @@ impl ServerContext {
                 source: status.source,
                 epoch: status.epoch,
                 why_no_leader: if status.serving { String::new() } else { io.why_no_leader() },
+                has_diverged: io.replica.is_stopped_by_divergence(),
                 is_catching_up: io.replica.is_catching_up(),
                 progress: io.progress(),
                 proposal_size: io.replica.measures().proposal_size,

@@ -98,15 +98,14 @@ async fn serve(plan: Plan, stop: StopRequest) -> Result<(), ServerFailed> {
     let report = StartReport::begin(plan.storage.progress(), Arc::clone(&plan.status), plan.listeners);
     let report = report.map_err(failed("the thread that reports the start"))?;
     let recovered = storage::recover(plan.storage, clock).await;
-    let (recovered, log) = recovered.map_err(|error| match error.is_corruption() {
+    let (mut recovered, log) = recovered.map_err(|error| match error.is_corruption() {
         true => ServerFailed::Damaged { error, advice },
         false => ServerFailed::Storage(error),
     })?;
     plan.status.live.set_loaded(Loaded::of(&recovered, began.elapsed()));
     let heartbeat = plan.replica.timing.heartbeat;
     let (uses_observer_master, copies) = (plan.replica.uses_observer_master, plan.replica.copies);
-    let mut replica =
-        Replica::new(plan.replica, recovered.epochs, &recovered.tree, recovered.tail, recovered.replayed_log);
+    let mut replica = recovered.replica(plan.replica);
     if let Some(ensemble) = replica.would_leave() {
         log.close(|| clock.now()).await?;
         return Err(ServerFailed::WouldLeave { ensemble });

@@ -33,6 +33,8 @@ const COMPARE_EVERY: Duration = Duration::from_secs(1);
 const FINALIZES_SINCE_VERSION: u16 = 4;
 /// Version of the link protocol whose servers accept a snapshot as it is stored.
 const SNAPSHOT_FILES_SINCE_VERSION: u16 = 7;
+/// Version of the link protocol whose servers compare their histories and digests.
+const COMPARES_SINCE_VERSION: u16 = 8;
 /// Origin of the monotonic clock.
 static BEGINNING: LazyLock<std::time::Instant> = LazyLock::new(std::time::Instant::now);
 
@@ -292,7 +294,8 @@ impl LinkService for Arrivals {
 
     fn handshake(&self, peer: ServerId, version: u16, is_at_listed_address: bool, is_inbound: bool) {
         let (can_finalize, takes_files) = (version >= FINALIZES_SINCE_VERSION, version >= SNAPSHOT_FILES_SINCE_VERSION);
-        let traits = LinkTraits { can_finalize, takes_files, is_at_listed_address, is_inbound };
+        let compares_data = version >= COMPARES_SINCE_VERSION;
+        let traits = LinkTraits { can_finalize, takes_files, compares_data, is_at_listed_address, is_inbound };
         self.inputs.borrow_mut().push(Input::LinkTraits(peer, traits));
     }
 

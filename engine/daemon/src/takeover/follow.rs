@@ -73,7 +73,8 @@ impl Takeover {
                 warn!(
                     "this server already has its own data, and copies nothing. Until `ringkeeper members finalize`, \
                      takeover.from keeps session passwords computable from session IDs: remove it, unless a rollback \
-                     to ZooKeeper must keep every session. For a new takeover, restart with an empty data directory"
+                     to ZooKeeper must keep every session. For a new takeover, move its files to a safe place, and \
+                     restart with an empty data directory"
                 );
             }
             return Ok(());
@@ -193,7 +194,8 @@ impl Takeover {
         let sent = state.digest().value;
         anyhow::ensure!(
             state.last_zxid() >= copied.wire(),
-            "the ZooKeeper leader is at 0x{:x}, but this copy is at {copied}: restart with an empty data directory",
+            "the ZooKeeper leader is at 0x{:x}, but this copy is at {copied}, so ZooKeeper may have lost writes: move \
+             this server's files to a safe place, and restart with an empty data directory",
             state.last_zxid()
         );
         state.adopt_orphans(ORPHAN_TIMEOUT_MS);

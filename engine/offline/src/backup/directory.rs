@@ -1,15 +1,16 @@
 //! The directory of a backup: its identity and lock, and the reading, adding and removing of its files.
 
 use super::Checkpoint;
-use super::frames_file::{self, Head};
+use super::frames_file::{self, file_name, read_head};
 use super::inventory::{CORRUPT, Chain, DataFile, Inventory, REACHED};
 use crate::directories::{NO_CONTENT, create, names};
 use crate::reserve::Reserve;
+use crate::source::verify_snapshot;
 use crate::zookeeper::{self, whole_file};
 use anyhow::Context as _;
 use ringkeeper_core::ids::{WallMs, Zxid};
 use ringkeeper_txnlog::disk::ViewDisk;
-use ringkeeper_txnlog::snapshot::{self, SnapshotReader, snapshot_name, snapshot_tmp_name};
+use ringkeeper_txnlog::snapshot::{SnapshotReader, snapshot_name, snapshot_tmp_name};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::fs::{self, File, TryLockError};
@@ -161,15 +162,18 @@ impl BackupDir {
             return Ok(FileFacts { wall, transactions: 0, length, is_complete: reader.has_end() });
         }
         let mut opened = File::open(&path).with_context(described)?;
-        let head = Head::read(&mut opened).with_context(described)?;
+        let head = read_head(&mut opened).with_context(described)?;
         let (path, ensemble) = (path.display(), self.ensemble);
         if head.ensemble != ensemble {
             let ids = format!("{:016x}, not {ensemble:016x}", head.ensemble);
             anyhow::bail!(Misplaced(format!("{path} belongs to another ensemble ({ids}): move it out of the backup")));
         }
-        if head.name() != name {
+        if file_name(head) != name {
             let span = format!("after {} through {}", head.prev, head.last);
-            anyhow::bail!(Misplaced(format!("{path} has transactions {span}, and should be named {}", head.name())));
+            anyhow::bail!(Misplaced(format!(
+                "{path} has transactions {span}, and should be named {}",
+                file_name(head)
+            )));
         }
         let length = opened.metadata().with_context(described)?.len();
         Ok(FileFacts { wall: head.wall, transactions: head.frames, length, is_complete: length >= head.file_length() })
@@ -187,11 +191,11 @@ impl BackupDir {
         Ok(facts)
     }
 
-    /// Compares every checksum of a file, and leaves the result for the next runs.
+    /// Compares every checksum of a file and a snapshot's digest, and leaves the result for the next runs.
     pub(super) fn check_content(&self, file: DataFile, progress: &mut dyn FnMut()) -> anyhow::Result<()> {
         let name = file.name();
         let checked = self.check_length(file).and_then(|_| match file {
-            DataFile::Snapshot(_) => Ok(snapshot::verify(&*ViewDisk::new(&self.path), &name)?),
+            DataFile::Snapshot(_) => verify_snapshot(&*ViewDisk::new(&self.path), &name),
             DataFile::Frames(_) => frames_file::read(&self.path.join(&name), |_| {
                 progress();
                 Ok(true)
@@ -230,7 +234,7 @@ impl BackupDir {
             fill(&mut self.reserve.guard(&mut file))?;
             file.sync_all()?;
             drop(file);
-            snapshot::verify(&*ViewDisk::new(&self.path), &tmp)?;
+            verify_snapshot(&*ViewDisk::new(&self.path), &tmp)?;
             fs::rename(&path, self.path.join(&name))?;
             self.mark(&name, false);
             Ok(sync_directory(&self.path)?)
@@ -291,7 +295,7 @@ fn identity_content(ensemble: u64) -> Value {
 /// Returns the error for a backup whose `backup.json` is missing or corrupt, if its files tell what it should contain.
 fn lost_identity(dir: &Path) -> Option<anyhow::Error> {
     let names = names(dir).ok()?.into_iter().filter(|name| matches!(DataFile::parse(name), Some(DataFile::Frames(_))));
-    let mut heads = names.filter_map(|name| Head::read(&mut File::open(dir.join(name)).ok()?).ok());
+    let mut heads = names.filter_map(|name| read_head(&mut File::open(dir.join(name)).ok()?).ok());
     let (file, content) = (dir.join(IDENTITY), identity_content(heads.next()?.ensemble));
     Some(anyhow::anyhow!("{} is missing or corrupt: write this line into it: {content}", file.display()))
 }

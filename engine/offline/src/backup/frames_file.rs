@@ -7,6 +7,8 @@ use crate::reserve::{Guarded, Reserve};
 use anyhow::Context as _;
 use ringkeeper_core::frame::{Frame, FrameBuf, MAX_LEN};
 use ringkeeper_core::ids::{WallMs, Zxid};
+use ringkeeper_txnlog::frames_header::HEADER;
+pub use ringkeeper_txnlog::frames_header::Head;
 use std::fs::{self, File};
 use std::io::{self, BufReader, BufWriter, Read, Write};
 use std::os::unix::fs::FileExt as _;
@@ -14,72 +16,21 @@ use std::path::{Path, PathBuf};
 
 const TEMPORARY: &str = "frames.tmp";
 const BUFFER: usize = 1 << 20;
-const MAGIC: &[u8; 8] = b"RK-FRAMS";
-const VERSION: u32 = 1;
-const HEADER: usize = 64;
 
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Head {
-    pub prev: Zxid,
-    pub last: Zxid,
-    pub frames: u64,
-    pub bytes: u64,
-    pub ensemble: u64,
-    pub wall: WallMs,
+impl From<Head> for Span {
+    fn from(head: Head) -> Span {
+        Span { prev: head.prev, last: head.last }
+    }
 }
 
-fn crc(header: &[u8; HEADER]) -> u32 {
-    crc32c::crc32c_append(crc32c::crc32c(&header[..12]), &header[16..])
+pub fn file_name(head: Head) -> String {
+    Span::from(head).name()
 }
 
-impl Head {
-    fn encode(&self) -> [u8; HEADER] {
-        let mut header = [0; HEADER];
-        header[..8].copy_from_slice(MAGIC);
-        header[8..12].copy_from_slice(&VERSION.to_le_bytes());
-        let fields = [self.prev.0, self.last.0, self.frames, self.bytes, self.ensemble, self.wall.0 as u64];
-        for (field, place) in fields.iter().zip(header[16..].chunks_exact_mut(8)) {
-            place.copy_from_slice(&field.to_le_bytes());
-        }
-        let crc = crc(&header);
-        header[12..16].copy_from_slice(&crc.to_le_bytes());
-        header
-    }
-
-    fn decode(header: &[u8; HEADER]) -> anyhow::Result<Head> {
-        anyhow::ensure!(header[..8] == *MAGIC, "at offset 0: not a backup transaction file");
-        let word = |at: usize| u32::from_le_bytes([header[at], header[at + 1], header[at + 2], header[at + 3]]);
-        anyhow::ensure!(word(12) == crc(header), "at offset 0: header checksum mismatch");
-        let version = word(8);
-        anyhow::ensure!(version == VERSION, "has format version {version}, but this release reads version {VERSION}");
-        let long = |at: usize| u64::from(word(at)) | u64::from(word(at + 4)) << 32;
-        Ok(Head {
-            prev: Zxid(long(16)),
-            last: Zxid(long(24)),
-            frames: long(32),
-            bytes: long(40),
-            ensemble: long(48),
-            wall: WallMs(long(56) as i64),
-        })
-    }
-
-    pub(super) fn span(&self) -> Span {
-        Span { prev: self.prev, last: self.last }
-    }
-
-    pub fn name(&self) -> String {
-        self.span().name()
-    }
-
-    pub fn file_length(&self) -> u64 {
-        HEADER as u64 + self.bytes
-    }
-
-    pub(super) fn read(file: &mut impl Read) -> anyhow::Result<Head> {
-        let mut header = [0; HEADER];
-        read_exact(file, &mut header).context("at offset 0")?;
-        Head::decode(&header)
-    }
+pub fn read_head(file: &mut impl Read) -> anyhow::Result<Head> {
+    let mut header = [0; HEADER];
+    read_exact(file, &mut header).context("at offset 0")?;
+    Head::decode(&header).map_err(anyhow::Error::msg)
 }
 
 /// Writes a file, which gets its name only when it is complete.
@@ -136,7 +87,7 @@ impl FramesWriter {
             file.get_ref().file.sync_all()?;
             // SMB cannot rename an open file, and some FUSE file systems store a file only when it is closed.
             self.file = None;
-            fs::rename(&tmp, self.dir.join(head.name()))?;
+            fs::rename(&tmp, self.dir.join(file_name(head)))?;
             Ok(sync_directory(&self.dir)?)
         });
         written.with_context(|| format!("writing {}", tmp.display())).map(|()| head)
@@ -161,7 +112,7 @@ pub(super) fn read(path: &Path, mut each: impl FnMut(&Frame<'_>) -> anyhow::Resu
 /// Passes the transactions in the content of a file to `each` in order, every one verified, until it returns false.
 pub fn read_frames(file: impl Read, each: &mut impl FnMut(&Frame<'_>) -> anyhow::Result<bool>) -> anyhow::Result<()> {
     let mut file = BufReader::with_capacity(BUFFER, file);
-    let head = Head::read(&mut file)?;
+    let head = read_head(&mut file)?;
     let (mut last, mut at, mut frame) = (head.prev, HEADER as u64, FrameBuf::new());
     for _ in 0..head.frames {
         let offset = || format!("at offset {at}, after transaction {last}");
@@ -203,8 +154,8 @@ mod tests {
         let tmp = tempfile::tempdir().unwrap();
         let written = frames_file(tmp.path(), 7, 4, &[(5, 5000), (6, 6000), (7, 7000), (8, 8000)]);
         assert_eq!((written.frames, written.wall, written.last), (4, WallMs(8000), Zxid(8)));
-        let path = tmp.path().join(written.name());
-        assert_eq!(Head::read(&mut File::open(&path).unwrap()).unwrap(), written);
+        let path = tmp.path().join(file_name(written));
+        assert_eq!(read_head(&mut File::open(&path).unwrap()).unwrap(), written);
         let zxids = |path: &Path| {
             let mut zxids = Vec::new();
             read(path, |frame| {

@@ -1,9 +1,13 @@
 //! The status that a running server writes into its lock file, so that a backup of its directory can tell whether the
 //! server is current. The file is no stored state: it is never synced, and no start reads it.
+//!
+//! A backup cannot write to the directory. It asks for a snapshot by holding a record lock on the file.
 
 use super::Checkpoint;
 use ringkeeper_core::ids::Zxid;
 use ringkeeper_txnlog::disk::LOCK;
+use rustix::fs::{FlockOperation, fcntl_lock};
+use rustix::process::{FlockType, fcntl_getlk};
 use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::FileExt as _;
@@ -12,6 +16,8 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 /// Time between two heartbeats.
 pub const INTERVAL: Duration = Duration::from_secs(1);
+/// The second line of the file, after [`Heartbeat::defers_fsync`]. Earlier releases read only the first.
+const DEFERS_FSYNC: &str = "defers-fsync=";
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Heartbeat {
@@ -20,6 +26,8 @@ pub struct Heartbeat {
     /// True if the server leads, or follows a leader and keeps up with it.
     pub serving: bool,
     pub applied: Checkpoint,
+    /// True if a power failure can undo committed transactions (`log.durability`).
+    pub defers_fsync: bool,
 }
 
 impl Heartbeat {
@@ -33,7 +41,8 @@ impl Heartbeat {
         let millis = self.at.duration_since(UNIX_EPOCH).unwrap_or_default().as_millis();
         let Checkpoint { zxid, digest } = self.applied;
         let fields = format!("{millis:016x} {} {:016x} {digest:016x}", u8::from(self.serving), zxid.0);
-        file.write_all_at(format!("{fields} {:08x}\n", crc32c::crc32c(fields.as_bytes())).as_bytes(), 0)
+        let (crc, defers) = (crc32c::crc32c(fields.as_bytes()), u8::from(self.defers_fsync));
+        file.write_all_at(format!("{fields} {crc:08x}\n{DEFERS_FSYNC}{defers}\n").as_bytes(), 0)
     }
 
     /// Returns `None` if the file is empty, as under releases through 0.2.0.
@@ -50,13 +59,27 @@ impl Heartbeat {
     }
 }
 
+/// Asks the server for a snapshot, until this process closes any of its descriptors of the file.
+pub(crate) fn request_snapshot(data_dir: &Path) -> io::Result<File> {
+    let file = File::open(data_dir.join(LOCK))?;
+    fcntl_lock(&file, FlockOperation::NonBlockingLockShared)?;
+    Ok(file)
+}
+
+/// Returns true while a backup asks for a snapshot. `file` is from [`Heartbeat::open`].
+pub fn is_snapshot_requested(file: &File) -> bool {
+    fcntl_getlk(file, &FlockType::WriteLock.into())
+        .is_ok_and(|held| held.is_some_and(|lock| lock.typ == FlockType::ReadLock))
+}
+
 fn parse(text: &str) -> Option<Heartbeat> {
     let (fields, crc) = text.lines().next()?.rsplit_once(' ')?;
     let numbers: Vec<u64> = fields.split(' ').map_while(|hex| u64::from_str_radix(hex, 16).ok()).collect();
     let [millis, serving, zxid, digest] = numbers.try_into().ok()?;
     let (at, applied) = (UNIX_EPOCH + Duration::from_millis(millis), Checkpoint { zxid: Zxid(zxid), digest });
     let is_intact = u32::from_str_radix(crc, 16) == Ok(crc32c::crc32c(fields.as_bytes()));
-    is_intact.then_some(Heartbeat { at, serving: serving == 1, applied })
+    let defers_fsync = text.lines().any(|line| line.strip_prefix(DEFERS_FSYNC) == Some("1"));
+    is_intact.then_some(Heartbeat { at, serving: serving == 1, applied, defers_fsync })
 }
 
 #[cfg(test)]
@@ -69,7 +92,7 @@ mod tests {
         fs::write(dir.path().join(LOCK), "").unwrap();
         assert_eq!(Heartbeat::read(dir.path()).unwrap(), None);
         let applied = Checkpoint { zxid: Zxid(0x1_0000_0007), digest: u64::MAX };
-        let old = Heartbeat { at: UNIX_EPOCH + Duration::from_secs(1_000), serving: true, applied };
+        let old = Heartbeat { at: UNIX_EPOCH + Duration::from_secs(1_000), serving: true, applied, defers_fsync: true };
         let file = Heartbeat::open(dir.path()).unwrap();
         old.write(&file).unwrap();
         assert_eq!(Heartbeat::read(dir.path()).unwrap(), Some(old));

@@ -1,7 +1,7 @@
 //! Reads a server's directories for a backup. Snapshots never change and the log only grows, so the server may be running.
 
 use super::frames_file::{FramesWriter, Head};
-use super::heartbeat::Heartbeat;
+use super::heartbeat::{Heartbeat, request_snapshot};
 use super::{BackupDir, Fetched, NoNewerSnapshot, Reach, ServerState, Source};
 use crate::Directories;
 use crate::reserve::{Reserve, is_disk_full};
@@ -9,6 +9,7 @@ use anyhow::Context as _;
 use ringkeeper_core::frame::Frame;
 use ringkeeper_core::ids::Zxid;
 use ringkeeper_txnlog::config::{LogConfig, SnapshotConfig};
+use ringkeeper_txnlog::error::OpenError;
 use ringkeeper_txnlog::recovery::{Ignore, Recovery};
 use std::fs::File;
 use std::io;
@@ -17,6 +18,8 @@ use std::time::{Duration, Instant};
 
 /// Longest wait for a running server to serve, so that an election does not fail a backup.
 const SERVING_TIMEOUT: Duration = Duration::from_secs(3);
+/// Longest wait for a requested snapshot. A later run finds one that takes longer.
+const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(5);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 pub struct LocalSource<'a> {
@@ -26,6 +29,22 @@ pub struct LocalSource<'a> {
 }
 
 impl LocalSource<'_> {
+    /// Returns true if the log is intact after the newest snapshot. A running server is asked for such a snapshot.
+    fn has_snapshot_after_corruption(&self) -> bool {
+        let newest =
+            || with_log(self.from, |recovery| Ok(recovery.snapshots().last().map(|(_, zxid)| zxid))).ok().flatten();
+        let is_intact_after = |zxid| read_log(self.from, zxid, &mut |_| true).1.is_ok();
+        let (before, started) = (newest(), Instant::now());
+        if before.is_some_and(is_intact_after) {
+            return true;
+        }
+        let request = self.from.in_use().then(|| request_snapshot(&self.from.data));
+        while matches!(request, Some(Ok(_))) && newest() == before && started.elapsed() < SNAPSHOT_TIMEOUT {
+            std::thread::sleep(POLL_INTERVAL);
+        }
+        newest().filter(|zxid| Some(*zxid) != before).is_some_and(is_intact_after)
+    }
+
     /// Checks that a stopped standalone server still has the end of its log. Other corruption shows when the log is read.
     fn stopped_state(&self) -> ServerState {
         let open = |dirs| Recovery::open(dirs, LogConfig::default(), SnapshotConfig::default()).ok();
@@ -67,6 +86,10 @@ impl Source for LocalSource<'_> {
         Some(self.from.clone())
     }
 
+    fn defers_fsync(&self) -> bool {
+        Heartbeat::read(&self.from.data).ok().flatten().is_some_and(|heartbeat| heartbeat.defers_fsync)
+    }
+
     fn transactions(&mut self, after: Zxid, each: &mut dyn FnMut(&Frame<'_>) -> bool) -> anyhow::Result<Fetched> {
         // A first backup begins with the newest snapshot, even if the log is still complete.
         let begins_later = |recovery: &Recovery| {
@@ -83,6 +106,9 @@ impl Source for LocalSource<'_> {
             each(frame)
         };
         let (ensemble, read) = read_log(self.from, after, &mut counted);
+        if read.as_ref().is_err_and(is_corruption) && self.has_snapshot_after_corruption() {
+            return Ok(Fetched { ensemble, reach: Reach::Gone });
+        }
         let reach = read.or_else(|error| Reach::of_error(&format!("{error:#}")).ok_or(error))?;
         Ok(Fetched { ensemble, reach })
     }
@@ -106,8 +132,8 @@ impl Source for LocalSource<'_> {
 }
 
 /// Writes a file with the transactions after `after` into a directory, as many as half of its free space holds.
-/// Returns the server's ensemble if it is known, and the file's header, or `None` if the log does not go back so far.
-/// Errors: the server's directories are corrupt, `after` is none of its transactions, or the file system fails.
+/// Returns the server's ensemble if it is known, and the file's header, or `None` if the log is not intact back to there.
+/// Errors: `after` is none of the server's transactions, or the file system fails.
 pub fn take_after(from: &Directories, to: &Path, after: Zxid) -> (Option<u64>, anyhow::Result<Option<Head>>) {
     let reserve = Reserve::minimum(from, to);
     let (most, mut bytes, mut count) = (reserve.available() / 2, 0, 0);
@@ -118,7 +144,11 @@ pub fn take_after(from: &Directories, to: &Path, after: Zxid) -> (Option<u64>, a
         (bytes <= most || count <= 2) && writer.add(frame)
     });
     let finish = |reach| (reach == Reach::Continues).then(|| writer.finish(ensemble.unwrap_or(0))).transpose();
-    (ensemble, read.and_then(finish))
+    (ensemble, if read.as_ref().is_err_and(is_corruption) { Ok(None) } else { read.and_then(finish) })
+}
+
+fn is_corruption(error: &anyhow::Error) -> bool {
+    matches!(error.downcast_ref(), Some(OpenError::Corrupt(_)))
 }
 
 fn with_log<T>(from: &Directories, mut read: impl FnMut(&Recovery) -> anyhow::Result<T>) -> anyhow::Result<T> {

@@ -17,7 +17,7 @@ mod source;
 mod verify;
 
 pub use directory::{BackupDir, Contents, sync_directory};
-pub use frames_file::{Head, read_frames};
+pub use frames_file::{Head, file_name, read_frames, read_head};
 pub use inventory::Chain;
 pub use local::{LocalSource, take_after};
 pub use restore::{BackupTooShort, Restored, Target, count_after, rebuild};

@@ -29,7 +29,7 @@ pub enum ServerState {
 pub enum Reach {
     /// The log continues from there.
     Continues,
-    /// The log begins later.
+    /// The log begins later, or is corrupt in between.
     Gone,
     /// The log ends earlier.
     Behind,
@@ -63,6 +63,11 @@ pub trait Source {
 
     /// Returns the server's directories, if they may be on this host.
     fn directories(&self) -> Option<Directories>;
+
+    /// Returns true if the server is known to commit transactions that a power failure can undo.
+    fn defers_fsync(&self) -> bool {
+        false
+    }
 
     /// Passes the committed transactions after a zxid to `each`, in order and once each, until it returns false.
     fn transactions(&mut self, after: Zxid, each: &mut dyn FnMut(&Frame<'_>) -> bool) -> anyhow::Result<Fetched>;

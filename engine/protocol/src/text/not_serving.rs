@@ -9,6 +9,10 @@ pub const NO_QUORUM: &str = "no quorum: a majority of the voters must be running
 /// Advice of an empty server that only misses other voters.
 pub const NEEDS_ALL_VOTERS: &str = "bootstrapping a new ensemble requires all of its voters: start the others";
 
+/// Advice where servers have different data.
+pub const CHOOSE_A_SIDE: &str = "keep the directories of all servers, since each may have the only copy of acknowledged \
+    writes, and see docs/guides/backup-and-recovery.md#servers-have-diverged";
+
 const MOVED: &str = "this server's data last ran at another address, so it may be a copy: ";
 
 /// Reason why a server does not serve. Its text is a short phrase, a colon and details.
@@ -19,6 +23,8 @@ pub enum NotServing<'a> {
     /// It is getting its leader's data, with this progress.
     CatchingUp(&'a str),
     DiskFull,
+    /// Its data differs from that of other servers, in this way.
+    Diverged(&'a str),
     NoLeader(Cause<'a>),
     /// A reason that this release does not know.
     Unknown(&'a str),
@@ -30,6 +36,7 @@ impl<'a> NotServing<'a> {
         match phrase {
             "starting" => NotServing::Starting(details),
             "catching up" => NotServing::CatchingUp(details),
+            "diverged" => NotServing::Diverged(details),
             "disk full" => NotServing::DiskFull,
             // ZooKeeper gives no reason.
             "no leader" | "" => NotServing::NoLeader(Cause::parse(details)),
@@ -44,6 +51,7 @@ impl fmt::Display for NotServing<'_> {
             NotServing::Starting(progress) => write!(f, "starting: {progress}"),
             NotServing::CatchingUp(progress) => write!(f, "catching up: {progress}"),
             NotServing::DiskFull => f.write_str("disk full: no space for the transaction log"),
+            NotServing::Diverged(how) => write!(f, "diverged: {how}"),
             NotServing::NoLeader(cause) => write!(f, "no leader: {cause}"),
             NotServing::Unknown(text) => f.write_str(text),
         }

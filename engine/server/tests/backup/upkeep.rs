@@ -6,8 +6,14 @@ use crate::support::client::Client;
 use crate::support::program::{assert_fails, json_object, json_objects, ringkeeper, stdout_of, without_settings};
 use crate::support::server::{ADMIN, SUPER, Server, Settings, Target, scratch};
 use crate::support::{Rng, wait_until};
+use ringkeeper_core::tree::{Corruption, Loader};
+use ringkeeper_offline::Directories;
+use ringkeeper_offline::source::write_snapshot;
+use ringkeeper_txnlog::disk::ViewDisk;
+use ringkeeper_txnlog::snapshot::SnapshotReader;
 use serde_json::Value;
 use std::fs;
+use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -252,4 +258,58 @@ fn the_last_write_is_backed_up_with_every_durability() {
         json_object(&[&"restore", &local, &dir.path().join("restored")]);
         assert!(dumped(&dir.path().join("restored")).contains("/n2"), "{durability}");
     }
+}
+
+#[test]
+fn backup_continues_after_corruption_in_the_servers_log() {
+    let (server, dir) = (start(&[("log.segment.bytes", "1048576")]), scratch());
+    let ([local, remote], mut client) = (["local", "remote"].map(|name| dir.path().join(name)), nodes(&server, 3));
+    json_object(&[&"backup", &server.config_file(), &local]);
+    back_up(&server, &remote, "1h");
+    ["/corrupt", "/after", "/last"].iter().for_each(|path| drop(client.create(path, b"", 0).unwrap()));
+    let segment = files(&server.data_dir(), "segment.").remove(0);
+    let at = fs::read(&segment).unwrap().windows(8).position(|bytes| bytes == b"/corrupt").unwrap();
+    let file = fs::File::options().write(true).open(segment).unwrap();
+    file.write_all_at(b"?", at as u64).and_then(|()| file.sync_all()).unwrap();
+
+    wait_until("a run succeeds", || ringkeeper(&[&"backup", &server.config_file(), &local]).out.contains("snapshot"));
+    server.assert_logged(&["a backup has found corruption in the transaction log"]);
+    json_object(&[&"backup", &server.config_file(), &local]);
+    back_up(&server, &remote, "1h");
+    for backup in [local, remote] {
+        json_object(&[&"restore", &backup, &backup.with_extension("restored")]);
+        assert!(dumped(&backup.with_extension("restored")).contains("/corrupt"));
+    }
+}
+
+#[test]
+fn backup_with_only_sessions_continues_with_another_ensemble() {
+    let ([unused, used], dir) = ([start(&[]), start(&[])], scratch());
+    let backup = dir.path().join("backup");
+    nodes(&unused, 0).close();
+    assert_eq!(back_up(&unused, &backup, "1h")["new_transactions"], 2);
+    nodes(&used, 3).close();
+    assert_eq!(back_up(&used, &backup, "1h")["new_transactions"], 5);
+    json_object(&[&"restore", &backup, &"--verify"]);
+    assert_fails(&[&"backup", &unused.config_file(), &backup], "is a backup of another ensemble");
+}
+
+#[test]
+fn nothing_is_deleted_for_a_snapshot_with_right_checksums_and_a_wrong_digest() {
+    let (mut server, dir) = (start(&[]), scratch());
+    let (backup, mut client) = (dir.path().join("backup"), nodes(&server, 3));
+    back_up(&server, &backup, "1h");
+    outgrow(&mut client);
+    back_up(&server, &backup, "1h");
+    server.stop();
+    let (snapshot, oldest) = (files(&backup, "snap.").remove(0), files(&backup, "frames.").remove(0));
+    let (mut loader, name) = (Loader::new(), snapshot.file_name().unwrap().to_str().unwrap());
+    let reader = SnapshotReader::open(&*ViewDisk::new(&backup), name).unwrap();
+    reader.read(|bytes| loader.feed(bytes).map_err(|error| error.to_string())).unwrap();
+    let mut tree = loader.finish().unwrap();
+    tree.corrupt("/n1", Corruption::FlippedBit);
+    let unloadable = write_snapshot(&Directories::new(&dir.path().join("bad"), None), &mut tree, reader.head().wall);
+    fs::copy(unloadable.unwrap(), &snapshot).unwrap();
+    assert_fails(&[&"backup", &server.config_file(), &backup, &"--keep", &"0s"], "cannot be loaded");
+    assert!(oldest.exists());
 }

@@ -28,7 +28,7 @@ fn must_have_nodes(server: &Server, parent: &str) {
 }
 
 /// Copies files of a paused server, as a snapshot of a volume has them.
-fn copy(server: &Server, to: &Path, which: fn(&str) -> bool) {
+pub(super) fn copy(server: &Server, to: &Path, which: fn(&str) -> bool) {
     fs::create_dir_all(to).unwrap();
     server.pause();
     for entry in fs::read_dir(server.data_dir()).unwrap().map(Result::unwrap) {
@@ -44,7 +44,7 @@ fn is_log(name: &str) -> bool {
     name.starts_with("segment.")
 }
 
-fn put_back(server: &Server, copied: &Path) {
+pub(super) fn put_back(server: &Server, copied: &Path) {
     server.wipe();
     fs::create_dir_all(server.data_dir()).unwrap();
     for entry in fs::read_dir(copied).unwrap().map(Result::unwrap) {

@@ -5,6 +5,7 @@ mod bootstrap;
 mod copies;
 mod corruption;
 mod disks;
+mod divergence;
 
 use crate::support::ensemble::{Ensemble, HOLD, Plan};
 use crate::support::load::{Load, check, check_written};

@@ -105,6 +105,38 @@ fn is_available(test: &str) -> bool {
     Target::ZooKeeper.is_available(test)
 }
 
+/// A server that copies later counts nested quotas afresh, and may get another `/zookeeper/config`.
+#[test]
+fn copies_from_different_snapshots_raise_no_digest_mismatch() {
+    if !is_available("copies_from_different_snapshots_raise_no_digest_mismatch") {
+        return;
+    }
+    let mut ensembles = Takeover::begin();
+    let commits = commit_periodically(&ensembles.old);
+    let mut client = Client::connect(ensembles.old[0].addr());
+    for path in ["/a", "/a/b"] {
+        let quota = format!("/zookeeper/quota{path}");
+        for path in [path, &quota, &format!("{quota}/zookeeper_limits"), &format!("{quota}/zookeeper_stats")] {
+            client.create(path, b"count=100,bytes=-1", 0).unwrap();
+        }
+    }
+    client.create("/a/b/c", b"", 0).unwrap();
+    ensembles.new[2].kill();
+    ensembles.new[2].wipe();
+    ensembles.new[2].launch();
+    wait_until("it has a copy", || ensembles.new[2].try_query("srvr").contains("Zxid"));
+    ensembles.wait_for_copies();
+    drop(commits);
+    ensembles.old.kill_all();
+    ensembles.fence_all();
+    ensembles.new.wait_until_serving();
+    let usage = |at: usize| {
+        Client::connect(ensembles.new[at].addr()).get("/zookeeper/quota/a/zookeeper_stats", false).unwrap().0
+    };
+    assert_ne!(usage(0), usage(2), "the copies differ");
+    assert!(ensembles.new.iter().all(|server| server.metric("digest_mismatches_count") == 0));
+}
+
 #[test]
 fn takeover_preserves_sessions_data_and_sequence_numbers() {
     if !is_available("takeover_preserves_sessions_data_and_sequence_numbers") {

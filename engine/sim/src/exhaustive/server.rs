@@ -407,7 +407,13 @@ impl Server {
                     effects.push(violation(Violation::new(Rule::Confirmation, why)));
                 }
             }
-            Output::Effect(zab::Effect::Halt(why)) => {
+            Output::Effect(zab::Effect::SaveLostWrites(lost)) => {
+                return Err(Violation::new(
+                    Rule::Assertion,
+                    format!("the leader of server {} has {lost:?}", self.id.0),
+                ));
+            }
+            Output::Effect(zab::Effect::Halt(why) | zab::Effect::Quarantine(why)) => {
                 return Err(Violation::new(Rule::Assertion, format!("server {} halts: {why}", self.id.0)));
             }
             // Reports for operators; and whole states, which never arrive here.

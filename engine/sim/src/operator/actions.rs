@@ -17,7 +17,8 @@ impl Datacenter {
         for action in self.plan.actions.clone() {
             self.say(|| format!("--- {action:?}"));
             // These actions depend on which servers are running.
-            let is_exact = matches!(action, Action::Oracle | Action::AddFullDisk | Action::HangFeeder);
+            let is_exact =
+                matches!(action, Action::Oracle | Action::AddFullDisk | Action::HangFeeder) || action.diverges();
             if !is_exact && self.rng.percent(40) {
                 self.faults_until = self.now + self.rng.below(800) * MS;
             }
@@ -25,6 +26,7 @@ impl Datacenter {
                 Some(()) => {
                     self.seen.note(action.name());
                     self.settle(self.production);
+                    self.may_diverge = false;
                 }
                 None => self.faults_until = 0,
             }
@@ -52,6 +54,11 @@ impl Datacenter {
             Action::AddFullDisk => self.add_full_disk(),
             Action::UnreadableMembers => self.request_unreadable_members(),
             Action::HangFeeder => self.hang_feeder(),
+            Action::CloneStandalone => self.clone_standalone(),
+            Action::RevertMajority => self.revert_majority(),
+            Action::LoseUnsynced => self.lose_unsynced_writes(),
+            Action::ApplyWrongly => self.apply_wrongly(),
+            Action::FlipBit => self.flip_bit(),
         }
     }
 
@@ -512,11 +519,11 @@ impl Datacenter {
 
     // Steps that the procedures share.
 
-    fn current(&self) -> &Deployment {
+    pub(super) fn current(&self) -> &Deployment {
         &self.deployments[self.production]
     }
 
-    fn current_mut(&mut self) -> &mut Deployment {
+    pub(super) fn current_mut(&mut self) -> &mut Deployment {
         &mut self.deployments[self.production]
     }
 
@@ -529,7 +536,7 @@ impl Datacenter {
         self.rng.pick(&machines)
     }
 
-    fn dispensable_machine(&mut self) -> Option<usize> {
+    pub(super) fn dispensable_machine(&mut self) -> Option<usize> {
         let ids = Some(self.current().dispensable()).filter(|ids| !ids.is_empty())?;
         let id = self.rng.pick(&ids);
         Some(self.current().entries[&id].machine)
@@ -547,7 +554,7 @@ impl Datacenter {
     }
 
     /// Adds a machine with an empty disk, and gives it an entry in the operator's list.
-    fn provision(&mut self, deployment: usize, id: ServerId, votes: bool) -> usize {
+    pub(super) fn provision(&mut self, deployment: usize, id: ServerId, votes: bool) -> usize {
         self.deployments[deployment].entries.insert(id, Entry { machine: self.machines.len(), votes });
         self.machines.push(Machine {
             id,
@@ -565,28 +572,28 @@ impl Datacenter {
         self.machines.len() - 1
     }
 
-    fn wipe(&mut self, at: usize) {
+    pub(super) fn wipe(&mut self, at: usize) {
         self.say(|| format!("machine {at} is wiped"));
         (self.machines[at].disk, self.machines[at].recorded) = (SimDisk::new(self.rng.next_u64()), None);
     }
 
     /// Writes the operator's list into the file of a machine, and starts it or restarts it.
-    fn configure_and_start(&mut self, at: usize) {
+    pub(super) fn configure_and_start(&mut self, at: usize) {
         let machine = &mut self.machines[at];
         let deployment = &self.deployments[machine.deployment];
         let entries = deployment.members(self.plan.wildcard.then_some(machine.id));
         machine.first_entries.get_or_insert_with(|| entries.clone());
         let (reconfig, oracle) = (deployment.reconfig, machine.files.oracle);
-        machine.files = Files { entries: Some(entries), reconfig, oracle, leave: None, bootstrap: false };
+        machine.files = Files { entries: Some(entries), reconfig, oracle, ..Files::default() };
         self.restart(at);
     }
 
-    fn restart(&mut self, at: usize) {
+    pub(super) fn restart(&mut self, at: usize) {
         self.switch_off(at);
         self.switch_on(at);
     }
 
-    fn start_all(&mut self, deployment: usize) {
+    pub(super) fn start_all(&mut self, deployment: usize) {
         self.deployments[deployment].machines().into_iter().for_each(|at| self.configure_and_start(at));
     }
 
@@ -606,7 +613,7 @@ impl Datacenter {
         }
     }
 
-    fn wait_for_writes(&mut self, count: usize) {
+    pub(super) fn wait_for_writes(&mut self, count: usize) {
         let wanted = self.current().acknowledged.len() + count;
         self.wait_until("writes are acknowledged", |all| all.current().acknowledged.len() >= wanted);
     }

@@ -23,6 +23,8 @@ const TICK_STEPS: u64 = 10;
 const TIMEOUT: Time = 20 * SECOND;
 /// Number of the newest acknowledged writes that each acknowledgement checks.
 const RECENT: usize = 8;
+/// Time within which one of two servers with different digests stops serving, as the manual states it.
+const DETECTION: Time = 2 * SECOND;
 
 pub(super) struct Datacenter {
     pub(super) plan: Plan,
@@ -39,6 +41,8 @@ pub(super) struct Datacenter {
     pub(super) write_bytes: usize,
     /// Time until which processes crash and links break.
     pub(super) faults_until: Time,
+    /// True during an accident that gives servers different data.
+    pub(super) may_diverge: bool,
     /// The operator's request, until a client of the production deployment has sent it.
     request: Option<Operation>,
     /// Error code of the operator's last request.
@@ -61,6 +65,7 @@ impl Datacenter {
             writers: Vec::new(),
             write_bytes: 4,
             faults_until: 0,
+            may_diverge: false,
             request: None,
             answer: None,
         }
@@ -218,7 +223,17 @@ impl Datacenter {
             return;
         }
         let before = process.replica().role();
-        let answer = process.iterate(now).unwrap_or_else(|halted| panic!("machine {at} halts: {}", halted.0));
+        let mismatches = process.replica().measures().digest_mismatches;
+        let answer = match process.iterate(now) {
+            Ok(answer) => answer,
+            Err(halted) => {
+                assert!(self.may_diverge, "machine {at} halts: {}", halted.0);
+                self.say(|| format!("machine {at} halts: {}", halted.0));
+                return self.restart(at);
+            }
+        };
+        let is_false_alarm = !self.may_diverge && process.replica().measures().digest_mismatches > mismatches;
+        assert!(!is_false_alarm, "false alarm on machine {at}: {:?}", process.replica().explain_divergence());
         check_invariants(self.plan.defects, at, || process.replica().invariants());
         let (role, requests) = (process.replica().role(), process.cable.take());
         if role != before {
@@ -230,11 +245,36 @@ impl Datacenter {
             self.say(|| format!("machine {at} is {role:?}"));
         }
         requests.into_iter().for_each(|(peer, request)| self.use_link(at, peer, request));
+        self.compare_served_state(at);
         match answer {
             Some((Operation::Write { number, floor, .. }, 0)) => self.acknowledged(at, number, floor),
             Some((Operation::Write { .. }, _)) | None => {}
             Some((_, code)) => self.answer = Some(code),
         }
+    }
+
+    /// Checks that this server and another one of its ensemble do not serve different states for long.
+    fn compare_served_state(&mut self, at: usize) {
+        let Some(process) = self.process(at) else { return };
+        let (zxid, digest, is_serving) = (process.tree().last_zxid(), process.tree().digest(), process.is_serving());
+        let differs = |other: &usize| {
+            self.machines[*other].deployment == self.machines[at].deployment
+                && self
+                    .process(*other)
+                    .and_then(|other| other.state.served.get(&zxid))
+                    .is_some_and(|theirs| *theirs != digest)
+                && *other != at
+                && self.is_serving(*other)
+        };
+        let known = process.state.differs_from.filter(|(other, _)| self.is_serving(*other));
+        let differs_from =
+            known.or_else(|| Some(((0..self.machines.len()).find(differs)?, self.now))).filter(|_| is_serving);
+        if let Some((other, since)) = differs_from {
+            assert!(self.now - since <= DETECTION, "machines {at} and {other} keep serving different data");
+        }
+        let state = &mut self.machines[at].process.as_mut().expect("it runs").state;
+        state.differs_from = differs_from;
+        state.served.extend(is_serving.then_some((zxid, digest)));
     }
 
     fn tick(&mut self, at: usize) {
@@ -342,6 +382,7 @@ impl Datacenter {
             let traits = LinkTraits {
                 can_finalize: true,
                 takes_files: true,
+                compares_data: true,
                 is_at_listed_address: self.is_listed(at, machine),
                 is_inbound: at == called,
             };

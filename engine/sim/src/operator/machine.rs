@@ -4,14 +4,16 @@ use super::client::{Client, Operation, SESSION_TIMEOUT_MS};
 use super::plan::Plan;
 use crate::server::{self, ServerClock, Storage, log_config, snapshot_config};
 use crate::trace::{MS, Time};
+use ringkeeper_core::defect::{Defect, Defects};
 use ringkeeper_core::frontend::FrontendConfig;
-use ringkeeper_core::ids::{Epochs, Instant, ServerId, Standing};
+use ringkeeper_core::ids::{Epochs, Instant, ServerId, Standing, Zxid};
 use ringkeeper_core::membership::Membership;
 use ringkeeper_core::prepare::PrepareConfig;
 use ringkeeper_core::replica::{Input, LogSinceSnapshot, ReconfigConfig, ReplicaConfig};
 use ringkeeper_core::tree::Tree;
 use ringkeeper_core::zab::{Message, Quorum, Timing};
-use ringkeeper_node::{Clock, Halted, REPLICA};
+use ringkeeper_node::{Clock, Halted, REPLICA, Recovered};
+use ringkeeper_txnlog::config::{Durability, LogConfig};
 use ringkeeper_txnlog::sim::{Rng, SimDisk};
 use ringkeeper_txnlog::snapshot::{Origin, SnapshotHead};
 use ringkeeper_txnlog::{Log, LogEvent};
@@ -23,6 +25,7 @@ pub(super) const LAG: Time = 500 * MS;
 
 /// A server's configuration.
 #[derive(Clone, Debug, Default)]
+#[allow(clippy::struct_excessive_bools, reason = "independent settings")]
 pub(super) struct Files {
     /// `None` if the file is empty.
     pub(super) entries: Option<Membership>,
@@ -31,6 +34,10 @@ pub(super) struct Files {
     pub(super) bootstrap: bool,
     /// What the oracle's file says, if there is one.
     pub(super) oracle: Option<bool>,
+    /// `log.durability` is not `always`.
+    pub(super) defers_fsync: bool,
+    /// It does not verify its own snapshots, like the last release.
+    pub(super) skips_verification: bool,
 }
 
 pub(super) struct Machine {
@@ -67,6 +74,10 @@ pub(super) struct ProcessState {
     pub(super) is_due: bool,
     /// True if it accepts servers that it does not know.
     pub(super) takes_guests: bool,
+    /// The digests of the states that it has served.
+    pub(super) served: BTreeMap<Zxid, u64>,
+    /// A machine that has served another state at one of those zxids, and since when both have been serving.
+    pub(super) differs_from: Option<(usize, Time)>,
 }
 
 /// One end of a link.
@@ -86,10 +97,12 @@ impl Machine {
     pub(super) fn start(&mut self, plan: &Plan, now: Time, rng: &mut Rng) {
         let has_peers =
             self.files.entries.as_ref().is_some_and(|entries| !entries.voters().without(self.id).is_empty());
-        let mut storage = open(&self.disk, has_peers, clock(now).now(), rng);
+        let durability =
+            if self.files.defers_fsync { Durability::Interval(Duration::from_millis(1)) } else { Durability::Always };
+        let mut storage = open(&self.disk, has_peers, durability, clock(now).now(), rng);
         // Each process counts the transactions until its next snapshot from zero.
         storage.recovered.replayed_log = LogSinceSnapshot::default();
-        let mut replica = storage.replica(self.config(plan, rng));
+        let mut replica = storage.recovered.replica(self.config(plan, rng));
         self.refusal = replica.would_leave().map(|ensemble| format!("start once with --leave {ensemble:016x}"));
         if self.refusal.is_some() {
             self.starts = None;
@@ -108,6 +121,8 @@ impl Machine {
             client: Client::default(),
             is_due: true,
             takes_guests: self.files.reconfig,
+            served: BTreeMap::new(),
+            differs_from: None,
         };
         let process = self.process.insert(Process::new(replica, storage, 0, frontend, state));
         let (cable, replica) = (&process.cable, process.replica());
@@ -120,11 +135,15 @@ impl Machine {
     fn config(&self, plan: &Plan, rng: &mut Rng) -> ReplicaConfig {
         let standalone = ReplicaConfig {
             seed: rng.next_u64(),
-            defects: plan.defects,
+            defects: if self.files.skips_verification {
+                Defects::injected(Defect::OwnSnapshotNotVerified)
+            } else {
+                plan.defects
+            },
             leave: self.files.leave,
             reconfig_enabled: self.files.reconfig,
             max_session_timeout_ms: SESSION_TIMEOUT_MS,
-            snap_count: [20, 1_000][plan.seed as usize / 2 % 2],
+            snap_count: if plan.has_frequent_snapshots() { 20 } else { 1_000 },
             prepare: PrepareConfig { skip_acl: true, ..PrepareConfig::default() },
             ..ReplicaConfig::default()
         };
@@ -169,6 +188,11 @@ impl Machine {
             let wildcard = entries.get(self.id).filter(|own| own.is_wildcard());
             *entries = wildcard.map_or_else(|| members.clone(), |own| members.clone().with_peers(self.id, &own.peers));
         }
+    }
+
+    /// Returns what a start would load now.
+    pub(super) fn stored(&self, rng: &mut Rng) -> Recovered {
+        open(&self.disk.copy(), false, Durability::Always, clock(0).now(), rng).recovered
     }
 
     pub(super) fn set_oracle(&mut self, permits: bool) {
@@ -231,15 +255,15 @@ impl Process {
     }
 }
 
-fn open(disk: &SimDisk, has_peers: bool, now: Instant, rng: &mut Rng) -> Storage {
-    let log = log_config(32 << 10, 8 << 10);
+fn open(disk: &SimDisk, has_peers: bool, durability: Durability, now: Instant, rng: &mut Rng) -> Storage {
+    let log = LogConfig { durability, ..log_config(32 << 10, 8 << 10) };
     Storage::open(disk, &log, &snapshot_config(), has_peers, now, rng).expect("no disk fails here")
 }
 
 /// Returns a new disk with this state, as `ringkeeper restore` writes it.
 pub(super) fn restored_disk(mut tree: Tree, rng: &mut Rng) -> SimDisk {
     let disk = SimDisk::new(rng.next_u64());
-    let Storage { mut log, device, .. } = open(&disk, false, clock(0).now(), rng);
+    let Storage { mut log, device, .. } = open(&disk, false, Durability::Always, clock(0).now(), rng);
     let run = |log: &mut Log, mut feed: Option<&mut Tree>| loop {
         let mut events = Vec::new();
         log.poll(clock(0).now(), &mut events);

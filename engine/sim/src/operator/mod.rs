@@ -8,10 +8,13 @@
 //!   has moved then.
 //! - First starts, new addresses and other numbers of servers need no command but the edits, and no empty disk.
 //! - An ensemble that does not serve after an action names a command, and serves after that command.
+//! - No two serving servers have different digests at one zxid for more than two seconds, and none reports a difference where
+//!   there is none. The last intact copy of a write is never destroyed.
 //!
 //! ```text
 //!   plan        what a seed stands for, and the injected bugs
 //!   actions     the operator's procedures
+//!   divergence  accidents after which servers have different data
 //!   deployment  an ensemble as its operator sees it: entries, machines, acknowledged writes
 //!   datacenter  all machines, the links between them, and time
 //!   machine     files, disk and process of one server
@@ -22,6 +25,7 @@ mod actions;
 mod client;
 mod datacenter;
 mod deployment;
+mod divergence;
 mod machine;
 mod plan;
 

@@ -58,10 +58,15 @@ pub(super) enum Action {
     AddFullDisk,
     UnreadableMembers,
     HangFeeder,
+    CloneStandalone,
+    RevertMajority,
+    LoseUnsynced,
+    ApplyWrongly,
+    FlipBit,
 }
 
 /// Each action with its weight, and the name under which it is counted.
-pub(super) const ACTIONS: [(Action, u64, &str); 18] = [
+pub(super) const ACTIONS: [(Action, u64, &str); 23] = [
     (Action::Clone, 12, "volumes cloned"),
     (Action::RestoreElsewhere, 6, "restored elsewhere"),
     (Action::Wipe, 12, "disk wiped"),
@@ -81,6 +86,11 @@ pub(super) const ACTIONS: [(Action, u64, &str); 18] = [
     (Action::UnreadableMembers, 2, "unreadable members requested"),
     // It writes megabytes.
     (Action::HangFeeder, 2, "disk of an observer's follower hung"),
+    (Action::CloneStandalone, 3, "standalone server cloned"),
+    (Action::RevertMajority, 4, "majority reverted"),
+    (Action::LoseUnsynced, 4, "writes without fsync lost"),
+    (Action::ApplyWrongly, 4, "transaction applied wrongly"),
+    (Action::FlipBit, 6, "bit flipped in a tree"),
 ];
 
 impl Action {
@@ -89,12 +99,27 @@ impl Action {
         name
     }
 
+    pub(super) fn diverges(self) -> bool {
+        matches!(
+            self,
+            Action::CloneStandalone
+                | Action::RevertMajority
+                | Action::LoseUnsynced
+                | Action::ApplyWrongly
+                | Action::FlipBit
+        )
+    }
+
     fn draw(rng: &mut Rng) -> Action {
         ACTIONS[draw_weighted(rng, &ACTIONS.map(|(_, weight, _)| weight))].0
     }
 }
 
 impl Plan {
+    pub(super) fn has_frequent_snapshots(&self) -> bool {
+        (self.seed / 2).is_multiple_of(2)
+    }
+
     pub fn of(seed: u64) -> Plan {
         let mut rng = Rng::new(seed ^ 0x09E2_A702);
         let voters = rng.pick(&[1, 2, 2, 3, 3, 3, 3, 5]);
@@ -155,4 +180,16 @@ pub const BUGS: &[Bug] = &[
     bug("unreadable members accepted", Defect::UnreadableMembers, Action::UnreadableMembers),
     bug("wildcard replicated", Defect::WildcardReplicated, Action::StaleFile),
     bug("empty file leaves the ensemble", Defect::LeavesWithoutRequest, Action::EmptyFile),
+    bug("clones not compared", Defect::ClonesNotCompared, Action::CloneStandalone),
+    bug("equal zxids trusted", Defect::FingerprintsNotCompared, Action::RevertMajority),
+    bug("snapshot replaces commits", Defect::SnapshotReplacesCommits, Action::RevertMajority),
+    bug("epoch starts not stored", Defect::EpochStartsNotStored, Action::RevertMajority),
+    bug("quarantine forgotten", Defect::QuarantineForgotten, Action::RevertMajority),
+    bug("any loss accepted", Defect::AnyLossAccepted, Action::RevertMajority),
+    bug("digests compared once", Defect::DigestsComparedOnce, Action::ApplyWrongly),
+    bug("serves before the comparison", Defect::ServesBeforeComparison, Action::ApplyWrongly),
+    bug("leader is always right", Defect::LeaderIsAlwaysRight, Action::ApplyWrongly),
+    bug("serves while disputed", Defect::ServesWhileDisputed, Action::ApplyWrongly),
+    bug("own snapshot not verified", Defect::OwnSnapshotNotVerified, Action::FlipBit),
+    bug("received snapshot not verified", Defect::ReceivedSnapshotNotVerified, Action::FlipBit),
 ];

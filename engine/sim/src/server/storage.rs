@@ -1,7 +1,6 @@
 //! Recovery from a simulated disk.
 
 use ringkeeper_core::ids::Instant;
-use ringkeeper_core::replica::{Replica, ReplicaConfig};
 use ringkeeper_node::{OnCorruption, Recovered, recover_for_ensemble, recover_or_give_up};
 use ringkeeper_txnlog::Log;
 use ringkeeper_txnlog::config::{LogConfig, SnapshotConfig};
@@ -32,12 +31,6 @@ impl Storage {
         let (recovery, recovered) = recover(&dirs(disk), log, snapshots, OnCorruption::GiveUp)?;
         let (log, device) = Log::simulated(recovery, rng.next_u64(), now)?;
         Ok(Storage { log, device, recovered })
-    }
-
-    /// Returns a replica that continues from the recovered state. It takes the tail of the log.
-    pub fn replica(&mut self, config: ReplicaConfig) -> Replica {
-        let Recovered { epochs, tree, tail, replayed_log, .. } = &mut self.recovered;
-        Replica::new(config, *epochs, tree, std::mem::take(tail), *replayed_log)
     }
 }
 

@@ -291,7 +291,7 @@ impl World {
         self.queue.at(self.now + ADVICE, Event::Advice(at));
         let Some(process) = &self.servers[at].process else { return };
         let advice = process.replica().why_no_leader();
-        if advice.contains("start this server with an empty data directory") {
+        if advice.contains("move this server's files") {
             self.restart(at, End::Process, MS);
             self.replace_disk(at);
         }

@@ -334,6 +334,12 @@ impl World {
     fn observe(&mut self, at: usize) {
         if let Some(process) = &self.servers[at].process {
             check_invariants(self.plan.defects, at, || process.replica().invariants());
+            let alarm = process.replica().explain_divergence();
+            assert_eq!(
+                process.replica().measures().digest_mismatches,
+                0,
+                "server {at} reports a difference: {alarm:?}"
+            );
         }
         let before = self.check.order.last();
         let last = self.servers[at].process.as_ref().map(|process| process.tree().last_zxid());

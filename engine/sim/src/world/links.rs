@@ -294,8 +294,13 @@ impl World {
         self.bring(a, Input::LinkUp(id(b)));
         self.bring(b, Input::LinkUp(id(a)));
         if self.plan.finalizes {
-            let traits =
-                LinkTraits { can_finalize: true, takes_files: true, is_at_listed_address: true, is_inbound: false };
+            let traits = LinkTraits {
+                can_finalize: true,
+                takes_files: true,
+                compares_data: true,
+                is_at_listed_address: true,
+                is_inbound: false,
+            };
             self.bring(a, Input::LinkTraits(id(b), traits));
             self.bring(b, Input::LinkTraits(id(a), traits));
         }
@@ -344,6 +349,9 @@ fn brief(message: &Message) -> String {
         Message::Confirm { round, .. } => format!("Confirm: round {round}"),
         Message::Confirmed { round, .. } => format!("Confirmed: round {round}"),
         Message::Payload { bytes, .. } => format!("Payload: {} bytes for the replica", bytes.len()),
+        Message::Proof { proof, .. } => format!("Proof: {} fingerprints", proof.fingerprints.len()),
+        Message::Standalone(history) => format!("Standalone: last {}", history.last),
+        Message::Quarantined | Message::HistoryConflict | Message::SnapshotWanted => format!("{message:?}"),
         Message::FedBy { source, .. } => format!("FedBy: server {}", source.0),
         Message::UpToDateFor { to, committed, proposed, .. } => {
             format!("UpToDateFor: server {}, committed {committed}, proposed {proposed}", to.0)

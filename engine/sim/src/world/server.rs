@@ -154,7 +154,7 @@ impl Server {
         let (limits, now) = (&plan.limits, self.clock.read(now).now());
         let mut storage = Storage::open(&self.disk, &limits.log(), &limits.snapshots(), false, now, rng)?;
         let found = (storage.recovered.summary.clone(), storage.recovered.epochs);
-        let replica = storage.replica(self.config(plan, alone || self.runs_alone, rng.next_u64()));
+        let replica = storage.recovered.replica(self.config(plan, alone || self.runs_alone, rng.next_u64()));
         let frontend = FrontendConfig {
             defects: plan.defects,
             upgrade_sessions: plan.local_sessions,

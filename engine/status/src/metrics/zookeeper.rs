@@ -155,6 +155,11 @@ pub(super) fn counters(server: &ServerStatus) -> Vec<Family> {
             frontend.sessionless_closed,
         ),
         ("stale_sessions_expired", "Sessions that expired while this server was the leader.", replica.sessions_expired),
+        (
+            "digest_mismatches_count",
+            "Times that this server has found another one with a different tree or history.",
+            replica.digest_mismatches,
+        ),
         ("bytes_received_count", "Bytes received in client requests.", frontend.bytes_received),
         ("response_bytes", "Bytes sent in responses.", frontend.bytes_sent.saturating_sub(frontend.watch_bytes)),
         ("watch_bytes", "Bytes sent in watch events.", frontend.watch_bytes),

@@ -50,6 +50,7 @@ impl ServerStatus {
     /// Returns the reason why the server does not serve, if it is known, as the text of a [`NotServing`].
     pub fn why_not_serving(&self) -> Option<String> {
         match (self.storage.log_room, &*self.consensus.why_no_leader) {
+            (_, how) if self.consensus.has_diverged && !how.is_empty() => Some(NotServing::Diverged(how).to_string()),
             (false, _) => Some(NotServing::DiskFull.to_string()),
             (true, "") => None,
             (true, why) if self.consensus.is_catching_up => Some(NotServing::CatchingUp(why).to_string()),
@@ -88,6 +89,8 @@ pub struct ConsensusStatus {
     pub why_no_leader: String,
     /// True if the server is getting its leader's data; `why_no_leader` then says how far it is.
     pub is_catching_up: bool,
+    /// True if the server does not serve because its data differs from another server's.
+    pub has_diverged: bool,
     /// Snapshots that it sends, receives or loads.
     pub progress: Vec<Progress>,
     /// Milliseconds since the server took on its role.

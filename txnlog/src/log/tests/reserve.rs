@@ -95,7 +95,7 @@ fn a_snapshot_with_a_wrong_state_fails_the_log_and_replaces_nothing() {
     bench.snapshot(30, Origin::Local);
     bench.serve(30);
     let before = bench.disk.names();
-    bench.log.check_snapshots_with(|_| Err(OpenError::Refused("wrong digest".into())));
+    bench.log.check_snapshots_with(Some(|_| Err(OpenError::Refused("wrong digest".into()))));
     bench.hand_over(60, Origin::Local);
     bench.settle();
     assert!(matches!(bench.events.last(), Some(LogEvent::Failed(why)) if why.error.contains("wrong digest")));

@@ -22,4 +22,6 @@ pub struct ReplicaMeasures {
     pub sessions_closed: u64,
     /// Sessions of `sessions_closed` that had expired while this server led.
     pub sessions_expired: u64,
+    /// Times that this server's tree or history was found to differ from another server's.
+    pub digest_mismatches: u64,
 }

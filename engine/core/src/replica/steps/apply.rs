@@ -47,6 +47,7 @@ impl Replica {
         loop {
             if let Role::Pending { role, after } = self.role
                 && after <= iteration.tree.last_zxid()
+                && self.is_verified_for(role)
             {
                 self.begin_role(iteration, role);
             }
@@ -92,7 +93,8 @@ impl Replica {
             Some(_) => self.comparison.watch(frame, tree, apply),
             None => apply(tree),
         };
-        outcome.map_err(|error| format!("transaction {} cannot be applied: {error}", frame.zxid()))?;
+        outcome.map_err(|error| self.cannot_apply(iteration, frame.zxid(), &error))?;
+        self.digests.applied(&iteration.tree);
         let work = work::CHANGE * applied.results.len().max(applied.changes.len()).max(1) as Work
             + work::bytes(frame.as_bytes().len() + applied.text.len())
             + work::NODE * iteration.tree.visited_for_quotas().saturating_sub(visited);

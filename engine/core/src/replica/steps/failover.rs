@@ -22,6 +22,7 @@ use crate::ids::{ServerId, SessionId, Zxid};
 use crate::replica::iteration::{Iteration, millis};
 use crate::replica::leader::{LeaderState, TreeReplacement, is_marked};
 use crate::replica::role::Role;
+use crate::replica::state::Digests;
 use crate::tree::SessionEntry;
 use crate::zab::{LeaveLeader, RoleChange, RoleEnded, StepDown};
 
@@ -46,6 +47,9 @@ impl Replica {
     /// Ends the present role, and notes the one that consensus has now.
     pub(super) fn role_changed(&mut self, role: RoleChange) {
         self.forwarded.clear();
+        if role == RoleChange::Looking {
+            self.digests = Digests::default();
+        }
         let after = self.backlog.committed();
         self.role = if role == RoleChange::Looking { Role::Leaderless } else { Role::Pending { role, after } };
     }
@@ -117,6 +121,10 @@ impl Replica {
             }
             return;
         };
+        if self.has_diverged() || self.zab.has_history_conflict() {
+            self.local.end_read_only(iteration);
+            return self.forget_clients(iteration);
+        }
         if waited >= self.config.hold_clients {
             self.forget_clients(iteration);
         }

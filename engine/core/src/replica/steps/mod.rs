@@ -4,6 +4,7 @@
 mod addresses;
 mod apply;
 mod deletions;
+mod divergence;
 mod expiry;
 mod failover;
 mod identity;

@@ -9,11 +9,11 @@ use crate::replica::config::ReplicaConfig;
 use crate::replica::iteration::{Input, Iteration, LentTree};
 use crate::replica::role::Role;
 use crate::replica::state::{
-    Backlog, Budgets, Clients, Comparison, Leaderless, LocalSessions, LogSinceSnapshot, Members, ReplicaMeasures,
-    ReplicaMessage, Snapshots, Submitted,
+    Backlog, Budgets, Clients, Comparison, DigestMessage, Digests, Leaderless, LocalSessions, LogSinceSnapshot,
+    Members, ReplicaMeasures, ReplicaMessage, Snapshots, Submitted,
 };
 use crate::tree::{Applied, ENDED_PATH, Tree};
-use crate::zab::{Effect, Epochs, Message, Output, RoleChange, Zab};
+use crate::zab::{Effect, Epochs, Message, Notice, Output, RoleChange, Zab};
 use std::collections::VecDeque;
 use std::sync::Arc;
 
@@ -37,6 +37,9 @@ pub struct Replica {
     pub(super) backlog: Backlog,
     pub(super) snapshots: Snapshots,
     pub(super) comparison: Comparison,
+    pub(super) digests: Digests,
+    /// True if the tree has had the digest of a leader or a quorum since it was loaded.
+    pub(super) has_matched: bool,
     pub(super) has_log_space: bool,
     /// True once the data was handed back to ZooKeeper: the ensemble has no clients any more.
     pub(super) is_handed_back: bool,
@@ -74,6 +77,8 @@ impl Replica {
             forwarded: VecDeque::new(),
             backlog: Backlog::new(tail),
             snapshots: Snapshots::new(replayed, &config),
+            digests: Digests::default(),
+            has_matched: false,
             has_log_space: true,
             is_handed_back: tree.get(ENDED_PATH).is_some(),
             is_halted: false,
@@ -143,6 +148,13 @@ impl Replica {
             self.zab.settle_again();
         }
         self.act_on_output(iteration);
+        if iteration.has_tick || self.has_digests_to_compare() {
+            if let Err(reason) = self.compare_digests(iteration) {
+                return self.halt(iteration, reason);
+            }
+            // The comparison may begin or end a role.
+            self.act_on_output(iteration);
+        }
         self.finalize_new_ensemble(iteration);
         self.admit_new_disks(iteration);
         self.replace_tree_if_ready(iteration);
@@ -222,6 +234,7 @@ impl Replica {
             Input::Installed => self.installed(iteration),
             Input::InstallFailed => self.zab.install_failed(),
             Input::LogRead(read, outcome) => self.zab.log_read(&read, outcome),
+            Input::LostWritesSaved(outcome) => self.zab.lost_writes_saved(outcome),
             Input::Copy(step, digests) => {
                 self.comparison.expect(digests);
                 self.zab.copy(step);
@@ -240,6 +253,7 @@ impl Replica {
         self.disconnect_for_new_tree(iteration);
         self.snapshots.installed();
         self.backlog.restart();
+        self.has_matched = false;
         self.zab.installed();
         self.comparison.restart(iteration.tree.last_zxid());
         self.is_handed_back = iteration.tree.get(ENDED_PATH).is_some();
@@ -261,11 +275,14 @@ impl Replica {
         let acted = self.apply_committed(iteration, false);
         let acted = acted.and_then(|()| output.drain(..).try_for_each(|output| self.act(iteration, output)));
         if let Err(reason) = acted {
-            self.is_halted = true;
-            iteration.effects.push(Effect::Halt(reason));
-            return;
+            return self.halt(iteration, reason);
         }
         self.output = output;
+    }
+
+    fn halt(&mut self, iteration: &mut Iteration<'_>, reason: String) {
+        self.is_halted = true;
+        iteration.effects.push(Effect::Halt(reason));
     }
 
     fn act(&mut self, iteration: &mut Iteration<'_>, output: Output) -> Result<(), String> {
@@ -278,6 +295,9 @@ impl Replica {
                     // No snapshot of the old tree may begin while the new one is received.
                     Effect::BeginInstall(_) => self.apply_committed(iteration, true)?,
                     Effect::RoleEnded(ended) => self.role_ended(ended),
+                    Effect::Quarantine(_) | Effect::Notice(Notice::DataDiffers { .. }) => {
+                        self.measures.digest_mismatches += 1
+                    }
                     _ => {}
                 }
                 iteration.effects.push(effect);
@@ -295,9 +315,19 @@ impl Replica {
                 }
                 return self.apply_committed(iteration, false);
             }
-            Output::Payload { from, bytes } => self.receive(iteration.now, from, &bytes),
+            Output::Payload { from, bytes } => {
+                let bytes = bytes.joined();
+                match DigestMessage::decode(&bytes) {
+                    Some(message) => self.receive_digest(iteration, from, message)?,
+                    None => self.receive(iteration.now, from, &bytes),
+                }
+            }
             Output::Confirmed(round) => self.confirmed(round),
-            Output::LearnerLost(peer) => self.forget_requests(peer),
+            Output::LearnerJoined => self.digests.learner_joined(),
+            Output::LearnerLost(peer) => {
+                self.digests.learner_lost(peer);
+                self.forget_requests(peer);
+            }
         }
         Ok(())
     }
@@ -332,7 +362,12 @@ impl Replica {
 
     fn ask_for_snapshot(&mut self, iteration: &mut Iteration<'_>) {
         let is_due = self.snapshots.is_due(&self.config, &iteration.tree);
-        if is_due && self.has_log_space && iteration.tree.is_writable() && !self.zab.is_installing() {
+        if is_due
+            && self.has_log_space
+            && iteration.tree.is_writable()
+            && !self.zab.is_installing()
+            && !self.is_suspect()
+        {
             self.snapshots.begin();
             iteration.effects.push(Effect::TakeSnapshot);
         }

@@ -8,7 +8,7 @@ use crate::ids::{Instant, ServerId, SessionId, Tag};
 use crate::jute::OpCode;
 use crate::replica::iteration::Iteration;
 use crate::replica::state::{ReplicaMessage, RequestKind, SessionRequest};
-use crate::shared_bytes::Payload;
+use crate::shared_bytes::SharedBytes;
 use crate::zab::RoleChange;
 
 impl Replica {
@@ -71,9 +71,8 @@ impl Replica {
     }
 
     /// Handles a message of another server's replica.
-    pub(super) fn receive(&mut self, now: Instant, from: ServerId, payload: &Payload) {
-        let bytes = payload.joined();
-        let Some(message) = ReplicaMessage::decode(&bytes) else { return self.receive_addresses(from, &bytes) };
+    pub(super) fn receive(&mut self, now: Instant, from: ServerId, bytes: &SharedBytes) {
+        let Some(message) = ReplicaMessage::decode(bytes) else { return self.receive_addresses(from, bytes) };
         if let Some(leader) = self.role.leader_mut() {
             message.touched.iter().for_each(|session| leader.sessions.touch(now, SessionId(*session)));
         }
@@ -81,7 +80,7 @@ impl Replica {
             return self.forwarded.push_back((from, message));
         }
         // A server that is about to follow has sent no request yet.
-        if self.role.is_pending() {
+        if !self.role.has_leader() {
             return;
         }
         let decisions = message.decisions.iter().filter_map(|one| Some((Tag(one.tag), one.decision()?)));

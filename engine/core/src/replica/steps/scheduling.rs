@@ -47,12 +47,14 @@ impl Replica {
             let waits = !self.forwarded.is_empty() || self.submitted.has_more() || leader.parked.has_unblocked();
             (waits || leader.parked.is_ready() && self.window_is_open()) && self.can_prepare()
         });
-        prepares || self.is_applying() || self.expires_more()
+        prepares || self.is_applying() || self.expires_more() || self.has_digests_to_compare()
     }
 
-    /// Returns false while nothing can be proposed, or while applying must catch up.
+    /// Returns false while nothing can be proposed, while applying must catch up, or while the tree may be wrong.
     pub(super) fn can_prepare(&self) -> bool {
-        self.can_propose() && !self.backlog.holds_back_proposals(self.last_iteration_at)
+        self.can_propose()
+            && !self.backlog.holds_back_proposals(self.last_iteration_at)
+            && self.digests.disputed_since.is_none()
     }
 
     /// Prepares new requests. This server's clients get half of the budget if they need it.

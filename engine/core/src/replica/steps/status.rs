@@ -66,6 +66,9 @@ impl Replica {
 
     /// As [`Replica::why_no_leader`]; `contradictions` are known obstacles to links between the servers.
     pub fn explain_no_leader(&self, contradictions: &[String]) -> String {
+        if let Some(how) = self.explain_divergence().filter(|_| self.is_stopped_by_divergence()) {
+            return how;
+        }
         if self.is_handed_back {
             return Cause::HandedBack.to_string();
         }
@@ -75,7 +78,7 @@ impl Replica {
         if self.is_copying() {
             return Cause::Copying.to_string();
         }
-        self.zab.explain_no_leader(contradictions)
+        self.zab.explain_no_leader(&[contradictions, self.explain_divergence().as_slice()].concat())
     }
 
     /// Returns true if this server follows a leader, but does not keep up with it or is not heard by it: it serves no
@@ -87,7 +90,10 @@ impl Replica {
 
     /// Returns true if clients must go to other servers although there is a leader.
     pub(super) fn turns_clients_away(&self) -> bool {
-        self.is_handed_back || self.is_lagging() || self.role.leads() && !self.config.leader_serves
+        self.is_handed_back
+            || self.has_diverged()
+            || self.is_lagging()
+            || self.role.leads() && !self.config.leader_serves
     }
 
     /// Returns true if the leader can order the requests of ClickHouse Keeper's dialect.
@@ -213,7 +219,8 @@ impl Replica {
 
     /// Returns the number of bytes of the state that may be sent to `learner` now; `None` if it takes none any more.
     pub fn snapshot_window(&self, learner: ServerId) -> Option<u64> {
-        self.zab.snapshot_window(learner)
+        // A copy of a wrong tree would give it a quorum.
+        self.zab.snapshot_window(learner).map(|bytes| if self.is_suspect() { 0 } else { bytes })
     }
 
     /// Sends the next chunk of the state with the next step.

@@ -65,6 +65,43 @@ fn the_verifier_finds_a_tree_that_is_corrupt_in_memory() {
 }
 
 #[test]
+fn the_verifier_accepts_children_before_their_parents() {
+    let mut w = Writer::new();
+    w.create_all(&[("/a", "1", 0), ("/a/b", "2", 0), ("/a/b/c", "3", 0), ("/a/d", "", 0)]);
+    let bytes = take(&mut w.tree, 3);
+    let mut records: Vec<&[u8]> = borders(&bytes).windows(2).map(|pair| &bytes[pair[0]..pair[1]]).collect();
+    records.pop();
+    let (mut znodes, others): (Vec<&[u8]>, Vec<&[u8]>) =
+        records.iter().partition(|record| snapshot::outline(&record[4..]).is_some());
+    znodes.reverse();
+    for _ in 0..znodes.len() {
+        znodes.rotate_left(1);
+        assert_eq!(verify(&sealed(&[&others[..], &znodes].concat()), 7), Ok(()));
+        assert!(verify(&sealed(&[&others[..], &znodes[1..]].concat()), 7).is_err());
+    }
+}
+
+#[test]
+fn the_comparable_digest_leaves_out_only_what_zookeeper_changes_without_a_transaction() {
+    let (mut w, stats) = (some_tree(), "/zookeeper/quota/a/zookeeper_stats");
+    w.create_all(&[("/zookeeper/quota/a", "", 0), (stats, "", 0)]);
+    w.set(CONFIG_PATH, Some(b"server.1")).unwrap();
+    let (before, entry) =
+        (w.tree.comparable_digest(), SessionEntry { timeout_ms: 1, passwd: [0; 16], owner: Tag::NONE });
+    [stats, CONFIG_PATH].iter().for_each(|path| w.tree.corrupt(path, Corruption::WrongValue));
+    w.tree.set_session(SessionId(99), Some(entry));
+    assert_eq!(w.tree.comparable_digest(), before);
+    assert_eq!(load(&take(&mut w.tree, 3), 100).unwrap().comparable_digest(), before);
+    w.tree.set_session(SessionId(99), Some(SessionEntry { owner: Tag(1), ..entry }));
+    assert_ne!(w.tree.comparable_digest(), before);
+
+    // Another znode takes the slot of the stats leaf.
+    w.delete(stats).unwrap();
+    w.create("/other", b"x").unwrap();
+    assert_eq!(load(&take(&mut w.tree, 3), 100).unwrap().comparable_digest(), w.tree.comparable_digest());
+}
+
+#[test]
 fn high_sequence_counters_are_known_after_a_load_and_until_their_znode_is_deleted() {
     let mut w = some_tree();
     w.create("/lock", b"").unwrap();

@@ -52,7 +52,8 @@ impl Abstention {
 impl Zab {
     pub(in crate::zab) fn candidacy(&self) -> Candidacy {
         let shared = &self.shared;
-        let is_incomplete = self.takeover.is_some() || shared.storage.installing().is_some();
+        let is_incomplete =
+            self.takeover.is_some() || shared.storage.installing().is_some() || shared.divergence.blocks_elections();
         let has_too_many_voter_sets = shared.voter_sets_to_lead().is_none();
         let defers = self.is_looking() && self.abstention.defers_to_successor(shared);
         // Otherwise servers that all stall would pass the role around. Without a leader they must be candidates again.
@@ -70,5 +71,5 @@ fn reachable_voters(shared: &Shared) -> ServerSet {
     let reachable = voters.iter().filter(|id| {
         *id == shared.id() || shared.reachable(*id).is_some_and(|status| !shared.is_superseded_candidate(*id, status))
     });
-    reachable.collect()
+    reachable.filter(|id| !shared.divergence.has_conflict_with(*id)).collect()
 }

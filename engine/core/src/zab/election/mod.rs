@@ -53,7 +53,7 @@ impl Looking {
 
     /// Votes, and counts the votes. Returns true if this server has won.
     fn cast_vote(&mut self, shared: &mut Shared, view: &ElectionView<'_>) -> bool {
-        self.vote = view.vote();
+        self.vote = view.vote().filter(|_| !shared.has_conflicting_clone());
         let Some(candidate) = self.vote else {
             self.elected = None;
             self.wait_for_a_candidate(shared);
@@ -91,7 +91,7 @@ impl Zab {
         if !self.is_looking() || self.shared.storage.installing().is_some() || self.takeover.is_some() {
             return false;
         }
-        if self.shared.prepare_new_ensemble().is_break() {
+        if self.shared.divergence.blocks_elections() || self.shared.prepare_new_ensemble().is_break() {
             return false;
         }
         if self.lead_by_oracle() {

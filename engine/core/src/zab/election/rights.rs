@@ -21,7 +21,8 @@ pub enum VotingRights {
     /// The server has lost the end of its history.
     LostTail { ensemble: u64 },
     /// The server has discarded corrupt data. That is worse than an empty disk: an empty one shows that there may be
-    /// nothing to lose, this one that there was. A moved server reports the same while it asks for its admission.
+    /// nothing to lose, this one that there was. A moved server reports the same while it asks for its admission,
+    /// and so does a quarantined one.
     LostData { ensemble: u64 },
 }
 
@@ -81,7 +82,7 @@ impl From<&Epochs> for VotingRights {
 impl Shared {
     pub(in crate::zab) fn voting_rights(&self) -> VotingRights {
         let epochs = self.storage.epochs();
-        if self.relocation.asks_for_admission() {
+        if self.relocation.asks_for_admission() || self.divergence.is_quarantined() {
             return VotingRights::LostData { ensemble: epochs.ensemble };
         }
         let seed = if self.is_seed() { Some(epochs.ensemble) } else { self.empty_seed() };

@@ -33,6 +33,9 @@ impl Following {
         if is_durable {
             self.phase = Phase::AwaitingSync { epoch };
             let (current, last) = (shared.storage.epochs().current, shared.storage.last());
+            if shared.divergence.wants_snapshot && shared.compares_data_with(self.source) {
+                shared.send(self.source, Message::SnapshotWanted);
+            }
             shared.send(self.source, Message::AckEpoch { epoch, fresh, current, last });
         }
     }
@@ -46,10 +49,12 @@ impl Following {
             _ => return Err(LeaveLeader::Protocol),
         };
         self.check_leaders_history(shared, ensemble)?;
+        self.check_history(shared, leadership, start)?;
         self.phase = Phase::CatchingUp { leadership, new_leader: None };
         match start {
             SyncStart::Diff => {}
-            SyncStart::Trunc(to) => truncate_uncommitted(shared, to)?,
+            SyncStart::Trunc(to) if to >= shared.storage.last() => return Err(LeaveLeader::Protocol),
+            SyncStart::Trunc(to) => shared.truncate(to),
             SyncStart::Snap(head) => {
                 let snapshot = IncomingSnapshot { zxid: head.zxid, stored: 0, held: Vec::new() };
                 self.phase = Phase::ReceivingSnapshot { leadership, snapshot, new_leader: None };
@@ -71,10 +76,9 @@ impl Following {
         }
         if shared.has_continued_alone() && !self.leader_has_own_voter_set(shared) {
             let why = "split brain: this server continued alone with the oracle's permission, and the leader lacks the \
-                 writes of that time, so both servers continued alone. Save the data that you need from one of them, \
-                 and restart that one with an empty data directory";
-            shared.emit(Effect::Halt(why.to_owned()));
-            return Err(LeaveLeader::Protocol);
+                 writes of that time, so both servers continued alone";
+            shared.quarantine(why.to_owned());
+            return Err(LeaveLeader::DataDiffers);
         }
         Ok(())
     }
@@ -182,6 +186,7 @@ impl Following {
         inject_bug!(shared.defects(), ResubmittedTooEarly => earlier_requests_are_decided = true);
         if shared.storage.epochs().is_member() && earlier_requests_are_decided {
             self.phase = Phase::Serving { leadership };
+            shared.storage.inherit(self.leaders_fingerprints());
             shared.out.push(Output::Role(RoleChange::Following { leader: self.leader, epoch: leadership.epoch }));
         }
     }
@@ -193,22 +198,4 @@ impl Following {
             Voters::Unsupported | Voters::Pending => None,
         }
     }
-}
-
-/// Removes the transactions after `to`, which the leader does not have. Stops the server if one of them is committed.
-fn truncate_uncommitted(shared: &mut Shared, to: Zxid) -> Result<(), LeaveLeader> {
-    if to >= shared.storage.last() {
-        return Err(LeaveLeader::Protocol);
-    }
-    let committed = shared.storage.committed();
-    if to < committed {
-        let why = format!(
-            "the leader's data ends at {to}, but this server knows that {committed} was committed: the other servers \
-             have lost data, or belong to another ensemble"
-        );
-        shared.emit(Effect::Halt(why));
-        return Err(LeaveLeader::Protocol);
-    }
-    shared.truncate(to);
-    Ok(())
 }

@@ -14,17 +14,19 @@
 //!   Serving
 //! ```
 //!
-//! This file dispatches the events. `catch_up.rs` has the transitions between the phases, `replication.rs` the
-//! proposals, acknowledgements and commits, and `health.rs` the timeouts. The leader's side is `learner_sync.rs`.
+//! This file dispatches the events. `catch_up.rs` has the transitions between the phases, `history_check.rs` the
+//! comparison with the leader's history, `replication.rs` the proposals, acknowledgements and commits, and `health.rs`
+//! the timeouts. The leader's side is `learner_sync.rs`.
 
 mod catch_up;
 mod health;
+mod history_check;
 mod phase;
 mod replication;
 
 use super::learner_sync::LeaderEpoch;
 use super::observer_master::ObserverMaster;
-use super::{LeaveLeader, Message, Output, Shared};
+use super::{HistoryProof, LeaveLeader, Message, Output, Shared};
 use crate::defect::inject_bug;
 use crate::ids::{Epoch, ServerId, Zxid};
 use crate::invariant::{Violation, require};
@@ -39,6 +41,8 @@ pub(super) struct Following {
     /// Number of this attempt to follow through an observer master; 0 if the leader is the source.
     attempt: u64,
     phase: Phase,
+    /// `None` until the source has sent it, which older releases do not.
+    proof: Option<Box<HistoryProof>>,
     /// The newest transaction that the leader has reported as committed.
     leader_committed: Zxid,
     /// The newest transaction that is committed as soon as it is durable here.
@@ -60,6 +64,7 @@ impl Following {
             source,
             attempt: if source == leader { 0 } else { shared.next_attempt() },
             phase: Phase::Joining,
+            proof: None,
             leader_committed: Zxid::ZERO,
             committed_with_ours: Zxid::ZERO,
             acked: Zxid::ZERO,
@@ -107,7 +112,7 @@ impl Following {
         // The leader's commit point, not only this server's: if it falls behind, its observers must see that they do.
         let mut committed = self.leader_committed.max(shared.storage.committed());
         inject_bug!(shared.defects(), FollowerHidesLag => committed = shared.storage.committed());
-        Some(LeaderEpoch { epoch: leadership.epoch, ensemble: leadership.ensemble, committed })
+        Some(LeaderEpoch { epoch: leadership.epoch, ensemble: leadership.ensemble, committed, is_established: true })
     }
 
     /// Handles a message from the leader, from the source, or from one of this server's observers.
@@ -130,6 +135,7 @@ impl Following {
         // Messages of an earlier epoch of the same leader may still be on the link.
         let Some(epoch) = self.phase.epoch().filter(|epoch| message.epoch() == Some(*epoch)) else { return Ok(()) };
         match message {
+            Message::Proof { proof, .. } => self.proof = Some(proof),
             Message::Sync { ensemble, start, .. } => self.on_sync(shared, ensemble, start)?,
             Message::SnapChunk { chunk, .. } => self.on_snapshot_chunk(shared, chunk)?,
             Message::NewLeader { through, .. } => self.on_new_leader(through),
@@ -139,7 +145,7 @@ impl Following {
             Message::Confirm { round, .. } if self.phase.has_accepted_epoch() => {
                 shared.send(self.leader, Message::Confirmed { epoch, round });
             }
-            Message::Payload { bytes, .. } if self.phase.is_serving() => {
+            Message::Payload { bytes, .. } if self.phase.knows_leader_is_established() => {
                 shared.out.push(Output::Payload { from: self.leader, bytes });
             }
             _ => {}

@@ -128,7 +128,8 @@ impl Leading {
     }
 
     /// Steps down for a voter that has accepted a newer epoch: it can follow no leader of this one. The next epoch of
-    /// this server will be newer still. Where voters can change, the same holds for a former or a future voter.
+    /// this server will be newer still. Where voters can change, the same holds for a former or a future voter. It
+    /// also holds for an observer with the history of a newer epoch, which could otherwise never compare that with ours.
     fn check_accepted_epoch(
         &self,
         shared: &mut Shared,
@@ -142,7 +143,13 @@ impl Leading {
         shared.attempts.note_accepted_epoch(accepted);
         let voters_change =
             shared.settings().reconfigurable || shared.voters.next().is_some_and(|next| next.is_voter(from));
-        if self.quorum.is_voter(from) || (voters_change && may_vote) { Err(StepDown::Behind) } else { Ok(()) }
+        let has_newer_history =
+            self.is_established() && shared.peers.status(from).map(|status| status.current) > self.epoch();
+        if self.quorum.is_voter(from) || (may_vote && (voters_change || has_newer_history)) {
+            Err(StepDown::Behind)
+        } else {
+            Ok(())
+        }
     }
 
     /// Removes a learner that is gone, with the observers that it was the master of. They may join again.
@@ -181,6 +188,7 @@ impl Leading {
         learner.master = Some(Master { follower, attempt });
         let (committed, proposed) = (shared.storage.committed(), shared.storage.last());
         shared.send(follower, Message::UpToDateFor { to: observer, attempt, epoch, committed, proposed });
+        shared.out.push(Output::LearnerJoined);
     }
 
     /// Returns true for an observer that gets the transactions from an observer master.
@@ -257,6 +265,11 @@ pub struct LearnerStatus {
 }
 
 impl Zab {
+    /// Returns true for a learner of this leader that is up to date and alive.
+    pub fn has_learner(&self, id: ServerId) -> bool {
+        self.leading().is_some_and(|leading| leading.is_up_to_date(&self.shared, id))
+    }
+
     /// Returns the servers that follow this one, by ID; none if it does not lead.
     pub fn learners(&self) -> Vec<LearnerStatus> {
         let Some(leading) = self.leading() else { return Vec::new() };

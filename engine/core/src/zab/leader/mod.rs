@@ -131,7 +131,12 @@ impl Leading {
     /// Returns what this leader's messages to its learners carry, once it has an epoch.
     pub(super) fn leader_epoch(&self, shared: &Shared) -> Option<LeaderEpoch> {
         let committed = if self.is_established() { shared.storage.committed() } else { Zxid::ZERO };
-        Some(LeaderEpoch { epoch: self.epoch()?, ensemble: self.ensemble, committed })
+        Some(LeaderEpoch {
+            epoch: self.epoch()?,
+            ensemble: self.ensemble,
+            committed,
+            is_established: self.is_established(),
+        })
     }
 
     /// Handles a message from a learner, or from a server that asks to become one.

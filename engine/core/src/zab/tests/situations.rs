@@ -323,7 +323,7 @@ fn server_without_a_leader_explains_why() {
     let stray = Epochs { accepted: Epoch(3), ensemble: 8, standing: Standing::LostData, ..Epochs::default() };
     let leader_of = |epoch| Some((RoleStatus::Leading, Epochs { current: Epoch(epoch), ..member }));
     let left_out = explain(4, stray, leader_of(2));
-    assert!(left_out.contains("cannot follow server 2") && left_out.contains("an empty data directory"), "{left_out}");
+    assert!(left_out.contains("cannot follow server 2") && left_out.contains("to a safe place"), "{left_out}");
     // That leader gives way to a voter, and one of a newer epoch can be followed.
     for (id, epoch) in [(1, 2), (4, 3)] {
         let follows = explain(id, stray, leader_of(epoch));

@@ -392,7 +392,7 @@ impl World {
         while let Some((_, read, cut)) = self.nodes[at].disk.reads.pop_front_if(|(when, ..)| *when <= self.now) {
             let outcome = if cut { LogOutcome::Gone } else { self.read_log(at, &read) };
             self.note(match outcome {
-                LogOutcome::Frames(_) => "read from the log",
+                LogOutcome::Frames(..) => "read from the log",
                 LogOutcome::Diverged(_) => "joined by the log",
                 _ => "not in the log",
             });
@@ -414,7 +414,7 @@ impl World {
         for frame in core::iter::once(first).chain(all.take(more)) {
             bytes.extend_from_slice(frame.as_bytes());
         }
-        LogOutcome::Frames(Arc::new(FrameBatch::new(bytes)))
+        LogOutcome::Frames(Arc::new(FrameBatch::new(bytes)), None)
     }
 
     pub(super) fn propose(&mut self, at: usize) {
@@ -452,7 +452,7 @@ impl World {
                 Output::Confirmed(round) => _ = self.confirmed.insert(at, round),
                 Output::Effect(Effect::Notice(Notice::TimeoutRaised { .. })) => self.note("timeout raised"),
                 // Concerns only those who accept requests; there are none here.
-                Output::LearnerLost(_) | Output::Effect(Effect::Notice(_)) => {}
+                Output::LearnerJoined | Output::LearnerLost(_) | Output::Effect(Effect::Notice(_)) => {}
                 output => self.act(at, output),
             }
         }
@@ -503,7 +503,7 @@ impl World {
             }
             Output::Effect(Effect::SendSnapshot { .. }) if self.copies => self.note("snapshot requested for a copy"),
             Output::Effect(Effect::RoleEnded(_)) => self.note("role ended"),
-            Output::Effect(Effect::Halt(why)) => panic!("server {at} halts: {why}"),
+            Output::Effect(Effect::Halt(why) | Effect::Quarantine(why)) => panic!("server {at} halts: {why}"),
             other => panic!("not expected here: {other:?}"),
         }
     }

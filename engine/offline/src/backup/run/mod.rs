@@ -2,6 +2,7 @@
 //! files that pass the checks that are cheap. Its cost depends on the newest chain, not on the age of the backup.
 
 mod pruning;
+mod rollback;
 
 use super::directory::{IDENTITY, Misplaced};
 use super::frames_file::{self, FramesWriter};
@@ -16,6 +17,7 @@ use anyhow::Context as _;
 use ringkeeper_core::frame::Frame;
 use ringkeeper_core::ids::{WallMs, Zxid};
 use ringkeeper_host::scratch::private_dir;
+use rollback::Discontinued;
 use std::fs::File;
 use std::io;
 use std::path::Path;
@@ -74,7 +76,12 @@ pub fn take(
         warn,
     };
     run.exclude_corrupt_files()?;
-    let updated = run.update_within_reserve(&state);
+    let updated = match run.update_within_reserve(&state) {
+        Err(error) if !matches!(state, ServerState::Stale(_)) && run.roll_back_for(&error)? => {
+            run.update_within_reserve(&state)
+        }
+        updated => updated,
+    };
     if updated.is_err() {
         run.dir.remove_if_unused();
     }
@@ -265,7 +272,8 @@ impl Run<'_> {
         if Zxid::ZERO < before && before < zxid {
             (self.warn)(format!(
                 "the transaction log no longer goes back to {before}: a new snapshot was taken, and states between \
-                 the two cannot be restored; run backups more often, and check the server's free disk space"
+                 the two cannot be restored; run backups more often, and check the server's free disk space, and its \
+                 log for corruption (`ringkeeper log check`)"
             ));
         }
         let reach = self.fetch(zxid, None)?;
@@ -305,16 +313,18 @@ impl Run<'_> {
         ensemble.map_or(Ok(()), |ensemble| self.check_ensemble(ensemble))?;
         anyhow::ensure!(
             reach != Reach::Diverged && (compared.is_none() || compared == anchor),
-            "{} is a backup of another history: the server does not have its transaction {after}, as when a disk or \
-             virtual machine was reverted to an earlier state: {NEW_DIRECTORY}",
-            self.dir.path.display()
+            Discontinued::OtherHistory(format!(
+                "{} is a backup of another history: the server does not have its transaction {after}, as when a disk \
+                 or virtual machine was reverted to an earlier state: {NEW_DIRECTORY}",
+                self.dir.path.display()
+            ))
         );
         if reach != Reach::Continues {
             return Ok(reach);
         }
         let head = writer.finish(self.dir.ensemble)?;
         if let Some(last) = last {
-            self.added_frames(head.span())?;
+            self.added_frames(head.into())?;
             self.anchor = self.anchor.into_iter().chain([last]).max_by_key(|anchor| anchor.span.last);
             if head.last > self.inventory.newest().first() || self.result.snapshot.is_none() {
                 self.sizes.log += head.file_length();
@@ -344,11 +354,17 @@ impl Run<'_> {
             return self.dir.assign(ensemble);
         }
         anyhow::ensure!(
+            ensemble != 0 || self.dir.ensemble == 0,
+            "the server has not joined an ensemble yet, as after a replaced disk: wait until it has caught up"
+        );
+        anyhow::ensure!(
             self.dir.ensemble == ensemble,
-            "{} is a backup of another ensemble ({:016x}, not {ensemble:016x}): choose another directory. A restored \
-             or imported data directory belongs to a new ensemble",
-            self.dir.path.display(),
-            self.dir.ensemble
+            Discontinued::OtherEnsemble(format!(
+                "{} is a backup of another ensemble ({:016x}, not {ensemble:016x}): choose another directory. A \
+                 restored or imported data directory belongs to a new ensemble",
+                self.dir.path.display(),
+                self.dir.ensemble
+            ))
         );
         Ok(())
     }

@@ -9,12 +9,14 @@ use jiff::civil::DateTime;
 use jiff::tz::TimeZone;
 use ringkeeper_core::ids::{WallMs, Zxid};
 use ringkeeper_offline::Directories;
+use ringkeeper_offline::backup::{read_frames, read_head};
 use ringkeeper_offline::describe::{self, Object};
 use ringkeeper_offline::zookeeper::{self, ZooKeeperDirs};
 use ringkeeper_txnlog::config::{LogConfig, SnapshotConfig};
 use ringkeeper_txnlog::recovery::Recovery;
 use ringkeeper_zookeeper_files::{Files as _, LogEnd, LogReader, log_zxid};
 use serde_json::json;
+use std::fs::File;
 use std::io::{self, BufWriter, Write};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -27,6 +29,8 @@ Examples:
     ringkeeper log dump /var/lib/ringkeeper --from 0x300000001 --through 0x3ffffffff --json
   Verify every transaction, and show the range that the log covers:
     ringkeeper log check /var/lib/ringkeeper
+  Print the writes that a power failure has undone, or one file of a backup:
+    ringkeeper log dump /var/lib/ringkeeper/lost.0000000100000005-0000000100000010
   Read a ZooKeeper log, either one file or a whole directory:
     ringkeeper log dump /var/lib/zookeeper/version-2/log.100000001
 
@@ -145,8 +149,14 @@ fn read(input: &Input, each: Visitor<'_>) -> anyhow::Result<Found> {
     let name = path.file_name().map(|name| name.to_string_lossy().into_owned()).unwrap_or_default();
     let mut found = Found::default();
     if path.is_file() && log_zxid(&name).is_some() {
-        let file = std::fs::File::open(path).with_context(|| path.display().to_string())?;
+        let file = File::open(path).with_context(|| path.display().to_string())?;
         read_zookeepers(&path.display().to_string(), file, &mut found, each)?;
+    } else if path.is_file() && File::open(path).is_ok_and(|mut file| read_head(&mut file).is_ok()) {
+        let read = read_frames(File::open(path)?, &mut |frame| {
+            found.count(frame.zxid().0);
+            Ok(each(frame.zxid().0, &|| describe::frame(frame, true)).map(|()| true)?)
+        });
+        read.with_context(|| path.display().to_string())?;
     } else if zookeeper::is_one(path) {
         let dirs = ZooKeeperDirs::find(path, None)?;
         let mut names = dirs.names()?;

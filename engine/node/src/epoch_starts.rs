@@ -1,0 +1,116 @@
+//! The file with the fingerprint of each epoch's first transaction, for the part of the history that only a snapshot has.
+//! It lets servers compare histories that their logs have dropped. A server without it only detects less.
+
+use crate::ReplicaIo;
+use crate::local_snapshot::LocalSnapshot;
+use ringkeeper_core::checksum::crc32c;
+use ringkeeper_core::defect::inject_bug;
+use ringkeeper_core::frame::{Fingerprint, u64_at};
+use ringkeeper_core::ids::{Instant, Zxid};
+use ringkeeper_txnlog::disk::{Disk, replace_file};
+use ringkeeper_txnlog::format::BLOCK;
+use ringkeeper_txnlog::log::Pending;
+use std::io;
+use std::time::Duration;
+
+const NAME: &str = "epoch-starts";
+const TEMPORARY: &str = "epoch-starts.tmp";
+const FORMAT: u64 = 1;
+const WORD: usize = size_of::<u64>();
+/// Interval at which the file is brought up to date without a new snapshot: a learner inherits its leader's fingerprints.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+struct Record {
+    ensemble: u64,
+    starts: Vec<Fingerprint>,
+}
+
+impl Record {
+    fn encode(&self) -> Vec<u8> {
+        let starts = self.starts.iter().flat_map(|start| [start.prev.0, start.zxid.0, start.origin]);
+        let words = [FORMAT, self.ensemble, self.starts.len() as u64].into_iter().chain(starts);
+        let mut block: Vec<u8> = words.flat_map(u64::to_le_bytes).collect();
+        block.resize(BLOCK - size_of::<u32>(), 0);
+        block.extend(crc32c(&block).to_le_bytes());
+        block
+    }
+
+    fn decode(block: &[u8; BLOCK]) -> Option<Record> {
+        let (content, _) = block.split_last_chunk().filter(|(content, crc)| crc32c(content).to_le_bytes() == **crc)?;
+        let mut rows = content.chunks_exact(3 * WORD).map(|row| [0, WORD, 2 * WORD].map(|at| u64_at(row, at)));
+        let [FORMAT, ensemble, count] = rows.next()? else { return None };
+        let starts = rows.take(count as usize).map(|[prev, zxid, origin]| Fingerprint {
+            prev: Zxid(prev),
+            zxid: Zxid(zxid),
+            origin,
+        });
+        Some(Record { ensemble, starts: starts.collect() })
+    }
+
+    fn write(&self, disk: &dyn Disk) -> io::Result<()> {
+        replace_file(disk, (TEMPORARY, NAME), &self.encode())
+    }
+}
+
+/// Returns the stored fingerprints through the snapshot that a start has loaded. The file may be a leftover of other data.
+pub(crate) fn load(disk: &dyn Disk, ensemble: u64, snapshot: Zxid) -> impl Iterator<Item = Fingerprint> + use<> {
+    let mut block = [0; BLOCK];
+    let record = disk.open(NAME).and_then(|file| file.read_at(0, &mut block)).ok().and_then(|_| Record::decode(&block));
+    let starts = record.filter(|record| record.ensemble == ensemble).unwrap_or_default().starts;
+    starts.into_iter().filter(move |start| start.zxid <= snapshot)
+}
+
+/// Keeps the file up to date.
+#[derive(Default)]
+pub(crate) struct EpochStarts {
+    /// What this process has written, or is writing.
+    stored: Option<Record>,
+    job: Option<Pending<io::Result<()>>>,
+    /// Time of the last check, and the newest snapshot then.
+    checked: (Instant, Zxid),
+}
+
+impl ReplicaIo {
+    pub(crate) fn store_epoch_starts(&mut self) {
+        inject_bug!(self.replica.defects(), EpochStartsNotStored => return);
+        // The log releases nothing for a snapshot before that is complete.
+        let Some(snapshot) = self.snapshot.as_ref().map(LocalSnapshot::zxid).or(self.newest_snapshot()) else { return };
+        let file = &mut self.epoch_starts;
+        if file.checked.1 == snapshot && self.now.since(file.checked.0) < CHECK_INTERVAL {
+            return;
+        }
+        if let Some(job) = &file.job {
+            let Some(result) = job.take() else { return };
+            // The log reports a disk that is full or fails. Here it is enough to try again.
+            file.stored.take_if(|_| !matches!(result, Ok(Ok(()))));
+        }
+        (file.job, file.checked) = (None, (self.now, snapshot));
+        let record =
+            Record { ensemble: self.replica.ensemble_id(), starts: self.replica.epoch_starts(snapshot).to_vec() };
+        if file.stored.as_ref() != Some(&record) && !self.replica.is_quarantined() {
+            file.stored = Some(record.clone());
+            let disk = self.log().data_dir();
+            self.epoch_starts.job = Some(self.log().run_job("epoch-starts", move || record.write(&*disk)));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use ringkeeper_txnlog::sim::SimDisk;
+
+    #[test]
+    fn only_intact_fingerprints_of_the_loaded_data_are_used() {
+        let (disk, start) = (SimDisk::new(1), |n| Fingerprint { prev: Zxid(n - 1), zxid: Zxid(n), origin: !n });
+        let loaded = |ensemble, snapshot| load(&disk, ensemble, Zxid(snapshot)).collect::<Vec<_>>();
+        assert_eq!(loaded(7, 9), []);
+        Record { ensemble: 7, starts: vec![start(3), start(9)] }.write(&disk).unwrap();
+        assert_eq!(loaded(7, 9), [start(3), start(9)]);
+        assert_eq!(loaded(7, 8), [start(3)]);
+        assert_eq!(loaded(5, 9), []);
+        disk.flip(NAME, 40, 0);
+        assert_eq!(loaded(7, 9), []);
+    }
+}

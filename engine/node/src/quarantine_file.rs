@@ -1,0 +1,44 @@
+//! The file by which a server stays quarantined after a restart. Without it, a leader that has purged its log could
+//! replace the server's data by a snapshot. Only the file's existence counts: a full disk may take no content.
+
+use ringkeeper_core::replica::Replica;
+use ringkeeper_core::text::CHOOSE_A_SIDE;
+use ringkeeper_txnlog::disk::Disk;
+use ringkeeper_txnlog::format::BLOCK;
+
+const NAME: &str = "diverged";
+
+/// Quarantines a replica whose directory has the file, or removes a file that no longer applies.
+pub(crate) fn resume(disk: &dyn Disk, replica: &mut Replica) {
+    if !disk.list().is_ok_and(|entries| entries.iter().any(|entry| entry.name == NAME)) {
+        return;
+    }
+    let mut block = [0; BLOCK];
+    let len = disk.open(NAME).and_then(|file| file.read_at(0, &mut block)).unwrap_or(0);
+    let text = String::from_utf8_lossy(&block[..len]);
+    let reason = text.split_once('\n').map_or("this server's data differs from that of a quorum", |(line, _)| line);
+    if !replica.resume_quarantine(reason.to_owned())
+        && let Err(error) = disk.remove(NAME).and_then(|()| disk.sync_dir())
+    {
+        tracing::warn!(file = disk.describe(NAME), %error, "cannot remove the file: the next start will be quarantined");
+    }
+}
+
+/// Waits for the disk, which delays no client: the server has stopped serving.
+pub(crate) fn record(disk: &dyn Disk, reason: &str) {
+    let file = disk.describe(NAME);
+    tracing::error!(
+        reason,
+        file,
+        "this server has diverged from its ensemble, and neither serves nor votes: {CHOOSE_A_SIDE}"
+    );
+    let mut block = format!("{reason}\n").into_bytes();
+    block.resize(BLOCK, b' ');
+    let written = disk.create(NAME).and_then(|file| {
+        disk.sync_dir()?;
+        file.write_at(0, &block).and_then(|()| file.sync_data())
+    });
+    if let Err(error) = written {
+        tracing::error!(file, %error, "cannot record the divergence: copy this server's directories before you restart it");
+    }
+}

@@ -1,0 +1,63 @@
+//! The header of a file of transactions outside the log, as backups have them. See `docs/internals/formats.md`.
+
+use ringkeeper_protocol::ids::{WallMs, Zxid};
+
+const MAGIC: &[u8; 8] = b"RK-FRAMS";
+const VERSION: u32 = 1;
+pub const HEADER: usize = 64;
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Head {
+    pub prev: Zxid,
+    pub last: Zxid,
+    pub frames: u64,
+    pub bytes: u64,
+    pub ensemble: u64,
+    pub wall: WallMs,
+}
+
+fn crc(header: &[u8; HEADER]) -> u32 {
+    crc32c::crc32c_append(crc32c::crc32c(&header[..12]), &header[16..])
+}
+
+impl Head {
+    pub fn encode(&self) -> [u8; HEADER] {
+        let mut header = [0; HEADER];
+        header[..8].copy_from_slice(MAGIC);
+        header[8..12].copy_from_slice(&VERSION.to_le_bytes());
+        let fields = [self.prev.0, self.last.0, self.frames, self.bytes, self.ensemble, self.wall.0 as u64];
+        for (field, place) in fields.iter().zip(header[16..].chunks_exact_mut(8)) {
+            place.copy_from_slice(&field.to_le_bytes());
+        }
+        let crc = crc(&header);
+        header[12..16].copy_from_slice(&crc.to_le_bytes());
+        header
+    }
+
+    pub fn decode(header: &[u8; HEADER]) -> Result<Head, String> {
+        if header[..8] != *MAGIC {
+            return Err("at offset 0: not a backup transaction file".to_owned());
+        }
+        let word = |at: usize| u32::from_le_bytes([header[at], header[at + 1], header[at + 2], header[at + 3]]);
+        if word(12) != crc(header) {
+            return Err("at offset 0: header checksum mismatch".to_owned());
+        }
+        let version = word(8);
+        if version != VERSION {
+            return Err(format!("has format version {version}, but this release reads version {VERSION}"));
+        }
+        let long = |at: usize| u64::from(word(at)) | u64::from(word(at + 4)) << 32;
+        Ok(Head {
+            prev: Zxid(long(16)),
+            last: Zxid(long(24)),
+            frames: long(32),
+            bytes: long(40),
+            ensemble: long(48),
+            wall: WallMs(long(56) as i64),
+        })
+    }
+
+    pub fn file_length(&self) -> u64 {
+        HEADER as u64 + self.bytes
+    }
+}
