@@ -344,8 +344,10 @@ impl Recovery {
     fn remove_remains(&self, outcome: &Outcome) -> Result<(), OpenError> {
         for disk in [&self.dirs.log, &self.dirs.data] {
             let entries = disk.list().attempt(|| format!("listing {}", disk.describe("")))?;
-            let ours =
-                |n: &str| n.ends_with(".tmp") && ["segment.", "snap.", "epochs."].iter().any(|p| n.starts_with(p));
+            let ours = |n: &str| {
+                n.ends_with(".tmp")
+                    && ["segment.", "snap.", "epochs.", "epoch-starts.", "lost."].iter().any(|p| n.starts_with(p))
+            };
             for entry in entries.iter().filter(|e| ours(&e.name)) {
                 disk.remove(&entry.name).attempt(|| format!("removing {}", disk.describe(&entry.name)))?;
             }
