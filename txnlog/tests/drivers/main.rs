@@ -316,7 +316,10 @@ fn a_directory_that_is_removed_under_a_running_log_is_made_again() {
         durable(&mut log, 9).await;
         log.committed(zxid(9));
 
-        std::fs::remove_dir_all(&dir).unwrap();
+        // The log's background jobs may still be creating files.
+        while let Err(error) = std::fs::remove_dir_all(&dir) {
+            assert_eq!(error.kind(), std::io::ErrorKind::DirectoryNotEmpty);
+        }
         wait(&mut log, |e| *e == LogEvent::SnapshotNeeded).await;
         snapshot(&mut log, 9, &[7; 5000]).await;
         log.append(frames(10, 12));
