@@ -1,12 +1,13 @@
 //! A session ID is not enough to resume a session, and sessions survive an upgrade and a downgrade.
 
 use super::upgrade::old_program;
-use crate::support::client::Client;
+use crate::support::client::{Client, ConnectError};
 use crate::support::ensemble::{Ensemble, HOLD, Plan};
 use crate::support::http::send_request;
 use crate::support::program::ringkeeper;
 use crate::support::server::{ADMIN, SUPER, Server, Target, ringkeeper_binary};
 use crate::support::wire::ConnectRequest;
+use crate::support::{TIMEOUT, wait_for};
 use ringkeeper_core::ids::SessionId;
 use ringkeeper_core::session::password;
 use serde_json::json;
@@ -15,7 +16,9 @@ const EPHEMERAL: i32 = 1;
 const SEQUENTIAL: i32 = 2;
 
 fn plan_settings(local: &'static str) -> Vec<(&'static str, &'static str)> {
-    [HOLD, &[("localSessionsEnabled", local), ("localSessionsUpgradingEnabled", local)]].concat()
+    // The owners send no pings.
+    let timeout = ("maxSessionTimeout", "600000");
+    [HOLD, &[timeout, ("localSessionsEnabled", local), ("localSessionsUpgradingEnabled", local)]].concat()
 }
 
 /// Opens a session with an ephemeral znode, which makes it global.
@@ -68,7 +71,7 @@ fn sessions_of_both_releases_are_resumed_at_both_during_an_upgrade_and_a_downgra
                         for (owner, server) in
                             owners.iter().flat_map(|owner| ensemble.iter().map(move |at| (owner, at)))
                         {
-                            assert!(owner.reattach(server.addr()).is_some(), "local: {local}, leader: {leader}");
+                            assert!(resumes(owner, server), "local: {local}, leader: {leader}, {}", server.addr());
                         }
                         wanted.retain(|at| *at != leader);
                     } else {
@@ -81,6 +84,14 @@ fn sessions_of_both_releases_are_resumed_at_both_during_an_upgrade_and_a_downgra
             }
         }
     }
+}
+
+/// Returns false if the server rejects the session. Like a client library, it retries a connection that is only closed.
+fn resumes(owner: &Client, server: &Server) -> bool {
+    wait_for("a connect response", || match Client::try_connect(server.addr(), &owner.reattach_request(), TIMEOUT) {
+        Err(ConnectError::NoResponse) => None,
+        result => Some(result.is_ok()),
+    })
 }
 
 /// Makes a follower the leader: it alone has the newest write when the leader is killed.
