@@ -1,6 +1,7 @@
 //! Drivers, which carry out the writer's requests on a real disk. Each of them is a [`LogDevice`]; answers come back
 //! from any thread through one queue, which wakes the executor.
 
+mod open_segments;
 pub(crate) mod sim;
 mod uring;
 mod write_buffer;
@@ -42,10 +43,8 @@ pub trait LogDevice {
     /// Takes a request. Never blocks.
     fn submit(&mut self, op: LogOp);
 
-    /// Sees an answer before the writer does, and may turn it into another one.
-    fn settle(&mut self, done: Done) -> Done {
-        done
-    }
+    /// Continues the requests that have waited for one of the driver's threads.
+    fn poll(&mut self) {}
 
     /// Prepares segments without a rate limit until the next request: the log waits for one, or soon will.
     fn hurry(&mut self) {}
@@ -180,7 +179,13 @@ struct Preparer {
 }
 
 impl Preparer {
-    fn start(disk: Arc<dyn Disk>, config: &LogConfig, completions: Arc<Completions>) -> io::Result<Preparer> {
+    /// `finish` sees each result on that thread, and may turn it into another one.
+    fn start(
+        disk: Arc<dyn Disk>,
+        config: &LogConfig,
+        completions: Arc<Completions>,
+        finish: impl Fn(Done) -> Done + Send + 'static,
+    ) -> io::Result<Preparer> {
         let (rate, mut files) = (config.prepare_rate, Files::new(disk, config.bug));
         let hurry = Arc::new(AtomicBool::new(false));
         let is_urgent = Arc::clone(&hurry);
@@ -193,7 +198,7 @@ impl Preparer {
                     std::thread::sleep(pause.min(Duration::from_millis(100)));
                 }
             };
-            completions.push(Completion::Log(files.carry_out(op, &mut pace)));
+            completions.push(Completion::Log(finish(files.carry_out(op, &mut pace))));
         })?;
         Ok(Preparer { thread, hurry })
     }
@@ -236,7 +241,7 @@ impl ThreadDevice {
             }
             answers.push(Completion::Log(done));
         })?;
-        Ok(ThreadDevice { log, preparer: Preparer::start(disk, config, completions)? })
+        Ok(ThreadDevice { log, preparer: Preparer::start(disk, config, completions, |done| done)? })
     }
 }
 

@@ -4,25 +4,23 @@
 //! With synchronous writes a commit is one operation; without, a write and then a fdatasync, which the kernel hands to a
 //! worker thread.
 
+use super::open_segments::{OpenSegments, SegmentSwitch};
 use super::write_buffer::{USUAL_BYTES, WriteBuffer};
 use super::{Completion, Completions, LogDevice, Preparer};
-use crate::bug::InjectedBug;
 use crate::config::{DriverKind, Durability, LogConfig};
 use crate::disk::FsDisk;
 use crate::error::{Attempt, OpenError};
 use crate::format::segment_name;
-use crate::segment;
 use crate::writer::{Done, LogOp, WriteError, WriteOp};
 use io_uring::{IoUring, opcode, squeue, types};
 use ringkeeper_runtime::{Arrivals, Runtime, Task, spawn_local};
 use rustix::event::{EventfdFlags, eventfd};
+use rustix::time::{ClockId, Timespec, clock_gettime};
 use std::cell::RefCell;
-use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, ErrorKind};
 use std::mem::ManuallyDrop;
 use std::os::fd::AsRawFd;
-use std::os::unix::fs::MetadataExt as _;
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
 use std::time::Duration;
@@ -48,11 +46,13 @@ pub(crate) fn obstacle(disk: &FsDisk) -> Option<String> {
 
 /// The drivers `uring-dsync` and `uring-fdatasync`.
 pub struct UringDevice {
-    disk: Arc<FsDisk>,
     /// Writes are synchronous: one that has ended is durable.
     dsync: bool,
-    files: BTreeMap<u64, Rc<File>>,
-    bug: InjectedBug,
+    segments: Arc<OpenSegments>,
+    switch: SegmentSwitch,
+    /// `Some` while the first write of a segment waits for `switch`: the requests after it.
+    held: Option<Vec<LogOp>>,
+    last_write: LastWrite,
     completions: Arc<Completions>,
     ring: Rc<RefCell<Ring>>,
     preparer: Preparer,
@@ -83,9 +83,12 @@ impl UringDevice {
             completions: Arc::clone(&completions),
         }));
         let reaper = spawn_local(reap(Rc::downgrade(&ring), ended));
-        let name = segment_name(current);
-        let file = disk.open_file(&name).attempt(|| format!("opening {}", disk.path().join(name).display()))?;
-        let preparer = Preparer::start(Arc::clone(&disk) as Arc<_>, config, Arc::clone(&completions));
+        let segments = OpenSegments::new(Arc::clone(&disk));
+        segments.open(current).attempt(|| format!("opening {}", disk.path().join(segment_name(current)).display()))?;
+        let switch = SegmentSwitch::start(Arc::clone(&segments), config.bug, Arc::clone(&completions));
+        let opener = Arc::clone(&segments);
+        let open = move |done| opener.open_prepared(done);
+        let preparer = Preparer::start(Arc::clone(&disk) as Arc<_>, config, Arc::clone(&completions), open);
         let wants_dsync = kind != DriverKind::UringFdatasync && config.durability == Durability::Always;
         if wants_dsync && !disk.synchronous_writes() {
             tracing::info!(
@@ -96,9 +99,10 @@ impl UringDevice {
         }
         Ok(UringDevice {
             dsync: wants_dsync && disk.synchronous_writes(),
-            disk,
-            files: BTreeMap::from([(current, Rc::new(file))]),
-            bug: config.bug,
+            segments,
+            switch: switch.attempt(|| "starting a thread".into())?,
+            held: None,
+            last_write: LastWrite::default(),
             completions,
             ring,
             preparer: preparer.attempt(|| "starting a thread".into())?,
@@ -106,34 +110,9 @@ impl UringDevice {
         })
     }
 
-    fn file(&self, segment: u64) -> Rc<File> {
-        Rc::clone(self.files.get(&segment).expect("a segment is open before it is written to"))
-    }
-
-    /// Closes the segments before this one: they are finished.
-    fn close_before(&mut self, segment: u64) {
-        self.files.retain(|&open, _| open >= segment);
-    }
-
-    /// Makes the segment again if it was removed since it was opened. Its first batch must not go into a file without a name.
-    fn ensure_named(&mut self, op: &WriteOp) -> io::Result<()> {
-        if self.file(op.segment).metadata()?.nlink() == 0 {
-            segment::make_again(&*self.disk, op, self.bug)?;
-            let file = self.disk.open_file(&segment_name(op.segment))?;
-            self.files.insert(op.segment, Rc::new(file));
-        }
-        Ok(())
-    }
-
     fn write(&mut self, op: &WriteOp) {
-        self.close_before(op.segment);
-        if op.is_first()
-            && let Err(error) = self.ensure_named(op)
-        {
-            let done = Done::Write { id: op.id, result: Err(WriteError::from(error)) };
-            return self.completions.push(Completion::Log(done));
-        }
-        let file = self.file(op.segment);
+        let (file, now) = (self.segments.get(op.segment), clock_gettime(ClockId::RealtimeCoarse));
+        let submission = self.last_write.next(op.segment, now, self.ring.borrow().is_idle());
         let step = if op.sync && !self.dsync { Step::WriteThenSync } else { Step::Write };
         let delay = if op.sync { Delay::Due } else { Delay::No };
         let flags = if op.sync && self.dsync { libc::RWF_DSYNC } else { 0 };
@@ -144,37 +123,57 @@ impl UringDevice {
         op.batch.fill(bytes);
         let (fd, size) = (types::Fd(file.as_raw_fd()), u32::try_from(len).expect("batches are far smaller"));
         let entry = opcode::Write::new(fd, bytes.as_ptr(), size).offset(op.offset).rw_flags(flags).build();
-        ring.begin(entry, Operation { id: op.id, step, delay, file, buf, len });
+        ring.begin(entry.flags(submission), Operation { id: op.id, step, delay, file, buf, len });
     }
 }
 
 impl LogDevice for UringDevice {
     fn submit(&mut self, op: LogOp) {
         match op {
+            op @ (LogOp::Prepare(_) | LogOp::Delete { .. }) => self.preparer.submit(op),
+            op if let Some(held) = &mut self.held => held.push(op),
+            LogOp::Write(op) if op.is_first() => {
+                self.held = Some(Vec::new());
+                self.switch.begin(op);
+            }
             LogOp::Write(op) => self.write(&op),
             LogOp::Sync { id, segment } => {
-                let (file, buf) = (self.file(segment), WriteBuffer::default());
+                let (file, buf) = (self.segments.get(segment), WriteBuffer::default());
                 let operation = Operation { id, step: Step::Sync, delay: Delay::Due, file, buf, len: 0 };
                 self.ring.borrow_mut().begin_sync(operation);
             }
-            op @ (LogOp::Prepare(_) | LogOp::Delete { .. }) => self.preparer.submit(op),
         }
     }
 
-    fn settle(&mut self, done: Done) -> Done {
-        let Done::Prepared { segment, result: Ok(()) } = done else { return done };
-        let result = match self.disk.open_file(&segment_name(segment)) {
-            Ok(file) => {
-                self.files.insert(segment, Rc::new(file));
-                Ok(())
+    fn poll(&mut self) {
+        let Some((first, result)) = self.held.as_ref().and_then(|_| self.switch.take_ready()) else { return };
+        match result {
+            Ok(()) => self.write(&first),
+            Err(error) => {
+                self.completions.push(Completion::Log(Done::Write { id: first.id, result: Err(error.into()) }))
             }
-            Err(error) => Err(WriteError::Failed(format!("opening it: {error}"))),
-        };
-        Done::Prepared { segment, result }
+        }
+        self.held.take().into_iter().flatten().for_each(|op| self.submit(op));
     }
 
     fn hurry(&mut self) {
         self.preparer.hurry();
+    }
+}
+
+/// Segment and coarse time of the last write, which decide whether the next one could block its submission.
+///
+/// The kernel starts a write on the submitting thread, and updates the file's modification time there. On ext4 that waits
+/// for the journal, even for a non-blocking request. So a kernel worker takes every write that may change that time,
+/// which is the first one in each tick of the kernel's clock. Workers for all writes would cost a tenth more CPU time.
+#[derive(Default)]
+struct LastWrite(Option<(u64, Timespec)>);
+
+impl LastWrite {
+    /// Notes the next write, and returns its flags. `has_ended` refers to the last one.
+    fn next(&mut self, segment: u64, now: Timespec, has_ended: bool) -> squeue::Flags {
+        let is_time_current = self.0.replace((segment, now)) == Some((segment, now)) && has_ended;
+        if is_time_current { squeue::Flags::empty() } else { squeue::Flags::ASYNC }
     }
 }
 
@@ -183,7 +182,7 @@ struct Operation {
     id: u64,
     step: Step,
     delay: Delay,
-    file: Rc<File>,
+    file: Arc<File>,
     buf: WriteBuffer,
     /// Bytes of `buf` that are written.
     len: usize,
@@ -230,6 +229,10 @@ fn new_ring() -> io::Result<(IoUring, Arrivals)> {
 }
 
 impl Ring {
+    fn is_idle(&self) -> bool {
+        self.under_way.iter().all(Option::is_none)
+    }
+
     fn begin_sync(&mut self, operation: Operation) {
         let fd = types::Fd(operation.file.as_raw_fd());
         self.begin(opcode::Fsync::new(fd).flags(types::FsyncFlags::DATASYNC).build(), operation);
@@ -316,7 +319,7 @@ fn is_passing(error: &io::Error) -> bool {
 impl Drop for Ring {
     fn drop(&mut self) {
         // A disk that hangs may still come to the operations in flight: their buffers stay allocated.
-        if self.under_way.iter().all(Option::is_none) {
+        if self.is_idle() {
             // SAFETY: it is not used any more.
             unsafe { ManuallyDrop::drop(&mut self.under_way) };
         }
@@ -331,5 +334,19 @@ async fn reap(ring: Weak<RefCell<Ring>>, ended: Arrivals) {
         ended.silence();
         let Some(ring) = ring.upgrade() else { return };
         ring.borrow_mut().reap();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_worker_takes_each_write_that_may_update_the_modification_time() {
+        let mut last = LastWrite::default();
+        let writes = [(1, 4, true), (1, 4, true), (1, 8, true), (1, 8, false), (2, 8, true)];
+        let flags =
+            writes.map(|(segment, tv_nsec, has_ended)| last.next(segment, Timespec { tv_sec: 0, tv_nsec }, has_ended));
+        assert_eq!(flags.map(|flags| flags.contains(squeue::Flags::ASYNC)), [true, false, true, true, true]);
     }
 }

@@ -237,6 +237,7 @@ impl Log {
     /// executor's iteration.
     pub fn poll(&mut self, now: Instant, events: &mut Vec<LogEvent>) {
         self.writer.tick(now);
+        self.device.poll();
         while let Some(completion) = self.completions.pop() {
             self.completed(now, completion, events);
         }
@@ -265,7 +266,7 @@ impl Log {
             Completion::Log(done) => {
                 self.report_unusable(&done);
                 let slow = self.writer.measures().slow;
-                self.writer.done(self.device.settle(done));
+                self.writer.done(done);
                 if self.writer.measures().slow > slow {
                     self.report_slow();
                 }

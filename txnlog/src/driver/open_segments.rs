@@ -1,0 +1,95 @@
+//! The segment files of the io_uring driver. Threads open, check and close them, because each of these calls can wait
+//! for a stalled file system.
+
+use super::{Completions, Worker};
+use crate::bug::InjectedBug;
+use crate::disk::FsDisk;
+use crate::format::segment_name;
+use crate::segment;
+use crate::writer::{Done, WriteError, WriteOp};
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::io;
+use std::os::unix::fs::MetadataExt as _;
+use std::sync::mpsc::{Receiver, channel};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+pub(super) struct OpenSegments {
+    disk: Arc<FsDisk>,
+    /// Never locked during a system call.
+    files: Mutex<BTreeMap<u64, Arc<File>>>,
+}
+
+impl OpenSegments {
+    pub(super) fn new(disk: Arc<FsDisk>) -> Arc<OpenSegments> {
+        Arc::new(OpenSegments { disk, files: Mutex::default() })
+    }
+
+    fn files(&self) -> MutexGuard<'_, BTreeMap<u64, Arc<File>>> {
+        self.files.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn get(&self, segment: u64) -> Arc<File> {
+        Arc::clone(self.files().get(&segment).expect("a segment is open before it is written to"))
+    }
+
+    pub(super) fn open(&self, segment: u64) -> io::Result<()> {
+        let file = Arc::new(self.disk.open_file(&segment_name(segment))?);
+        let _replaced = self.files().insert(segment, file);
+        Ok(())
+    }
+
+    /// Opens a segment as soon as it is prepared, when the log can still make another one.
+    pub(super) fn open_prepared(&self, done: Done) -> Done {
+        let Done::Prepared { segment, result: Ok(()) } = done else { return done };
+        let result = self.open(segment).map_err(|error| WriteError::Failed(format!("opening it: {error}")));
+        Done::Prepared { segment, result }
+    }
+
+    /// Makes the segment again if it was removed since it was opened: its first batch must not go into a file without a
+    /// name.
+    fn ensure_named(&self, first: &WriteOp, bug: InjectedBug) -> io::Result<()> {
+        if self.get(first.segment).metadata()?.nlink() > 0 {
+            return Ok(());
+        }
+        segment::make_again(&*self.disk, first, bug)?;
+        self.open(first.segment)
+    }
+
+    fn close_before(&self, segment: u64) {
+        let _finished: Vec<_> = self.files().extract_if(..segment, |_, _| true).collect();
+    }
+}
+
+/// The thread that makes a segment ready for its first write, and closes the ones before it.
+pub(super) struct SegmentSwitch {
+    thread: Worker<WriteOp>,
+    ready: Receiver<(WriteOp, io::Result<()>)>,
+}
+
+impl SegmentSwitch {
+    pub(super) fn start(
+        segments: Arc<OpenSegments>,
+        bug: InjectedBug,
+        completions: Arc<Completions>,
+    ) -> io::Result<Self> {
+        let (sender, ready) = channel();
+        let thread = Worker::start("log-switch", move |first: WriteOp| {
+            segments.close_before(first.segment);
+            let result = segments.ensure_named(&first, bug);
+            // The receiver outlives this thread.
+            let _ = sender.send((first, result));
+            completions.ring();
+        })?;
+        Ok(SegmentSwitch { thread, ready })
+    }
+
+    pub(super) fn begin(&self, first: WriteOp) {
+        self.thread.give(first);
+    }
+
+    /// Returns the write when its segment is ready, or cannot be.
+    pub(super) fn take_ready(&self) -> Option<(WriteOp, io::Result<()>)> {
+        self.ready.try_recv().ok()
+    }
+}
