@@ -2,6 +2,8 @@
 
 use crate::support::client::Client;
 use crate::support::ensemble::{Ensemble, HOLD, Plan};
+use crate::support::program::{command, run};
+use crate::support::server::{Server, Target};
 use crate::support::{preload, wait_until};
 
 /// Milliseconds that the node is to live: longer than the test, shorter than the clock is ahead.
@@ -49,4 +51,18 @@ fn a_ttl_node_outlives_a_leader_whose_clock_is_an_hour_ahead() {
     client.create_ttl("/brief", b"", 400).unwrap();
     wait_until("a brief one goes", || client.exists("/brief", false).is_err());
     assert!(client.exists("/lives", false).is_ok(), "its time is not over");
+}
+
+#[test]
+fn a_backup_with_another_clock_tells_a_running_server_from_a_paused_one() {
+    let (server, tmp) = (Server::start(Target::Ringkeeper, &[]), tempfile::tempdir().unwrap());
+    Client::connect(server.addr()).create("/a", b"", 0).unwrap();
+    wait_until("a heartbeat", || server.data_dir().join("lock").metadata().is_ok_and(|file| file.len() > 0));
+    let library = preload::compile("clock_ahead", tmp.path());
+    let backup =
+        || run(command(&[&"backup", &server.data_dir(), &tmp.path().join("backup")]).env("LD_PRELOAD", &library));
+    wait_until("a backup succeeds", || backup().status == Some(0));
+    server.pause();
+    let stale = backup();
+    assert!(stale.status != Some(0) && stale.err.contains("does not respond"), "{stale:?}");
 }

@@ -12,7 +12,7 @@ use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::FileExt as _;
 use std::path::Path;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 /// Time between two heartbeats.
 pub const INTERVAL: Duration = Duration::from_secs(1);
@@ -52,8 +52,24 @@ impl Heartbeat {
         (!text.is_empty()).then(|| parse(&text).ok_or_else(|| io::ErrorKind::InvalidData.into())).transpose()
     }
 
-    /// Returns true if no heartbeat was missed.
-    pub(crate) fn is_recent(&self) -> bool {
+    /// As [`Heartbeat::read`], for a running server. It is an error if that has stopped writing heartbeats.
+    ///
+    /// One that looks old may only come from another clock, as on a shared volume. Then the next one shows that.
+    pub(crate) fn read_current(data_dir: &Path) -> io::Result<Option<Heartbeat>> {
+        let (first, started) = (Heartbeat::read(data_dir)?, Instant::now());
+        let mut newest = first;
+        while newest == first && first.is_some_and(|first| !first.is_recent()) {
+            if started.elapsed() > 2 * INTERVAL {
+                return Err(io::ErrorKind::TimedOut.into());
+            }
+            std::thread::sleep(INTERVAL / 10);
+            newest = Heartbeat::read(data_dir).unwrap_or(first);
+        }
+        Ok(newest)
+    }
+
+    /// Returns true if no heartbeat was missed, by this machine's clock.
+    fn is_recent(&self) -> bool {
         // The clock may have been set back.
         self.at.elapsed().unwrap_or_else(|ahead| ahead.duration()) <= 2 * INTERVAL
     }

@@ -67,13 +67,15 @@ impl Source for LocalSource<'_> {
                     self.stopped_state()
                 });
             }
-            let why = match Heartbeat::read(&self.from.data) {
+            let why = match Heartbeat::read_current(&self.from.data) {
                 Ok(None) => return Ok(ServerState::Serving(None)),
-                Ok(Some(heartbeat)) if heartbeat.is_recent() && heartbeat.serving => {
+                Ok(Some(heartbeat)) if heartbeat.serving => {
                     return Ok(ServerState::Serving(Some(heartbeat.applied)));
                 }
-                Ok(Some(heartbeat)) if heartbeat.is_recent() => "is not serving (see `ringkeeper status`)",
-                _ => "is starting or does not respond (if it was rolled back to release 0.2.0, empty its file `lock`)",
+                Ok(Some(_)) => "is not serving (see `ringkeeper status`)",
+                Err(_) => {
+                    "is starting or does not respond (if it was rolled back to release 0.2.0, empty its file `lock`)"
+                }
             };
             if started.elapsed() > SERVING_TIMEOUT {
                 return Ok(ServerState::Stale(why.to_owned()));
@@ -163,8 +165,8 @@ fn read_log(
 ) -> (Option<u64>, anyhow::Result<Reach>) {
     let mut ensemble = None;
     // What a serving server has applied is committed. An idle log records that only after an fsync, which may never come.
-    let heartbeat = Heartbeat::read(&from.data).ok().flatten().filter(|beat| beat.serving && beat.is_recent());
-    let applied = heartbeat.map_or(Zxid::ZERO, |beat| beat.applied.zxid);
+    let heartbeat = if from.in_use() { Heartbeat::read_current(&from.data).ok().flatten() } else { None };
+    let applied = heartbeat.filter(|beat| beat.serving).map_or(Zxid::ZERO, |beat| beat.applied.zxid);
     // A repeated attempt continues after the transactions that `each` already has.
     let read = with_log(from, |recovery| {
         ensemble = Some(recovery.epochs().ensemble);
