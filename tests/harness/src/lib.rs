@@ -6,10 +6,12 @@
 
 #![allow(clippy::unwrap_used, reason = "a panic here fails the calling test")]
 
+pub mod disk_and_clock;
 pub mod ensemble;
 pub mod four_letter;
 pub mod network;
 pub mod ports;
+pub mod preload;
 pub mod process;
 pub mod server;
 mod skip;

@@ -171,6 +171,11 @@ impl<S> Server<S> {
         self.client
     }
 
+    /// Returns the address on which it listens for other servers.
+    pub fn peer_addr(&self) -> SocketAddr {
+        self.peer
+    }
+
     /// Gives the server the client address of another one, for the next start.
     pub fn take_address_of(&mut self, other: &Self) {
         self.client = other.client;

@@ -6,6 +6,7 @@ use crate::conditions::Conditions;
 use crate::findings::{Failure, Findings};
 use crate::plan::{KIB, MIB, Settings};
 use ringkeeper_client::four_letter::{Fields, send_command};
+use ringkeeper_test_harness::disk_and_clock::{self, DiskAndClock};
 use ringkeeper_test_harness::ensemble::{Ensemble, Plan};
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -24,6 +25,8 @@ pub struct Leader {
 
 pub struct Cluster<'a> {
     pub servers: &'a mut Ensemble<Soak>,
+    /// Empty unless the plan slows a disk.
+    pub disks: &'a [DiskAndClock],
     pub settings: &'a Settings,
     pub conditions: &'a Conditions,
     pub findings: &'a Findings,
@@ -55,6 +58,12 @@ pub fn prepare(settings: &Settings) -> Ensemble<Soak> {
         servers.iter_mut().for_each(|server| server.configure(&tls));
     }
     servers
+}
+
+/// Makes the servers' fsyncs controllable from their next start on.
+pub fn intercept_fsyncs(servers: &mut Ensemble<Soak>) -> Vec<DiskAndClock> {
+    let library = disk_and_clock::compile(servers[0].dir());
+    servers.iter_mut().map(|server| DiskAndClock::prepare(server, &library)).collect()
 }
 
 pub fn key_store(servers: &Ensemble<Soak>) -> PathBuf {

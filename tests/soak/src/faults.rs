@@ -2,10 +2,12 @@
 
 use crate::cluster::{Aborted, Cluster, Leader};
 use crate::findings::Failure;
+use crate::packet_loss::PacketLoss;
 use crate::plan::{Fault, FaultKind, Victim};
 use crate::stall::StalledThread;
 use ringkeeper_test_harness::skipped;
 use std::io::ErrorKind;
+use std::ops::Range;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
@@ -13,6 +15,7 @@ use std::time::{Duration, Instant};
 const FAILOVER: Duration = Duration::from_secs(35);
 /// Duration of repeated stalls that need not cause a failover.
 const STALL_SERIES: Duration = Duration::from_secs(8);
+const SLOW_FSYNC: Duration = Duration::from_millis(2_500);
 
 pub struct FaultInjector<'a, 'c> {
     cluster: &'a mut Cluster<'c>,
@@ -60,13 +63,15 @@ impl<'a, 'c> FaultInjector<'a, 'c> {
     fn inject(&mut self, fault: &Fault) -> Result<(), Aborted> {
         let (count, voters) = (self.cluster.servers.len(), self.cluster.settings.voters);
         let victim = match fault.victim {
+            Victim::All => return self.inject_everywhere(fault),
             Victim::Leader => self.leader.server,
             Victim::Other(distance) => (self.leader.server + distance) % count,
         };
         let (is_leader, quorum_remains) = (victim == self.leader.server, victim >= voters || voters >= 3);
         let is_tolerated = fault.kind == FaultKind::BriefStall;
         let may_elect = !is_tolerated && (is_leader || !quorum_remains);
-        let must_elect = may_elect && quorum_remains;
+        // The others commit without the leader's disk.
+        let must_elect = may_elect && quorum_remains && fault.kind != FaultKind::SlowDisk;
         let (conditions, findings) = (self.cluster.conditions, self.cluster.findings);
         (0..count).filter(|at| may_elect || *at == victim && !is_tolerated).for_each(|at| conditions.disturb(at));
         findings.note(format_args!("{:?} of server {victim}; {:?}", fault.kind, self.leader));
@@ -89,10 +94,8 @@ impl<'a, 'c> FaultInjector<'a, 'c> {
                 outlast(self)?;
                 self.cluster.launch(victim);
             }
-            FaultKind::Pause => {
-                self.cluster.servers[victim].pause();
-                outlast(self)?;
-                self.cluster.servers[victim].resume();
+            FaultKind::Pause | FaultKind::SlowDisk | FaultKind::PacketLoss => {
+                self.degrade(fault.kind, victim..victim + 1, outlast)?;
             }
             FaultKind::BriefStall | FaultKind::HungReplica | FaultKind::HungClientExecutor => {
                 let thread = if fault.kind == FaultKind::HungClientExecutor { "client-0" } else { "replica" };
@@ -111,6 +114,55 @@ impl<'a, 'c> FaultInjector<'a, 'c> {
         }
         conditions.recover();
         findings.note(format_args!("all servers are serving; {:?}", self.leader));
+        Ok(())
+    }
+
+    /// Injects a fault into all servers. The leader must stay, and after a loss of packets so must all clients.
+    fn inject_everywhere(&mut self, fault: &Fault) -> Result<(), Aborted> {
+        let (all, conditions, findings) =
+            (0..self.cluster.servers.len(), self.cluster.conditions, self.cluster.findings);
+        all.clone().filter(|_| fault.kind != FaultKind::PacketLoss).for_each(|at| conditions.disturb(at));
+        findings.note(format_args!("{:?} of all servers; {:?}", fault.kind, self.leader));
+        findings.count("faults of all servers");
+        let end = Instant::now() + Duration::from_millis(fault.millis);
+        self.degrade(fault.kind, all, |injector| injector.cluster.sleep_until(end))?;
+        findings.note("the fault is over");
+        self.check_leader()?;
+        conditions.recover();
+        Ok(())
+    }
+
+    /// Pauses servers, slows their disks or drops their packets, until `wait` returns.
+    fn degrade(
+        &self,
+        kind: FaultKind,
+        victims: Range<usize>,
+        wait: impl Fn(&Self) -> Result<(), Aborted>,
+    ) -> Result<(), Aborted> {
+        let (servers, disks) = (&self.cluster.servers[victims.clone()], self.cluster.disks);
+        match kind {
+            FaultKind::SlowDisk => {
+                disks[victims.clone()].iter().for_each(|disk| disk.delay_syncs(SLOW_FSYNC));
+                wait(self)?;
+                disks[victims].iter().for_each(|disk| disk.delay_syncs(Duration::ZERO));
+            }
+            FaultKind::PacketLoss => {
+                let peers: Vec<_> = self.cluster.servers.iter().map(|server| server.peer_addr()).collect();
+                match servers
+                    .iter()
+                    .map(|server| PacketLoss::begin(server.pid(), &peers))
+                    .collect::<Result<Vec<_>, _>>()
+                {
+                    Ok(_losses) => wait(self)?,
+                    Err(error) => skipped("packet loss in the soak test", &format!("pidfd_getfd: {error}")),
+                }
+            }
+            _ => {
+                servers.iter().for_each(|server| server.pause());
+                wait(self)?;
+                servers.iter().for_each(|server| server.resume());
+            }
+        }
         Ok(())
     }
 

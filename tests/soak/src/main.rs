@@ -17,6 +17,7 @@ mod faults;
 mod findings;
 mod history;
 mod overload;
+mod packet_loss;
 mod plan;
 mod resources;
 mod run;

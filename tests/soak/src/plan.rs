@@ -92,6 +92,10 @@ pub enum FaultKind {
     RepeatedStalls,
     HungReplica,
     HungClientExecutor,
+    /// Every fsync takes seconds.
+    SlowDisk,
+    /// No packet from another server arrives.
+    PacketLoss,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -99,19 +103,27 @@ pub enum Victim {
     Leader,
     /// The server that is this many positions after the leader.
     Other(usize),
+    /// All servers at once. No other leader would be better, so there must be no election.
+    All,
 }
 
 impl Plan {
     pub fn draw(seed: u64) -> Plan {
         let rng = &mut SplitMix64::new(seed);
-        let settings = Settings::draw(rng);
-        let faults = if rng.percent(35) { Vec::new() } else { draw_faults(rng, &settings) };
+        let mut settings = Settings::draw(rng);
+        let mut faults = if rng.percent(35) { Vec::new() } else { draw_faults(rng, &settings) };
         // Snapshot transfers of large trees are not the subject of this test.
         let small_tree = faults.iter().any(|fault| fault.kind == FaultKind::ReplaceDisk);
         let mut groups = Vec::new();
         while groups.len() < 2 {
             let workloads = draw_workloads(rng, &settings, small_tree);
             groups = workloads.into_iter().map(|chosen| Group::draw(rng, &settings, chosen)).collect();
+        }
+        if let Some(fault) = draw_degradation(rng, &settings) {
+            // The delay is injected into the C library, which io_uring does not use.
+            settings.log_driver = if fault.kind == FaultKind::SlowDisk { "thread" } else { settings.log_driver };
+            // A brief stall must stay the first fault.
+            faults.insert(usize::from(faults.first().is_some_and(|first| first.kind == FaultKind::BriefStall)), fault);
         }
         Plan { settings, groups, faults }
     }
@@ -200,6 +212,7 @@ fn draw_faults(rng: &mut SplitMix64, settings: &Settings) -> Vec<Fault> {
             // After other stalls it would not be an isolated one.
             BriefStall => (faults.is_empty(), 2_000..2_600),
             RepeatedStalls => (true, 500..3_000),
+            SlowDisk | PacketLoss => unreachable!("these are drawn separately"),
         };
         if is_possible {
             let at_percent = (faults.len() as u32 * 80 + rng.range(10..60) as u32) / count;
@@ -207,6 +220,17 @@ fn draw_faults(rng: &mut SplitMix64, settings: &Settings) -> Vec<Fault> {
         }
     }
     faults
+}
+
+/// Sometimes returns a fault of the disk, the network or the host, which may affect all servers.
+fn draw_degradation(rng: &mut SplitMix64, settings: &Settings) -> Option<Fault> {
+    use FaultKind::{PacketLoss, Pause, SlowDisk};
+    let kind = rng.pick(&[SlowDisk, SlowDisk, PacketLoss, PacketLoss, Pause]);
+    let victim =
+        if kind == Pause || rng.percent(50) { Victim::All } else { rng.pick(&[Victim::Leader, Victim::Other(1)]) };
+    // Interruptions exceed the failure-detection timeout, but not the time after which an event loop counts as hung.
+    let millis = rng.range(if kind == SlowDisk { 6_000..12_000 } else { 4_200..4_600 });
+    (settings.servers() > 1 && rng.percent(60)).then_some(Fault { at_percent: 10, kind, victim, millis })
 }
 
 impl Workload {

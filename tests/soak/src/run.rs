@@ -10,7 +10,7 @@ use crate::faults::FaultInjector;
 use crate::findings::{Failure, Findings};
 use crate::history::HistoryCheck;
 use crate::overload::OverloadWatch;
-use crate::plan::{Group, Plan};
+use crate::plan::{FaultKind, Group, Plan};
 use crate::{Soak, tls, workloads};
 use futures_util::future::join_all;
 use ringkeeper_test_harness::Suite;
@@ -37,6 +37,8 @@ struct Run<'a> {
 /// Runs a plan. After a failure, returns the directory in which the logs are kept.
 pub fn run(seed: u64, plan: &Plan, length: Duration, findings: &Findings) -> Option<PathBuf> {
     let mut servers = cluster::prepare(&plan.settings);
+    let slows_disks = plan.faults.iter().any(|fault| fault.kind == FaultKind::SlowDisk);
+    let disks = if slows_disks { cluster::intercept_fsyncs(&mut servers) } else { Vec::new() };
     let run = Run {
         seed,
         plan,
@@ -59,7 +61,8 @@ pub fn run(seed: u64, plan: &Plan, length: Duration, findings: &Findings) -> Opt
             run.have_clients_left.store(true, Relaxed);
             run.event_loop(std::future::pending());
         });
-        let mut cluster = Cluster { servers: &mut servers, settings: &plan.settings, conditions, findings };
+        let mut cluster =
+            Cluster { servers: &mut servers, disks: &disks, settings: &plan.settings, conditions, findings };
         run.guarded(|| drop(run.supervise(&mut cluster)));
         run.is_over.store(true, Relaxed);
     });

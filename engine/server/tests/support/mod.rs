@@ -12,7 +12,6 @@ pub mod kerberos;
 pub mod ledger;
 pub mod load;
 pub mod pki;
-pub mod preload;
 pub mod program;
 pub mod server;
 pub mod wire;
@@ -22,7 +21,9 @@ pub mod writers;
 use ringkeeper_base::rng::SplitMix64;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-pub use ringkeeper_test_harness::{TIMEOUT, four_letter, network, ports, skipped, surface, wait_for, wait_until};
+pub use ringkeeper_test_harness::{
+    TIMEOUT, four_letter, network, ports, preload, skipped, surface, wait_for, wait_until,
+};
 
 /// Sets a flag when it is dropped, also by a panic: the threads of a scope end then, and the scope does not wait for ever.
 pub struct SetOnDrop<'a>(pub &'a AtomicBool);
