@@ -136,3 +136,21 @@ tests:
         eval_time: 2h
         exp_samples:
           - {labels: '{instance="quarantined"}', value: 1}
+
+  - name: a lossy link and a stalled disk are named, and only new epochs are leader changes
+    interval: 1m
+    input_series:
+      - {series: 'looking_count{job="ringkeeper", instance="rejoining"}', values: 0+1x10}
+      - {series: 'ringkeeper_epoch{job="ringkeeper", instance="rejoining"}', values: 9x10}
+      - {series: 'ringkeeper_epoch{job="ringkeeper", instance="replaced"}', values: 0x2 9x7}
+      - {series: 'ringkeeper_epoch{job="ringkeeper", instance="electing"}', values: 9x5 13x4}
+      - {series: 'ringkeeper_heartbeat_gaps_total{job="ringkeeper", instance="rejoining", server="2"}', values: 1+1x10}
+      - {series: 'ringkeeper_heartbeat_gaps_total{job="ringkeeper", instance="rejoining", server="3"}', values: 1x10}
+      - {series: 'ringkeeper_log_lag_seconds{job="ringkeeper", instance="hung"}', values: 0+60x10}
+    promql_expr_test:
+      - expr: count by (alertname, instance, server) (ALERTS{alertstate="firing"})
+        eval_time: 10m
+        exp_samples:
+          - {labels: '{alertname="RingkeeperLeaderChanges", instance="electing"}', value: 1}
+          - {labels: '{alertname="RingkeeperLinkUnsteady", instance="rejoining", server="2"}', value: 1}
+          - {labels: '{alertname="RingkeeperDiskStalled", instance="hung"}', value: 1}

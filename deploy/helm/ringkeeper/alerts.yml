@@ -55,11 +55,18 @@ groups:
           description: "Only {{ $value }} voters are in sync, including the leader {{ $labels.instance }}. That is the minimum for a quorum."
 
       - alert: RingkeeperLeaderChanges
-        expr: increase(looking_count{job="ringkeeper"}[15m]) > 3
+        expr: ringkeeper_epoch{job="ringkeeper"} - (min_over_time(ringkeeper_epoch{job="ringkeeper"}[15m]) > 0) > 3
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} has entered leader election {{ $value }} times in 15 minutes"
+          summary: "{{ $labels.instance }} has seen {{ $value }} elections in 15 minutes"
           description: "Servers are losing contact with each other. Check for CPU saturation and network problems, or raise the failure-detection timeout (ensemble.silence.min.ms)."
+
+      - alert: RingkeeperLinkUnsteady
+        expr: increase(ringkeeper_heartbeat_gaps_total{job="ringkeeper"}[15m]) > 5
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} keeps missing heartbeats from server {{ $labels.server }}"
+          description: "Check the network between the two for packet loss. If all servers miss the same one, check its host for pauses and CPU quotas."
 
       - alert: RingkeeperServerLags
         expr: ringkeeper_learner_lag_seconds{job="ringkeeper"} > 5
@@ -103,6 +110,14 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: p99 fsync latency of the transaction log is {{ $value }} s"
           description: "Writes are waiting for the dataLogDir disk. Check whether other workloads are using it."
+
+      - alert: RingkeeperDiskStalled
+        expr: ringkeeper_log_lag_seconds{job="ringkeeper"} > 2
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: writes wait {{ $value | humanizeDuration }} for the transaction log's disk"
+          description: "The dataLogDir disk is stalled or throttled. Check the volume's limits, and the kernel log."
 
       - alert: RingkeeperSlowRequests
         expr: rate(ringkeeper_slow_requests_total{job="ringkeeper"}[5m]) > 1

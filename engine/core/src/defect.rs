@@ -127,6 +127,22 @@ pub enum Defect {
     SnapshotReplacesCommits,
     /// A server knows the epochs of its history only as far as its log has them.
     EpochStartsNotStored,
+    /// Missed heartbeats end a role even if no other leader is possible.
+    InterruptionEndsRole,
+    /// Session timeouts run on while the leader cannot hear the clients.
+    InterruptionNotExcused,
+    /// Every leader restarts all session timeouts.
+    ElectionRestartsSessions,
+    /// Every leader restarts the reaper's interval.
+    ElectionRestartsReaper,
+    /// A leader steps down for its disk although the others are as slow.
+    EqualDiskDeposes,
+    /// A candidate times out on disks that every other one would need, too.
+    SlowDiskEndsCandidacy,
+    /// A follower disconnects its clients for its slow disk although their reads are current.
+    LagMeasuredOnDisk,
+    /// A new leader shortens a timeout although the former one may have just answered a ping.
+    LatePingIgnored,
     /// A restart ends a quarantine.
     QuarantineForgotten,
     /// Digests are compared only when a learner joins.

@@ -3,6 +3,7 @@
 
 mod listing;
 mod passwords;
+mod silence;
 
 use crate::histogram::nanos;
 use crate::ids::{Instant, ServerId, SessionId, Tag, WallMs};
@@ -22,6 +23,10 @@ struct Live {
     expires: Option<u64>,
     /// Set for a session that was not in the tree when it was tracked: a local one, or one that was only proposed.
     password: Option<Password>,
+    /// Time at which the client was last heard, or the session found in the tree, without the time that does not count.
+    heard: Instant,
+    /// The client's silence under earlier leaders, until this one hears from it.
+    earlier_silence: Option<Duration>,
 }
 
 /// Reason for not accepting a request of a session.
@@ -44,7 +49,7 @@ pub struct SessionTable {
     tick_ns: u64,
     /// Sessions by their deadline.
     buckets: BTreeMap<u64, BTreeSet<SessionId>>,
-    /// Total time that does not count, because the server was not running and could not hear its clients.
+    /// Total time that does not count, because the server could not hear the clients.
     absent: Duration,
 }
 
@@ -96,7 +101,8 @@ impl SessionTable {
     ) {
         self.forget(id);
         let expires = self.enter(now, id, timeout);
-        self.live.insert(id, Live { timeout, owner, expires: Some(expires), password });
+        let heard = self.counted(now);
+        self.live.insert(id, Live { timeout, owner, expires: Some(expires), password, heard, earlier_silence: None });
     }
 
     pub(crate) fn password(&self, id: SessionId) -> Option<Password> {
@@ -127,16 +133,23 @@ impl SessionTable {
 
     /// Extends the deadline of a session that is not closing, and returns its owner.
     fn extend(&mut self, now: Instant, id: SessionId) -> Option<Tag> {
+        let heard = self.counted(now);
         let live = self.live.get_mut(&id)?;
         let (timeout, old, owner) = (live.timeout, live.expires?, live.owner);
+        (live.heard, live.earlier_silence) = (heard, None);
         // Most requests leave the session in its bucket, which is found without a division.
-        let deadline = now.plus(timeout).0 - nanos(self.absent);
+        let deadline = heard.plus(timeout).0;
         if !(old.saturating_sub(self.tick_ns)..old).contains(&deadline) {
             live.expires = Some(bucket_of(now, self.absent, timeout, self.tick_ns));
             self.leave(old, id);
             self.enter(now, id, timeout);
         }
         Some(owner)
+    }
+
+    /// Returns `now` without the time that does not count.
+    fn counted(&self, now: Instant) -> Instant {
+        Instant(now.0 - nanos(self.absent))
     }
 
     fn enter(&mut self, now: Instant, id: SessionId, timeout: Duration) -> u64 {
@@ -177,11 +190,7 @@ impl SessionTable {
     /// Returns at most `most` sessions whose time has run out, in order of bucket and id. Each is returned again until it is
     /// closed or touched.
     pub fn expired(&self, now: Instant, most: usize) -> Vec<SessionId> {
-        self.buckets
-            .range(..=now.0 - nanos(self.absent))
-            .flat_map(|(_, members)| members.iter().copied())
-            .take(most)
-            .collect()
+        self.buckets.range(..=self.counted(now).0).flat_map(|(_, members)| members.iter().copied()).take(most).collect()
     }
 }
 

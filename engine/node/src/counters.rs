@@ -6,10 +6,11 @@ use crate::role_log::{RoleMeasures, SyncCounts};
 use crate::write_stages::{StageMeasures, Stages};
 use ringkeeper_core::frontend::SlowRequest;
 use ringkeeper_core::histogram::Histogram;
-use ringkeeper_core::ids::{Instant, Zxid};
+use ringkeeper_core::ids::{Instant, ServerId, Zxid};
 use ringkeeper_core::replica::ReplicaMeasures;
 use ringkeeper_core::zab::{LeaderChange, LearnerStatus};
 use ringkeeper_txnlog::writer::LogMeasures;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// Counters since start or the last reset.
@@ -27,6 +28,10 @@ pub struct ReplicaIoMeasures {
     pub snapshot_failures: u64,
     /// Learners that were brought up to date, by method.
     pub learner_syncs: SyncCounts,
+    /// Gaps in the heartbeats of each server that has had one.
+    pub heartbeat_gaps: BTreeMap<ServerId, u64>,
+    /// Time that writes wait for the log's disk.
+    pub log_lag: Duration,
 }
 
 /// A server that follows this one.
@@ -51,6 +56,8 @@ impl ReplicaIo {
             snapshots: self.snapshot_times.clone(),
             snapshot_failures: self.snapshot_failures,
             learner_syncs: self.role_log.counts,
+            heartbeat_gaps: self.slowness.gaps.clone(),
+            log_lag: self.replica.log_lag(),
         }
     }
 
@@ -81,6 +88,7 @@ impl ReplicaIo {
         }
         self.role_log.measures = RoleMeasures { since: self.role_log.measures.since, ..RoleMeasures::default() };
         self.role_log.counts = SyncCounts::default();
+        self.slowness.gaps.clear();
         (self.snapshot_times, self.snapshot_failures) = (Histogram::default(), 0);
     }
 

@@ -29,6 +29,7 @@ mod recovery;
 mod replica_io;
 mod replica_loop;
 mod role_log;
+mod slowness;
 mod snapshot_install;
 mod snapshot_load;
 mod snapshot_sending;

@@ -30,6 +30,7 @@ enum Command {
     SetMembers(Box<Membership>),
     UseConfiguredMembers,
     StopDialling(ServerSet),
+    TolerateSilence(ServerSet),
     RecordAddresses,
     IsMember,
 }
@@ -150,6 +151,7 @@ impl LinkLoop {
             Command::SetMembers(members) => self.links.set_members(&members),
             Command::UseConfiguredMembers => self.links.use_configured_members(),
             Command::StopDialling(peers) => self.links.stop_dialling(peers),
+            Command::TolerateSilence(peers) => self.links.tolerate_silence(peers),
             Command::RecordAddresses => self.links.record_addresses(),
             Command::IsMember => self.links.is_member(),
         }
@@ -236,6 +238,10 @@ impl PeerLinks for QueuedLinks {
 
     fn use_configured_members(&self) {
         self.push(Command::UseConfiguredMembers);
+    }
+
+    fn tolerate_silence(&self, peers: ServerSet) {
+        self.push(Command::TolerateSilence(peers));
     }
 
     fn stop_dialling(&self, peers: ServerSet) {

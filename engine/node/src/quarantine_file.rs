@@ -3,6 +3,7 @@
 
 use ringkeeper_core::replica::Replica;
 use ringkeeper_core::text::CHOOSE_A_SIDE;
+use ringkeeper_txnlog::Log;
 use ringkeeper_txnlog::disk::Disk;
 use ringkeeper_txnlog::format::BLOCK;
 
@@ -24,8 +25,13 @@ pub(crate) fn resume(disk: &dyn Disk, replica: &mut Replica) {
     }
 }
 
-/// Waits for the disk, which delays no client: the server has stopped serving.
-pub(crate) fn record(disk: &dyn Disk, reason: &str) {
+/// Writes the file in the background, unless the process `halts` and would not wait for that.
+pub(crate) fn record(log: &Log, reason: String, halts: bool) {
+    let disk = log.data_dir();
+    if halts { write(&*disk, &reason) } else { drop(log.run_job("diverged", move || write(&*disk, &reason))) }
+}
+
+fn write(disk: &dyn Disk, reason: &str) {
     let file = disk.describe(NAME);
     tracing::error!(
         reason,

@@ -5,6 +5,7 @@ use crate::local_snapshot::LocalSnapshot;
 use crate::log_reads::LogReads;
 use crate::lost_writes::Saving;
 use crate::role_log::RoleLog;
+use crate::slowness::Slowness;
 use crate::snapshot_install::Install;
 use crate::snapshot_sending::Senders;
 use crate::write_stages::Timeline;
@@ -54,6 +55,8 @@ pub trait PeerLinks {
     fn use_configured_members(&self) {}
     /// Stops dialling these servers, and dials all others again.
     fn stop_dialling(&self, _peers: ServerSet) {}
+    /// Keeps the links to these servers however long they are silent, and no others.
+    fn tolerate_silence(&self, _peers: ServerSet) {}
     /// Records the configured entries as those with which the data has run.
     fn record_addresses(&self) {}
     /// Ends the link to a server with a superseded disk, and rejects further connections of that process.
@@ -86,6 +89,7 @@ pub struct ReplicaIo {
     /// Copies of the tree with a walk that must be aborted, as its purpose was given up.
     pub(crate) abandoned_walks: BTreeSet<usize>,
     pub(crate) role_log: RoleLog,
+    pub(crate) slowness: Slowness,
     pub(crate) timeline: Timeline,
     pub(crate) snapshot_times: Histogram,
     pub(crate) snapshot_failures: u64,
@@ -99,6 +103,8 @@ pub struct ReplicaIo {
     members: Option<KnownMembers>,
     /// Servers that the links were told not to dial.
     peers_not_to_dial: ServerSet,
+    /// Servers whose links were told to tolerate silence.
+    snapshot_peers: ServerSet,
     /// True until the configured entries may be recorded.
     has_unrecorded_addresses: bool,
     /// Links to the other servers, if there are any.
@@ -135,6 +141,8 @@ impl ReplicaIo {
             snapshot: None,
             abandoned_walks: BTreeSet::new(),
             role_log: RoleLog::default(),
+            slowness: Slowness::default(),
+            snapshot_peers: ServerSet::default(),
             timeline: Timeline::default(),
             snapshot_times: Histogram::default(),
             snapshot_failures: 0,
@@ -233,7 +241,12 @@ impl ReplicaIo {
     pub(crate) fn step(&mut self, now: Instant, wall: WallMs, mut tree: LentTree<'_>, clients: &mut impl ClientSink) {
         self.now = now;
         let wall = WallMs(wall.0 + self.peers.as_ref().map_or(0, |peers| peers.clock_correction()));
+        let has_tick = self.inputs.iter().any(|input| matches!(input, Input::Tick));
         self.replica.step(now, wall, tree.reborrow(), &mut self.inbox, &mut self.inputs, clients, &mut self.effects);
+        if has_tick {
+            self.slowness.watch_log(self.replica.log_lag());
+            self.protect_transfers();
+        }
         if self.peers.is_some() {
             let contradictions = || self.peers.as_ref().map_or_else(Vec::new, |peers| peers.contradictions());
             self.role_log.watch_role(now, tree.last_zxid(), &self.replica, contradictions);
@@ -253,6 +266,7 @@ impl ReplicaIo {
         }
         self.has_snapshot_request = false;
         let mut effects = std::mem::take(&mut self.effects);
+        let halts = effects.iter().any(|effect| matches!(effect, Effect::Halt(_)));
         for effect in effects.drain(..) {
             match effect {
                 Effect::Append(batch) => {
@@ -271,6 +285,11 @@ impl ReplicaIo {
                 Effect::TakeSnapshot => self.begin_snapshot(tree.writable().expect(WRITABLE), copy, clock),
                 Effect::Synchronised(how) => self.role_log.synchronised(&how),
                 Effect::RoleEnded(ended) => self.role_log.ended(ended),
+                Effect::Notice(notice @ Notice::MissedHeartbeats { peer, silence }) => {
+                    if self.slowness.missed_heartbeats(self.now, peer, silence) {
+                        tracing::warn!("{notice}");
+                    }
+                }
                 Effect::Notice(notice) => {
                     tracing::warn!("{notice}");
                     if let Notice::Superseded { peer } = notice {
@@ -278,7 +297,7 @@ impl ReplicaIo {
                     }
                 }
                 Effect::SaveLostWrites(lost) => self.save_lost_writes(lost),
-                Effect::Quarantine(reason) => quarantine_file::record(&*self.log().data_dir(), &reason),
+                Effect::Quarantine(reason) => quarantine_file::record(self.log(), reason, halts),
                 Effect::Halt(reason) => return Err(Halted(reason)),
             }
         }
@@ -302,6 +321,13 @@ impl ReplicaIo {
     /// Connects the replica to these servers.
     pub fn link(&mut self, peers: Box<dyn PeerLinks>) {
         self.peers = Some(peers);
+    }
+
+    fn protect_transfers(&mut self) {
+        let peers = self.replica.snapshot_peers();
+        if std::mem::replace(&mut self.snapshot_peers, peers) != peers {
+            self.peers().tolerate_silence(peers);
+        }
     }
 
     /// Tells the links what a server at a new address may do. It follows [`ReplicaIo::follow_members`], so that no address of the

@@ -60,6 +60,8 @@ pub(crate) struct RoleLog {
     role: (RoleChange, Instant),
     read_only: bool,
     late: bool,
+    /// Time of the last log line about an interruption.
+    interrupted_at: Option<Instant>,
     /// Reason that the last attempt to get another part has ended. Many attempts can end in the same way; that is
     /// logged once.
     attempt_ended: Option<RoleEnded>,
@@ -73,6 +75,7 @@ impl Default for RoleLog {
             role: (RoleChange::Looking, Instant::default()),
             read_only: false,
             late: false,
+            interrupted_at: None,
             attempt_ended: None,
             counts: SyncCounts::default(),
             measures: RoleMeasures::default(),
@@ -107,6 +110,9 @@ impl RoleLog {
                 false if replica.is_stopped_by_divergence() => tracing::warn!("diverged: {why}"),
                 false => tracing::warn!("still no leader; {why}"),
             }
+        } else if replica.is_interrupted() && self.interrupted_at.is_none_or(|at| now.since(at) >= NO_LEADER_REPORT) {
+            self.interrupted_at = Some(now);
+            tracing::warn!("contact with the ensemble is interrupted, so writes wait; {}", replica.why_no_leader());
         }
         let read_only = replica.is_read_only();
         if read_only && !self.read_only {

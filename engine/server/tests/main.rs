@@ -14,6 +14,7 @@ mod clients;
 mod clocks;
 mod commands;
 mod containers;
+mod degraded;
 mod deploy;
 mod differential;
 mod documents;

@@ -1,6 +1,6 @@
 //! The command line.
 
-use clap::{Args, Parser, Subcommand};
+use clap::{Args, Parser, Subcommand, ValueEnum as _};
 use ringkeeper_sim::Outcome;
 use ringkeeper_sim::exhaustive::Exhaustive;
 use ringkeeper_sim::operator;
@@ -327,7 +327,7 @@ struct Found {
 
 impl Campaign {
     fn run(&self) -> bool {
-        let modes = self.mode.map_or(vec![Mode::Safety, Mode::Liveness, Mode::Membership], |mode| vec![mode]);
+        let modes = self.mode.map_or(Mode::value_variants().to_vec(), |mode| vec![mode]);
         // All are run, even if the first one fails.
         modes.into_iter().filter(|mode| !self.run_mode(*mode)).count() == 0
     }
@@ -387,8 +387,8 @@ fn report(mode: Mode, seeds: u64, took: Duration, found: &Found) -> bool {
         println!("  {times:>12} {what}");
     }
     println!("  slowest: seed {} with {:.1} s", found.slowest.1, found.slowest.0.as_secs_f64());
-    // In the other mode servers lose no data.
-    let expects_all = seeds >= ENOUGH && mode != Mode::Membership;
+    // In the other modes servers lose no data.
+    let expects_all = seeds >= ENOUGH && matches!(mode, Mode::Safety | Mode::Liveness);
     let missing = if expects_all { found.seen.missing() } else { Vec::new() };
     for what in &missing {
         println!("  never happened: {what}");

@@ -33,7 +33,7 @@ A *learner* is a follower or an observer. Message names follow ZooKeeper's. *On 
 | `Ack` | learner, leader | All transactions through this zxid | Acknowledges proposals. |
 | `Commit` | leader, learner | The transactions, on a quorum | The learner may apply the transactions. |
 | `Confirm`, `Confirmed` | leader, learner, and back | | Checks that the leader is still the leader. |
-| `Payload` | both | | Forwarded requests, error responses, session heartbeats and digests of the tree. |
+| `Payload` | both | | Forwarded requests, error responses, session heartbeats, silent sessions and digests of the tree. |
 | `FedBy` | observer, leader | That history, then the epoch | The observer has received the history from a follower, which relays the leader's messages. |
 | `UpToDateFor`, `PayloadFor` | leader, follower, observer | As for `UpToDate` | `UpToDate` and `Payload` for an observer that replicates from the follower. |
 | `Proof` | leader, learner | | Comes before `Sync`: fingerprints by which the learner [compares the histories](divergence.md). |

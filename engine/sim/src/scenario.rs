@@ -269,6 +269,11 @@ pub const SCENARIOS: &[Scenario] = &[
         }
     }),
     force("the disk of the leader hangs", &["leader established"], |plan| for_good(plan, Permanent::HungDisk)),
+    force("a follower needs the log of a leader whose disk hangs", &["election during a disk hang"], |plan| {
+        (plan.limits.history_bytes, plan.faults_end) = (16 << 10, 12_000 * MS);
+        at(plan, 300, Fault::Kill(Who::Other(0), 5_000 * MS));
+        at(plan, 5_200, Fault::HungDisk(Who::Leader, 6_800 * MS));
+    }),
     force("a disk is full for good", &["full disk", "leader established"], |plan| for_good(plan, Permanent::FullDisk)),
     force("disks are full for a while", &["full disk"], |plan| {
         for n in 0..3 {
@@ -519,6 +524,14 @@ pub const BUGS: &[Bug] = &[
     bug("members answered early", Defect::MembersAnsweredEarly, Mode::Membership),
     bug("groups forgotten", Defect::GroupsForgotten, Mode::Membership),
     bug("voters of the configuration alone", Defect::VotersAsConfigured, Mode::Membership),
+    bug("interruption ends a role", Defect::InterruptionEndsRole, Mode::Degraded),
+    bug("interruption expires sessions", Defect::InterruptionNotExcused, Mode::Degraded),
+    bug("election restarts sessions", Defect::ElectionRestartsSessions, Mode::Degraded),
+    bug("election restarts the reaper", Defect::ElectionRestartsReaper, Mode::Degraded),
+    bug("equally slow disk deposes", Defect::EqualDiskDeposes, Mode::Degraded),
+    bug("slow disk ends a candidacy", Defect::SlowDiskEndsCandidacy, Mode::Degraded),
+    bug("late ping ignored", Defect::LatePingIgnored, Mode::Degraded),
+    bug("lag measured on the disk", Defect::LagMeasuredOnDisk, Mode::Degraded),
 ];
 
 // Runs plans, and tells how they ended.

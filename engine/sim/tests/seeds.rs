@@ -26,6 +26,11 @@ fn liveness_holds_for_an_undisturbed_quorum() {
     run(Mode::Liveness, 0..10);
 }
 
+#[test]
+fn degraded_ensembles_keep_writing_expiring_and_catching_up() {
+    run(Mode::Degraded, 0..10);
+}
+
 /// These seeds meet the same situations again, as long as the servers take the same steps.
 #[test]
 fn regression_seeds_pass() {

@@ -99,8 +99,14 @@ impl Health {
         let (status, summary) = match (leader, servers.len()) {
             (_, 1) if is_quorum_lost => (HealthStatus::Down, format!("{} is running but has no leader", servers[0].0)),
             (_, listed) if is_quorum_lost => {
-                let what =
-                    if is_bootstrapping(&servers) { "a new ensemble needs all its voters" } else { "quorum lost" };
+                let what = match servers
+                    .iter()
+                    .any(|(_, result)| reaches_all_voters(result) || result.cause().is_some_and(Cause::awaits_disk))
+                {
+                    _ if is_bootstrapping(&servers) => "a new ensemble needs all its voters",
+                    true => "no leader",
+                    false => "quorum lost",
+                };
                 (HealthStatus::Down, format!("{what}, {} of {listed} servers running", running(&servers)))
             }
             _ if serving.is_empty() => (HealthStatus::Down, "no server is serving".to_owned()),
@@ -259,6 +265,9 @@ fn next_step(name: &str, result: &PollResult) -> Option<String> {
                 format!(
                     "{name} suggests a recovery command above; see docs/guides/backup-and-recovery.md before you run it"
                 )
+            }
+            NotServing::NoLeader(cause) if cause.lags() => {
+                format!("check the disk (dataLogDir) and the CPU of {name}: it has a leader, but does not keep up")
             }
             NotServing::NoLeader(Cause::Copying) => {
                 format!("check that {name} can reach the ZooKeeper servers in takeover.from; see its log")
@@ -464,5 +473,21 @@ mod tests {
         for result in [stopped(), not_serving("disk full"), not_serving("no leader: leaderServes=no")] {
             assert_eq!(health_of(&[result]).summary, "no server is serving");
         }
+    }
+
+    #[test]
+    fn a_slow_disk_is_not_reported_as_a_lost_quorum_or_a_network_fault() {
+        let not_serving = |why: &str| PollResult::Unavailable(ProbeError::NotServing(format!("no leader: {why}")));
+        let electing =
+            not_serving("reachable voters: 2 of 3; unreachable: server 3; waiting for a slow disk on server 1");
+        let health =
+            Health::from_results(vec![("a:1".into(), electing), ("c:1".into(), PollResult::Unreachable("x".into()))]);
+        assert_eq!(
+            [&health.summary, &health.next[0]],
+            ["no leader, 1 of 2 servers running", "waiting for a slow disk on server 1"]
+        );
+        let step =
+            next_step("a:1", &not_serving("this server lags behind the committed transactions: its disk is slow"));
+        assert!(step.is_some_and(|step| step.starts_with("check the disk")));
     }
 }

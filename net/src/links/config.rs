@@ -56,7 +56,7 @@ pub struct LinkLimits {
     pub retry_max: Duration,
     /// A link whose unsent output exceeds this many bytes is dropped: its peer does not read.
     pub max_queued: usize,
-    /// A link on which nothing comes for this time, or half as long again, ends; zero: never. After a network partition the
+    /// A link on which nothing comes for this time, or a sixth longer, ends; zero: never. After a network partition the
     /// kernel may repeat its bytes only after minutes, and a new connection works at once.
     pub silence: Duration,
     /// Time that sent bytes may stay unacknowledged before the kernel ends the connection (`TCP_USER_TIMEOUT`); zero

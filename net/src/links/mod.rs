@@ -131,6 +131,8 @@ pub struct Links {
     unsettled: Cell<bool>,
     /// Time of the next look for silent links.
     next_look: Cell<Instant>,
+    /// Peers whose links do not end for their silence.
+    may_be_silent: Cell<ServerSet>,
     pub(crate) strangers: RefCell<Warnings>,
     pub(crate) contradictions: RefCell<Contradictions>,
     /// The service was called since the last [`LinkService::received`].
@@ -181,6 +183,7 @@ impl Links {
             unflushed: RefCell::default(),
             unsettled: Cell::new(true),
             next_look: Cell::new(Instant::now()),
+            may_be_silent: Cell::default(),
             strangers: RefCell::default(),
             contradictions: RefCell::default(),
             called: Cell::default(),
@@ -461,9 +464,14 @@ impl Links {
         self.unsettled.set(next.is_some());
     }
 
+    /// Exempts the links to these peers from [`LinkLimits::silence`], and no others.
+    pub fn tolerate_silence(&self, peers: ServerSet) {
+        self.may_be_silent.set(peers);
+    }
+
     /// Ends links that bring nothing. Returns the time of the next look at them.
     fn end_silent(&self, now: Instant) -> Option<Instant> {
-        const LOOKS: u8 = 2;
+        const LOOKS: u8 = 6;
         if self.limits.silence.is_zero() {
             return None;
         }
@@ -472,7 +480,8 @@ impl Links {
             let up: Vec<Rc<Link>> =
                 self.table.borrow().values().filter(|link| link.stage() == Stage::Up).cloned().collect();
             for link in up {
-                if link.silent_looks.replace(link.silent_looks.get() + 1) == LOOKS {
+                let looks = link.silent_looks.replace(link.silent_looks.get().saturating_add(1));
+                if looks >= LOOKS && !link.peer.get().is_some_and(|peer| self.may_be_silent.get().contains(peer)) {
                     self.end(&link, End::Down(LinkDown::Silent));
                 }
             }

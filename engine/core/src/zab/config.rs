@@ -49,10 +49,12 @@ settings! {
         pub join: Duration = Duration::from_millis(500),
         /// A leader steps down if its quorum makes no progress in catching up for this time.
         pub sync: Duration = Duration::from_secs(20),
-        /// A leader steps down if its log makes no progress for this time.
+        /// Longest time that a server keeps its role without contact to its leader or quorum.
+        pub interruption: Duration = Duration::from_secs(5),
+        /// A disk that keeps a write waiting for this time is stalled.
         pub disk_stall: Duration = Duration::from_secs(2),
-        /// A follower stops serving if its own disk lacks committed transactions for this time; if the disk is full,
-        /// for a tenth of it.
+        /// A follower stops serving if it lacks committed transactions for this time; if its disk is full, for a tenth of
+        /// it.
         pub lag: Duration = Duration::from_secs(5),
     }
 }

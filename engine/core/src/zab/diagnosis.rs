@@ -3,7 +3,7 @@
 use super::election::{Electorate, Statuses};
 use super::{Quorum, Role, RoleStatus, Status, Voters, VotingRights, Zab};
 use crate::ids::{ServerId, Zxid};
-use crate::text::{Cause, LEAVE_FLAG, NEEDS_ALL_VOTERS, NO_QUORUM};
+use crate::text::{AWAITS_DISK, Cause, LAGS, LEAVE_FLAG, NEEDS_ALL_VOTERS, NO_QUORUM};
 use crate::voters::{ServerSet, VoterSets};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -67,6 +67,7 @@ impl Zab {
             older_leader,
             voter_sets,
             contradictions,
+            delay: self.explain_delay(&statuses),
         };
         let mut said = view.say();
         if self.shared.storage.is_full() {
@@ -86,6 +87,40 @@ impl Zab {
             [] => said,
             _ => format!("{said}; the disk is full on {}: free some space there", list(&others)),
         }
+    }
+
+    /// Names the link or the disk for which this server waits, if it reaches a quorum.
+    fn explain_delay(&self, statuses: &Statuses) -> Option<String> {
+        let (shared, quorum) = (&self.shared, self.shared.voters.quorum());
+        if !quorum.is_reached_by(|id| statuses.get(id).is_some()) {
+            return None;
+        }
+        let leader = statuses.all().find_map(|(id, status)| match status.role {
+            RoleStatus::Following { leader } => Some(leader),
+            role => (role == RoleStatus::Leading).then_some(id),
+        });
+        // A voter that no server hears is probably stopped.
+        let is_running = |id: &ServerId| statuses.all().any(|(_, status)| status.candidacy.reaches(*id));
+        let broken_link = statuses.all().find_map(|(id, status)| {
+            let missed: Vec<ServerId> =
+                quorum.voters().filter(|voter| status.misses(*voter)).filter(is_running).collect();
+            (!missed.is_empty()).then(|| {
+                format!("server {} receives nothing from {}: check the network between them", id.0, list(&missed))
+            })
+        });
+        let disks = match self.leading() {
+            _ if self.interruption.is_some() => Vec::new(),
+            Some(leading) => leading.awaited_disks(shared),
+            None => shared.storage.progress_if_busy().map(|_| shared.id()).into_iter().collect(),
+        };
+        Some(match (broken_link, leader) {
+            _ if !disks.is_empty() => format!("{AWAITS_DISK} {}: check its fsync latency", list(&disks)),
+            (Some(link), _) => link,
+            (None, Some(leader)) if leader != shared.id() => {
+                format!("waiting for server {}, which is elected: its log has the reason", leader.0)
+            }
+            (None, _) => "an election is in progress: if that lasts, check the other servers' logs".to_owned(),
+        })
     }
 
     /// Returns the way to begin a new ensemble with this server's data.
@@ -168,10 +203,7 @@ impl Zab {
             Some(_) => FULL,
             None => "its transaction log disk is slow or stalled, or it is still catching up",
         };
-        format!(
-            "this server lags behind the committed transactions: {why}; it resumes serving automatically when it has \
-             caught up"
-        )
+        format!("{LAGS}: {why}; it resumes serving automatically when it has caught up")
     }
 }
 
@@ -201,6 +233,8 @@ struct View<'a> {
     /// The voter sets that are active; `None` if there are too many.
     voter_sets: Option<VoterSets>,
     contradictions: &'a [String],
+    /// Why there is no leader although a quorum is reachable; `None` if none is.
+    delay: Option<String>,
 }
 
 impl View<'_> {
@@ -236,6 +270,7 @@ impl View<'_> {
             self.seed_conflict(),
             self.barred(),
             self.changing(),
+            self.delay.clone().filter(|delay| delay.starts_with(AWAITS_DISK)),
         ];
         let reasons: Vec<String> = reasons.into_iter().flatten().collect();
         let reasons: Vec<&str> = self.contradictions.iter().chain(&reasons).map(String::as_str).collect();
@@ -244,7 +279,7 @@ impl View<'_> {
         }
         match self.electorate {
             Electorate::Nobody => self.missing_voters(),
-            _ => NO_QUORUM.to_owned(),
+            _ => self.delay.clone().unwrap_or_else(|| NO_QUORUM.to_owned()),
         }
     }
 

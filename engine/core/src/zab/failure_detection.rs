@@ -2,7 +2,7 @@
 //! recent gap between its messages, within bounds. So three servers and their load on two busy cores do not lose each
 //! other, and servers with cores of their own notice a failure early.
 
-use super::{Message, Timing, Zab};
+use super::{Effect, Message, Notice, Timing, Zab};
 use crate::ids::{Instant, ServerId};
 use core::time::Duration;
 
@@ -44,12 +44,19 @@ impl PeerLiveness {
     }
 
     /// Returns the time without a message after which the peer is declared failed.
-    ///
-    /// The shortest one grows with the distance. TCP needs more than a round trip to send a lost packet again, and some
-    /// congestion controls, such as BBR, almost stop for a round trip every few seconds.
     pub(super) fn timeout(&self, timing: &Timing) -> Duration {
-        let least = timing.silence_min + self.round_trip * 2;
-        (self.gap * timing.silence_factor).max(least).min(timing.silence_max)
+        (self.gap * timing.silence_factor).max(self.shortest_timeout(timing)).min(timing.silence_max)
+    }
+
+    /// It grows with the distance. TCP needs more than a round trip to send a lost packet again, and some congestion
+    /// controls, such as BBR, almost stop for a round trip every few seconds.
+    fn shortest_timeout(&self, timing: &Timing) -> Duration {
+        timing.silence_min + self.round_trip * 2
+    }
+
+    /// Returns true if the peer has been heard so recently that it is far from any timeout.
+    pub(super) fn is_punctual(&self, now: Instant, timing: &Timing) -> bool {
+        self.silence(now) <= self.shortest_timeout(timing) / 2
     }
 
     pub(super) fn last_heard(&self) -> Instant {
@@ -72,6 +79,18 @@ impl Zab {
     pub fn round_trip(&mut self, peer: ServerId, takes: Duration) {
         if let Some(liveness) = self.shared.peers.liveness_mut(peer) {
             liveness.round_trip = takes;
+        }
+    }
+
+    /// Reports the gap in a peer's messages that ends now, if it was long enough for a failover.
+    pub(super) fn report_silence(&mut self, peer: ServerId) {
+        let shared = &self.shared;
+        let Some(liveness) = shared.peers.liveness(peer) else { return };
+        let silence = liveness.silence(shared.now);
+        // The links of observers may be spare ones, with fewer pings.
+        let is_regular = || [peer, shared.id()].iter().all(|id| shared.voters.quorum().is_voter(*id));
+        if silence > liveness.shortest_timeout(&shared.timing) && (is_regular() || !shared.is_alive(peer)) {
+            self.shared.emit(Effect::Notice(Notice::MissedHeartbeats { peer, silence }));
         }
     }
 

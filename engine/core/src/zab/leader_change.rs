@@ -80,7 +80,7 @@ pub enum StepDown {
     Paused,
     #[error("an event loop of this server is stalled most of the time, and another server can lead")]
     Stalling,
-    #[error("this server's transaction log has stalled")]
+    #[error("this server's transaction log has stalled, and a quorum of the others has faster disks")]
     DiskStalled,
     #[error("followers' disks have stalled, and another server is connected to enough other voters")]
     FollowersStalled,
@@ -110,8 +110,12 @@ pub enum LeaveLeader {
     LinkLost,
     #[error("missed heartbeats")]
     Silent,
+    #[error("it has lost contact with the other servers")]
+    NoQuorum,
     #[error("it did not respond in time")]
     NoAnswer,
+    #[error("its response to an earlier attempt to join arrived late")]
+    LateResponse,
     #[error("it is no longer the leader")]
     LeadsNoMore,
     #[error("it no longer follows the leader")]
@@ -149,10 +153,10 @@ pub enum Notice {
     )]
     FoundsAnew { last: Zxid },
     #[error(
-        "repeated elections after missed heartbeats: the failure-detection timeout is temporarily raised to {} ms; check the network \
-         and CPU quotas, or raise ensemble.silence.min.ms", .timeout.as_millis()
+        "missed heartbeats from server {} for {} ms: check the network to it for packet loss, and its host for pauses",
+        .peer.0, .silence.as_millis()
     )]
-    TimeoutRaised { timeout: Duration },
+    MissedHeartbeats { peer: ServerId, silence: Duration },
     /// The driver should end the link, and reject further connections of that process.
     #[error(
         "rejected a server that claims to be server {}: its disk was replaced, and it is not at that member's address. Stop it, or \

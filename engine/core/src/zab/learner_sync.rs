@@ -358,6 +358,16 @@ impl LearnerSync {
         self.begin(shared, leader, SyncStart::Trunc(before), before);
     }
 
+    /// Returns true if the learner's next data must come from this server's disk.
+    pub(super) fn reads_files(&self) -> bool {
+        !matches!(self.source, Source::Memory)
+    }
+
+    /// Returns the learner from the announcement of its snapshot until it has acknowledged the history.
+    pub(super) fn snapshot_receiver(&self) -> Option<ServerId> {
+        (matches!(self.start, Some(SyncStart::Snap(_))) && !self.has_history()).then_some(self.to)
+    }
+
     /// Returns the number of bytes of the snapshot that may be sent now; `None` if the learner receives none.
     pub(super) fn snapshot_window(&self) -> Option<u64> {
         let Source::Snapshot(snapshot) = &self.source else { return None };

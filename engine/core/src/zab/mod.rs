@@ -19,13 +19,13 @@
 //! | How does a follower catch up? | the transitions of its `Phase` | `follower/catch_up.rs` |
 //! | Where does a follower acknowledge a write? | `Following::acknowledge_proposals` | `follower/replication.rs` |
 //! | Where is a write committed? | `Leading::commit_acknowledged` | `leader/commit.rs` |
+//! | When do missed heartbeats end a role? | `Zab::is_worth_waiting` | `interruption.rs` |
 //! | What must always hold? | [`Zab::invariants`] | `invariants.rs` |
 //!
 //! A statement `inject_bug!(…)` makes the code after it wrong on purpose, for tests that must notice that. It does
 //! nothing in a release build, and a reader can skip it.
 
 mod attempts;
-mod backoff;
 mod bootstrap;
 mod config;
 mod diagnosis;
@@ -36,7 +36,9 @@ mod fingerprints;
 mod follower;
 mod history;
 mod identity;
+mod interruption;
 mod invariants;
+mod lag;
 mod leader;
 mod leader_change;
 mod learner_sync;
@@ -76,8 +78,10 @@ use crate::frame::FrameBatch;
 use crate::ids::{Instant, ServerId, Zxid};
 use crate::shared_bytes::Payload;
 use crate::voters::{ServerSet, VoterSet};
-use backoff::Backoff;
+use core::time::Duration;
 use election::{Abstention, Looking};
+use interruption::{Grace, Interruption};
+use lag::Lag;
 use leader::Leading;
 use learner_sync::{LeaderEpoch, LearnerSync};
 use role::Role;
@@ -98,7 +102,10 @@ pub struct Zab {
     laggards: ServerSet,
     abstention: Abstention,
     stalls: Stalls,
-    backoff: Backoff,
+    interruption: Option<Interruption>,
+    grace: Grace,
+    /// How far this server's disk is behind its history.
+    log_lag: Lag,
     /// Timestamps of the last change of leaders; `None` until the time is known.
     change: Option<LeaderChange>,
     /// Set while this server copies a ZooKeeper ensemble: it takes no part in consensus.
@@ -148,7 +155,9 @@ impl Zab {
         let takeover = (config.copies && epochs.ensemble == 0).then(Takeover::default);
         Zab {
             takeover,
-            backoff: Backoff::new(config.timing.silence_min),
+            interruption: None,
+            grace: Grace::default(),
+            log_lag: Lag::default(),
             shared: Shared::new(config, epochs, state, tail),
             role: Role::Looking(Looking::default()),
             avoided: BTreeMap::new(),
@@ -168,7 +177,7 @@ impl Zab {
 
     pub fn link_down(&mut self, peer: ServerId) {
         self.check_stall();
-        self.backoff.link_down(peer);
+        self.report_silence(peer);
         // Clones must not take over because the operator has stopped the original first.
         if !self.shared.has_conflicting_clone() {
             self.shared.divergence.forget(peer);
@@ -192,13 +201,9 @@ impl Zab {
             return self.heartbeat_sent(at);
         }
         self.check_stall();
-        let now = self.shared.now;
+        self.report_silence(from);
         let Some(liveness) = self.shared.peers.liveness_mut(from) else { return };
-        let silence = liveness.silence(now);
-        liveness.heard(now, &self.shared.timing);
-        if self.backoff.suspects(from) {
-            self.silence_ended(silence);
-        }
+        liveness.heard(self.shared.now, &self.shared.timing);
         match (&mut self.role, message) {
             (_, Message::Status(status)) => self.on_status(from, &status),
             (_, Message::Standalone(history)) => self.shared.on_standalone(from, &history),
@@ -233,6 +238,10 @@ impl Zab {
         }
         self.shared.check_identity(from, status);
         self.peer_became(from, status.role);
+        // A failover must not wait for the next tick.
+        if self.following().is_some_and(|following| following.lost_contact(&self.shared).is_some()) {
+            self.end_role_if_that_helps();
+        }
     }
 
     /// Returns true if a peer's voter set differs from this server's, and only their configurations can be the cause.
@@ -303,7 +312,8 @@ impl Zab {
     /// Checks timeouts and sends heartbeats. Called every few milliseconds.
     pub fn tick(&mut self) {
         self.check_stall();
-        self.recover_timeout();
+        self.log_lag.watch(self.last(), self.shared.storage.durable(), self.shared.now);
+        self.watch_contact();
         match &mut self.role {
             Role::Leading(leading) => {
                 if let Err(why) = leading.tick(&self.shared) {
@@ -521,9 +531,19 @@ impl Zab {
 
     /// Returns, for each learner that needs more than the transactions in memory, the last one that it has been sent.
     pub fn log_needed_after(&self) -> impl Iterator<Item = Zxid> {
+        self.syncs().filter_map(LearnerSync::log_needed_after)
+    }
+
+    /// Returns the synchronisations of this leader's learners, or of this follower's observers.
+    fn syncs(&self) -> impl Iterator<Item = &LearnerSync> {
         let learners = self.leading().into_iter().flat_map(Leading::syncs);
         let observers = self.following().into_iter().flat_map(|following| following.observers.syncs());
-        learners.chain(observers).filter_map(LearnerSync::log_needed_after)
+        learners.chain(observers)
+    }
+
+    /// Returns the time that transactions wait for this server's disk, unless that is full.
+    pub fn log_lag(&self) -> Duration {
+        if self.shared.storage.is_full() { Duration::ZERO } else { self.log_lag.recent(self.shared.now) }
     }
 
     /// Returns true from the announcement of a leader's snapshot until it is in place, or has failed.
@@ -533,8 +553,9 @@ impl Zab {
 
     /// Returns true if this server does not serve only because it has yet to get a leader's snapshot or transactions.
     pub fn is_catching_up(&self) -> bool {
+        let is_blocked = self.shared.storage.is_full() || self.interruption.is_some();
         self.takeover.is_none() && self.is_installing()
-            || !self.shared.storage.is_full() && self.following().is_some_and(follower::Following::is_catching_up)
+            || !is_blocked && self.following().is_some_and(follower::Following::is_catching_up)
     }
 
     /// Moves all pending outputs to `into`, in order.
@@ -588,7 +609,7 @@ impl Zab {
             && (no_peer_is_full || voters.quorum().is_reached_by(|id| peers.status(id).is_none_or(|peer| !peer.full)))
     }
 
-    /// Returns true if this server follows, but its clients are better off elsewhere. Either its own disk has lacked
+    /// Returns true if this server follows, but its clients are better off elsewhere. Either it has lacked
     /// committed transactions for too long, and they would read older and older states; or the leader does not hear it,
     /// and their writes would wait for ever.
     pub fn is_lagging(&self) -> bool {

@@ -203,7 +203,7 @@ impl Shared {
     /// try for a long time.
     fn is_follower_of(&self, id: ServerId, leader: ServerId) -> bool {
         let (Some(status), Some(leaders)) = (self.reachable(id), self.reachable(leader)) else { return false };
-        status.role == RoleStatus::Following { leader } && status.current == leaders.current
+        status.role == RoleStatus::Following { leader } && status.current == leaders.current && !status.misses(leader)
     }
 
     /// Chooses among the masters by this observer's ID, so that observers spread over them.

@@ -2,6 +2,7 @@
 
 use super::election::{Electorate, Looking};
 use super::follower::Following;
+use super::interruption::Grace;
 use super::leader::Leading;
 use super::{Effect, LeaveLeader, Output, RoleChange, RoleEnded, RoleStatus, StepDown, Unsettled, Zab};
 use crate::defect::inject_bug;
@@ -52,6 +53,7 @@ impl Zab {
     }
 
     fn note_elected(&mut self) {
+        (self.interruption, self.grace) = (None, Grace::default());
         if let Some(change) = &mut self.change {
             change.elected(self.shared.now);
         }
@@ -66,6 +68,7 @@ impl Zab {
         let pause = match why {
             LeaveLeader::LinkLost
             | LeaveLeader::LeadsNoMore
+            | LeaveLeader::NoQuorum
             | LeaveLeader::FollowsNoMore
             | LeaveLeader::BecameVoter
             | LeaveLeader::BetterSource => Duration::ZERO,
@@ -125,7 +128,7 @@ impl Zab {
             self.shared.emit(Effect::AbortInstall);
         }
         self.shared.emit(Effect::RoleEnded(ended));
-        self.note_timeout(ended);
+        self.note_role_ended(ended);
         self.shared.out.push(Output::Role(RoleChange::Looking));
         // This server may lead again in the same iteration. Learners that did not hear of the end of its epoch would
         // wait in it for ever.

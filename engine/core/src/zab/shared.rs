@@ -19,7 +19,6 @@ use std::sync::Arc;
 #[derive(Clone, Hash, Debug)]
 pub(super) struct Shared {
     settings: Settings,
-    /// The configured timeouts, except that `backoff.rs` may raise `silence_min`.
     pub(super) timing: Timing,
     pub(super) now: Instant,
     pub(super) voters: VoterState,

@@ -10,31 +10,28 @@
 #[cfg(doc)]
 use super::Message;
 use super::failure_detection::PeerLiveness;
-use super::{LeaderChange, Role, StepDown, Zab};
+use super::{LeaderChange, Role, Zab};
 use crate::ids::Instant;
 use core::time::Duration;
 
 #[derive(Clone, Hash, Debug)]
 pub(super) struct Stalls {
     /// This server as its peers see it: every iteration, and every heartbeat of the watchdog, is a sign of life.
-    pub(super) own: PeerLiveness,
-    /// Time of the watchdog's last heartbeat.
-    busy_until: Instant,
-    /// Time of the previous iteration, until the gap after it has been checked.
-    unchecked: Option<Instant>,
+    own: PeerLiveness,
+    /// True until the gap before this iteration has been checked.
+    is_unchecked: bool,
     /// See [`Zab::set_stalling`].
     pub(super) is_stalling: bool,
 }
 
 impl Stalls {
     pub(super) fn new(now: Instant) -> Stalls {
-        Stalls { own: PeerLiveness::new(now), busy_until: Instant::default(), unchecked: None, is_stalling: false }
+        Stalls { own: PeerLiveness::new(now), is_unchecked: false, is_stalling: false }
     }
 }
 
 impl Zab {
-    /// Advances the clock to `now`. The time for which this server could not read does not count as silence of its
-    /// peers.
+    /// Advances the clock to `now`. The time for which this server could not read counts towards no timeout.
     pub fn advance_clock(&mut self, now: Instant) {
         self.check_stall();
         let previous = self.shared.now;
@@ -43,11 +40,17 @@ impl Zab {
             self.change = Some(LeaderChange::begins(now));
             self.stalls = Stalls::new(now);
         } else {
-            self.stalls.unchecked = Some(previous);
+            self.stalls.is_unchecked = true;
         }
         let lost = now.since(previous).saturating_sub(self.usual_gap());
         if !lost.is_zero() {
             self.shared.peers.discount_local_pause(now, lost);
+            self.log_lag.discount(lost);
+            match &mut self.role {
+                Role::Leading(leading) => leading.extend_timeouts(lost),
+                Role::Following(following) => following.extend_timeouts(lost),
+                Role::Looking(_) => {}
+            }
         }
     }
 
@@ -58,26 +61,18 @@ impl Zab {
 
     /// Notes a heartbeat of the watchdog. It may be later than the time of this iteration, which has been slow already.
     pub(super) fn heartbeat_sent(&mut self, at: Instant) {
-        self.stalls.busy_until = at;
         self.note_own_activity(at);
     }
 
     /// Checks the gap before this iteration. That happens after the watchdog's heartbeats are known, and before any
     /// other input is handled.
     pub(super) fn check_stall(&mut self) {
-        let Some(previous) = self.stalls.unchecked.take() else { return };
-        let now = self.shared.now;
-        self.note_own_activity(now);
-        let busy = self.stalls.busy_until.min(now).since(previous).saturating_sub(self.usual_gap());
-        match &mut self.role {
-            _ if busy.is_zero() => {}
-            Role::Leading(leading) => leading.extend_timeouts(busy),
-            Role::Following(following) => following.extend_timeouts(busy),
-            Role::Looking(_) => {}
+        if core::mem::take(&mut self.stalls.is_unchecked) {
+            self.note_own_activity(self.shared.now);
         }
     }
 
-    /// Steps down if this leader has shown no sign of life for longer than its followers wait: they may have elected
+    /// Interrupts this leader if it has shown no sign of life for longer than its followers wait: they may have elected
     /// another one. Servers on busy cores pause again and again; their followers have seen such gaps, too, and wait
     /// longer. A candidate has no followers yet that could have declared it failed.
     fn note_own_activity(&mut self, at: Instant) {
@@ -87,8 +82,7 @@ impl Zab {
             return;
         }
         if gap > timeout.max(self.usual_gap()) && self.broadcast().is_some() && !self.shared.is_only_voter() {
-            self.step_down(StepDown::Paused);
-            self.silence_ended(gap);
+            self.interrupt(self.shared.id(), own.last_heard(), true);
         }
         self.stalls.own.heard(at, &self.shared.timing);
     }

@@ -104,6 +104,18 @@ impl Status {
         if let Voters::Known { configured, .. } = self.voters { Some(configured) } else { None }
     }
 
+    /// Returns true if the server reports that it does not hear this voter.
+    pub(super) fn misses(&self, voter: ServerId) -> bool {
+        let is_listed = || self.configured().is_some_and(|voters| voters.contains(voter));
+        !self.candidacy.reaches(voter) && !self.candidacy.is_withdrawn() && is_listed()
+    }
+
+    /// Returns true if the server reports that it hears too few voters to commit anything.
+    pub(super) fn misses_its_quorum(&self) -> bool {
+        let voters = self.configured().filter(|voters| voters.iter().any(|id| self.misses(id)));
+        voters.is_some_and(|voters| !Quorum::of(voters).is_reached_by(|id| self.candidacy.reaches(id)))
+    }
+
     pub(super) fn is_looking(&self) -> bool {
         matches!(self.role, RoleStatus::Looking { .. })
     }

@@ -90,6 +90,7 @@ impl ServerContext {
                 .copy_warning()
                 .into_iter()
                 .chain(io.learner_warning())
+                .chain(io.slowness_warnings())
                 .chain(io.replica.explain_divergence().filter(|_| status.serving))
                 .collect(),
             settings: Arc::clone(&self.live.current().settings),

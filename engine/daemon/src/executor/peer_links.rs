@@ -251,6 +251,10 @@ impl PeerLinks for Peers {
         self.set_peers(self.configured_peers.to_vec());
     }
 
+    fn tolerate_silence(&self, peers: ServerSet) {
+        self.links.tolerate_silence(peers);
+    }
+
     fn stop_dialling(&self, peers: ServerSet) {
         self.links.await_peers(peers);
     }

@@ -11,7 +11,7 @@ mod risk;
 mod tests;
 
 pub use error_phrase::ErrorPhrase;
-pub use not_serving::{CHOOSE_A_SIDE, Cause, LEAVE_FLAG, NEEDS_ALL_VOTERS, NO_QUORUM, NotServing};
+pub use not_serving::{AWAITS_DISK, CHOOSE_A_SIDE, Cause, LAGS, LEAVE_FLAG, NEEDS_ALL_VOTERS, NO_QUORUM, NotServing};
 pub use notice::Notice;
 pub use risk::Risk;
 

@@ -9,6 +9,11 @@ pub const NO_QUORUM: &str = "no quorum: a majority of the voters must be running
 /// Advice of an empty server that only misses other voters.
 pub const NEEDS_ALL_VOTERS: &str = "bootstrapping a new ensemble requires all of its voters: start the others";
 
+/// Beginning of the reason of a server that has a leader, and does not keep up with it.
+pub const LAGS: &str = "this server lags behind the committed transactions";
+/// Beginning of the advice of a server whose quorum is running, and is storing the result of an election.
+pub const AWAITS_DISK: &str = "waiting for a slow disk on";
+
 /// Advice where servers have different data.
 pub const CHOOSE_A_SIDE: &str = "keep the directories of all servers, since each may have the only copy of acknowledged \
     writes, and see docs/guides/backup-and-recovery.md#servers-have-diverged";
@@ -102,6 +107,14 @@ impl<'a> Cause<'a> {
     pub fn is_bootstrapping(self) -> bool {
         // The second text is that of release 0.1.0.
         self.mentions(NEEDS_ALL_VOTERS) || self.mentions("when all its voters are there")
+    }
+
+    pub fn lags(self) -> bool {
+        self.mentions(LAGS)
+    }
+
+    pub fn awaits_disk(self) -> bool {
+        self.mentions(AWAITS_DISK)
     }
 
     /// Returns true if the advice has a command that gives up the other servers.

@@ -41,6 +41,8 @@ pub(super) fn timing() -> Timing {
         // Attempts in vain multiply it by 8 at most.
         join: limit / 8,
         sync: limit,
+        // A server that keeps its role for longer is one for which time has not passed yet.
+        interruption: Duration::ZERO,
         disk_stall: limit,
         lag: limit,
     }

@@ -1,6 +1,10 @@
 //! The plan that a seed stands for: the ensemble, its limits, and the faults with their times. All of it is drawn
 //! before anything runs and is plain data, so that a fault can be taken out without moving the others.
 
+mod degraded;
+
+pub use degraded::{Degradation, DegradationKind};
+
 use crate::server::{log_config, snapshot_config};
 use crate::trace::{MS, Time, US};
 use clap::ValueEnum;
@@ -20,6 +24,8 @@ pub enum Mode {
     Liveness,
     /// Clients change the membership while faults are injected; at the end, only the final members remain
     Membership,
+    /// Disks are slow, or all servers are interrupted again and again: writes, expiry and catch-up must continue
+    Degraded,
 }
 
 impl Mode {
@@ -28,6 +34,7 @@ impl Mode {
             Mode::Safety => "safety",
             Mode::Liveness => "liveness",
             Mode::Membership => "membership",
+            Mode::Degraded => "degraded",
         }
     }
 }
@@ -40,6 +47,8 @@ pub struct Plan {
     /// Voters, observers, sizes, periods.
     pub limits: Limits,
     pub faults: Vec<Planned>,
+    /// The fault of [`Mode::Degraded`].
+    pub degradation: Option<Degradation>,
     /// Faults that stay for good once the others have ended.
     pub permanent: Vec<Permanent>,
     /// Time after the beginning of `permanent` at which all servers lose power once more: then a leader has to be found
@@ -90,6 +99,9 @@ impl Budgets {
 
 impl Plan {
     pub fn of(seed: u64, mode: Mode) -> Plan {
+        if mode == Mode::Degraded {
+            return degraded::plan(seed);
+        }
         let mut rng = Rng::new(seed ^ 0x91A4);
         // In every fourth run servers may be read-only. The other draws do not depend on this.
         let read_only_after = (seed % 4 == 3).then(|| Rng::new(seed).pick(&[80 * MS, 400 * MS]));
@@ -108,7 +120,7 @@ impl Plan {
         let faults_end = if rng.percent(25) { 400 + rng.below(1_800) } else { 300 + rng.below(500) } * MS;
         let mut faults = draw(&mut rng, faults_end, limits.servers());
         let mut permanent = match mode {
-            Mode::Safety | Mode::Membership => Vec::new(),
+            Mode::Safety | Mode::Membership | Mode::Degraded => Vec::new(),
             Mode::Liveness => draw_permanent(&mut rng, limits.voters),
         };
         let clients = 2 + rng.below(4) as usize;
@@ -146,6 +158,7 @@ impl Plan {
             mode,
             limits,
             faults,
+            degradation: None,
             permanent,
             late_blackout,
             faults_end,
@@ -173,6 +186,9 @@ impl fmt::Display for Plan {
         writeln!(f, "finalized: {}", self.finalizes)?;
         writeln!(f, "{:?}", self.limits)?;
         writeln!(f, "{:?}", self.budgets)?;
+        if let Some(degradation) = &self.degradation {
+            writeln!(f, "{degradation:?}")?;
+        }
         if let Some(founding) = &self.founding {
             writeln!(f, "{founding:?}")?;
         }
@@ -212,6 +228,8 @@ pub struct Limits {
     pub batch_bytes: usize,
     pub writes_in_flight: usize,
     pub keep: usize,
+    /// True if consensus has the timeouts of a real server, and not those that follow from `silence`.
+    pub has_default_timing: bool,
     /// Shortest silence that counts.
     pub silence: Time,
     /// Time for which clients are held without a leader.
@@ -246,6 +264,7 @@ impl Limits {
             batch_bytes: rng.pick(&[4 << 10, 8 << 10]),
             writes_in_flight: rng.pick(&[1, 1, 2]),
             keep: rng.pick(&[1, 2, 3]),
+            has_default_timing: false,
             silence: rng.pick(&[60 * MS, 120 * MS, 250 * MS]),
             hold: rng.pick(&[300 * MS, 1_500 * MS]),
             read_only_after: None,
@@ -305,6 +324,9 @@ impl Limits {
     }
 
     pub fn timing(&self) -> Timing {
+        if self.has_default_timing {
+            return Timing { silence_min: Duration::from_millis(170), ..Timing::default() };
+        }
         let slow = self.silence * 4 + self.disk_delay * 500 + self.sync_delay * 4;
         Timing {
             heartbeat: Duration::from_nanos(self.silence / 6),
@@ -317,6 +339,11 @@ impl Limits {
             lag: Duration::from_nanos(slow),
             ..Timing::default()
         }
+    }
+
+    /// Time between two searches of the reaper.
+    pub fn reap_interval(&self) -> Time {
+        if self.has_default_timing { 10_000 * MS } else { 400 * MS }
     }
 
     /// Time without an iteration after which an event loop counts as hung.

@@ -154,7 +154,9 @@ impl World {
                 process.state.syncing = Some(waiting[index].clone());
                 process.state.disk_scheduled = true;
                 let takes = sync_delay / 2 + self.rng.below(sync_delay / 2);
-                return self.queue.at(self.now + takes, Event::Disk(at, life));
+                // The epoch record takes two fsyncs, which matters only if the timeouts are not fitted to the disk.
+                let is_double = self.plan.limits.has_default_timing && waiting[index] == Waiting::Job("epochs");
+                return self.queue.at(self.now + (takes << u8::from(is_double)), Event::Disk(at, life));
             }
             process.device.step(index);
             let has_rung = process.device.has_rung();
@@ -364,6 +366,7 @@ impl World {
         if shown > before {
             self.shown_first(at, shown);
         }
+        let has_hung_disk = self.servers.iter().any(|server| server.hung_until > self.now);
         let server = &mut self.servers[at];
         let Some(process) = &mut server.process else { return };
         let durable = process.replica_loop().io.durable();
@@ -420,6 +423,9 @@ impl World {
         if role != RoleChange::Looking {
             (server.sound, server.joined, server.strayed) = (true, true, false);
         }
+        if matches!(role, RoleChange::Leading { .. }) && has_hung_disk {
+            self.seen.note("election during a disk hang");
+        }
     }
 }
 
@@ -442,7 +448,10 @@ const LOOK: Time = 10 * MS;
 impl World {
     /// Runs the plan to its end.
     pub fn run(&mut self) {
-        self.run_until(self.plan.faults_end);
+        match self.plan.degradation {
+            Some(degradation) => self.run_degraded(degradation),
+            None => self.run_until(self.plan.faults_end),
+        }
         self.mend();
         if self.has_lost_a_voter_while_growing() {
             self.finish_growth();
@@ -459,7 +468,7 @@ impl World {
             self.went_wrong = true;
             self.go_wrong_for_good();
             self.settle("although a quorum was healthy");
-            // By now the leader has written: one whose disk hangs is found out within this time.
+            // By now the leader has written: one whose disk is full or whose followers' disks hang is replaced in this time.
             let timing = self.plan.limits.timing();
             let found_out = timing.disk_stall.max(timing.silence_max).as_nanos() as Time + 10 * LOOK;
             self.run_until(self.now + found_out);
@@ -471,9 +480,9 @@ impl World {
                 "the leader's disk is full, although other servers have free space"
             );
             self.run_until(self.now + found_out);
-            // One whose syncs stay slow is near the limit of a disk that stands still, and may give way at any time.
+            // One whose own disk is slow or hung stays until that does harm, which may be at any time.
             let leads = |at: usize| leader.is_some_and(|(leader, _)| leader == at);
-            let slows_leader = |fault: &Permanent| matches!(fault, Permanent::SlowSyncs(at, _) if leads(*at));
+            let slows_leader = |fault: &Permanent| matches!(fault, Permanent::SlowSyncs(at, _) | Permanent::HungDisk(at) if leads(*at));
             if !self.plan.permanent.iter().any(slows_leader) {
                 assert_eq!(self.stable_leader(), leader, "the leader changes although a quorum is healthy");
             }
@@ -559,7 +568,7 @@ impl World {
             .all(|at| last(at) == last(leader))
     }
 
-    fn describe(&self) -> String {
+    pub(super) fn describe(&self) -> String {
         let mut text = String::new();
         for at in 0..self.servers.len() {
             let server = &self.servers[at];

@@ -201,7 +201,7 @@ impl World {
     }
 
     /// Ends the link of a server to another.
-    fn unlink(&mut self, at: usize, peer: usize) {
+    pub(super) fn unlink(&mut self, at: usize, peer: usize) {
         if let Some(generation) = self.net.forget(at, peer) {
             self.bring(at, Input::LinkDown(id(peer)));
             self.tell_lost(at, peer, generation);

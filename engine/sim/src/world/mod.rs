@@ -2,6 +2,7 @@
 
 mod clients;
 mod damage;
+mod degraded;
 mod inject;
 mod iterations;
 mod links;

@@ -211,7 +211,7 @@ impl Server {
                 ..PrepareConfig::default()
             },
             snap_count: limits.snap_count,
-            reap_interval: Duration::from_millis(400),
+            reap_interval: Duration::from_nanos(limits.reap_interval()),
             ..ReplicaConfig::default()
         }
     }

@@ -74,6 +74,12 @@ fn state(server: &ServerStatus) -> Vec<Family> {
             server.storage.log_room,
         ),
         Family::gauge(
+            "ringkeeper_log_lag_seconds",
+            "Time that writes wait for this server's transaction log disk, in steps of 20 ms. It keeps rising while \
+             the disk is stalled.",
+            server.measures.io.log_lag.as_secs_f64(),
+        ),
+        Family::gauge(
             "ringkeeper_highest_sequence_number",
             "Highest number of children ever created below one existing znode; 0 while all are below 2^24. At \
              2147483647, sequential znodes repeat their number and locks no longer exclude. The server log names the \
@@ -138,6 +144,13 @@ fn ensemble(server: &ServerStatus) -> Vec<Family> {
             "On the leader: replication lag, as the age of the oldest transaction that the follower or observer has \
              not yet acknowledged as written to disk.",
             |learner| learner.lag.as_secs_f64(),
+        ),
+        Family::counters(
+            "ringkeeper_heartbeat_gaps_total",
+            "Times that nothing arrived from the server for longer than the shortest failure-detection timeout, \
+             because of packet loss or a pause. A server appears with its first gap.",
+            "server",
+            server.measures.io.heartbeat_gaps.iter().map(|(peer, gaps)| (peer.0, *gaps)),
         ),
         Family::counters(
             "ringkeeper_learners_synchronised_total",

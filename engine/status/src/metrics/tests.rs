@@ -285,6 +285,7 @@ fn leader_with_all_metrics() -> ServerStatus {
         Some(crate::model::TakeoverMeasures { stage, is_following: true, lag: 1, differs: false, fenced: 1 });
     let (name, busy) = ("replica".to_owned(), Duration::ZERO);
     measures.executors.push(ExecutorLoad { name, iterations: 1, busy, long_iterations: 0, long_time: Duration::ZERO });
+    measures.io.heartbeat_gaps.insert(ServerId(2), 1);
     let phase = Duration::from_millis(1);
     let change = ChangeTimes { noticed_us: 1, elect: phase, synchronise: phase, first_commit: Some(phase) };
     let space = ringkeeper_txnlog::disk::Space { free: 2, total: 3, device: 1 };

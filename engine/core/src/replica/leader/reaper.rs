@@ -14,7 +14,7 @@ const SEARCH_BYTES: usize = 128 << 10;
 #[derive(Debug)]
 pub(crate) struct Reaper {
     paths: VecDeque<String>,
-    next_search_at: Instant,
+    searched_at: Instant,
     /// Set if the last search was incomplete: it continues when this transaction is applied. An earlier search would
     /// find the znodes again whose deletion is only proposed.
     continues_after: Option<Zxid>,
@@ -23,10 +23,14 @@ pub(crate) struct Reaper {
 }
 
 impl Reaper {
-    pub fn new(now: Instant, config: &ReplicaConfig) -> Reaper {
+    pub fn new(searched_at: Instant) -> Reaper {
         // The first znode may go at once.
-        let (next_search_at, credit) = (now.plus(config.reap_interval), TICKS_PER_MINUTE);
-        Reaper { paths: VecDeque::new(), next_search_at, continues_after: None, credit }
+        Reaper { paths: VecDeque::new(), searched_at, continues_after: None, credit: TICKS_PER_MINUTE }
+    }
+
+    /// Returns the time of the last search, once the removal of all its znodes is proposed.
+    pub fn completed_search(&self) -> Option<Instant> {
+        (self.paths.is_empty() && self.continues_after.is_none()).then_some(self.searched_at)
     }
 
     /// Adds a tick's part of the limit per minute, and searches if that is due. Returns the number of znodes found.
@@ -34,13 +38,14 @@ impl Reaper {
         let (Iteration { now, wall, tree, .. }, per_minute) = (iteration, u64::from(config.reap_per_minute));
         // Unused parts are not saved up.
         self.credit = (self.credit + per_minute).min(TICKS_PER_MINUTE + per_minute);
-        let is_due = self.continues_after.map_or(*now >= self.next_search_at, |after| after <= tree.last_zxid());
+        let is_time = now.since(self.searched_at) >= config.reap_interval;
+        let is_due = self.continues_after.map_or(is_time, |after| after <= tree.last_zxid());
         if !is_due || !self.paths.is_empty() {
             return 0;
         }
         let (paths, has_more) = tree.some_reapable(*wall, config.reap_never_used_ms, SEARCH_BYTES);
         (self.paths, self.continues_after) = (paths.into(), has_more.then_some(Zxid::ZERO));
-        self.next_search_at = now.plus(config.reap_interval);
+        self.searched_at = *now;
         self.paths.len()
     }
 

@@ -10,7 +10,7 @@ use crate::invariant::{Violation, require};
 use crate::prepare::Overlay;
 use crate::replica::config::ReplicaConfig;
 use crate::replica::iteration::millis;
-use crate::replica::state::{Decision, ForwardedDecision, ReplicaMessage};
+use crate::replica::state::{Decision, ForwardedDecision, ReplicaMessage, SilentSessions};
 use crate::session::SessionTable;
 use crate::tree::{ENDED_PATH, SessionEntry, Tree};
 use std::collections::BTreeMap;
@@ -51,6 +51,8 @@ pub fn is_marked(session: &SessionEntry) -> bool {
 #[derive(Debug)]
 pub(crate) struct LeaderState {
     pub sessions: SessionTable,
+    /// End of the last period by which their deadlines were extended.
+    excused_until: Instant,
     /// True from a tick until all sessions that had expired by then are closing.
     pub is_expiring: bool,
     pub overlay: Overlay,
@@ -70,25 +72,41 @@ pub(crate) struct LeaderState {
 }
 
 impl LeaderState {
-    /// Creates the state over a tree to which everything committed has been applied. Every session gets its full
-    /// timeout again.
-    pub fn new(now: Instant, config: &ReplicaConfig, tree: &Tree) -> LeaderState {
+    /// Creates the state over a tree to which everything committed has been applied. The reaper last searched
+    /// at `reaped_at`.
+    pub fn new(
+        now: Instant,
+        config: &ReplicaConfig,
+        tree: &Tree,
+        silent: &SilentSessions,
+        reaped_at: Instant,
+    ) -> LeaderState {
         let mut leader = LeaderState {
             sessions: SessionTable::new(config.tick),
+            excused_until: now,
             is_expiring: false,
             overlay: Overlay::default(),
             batch: FrameBuf::new(),
             parked: Parked::new(config.work_budget),
             window: Window::default(),
-            reaper: Reaper::new(now, config),
+            reaper: Reaper::new(reaped_at),
             replacement: TreeReplacement::None,
             leadership: None,
             has_ended: tree.get(ENDED_PATH).is_some(),
             decisions: BTreeMap::new(),
             unconfirmed: BTreeMap::new(),
         };
-        tree.sessions().for_each(|(id, session)| leader.adopt(now, id, session));
+        for (id, session) in tree.sessions() {
+            leader.adopt(now, id, session);
+            leader.sessions.inherit(id, silent.silence(id));
+        }
         leader
+    }
+
+    /// Extends all deadlines by a period in which clients could not be heard. Periods may overlap.
+    pub fn excuse(&mut self, since: Instant, now: Instant) {
+        let excused_until = core::mem::replace(&mut self.excused_until, now);
+        self.sessions.excuse(now.since(since.max(excused_until)));
     }
 
     /// Tracks a session that is found in the tree with its full timeout, or continues its close.

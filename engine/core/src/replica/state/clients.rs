@@ -1,7 +1,7 @@
 //! The connections of this server that speak for sessions of the ensemble.
 
 use super::rebalance::Rebalance;
-use crate::ids::{ConnId, ServerId, SessionId, WallMs};
+use crate::ids::{ConnId, Instant, ServerId, SessionId, WallMs};
 use crate::session::SessionIds;
 use crate::tree::Tree;
 use std::collections::{BTreeMap, BTreeSet};
@@ -16,6 +16,8 @@ struct Attached {
 #[derive(Debug, Default)]
 pub struct Clients {
     attached: BTreeMap<SessionId, Attached>,
+    /// Time of each session's last ping or request here. It outlasts the connection, since no leader may know of it.
+    heard_at: BTreeMap<SessionId, Instant>,
     /// Sessions whose clients were heard from since the last report to the leader.
     touched: BTreeSet<SessionId>,
     /// Connections whose requests were withdrawn. Later ones must not be executed either, until the connection is gone.
@@ -54,6 +56,7 @@ impl Clients {
     /// Notes the end of a session, and returns its connection.
     pub fn session_closed(&mut self, session: SessionId) -> Option<ConnId> {
         self.rebalance.ended(session);
+        self.heard_at.remove(&session);
         self.attached.remove(&session).map(|attached| attached.conn)
     }
 
@@ -78,6 +81,24 @@ impl Clients {
 
     pub fn touch(&mut self, session: SessionId) {
         self.touched.insert(session);
+    }
+
+    pub fn heard(&mut self, now: Instant, session: SessionId) {
+        if self.attached.contains_key(&session) {
+            self.heard_at.insert(session, now);
+        }
+    }
+
+    /// Forgets sessions whose end this server has not applied, because it received a snapshot instead.
+    pub fn forget_unless(&mut self, exists: impl Fn(SessionId) -> bool) {
+        self.heard_at.retain(|session, _| exists(*session));
+    }
+
+    /// Reports sessions again that this server has heard from later than the leader has.
+    pub fn touch_again(&mut self, leader_heard: impl Iterator<Item = (SessionId, Instant)>) {
+        let heard_at = |session| self.heard_at.get(&session).copied();
+        self.touched
+            .extend(leader_heard.filter(|(session, at)| heard_at(*session) > Some(*at)).map(|(session, _)| session));
     }
 
     pub fn take_touched(&mut self) -> BTreeSet<SessionId> {

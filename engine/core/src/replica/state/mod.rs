@@ -12,6 +12,7 @@ mod measures;
 mod members;
 mod messages;
 mod rebalance;
+mod silent_sessions;
 mod snapshots;
 mod submitted;
 
@@ -26,5 +27,6 @@ pub use local_sessions::{LocalSessions, SessionRequest};
 pub use measures::ReplicaMeasures;
 pub use members::{CurrentMembership, Members};
 pub(crate) use messages::{ForwardedDecision, ReplicaMessage};
+pub use silent_sessions::SilentSessions;
 pub use snapshots::{LogSinceSnapshot, Snapshots};
 pub(crate) use submitted::{Decision, RequestKind, RequestedPassword, Submitted, SubmittedRequest};

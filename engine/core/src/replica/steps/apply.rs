@@ -95,6 +95,7 @@ impl Replica {
         };
         outcome.map_err(|error| self.cannot_apply(iteration, frame.zxid(), &error))?;
         self.digests.applied(&iteration.tree);
+        self.silent.heard(frame.session());
         let work = work::CHANGE * applied.results.len().max(applied.changes.len()).max(1) as Work
             + work::bytes(frame.as_bytes().len() + applied.text.len())
             + work::NODE * iteration.tree.visited_for_quotas().saturating_sub(visited);

@@ -205,7 +205,7 @@ impl Replica {
         let Some((peer, zxid)) = self.digests.mismatch().filter(|_| !has_quorum()) else {
             if let (Some(since), Some(leader)) = (self.digests.disputed_since.take(), self.role.leader_mut()) {
                 // Their clients had no server.
-                leader.sessions.excuse(now.since(since));
+                leader.excuse(since, now);
             }
             return Ok(());
         };

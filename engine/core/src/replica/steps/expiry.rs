@@ -1,17 +1,70 @@
 //! Ends sessions whose clients are silent, and removes containers and TTL nodes.
 
 use super::Replica;
-use crate::ids::{SessionId, Tag};
+use crate::defect::inject_bug;
+use crate::ids::{Instant, SessionId, Tag};
 use crate::prepare::Prepare;
 use crate::replica::iteration::Iteration;
-use crate::replica::leader::{Closing, Task, Weight};
+use crate::replica::leader::{Closing, LeaderState, Task, Weight};
+use crate::replica::state::SilentSessions;
+use crate::voters::ServerSet;
 use crate::work::{self, Work};
+use core::time::Duration;
 
 /// Maximum number of sessions whose end is parked. Further expired ones wait in the session table, where they take no
 /// memory.
 const CLOSING_MAX: usize = 1024;
+/// Interval of the leader's lists of silent sessions, and the number of sessions that it looks at for one.
+const LIST_INTERVAL: Duration = Duration::from_millis(200);
+const LIST_MAX: usize = 4096;
 
 impl Replica {
+    /// Returns the state of a new leader, which continues the timers of those before it.
+    pub(super) fn new_leader_state(&mut self, iteration: &Iteration<'_>) -> LeaderState {
+        let (now, mut reaped_at) = (iteration.now, self.reaped_at.unwrap_or(iteration.now));
+        // This server has been away, so the clients may have been heard since.
+        let mut is_outdated = now.since(self.silent.listed_at) > self.config.timing.sync;
+        inject_bug!(self.config.defects, ElectionRestartsSessions => is_outdated = true);
+        inject_bug!(self.config.defects, ElectionRestartsReaper => reaped_at = now);
+        if is_outdated {
+            self.silent = SilentSessions::default();
+        }
+        self.clients.touch_again(self.silent.last_heard());
+        let mut leader = LeaderState::new(now, &self.config, &iteration.tree, &self.silent, reaped_at);
+        self.clients.take_touched().into_iter().for_each(|session| leader.sessions.touch(now, session));
+        leader
+    }
+
+    /// Sends the leader's list of silent sessions to the learners, which report those that they have heard from since.
+    /// It is empty while all clients are healthy.
+    pub(super) fn list_silent_sessions(&mut self, now: Instant) {
+        let is_due = now.since(self.silent.listed_at) >= LIST_INTERVAL && self.zab.voters().len() > 1;
+        let Some(leader) = self.role.leader().filter(|_| is_due && !self.is_interrupted()) else { return };
+        let list = SilentSessions::new(now, leader.sessions.silent(now, LIST_MAX));
+        if core::mem::replace(&mut self.silent, list).is_empty() && self.silent.is_empty() {
+            return;
+        }
+        let (payload, mut informed) = (self.silent.encode(), ServerSet::from_iter([self.config.id]));
+        for id in self.zab.learners().into_iter().map(|learner| learner.id) {
+            if self.zab.compares_data_with(id) && self.zab.has_learner(id) && self.zab.send_parts(id, payload.clone()) {
+                informed.insert(id);
+            }
+        }
+        self.shorten_timeouts(now, informed);
+    }
+
+    /// Takes their silence under earlier leaders off the sessions' timeouts. A client whose ping was answered counts on
+    /// its whole timeout, so the silence is certain only if its server gets the list, and would remember such a ping.
+    fn shorten_timeouts(&mut self, now: Instant, informed: ServerSet) {
+        let Some(leader) = self.role.leader_mut() else { return };
+        let is_certain = |server, timeout| {
+            inject_bug!(self.config.defects, LatePingIgnored => return true);
+            informed.contains(server)
+                && self.running_since.get(&server).is_some_and(|since| now.since(*since) >= timeout)
+        };
+        self.silent.sessions().for_each(|session| leader.sessions.shorten(now, session, is_certain));
+    }
+
     /// Handles a tick on the leader.
     pub(super) fn begin_expiry(&mut self, iteration: &mut Iteration<'_>) {
         if let Some(leader) = self.role.leader_mut().filter(|leader| !leader.has_ended && iteration.can_write) {

@@ -20,7 +20,7 @@
 use super::Replica;
 use crate::ids::{ServerId, SessionId, Zxid};
 use crate::replica::iteration::{Iteration, millis};
-use crate::replica::leader::{LeaderState, TreeReplacement, is_marked};
+use crate::replica::leader::{TreeReplacement, is_marked};
 use crate::replica::role::Role;
 use crate::replica::state::Digests;
 use crate::tree::SessionEntry;
@@ -30,6 +30,16 @@ impl Replica {
     /// Returns the role in which this server handles its clients.
     pub fn role(&self) -> RoleChange {
         if self.role.is_pending() { RoleChange::Looking } else { self.zab.role() }
+    }
+
+    /// Returns true while this server keeps its role without contact to its leader or quorum. Requests wait meanwhile.
+    pub fn is_interrupted(&self) -> bool {
+        self.zab.interrupted_since().is_some()
+    }
+
+    /// Returns the role that clients and operators see: an interrupted server has no leader.
+    pub fn visible_role(&self) -> RoleChange {
+        if self.is_interrupted() { RoleChange::Looking } else { self.role() }
     }
 
     /// Counts a failure against the requests in flight, if the leader has crashed or hung. One that steps down by
@@ -47,6 +57,7 @@ impl Replica {
     /// Ends the present role, and notes the one that consensus has now.
     pub(super) fn role_changed(&mut self, role: RoleChange) {
         self.forwarded.clear();
+        self.reaped_at = self.role.leader().and_then(|leader| leader.reaper.completed_search()).or(self.reaped_at);
         if role == RoleChange::Looking {
             self.digests = Digests::default();
         }
@@ -55,10 +66,11 @@ impl Replica {
     }
 
     pub(super) fn begin_role(&mut self, iteration: &mut Iteration<'_>, role: RoleChange) {
+        self.clients.forget_unless(|session| iteration.tree.session(session).is_some());
         self.role = Role::Following;
         if matches!(role, RoleChange::Leading { .. }) {
             assert!(self.backlog.is_empty(), "a new leader has applied everything that it brings");
-            self.role = Role::Leading(Box::new(LeaderState::new(iteration.now, &self.config, &iteration.tree)));
+            self.role = Role::Leading(Box::new(self.new_leader_state(iteration)));
         }
         // A server that was restarted while it received its first snapshot has passed over the members in that.
         if self.members.current().is_none() {
@@ -112,10 +124,11 @@ impl Replica {
     /// A server that does not keep up with its leader closes its clients' connections at once: they would read old
     /// data. So does a leader that is to serve none.
     pub(super) fn hold_clients(&mut self, iteration: &mut Iteration<'_>) {
-        let Some(waited) = self.leaderless.tick(iteration.now, self.role() != RoleChange::Looking) else {
+        let Some(waited) = self.leaderless.tick(iteration.now, self.visible_role() != RoleChange::Looking) else {
             if self.role.leads() {
                 self.leaderless.leader_seen(iteration.now);
             }
+            self.connect_waiting(iteration);
             if self.turns_clients_away() {
                 self.forget_clients(iteration);
             }
@@ -125,7 +138,7 @@ impl Replica {
             self.local.end_read_only(iteration);
             return self.forget_clients(iteration);
         }
-        if waited >= self.config.hold_clients {
+        if waited >= self.config.hold_clients || self.is_lagging() {
             self.forget_clients(iteration);
         }
         self.release_short_sessions(iteration);

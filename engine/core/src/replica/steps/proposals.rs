@@ -209,7 +209,10 @@ impl Replica {
 
     pub(super) fn can_propose(&self) -> bool {
         let free = |leader: &LeaderState| matches!(leader.replacement, TreeReplacement::None);
-        self.role.leader().is_some_and(free) && self.zab.next_zxid().is_some() && !self.zab.is_handing_over()
+        self.role.leader().is_some_and(free)
+            && self.zab.next_zxid().is_some()
+            && !self.zab.is_handing_over()
+            && !self.is_interrupted()
     }
 
     /// Proposes the batch early if it is large: a batch goes over a link as a whole.

@@ -1,6 +1,7 @@
 //! The parts of a replica, and the order in which an iteration works on them.
 
 use super::startup::start;
+use crate::defect::inject_bug;
 use crate::exchange::{ClientSink, Inbox};
 use crate::frame::FrameBatch;
 use crate::ids::{Instant, ServerId, Tag, WallMs, Zxid};
@@ -10,10 +11,11 @@ use crate::replica::iteration::{Input, Iteration, LentTree};
 use crate::replica::role::Role;
 use crate::replica::state::{
     Backlog, Budgets, Clients, Comparison, DigestMessage, Digests, Leaderless, LocalSessions, LogSinceSnapshot,
-    Members, ReplicaMeasures, ReplicaMessage, Snapshots, Submitted,
+    Members, ReplicaMeasures, ReplicaMessage, SilentSessions, Snapshots, Submitted,
 };
 use crate::tree::{Applied, ENDED_PATH, Tree};
 use crate::zab::{Effect, Epochs, Message, Notice, Output, RoleChange, Zab};
+use std::collections::BTreeMap;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
@@ -28,6 +30,11 @@ pub struct Replica {
 
     pub(super) clients: Clients,
     pub(super) local: LocalSessions,
+    pub(super) silent: SilentSessions,
+    /// Since when each server, this one included, is known to have run without a restart.
+    pub(super) running_since: BTreeMap<ServerId, Instant>,
+    /// Time of this server's last search for znodes to reap, or of its start.
+    pub(super) reaped_at: Option<Instant>,
     pub(super) submitted: Submitted,
     /// Submitted changes of the members that are applied. Their answers wait for the new voters.
     pub(super) reconfigurations: Vec<Tag>,
@@ -72,6 +79,9 @@ impl Replica {
             members,
             clients: Clients::default(),
             local: LocalSessions::new(config.tick, config.local_sessions),
+            silent: SilentSessions::default(),
+            running_since: BTreeMap::new(),
+            reaped_at: None,
             submitted: Submitted::new(Tag::first(config.id, config.seed.rotate_left(17))),
             reconfigurations: Vec::new(),
             forwarded: VecDeque::new(),
@@ -135,7 +145,8 @@ impl Replica {
     fn run_step(&mut self, iteration: &mut Iteration<'_>, inbox: &mut Inbox, inputs: &mut Vec<Input>) {
         let now = iteration.now;
         self.budgets = Budgets::new(self.config.work_budget);
-        self.note_pause(now);
+        self.reaped_at.get_or_insert(now);
+        self.extend_deadlines(now);
         self.zab.advance_clock(now);
         let has_news = inputs.iter().any(|input| !matches!(input, Input::Message(..) | Input::LogDurable { .. }));
         inputs.drain(..).for_each(|input| self.input(iteration, input));
@@ -165,6 +176,7 @@ impl Replica {
             self.drop_disabled_membership(iteration);
             self.replicate_addresses(iteration);
             self.begin_expiry(iteration);
+            self.list_silent_sessions(now);
             self.hold_clients(iteration);
         }
         self.expire_sessions(iteration);
@@ -185,17 +197,17 @@ impl Replica {
         self.budgets.end_iteration();
     }
 
-    /// Extends the sessions' deadlines if this server was stopped for a while, as with its machine: its clients may
-    /// have been there all the time.
-    fn note_pause(&mut self, now: Instant) {
-        let pause = now.since(core::mem::replace(&mut self.last_iteration_at, now));
-        if pause <= self.config.tick {
-            return;
+    /// Extends the sessions' deadlines if this server was stopped for a while, as with its machine, or has not heard its
+    /// quorum: the clients may have been there all the time.
+    fn extend_deadlines(&mut self, now: Instant) {
+        let previous = core::mem::replace(&mut self.last_iteration_at, now);
+        let paused_at = Some(previous).filter(|previous| now.since(*previous) > self.config.tick);
+        paused_at.into_iter().for_each(|since| self.local.excuse(now.since(since)));
+        let mut since = self.zab.interrupted_since().or(paused_at);
+        inject_bug!(self.config.defects, InterruptionNotExcused => since = None);
+        if let (Some(leader), Some(since)) = (self.role.leader_mut(), since) {
+            leader.excuse(since, now);
         }
-        if let Some(leader) = self.role.leader_mut() {
-            leader.sessions.excuse(pause);
-        }
-        self.local.excuse(pause);
     }
 
     fn input(&mut self, iteration: &mut Iteration<'_>, input: Input) {
@@ -216,12 +228,18 @@ impl Replica {
             Input::Stalling(is_stalling) => self.zab.set_stalling(is_stalling),
             Input::Oracle { permits } => self.zab.set_oracle(permits),
             Input::SnapshotEnded => self.snapshots.ended(),
-            Input::LinkUp(peer) => self.zab.link_up(peer),
+            Input::LinkUp(peer) => {
+                self.running_since.entry(self.config.id).or_insert(iteration.now);
+                self.running_since.insert(peer, iteration.now);
+                self.zab.link_up(peer);
+            }
             Input::LinkTraits(peer, traits) => self.zab.link_traits(peer, traits),
             Input::LinkDown(peer) => self.zab.link_down(peer),
             Input::RoundTrip(peer, takes) => self.zab.round_trip(peer, takes),
             Input::Message(from, message) => {
-                if matches!(self.zab.role(), RoleChange::Following { leader, .. } if leader == from) {
+                if matches!(self.zab.role(), RoleChange::Following { leader, .. } if leader == from)
+                    && !self.is_interrupted()
+                {
                     self.leaderless.leader_seen(iteration.now);
                 }
                 self.zab.message(from, message);
@@ -254,6 +272,7 @@ impl Replica {
         self.snapshots.installed();
         self.backlog.restart();
         self.has_matched = false;
+        self.silent = SilentSessions::default();
         self.zab.installed();
         self.comparison.restart(iteration.tree.last_zxid());
         self.is_handed_back = iteration.tree.get(ENDED_PATH).is_some();

@@ -7,7 +7,7 @@ use crate::exchange::FrontendRequest;
 use crate::ids::{Instant, ServerId, SessionId, Tag};
 use crate::jute::OpCode;
 use crate::replica::iteration::Iteration;
-use crate::replica::state::{ReplicaMessage, RequestKind, SessionRequest};
+use crate::replica::state::{ReplicaMessage, RequestKind, SessionRequest, SilentSessions};
 use crate::shared_bytes::SharedBytes;
 use crate::zab::RoleChange;
 
@@ -47,6 +47,7 @@ impl Replica {
         if self.local.touch(iteration.now, session) {
             return;
         }
+        self.clients.heard(iteration.now, session);
         match self.role.leader_mut() {
             Some(leader) => leader.sessions.touch(iteration.now, session),
             // The leader need not hear of a local session that has just ended.
@@ -63,7 +64,9 @@ impl Replica {
             if has_tick {
                 message.touched = self.clients.take_touched().into_iter().map(|session| session.0).collect();
             }
-            message.add_requests(&mut self.submitted);
+            if !self.is_interrupted() {
+                message.add_requests(&mut self.submitted);
+            }
             if message.is_empty() || !self.zab.send_parts(leader, message.encode()) {
                 return;
             }
@@ -72,9 +75,16 @@ impl Replica {
 
     /// Handles a message of another server's replica.
     pub(super) fn receive(&mut self, now: Instant, from: ServerId, bytes: &SharedBytes) {
+        if let Some(silent) = SilentSessions::decode(now, bytes) {
+            self.clients.touch_again(silent.last_heard());
+            self.silent = silent;
+            return;
+        }
         let Some(message) = ReplicaMessage::decode(bytes) else { return self.receive_addresses(from, bytes) };
-        if let Some(leader) = self.role.leader_mut() {
-            message.touched.iter().for_each(|session| leader.sessions.touch(now, SessionId(*session)));
+        let touched = message.touched.iter().copied().map(SessionId);
+        match self.role.leader_mut() {
+            Some(leader) => touched.for_each(|session| leader.sessions.touch(now, session)),
+            None => touched.for_each(|session| self.silent.heard(session)),
         }
         if self.role.leads_now_or_next() {
             return self.forwarded.push_back((from, message));

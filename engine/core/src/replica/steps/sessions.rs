@@ -47,7 +47,7 @@ impl Replica {
     }
 
     fn connect_local(&mut self, iteration: &mut Iteration<'_>, who: SessionRequest) {
-        if self.role() == RoleChange::Looking {
+        if self.visible_role() == RoleChange::Looking {
             return self.local.wait_for_leader(who);
         }
         let current = self.local.writable().and_then(|table| table.sessions().password(who.session));
@@ -97,6 +97,10 @@ impl Replica {
         if !self.zab.leader_takes_local_sessions() {
             self.local.end_writable(iteration);
         }
+        self.connect_waiting(iteration);
+    }
+
+    pub(super) fn connect_waiting(&mut self, iteration: &mut Iteration<'_>) {
         self.local.take_waiting().into_values().for_each(|waiting| self.connect(iteration, waiting));
     }
 

@@ -8,7 +8,7 @@ use crate::replica::state::{HistorySummary, Members};
 use crate::tree::Tree;
 use crate::txn::TxnType;
 use crate::voters::{VoterSet, VoterSets};
-use crate::zab::{Quorum, Zab, ZabConfig};
+use crate::zab::{Quorum, Timing, Zab, ZabConfig};
 use std::sync::Arc;
 
 pub(super) fn start(config: &ReplicaConfig, epochs: Epochs, tree: &Tree, tail: &[Arc<FrameBatch>]) -> (Zab, Members) {
@@ -38,13 +38,15 @@ pub(super) fn start(config: &ReplicaConfig, epochs: Epochs, tree: &Tree, tail: &
         true => members.voters(),
         false => epochs.voter_sets.iter().last().filter(|_| replicated),
     };
+    // Disconnected clients need the timeout that a new leader gives them, and only a server without a role is read-only.
+    let interruption = config.hold_clients.min(config.read_only_after.unwrap_or(config.timing.sync));
     let consensus = ZabConfig {
         id: config.id,
         replicated,
         reconfigurable: config.reconfig.is_some() && config.reconfig_enabled,
         quorum: voters.map_or_else(|| config.quorum.clone(), Quorum::of),
         uses_observer_master: config.uses_observer_master,
-        timing: config.timing,
+        timing: Timing { interruption, ..config.timing },
         last_counter: config.last_counter,
         history_bytes: config.history_bytes,
         new_ensemble_id: config.seed | 1,

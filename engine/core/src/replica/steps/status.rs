@@ -7,11 +7,12 @@ use crate::replica::state::{CopyReport, ReplicaMeasures};
 use crate::session::SessionTable;
 use crate::text::Cause;
 use crate::tree::Tree;
-use crate::voters::VoterSet;
+use crate::voters::{ServerSet, VoterSet};
 use crate::work::Budget;
 #[cfg(doc)]
 use crate::zab::Zab;
 use crate::zab::{LeaderChange, LearnerStatus, RoleChange, SnapshotChunk, StateHead};
+use core::time::Duration;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ReplicaStatus {
@@ -72,7 +73,7 @@ impl Replica {
         if self.is_handed_back {
             return Cause::HandedBack.to_string();
         }
-        if self.role.leads() && !self.config.leader_serves {
+        if self.role.leads() && !self.config.leader_serves && !self.is_interrupted() {
             return Cause::LeaderOnly.to_string();
         }
         if self.is_copying() {
@@ -121,7 +122,7 @@ impl Replica {
     }
 
     pub fn status(&self, tree: &Tree) -> ReplicaStatus {
-        let role = self.role();
+        let role = self.visible_role();
         ReplicaStatus {
             serving: role != RoleChange::Looking && !self.turns_clients_away(),
             read_only: self.is_read_only(),
@@ -236,6 +237,16 @@ impl Replica {
     /// See [`Zab::log_needed_after`].
     pub fn log_needed_after(&self) -> impl Iterator<Item = Zxid> {
         self.zab.log_needed_after()
+    }
+
+    /// See [`Zab::snapshot_peers`].
+    pub fn snapshot_peers(&self) -> ServerSet {
+        self.zab.snapshot_peers()
+    }
+
+    /// See [`Zab::log_lag`].
+    pub fn log_lag(&self) -> Duration {
+        self.zab.log_lag()
     }
 
     /// See [`Zab::is_installing`].

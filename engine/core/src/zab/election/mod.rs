@@ -1,7 +1,7 @@
 //! Leader election: the role of a server that has no leader.
 //!
 //! As in ZooKeeper's fast leader election, the longest history wins: (epoch, zxid, server ID). Unlike there, votes are
-//! not gathered in rounds. Links keep order and lose nothing, so a server knows the newest [`Status`](super::Status) of
+//! not gathered in rounds. Links keep order and lose nothing, so a server knows the newest [`Status`] of
 //! each peer, and after every event it evaluates them again in [`Zab::elect`]:
 //!
 //! 1. If a leader is reachable, it follows that one ([`ElectionView::leader_to_join`]).
@@ -25,7 +25,7 @@ pub(super) use electorate::Electorate;
 pub use rights::VotingRights;
 pub(super) use statuses::Statuses;
 
-use super::{Shared, Zab};
+use super::{Shared, Status, Zab};
 use crate::ids::{Instant, ServerId};
 use view::{ElectionView, Tally};
 
@@ -108,10 +108,14 @@ impl Zab {
         // A moved server reports no membership, but has one.
         let stored = VotingRights::from(self.shared.storage.epochs());
         let is_foreign = |id| statuses.rights(id).is_some_and(|rights| stored.conflicts_with(rights));
-        if let Some(leader) = view.leader_to_join(|id| self.avoids(id) || is_foreign(id)) {
+        let is_interrupted = |id| statuses.get(id).is_some_and(Status::misses_its_quorum);
+        if let Some(leader) = view.leader_to_join(|id| self.avoids(id) || is_foreign(id) || is_interrupted(id)) {
             let Some(source) = self.choose_source(leader) else { return false };
             self.become_follower(leader, source);
             return true;
+        }
+        if self.awaits_former_leader() {
+            return false;
         }
         let looking = self.role.looking_mut().expect("only a server without a leader votes");
         let has_won = looking.cast_vote(&mut self.shared, &view);

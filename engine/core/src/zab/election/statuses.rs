@@ -28,7 +28,7 @@ impl Statuses {
     }
 
     /// Returns the peers, and then this server.
-    pub(super) fn all(&self) -> impl Iterator<Item = (ServerId, &Status)> {
+    pub(in crate::zab) fn all(&self) -> impl Iterator<Item = (ServerId, &Status)> {
         self.peers.iter().map(|(id, status)| (*id, status)).chain([(self.id, &self.own)])
     }
 

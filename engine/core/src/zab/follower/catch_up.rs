@@ -15,7 +15,7 @@ use crate::zab::{Effect, LeaveLeader, Message, Output, RoleChange, Shared, Snaps
 impl Following {
     /// `Joining` to `AcceptingEpoch`. A server never follows an older epoch than the one that it has accepted.
     pub(super) fn on_leader_info(&mut self, shared: &mut Shared, epoch: Epoch) -> Result<(), LeaveLeader> {
-        let Phase::Joining = self.phase else { return Err(LeaveLeader::Protocol) };
+        let Phase::Joining = self.phase else { return Err(LeaveLeader::LateResponse) };
         let accepted = shared.storage.pending_epochs().accepted;
         if epoch < accepted {
             return Err(LeaveLeader::OldEpoch);
@@ -90,8 +90,12 @@ impl Following {
     }
 
     pub(super) fn on_snapshot_chunk(&self, shared: &mut Shared, chunk: SnapshotChunk) -> Result<(), LeaveLeader> {
-        let Phase::ReceivingSnapshot { .. } = self.phase else { return Err(LeaveLeader::Protocol) };
-        shared.emit(Effect::InstallChunk(chunk));
+        match self.phase {
+            Phase::ReceivingSnapshot { .. } => shared.emit(Effect::InstallChunk(chunk)),
+            // It belongs to an earlier attempt to follow through this observer master.
+            Phase::AcceptingEpoch { .. } | Phase::AwaitingSync { .. } => {}
+            _ => return Err(LeaveLeader::Protocol),
+        }
         Ok(())
     }
 

@@ -2,8 +2,9 @@
 
 use super::Following;
 use super::phase::Phase;
+use crate::defect::inject_bug;
 use crate::ids::{Instant, ServerId, Zxid};
-use crate::zab::{LeaveLeader, Shared};
+use crate::zab::{LeaveLeader, Shared, Status};
 use core::time::Duration;
 
 #[derive(Clone, Hash, Debug)]
@@ -16,9 +17,9 @@ pub(super) struct Health {
     unheard_since: Option<Instant>,
     /// Observer master that should be the source instead, and since when.
     better_source: Option<(ServerId, Instant)>,
-    /// A transaction that this server's disk lacks, and the time at which it was known to be committed.
+    /// A transaction that this server lacks, and the time at which it was known to be committed.
     lacks: Option<(Zxid, Instant)>,
-    /// True if the disk has lacked committed transactions for too long.
+    /// True if this server has lacked committed transactions for too long.
     lags: bool,
 }
 
@@ -33,16 +34,20 @@ impl Health {
 
     /// Updates the lag. `committed` is the newest commit that the leader has reported.
     fn watch_lag(&mut self, shared: &Shared, committed: Zxid) {
-        // A full disk will not have the transactions soon.
-        let timeout = if shared.storage.is_full() { shared.timing.lag / 10 } else { shared.timing.lag };
+        // Clients read what the others have committed, however slow this disk is. Only a full one will not catch up.
+        let (mut has, timeout) = match shared.storage.is_full() {
+            true => (shared.storage.durable(), shared.timing.lag / 10),
+            false => (shared.storage.committed(), shared.timing.lag),
+        };
+        inject_bug!(shared.defects(), LagMeasuredOnDisk => has = shared.storage.durable());
         let is_overdue = self.lacks.is_some_and(|(_, since)| shared.elapsed(since) > timeout);
-        if self.lacks.is_some_and(|(zxid, _)| shared.storage.durable() < zxid) {
+        if self.lacks.is_some_and(|(zxid, _)| has < zxid) {
             self.lags |= is_overdue;
             return;
         }
         // Transactions that were committed since then are at most as old as that one.
         self.lags &= is_overdue;
-        self.lacks = (shared.storage.durable() < committed).then_some((committed, shared.now));
+        self.lacks = (has < committed).then_some((committed, shared.now));
     }
 }
 
@@ -55,11 +60,12 @@ impl Following {
         if self.phase.is_serving() {
             self.health.watch_lag(shared, self.leader_committed);
             let since = self.health.unheard_since.unwrap_or(shared.now);
-            self.health.unheard_since = self.leader_cannot_reach_this_server(shared).then_some(since);
+            let is_unheard = shared.peers.status(self.leader).is_some_and(|leader| leader.misses(shared.id()));
+            self.health.unheard_since = is_unheard.then_some(since);
         }
     }
 
-    /// Excludes time for which this server was busy from its timeouts: it neither drove its log nor read messages.
+    /// Excludes time for which this server was busy or paused from its timeouts: it neither drove its log nor read messages.
     pub(in crate::zab) fn extend_timeouts(&mut self, by: Duration) {
         let Health { joined, received, unheard_since, lacks, .. } = &mut self.health;
         let announced =
@@ -70,10 +76,23 @@ impl Following {
         }
     }
 
+    pub(in crate::zab) fn joined(&self) -> Instant {
+        self.health.joined
+    }
+
+    /// Returns the time of the source's last message, if the way from a quorum to this server is interrupted.
+    pub(in crate::zab) fn lost_contact(&self, shared: &Shared) -> Option<Instant> {
+        let is_lost = !shared.is_alive(self.source)
+            || shared.peers.status(self.source).is_some_and(|source| source.misses(self.leader))
+            || shared.peers.status(self.leader).is_some_and(Status::misses_its_quorum);
+        shared.peers.liveness(self.source).filter(|_| is_lost).map(|source| source.last_heard())
+    }
+
     /// Returns why this server should stop following, if it should, and the server that is the cause.
     pub(in crate::zab) fn reason_to_leave(&self, shared: &Shared) -> Option<(ServerId, LeaveLeader)> {
-        if !shared.is_alive(self.source) {
-            return Some((self.source, LeaveLeader::Silent));
+        // During an interruption the timeouts below would expire for the wrong reason.
+        if self.lost_contact(shared).is_some() {
+            return None;
         }
         if let Some((server, since)) = self.awaited_response()
             && shared.elapsed(since) > shared.join_timeout()
@@ -117,13 +136,6 @@ impl Following {
     fn should_change_source(&self, shared: &Shared) -> bool {
         self.phase.is_serving()
             && self.health.better_source.is_some_and(|(_, since)| shared.elapsed(since) > shared.timing.sync)
-    }
-
-    /// Returns true if the leader's status shows that it cannot reach this voter.
-    fn leader_cannot_reach_this_server(&self, shared: &Shared) -> bool {
-        let Some(leader) = shared.peers.status(self.leader) else { return false };
-        let is_voter = leader.configured().is_some_and(|voters| voters.contains(shared.id()));
-        is_voter && !leader.candidacy.is_withdrawn() && !leader.candidacy.reaches(shared.id())
     }
 
     /// Returns true if the leader has not heard this server for so long that its clients should go elsewhere.

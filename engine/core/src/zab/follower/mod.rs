@@ -97,6 +97,9 @@ impl Following {
             Phase::AwaitingSync { .. } => {
                 format!("waiting for server {source} to send its transaction log or a snapshot")
             }
+            _ if last >= committed && shared.storage.progress_if_busy().is_some() => {
+                format!("waiting for this server's disk to store the history and the epoch of server {source}")
+            }
             _ => format!("receiving the transaction log of server {source}, at zxid {last} of {}", committed.max(last)),
         }
     }

@@ -1,45 +1,39 @@
-//! When a leader steps down by itself: it is not established in time, it loses its quorum, or a disk is full or hung.
+//! When a leader steps down by itself: it is not established in time, or a disk is full or hung while another server
+//! could do without that disk. `interruption.rs` decides about a lost quorum.
 //!
 //! All of this is for liveness. A leader that wrongly keeps its role still needs a quorum for every commit.
 
 use super::learner::{EpochAck, Learner};
 use super::{Leading, Phase};
 use crate::defect::inject_bug;
-use crate::ids::{Instant, ServerId, Zxid};
-use crate::zab::{Shared, StepDown};
+use crate::ids::{Instant, ServerId};
+use crate::zab::lag::Lag;
+use crate::zab::learner_sync::LearnerSync;
+use crate::zab::{Shared, Status, StepDown};
 use core::time::Duration;
+
+/// A disk is slower than others only if it takes this many times as long. Equal ones differ, too: a write may have to
+/// wait for the one before, and each varies.
+const SLOWER: u32 = 4;
 
 #[derive(Clone, Hash, Debug)]
 pub(super) struct Health {
     /// Time at which a voter last made progress towards establishing this leader; at first, that of the election.
     progressed: Instant,
-    /// Set while the log has something to write: the last durable transaction.
-    log: Option<ProgressTimer>,
-    /// Set while proposals wait for the disks of others: the last committed transaction.
-    commits: Option<ProgressTimer>,
-}
-
-/// A zxid that should advance, and the time since which it has not.
-#[derive(Clone, Copy, Hash, Debug)]
-struct ProgressTimer {
-    at: Zxid,
-    since: Instant,
-}
-
-impl ProgressTimer {
-    /// Continues `before` if the zxid has not advanced, and begins again otherwise.
-    fn watch(before: Option<ProgressTimer>, at: Zxid, now: Instant) -> ProgressTimer {
-        before.filter(|before| before.at == at).unwrap_or(ProgressTimer { at, since: now })
-    }
-
-    fn is_stall(self, shared: &Shared) -> bool {
-        shared.elapsed(self.since) > shared.timing.disk_stall
-    }
+    /// The longest time that such a step has taken.
+    longest_step: Duration,
+    /// How far a quorum of the other voters is behind the proposals.
+    followers: Lag,
+    /// How far this server's disk is behind that quorum.
+    log: Lag,
+    /// How far the commits are behind those that a better connected follower could make.
+    commits: Lag,
 }
 
 impl Health {
     pub(super) fn new(now: Instant) -> Health {
-        Health { progressed: now, log: None, commits: None }
+        let none = Lag::default();
+        Health { progressed: now, longest_step: Duration::ZERO, followers: none, log: none, commits: none }
     }
 }
 
@@ -48,11 +42,6 @@ impl Leading {
     pub(in crate::zab) fn tick(&mut self, shared: &Shared) -> Result<(), StepDown> {
         if self.timeout_to_establish(shared).is_some_and(|timeout| shared.elapsed(self.health.progressed) > timeout) {
             return Err(StepDown::NotEstablished);
-        }
-        if self.epoch().is_some()
-            && !self.quorum.is_reached_by(|id| id == shared.id() || self.is_supported_by(shared, id))
-        {
-            return Err(StepDown::QuorumLost);
         }
         self.watch_learners(shared);
         shared.check_oracle()?;
@@ -63,33 +52,61 @@ impl Leading {
     /// their time: a new attempt would not be faster.
     pub(super) fn note_progress(&mut self, shared: &Shared, learner: ServerId) {
         if !self.is_established() && self.learners.get(&learner).is_some_and(Learner::is_voter) {
-            self.health.progressed = shared.now;
+            let before = core::mem::replace(&mut self.health.progressed, shared.now);
+            self.health.longest_step = self.health.longest_step.max(shared.elapsed(before));
         }
     }
 
-    /// Excludes time for which this server was busy from its timeouts: it neither drove its log nor read messages.
+    /// Excludes time for which this server was busy or paused from its timeouts: it neither drove its log nor read
+    /// messages.
     pub(in crate::zab) fn extend_timeouts(&mut self, by: Duration) {
-        let Health { progressed, log, commits } = &mut self.health;
-        let standstills = [log, commits].into_iter().flatten().map(|standstill| &mut standstill.since);
-        let transfer = self.transfer.as_mut().map(|transfer| &mut transfer.since);
-        for since in standstills.chain([progressed]).chain(transfer) {
+        let Health { progressed, followers, log, commits, .. } = &mut self.health;
+        [followers, log, commits].into_iter().for_each(|lag| lag.discount(by));
+        for since in self.transfer.iter_mut().map(|transfer| &mut transfer.since).chain([progressed]) {
             *since = since.plus(by);
         }
     }
 
     /// Returns the time for which a candidate waits for progress; `None` for an established leader.
     fn timeout_to_establish(&self, shared: &Shared) -> Option<Duration> {
-        Some(match self.phase {
-            Phase::Gathering => shared.join_timeout(),
+        let usual = match self.phase {
+            Phase::Broadcast(_) => return None,
             // A slow disk is worth waiting for, unless another server should lead.
             Phase::Discovery { .. } if self.awaits_accepted_epoch(shared) && !self.has_met_longer_history() => {
                 shared.disk_timeout()
             }
-            Phase::Discovery { .. } => shared.join_timeout(),
+            Phase::Gathering | Phase::Discovery { .. } => return Some(shared.join_timeout()),
             Phase::Synchronisation { .. } if self.awaits_only_own_disk(shared) => shared.disk_timeout(),
             Phase::Synchronisation { .. } => shared.timing.sync,
-            Phase::Broadcast(_) => return None,
-        })
+        };
+        inject_bug!(shared.defects(), SlowDiskEndsCandidacy => return Some(usual));
+        let timeout = if self.could_do_without_awaited_disks(shared) { usual } else { shared.timing.sync * 2 };
+        Some(timeout.max(self.health.longest_step * SLOWER))
+    }
+
+    /// Returns true if another attempt might not wait for the same disks: the others are ready and a quorum, or there is
+    /// a voter that does not count in this one.
+    fn could_do_without_awaited_disks(&self, shared: &Shared) -> bool {
+        let is_running =
+            |id| self.learners.keys().any(|one| shared.reachable(*one).is_some_and(|one| one.candidacy.reaches(id)));
+        let is_unused = |id| match self.learners.get(&id) {
+            Some(learner) => matches!(learner.epoch_ack, EpochAck::Accepted { .. }) && !learner.endorses(),
+            None => id != shared.id() && is_running(id),
+        };
+        self.quorum.voters().any(is_unused)
+            || self.quorum.is_reached_by(|id| self.learners.get(&id).is_some_and(Learner::has_history))
+    }
+
+    /// Returns the voters for whose disks this candidate waits.
+    pub(in crate::zab) fn awaited_disks(&self, shared: &Shared) -> Vec<ServerId> {
+        let is_storing = |learner: &Learner| {
+            learner.epoch_ack == EpochAck::Asked || learner.sync.is_some() && !learner.has_history()
+        };
+        let is_awaited = |id: &ServerId| match self.learners.get(id) {
+            Some(learner) => is_storing(learner),
+            None => *id == shared.id() && shared.storage.progress_if_busy().is_some(),
+        };
+        self.quorum.voters().filter(is_awaited).collect()
     }
 
     /// Returns true if the disk of a voter, this server's included, has been asked to store the epoch and has not done
@@ -109,55 +126,82 @@ impl Leading {
         shared.storage.progress_if_busy().is_some() && self.quorum_has_history(shared)
     }
 
-    /// Returns true for a learner that is alive, and may vote or has been admitted. A server that has left for another
-    /// leader is no learner any more.
-    fn is_supported_by(&self, shared: &Shared, id: ServerId) -> bool {
-        inject_bug!(shared.defects(), StaleSupport => return shared.peers.is_linked(id));
-        let Some(learner) = self.learners.get(&id) else { return false };
-        let is_admitted = self.is_established() && learner.epoch_ack != EpochAck::NotAsked;
-        (learner.is_voter() || is_admitted) && shared.is_alive(id)
+    /// Returns true for a learner that may vote or has been admitted. A server that has left for another leader is no
+    /// learner any more.
+    fn is_supported_by(&self, id: ServerId) -> bool {
+        let is_admitted = |learner: &Learner| self.is_established() && learner.epoch_ack != EpochAck::NotAsked;
+        self.learners.get(&id).is_some_and(|learner| learner.is_voter() || is_admitted(learner))
     }
 
-    /// Steps down if this server's log makes no progress, and another server can lead.
+    /// Returns true if the learners that are left are no quorum, even with the silent ones.
+    pub(in crate::zab) fn is_deserted(&self, shared: &Shared) -> bool {
+        inject_bug!(shared.defects(), StaleSupport => return false);
+        self.epoch().is_some() && !self.quorum.is_reached_by(|id| id == shared.id() || self.is_supported_by(id))
+    }
+
+    /// Returns the time at which a quorum was last heard, unless one is in contact in both directions. If a loss has been
+    /// `noticed`, only later messages count.
+    pub(in crate::zab) fn lost_contact(&self, shared: &Shared, noticed: Option<Instant>) -> Option<Instant> {
+        inject_bug!(shared.defects(), StaleSupport => return None);
+        let heard = |id| shared.peers.liveness(id).filter(|_| self.is_supported_by(id)).map(|peer| peer.last_heard());
+        let is_in_contact = |id| {
+            heard(id).is_some_and(|at| Some(at) >= noticed)
+                && shared.is_alive(id)
+                && !shared.peers.status(id).is_some_and(|status| status.misses(shared.id()))
+        };
+        let is_lost = self.epoch().is_some() && !self.quorum.is_reached_by(|id| id == shared.id() || is_in_contact(id));
+        is_lost.then(|| {
+            self.quorum.reached(|id| if id == shared.id() { shared.now } else { heard(id).unwrap_or_default() })
+        })
+    }
+
+    /// Steps down if a quorum of the others has much faster disks, and this one's holds something up.
+    ///
+    /// Until then the others commit without it. A leader that steps down needs its disk to accept the next epoch, so it
+    /// would lose its clients.
     fn watch_log(&mut self, shared: &Shared) -> Result<(), StepDown> {
-        let is_irreplaceable = shared.is_only_voter() || (self.is_established() && !self.others_can_write(shared));
-        if is_irreplaceable || shared.storage.has_durable(shared.storage.last()) {
-            self.health.log = None;
+        if !self.is_established() {
             return Ok(());
         }
-        let standstill = ProgressTimer::watch(self.health.log, shared.storage.durable(), shared.now);
-        self.health.log = Some(standstill);
-        if standstill.is_stall(shared) { Err(StepDown::DiskStalled) } else { Ok(()) }
-    }
-
-    #[cfg(test)]
-    pub(in crate::zab) fn waits_for_log(&self) -> bool {
-        self.health.log.is_some()
-    }
-
-    /// Returns a follower that should lead instead, if nothing has been committed for too long because the disks of
-    /// other followers are hung.
-    pub(in crate::zab) fn better_connected_follower(&mut self, shared: &Shared) -> Option<ServerId> {
-        let committed = shared.storage.committed();
-        let awaits_others = self.is_established() && shared.storage.durable() > committed;
-        self.health.commits = awaits_others.then(|| ProgressTimer::watch(self.health.commits, committed, shared.now));
-        if !self.health.commits?.is_stall(shared) {
-            return None;
-        }
-        let voters = shared.voters.current();
-        voters.iter().find(|id| voters.has_weight(*id) && self.could_lead_without_hung_disks(shared, *id))
-    }
-
-    /// Returns true if a follower's disk works, and it reaches a quorum without the followers whose disks do not.
-    fn could_lead_without_hung_disks(&self, shared: &Shared, id: ServerId) -> bool {
-        let committed = shared.storage.committed();
-        let Some(status) = shared.reachable(id).filter(|status| status.rights.is_member() && !status.full) else {
-            return false;
+        let Shared { storage, timing, now, .. } = shared;
+        // A learner that waits for this server's files could catch up with another leader.
+        let needs_files = |learner: &Learner| learner.sync.as_ref().is_some_and(LearnerSync::reads_files);
+        let fastest = self.learners.values().map(|learner| learner.acked).max().unwrap_or_default();
+        let could_have = |learner: &Learner| if needs_files(learner) { fastest } else { learner.acked };
+        let mut others = self.quorum.reached(|id| self.learners.get(&id).map(could_have).unwrap_or_default());
+        inject_bug!(shared.defects(), EqualDiskDeposes => others = storage.last());
+        self.health.followers.watch(storage.last(), others, *now);
+        self.health.log.watch(others, storage.durable(), *now);
+        // Transactions that have left the history in memory still occupy memory, and no learner can get them.
+        let is_far_behind = storage.durable() < storage.history().base();
+        let limit = if is_far_behind || storage.commit_limit() < others || shared.voters.next().is_some() {
+            timing.disk_stall
+        } else if self.learners.values().any(needs_files) {
+            timing.disk_stall.max(timing.sync)
+        } else {
+            return Ok(());
         };
-        self.acked(id).is_some_and(|acked| acked > committed)
-            && status.quorum(shared.voters.quorum()).is_reached_by(|voter| {
-                status.candidacy.reaches(voter) && self.acked(voter).is_none_or(|acked| acked > committed)
-            })
+        let is_slower = self.health.log.current(*now) > limit.max(self.health.followers.recent(*now) * SLOWER);
+        if is_slower && self.others_can_write(shared) { Err(StepDown::DiskStalled) } else { Ok(()) }
+    }
+
+    /// Returns a follower that should lead instead: commits have long waited for the disks of other followers, and it
+    /// could have replaced those by voters that this leader does not reach.
+    pub(in crate::zab) fn better_connected_follower(&mut self, shared: &Shared) -> Option<ServerId> {
+        let (broadcast, voters, committed) = (self.broadcast()?, shared.voters.current(), shared.storage.committed());
+        let is_ahead = |id| broadcast.durable_on(id) > committed;
+        let is_out_of_reach =
+            |id| id != shared.id() && shared.reachable(id).is_none_or(|status| status.misses(shared.id()));
+        let could_commit = |status: &Status| {
+            let helps = |id| status.candidacy.reaches(id) && (is_ahead(id) || is_out_of_reach(id));
+            !status.full && status.quorum(shared.voters.quorum()).is_reached_by(helps)
+        };
+        let better = voters
+            .iter()
+            .find(|id| voters.has_weight(*id) && is_ahead(*id) && shared.reachable(*id).is_some_and(could_commit));
+        let possible = better.map_or(committed, |id| broadcast.durable_on(id));
+        self.health.commits.watch(possible, committed, shared.now);
+        better.filter(|_| self.health.commits.current(shared.now) > shared.timing.disk_stall)
     }
 
     /// Returns a follower that offers to lead, and has a quorum that needs nothing of this server. Without one, an

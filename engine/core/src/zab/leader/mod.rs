@@ -157,7 +157,10 @@ impl Leading {
                 self.note_progress(shared, from);
                 self.sync_of(from).into_iter().for_each(|sync| sync.on_snapshot_stored(bytes));
             }
-            Message::AckNewLeader { .. } => self.sync_of(from).into_iter().for_each(|sync| sync.on_ack_new_leader()),
+            Message::AckNewLeader { .. } => {
+                self.note_progress(shared, from);
+                self.sync_of(from).into_iter().for_each(|sync| sync.on_ack_new_leader());
+            }
             Message::Ack { through, .. } => {
                 self.note_progress(shared, from);
                 self.on_ack(shared, from, through);

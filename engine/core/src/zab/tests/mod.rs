@@ -5,6 +5,7 @@
 #![allow(clippy::disallowed_methods, reason = "tests take their seeds from the environment")]
 
 mod basic_rules;
+mod interruptions;
 mod joining;
 mod observer_master;
 mod oracle;

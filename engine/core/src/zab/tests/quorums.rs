@@ -174,6 +174,8 @@ fn server_with_a_hung_disk_yields_leadership_at_any_latency() {
             let leader = world.leader().expect("nothing disturbs them");
             world.crash(leader);
         }
+        // Otherwise an established leader would stay, and the others would commit without it.
+        world.zab(hung).set_space_low(true);
         let began = world.now;
         while world.leader().is_none_or(|leader| leader == hung) {
             assert!(world.now < began + 20_000, "no leader of {servers} servers that are {ms} ms apart");

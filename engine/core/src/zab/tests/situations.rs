@@ -226,7 +226,8 @@ fn leader_waits_for_a_slow_snapshot_transfer_while_it_progresses() {
         leader.answer(Message::SnapTaken { epoch, bytes: taken * 10 });
     }
     assert!(!leader.zab.is_looking(), "it goes on as long as something arrives");
-    let gives_up = (0..120).any(|_| {
+    // Twice the usual time, since another attempt would need the same server.
+    let gives_up = (0..480).any(|_| {
         leader.answer(Message::Ping);
         leader.zab.is_looking()
     });
@@ -442,7 +443,7 @@ fn follower_whose_messages_do_not_reach_the_leader_is_lagging() {
 }
 
 #[test]
-fn follower_is_lagging_while_its_disk_lacks_committed_transactions() {
+fn follower_with_a_hung_disk_is_lagging_only_if_it_cannot_apply_the_commits() {
     for (seed, full) in (0..8).zip([false, true].into_iter().cycle()) {
         let mut world = World::at_work(seed);
         if world.last_counter < u32::MAX {
@@ -451,6 +452,12 @@ fn follower_is_lagging_while_its_disk_lacks_committed_transactions() {
         }
         let slow = (world.leader().expect("nobody is disturbed") + 1) % world.nodes.len();
         let lag = Timing::default().lag.as_millis() as u64;
+        for _ in 0..if full { 0 } else { 2 * lag } {
+            world.step();
+            world.nodes[slow].disk.writes.iter_mut().for_each(|(done, _)| *done = u64::MAX);
+            assert!(!world.zab(slow).is_lagging(), "seed {seed}: it applies what the others commit");
+        }
+        world.zab(slow).set_space_low(true);
         world.zab(slow).set_disk_space(!full);
         let (since, mut late) = (world.now, None);
         while world.now < since + 2 * lag {

@@ -1,4 +1,4 @@
-//! Busy and paused servers, and the backoff of the failure detector.
+//! Busy and paused servers.
 
 use super::*;
 
@@ -8,7 +8,7 @@ fn ms(n: u64) -> Instant {
 
 impl World {
     /// Returns three servers that have a leader, and that leader.
-    fn undisturbed(seed: u64) -> (World, usize) {
+    pub(super) fn undisturbed(seed: u64) -> (World, usize) {
         let mut world = schedules::quiet(3, seed, Defects::default());
         let leader = world.start_all();
         world.seen.clear();
@@ -31,17 +31,6 @@ impl World {
         zab.advance_clock(ms(now));
         heartbeats.iter().for_each(|sent| zab.message(World::id(at), Message::HeartbeatSent { at: *sent }));
     }
-
-    /// Pauses the leader, and runs for `then` after it has resumed.
-    fn pause_leader(&mut self, time: u64, then: u64) {
-        let leader = *self.leaders.values().last().expect("there was a leader");
-        self.nodes[leader].paused_until = self.now + time;
-        self.steps(time + then);
-    }
-
-    fn timeouts(&mut self) -> [u128; 3] {
-        [0, 1, 2].map(|at| self.zab(at).shared.timing.silence_min.as_millis())
-    }
 }
 
 #[test]
@@ -50,7 +39,7 @@ fn a_busy_leader_keeps_its_role_although_its_log_has_waited() {
     for reads_clock_first in [false, true] {
         let (mut world, leader) = World::undisturbed(1);
         world.nodes[leader].slow_disk = true;
-        let waits = |zab: &Zab| matches!(&zab.role, Role::Leading(leading) if leading.waits_for_log());
+        let waits = |zab: &Zab| !zab.log_lag.current(zab.shared.now).is_zero();
         world.until("the log has a write in flight", |world| waits(world.zab(leader)));
         let began = world.now;
         let heartbeats = world.keep_busy(leader, 4_000);
@@ -59,64 +48,22 @@ fn a_busy_leader_keeps_its_role_although_its_log_has_waited() {
         world.zab(leader).advance_clock(ms(now));
         // The log reports its progress after the tick.
         world.zab(leader).tick();
+        assert!(world.zab(leader).log_lag() < Duration::from_secs(1));
         world.steps(1_000);
         assert_eq!(world.seen.get("role ended"), None);
     }
 }
 
 #[test]
-fn a_pause_within_a_busy_period_makes_the_leader_step_down() {
-    for (paused, steps_down) in [(0..0, false), (0..10, true), (20..30, true), (40..50, true)] {
+fn a_pause_within_a_busy_period_interrupts_the_leader() {
+    for (paused, interrupts) in [(0..0, false), (0..10, true), (20..30, true), (40..50, true)] {
         let (mut world, leader) = World::undisturbed(2);
         let mut heartbeats = world.keep_busy(leader, 2_000);
         heartbeats.drain(paused.clone());
         world.report(leader, world.now, &heartbeats);
         world.zab(leader).settle_again();
-        assert_eq!(world.zab(leader).is_looking(), steps_down, "without the heartbeats {paused:?}");
+        assert_eq!(world.zab(leader).interrupted_since().is_some(), interrupts, "without the heartbeats {paused:?}");
     }
-}
-
-#[test]
-fn repeated_short_pauses_raise_the_timeout_and_it_recovers() {
-    let (mut world, _) = World::undisturbed(3);
-    world.idle = true;
-    // By the next pause every server has forgotten the gaps of single peers.
-    (0..2).for_each(|_| world.pause_leader(400, 12_000));
-    assert_eq!((world.leaders.len(), world.timeouts()), (3, [500; 3]));
-    world.pause_leader(400, 1_000);
-    assert_eq!(world.leaders.len(), 3, "the same pause causes no further election");
-    world.steps(30_000);
-    assert_eq!(world.timeouts(), [250; 3]);
-}
-
-#[test]
-fn leaders_that_fail_in_rapid_succession_raise_the_timeout() {
-    let mut world = schedules::quiet(7, 4, Defects::default());
-    world.start_all();
-    for _ in 0..3 {
-        let elected = world.leaders.len();
-        let leader = *world.leaders.values().last().expect("there was a leader");
-        world.nodes[leader].paused_until = u64::MAX;
-        world.until("the next leader", |world| world.leaders.len() > elected);
-        world.steps(250);
-    }
-    assert!(world.seen.contains_key("timeout raised"));
-}
-
-#[test]
-fn crashes_and_long_pauses_that_are_seconds_apart_leave_the_timeout_unchanged() {
-    let (mut world, _) = World::undisturbed(5);
-    world.idle = true;
-    for _ in 0..6 {
-        world.pause_leader(1_000, 2_000);
-        let leader = world.leader().expect("there is a leader");
-        world.crash(leader);
-        world.steps(300);
-        world.start(leader);
-        world.steps(2_000);
-    }
-    assert!(world.leaders.len() > 6);
-    assert_eq!(world.seen.get("timeout raised"), None);
 }
 
 #[test]

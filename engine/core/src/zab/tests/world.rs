@@ -450,7 +450,7 @@ impl World {
         for output in output {
             match output {
                 Output::Confirmed(round) => _ = self.confirmed.insert(at, round),
-                Output::Effect(Effect::Notice(Notice::TimeoutRaised { .. })) => self.note("timeout raised"),
+                Output::Effect(Effect::Notice(Notice::MissedHeartbeats { .. })) => self.note("missed heartbeats"),
                 // Concerns only those who accept requests; there are none here.
                 Output::LearnerJoined | Output::LearnerLost(_) | Output::Effect(Effect::Notice(_)) => {}
                 output => self.act(at, output),

@@ -265,11 +265,7 @@ fn speed(facts: &Facts, driver: &str, times: Percentiles) -> CheckResult {
                   where an fsync takes 20 to 50 µs";
     if max > facts.wanted.silence_min_ms as f64 * 1e3 && facts.wanted.peers > 0 {
         return CheckResult::warning(found)
-            .because(format!(
-                "a stall of this length delays writes whenever a quorum needs this disk; a leader whose transaction \
-                 log stalls for more than {} ms steps down",
-                facts.wanted.silence_max_ms.max(2_000)
-            ))
+            .because("a stall of this length delays writes whenever a quorum needs this disk")
             .remedy("check for other I/O on the disk (iostat -x 1), or for a failing disk (smartctl -a, dmesg)")
             .remedy(remedy);
     }

@@ -239,7 +239,7 @@ fn log_write_latency_and_stalls_are_checked() {
     assert_eq!(with(8_000.0, 9_000.0, 12_000.0, 0).0, Warning, "slow");
     assert_eq!(with(210.0, 40_000.0, 50_000.0, 0).0, Warning, "a long tail");
     let (severity, text) = with(210.0, 900.0, 300_000.0, 2);
-    assert!(severity == Warning && text.contains("stalls for more than 2000 ms steps down"), "{text}");
+    assert!(severity == Warning && text.contains("whenever a quorum needs this disk"), "{text}");
     assert_eq!(with(210.0, 900.0, 300_000.0, 0).0, Ok, "nobody waits for this server");
     let (severity, text) = with(12.0, 30.0, 90.0, 0);
     assert!(severity == Warning && text.contains("volatile cache"), "{text}");
