@@ -51,14 +51,13 @@ pub struct Path {
 impl Path {
     /// Completes sets without a response: the node's creation and owner are those of the state before.
     fn inherit(&mut self) {
-        let mut before: Option<Node> = None;
-        for change in &mut self.changes {
-            if let (Some(before), Some(after)) = (before, &mut change.after)
-                && after.czxid.is_none()
-            {
-                (after.czxid, after.owner) = (before.czxid, before.owner);
+        for at in 1..self.changes.len() {
+            let (previous, change) = (self.changes[at - 1], self.changes[at]);
+            if let (Some(before), Some(after @ Node { czxid: None, .. })) = (previous.after, change.after) {
+                // Other writes without a response may have deleted the node and created it again.
+                let czxid = before.czxid.filter(|_| !self.is_uncertain(previous.zxid, change.zxid));
+                self.changes[at].after = Some(Node { czxid, owner: before.owner, ..after });
             }
-            before = change.after;
         }
     }
 

@@ -233,6 +233,15 @@ fn read_value_must_come_from_an_accepted_write_to_that_znode() {
 }
 
 #[test]
+fn writes_with_unknown_outcomes_may_have_replaced_a_znode() {
+    let read = |builder: HistoryBuilder| {
+        builder.lost(2, set("/a", "a3")).done(3, get("/a", false), 4, OpResponse::Data("a3".into(), stat(3, 4, 1)))
+    };
+    read(HistoryBuilder::new().lost(2, delete("/a")).lost(2, node("/a", "a2"))).fine();
+    read(HistoryBuilder::new()).breaks(READS, "czxid 0x3 is not that of");
+}
+
+#[test]
 fn stat_must_match_an_actual_change() {
     for (path, zxid, told, why) in [
         ("/a", 5, stat(1, 5, 1), "its mzxid 0x5 matches no change of this znode"),
