@@ -220,14 +220,14 @@ fn leader_waits_for_a_slow_snapshot_transfer_while_it_progresses() {
     leader.answer(Message::AckEpoch { epoch, fresh: true, current: Epoch(1), last });
     assert!(leader.oldest_snapshot > Some(last), "an older snapshot would replace acknowledged transactions");
     assert_eq!(leader.zab.log_needed_after().collect::<Vec<_>>(), [leader.zab.last()]);
-    for taken in 1..500 {
+    for taken in 1..600 {
         assert!(leader.zab.snapshot_window(other).is_some(), "the state is on its way");
         leader.zab.send_snapshot_chunk(other, SnapshotChunk::state([0; 10].into(), false));
         leader.answer(Message::SnapTaken { epoch, bytes: taken * 10 });
     }
     assert!(!leader.zab.is_looking(), "it goes on as long as something arrives");
-    // Twice the usual time, since another attempt would need the same server.
-    let gives_up = (0..480).any(|_| {
+    // The timeout takes 500 steps: the server counts most of each as a pause of its own.
+    let gives_up = (0..600).any(|_| {
         leader.answer(Message::Ping);
         leader.zab.is_looking()
     });
