@@ -15,8 +15,8 @@ PROVIDER = "org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider"
 
 # What is in an expression beside metrics: functions, words of the language, labels.
 LANGUAGE = set(
-    """abs sum max min count by on and or for rate increase floor le without label_values histogram_quantile instance job stage op kind
-    directory
+    """abs sum max min count by on and or for rate increase floor le without label_values histogram_quantile
+    min_over_time max_over_time instance job stage op kind directory
     reason role server executor ensemble read update limit leader standalone ringkeeper s m h unless time label_replace namespace cronjob""".split()
 )
 
@@ -81,6 +81,8 @@ def test_dashboard_and_alerts_use_only_existing_metrics(leader):
     there = set(re.findall(r"^([a-z][a-z0-9_]*)", leader, re.MULTILINE))
     # Only where there is TLS, see engine/server/tests/tls.rs.
     there.add("ringkeeper_tls_certificate_expiry_seconds")
+    # Has a sample only after the first gap.
+    there.update(re.findall(r"^# TYPE (ringkeeper_heartbeat_gaps_total) ", leader, re.MULTILINE))
     # The backup's unit writes its metric for the node exporter.
     there.update(re.findall(r'echo "(ringkeeper_\w+) ', (REPOSITORY / "deploy/systemd/ringkeeper-backup.service").read_text()))
     for expression in expressions():
