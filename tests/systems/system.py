@@ -109,9 +109,11 @@ class Program:
 
     def wait_for(self, pattern, times=1):
         def found():
+            # In this order, because the awaited line may be its last.
+            has_exited = self.process.poll() is not None
             if len(self.matches(pattern)) >= times:
                 return True
-            if self.process.poll() is not None:
+            if has_exited:
                 raise RuntimeError(f"{self.output.name} exited unexpectedly:\n{self.output.read_text(errors='replace')[-4000:]}")
             return False
 
