@@ -34,6 +34,8 @@ fn degraded_ensembles_keep_writing_expiring_and_catching_up() {
 /// These seeds meet the same situations again, as long as the servers take the same steps.
 #[test]
 fn regression_seeds_pass() {
+    // After an outage, old messages on an ended link passed for contact, and the end of that link for a lost quorum.
+    scenario::run_seed(9_406_444, Mode::Degraded).unwrap();
     // A follower that began again, while its requests waited for a restore, handed them over a second time.
     scenario::run_seed(6_003_712, Mode::Liveness).unwrap();
     // A rule of the simulator: a leader is established late, while the others, whom it cannot hear, have gone on.

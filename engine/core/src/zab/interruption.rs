@@ -28,6 +28,8 @@ pub(super) struct Interruption {
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Grace {
     left: Duration,
+    /// Time for which contact that has returned may consist of old messages, on a link that the peer has ended meanwhile.
+    unconfirmed: Duration,
     updated: Option<Instant>,
 }
 
@@ -43,6 +45,7 @@ impl Grace {
 
     fn update(&mut self, shared: &Shared) {
         let step = self.updated.replace(shared.now).map_or(Duration::ZERO, |before| shared.elapsed(before));
+        self.unconfirmed = self.unconfirmed.saturating_sub(step);
         // If this server was paused, the others may have been, too.
         let is_outage = step > shared.timing.silence_min || !shared.hears_of_a_quorum();
         self.left = match is_outage {
@@ -62,11 +65,15 @@ impl Zab {
     pub(super) fn watch_contact(&mut self) {
         self.grace.update(&self.shared);
         let (shared, noticed) = (&self.shared, self.interruption.map(|interruption| interruption.noticed));
+        if self.interruption.is_some_and(|one| shared.elapsed(one.last_contact) > shared.timing.silence_max) {
+            self.grace.unconfirmed = shared.timing.silence_min;
+        }
+        let was_in_contact = noticed.is_none() && self.grace.unconfirmed.is_zero();
         let lost = match &self.role {
             Role::Looking(_) => return,
             Role::Following(following) => following.lost_contact(shared).map(|at| (following.leader(), at)),
             // Servers that have left or closed their links are not merely late.
-            Role::Leading(leading) if noticed.is_none() && leading.is_deserted(shared) => {
+            Role::Leading(leading) if was_in_contact && leading.is_deserted(shared) => {
                 return self.step_down(StepDown::QuorumLost);
             }
             Role::Leading(leading) => leading.lost_contact(shared, noticed).map(|at| (shared.id(), at)),
