@@ -1,6 +1,6 @@
 //! Reads and writes stored state: a server's directories or a single snapshot, of Ringkeeper or of ZooKeeper.
 
-use crate::directories::{Directories, NO_CONTENT, must_have_none, names, new_identity, sync};
+use crate::directories::{Directories, names, new_identity, sync};
 use crate::unfinished::{self, Unfinished};
 use crate::zookeeper::{self, ZooKeeperDirs};
 use anyhow::Context as _;
@@ -20,8 +20,9 @@ use ringkeeper_txnlog::snapshot::{
 };
 use ringkeeper_txnlog::{Log, LogEvent};
 use ringkeeper_zookeeper_files as files;
+use ringkeeper_zookeeper_files::Finding;
 use std::fs::{File, TryLockError};
-use std::io::{self, Read as _};
+use std::io::Read as _;
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -62,25 +63,42 @@ impl Source {
         )
     }
 
-    /// Reads the state, with every check. Calls `progress` at irregular steps.
-    pub fn read(&self, progress: &mut dyn FnMut()) -> anyhow::Result<Tree> {
+    /// Reads the committed state, with every check. Calls `progress` at irregular steps.
+    pub fn read(&self, progress: &mut dyn FnMut()) -> anyhow::Result<(Tree, Vec<Finding>)> {
         match self {
             Source::Directories(directories) => {
-                let read = directories.patiently(|dirs| Ok(read(dirs)?.tree));
-                read.with_context(|| directories.data.display().to_string())
+                let stored = directories.patiently(|dirs| Ok(read(dirs)?));
+                let stored = stored.with_context(|| directories.data.display().to_string())?;
+                let mut findings = directories.describe_losses(stored.loss.as_ref(), stored.epochs);
+                findings.extend(stored.uncommitted.map(|end| Finding::warning(end.describe_omitted())));
+                Ok((stored.tree, findings))
             }
-            Source::Snapshot(path) => read_snapshot(path, progress),
-            Source::ZooKeeper(dirs) => converted(dirs, progress).with_context(|| dirs.describe()),
+            Source::Snapshot(path) => Ok((read_snapshot(path, progress)?, Vec::new())),
+            Source::ZooKeeper(dirs) => {
+                dirs.convert(None, progress).map(|converted| (converted.tree, converted.findings))
+            }
             Source::ZooKeeperSnapshot(path) => {
-                converted(&zookeeper::OneFile(path), progress).with_context(|| path.display().to_string())
+                read_zookeeper_snapshot(path, progress).with_context(|| path.display().to_string())
             }
         }
     }
 }
 
-fn converted(files: &impl files::Files, progress: &mut dyn FnMut()) -> anyhow::Result<Tree> {
-    let loaded = files::load(files, None, progress)?;
-    Ok(files::into_tree(loaded.tree)?.0)
+fn read_zookeeper_snapshot(path: &Path, progress: &mut dyn FnMut()) -> anyhow::Result<(Tree, Vec<Finding>)> {
+    let files::Loaded { tree, mut report } = files::load(&zookeeper::OneFile(path), None, progress)?;
+    let (tree, repairs) = files::into_tree(tree)?;
+    // A snapshot that needs its log is normal, and its digest cannot be compared without that log.
+    let is_fuzzy = report.beyond_the_log.take().is_some();
+    let mut findings = if is_fuzzy { Vec::new() } else { report.findings() };
+    findings.extend(repairs.findings());
+    if is_fuzzy || repairs != files::Repairs::default() {
+        findings.push(Finding::warning(
+            "ZooKeeper writes a snapshot while it applies transactions, so the log may have what this file lacks: pass \
+             its zoo.cfg to read both"
+                .to_owned(),
+        ));
+    }
+    Ok((tree, findings))
 }
 
 /// Returns true if the file is a snapshot of Ringkeeper's or ZooKeeper's, as far as its name or first bytes show.
@@ -149,14 +167,38 @@ fn load(disk: &dyn Disk, name: &str, progress: &mut dyn FnMut()) -> Result<Tree,
 // State that a server has stored.
 
 pub struct Stored {
-    /// State after the last transaction that is known to be committed.
     pub tree: Tree,
     /// Epochs that the server has promised.
     pub epochs: Epochs,
-    /// Last transaction of the log, if it may not be committed by the ensemble.
-    pub unknown_through: Option<Zxid>,
+    pub uncommitted: Option<Uncommitted>,
     /// Damage and missing parts that this state does not include.
     pub loss: Option<Loss>,
+}
+
+/// The end of a log, which its server does not know to be committed.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Uncommitted {
+    pub after: Zxid,
+    pub through: Zxid,
+}
+
+impl Uncommitted {
+    pub fn describe_included(self) -> String {
+        format!(
+            "the transactions after {} through {} may be uncommitted. They are included, because clients may have \
+             received their responses. Another server may have later ones: use the one with the highest zxid in \
+             `ringkeeper log check`",
+            self.after, self.through
+        )
+    }
+
+    pub fn describe_omitted(self) -> String {
+        format!(
+            "the transactions after {} through {} are omitted, because the log does not show that they were committed; \
+             `ringkeeper export` and `ringkeeper restore` of the stopped server include them",
+            self.after, self.through
+        )
+    }
 }
 
 /// Reads the newest snapshot and the log after it. Changes nothing. All transactions of a stand-alone server are committed; the
@@ -175,19 +217,44 @@ pub fn read_damaged(from: &Directories) -> anyhow::Result<Stored> {
     Ok(take_state(Recovery::open_to_save(dirs)?, true)?)
 }
 
-fn take_state(mut recovery: Recovery, with_unknown: bool) -> Result<Stored, OpenError> {
+/// Reads the state of a stopped server with its whole log. A server acknowledges a write before its log records the commit, so
+/// after a crash the last acknowledged writes are not known to be committed.
+pub fn read_whole_log(from: &Directories) -> anyhow::Result<Stored> {
+    let must_be_stopped = || match from.in_use() {
+        true => Err(OpenError::InUse(from.data.display().to_string())).context("the server must be stopped"),
+        false => Ok(()),
+    };
+    must_be_stopped()?;
+    let recovery = Recovery::open(from.look_at()?, LogConfig::default(), SnapshotConfig::default());
+    let stored = recovery.and_then(|recovery| take_state(recovery, true));
+    // No lock is held, because the directories may be read-only or full.
+    must_be_stopped()?;
+    Ok(stored?)
+}
+
+/// Verifies that snapshots and log lead to a state without a gap, and returns its last transaction. Builds no tree.
+pub fn verify_history(from: &Directories) -> anyhow::Result<(Zxid, Vec<Finding>)> {
+    from.patiently(|dirs| {
+        let mut recovery = Recovery::open(dirs, LogConfig::default(), SnapshotConfig::default())?;
+        let summary = recovery.replay(&mut Ignore)?;
+        Ok((summary.last, from.describe_losses(summary.loss.as_ref(), recovery.epochs())))
+    })
+}
+
+fn take_state(mut recovery: Recovery, with_uncommitted: bool) -> Result<Stored, OpenError> {
     let epochs = recovery.epochs();
     let mut recovered = recover(&mut recovery)?;
     let last = recovered.tail.last().map(|batch| batch.last());
-    let unknown_through = last.filter(|_| epochs.shared && !with_unknown);
-    if unknown_through.is_none() {
+    let after = recovered.tree.last_zxid();
+    let uncommitted = last.filter(|_| epochs.shared).map(|through| Uncommitted { after, through });
+    if with_uncommitted || uncommitted.is_none() {
         let mut applied = Applied::default();
         for frame in recovered.tail.iter().flat_map(|batch| batch.frames()) {
             let refused = |e| OpenError::Refused(format!("transaction {}: {e}", frame.zxid()));
             recovered.tree.apply(&frame, &mut applied).map_err(refused)?;
         }
     }
-    Ok(Stored { tree: recovered.tree, epochs, unknown_through, loss: recovered.summary.loss })
+    Ok(Stored { tree: recovered.tree, epochs, uncommitted, loss: recovered.summary.loss })
 }
 
 // Directories of a server.
@@ -205,6 +272,11 @@ impl Directories {
     /// Returns both paths, or one if they are the same.
     pub fn each(&self) -> impl Iterator<Item = &Path> {
         [self.data.as_path()].into_iter().chain(self.separate_log())
+    }
+
+    /// Returns true if one of the directories is at or below a path. One may be inside the other.
+    pub fn is_below(&self, path: &Path) -> bool {
+        self.each().any(|dir| dir.starts_with(path))
     }
 
     /// Returns the directory of the log, unless it is the data directory.
@@ -233,7 +305,7 @@ impl Directories {
 
     /// Opens and locks the directories for this process, and creates missing ones. Returns the log's directory a second time,
     /// as its concrete type.
-    pub fn take(&self) -> Result<(Dirs, Arc<FsDisk>), OpenError> {
+    pub(crate) fn take(&self) -> Result<(Dirs, Arc<FsDisk>), OpenError> {
         let data = FsDisk::open(&self.data)?;
         let log = if self.log == self.data { Arc::clone(&data) } else { FsDisk::open(&self.log)? };
         Ok((Dirs { log: Arc::clone(&log) as Arc<dyn Disk>, data }, log))
@@ -241,14 +313,31 @@ impl Directories {
 
     /// Returns true if a server runs on the directories.
     pub fn in_use(&self) -> bool {
-        let lock = File::open(self.data.join(LOCK));
-        lock.is_ok_and(|lock| matches!(lock.try_lock_shared(), Err(TryLockError::WouldBlock)))
+        let is_locked = |path: &Path| {
+            File::open(path).is_ok_and(|file| matches!(file.try_lock_shared(), Err(TryLockError::WouldBlock)))
+        };
+        // A server also locks the directory, in case the file is removed.
+        is_locked(&self.data.join(LOCK)) || is_locked(&self.data)
     }
 
     /// Returns true if every transaction in the log is committed: a stand-alone server is its own majority. While it runs, it
     /// may not have synced the last ones.
     pub fn is_committed(&self, epochs: Epochs) -> bool {
         !epochs.shared && !self.in_use()
+    }
+
+    /// Describes what the directories lack, although a state could be read from them.
+    pub fn describe_losses(&self, loss: Option<&Loss>, epochs: Epochs) -> Vec<Finding> {
+        // The files of a running server are read at different times, so its log can appear to be behind.
+        let loss = loss.map(|loss| Finding { text: loss.to_string(), is_defect: !self.in_use() });
+        let recovering = epochs.has_lost_data().then(|| {
+            Finding::warning(
+                "this server has lost data, and has not caught up with a leader since: use another server, or save what \
+                 is left, also in *.damaged files, with `ringkeeper restore DATA_DIR NEW_DIR`"
+                    .to_owned(),
+            )
+        });
+        loss.into_iter().chain(recovering).collect()
     }
 
     /// Returns true if the log's directory has a file of the log.
@@ -293,16 +382,6 @@ impl Directories {
         }
         Ok(())
     }
-}
-
-/// Errors: the directory holds anything. It need not exist.
-pub fn must_be_empty(dir: &Path) -> anyhow::Result<()> {
-    let names = match names(dir) {
-        Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(()),
-        Err(e) => anyhow::bail!("reading {}: {e}", dir.display()),
-        Ok(names) => names,
-    };
-    must_have_none(dir, names.iter().filter(|name| !NO_CONTENT.contains(&&***name)))
 }
 
 // Creates directories from which a server starts with a given state and no past. They equal those of a server that
@@ -478,7 +557,7 @@ mod tests {
         bootstrap(&directories, &mut tree, Epoch(6)).unwrap();
         let found = read(directories.look_at().unwrap()).unwrap();
         assert_eq!((found.tree.last_zxid(), found.tree.digest()), (Zxid(0x5_0000_0007), tree.digest()));
-        assert_eq!((found.epochs.accepted, found.epochs.current, found.unknown_through), (Epoch(6), Epoch(6), None));
+        assert_eq!((found.epochs.accepted, found.epochs.current, found.uncommitted), (Epoch(6), Epoch(6), None));
         assert!(found.epochs.is_member() && !found.epochs.shared && found.epochs.ensemble != 0);
         assert!(directories.must_be_empty().is_err());
         let again = Directories::new(&tmp.path().join("again"), None);

@@ -81,9 +81,7 @@ fn remains(to: &Directories, dir: &Path, marked: Option<u64>) -> anyhow::Result<
         Err(e) if e.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
         names => names.with_context(|| format!("reading {}", dir.display()))?,
     };
-    // One directory may be inside the other.
-    let leads_to_another = |name: &str| to.each().any(|other| other.starts_with(dir.join(name)));
-    names.retain(|name| !NO_CONTENT.contains(&&**name) && !leads_to_another(name));
+    names.retain(|name| !NO_CONTENT.contains(&&**name) && !to.is_below(&dir.join(name)));
     let is_ours = marked.is_some_and(|id| dir == to.data || names.contains(&folder(id)));
     let left = |name: &str| match marked {
         Some(_) if is_ours => OURS.iter().any(|ours| name.starts_with(ours)),

@@ -1,11 +1,16 @@
 //! Reads and writes directories of ZooKeeper.
 
-use crate::directories::{create, names, sync};
+use crate::describe::moment;
+use crate::directories::{Directories, NO_CONTENT, create, names, sync};
 use anyhow::Context as _;
-use ringkeeper_core::ids::Epoch;
+use ringkeeper_core::ids::{Epoch, WallMs};
 use ringkeeper_core::session::password;
 use ringkeeper_core::tree::Tree;
-use ringkeeper_zookeeper_files::{Files, log_zxid, snapshot_zxid, write_snapshot};
+use ringkeeper_txnlog::epochs::EPOCHS;
+use ringkeeper_zookeeper_files::{
+    FileError, Files, Finding, Loaded, REPAIRED_SUFFIX, Repairs, Report, into_tree, load, log_zxid, snapshot_zxid,
+    write_snapshot,
+};
 use std::fs::File;
 use std::io::{self, BufWriter, Read, Write};
 use std::path::{Path, PathBuf};
@@ -17,8 +22,16 @@ pub const VERSION: &str = "version-2";
 pub struct ZooKeeperDirs {
     snapshots: PathBuf,
     logs: PathBuf,
-    /// Hints for the operator.
-    pub notes: Vec<String>,
+    /// Warnings about files that are not read.
+    ignored: Vec<String>,
+}
+
+/// The state in ZooKeeper's directories, as `import` writes it.
+pub struct Converted {
+    pub tree: Tree,
+    pub report: Report,
+    pub repairs: Repairs,
+    pub findings: Vec<Finding>,
 }
 
 impl ZooKeeperDirs {
@@ -29,7 +42,8 @@ impl ZooKeeperDirs {
         let snapshots = versioned(data)?;
         let logs = log.map(versioned).transpose()?.unwrap_or_else(|| snapshots.clone());
         let read_names = |dir: &Path| names(dir).with_context(|| format!("reading {}", dir.display()));
-        let (in_snapshots, in_logs) = (read_names(&snapshots)?, read_names(&logs)?);
+        let (mut in_snapshots, in_logs) = (read_names(&snapshots)?, read_names(&logs)?);
+        in_snapshots.retain(|name| !name.ends_with(REPAIRED_SUFFIX));
         let any = |names: &[String], zxid: fn(&str) -> Option<i64>| names.iter().any(|name| zxid(name).is_some());
         // ZooKeeper also refuses to start on these.
         if logs.canonicalize()? != snapshots.canonicalize()? {
@@ -51,33 +65,42 @@ impl ZooKeeperDirs {
                 "there are snapshots (snapshot.*) in {logs}, which belong in {snapshots}: {remedy}"
             );
         }
-        let mut notes = Vec::new();
-        if any(&in_snapshots, snapshot_zxid) && !any(&in_logs, log_zxid) {
-            notes.push(
-                "no transaction logs were found: if ZooKeeper had a dataLogDir, pass it with --zookeeper-log-dir"
-                    .to_owned(),
-            );
-        }
-        Ok(ZooKeeperDirs { snapshots, logs, notes })
+        let ignored = in_logs.iter().filter_map(|name| describe_ignored_log(name, &in_logs)).collect();
+        Ok(ZooKeeperDirs { snapshots, logs, ignored })
     }
 
-    /// Returns the newest epoch that the server has promised; 0 if it has recorded none. An unreadable record, as a full disk
-    /// leaves it, only adds to `notes`: an import founds a new ensemble, which is not bound by promises to the old one.
-    pub fn accepted_epoch(&mut self) -> Epoch {
-        let mut newest = 0;
-        for name in ["acceptedEpoch", "currentEpoch"] {
-            let path = self.snapshots.join(name);
-            let epoch = match std::fs::read_to_string(&path) {
-                Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
-                Err(error) => Err(error.to_string()),
-                Ok(text) => text.trim().parse::<u32>().map_err(|_| format!("{:?} is not a valid epoch", text.trim())),
-            };
-            match epoch {
-                Ok(epoch) => newest = newest.max(epoch),
-                Err(wrong) => self.notes.push(format!("{} was ignored: {wrong}", path.display())),
-            }
+    /// Reads the state after the last transaction, or after `through`. Calls `progress` at irregular steps.
+    pub fn convert(&self, through: Option<i64>, progress: &mut dyn FnMut()) -> anyhow::Result<Converted> {
+        // An ignored file may be the one that is missing.
+        let context = || self.ignored.iter().fold(self.describe(), |text, ignored| format!("{text} ({ignored})"));
+        let Loaded { tree, report } = load(self, through, progress).with_context(context)?;
+        let (tree, repairs) = into_tree(tree).map_err(Unsupported).with_context(|| self.describe())?;
+        let mut findings: Vec<Finding> = self.ignored.iter().cloned().map(Finding::warning).collect();
+        findings.extend(report.findings());
+        findings.extend(repairs.findings());
+        if report.snapshot_only {
+            let age = report.last_change.map_or_else(
+                || "which is empty".to_owned(),
+                |at| format!("whose last change is from {}", moment(WallMs(at))),
+            );
+            findings.push(Finding::warning(format!(
+                "no transaction logs were found for {}, {age}, so all later writes are missing: if ZooKeeper had a \
+                 dataLogDir, pass its zoo.cfg instead of the directory (or, to `import`, --zookeeper-log-dir)",
+                report.snapshot
+            )));
         }
-        Epoch(newest)
+        Ok(Converted { tree, report, repairs, findings })
+    }
+
+    /// Reads the file `acceptedEpoch` or `currentEpoch`. Returns 0 if there is none, as on a standalone server.
+    pub fn read_epoch(&self, name: &str) -> anyhow::Result<Epoch> {
+        let path = self.snapshots.join(name);
+        let epoch = match std::fs::read_to_string(&path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(0),
+            Err(error) => Err(error.into()),
+            Ok(text) => text.trim().parse().ok().with_context(|| format!("{:?} is not a valid epoch", text.trim())),
+        };
+        epoch.map(Epoch).with_context(|| format!("{} was ignored", path.display()))
     }
 
     /// Returns the paths for messages.
@@ -87,6 +110,27 @@ impl ZooKeeperDirs {
             false => format!("{} and {}", self.snapshots.display(), self.logs.display()),
         }
     }
+}
+
+/// The files are intact, but Ringkeeper cannot hold their state.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub struct Unsupported(FileError);
+
+/// Returns the original's name if this is the repaired copy of a log that still exists.
+fn original_of<'a>(name: &'a str, names: &[String]) -> Option<&'a str> {
+    name.strip_suffix(REPAIRED_SUFFIX).filter(|original| names.iter().any(|name| name == original))
+}
+
+/// Returns a warning if a file is not read, but may have transactions that no other file has.
+fn describe_ignored_log(name: &str, names: &[String]) -> Option<String> {
+    let (stem, _) = name.rsplit_once('.')?;
+    let zxid = log_zxid(stem)?;
+    if let Some(original) = original_of(name, names) {
+        return Some(format!("{name} was ignored: to use this repaired copy, move {original} out of the directory"));
+    }
+    let is_read = names.iter().any(|name| log_zxid(name) == Some(zxid));
+    (!is_read).then(|| format!("{name} was ignored: a transaction log must be uncompressed, and named {stem}"))
 }
 
 fn versioned(dir: &Path) -> anyhow::Result<PathBuf> {
@@ -106,24 +150,50 @@ fn versioned(dir: &Path) -> anyhow::Result<PathBuf> {
 }
 
 /// Returns true if a directory has snapshots or logs of ZooKeeper: it may be a copy under another name.
-pub(crate) fn has_files(dir: &Path) -> bool {
-    let of_ours = |name: &String| name.starts_with("segment.") || name.starts_with("snap.");
-    names(dir).is_ok_and(|names| {
-        names.iter().any(|name| snapshot_zxid(name).or_else(|| log_zxid(name)).is_some()) && !names.iter().any(of_ours)
-    })
+fn has_files(dir: &Path) -> bool {
+    has_name(dir, |name| snapshot_zxid(name).or_else(|| log_zxid(name)).is_some()) && !has_ringkeeper_files(dir)
 }
 
-/// Returns true if this is a directory of ZooKeeper, in any of the accepted forms.
+fn has_ringkeeper_files(dir: &Path) -> bool {
+    has_name(dir, |name| name.starts_with("segment.") || name.starts_with("snap.") || name == EPOCHS)
+}
+
+fn has_name(dir: &Path, is_wanted: fn(&str) -> bool) -> bool {
+    names(dir).is_ok_and(|names| names.iter().any(|name| is_wanted(name)))
+}
+
+/// Returns true if this is a directory of ZooKeeper, in any of the accepted forms. One that Ringkeeper uses is not, even if it
+/// still has the `version-2` that was imported, as in the container image.
 pub fn is_one(dir: &Path) -> bool {
-    dir.join(VERSION).is_dir() || dir.ends_with(VERSION) || has_files(dir)
+    (dir.join(VERSION).is_dir() || dir.ends_with(VERSION) || has_files(dir)) && !has_ringkeeper_files(dir)
+}
+
+/// Checks the target of an export: ZooKeeper would replay an old log onto it. The directories need not exist.
+pub fn must_be_empty(target: &Directories) -> anyhow::Result<()> {
+    for dir in target.each() {
+        let names = match names(dir) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
+            names => names.with_context(|| format!("reading {}", dir.display()))?,
+        };
+        if let Some(name) =
+            names.iter().find(|name| !NO_CONTENT.contains(&&***name) && !target.is_below(&dir.join(name)))
+        {
+            anyhow::bail!(
+                "{} is not empty (it contains {name}): existing files are never overwritten, move everything but myid \
+                 out of it",
+                dir.display()
+            );
+        }
+    }
+    Ok(())
 }
 
 impl Files for ZooKeeperDirs {
     fn names(&self) -> io::Result<Vec<String>> {
         let mut all = names(&self.snapshots)?;
-        if self.logs != self.snapshots {
-            all.extend(names(&self.logs)?);
-        }
+        all.retain(|name| snapshot_zxid(name).is_some());
+        let logs = names(&self.logs)?;
+        all.extend(logs.iter().filter(|name| log_zxid(name).is_some() && original_of(name, &logs).is_none()).cloned());
         Ok(all)
     }
 

@@ -22,6 +22,7 @@ mod documents;
 mod ensemble;
 mod getting_started;
 mod identities;
+mod import_findings;
 mod interrupted;
 mod kill9;
 mod limits;

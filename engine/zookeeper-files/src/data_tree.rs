@@ -4,20 +4,20 @@
 //! one is no error. Two things must hold: transactions are applied in order, and the parent's counters never fall.
 //! Source: `DataTree`, `FileTxnSnapLog.processTransaction`.
 
-use crate::load;
+use crate::acl_table::AclTable;
+use crate::convert::{self, display};
 use crate::log::{Txn, TxnHeader};
 use crate::snapshot::{Item, Node, OPEN_ACL, Stat};
 use ringkeeper_core::acl::Acl;
 use ringkeeper_core::tree::{Kind, Tree, zookeeper_digest};
-use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::rc::Rc;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Nodes, lists and sessions.
 #[derive(Default)]
 pub struct DataTree {
     /// By path; the root's is "". So parents come before their children.
     pub(crate) nodes: BTreeMap<String, Node>,
-    pub(crate) acls: AclCache,
+    pub(crate) acls: AclTable,
     /// Timeouts in milliseconds by session.
     pub(crate) sessions: BTreeMap<i64, i32>,
     /// Paths by owner: a session, or the marker of a container or TTL node.
@@ -33,7 +33,7 @@ impl DataTree {
         let mut tree = DataTree::default();
         let root = Node { path: String::new(), data: Some(Vec::new()), acl: OPEN_ACL, stat: Stat::default() };
         tree.nodes.insert(String::new(), root);
-        load::add_own_nodes(&mut tree);
+        convert::add_own_nodes(&mut tree);
         tree
     }
 
@@ -41,6 +41,12 @@ impl DataTree {
     pub(crate) fn newest_trace(&self) -> i64 {
         let of_node = |node: &Node| node.stat.czxid.max(node.stat.mzxid).max(node.stat.pzxid);
         self.nodes.values().map(of_node).max().unwrap_or_default()
+    }
+
+    /// Returns the time of the newest create or setData that a znode shows, in milliseconds since 1970.
+    pub(crate) fn newest_mtime(&self) -> Option<i64> {
+        let changed = self.nodes.values().filter(|node| node.stat.mzxid > 0);
+        changed.max_by_key(|node| node.stat.mzxid).map(|node| node.stat.mtime)
     }
 
     /// Returns the path of a node that a transaction since the last call needed and did not find. After a snapshot this
@@ -53,8 +59,8 @@ impl DataTree {
     pub fn take(&mut self, item: Item) -> Result<(), String> {
         match item {
             Item::Session(id, timeout) => drop(self.sessions.insert(id, timeout)),
-            Item::Acl(number, acl) => self.acls.insert(number, acl),
-            Item::Node(node) => {
+            Item::Acl(number, acl) => self.acls.insert(number, &acl),
+            Item::Node(mut node) => {
                 let parent_missing = parent(&node.path).is_some_and(|parent| !self.nodes.contains_key(parent));
                 if parent_missing {
                     return Err(format!("znode {} has no parent", node.path));
@@ -62,7 +68,7 @@ impl DataTree {
                 if node.path.is_empty() == self.nodes.contains_key("") {
                     return Err(format!("znode {:?} precedes the root or is a second root", node.path));
                 }
-                self.acls.add_user(node.acl);
+                node.acl = self.acls.resolve(node.acl);
                 self.own(node.stat.owner, &node.path);
                 self.nodes.insert(node.path.clone(), node);
             }
@@ -70,9 +76,8 @@ impl DataTree {
         Ok(())
     }
 
-    /// Ends the snapshot, which is of this zxid. Removes the lists that no node has.
+    /// Ends the snapshot, which is of this zxid.
     pub fn taken(&mut self, zxid: i64) {
-        self.acls.purge();
         self.last_zxid = zxid;
     }
 
@@ -101,7 +106,7 @@ impl DataTree {
         if let Some(path) = needed(txn)
             && !self.nodes.contains_key(path)
         {
-            self.missing = Some(load::display(path));
+            self.missing = Some(display(path));
         }
         match txn {
             Txn::Create { path, data, acl, owner, parent_cversion } => {
@@ -138,7 +143,7 @@ impl DataTree {
         if count > above.stat.cversion {
             (above.stat.cversion, above.stat.pzxid) = (count, stat.czxid);
         }
-        let acl = self.acls.acquire(acl);
+        let acl = self.acls.intern(acl);
         match self.nodes.get_mut(path) {
             Some(there) => there.acl = acl,
             None => {
@@ -153,15 +158,13 @@ impl DataTree {
         let Some(above) = parent(path).and_then(|parent| self.nodes.get_mut(parent)) else { return };
         above.stat.pzxid = above.stat.pzxid.max(zxid);
         if let Some(node) = self.nodes.remove(path) {
-            self.acls.release(node.acl);
             self.disown(node.stat.owner, path);
         }
     }
 
     fn set_acl(&mut self, path: &str, acl: Option<&[Acl]>, aversion: i32) {
         if let Some(node) = self.nodes.get_mut(stored(path)) {
-            self.acls.release(node.acl);
-            node.acl = self.acls.acquire(acl);
+            node.acl = self.acls.intern(acl);
             node.stat.aversion = aversion;
         }
     }
@@ -174,18 +177,19 @@ impl DataTree {
         self.sessions.remove(&header.session);
     }
 
-    /// Deletes all nodes of this owner. Returns their number.
-    pub(crate) fn delete_owned(&mut self, owner: i64, zxid: i64) -> usize {
+    /// Deletes all nodes of this owner. Returns their paths.
+    pub(crate) fn delete_owned(&mut self, owner: i64, zxid: i64) -> BTreeSet<String> {
         let paths = self.owned.remove(&owner).unwrap_or_default();
         for path in &paths {
             self.delete(path, zxid);
         }
-        paths.len()
+        paths
     }
 
     /// Returns the sessions that own ephemeral nodes, but do not exist.
     pub(crate) fn lost_sessions(&self) -> Vec<i64> {
-        let is_session = |owner: &i64| matches!(Kind::from_owner(*owner), Some(Kind::Ephemeral(_)));
+        // An invalid TTL marker is the ID of a session: see `server_ids`.
+        let is_session = |owner: &i64| matches!(Kind::from_owner(*owner), Some(Kind::Ephemeral(_)) | None);
         self.owned.keys().copied().filter(|owner| is_session(owner) && !self.sessions.contains_key(owner)).collect()
     }
 
@@ -224,79 +228,6 @@ fn stored(path: &str) -> &str {
     if path == "/" { "" } else { path }
 }
 
-// Access control lists by number, as ZooKeeper counts them.
-//
-// A node of a snapshot may have the number of a list that the snapshot does not have yet: the list was made while the
-// snapshot was being written, and replaying the log gives it the same number again, if numbers are given and given up
-// exactly as ZooKeeper does. Source: `ReferenceCountedACLCache`.
-
-#[derive(Default)]
-pub(crate) struct AclCache {
-    lists: BTreeMap<i64, Entry>,
-    numbers: HashMap<Rc<[Acl]>, i64>,
-    /// The highest number ever given.
-    newest: i64,
-}
-
-struct Entry {
-    acl: Rc<[Acl]>,
-    users: i64,
-}
-
-impl AclCache {
-    /// Adds a list that no node has yet.
-    pub fn insert(&mut self, number: i64, acl: Vec<Acl>) {
-        let acl: Rc<[Acl]> = acl.into();
-        self.newest = self.newest.max(number);
-        self.numbers.insert(Rc::clone(&acl), number);
-        self.lists.insert(number, Entry { acl, users: 0 });
-    }
-
-    /// Counts one more node that has the list, and returns the list's number; null is the open list.
-    pub fn acquire(&mut self, acl: Option<&[Acl]>) -> i64 {
-        let Some(acl) = acl else { return OPEN_ACL };
-        let number = match self.numbers.get(acl) {
-            Some(number) => *number,
-            None => {
-                self.newest += 1;
-                self.insert(self.newest, acl.to_vec());
-                self.newest
-            }
-        };
-        self.add_user(number);
-        number
-    }
-
-    /// Counts one more node that has the list, if there is such a list.
-    pub fn add_user(&mut self, number: i64) {
-        if let Some(entry) = self.lists.get_mut(&number) {
-            entry.users += 1;
-        }
-    }
-
-    /// Counts one node less; the last one takes the list with it.
-    pub fn release(&mut self, number: i64) {
-        let Some(entry) = self.lists.get_mut(&number) else { return };
-        entry.users -= 1;
-        if entry.users <= 0 {
-            self.numbers.remove(&entry.acl);
-            self.lists.remove(&number);
-        }
-    }
-
-    /// Removes the lists that no node has.
-    pub fn purge(&mut self) {
-        for (_, entry) in self.lists.extract_if(.., |_, entry| entry.users <= 0) {
-            self.numbers.remove(&entry.acl);
-        }
-    }
-
-    /// The list of that number; `None` if there is none.
-    pub fn get(&self, number: i64) -> Option<&[Acl]> {
-        self.lists.get(&number).map(|entry| &*entry.acl)
-    }
-}
-
 // ZooKeeper's digest of a tree: one number that its servers compare.
 //
 // `ringkeeper_core::tree::zookeeper_digest` computes it.
@@ -330,33 +261,4 @@ pub fn of_tree(tree: &Tree) -> TreeDigest {
 /// Returns a node's share of the digest. The root's path is "".
 fn of_node(node: &Node) -> u64 {
     zookeeper_digest::of_node(&node.path, node.data.as_deref(), &node.stat)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn list(id: &str) -> Vec<Acl> {
-        vec![Acl::new(1, "digest", id)]
-    }
-
-    #[test]
-    fn acl_cache_assigns_ids_as_zookeeper_does() {
-        let mut cache = AclCache::default();
-        cache.insert(7, list("a"));
-        cache.insert(3, list("b"));
-        cache.add_user(3);
-        cache.add_user(9);
-        cache.purge();
-        assert_eq!((cache.get(7), cache.get(3)), (None, Some(&list("b")[..])), "nobody had the first one");
-        assert_eq!(cache.acquire(None), OPEN_ACL);
-        assert_eq!(cache.acquire(Some(&list("a"))), 8, "its old number does not come back");
-        assert_eq!(cache.acquire(Some(&list("b"))), 3);
-        assert_eq!(cache.acquire(Some(&list("c"))), 9, "the one that a node of the snapshot waits for");
-        cache.release(3);
-        assert!(cache.get(3).is_some());
-        cache.release(3);
-        assert!(cache.get(3).is_none());
-        assert_eq!(cache.acquire(Some(&list("b"))), 10);
-    }
 }

@@ -1,12 +1,13 @@
 //! ZooKeeper's transactions as frames of ours, with the same zxids.
 
-use crate::log::{Entry, Txn};
+use crate::log::{Entry, Txn, TxnHeader};
 use crate::server_ids::check_session_id;
 use crate::snapshot::FileError;
 use ringkeeper_core::acl::Acl;
-use ringkeeper_core::frame::{FrameBuf, FrameHeader, MAX_LEN, encode};
-use ringkeeper_core::ids::{SessionId, Tag, WallMs, Zxid};
+use ringkeeper_core::frame::{Frame, FrameBuf, FrameHeader, MAX_LEN, encode};
+use ringkeeper_core::ids::{Epoch, SessionId, Tag, WallMs, Zxid};
 use ringkeeper_core::session::password;
+use ringkeeper_core::tree::{Applied, Tree};
 use ringkeeper_core::txn::{self, TxnType, v1};
 
 /// Room that a frame needs beside paths, data and lists.
@@ -66,6 +67,20 @@ pub fn append_frame(out: &mut FrameBuf, entry: &Entry, prev: Zxid) -> Result<(),
         }
     };
     Ok(())
+}
+
+/// Advances a tree to the first zxid of an epoch, unless it is there already. A new ZooKeeper leader gives that zxid to its
+/// clients, although no log has it, and a server that is behind it would reject them.
+pub fn advance_to_epoch(tree: &mut Tree, epoch: Epoch) {
+    let zxid = i64::from(epoch.0) << 32;
+    if zxid <= tree.last_zxid().wire() {
+        return;
+    }
+    let header = TxnHeader { session: 0, cxid: 0, zxid, time: 0, kind: -1 };
+    let no_change = Entry { offset: 0, header, txn: Txn::Error(0), digest: None };
+    let mut frame = FrameBuf::new();
+    append_frame(&mut frame, &no_change, tree.last_zxid()).expect("an empty transaction fits a frame");
+    tree.apply(&Frame::trusted(&frame), &mut Applied::default()).expect("an empty transaction fits any tree");
 }
 
 fn op<'a>(step: &'a Txn, acl: &'a [v1::AclEntry<'a>]) -> v1::Op<'a> {

@@ -3,17 +3,11 @@
 //! Servers of 3.4 may have logs and no snapshot yet; then the logs must begin with the first transaction. Source:
 //! `FileTxnSnapLog.restore`, `FileSnap.deserialize`.
 
-use crate::data_tree::{DataTree, TreeDigest, parent};
+use crate::data_tree::{DataTree, TreeDigest};
 use crate::input::decompressed;
 use crate::log::Replay;
-use crate::server_ids::check_session_id;
-use crate::snapshot::{FileError, Node, OPEN_ACL, SnapshotReader, Stat, Tail};
-use ringkeeper_core::acl::{Acl, perms};
-use ringkeeper_core::frame::MAX_LEN;
-use ringkeeper_core::ids::{SessionId, Tag, Zxid};
-use ringkeeper_core::session::password;
-use ringkeeper_core::tree::{Builder, LoadError, NodeState, SessionEntry, Tree};
-use std::collections::HashMap;
+use crate::snapshot::{FileError, SnapshotReader, Tail};
+use std::collections::BTreeMap;
 use std::io::{self, Read};
 
 /// The files of a server, wherever they are.
@@ -52,6 +46,12 @@ pub struct Report {
     pub digest: DigestCheck,
     /// Newest transaction that the snapshot contains, if the logs end before it.
     pub beyond_the_log: Option<i64>,
+    /// Transactions that no log has, although the name of this file shows that the server had them.
+    pub missing: BTreeMap<i64, String>,
+    /// True if no log reaches the snapshot. That is normal for an export, and after a snapshot from the leader.
+    pub snapshot_only: bool,
+    /// Time of the newest change that was read, in milliseconds since 1970.
+    pub last_change: Option<i64>,
 }
 
 /// Result of comparing digests.
@@ -75,9 +75,12 @@ pub fn snapshot_zxid(name: &str) -> Option<i64> {
     zxid(hex)
 }
 
+/// ZooKeeper's `zkTxnLogToolkit.sh --recover` adds this to the name of the repaired copy of a log.
+pub const REPAIRED_SUFFIX: &str = ".fixed";
+
 /// The zxid in a log's file name.
 pub fn log_zxid(name: &str) -> Option<i64> {
-    zxid(name.strip_prefix("log.")?)
+    zxid(name.strip_suffix(REPAIRED_SUFFIX).unwrap_or(name).strip_prefix("log.")?)
 }
 
 fn zxid(hex: &str) -> Option<i64> {
@@ -97,7 +100,7 @@ pub fn load(files: &impl Files, through: Option<i64>, progress: &mut dyn FnMut()
             Ok((tree, tail)) => {
                 let seen = seen(&tree, &tail);
                 if seen <= through {
-                    let replay = Replay::new(tree, name, seen, passed_over, through);
+                    let replay = Replay::new(tree, name, seen, passed_over, through).expecting(named_zxids(&names));
                     return replay.run(files, &logs, progress, tail.digest);
                 }
                 passed_over.push(format!("{name} contains transactions after the requested zxid"));
@@ -114,7 +117,7 @@ pub fn load(files: &impl Files, through: Option<i64>, progress: &mut dyn FnMut()
             return Err(FileError::Incomplete(what));
         }
         let replay = Replay::new(DataTree::before_the_first_transaction(), "", 0, passed_over, through);
-        return replay.run(files, &logs, progress, None);
+        return replay.expecting(named_zxids(&names)).run(files, &logs, progress, None);
     }
     let oldest = sorted(&names, snapshot_zxid).first().map(|(zxid, _)| *zxid);
     Err(FileError::Incomplete(match oldest {
@@ -131,6 +134,23 @@ pub fn load(files: &impl Files, through: Option<i64>, progress: &mut dyn FnMut()
 fn seen(tree: &DataTree, tail: &Tail) -> i64 {
     let told = tail.digest.map(|(zxid, _)| zxid).max(tail.last_zxid);
     tree.newest_trace().max(told.unwrap_or_default())
+}
+
+/// Returns the transactions that file names prove: the one of each snapshot, and the one before each log.
+fn named_zxids(names: &[String]) -> impl Iterator<Item = (i64, &String)> {
+    let named =
+        names.iter().filter_map(|name| Some((snapshot_zxid(name).or_else(|| Some(log_zxid(name)? - 1))?, name)));
+    // The first zxid of an epoch belongs to no transaction.
+    named.filter(|(zxid, _)| zxid & 0xFFFF_FFFF != 0)
+}
+
+/// Verifies the checksums of a snapshot, in constant memory.
+pub fn verify_snapshot(files: &impl Files, name: &str, progress: &mut dyn FnMut()) -> Result<(), FileError> {
+    let mut reader = SnapshotReader::open(name, decompressed(name, open(files, name)?))?;
+    while reader.next_item()?.is_some() {
+        progress();
+    }
+    Ok(())
 }
 
 fn sorted(names: &[String], zxid: fn(&str) -> Option<i64>) -> Vec<(i64, &str)> {
@@ -160,144 +180,4 @@ fn read_snapshot(
     }
     tree.taken(zxid);
     Ok((tree, reader.tail()))
-}
-
-// Conversion of ZooKeeper's state into ours.
-
-const QUOTA: &str = "/zookeeper/quota";
-const LIMITS: &str = "zookeeper_limits";
-const STATS: &str = "zookeeper_stats";
-/// Room that a node needs in a snapshot of ours beside name and data.
-const NODE_OVERHEAD: usize = 1024;
-
-/// Number of nodes left out. ZooKeeper would drop them at its next start, too.
-#[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
-pub struct Dropped {
-    /// Ephemeral nodes of sessions that no longer exist.
-    pub orphans: usize,
-}
-
-/// Converts the state into a Ringkeeper tree, as ZooKeeper's next start would leave it: drops ephemeral nodes whose
-/// session is gone, counts the usage of quotas, and adds the server's own nodes that old versions did not have.
-///
-/// Sessions keep their ids and timeouts. Their passwords follow from the ids.
-///
-/// # Errors
-/// If there is a node or a session that Ringkeeper cannot hold.
-pub fn into_tree(mut from: DataTree) -> Result<(Tree, Dropped), FileError> {
-    from.sessions.keys().try_for_each(|session| check_session_id(*session))?;
-    let dropped = Dropped { orphans: drop_orphans(&mut from) };
-    add_own_nodes(&mut from);
-    count_quotas(&mut from);
-    Ok((build(&from)?, dropped))
-}
-
-impl DataTree {
-    /// Gives each ephemeral znode whose session is gone a session with this timeout. A running ZooKeeper keeps such znodes, so a
-    /// copy must, too. They expire after a takeover.
-    pub fn adopt_orphans(&mut self, timeout_ms: i32) {
-        self.sessions.extend(self.lost_sessions().into_iter().map(|session| (session, timeout_ms)));
-    }
-}
-
-/// Source: `ZooKeeperServer.loadData`.
-fn drop_orphans(from: &mut DataTree) -> usize {
-    from.lost_sessions().into_iter().map(|session| from.delete_owned(session, from.last_zxid)).sum()
-}
-
-/// Source: `DataTree` (constructor), `ZKDatabase.initConfigInZKDatabase`.
-pub(crate) fn add_own_nodes(from: &mut DataTree) {
-    for path in ["/zookeeper", QUOTA, "/zookeeper/config"] {
-        if !from.nodes.contains_key(path) {
-            let config = path.ends_with("/config");
-            let read_only = [Acl::new(perms::READ, "world", "anyone")];
-            let acl = from.acls.acquire(config.then_some(&read_only));
-            let stat = Stat { aversion: if config { -1 } else { 0 }, ..Stat::default() };
-            let node = Node { path: path.to_owned(), data: Some(Vec::new()), acl, stat };
-            from.nodes.insert(path.to_owned(), node);
-        }
-    }
-}
-
-/// Source: `DataTree.setupQuota`.
-fn count_quotas(from: &mut DataTree) {
-    let below = |path: &str| format!("{path}/");
-    let limits: Vec<String> = (from.nodes.range(below(QUOTA)..).map(|(path, _)| path))
-        .take_while(|path| path.starts_with(&below(QUOTA)))
-        .filter_map(|path| path.strip_prefix(QUOTA)?.strip_suffix(LIMITS)?.strip_suffix('/'))
-        .filter(|root| !root.is_empty())
-        .map(str::to_owned)
-        .collect();
-    for root in limits {
-        let (mut count, mut bytes) = (0_u64, 0_u64);
-        let subtree = from.nodes.range(below(&root)..).take_while(|(path, _)| path.starts_with(&below(&root)));
-        for (_, node) in from.nodes.get_key_value(&root).into_iter().chain(subtree) {
-            count += 1;
-            bytes += node.data.as_ref().map_or(0, Vec::len) as u64;
-        }
-        if let Some(stats) = from.nodes.get_mut(&format!("{QUOTA}{root}/{STATS}")) {
-            stats.data = Some(format!("count={count},bytes={bytes}").into_bytes());
-        }
-    }
-}
-
-fn build(from: &DataTree) -> Result<Tree, FileError> {
-    let mut builder = Builder::default();
-    let mut lists: HashMap<i64, u32> = HashMap::from([(OPEN_ACL, 0)]);
-    let mut numbers: HashMap<&str, u32> = HashMap::with_capacity(from.nodes.len());
-    for (path, node) in &from.nodes {
-        let wrong = |what: &str| FileError::Node { path: display(path), what: what.to_owned() };
-        let acl = match lists.get(&node.acl) {
-            Some(number) => *number,
-            None => {
-                let acl = from.acls.get(node.acl).ok_or_else(|| wrong("its ACL is missing"))?;
-                *lists.entry(node.acl).or_insert(builder.list(acl))
-            }
-        };
-        let above = match parent(path) {
-            Some(parent) => *numbers.get(parent).ok_or_else(|| wrong("its parent is missing"))?,
-            None => 0,
-        };
-        if path.len() + node.data.as_ref().map_or(0, Vec::len) > MAX_LEN - NODE_OVERHEAD {
-            return Err(wrong("it is too large"));
-        }
-        let number = builder.node(above, &state(path, node, acl)).map_err(|error| wrong(reason(&error)))?;
-        numbers.insert(path, number);
-    }
-    for (id, timeout_ms) in &from.sessions {
-        let id = SessionId(*id);
-        let entry = SessionEntry { timeout_ms: *timeout_ms, passwd: password(id), owner: Tag::NONE };
-        builder.session(id, entry).map_err(|error| FileError::Incomplete(error.to_string()))?;
-    }
-    builder.finish(Zxid(from.last_zxid as u64)).map_err(|error| FileError::Incomplete(error.to_string()))
-}
-
-/// Returns the text of an error without its place in a Ringkeeper snapshot: there is no such snapshot here.
-fn reason(error: &LoadError) -> &'static str {
-    match error {
-        LoadError::Record { what, .. } | LoadError::Structure { what, .. } => what,
-        _ => "it is inconsistent with the rest of the tree",
-    }
-}
-
-fn state<'a>(path: &'a str, node: &'a Node, acl: u32) -> NodeState<'a> {
-    let stat = &node.stat;
-    NodeState {
-        name: path.rsplit_once('/').map_or("", |(_, name)| name),
-        data: node.data.as_deref(),
-        acl,
-        czxid: stat.czxid as u64,
-        mzxid: stat.mzxid as u64,
-        pzxid: stat.pzxid as u64,
-        ctime: stat.ctime,
-        mtime: stat.mtime,
-        version: stat.version,
-        create_count: stat.cversion,
-        aversion: stat.aversion,
-        owner: stat.owner,
-    }
-}
-
-pub(crate) fn display(path: &str) -> String {
-    if path.is_empty() { "/".to_owned() } else { path.to_owned() }
 }

@@ -47,7 +47,7 @@ pub struct Entry {
 pub enum LogEnd {
     /// After a whole transaction.
     Clean,
-    /// In the middle of a transaction, which was never acknowledged.
+    /// In the middle of a transaction, as after a crash during a write.
     Torn {
         offset: u64,
         /// Description of the incomplete part.
@@ -258,6 +258,8 @@ pub(crate) struct Replay {
     base: i64,
     seen: i64,
     through: i64,
+    /// Newest transaction in the logs that were read, also if the snapshot has it.
+    log_end: Option<i64>,
     /// ZooKeeper's digest after the last transaction that was not refused, if the log has one.
     digest: Option<TreeDigest>,
 }
@@ -268,7 +270,15 @@ impl Replay {
     pub(crate) fn new(tree: DataTree, snapshot: &str, seen: i64, passed_over: Vec<String>, through: i64) -> Replay {
         let report = Report { snapshot: snapshot.to_owned(), passed_over, ..Report::default() };
         let base = tree.last_zxid();
-        Replay { tree, report, base, seen, through, digest: None }
+        Replay { tree, report, base, seen, through, log_end: None, digest: None }
+    }
+
+    /// Reports these transactions as missing if the replay does not meet them. The logs alone do not show that the end of
+    /// an epoch is missing.
+    pub(crate) fn expecting<'a>(mut self, named: impl Iterator<Item = (i64, &'a String)>) -> Replay {
+        let replayed = named.filter(|(zxid, _)| self.base < *zxid && *zxid <= self.through);
+        self.report.missing = replayed.map(|(zxid, name)| (zxid, name.clone())).collect();
+        self
     }
 
     /// Reads the logs. `of_snapshot` is the digest in the snapshot, with its zxid.
@@ -300,11 +310,13 @@ impl Replay {
     ) -> Result<(), FileError> {
         let mut reader = LogReader::open(name, decompressed("", open(files, name)?))?.behind_snapshot(first, self.base);
         self.report.logs += 1;
+        self.log_end = self.log_end.max(Some(first - 1));
         // Stops at `through`: damage after it does not matter.
         while self.tree.last_zxid() < self.through
             && let Some(entry) = reader.next_entry()?
         {
             let (zxid, last) = (entry.header.zxid, self.tree.last_zxid());
+            self.log_end = self.log_end.max(Some(zxid));
             if self.report.transactions == 0 && zxid <= self.base {
                 continue;
             }
@@ -337,6 +349,8 @@ impl Replay {
                 self.digest = entry.digest;
             }
             self.report.transactions += 1;
+            self.report.missing.remove(&zxid);
+            self.report.last_change = Some(entry.header.time);
             progress();
         }
         if let Some(LogEnd::Torn { offset, what }) = reader.end() {
@@ -359,7 +373,11 @@ impl Replay {
     }
 
     fn end(self, of_snapshot: Option<(i64, TreeDigest)>) -> Loaded {
-        let Replay { tree, mut report, base, seen, digest, .. } = self;
+        let Replay { tree, mut report, base, seen, through, log_end, digest } = self;
+        if report.transactions == 0 {
+            report.last_change = tree.newest_mtime();
+            report.snapshot_only = base < through && log_end < Some(tree.newest_trace().min(base));
+        }
         let of_snapshot = of_snapshot.filter(|(zxid, _)| *zxid == base && report.transactions == 0);
         let stated = digest.or(of_snapshot.map(|(_, digest)| digest)).filter(|digest| digest.is_known());
         report.digest = stated.map_or(DigestCheck::Absent, |stated| {

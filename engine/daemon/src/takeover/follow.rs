@@ -199,7 +199,10 @@ impl Takeover {
             state.last_zxid()
         );
         state.adopt_orphans(ORPHAN_TIMEOUT_MS);
-        let (mut tree, _) = into_tree(state)?;
+        let (mut tree, repairs) = into_tree(state)?;
+        for finding in repairs.findings() {
+            warn!("{}", finding.text);
+        }
         let (last, nodes, digest) = (tree.last_zxid(), tree.node_count(), tree.zookeeper_digest());
         anyhow::ensure!(digest == sent, "the copy differs from what the leader has sent: please report this");
         info!(%last, nodes, "received a snapshot from the ZooKeeper ensemble");

@@ -5,6 +5,7 @@ use super::heartbeat::{Heartbeat, Shutdown, request_snapshot};
 use super::{BackupDir, Fetched, NoNewerSnapshot, Reach, ServerState, Source};
 use crate::Directories;
 use crate::reserve::{Reserve, is_disk_full};
+use crate::source::Uncommitted;
 use anyhow::Context as _;
 use ringkeeper_core::frame::Frame;
 use ringkeeper_core::ids::Zxid;
@@ -28,6 +29,8 @@ pub struct LocalSource<'a> {
     pub from: &'a Directories,
     /// Called for each transaction.
     pub progress: &'a mut dyn FnMut(),
+    /// The end of the log that was not copied, if the server is not serving. One that serves is about to commit it.
+    pub omitted: Option<Uncommitted>,
 }
 
 impl LocalSource<'_> {
@@ -35,7 +38,7 @@ impl LocalSource<'_> {
     fn has_snapshot_after_corruption(&self) -> bool {
         let newest =
             || with_log(self.from, |recovery| Ok(recovery.snapshots().last().map(|(_, zxid)| zxid))).ok().flatten();
-        let is_intact_after = |zxid| read_log(self.from, zxid, &mut |_| true).1.is_ok();
+        let is_intact_after = |zxid| read_log(self.from, zxid, &mut None, &mut |_| true).1.is_ok();
         let (before, started) = (newest(), Instant::now());
         if before.is_some_and(is_intact_after) {
             return true;
@@ -117,7 +120,7 @@ impl Source for LocalSource<'_> {
             (self.progress)();
             each(frame)
         };
-        let (ensemble, read) = read_log(self.from, after, &mut counted);
+        let (ensemble, read) = read_log(self.from, after, &mut self.omitted, &mut counted);
         if read.as_ref().is_err_and(is_corruption) && self.has_snapshot_after_corruption() {
             return Ok(Fetched { ensemble, reach: Reach::Gone });
         }
@@ -150,7 +153,7 @@ pub fn take_after(from: &Directories, to: &Path, after: Zxid) -> (Option<u64>, a
     let reserve = Reserve::minimum(from, to);
     let (most, mut bytes, mut count) = (reserve.available() / 2, 0, 0);
     let mut writer = FramesWriter::new(to, after, reserve);
-    let (ensemble, read) = read_log(from, after, &mut |frame| {
+    let (ensemble, read) = read_log(from, after, &mut None, &mut |frame| {
         (bytes, count) = (bytes + frame.as_bytes().len() as u64, count + 1);
         // A backup asks for its last transaction again, so it takes two to make progress.
         (bytes <= most || count <= 2) && writer.add(frame)
@@ -171,6 +174,7 @@ fn with_log<T>(from: &Directories, mut read: impl FnMut(&Recovery) -> anyhow::Re
 fn read_log(
     from: &Directories,
     mut after: Zxid,
+    omitted: &mut Option<Uncommitted>,
     each: &mut dyn FnMut(&Frame<'_>) -> bool,
 ) -> (Option<u64>, anyhow::Result<Reach>) {
     let mut ensemble = None;
@@ -188,11 +192,14 @@ fn read_log(
         // The log records a commit a little later than a snapshot can show it.
         let newest_snapshot = recovery.snapshots().last().map_or(Zxid::ZERO, |(_, zxid)| zxid);
         let mut is_stopped = false;
+        *omitted = None;
         let read = recovery.frames(Some(after), |frame, committed| {
             // Transactions that a leader may still truncate are left for the next backup.
             if committed || whole_log || frame.zxid() <= newest_snapshot.max(applied) {
                 after = frame.zxid();
                 is_stopped = !each(frame);
+            } else if applied == Zxid::ZERO {
+                *omitted = Some(Uncommitted { after, through: frame.zxid() });
             }
             if is_stopped { Err(String::new()) } else { Ok(()) }
         });

@@ -33,6 +33,18 @@ pub(super) fn oversized_znode(tree: &Tree, zookeeper_epoch: Option<i64>) -> Opti
     })
 }
 
+/// Returns each type of znode in the tree that not every ZooKeeper server keeps, with advice.
+pub(super) fn unsupported_znode_types(tree: &Tree) -> impl Iterator<Item = (&'static str, &'static str)> {
+    let present = super::offline::kinds(tree);
+    let ttl = "the data contains TTL znodes: start ZooKeeper 3.5 or later with -Dzookeeper.extendedTypesEnabled=true, or it \
+               deletes them with their children";
+    let container = "the data contains container znodes: use ZooKeeper 3.5 or later, because 3.4 deletes them with their \
+                     children";
+    [("TTL", ttl), ("container", container)]
+        .into_iter()
+        .filter(move |(kind, _)| present.contains_key(&*kind.to_lowercase()))
+}
+
 /// Describes each value in a `zoo.cfg` that has a unit, where ZooKeeper expects a plain number.
 pub(super) fn values_with_units(file: &Path) -> Vec<String> {
     let text = std::fs::read(file).ok().and_then(|bytes| properties::decode(&bytes).ok());

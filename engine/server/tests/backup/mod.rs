@@ -145,7 +145,7 @@ fn lost_end_of_a_backup_is_reported_and_completed_by_the_next_run() {
 }
 
 #[test]
-fn backup_and_export_omit_uncommitted_transactions() {
+fn possibly_uncommitted_transactions_are_exported_but_not_backed_up() {
     let tmp = tempfile::tempdir().unwrap();
     let at = |name: &str| tmp.path().join(name);
     let mut ensemble = Ensemble::of(&Plan::default());
@@ -159,13 +159,18 @@ fn backup_and_export_omit_uncommitted_transactions() {
     wait_until("a heartbeat", || !fs::read(data.join("lock")).unwrap().is_empty());
     ensemble.kill_all();
     // A crashed member cannot know the newest state, but what it has is copied.
-    assert_fails(&[&"backup", &data, &at("backup")], "the server is not running");
+    let error = assert_fails(&[&"backup", &data, &at("backup")], "the server is not running");
+    assert!(error.contains("are omitted"), "{error}");
     json_object(&[&"restore", &at("backup"), &at("restored")]);
-    let output = ringkeeper(&[&"export", &data, &at("exported")]);
-    assert!(output.status == Some(0) && output.err.contains("were not exported"), "{output:?}");
-    for state in ["restored", "exported"] {
+    let dump = ringkeeper(&[&"snapshot", &"dump", &data]);
+    assert!(dump.err.contains("are omitted") && !dump.out.contains("/pending"), "{dump:?}");
+    for (command, to) in [("export", "exported"), ("restore", "saved")] {
+        let output = ringkeeper(&[&command, &data, &at(to)]);
+        assert!(output.status == Some(0) && output.err.contains("may be uncommitted"), "{output:?}");
+    }
+    for (state, has_pending) in [("restored", false), ("exported", true), ("saved", true)] {
         let nodes = dumped(&at(state));
-        assert!(nodes.contains("/committed") && !nodes.contains("/pending"), "{state}: {nodes}");
+        assert!(nodes.contains("/committed") && nodes.contains("/pending") == has_pending, "{state}: {nodes}");
     }
 }
 

@@ -322,7 +322,7 @@ fn nodes_that_an_early_version_did_not_have_are_added() {
 }
 
 #[test]
-fn oversized_znode_or_missing_acl_is_reported_with_its_path() {
+fn oversized_znode_is_reported_with_its_path() {
     let load = |list: i64, data: &[u8]| {
         let files = Memory::with(&[("snapshot.5", &raw_snapshot(&self::list(), &[("/a", list, data)]))]);
         into_tree(files.load().unwrap().tree).map(drop)
@@ -332,7 +332,6 @@ fn oversized_znode_or_missing_acl_is_reported_with_its_path() {
         other => panic!("{other:?}"),
     };
     assert!(refusal(load(-1, &vec![0; MAX_LEN - 500])).contains("/a: it is too large"));
-    assert!(refusal(load(9, b"")).contains("/a: its ACL is missing"));
     load(1, &vec![0; MAX_LEN / 2]).unwrap();
 }
 

@@ -2,15 +2,20 @@
 
 use super::download::{RemoteSource, save_snapshot};
 use super::remote::Remote;
+use super::target::{give_to_owner, non_root_owner};
 use super::{JSON_HELP, LOG_DIR_HELP, counted, locate, tell};
 use crate::cli::admin_client::Address;
 use anyhow::Context as _;
 use clap::Args;
 use ringkeeper_config::units;
 use ringkeeper_core::ids::WallMs;
+use ringkeeper_offline::Directories;
 use ringkeeper_offline::backup::{self, BackupDir, BackupResult, LocalSource, Source, StaleBackup};
+use ringkeeper_offline::directories::names;
+use ringkeeper_offline::ownership::is_root;
 use ringkeeper_txnlog::snapshot::snapshot_name;
 use serde_json::json;
+use std::collections::HashSet;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
@@ -84,8 +89,7 @@ pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
         (None, _) => {
             let (from, to) = arguments.data_dir.as_ref().zip(arguments.backup.as_ref()).expect("clap demands them");
             let from = locate::ringkeeper(from, arguments.log_dir.as_deref())?;
-            let take = |progress: &mut dyn FnMut()| take(&mut LocalSource { from: &from, progress }, to, keep_from);
-            (to, counted("transactions:", take), "snapshot_copied")
+            (to, take_local(&from, to, keep_from), "snapshot_copied")
         }
     };
     let stale = outcome.as_ref().err().and_then(anyhow::Error::downcast_ref::<StaleBackup>).filter(|_| arguments.json);
@@ -103,6 +107,23 @@ pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
     });
     let status = tell([facts, locate::written([to])], arguments.json)?;
     error.map_or(Ok(status), Err)
+}
+
+fn take_local(from: &Directories, to: &Path, keep_from: Option<WallMs>) -> anyhow::Result<BackupResult> {
+    // A run by root must not leave files that the next scheduled run, as the server's user, cannot read.
+    let is_servers = is_root() && non_root_owner(to).is_some_and(|owner| non_root_owner(&from.data) == Some(owner));
+    let existing: Option<HashSet<String>> = is_servers.then(|| names(to)).transpose()?.map(HashSet::from_iter);
+    let (taken, omitted) = counted("transactions:", |progress| {
+        let mut source = LocalSource { from, progress, omitted: None };
+        (take(&mut source, to, keep_from), source.omitted)
+    });
+    if let Some(end) = omitted {
+        eprintln!("warning: {}", end.describe_omitted());
+    }
+    if let Some(existing) = existing.filter(|_| to.exists()) {
+        give_to_owner(to, &|name| !existing.contains(name));
+    }
+    taken
 }
 
 pub(super) fn take(source: &mut dyn Source, to: &Path, keep_from: Option<WallMs>) -> anyhow::Result<BackupResult> {

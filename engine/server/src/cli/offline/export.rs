@@ -1,11 +1,11 @@
 //! `ringkeeper export`: converts a Ringkeeper data directory to one that ZooKeeper starts from.
 
-use super::{JSON_HELP, LOG_DIR_HELP, Progress, TARGET_HELP, kinds, locate, tell, tree_facts};
-use crate::cli::zookeeper_limits::{oversized_znode, values_with_units};
+use super::{JSON_HELP, LOG_DIR_HELP, Progress, TARGET_HELP, locate, print_findings, target, tell, tree_facts};
+use crate::cli::zookeeper_limits::{oversized_znode, unsupported_znode_types, values_with_units};
 use anyhow::Context as _;
 use clap::Args;
 use ringkeeper_core::ids::Zxid;
-use ringkeeper_offline::source::{self, must_be_empty};
+use ringkeeper_offline::source;
 use ringkeeper_offline::zookeeper;
 use serde_json::json;
 use std::path::PathBuf;
@@ -13,17 +13,18 @@ use std::process::ExitCode;
 
 const EXAMPLES: &str = "\
 Examples:
-  Export a stopped server's directory to a new dataDir for ZooKeeper:
-    ringkeeper export /var/lib/ringkeeper /var/lib/zookeeper
-  Take the directories from the two configurations, and write what ZooKeeper reads under any settings:
+  Export a stopped server; the two configurations name each dataDir and dataLogDir:
     ringkeeper export /etc/ringkeeper/zoo.cfg /etc/zookeeper/conf/zoo.cfg
+  Export a directory to a new dataDir for ZooKeeper, with ZooKeeper's digest:
+    ringkeeper export /var/lib/ringkeeper /var/lib/zookeeper
   For a ZooKeeper that runs with digest.enabled=false:
     ringkeeper export /var/lib/ringkeeper /var/lib/zookeeper --no-digest
 
-For an ensemble, stop all servers and export from the last leader. Copy the new directory to each ZooKeeper server
-(or only to the first, leaving the others empty), and give each its own `myid`.
+For an ensemble, stop all servers and export from the one with the highest zxid in `ringkeeper log check`. Its whole
+log is exported, so that no acknowledged write is lost after a crash. Copy the new `version-2` to every ZooKeeper
+server before you start any: servers without it can elect a leader, and serve a tree without your data.
 
-The output is one snapshot with ZooKeeper's checksum and digest, which ZooKeeper 3.4 to 3.10 can read. Sessions keep
+The output is one snapshot for ZooKeeper 3.4 to 3.10, but 3.4 deletes container and TTL znodes. Sessions keep
 their IDs and timeouts, but those with random passwords expire: ZooKeeper derives passwords from IDs. Without
 extendedTypesEnabled=true, ZooKeeper treats TTL znodes as ephemeral znodes of expired sessions and deletes them. See
 docs/guides/migration.md for the full procedure.
@@ -51,48 +52,38 @@ pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
     let from = locate::ringkeeper(&arguments.data_dir, arguments.log_dir.as_deref())?;
     let target_dirs = locate::zookeeper(&arguments.zookeeper_dir, None)?;
     from.must_exist()?;
-    // ZooKeeper would replay its old log onto the export.
-    target_dirs.each().try_for_each(must_be_empty)?;
+    zookeeper::must_be_empty(&target_dirs)?;
     // `digest.enabled=false` may also be a flag of the JVM, and ZooKeeper never needs the digest.
     let (to, with_digest) = (&target_dirs.data, !arguments.no_digest && !arguments.zookeeper_dir.is_file());
     let mut progress = Progress::new("reading");
     progress.say("reading");
-    // Lock the directories instead of only reading them: a running server holds the lock, and its exported state would soon be
-    // outdated.
-    let (dirs, _lock) = from.take().context("the server must be stopped")?;
-    let stored = source::read(dirs)?;
-    if stored.tree.last_zxid() == Zxid::ZERO {
-        anyhow::bail!(
-            "{}: there are no transactions to export: start ZooKeeper with an empty directory",
-            from.data.display()
-        );
-    }
+    let stored = source::read_whole_log(&from)?;
+    drop(progress);
     if let Some(loss) = stored.loss.as_ref().filter(|loss| loss.log.is_some()) {
         anyhow::bail!(
             "{loss}: export from another server, or save what is left with `ringkeeper restore DATA_DIR NEW_DIR` and \
              export that"
         );
     }
-    progress.say("writing");
-    let bytes = zookeeper::write(to, &stored.tree, with_digest)?;
-    if let Some(logs) = target_dirs.separate_log().map(|log| log.join(zookeeper::VERSION)) {
-        std::fs::create_dir_all(&logs).with_context(|| format!("creating {}", logs.display()))?;
-    }
-    drop(progress);
+    print_findings(&from.describe_losses(stored.loss.as_ref(), stored.epochs));
+    anyhow::ensure!(
+        stored.tree.last_zxid() != Zxid::ZERO,
+        "{}: there are no transactions to export; in an ensemble, try another server",
+        from.data.display()
+    );
+    let bytes = target::write(&target_dirs, "zookeeper", || {
+        if let Some(logs) = target_dirs.separate_log().map(|log| log.join(zookeeper::VERSION)) {
+            std::fs::create_dir_all(&logs).with_context(|| format!("creating {}", logs.display()))?;
+        }
+        zookeeper::write(to, &stored.tree, with_digest)
+    })?;
 
-    if let Some(loss) = &stored.loss {
-        eprintln!("warning: {loss}");
+    if let Some(end) = stored.uncommitted {
+        eprintln!("warning: {}", end.describe_included());
     }
-    if let Some(through) = stored.unknown_through {
-        eprintln!(
-            "warning: transactions through {through} were not exported, because this server does not know whether \
-             they were committed; the last leader may know"
-        );
-    }
-    if kinds(&stored.tree).contains_key("ttl") {
-        eprintln!("warning: the data contains TTL znodes: start ZooKeeper with -Dzookeeper.extendedTypesEnabled=true");
-    }
-    for obstacle in oversized_znode(&stored.tree, None).into_iter().chain(values_with_units(&arguments.zookeeper_dir)) {
+    let types = unsupported_znode_types(&stored.tree).map(|(_, advice)| advice.to_owned());
+    for obstacle in types.chain(oversized_znode(&stored.tree, None)).chain(values_with_units(&arguments.zookeeper_dir))
+    {
         eprintln!("warning: {obstacle}");
     }
     let lost = zookeeper::unresumable_sessions(&stored.tree);

@@ -1,27 +1,24 @@
 //! `ringkeeper import`: converts a ZooKeeper data directory to one of Ringkeeper's.
 
 use super::lockout::Lockout;
-use super::{JSON_HELP, Progress, TARGET_HELP, TARGET_LOG_HELP, absolute, kinds, locate, tell, tree_facts};
-use anyhow::Context as _;
+use super::{JSON_HELP, Progress, TARGET_HELP, TARGET_LOG_HELP, locate, print_findings, target, tell, tree_facts};
 use clap::Args;
-use ringkeeper_core::ids::Zxid;
+use ringkeeper_core::ids::{Epoch, WallMs, Zxid};
 use ringkeeper_core::jute::clickhouse::SERVED;
 use ringkeeper_core::tree::Tree;
-use ringkeeper_offline::source;
-use ringkeeper_offline::zookeeper::ZooKeeperDirs;
-use ringkeeper_zookeeper_files as files;
-use ringkeeper_zookeeper_files::{DigestCheck, Report, nodes};
+use ringkeeper_offline::describe::moment;
+use ringkeeper_offline::zookeeper::{Converted, ZooKeeperDirs};
+use ringkeeper_zookeeper_files::{DigestCheck, Report, advance_to_epoch};
 use serde_json::{Value, json};
-use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
 const EXAMPLES: &str = "\
 Examples:
-  Import the dataDir of a stopped ZooKeeper server into a new directory:
-    ringkeeper import /var/lib/zookeeper /var/lib/ringkeeper
-  Take the directories from the two configurations, including each dataLogDir:
+  Import a stopped ZooKeeper server; the two configurations name each dataDir and dataLogDir:
     ringkeeper import /etc/zookeeper/conf/zoo.cfg /etc/ringkeeper/zoo.cfg
+  Import a directory that has both the snapshots and the transaction logs:
+    ringkeeper import /var/lib/zookeeper /var/lib/ringkeeper
   Import the state after a specific transaction:
     ringkeeper import /var/lib/zookeeper /var/lib/ringkeeper --through 0x40000a1b2
 
@@ -32,7 +29,8 @@ directories and replicate everything from it.
 Everything is imported: znodes with their complete stat, ACLs, ephemeral znodes with their sessions (which stay alive
 for their timeout after startup), containers, TTL znodes and quotas. Snapshots and logs of ZooKeeper 3.4 to 3.10 are
 supported, including compressed ones, and every checksum is verified. An incomplete transaction at the end of a log
-is skipped, as in ZooKeeper; any other corrupt or missing data is an error. ZooKeeper's directory is not modified.
+is skipped, as in ZooKeeper; a gap or corruption in the needed logs is an error. A znode whose ACL is missing is closed
+to all but the super user. Read the warnings at the end of the output. ZooKeeper's directory is not modified.
 See docs/guides/migration.md for the full procedure.
 Exit status: 0 imported, 1 failed, 2 invalid command line.";
 
@@ -59,48 +57,63 @@ pub(in crate::cli) struct Arguments {
 
 pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
     let from = locate::zookeeper(&arguments.zookeeper_dir, arguments.zookeeper_log_dir.as_deref())?;
-    let mut from = ZooKeeperDirs::find(&from.data, from.separate_log())?;
+    let from = ZooKeeperDirs::find(&from.data, from.separate_log())?;
     let to = locate::ringkeeper(&arguments.data_dir, arguments.log_dir.as_deref())?;
     to.must_be_empty()?;
-    let described = from.describe();
-    let through = arguments.through.map(|zxid| zxid as i64);
+    let through = arguments.through.map(Zxid);
 
     let mut progress = Progress::new("reading znodes and transactions:");
-    let loaded = files::load(&from, through, &mut || progress.step()).with_context(|| from.describe())?;
-    let report = loaded.report;
-    let (mut tree, dropped) = files::into_tree(loaded.tree).with_context(|| from.describe())?;
-    if tree.last_zxid() == Zxid::ZERO {
-        anyhow::bail!("{described}: there are no transactions to import: start Ringkeeper with an empty directory");
+    let Converted { mut tree, report, repairs, findings } =
+        from.convert(through.map(Zxid::wire), &mut || progress.step())?;
+    let last = tree.last_zxid();
+    if last == Zxid::ZERO {
+        drop(progress);
+        print_findings(&findings);
+        anyhow::bail!("{}: there are no transactions to import", from.describe());
     }
-    progress.say("writing");
-    let epoch = from.accepted_epoch().max(tree.last_zxid().epoch());
-    source::bootstrap(&to, &mut tree, epoch)?;
-    drop(progress);
-
     let lockout = Lockout::of(&tree);
-    let short = through.map(|zxid| Zxid(zxid as u64)).filter(|through| *through > tree.last_zxid());
-    let short = short.map(|through| format!("there is no transaction {through}: the last one is {}", tree.last_zxid()));
-    let hidden = hidden(&tree);
-    for warning in warnings(&report).into_iter().chain(from.notes).chain(short).chain(lockout.warning()).chain(hidden) {
-        eprintln!("warning: {warning}");
+    let mut warnings: Vec<String> = lockout.warning().into_iter().chain(hidden(&tree)).collect();
+    if let Some(through) = through.filter(|through| *through > last) {
+        warnings.push(format!("there is no transaction {through}: the last one is {last}"));
     }
-    let facts = json!({
-        "imported": described,
+    // A full disk leaves these files empty. That only warns: the new ensemble is not bound by the old one's epochs.
+    let [accepted, current] = ["acceptedEpoch", "currentEpoch"]
+        .map(|name| from.read_epoch(name).inspect_err(|error| warnings.push(format!("{error:#}"))).unwrap_or(Epoch(0)));
+    let imported = tree_facts(&tree);
+    // If transactions were left out, a client that has seen the new epoch is really ahead of this state.
+    if through.is_none() {
+        advance_to_epoch(&mut tree, current);
+    }
+    drop(progress);
+    target::bootstrap(&to, &mut tree, accepted.max(current).max(last.epoch()))?;
+
+    let source = json!({
+        "imported": from.describe(),
         "into": to.data.display().to_string(),
-        "snapshot": Some(report.snapshot).filter(|name| !name.is_empty()),
+        "snapshot": Some(&report.snapshot).filter(|name| !name.is_empty()),
         "log_files": report.logs,
         "transactions_after_the_snapshot": report.transactions,
+        "last_change_at": report.last_change.map(|at| moment(WallMs(at))),
     });
-    let agrees = match report.digest {
-        DigestCheck::Absent => None,
-        DigestCheck::Agrees(_) => Some(true),
-        DigestCheck::Differs { .. } => Some(false),
-    };
     let checks = json!({
-        "agrees_with_zookeepers_digest": agrees,
-        "ephemeral_nodes_without_a_session": dropped.orphans,
+        "agrees_with_zookeepers_digest": digest_result(&report, arguments.json),
+        "ephemeral_nodes_without_a_session": repairs.orphans.len(),
+        "nodes_with_a_missing_acl": repairs.lost_acls,
     });
-    tell([facts, locate::written(to.each()), tree_facts(&tree), checks, lockout.facts()], arguments.json)
+    let status = tell([source, locate::written(to.each()), imported, checks, lockout.facts()], arguments.json);
+    // Last, so that they do not scroll away.
+    warnings.iter().for_each(|warning| eprintln!("warning: {warning}"));
+    print_findings(&findings);
+    status
+}
+
+fn digest_result(report: &Report, json: bool) -> Value {
+    match report.digest {
+        DigestCheck::Absent => Value::Null,
+        DigestCheck::Agrees(_) if report.snapshot_only && !json => "checked for the snapshot only".into(),
+        DigestCheck::Agrees(_) => true.into(),
+        DigestCheck::Differs { .. } => false.into(),
+    }
 }
 
 /// Returns a warning about nodes in whose place the server shows its own.
@@ -113,154 +126,4 @@ fn hidden(tree: &Tree) -> Option<String> {
              keeper.extensions=false"
         )
     })
-}
-
-/// Returns warnings about problems that did not prevent the import.
-fn warnings(report: &Report) -> Vec<String> {
-    let instead = if report.snapshot.is_empty() { "no snapshot was used" } else { "an older snapshot was used" };
-    let mut warnings: Vec<String> = report.passed_over.iter().map(|why| format!("{instead}: {why}")).collect();
-    if report.snapshot.is_empty() {
-        let why = "the state was rebuilt without a snapshot, from transaction logs that begin with the first \
-            transaction";
-        warnings.push(why.to_owned());
-    }
-    let harmless =
-        |what: &String| format!("ignored corruption that lost no data, because the snapshot is newer: {what}");
-    warnings.extend(report.harmless.iter().map(harmless));
-    if report.repeated > 0 {
-        warnings.push(format!(
-            "{} transactions appear more than once in the logs and were applied again, as ZooKeeper does at startup",
-            report.repeated
-        ));
-    }
-    let torn =
-        |torn: &String| format!("skipped an incomplete transaction that was never acknowledged to a client: {torn}");
-    warnings.extend(report.torn.iter().map(torn));
-    if let DigestCheck::Differs { stated, found } = report.digest {
-        warnings.push(format!(
-            "the imported state differs from ZooKeeper's: ZooKeeper's digest was {:x}, the imported one is {:x}; \
-             import from another server of the ensemble, and compare",
-            stated.value, found.value
-        ));
-    }
-    if let Some(seen) = report.beyond_the_log {
-        warnings.push(format!(
-            "the snapshot was written while transactions through 0x{seen:x} were being applied, but the log ends \
-             earlier: some of them may be partially applied; import from another server of the ensemble, and compare"
-        ));
-    }
-    warnings
-}
-
-/// Number of nodes and bytes in a subtree, its top included.
-#[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
-pub(super) struct Extent {
-    pub(super) nodes: u64,
-    pub(super) bytes: u64,
-}
-
-/// Statistics about a tree: its largest parts, and the number of nodes of each kind.
-#[derive(Default)]
-pub(super) struct Survey {
-    /// Subtrees by the path of their top, down to a given depth.
-    pub(super) subtrees: BTreeMap<String, Extent>,
-    pub(super) kinds: BTreeMap<&'static str, u64>,
-    /// The nodes with the most data, the largest first.
-    pub(super) largest: Vec<(u64, String)>,
-    /// The nodes with the most children, the widest first.
-    pub(super) widest: Vec<(u64, String)>,
-    /// Depth of the deepest node, and its path.
-    pub(super) deepest: (usize, String),
-}
-
-impl Survey {
-    /// Examines all nodes. Subtrees are counted if their top is at most `depth` below the root; each list keeps `top` entries.
-    pub(super) fn of(tree: &Tree, depth: usize, top: usize) -> Survey {
-        let mut survey = Survey { kinds: kinds(tree), ..Survey::default() };
-        for (path, node) in nodes(tree) {
-            let (len, children) = (node.data().map_or(0, <[u8]>::len) as u64, u64::from(node.child_count()));
-            let level = path.matches('/').count();
-            for at in ends(&path).take(depth + 1) {
-                let extent = survey.subtrees.entry(absolute(&path[..at]).to_owned()).or_default();
-                extent.nodes += 1;
-                extent.bytes += path.len() as u64 + len;
-            }
-            keep(&mut survey.largest, top, len, &path);
-            keep(&mut survey.widest, top, children, &path);
-            if level > survey.deepest.0 {
-                survey.deepest = (level, path);
-            }
-        }
-        survey
-    }
-
-    /// Returns the subtrees with the most bytes, largest first, without the whole tree.
-    pub(super) fn largest_subtrees(&self, top: usize) -> Vec<(&str, Extent)> {
-        let mut all: Vec<_> = self.subtrees.iter().filter(|(path, _)| *path != "/").map(|(p, e)| (&**p, *e)).collect();
-        all.sort_by(|(a_path, a), (b_path, b)| (b.bytes, a_path).cmp(&(a.bytes, b_path)));
-        all.truncate(top);
-        all
-    }
-
-    pub(super) fn to_json(&self, top: usize) -> Value {
-        let subtrees: Vec<Value> = (self.largest_subtrees(top).into_iter())
-            .map(|(path, extent)| json!({"path": path, "nodes": extent.nodes, "bytes": extent.bytes}))
-            .collect();
-        let list = |list: &[(u64, String)], name: &str| -> Vec<Value> {
-            list.iter().map(|(n, path)| json!({"path": path, name: n})).collect()
-        };
-        json!({
-            "kinds": self.kinds,
-            "largest_subtrees": subtrees,
-            "largest_nodes": list(&self.largest, "length"),
-            "widest_nodes": list(&self.widest, "children"),
-            "deepest": {"depth": self.deepest.0, "path": absolute(&self.deepest.1)},
-        })
-    }
-}
-
-/// Returns the end of each ancestor's path within this path, the root's first, then the end of the path itself.
-fn ends(path: &str) -> impl Iterator<Item = usize> {
-    path.match_indices('/').map(|(at, _)| at).chain(std::iter::once(path.len()))
-}
-
-/// Inserts a node into a list of the `top` largest; among equal ones the first are kept.
-fn keep(list: &mut Vec<(u64, String)>, top: usize, n: u64, path: &str) {
-    let place = list.partition_point(|(other, _)| *other >= n);
-    if n > 0 && place < top {
-        list.insert(place, (n, absolute(path).to_owned()));
-        list.truncate(top);
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use ringkeeper_core::tree::{Builder, NodeState};
-
-    fn tree() -> Tree {
-        let state =
-            |name, data| NodeState { name, data: Some(data), czxid: 1, mzxid: 1, pzxid: 1, ..NodeState::default() };
-        let mut builder = Builder::default();
-        let root = builder.node(0, &state("", b"")).unwrap();
-        let a = builder.node(root, &state("a", b"12345")).unwrap();
-        builder.node(root, &state("ab", b"1")).unwrap();
-        let below = builder.node(a, &state("b", b"123")).unwrap();
-        builder.node(below, &NodeState { owner: i64::MIN, ..state("c", b"") }).unwrap();
-        builder.finish(Zxid(9)).unwrap()
-    }
-
-    #[test]
-    fn survey_summarizes_a_tree_by_subtree() {
-        let survey = Survey::of(&tree(), 2, 2);
-        let extent = |nodes, bytes| Extent { nodes, bytes };
-        let expected =
-            [("/a", extent(3, 2 + 5 + 4 + 3 + 6)), ("/a/b", extent(2, 4 + 3 + 6)), ("/ab", extent(1, 3 + 1))];
-        assert_eq!(survey.largest_subtrees(9), expected);
-        assert_eq!(survey.subtrees["/"].nodes, 5);
-        assert_eq!(survey.kinds, BTreeMap::from([("persistent", 4), ("container", 1)]));
-        assert_eq!(survey.largest, [(5, "/a".to_owned()), (3, "/a/b".to_owned())]);
-        assert_eq!(survey.widest, [(2, "/".to_owned()), (1, "/a".to_owned())]);
-        assert_eq!(survey.deepest, (3, "/a/b/c".to_owned()));
-    }
 }

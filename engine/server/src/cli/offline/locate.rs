@@ -46,7 +46,7 @@ pub(super) fn written(dirs: impl IntoIterator<Item = impl AsRef<Path>>) -> Value
     json!({"directories": dirs.into_iter().map(absolute).collect::<Vec<_>>()})
 }
 
-fn absolute(dir: impl AsRef<Path>) -> String {
+pub(super) fn absolute(dir: impl AsRef<Path>) -> String {
     // The parent of a bare file name is empty.
     let dir = Path::new(".").join(dir);
     std::path::absolute(&dir).unwrap_or(dir).display().to_string()

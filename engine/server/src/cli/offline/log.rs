@@ -1,24 +1,22 @@
 //! `ringkeeper log`: prints or checks a transaction log.
 
 use super::locate;
-use super::{JSON_HELP, Progress, tell};
+use super::{JSON_HELP, Progress, counted, fail_on_defects, tell};
 use anyhow::Context as _;
 use clap::{Args, Subcommand};
-use jiff::Timestamp;
-use jiff::civil::DateTime;
-use jiff::tz::TimeZone;
-use ringkeeper_core::ids::{WallMs, Zxid};
+use ringkeeper_core::ids::Zxid;
 use ringkeeper_offline::Directories;
 use ringkeeper_offline::backup::{read_frames, read_head};
 use ringkeeper_offline::describe::{self, Object};
-use ringkeeper_offline::zookeeper::{self, ZooKeeperDirs};
+use ringkeeper_offline::source::verify_history;
+use ringkeeper_offline::zookeeper::{self, Unsupported, ZooKeeperDirs};
 use ringkeeper_txnlog::config::{LogConfig, SnapshotConfig};
 use ringkeeper_txnlog::recovery::Recovery;
-use ringkeeper_zookeeper_files::{Files as _, LogEnd, LogReader, log_zxid};
+use ringkeeper_zookeeper_files::{Files as _, Finding, LogEnd, LogReader, follows, log_zxid, snapshot_zxid};
 use serde_json::json;
 use std::fs::File;
 use std::io::{self, BufWriter, Write};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::ExitCode;
 
 const EXAMPLES: &str = "\
@@ -36,8 +34,9 @@ Examples:
 
 DIR is the directory of the transaction log. For a separate dataLogDir, pass zoo.cfg instead, or add `--data-dir`. The
 server may be running, in which case its latest writes may be missing. A transaction that is not known to be
-committed is marked `committed=false`.
-Exit status: 0 success, 1 failed or corrupt, 2 invalid command line.";
+committed is marked `committed=false`. `check` also verifies that the log continues a snapshot, and prints the end of
+the history as `zxid`. It loads a ZooKeeper directory as `import` does, with the same warnings.
+Exit status: 0 success, 1 failed, or a file is corrupt or missing, 2 invalid command line.";
 
 /// Inspect a transaction log: dump, check
 #[derive(Subcommand)]
@@ -79,7 +78,7 @@ pub(super) fn run(action: &Action) -> anyhow::Result<ExitCode> {
 
 fn dump(input: &Input, from: u64, through: u64) -> anyhow::Result<ExitCode> {
     let mut out = BufWriter::new(io::stdout().lock());
-    let read = read(input, &mut |zxid, describe| {
+    let read = read(&Location::of(input)?, &mut |zxid, describe| {
         if zxid < from || zxid > through {
             return Ok(());
         }
@@ -94,24 +93,84 @@ fn dump(input: &Input, from: u64, through: u64) -> anyhow::Result<ExitCode> {
 }
 
 fn check(input: &Input) -> anyhow::Result<ExitCode> {
+    let location = Location::of(input)?;
     let mut progress = Progress::new("checking transactions:");
-    let found = read(input, &mut |_, _| {
+    let found = read(&location, &mut |_, _| {
         progress.step();
         Ok(())
     });
     drop(progress);
     let found = found?;
+    let (end, findings) = check_history(&location, &found)?;
+    fail_on_defects(findings)?;
     let zxid = |zxid: u64| (found.transactions > 0).then(|| describe::zxid(zxid));
     let facts = json!({
         "intact": true,
         "transactions": found.transactions,
         "first": zxid(found.first),
         "last": zxid(found.last),
+        "zxid": end.map(|end| end.to_string()),
         "repeated": (found.repeated > 0).then_some(found.repeated),
         "committed_through": found.committed.map(|zxid| zxid.to_string()),
         "torn_end": found.torn,
     });
     tell([facts], input.json)
+}
+
+/// Checks that the log continues a snapshot. Returns the end of the history, if the files show it.
+fn check_history(location: &Location, found: &Found) -> anyhow::Result<(Option<Zxid>, Vec<Finding>)> {
+    let gaps = |is_defect, remark: &str| -> Vec<Finding> {
+        found.gaps.iter().map(|gap| Finding { text: format!("{gap}: {remark}"), is_defect }).collect()
+    };
+    let Location { log, data } = location;
+    if log.is_file() {
+        return Ok((None, gaps(false, "the transactions in between are missing, unless a snapshot has them")));
+    }
+    if !zookeeper::is_one(log) {
+        let (end, findings) = verify_history(&location.directories()).with_context(|| log.display().to_string())?;
+        return Ok((Some(end), findings));
+    }
+    let dirs = ZooKeeperDirs::find(data.as_ref().unwrap_or(log), Some(log))?;
+    if data.is_none() && !dirs.names()?.iter().any(|name| snapshot_zxid(name).is_some()) {
+        let mut findings = gaps(true, "the transactions in between are missing, unless a snapshot has them");
+        let unchecked =
+            "no snapshots were found, so only the logs were checked: pass ZooKeeper's zoo.cfg, or --data-dir";
+        findings.push(Finding::warning(unchecked.to_owned()));
+        return Ok((None, findings));
+    }
+    // A gap after the snapshot fails the conversion. One before it is normal after a snapshot from the leader.
+    let mut findings = gaps(false, "a snapshot has the transactions in between");
+    let end = match counted("replaying:", |step| dirs.convert(None, step)) {
+        Ok(converted) => {
+            findings.extend(converted.findings);
+            Some(converted.tree.last_zxid())
+        }
+        Err(error) => {
+            findings.push(Finding::warning(format!("an import will fail: {}", error.downcast::<Unsupported>()?)));
+            None
+        }
+    };
+    Ok((end, findings))
+}
+
+/// A log file or directory, and the server's dataDir if the command line names it.
+struct Location {
+    log: PathBuf,
+    data: Option<PathBuf>,
+}
+
+impl Location {
+    fn of(input: &Input) -> anyhow::Result<Location> {
+        if !locate::is_configuration(&input.source) {
+            return Ok(Location { log: input.source.clone(), data: input.data_dir.clone() });
+        }
+        let Directories { data, log } = locate::ringkeeper(&input.source, None)?;
+        Ok(Location { log, data: input.data_dir.clone().or(Some(data)) })
+    }
+
+    fn directories(&self) -> Directories {
+        Directories::new(self.data.as_ref().unwrap_or(&self.log), Some(&self.log))
+    }
 }
 
 #[derive(Default)]
@@ -125,6 +184,8 @@ struct Found {
     committed: Option<Zxid>,
     /// Places of unfinished transactions at the end of a log.
     torn: Vec<String>,
+    /// Places at which ZooKeeper's zxids are not consecutive.
+    gaps: Vec<String>,
 }
 
 impl Found {
@@ -142,10 +203,8 @@ impl Found {
 type Visitor<'a> = &'a mut dyn FnMut(u64, &dyn Fn() -> Object) -> io::Result<()>;
 
 /// Calls `each` for every transaction.
-fn read(input: &Input, each: Visitor<'_>) -> anyhow::Result<Found> {
-    let (path, data) = (input.source.as_path(), input.data_dir.as_deref());
-    let configured = locate::is_configuration(path).then(|| locate::ringkeeper(path, None)).transpose()?;
-    let (path, data) = configured.as_ref().map_or((path, data), |dirs| (&dirs.log, data.or(Some(&dirs.data))));
+fn read(location: &Location, each: Visitor<'_>) -> anyhow::Result<Found> {
+    let path = location.log.as_path();
     let name = path.file_name().map(|name| name.to_string_lossy().into_owned()).unwrap_or_default();
     let mut found = Found::default();
     if path.is_file() && log_zxid(&name).is_some() {
@@ -172,7 +231,7 @@ fn read(input: &Input, each: Visitor<'_>) -> anyhow::Result<Found> {
             read_zookeepers(&name, dirs.open(&name)?, &mut found, each)?;
         }
     } else {
-        read_ours(path, data, &mut found, each)?;
+        read_ours(&location.directories(), &mut found, each)?;
     }
     Ok(found)
 }
@@ -181,6 +240,9 @@ fn read_zookeepers(name: &str, file: impl io::Read, found: &mut Found, each: Vis
     let mut reader = LogReader::open(name, io::BufReader::with_capacity(1 << 20, file))?;
     while let Some(entry) = reader.next_entry()? {
         let zxid = entry.header.zxid as u64;
+        if found.transactions > 0 && zxid > found.last && !follows(found.last.cast_signed(), entry.header.zxid) {
+            found.gaps.push(format!("in {name}, transaction 0x{zxid:x} follows 0x{:x}", found.last));
+        }
         found.count(zxid);
         each(zxid, &|| describe::entry(&entry))?;
     }
@@ -190,10 +252,9 @@ fn read_zookeepers(name: &str, file: impl io::Read, found: &mut Found, each: Vis
     Ok(())
 }
 
-fn read_ours(log: &Path, data: Option<&Path>, found: &mut Found, each: Visitor<'_>) -> anyhow::Result<()> {
-    let directories = Directories { data: data.unwrap_or(log).to_owned(), log: log.to_owned() };
+fn read_ours(directories: &Directories, found: &mut Found, each: Visitor<'_>) -> anyhow::Result<()> {
     let dirs = directories.look_at()?;
-    let context = || log.display().to_string();
+    let context = || directories.log.display().to_string();
     let recovery = Recovery::open(dirs, LogConfig::default(), SnapshotConfig::default()).with_context(context)?;
     let mut stopped = None;
     let whole_log = directories.is_committed(recovery.epochs());
@@ -210,101 +271,4 @@ fn read_ours(log: &Path, data: Option<&Path>, found: &mut Found, each: Visitor<'
         found.torn.extend(summary.torn.map(|(file, offset)| format!("{file} at offset {offset}")));
     }
     Ok(())
-}
-
-// Parses times as people type them: with a zone, or in local time.
-
-/// A moment, with a note if the text was ambiguous.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) struct When {
-    pub(super) at: WallMs,
-    /// The moment in local time and in UTC, if the text named no zone.
-    pub(super) assumed: Option<String>,
-}
-
-/// Parses a time of RFC 3339 (`2026-11-26T12:00:00+01:00`, or `Z` for UTC), with `T` or a blank before the time of day. Without a
-/// zone it is local time. Seconds, or the whole time of day, may be left out.
-/// Errors: a hint about the right form.
-pub(super) fn parse(text: &str) -> Result<When, String> {
-    parse_in(text, &TimeZone::system())
-}
-
-fn parse_in(text: &str, zone: &TimeZone) -> Result<When, String> {
-    let tidy = tidy(text);
-    let (at, assumed) = match tidy.parse::<Timestamp>() {
-        Ok(at) => (at, None),
-        Err(_) => {
-            let local =
-                local(&tidy, zone).ok_or("expected a time such as 2026-11-26T12:00:00+01:00, or with Z for UTC")?;
-            (local.0, Some(format!("{text} has no time zone: assuming {}", local.1)))
-        }
-    };
-    if at < Timestamp::UNIX_EPOCH {
-        return Err("expected a time after 1970".to_owned());
-    }
-    Ok(When { at: WallMs(at.as_millisecond()), assumed })
-}
-
-/// Parses a local time; returns it with a text that shows it with its zone and in UTC.
-fn local(text: &str, zone: &TimeZone) -> Option<(Timestamp, String)> {
-    let at = text.parse::<DateTime>().ok()?.to_zoned_datetime(zone.clone()).ok()?;
-    let name = zone.iana_name().map_or_else(String::new, |name| format!(" ({name})"));
-    let (timestamp, local) = (at.timestamp(), at.strftime("%Y-%m-%dT%H:%M:%S%:z"));
-    Some((timestamp, format!("{local}{name}, which is {timestamp}; append a UTC offset, or Z for UTC, to be explicit")))
-}
-
-/// Converts the output of other programs to the standard form: removes the blank before the zone, and replaces the names of UTC
-/// by `Z`.
-fn tidy(text: &str) -> String {
-    let text = text.trim();
-    let utc = ["UTC", "GMT"].iter().find_map(|name| text.strip_suffix(name));
-    let text = utc.map_or_else(|| text.to_owned(), |time| format!("{}Z", time.trim_end()));
-    text.replace(" +", "+").replace(" -", "-")
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn berlin() -> TimeZone {
-        TimeZone::posix("CET-1CEST,M3.5.0,M10.5.0/3").unwrap()
-    }
-
-    /// Noon of 2026-11-26 in Berlin, as `date -d` computes it.
-    const NOON: WallMs = WallMs(1_795_690_800_000);
-
-    #[test]
-    fn a_zone_is_honoured() {
-        for text in [
-            "2026-11-26T11:00:00Z",
-            "2026-11-26t11:00:00.000z",
-            "2026-11-26 11:00:00 UTC",
-            "2026-11-26T12:00:00+01:00",
-            "2026-11-26 12:00+01:00",
-            "2026-11-26 12:00:00 +0100",
-            "2026-11-26T01:30:00-09:30",
-        ] {
-            assert_eq!(parse_in(text, &berlin()), Ok(When { at: NOON, assumed: None }), "{text}");
-        }
-        assert_eq!(parse_in("2026-11-26T11:00:00.123Z", &berlin()).unwrap().at, WallMs(NOON.0 + 123));
-    }
-
-    #[test]
-    fn time_without_a_zone_is_local_and_the_assumption_is_reported() {
-        for text in ["2026-11-26T12:00:00", "2026-11-26 12:00"] {
-            let when = parse_in(text, &berlin()).unwrap();
-            let said = when.assumed.unwrap();
-            assert_eq!(when.at, NOON, "{text}");
-            assert!(said.contains("2026-11-26T12:00:00+01:00") && said.contains("2026-11-26T11:00:00Z"), "{said}");
-        }
-        assert_eq!(parse_in("2026-11-26T11:00:00", &TimeZone::UTC).unwrap().at, NOON);
-        assert_eq!(parse_in("2026-07-01", &berlin()).unwrap().at, WallMs(1_782_856_800_000), "midnight, in summer");
-    }
-
-    #[test]
-    fn invalid_times_are_rejected() {
-        for text in ["", "noon", "12:00", "26.11.2026", "2026-13-01T00:00:00Z", "1969-12-31T00:00:00Z"] {
-            assert!(parse_in(text, &berlin()).is_err(), "{text:?}");
-        }
-    }
 }

@@ -11,6 +11,9 @@ mod plan;
 mod remote;
 mod restore;
 mod snapshot;
+mod survey;
+mod target;
+mod time;
 
 use super::Failure;
 use clap::Subcommand;
@@ -19,12 +22,13 @@ use ringkeeper_core::tree::Tree;
 use ringkeeper_offline::describe;
 use ringkeeper_txnlog::error::OpenError;
 use ringkeeper_zookeeper_files as files;
-use ringkeeper_zookeeper_files::{FileError, nodes};
+use ringkeeper_zookeeper_files::{FileError, Finding, nodes};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::io::{self, IsTerminal as _, Write as _, stderr};
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
+pub(super) use target::give_to_owner;
 
 const TARGET_HELP: &str = "Target directory, or a zoo.cfg that names it; must be empty or not exist";
 const TARGET_LOG_HELP: &str = "Target directory for the transaction log [default: the data directory]";
@@ -74,6 +78,21 @@ pub(super) fn run(tool: &Tool) -> Result<ExitCode, Failure> {
 
 pub(super) fn is_io_error(error: &anyhow::Error, kind: io::ErrorKind) -> bool {
     error.downcast_ref::<io::Error>().is_some_and(|error| error.kind() == kind)
+}
+
+fn print_findings(findings: &[Finding]) {
+    for finding in findings {
+        eprintln!("warning: {}", finding.text);
+    }
+}
+
+/// Prints the warnings of a check, and fails it if a file is corrupt or missing.
+fn fail_on_defects(findings: Vec<Finding>) -> anyhow::Result<()> {
+    let (defects, warnings): (Vec<Finding>, Vec<Finding>) = findings.into_iter().partition(|finding| finding.is_defect);
+    print_findings(&warnings);
+    let defects: Vec<String> = defects.into_iter().map(|defect| defect.text).collect();
+    anyhow::ensure!(defects.is_empty(), "{}", defects.join("; "));
+    Ok(())
 }
 
 /// Returns a path as clients write it: when a tree is traversed, the path of the root is empty.
@@ -138,7 +157,7 @@ pub(super) fn tree_facts(tree: &Tree) -> Value {
 }
 
 /// Counts the nodes of each kind.
-fn kinds(tree: &Tree) -> BTreeMap<&'static str, u64> {
+pub(super) fn kinds(tree: &Tree) -> BTreeMap<&'static str, u64> {
     let mut kinds = BTreeMap::new();
     nodes(tree).for_each(|(_, node)| *kinds.entry(describe::kind(Some(node.kind())).0).or_default() += 1);
     kinds

@@ -1,8 +1,9 @@
 //! `ringkeeper restore`.
 
-use super::log::{self, When};
 use super::plan::{Difference, Plan, agree};
 use super::remote::{self, Remote};
+use super::target::bootstrap;
+use super::time::{self, When};
 use super::{JSON_HELP, Progress, TARGET_HELP, TARGET_LOG_HELP, counted, locate, tell, tree_facts};
 use anyhow::Context as _;
 use clap::Args;
@@ -107,7 +108,7 @@ pub(in crate::cli) struct Arguments {
     to_zxid: Option<u64>,
     /// Restore the state at this time: 2026-11-26T12:00:00Z, or 2026-11-26T12:00:00+01:00 with a UTC offset [default
     /// zone: local time]
-    #[arg(long, value_name = "TIME", value_parser = log::parse)]
+    #[arg(long, value_name = "TIME", value_parser = time::parse)]
     to_time: Option<When>,
     /// Only list the states that can be restored
     #[arg(long)]
@@ -165,7 +166,7 @@ pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
     if target != Target::Newest {
         agree(&planned(&from, &restored), arguments.yes)?;
     }
-    source::bootstrap(&to, &mut restored.tree, epoch_after_restore(restored.reached.epoch()))?;
+    bootstrap(&to, &mut restored.tree, epoch_after_restore(restored.reached.epoch()))?;
     let facts = json!({
         "restored": from.path.display().to_string(),
         "into": to.data.display().to_string(),
@@ -193,12 +194,14 @@ fn save_damaged(from: &Directories, arguments: &Arguments) -> anyhow::Result<Exi
     from.must_exist()?;
     let mut progress = Progress::new("reading");
     progress.say("reading");
-    let Stored { mut tree, loss, epochs, .. } = source::read_damaged(from).with_context(|| data.clone())?;
+    let Stored { mut tree, loss, epochs, uncommitted } = source::read_damaged(from).with_context(|| data.clone())?;
     anyhow::ensure!(tree.last_zxid() != Zxid::ZERO, "{data}: no transaction could be recovered");
-    progress.say("writing");
-    let epoch = epoch_after_restore(tree.last_zxid().epoch().max(epochs.accepted));
-    source::bootstrap(&to, &mut tree, epoch)?;
     drop(progress);
+    let epoch = epoch_after_restore(tree.last_zxid().epoch().max(epochs.accepted));
+    bootstrap(&to, &mut tree, epoch)?;
+    if let Some(end) = uncommitted {
+        eprintln!("warning: {}", end.describe_included());
+    }
     if let Some(loss) = &loss {
         eprintln!("warning: transactions after {} are missing: {loss}", tree.last_zxid());
     }
@@ -216,7 +219,7 @@ fn restore_snapshot(from: &Path, arguments: &Arguments) -> anyhow::Result<ExitCo
     let to = destination(arguments)?;
     let mut tree = read()?;
     let epoch = epoch_after_restore(tree.last_zxid().epoch());
-    source::bootstrap(&to, &mut tree, epoch)?;
+    bootstrap(&to, &mut tree, epoch)?;
     let facts = json!({"restored": from.display().to_string(), "into": to.data.display().to_string()});
     tell([facts, locate::written(to.each()), tree_facts(&tree)], arguments.json)
 }

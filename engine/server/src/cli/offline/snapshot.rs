@@ -1,14 +1,15 @@
 //! `ringkeeper snapshot`: summarises, prints, checks and compares stored state.
 
-use super::import::Survey;
-use super::{JSON_HELP, LOG_DIR_HELP, absolute, counted, tell, tree_facts};
+use super::survey::Survey;
+use super::{JSON_HELP, LOG_DIR_HELP, absolute, counted, fail_on_defects, print_findings, tell, tree_facts};
 use clap::{Args, Subcommand};
 use ringkeeper_core::tree::{Node, Tree};
 use ringkeeper_offline::describe;
 use ringkeeper_offline::directories::names;
 use ringkeeper_offline::source::{Source, read_snapshot};
+use ringkeeper_offline::zookeeper::ZooKeeperDirs;
 use ringkeeper_txnlog::snapshot::snapshot_zxid;
-use ringkeeper_zookeeper_files::nodes;
+use ringkeeper_zookeeper_files::{self as files, Files as _, Finding, nodes};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::io::{self, BufWriter, Write};
@@ -32,8 +33,8 @@ Examples:
 
 For a directory, the command reads the newest snapshot and the transaction log after it. The server may be running,
 in which case its latest writes may be missing. A snapshot file is read by itself. ZooKeeper directories and
-snapshots are also supported.
-Exit status: 0 success, 1 failed or corrupt, 2 invalid command line, 3 (diff) the states differ.";
+snapshots are also supported, and get the same warnings as from `import`.
+Exit status: 0 success, 1 failed, or a file is corrupt or missing, 2 invalid command line, 3 (diff) the states differ.";
 
 /// Inspect stored state: summary, dump, check, diff
 #[derive(Subcommand)]
@@ -102,7 +103,9 @@ pub(super) fn run(action: &Action) -> anyhow::Result<ExitCode> {
 
 fn read(path: &Path, log: Option<&Path>) -> anyhow::Result<Tree> {
     let source = find(path, log)?;
-    counted("reading:", |step| source.read(step))
+    let (tree, findings) = counted("reading:", |step| source.read(step))?;
+    print_findings(&findings);
+    Ok(tree)
 }
 
 fn find(path: &Path, log: Option<&Path>) -> anyhow::Result<Source> {
@@ -183,8 +186,24 @@ fn check(input: &Input) -> anyhow::Result<ExitCode> {
             sound &= report(&file, counted("checking blocks:", |step| read_snapshot(&file, step)), json)?;
         }
     }
-    sound &= report(path, counted("checking:", |step| source.read(step)), json)?;
+    let read = counted("checking:", |step| match &source {
+        Source::ZooKeeper(dirs) => read_with_older_snapshots(dirs, step),
+        _ => source.read(step),
+    });
+    sound &= report(path, read.and_then(|(tree, findings)| fail_on_defects(findings).map(|()| tree)), json)?;
     Ok(if sound { ExitCode::SUCCESS } else { ringkeeper_config::exit::Status::Failed.into() })
+}
+
+/// Reads ZooKeeper's directories as `import` does, and also verifies the snapshots that it does not need.
+fn read_with_older_snapshots(dirs: &ZooKeeperDirs, progress: &mut dyn FnMut()) -> anyhow::Result<(Tree, Vec<Finding>)> {
+    let mut converted = dirs.convert(None, progress)?;
+    let used = files::snapshot_zxid(&converted.report.snapshot);
+    for name in dirs.names()?.iter().filter(|name| files::snapshot_zxid(name).is_some_and(|zxid| Some(zxid) < used)) {
+        if let Err(error) = files::verify_snapshot(dirs, name, progress) {
+            converted.findings.push(Finding::defect(format!("{error} (an import does not need this older snapshot)")));
+        }
+    }
+    Ok((converted.tree, converted.findings))
 }
 
 /// Prints the result of a check. Returns true if the state is intact.

@@ -4,7 +4,8 @@
 use super::survey::{NewServer, Survey};
 use super::{Credentials, TO_HELP, pause};
 use crate::cli::admin_client::{self, Address};
-use crate::cli::zookeeper_limits::oversized_znode;
+use crate::cli::offline::give_to_owner;
+use crate::cli::zookeeper_limits::{oversized_znode, unsupported_znode_types};
 use anyhow::Context as _;
 use clap::{ArgAction, Args};
 use ringkeeper_core::frame::{Frame, FrameBuf, FrameHeader, encode};
@@ -15,12 +16,11 @@ use ringkeeper_core::txn::{self, TxnType, v1};
 use ringkeeper_daemon::takeover::fence::{Fence, OldServer};
 use ringkeeper_daemon::takeover::record::is_successor;
 use ringkeeper_host::scratch::private_dir;
-use ringkeeper_offline::describe;
 use ringkeeper_offline::source::read_snapshot;
-use ringkeeper_offline::zookeeper::unresumable_sessions;
+use ringkeeper_offline::zookeeper::{VERSION, unresumable_sessions};
 use ringkeeper_txnlog::snapshot::snapshot_name;
-use ringkeeper_zookeeper_files::nodes;
 use std::fs::File;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
@@ -98,6 +98,10 @@ pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
     };
     println!("stopped    Ringkeeper accepts no more writes");
     let kept = server.replace(&tree).context("Ringkeeper has stopped: fix this, and run the command again")?;
+    // The new files get the owner of the old ones, unless that was not permitted.
+    if server.config.data.join(VERSION).metadata().is_ok_and(|found| found.uid() == 0) {
+        give_to_owner(&server.config.data, &|name| name == VERSION);
+    }
     println!("back       server {id} has {} znodes at {}: start ZooKeeper", tree.node_count(), tree.last_zxid());
     super::print_directory(&server.config.data);
     report_differences(&tree);
@@ -176,8 +180,8 @@ fn check_sessions<'a>(tree: &Tree, mut servers: impl Iterator<Item = &'a NewServ
 
 /// Reports what ZooKeeper will not keep.
 fn report_differences(tree: &Tree) {
-    if nodes(tree).any(|(_, node)| describe::kind(Some(node.kind())).0 == "ttl") {
-        println!("TTL        start ZooKeeper with extendedTypesEnabled=true, or it deletes the TTL znodes");
+    for (kind, advice) in unsupported_znode_types(tree) {
+        println!("{kind:<10} {advice}");
     }
     let (lost, all) = (unresumable_sessions(tree), tree.session_count());
     if lost > 0 {

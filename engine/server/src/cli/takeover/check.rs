@@ -78,7 +78,7 @@ pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
     };
     let digest = state.digest();
     state.adopt_orphans(ORPHAN_TIMEOUT_MS);
-    let (tree, _) = into_tree(*state).context("Ringkeeper cannot load this tree")?;
+    let (tree, repairs) = into_tree(*state).context("Ringkeeper cannot load this tree")?;
     let (facts, seconds) = (tree_facts(&tree), begun.elapsed().as_secs_f64());
     let [nodes, sessions, bytes] = ["nodes", "sessions", "bytes_of_paths_and_data"].map(|name| &facts[name]);
     let [ephemeral, containers, with_ttl] = ["ephemeral_nodes", "containers", "ttl_nodes"].map(|name| &facts[name]);
@@ -99,7 +99,7 @@ pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
             "warning"
         );
     }
-    if let Some(warning) = Lockout::of(&tree).warning() {
+    for warning in repairs.findings().into_iter().map(|finding| finding.text).chain(Lockout::of(&tree).warning()) {
         println!("{:<10} {warning}", "warning");
     }
     let local_sessions = old.servers.iter().any(|origin| has_local_sessions(origin, &members));

@@ -124,7 +124,8 @@ fn next(survey: &Survey) -> String {
         (false, true) => format!("{start}. If they will never serve, stop them all, and {UNDO}, with --force"),
         (true, true) => after_a_fence(survey),
         (true, false) if any(&NewServer::has_unusable_source) => {
-            "renumber that ZooKeeper server. Restart a new server that has copied anything with an empty data directory"
+            "renumber that ZooKeeper server, or upgrade it if it is 3.4.5 or older. Restart a new server that has copied \
+             anything with an empty data directory"
                 .into()
         }
         (true, false) if is_stopped => format!(

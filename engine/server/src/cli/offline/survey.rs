@@ -1,0 +1,121 @@
+//! Statistics about a tree, for `ringkeeper snapshot summary`.
+
+use super::{absolute, kinds};
+use ringkeeper_core::tree::Tree;
+use ringkeeper_zookeeper_files::nodes;
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
+
+/// Number of nodes and bytes in a subtree, its top included.
+#[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
+pub(super) struct Extent {
+    pub(super) nodes: u64,
+    pub(super) bytes: u64,
+}
+
+/// Statistics about a tree: its largest parts, and the number of nodes of each kind.
+#[derive(Default)]
+pub(super) struct Survey {
+    /// Subtrees by the path of their top, down to a given depth.
+    pub(super) subtrees: BTreeMap<String, Extent>,
+    pub(super) kinds: BTreeMap<&'static str, u64>,
+    /// The nodes with the most data, the largest first.
+    pub(super) largest: Vec<(u64, String)>,
+    /// The nodes with the most children, the widest first.
+    pub(super) widest: Vec<(u64, String)>,
+    /// Depth of the deepest node, and its path.
+    pub(super) deepest: (usize, String),
+}
+
+impl Survey {
+    /// Examines all nodes. Subtrees are counted if their top is at most `depth` below the root; each list keeps `top` entries.
+    pub(super) fn of(tree: &Tree, depth: usize, top: usize) -> Survey {
+        let mut survey = Survey { kinds: kinds(tree), ..Survey::default() };
+        for (path, node) in nodes(tree) {
+            let (len, children) = (node.data().map_or(0, <[u8]>::len) as u64, u64::from(node.child_count()));
+            let level = path.matches('/').count();
+            for at in ends(&path).take(depth + 1) {
+                let extent = survey.subtrees.entry(absolute(&path[..at]).to_owned()).or_default();
+                extent.nodes += 1;
+                extent.bytes += path.len() as u64 + len;
+            }
+            keep(&mut survey.largest, top, len, &path);
+            keep(&mut survey.widest, top, children, &path);
+            if level > survey.deepest.0 {
+                survey.deepest = (level, path);
+            }
+        }
+        survey
+    }
+
+    /// Returns the subtrees with the most bytes, largest first, without the whole tree.
+    pub(super) fn largest_subtrees(&self, top: usize) -> Vec<(&str, Extent)> {
+        let mut all: Vec<_> = self.subtrees.iter().filter(|(path, _)| *path != "/").map(|(p, e)| (&**p, *e)).collect();
+        all.sort_by(|(a_path, a), (b_path, b)| (b.bytes, a_path).cmp(&(a.bytes, b_path)));
+        all.truncate(top);
+        all
+    }
+
+    pub(super) fn to_json(&self, top: usize) -> Value {
+        let subtrees: Vec<Value> = (self.largest_subtrees(top).into_iter())
+            .map(|(path, extent)| json!({"path": path, "nodes": extent.nodes, "bytes": extent.bytes}))
+            .collect();
+        let list = |list: &[(u64, String)], name: &str| -> Vec<Value> {
+            list.iter().map(|(n, path)| json!({"path": path, name: n})).collect()
+        };
+        json!({
+            "kinds": self.kinds,
+            "largest_subtrees": subtrees,
+            "largest_nodes": list(&self.largest, "length"),
+            "widest_nodes": list(&self.widest, "children"),
+            "deepest": {"depth": self.deepest.0, "path": absolute(&self.deepest.1)},
+        })
+    }
+}
+
+/// Returns the end of each ancestor's path within this path, the root's first, then the end of the path itself.
+fn ends(path: &str) -> impl Iterator<Item = usize> {
+    path.match_indices('/').map(|(at, _)| at).chain(std::iter::once(path.len()))
+}
+
+/// Inserts a node into a list of the `top` largest; among equal ones the first are kept.
+fn keep(list: &mut Vec<(u64, String)>, top: usize, n: u64, path: &str) {
+    let place = list.partition_point(|(other, _)| *other >= n);
+    if n > 0 && place < top {
+        list.insert(place, (n, absolute(path).to_owned()));
+        list.truncate(top);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use ringkeeper_core::ids::Zxid;
+    use ringkeeper_core::tree::{Builder, NodeState};
+
+    fn tree() -> Tree {
+        let state =
+            |name, data| NodeState { name, data: Some(data), czxid: 1, mzxid: 1, pzxid: 1, ..NodeState::default() };
+        let mut builder = Builder::default();
+        let root = builder.node(0, &state("", b"")).unwrap();
+        let a = builder.node(root, &state("a", b"12345")).unwrap();
+        builder.node(root, &state("ab", b"1")).unwrap();
+        let below = builder.node(a, &state("b", b"123")).unwrap();
+        builder.node(below, &NodeState { owner: i64::MIN, ..state("c", b"") }).unwrap();
+        builder.finish(Zxid(9)).unwrap()
+    }
+
+    #[test]
+    fn survey_summarizes_a_tree_by_subtree() {
+        let survey = Survey::of(&tree(), 2, 2);
+        let extent = |nodes, bytes| Extent { nodes, bytes };
+        let expected =
+            [("/a", extent(3, 2 + 5 + 4 + 3 + 6)), ("/a/b", extent(2, 4 + 3 + 6)), ("/ab", extent(1, 3 + 1))];
+        assert_eq!(survey.largest_subtrees(9), expected);
+        assert_eq!(survey.subtrees["/"].nodes, 5);
+        assert_eq!(survey.kinds, BTreeMap::from([("persistent", 4), ("container", 1)]));
+        assert_eq!(survey.largest, [(5, "/a".to_owned()), (3, "/a/b".to_owned())]);
+        assert_eq!(survey.widest, [(2, "/".to_owned()), (1, "/a".to_owned())]);
+        assert_eq!(survey.deepest, (3, "/a/b/c".to_owned()));
+    }
+}

@@ -1,0 +1,60 @@
+//! Writes data directories so that the server's user can open them, also when root runs the command.
+
+use super::locate::absolute;
+use ringkeeper_core::ids::Epoch;
+use ringkeeper_core::tree::Tree;
+use ringkeeper_offline::directories::NO_CONTENT;
+use ringkeeper_offline::{Directories, ownership, source};
+use std::os::unix::fs::MetadataExt as _;
+use std::path::Path;
+
+/// Writes the directories of a Ringkeeper server: see [`source::bootstrap`].
+pub(super) fn bootstrap(to: &Directories, tree: &mut Tree, epoch: Epoch) -> anyhow::Result<()> {
+    write(to, "ringkeeper", || source::bootstrap(to, tree, epoch))
+}
+
+/// Runs `fill` on directories that were found empty. `package_user` is the user that the server's package creates.
+pub(super) fn write<T>(
+    to: &Directories,
+    package_user: &str,
+    fill: impl FnOnce() -> anyhow::Result<T>,
+) -> anyhow::Result<T> {
+    let has_new_directory = to.each().any(|dir| !dir.exists());
+    let filled = fill();
+    // Also after a failure, so that the owner can run the command again.
+    for dir in to.each().filter(|dir| dir.exists()) {
+        give_to_owner(dir, &|name| !NO_CONTENT.contains(&name) && !to.is_below(&dir.join(name)));
+    }
+    let owner = to.each().find_map(non_root_owner);
+    let of_root: Vec<String> = to.each().filter(|dir| non_root_owner(dir).is_none()).map(quote).collect();
+    if filled.is_ok() && ownership::is_root() && !of_root.is_empty() && (has_new_directory || owner.is_some()) {
+        eprintln!(
+            "note: the files belong to root. Unless the server runs as root, give them to its user: chown -R {} {}",
+            owner.unwrap_or_else(|| format!("{package_user}:")),
+            of_root.join(" ")
+        );
+    }
+    filled
+}
+
+/// As [`ownership::give_to_owner`], but a failure only warns: the data is complete, and NFS or a container may forbid `chown`.
+pub(in crate::cli) fn give_to_owner(dir: &Path, is_selected: &dyn Fn(&str) -> bool) {
+    if let Err(error) = ownership::give_to_owner(dir, is_selected) {
+        let owner = non_root_owner(dir).unwrap_or_else(|| "USER:".to_owned());
+        eprintln!(
+            "warning: cannot give the files to the owner of their directory ({error}), who may be unable to open them: \
+             chown -R {owner} {}",
+            quote(dir)
+        );
+    }
+}
+
+/// Returns the user and the group as `chown` takes them.
+pub(super) fn non_root_owner(dir: &Path) -> Option<String> {
+    dir.metadata().ok().filter(|found| found.uid() != 0).map(|found| format!("{}:{}", found.uid(), found.gid()))
+}
+
+fn quote(dir: &Path) -> String {
+    let dir = absolute(dir);
+    shlex::try_quote(&dir).map_or_else(|_| dir.clone(), Into::into)
+}

@@ -1,0 +1,101 @@
+//! Parses times as people type them: with a zone, or in local time.
+
+use jiff::Timestamp;
+use jiff::civil::DateTime;
+use jiff::tz::TimeZone;
+use ringkeeper_core::ids::WallMs;
+
+/// A moment, with a note if the text was ambiguous.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(super) struct When {
+    pub(super) at: WallMs,
+    /// The moment in local time and in UTC, if the text named no zone.
+    pub(super) assumed: Option<String>,
+}
+
+/// Parses a time of RFC 3339 (`2026-11-26T12:00:00+01:00`, or `Z` for UTC), with `T` or a blank before the time of day. Without a
+/// zone it is local time. Seconds, or the whole time of day, may be left out.
+/// Errors: a hint about the right form.
+pub(super) fn parse(text: &str) -> Result<When, String> {
+    parse_in(text, &TimeZone::system())
+}
+
+fn parse_in(text: &str, zone: &TimeZone) -> Result<When, String> {
+    let tidy = tidy(text);
+    let (at, assumed) = match tidy.parse::<Timestamp>() {
+        Ok(at) => (at, None),
+        Err(_) => {
+            let local =
+                local(&tidy, zone).ok_or("expected a time such as 2026-11-26T12:00:00+01:00, or with Z for UTC")?;
+            (local.0, Some(format!("{text} has no time zone: assuming {}", local.1)))
+        }
+    };
+    if at < Timestamp::UNIX_EPOCH {
+        return Err("expected a time after 1970".to_owned());
+    }
+    Ok(When { at: WallMs(at.as_millisecond()), assumed })
+}
+
+/// Parses a local time; returns it with a text that shows it with its zone and in UTC.
+fn local(text: &str, zone: &TimeZone) -> Option<(Timestamp, String)> {
+    let at = text.parse::<DateTime>().ok()?.to_zoned_datetime(zone.clone()).ok()?;
+    let name = zone.iana_name().map_or_else(String::new, |name| format!(" ({name})"));
+    let (timestamp, local) = (at.timestamp(), at.strftime("%Y-%m-%dT%H:%M:%S%:z"));
+    Some((timestamp, format!("{local}{name}, which is {timestamp}; append a UTC offset, or Z for UTC, to be explicit")))
+}
+
+/// Converts the output of other programs to the standard form: removes the blank before the zone, and replaces the names of UTC
+/// by `Z`.
+fn tidy(text: &str) -> String {
+    let text = text.trim();
+    let utc = ["UTC", "GMT"].iter().find_map(|name| text.strip_suffix(name));
+    let text = utc.map_or_else(|| text.to_owned(), |time| format!("{}Z", time.trim_end()));
+    text.replace(" +", "+").replace(" -", "-")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn berlin() -> TimeZone {
+        TimeZone::posix("CET-1CEST,M3.5.0,M10.5.0/3").unwrap()
+    }
+
+    /// Noon of 2026-11-26 in Berlin, as `date -d` computes it.
+    const NOON: WallMs = WallMs(1_795_690_800_000);
+
+    #[test]
+    fn a_zone_is_honoured() {
+        for text in [
+            "2026-11-26T11:00:00Z",
+            "2026-11-26t11:00:00.000z",
+            "2026-11-26 11:00:00 UTC",
+            "2026-11-26T12:00:00+01:00",
+            "2026-11-26 12:00+01:00",
+            "2026-11-26 12:00:00 +0100",
+            "2026-11-26T01:30:00-09:30",
+        ] {
+            assert_eq!(parse_in(text, &berlin()), Ok(When { at: NOON, assumed: None }), "{text}");
+        }
+        assert_eq!(parse_in("2026-11-26T11:00:00.123Z", &berlin()).unwrap().at, WallMs(NOON.0 + 123));
+    }
+
+    #[test]
+    fn time_without_a_zone_is_local_and_the_assumption_is_reported() {
+        for text in ["2026-11-26T12:00:00", "2026-11-26 12:00"] {
+            let when = parse_in(text, &berlin()).unwrap();
+            let said = when.assumed.unwrap();
+            assert_eq!(when.at, NOON, "{text}");
+            assert!(said.contains("2026-11-26T12:00:00+01:00") && said.contains("2026-11-26T11:00:00Z"), "{said}");
+        }
+        assert_eq!(parse_in("2026-11-26T11:00:00", &TimeZone::UTC).unwrap().at, NOON);
+        assert_eq!(parse_in("2026-07-01", &berlin()).unwrap().at, WallMs(1_782_856_800_000), "midnight, in summer");
+    }
+
+    #[test]
+    fn invalid_times_are_rejected() {
+        for text in ["", "noon", "12:00", "26.11.2026", "2026-13-01T00:00:00Z", "1969-12-31T00:00:00Z"] {
+            assert!(parse_in(text, &berlin()).is_err(), "{text:?}");
+        }
+    }
+}

@@ -1,0 +1,107 @@
+//! Problems that do not prevent loading. The import, the takeover and the checks all report them in these words.
+
+use crate::convert::Repairs;
+use crate::load::{DigestCheck, Report};
+
+/// Maximum number of znodes that a finding names.
+const MAX_PATHS: usize = 100;
+const COMPARE: &str = "import from another server of the ensemble, and compare";
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Finding {
+    pub text: String,
+    /// True if a file is corrupt or missing, so that a check fails.
+    pub is_defect: bool,
+}
+
+impl Finding {
+    pub fn warning(text: String) -> Finding {
+        Finding { text, is_defect: false }
+    }
+
+    pub fn defect(text: String) -> Finding {
+        Finding { text, is_defect: true }
+    }
+}
+
+impl Report {
+    pub fn findings(&self) -> Vec<Finding> {
+        self.warnings()
+            .into_iter()
+            .map(Finding::warning)
+            .chain(self.defects().into_iter().map(Finding::defect))
+            .collect()
+    }
+
+    fn warnings(&self) -> Vec<String> {
+        let mut warnings = Vec::new();
+        if self.snapshot.is_empty() {
+            warnings.push(
+                "the state was rebuilt without a snapshot, so it is complete only if the transaction logs begin with \
+                 the ensemble's first write: if this is a dataLogDir, pass ZooKeeper's zoo.cfg instead"
+                    .to_owned(),
+            );
+        }
+        if self.repeated > 0 {
+            warnings.push(format!(
+                "{} transactions appear more than once in the logs and were applied again, as ZooKeeper does at startup",
+                self.repeated
+            ));
+        }
+        for torn in &self.torn {
+            warnings.push(format!("skipped an incomplete transaction, as a crash during a write leaves it: {torn}"));
+        }
+        warnings
+    }
+
+    fn defects(&self) -> Vec<String> {
+        let instead = if self.snapshot.is_empty() { "no snapshot was used" } else { "an older snapshot was used" };
+        let mut defects: Vec<String> = self.passed_over.iter().map(|why| format!("{instead}: {why}")).collect();
+        for what in &self.harmless {
+            defects.push(format!("ignored corruption that lost no data, because the snapshot is newer: {what}"));
+        }
+        for (zxid, name) in &self.missing {
+            defects.push(format!(
+                "transactions are missing: {name} shows that the server had reached 0x{zxid:x}, but no log has that \
+                 transaction; {COMPARE}"
+            ));
+        }
+        if let DigestCheck::Differs { stated, found } = self.digest {
+            defects.push(format!(
+                "the imported state differs from ZooKeeper's: ZooKeeper's digest was {:x}, that of these files is {:x}; \
+                 {COMPARE}",
+                stated.value, found.value
+            ));
+        }
+        if let Some(seen) = self.beyond_the_log {
+            defects.push(format!(
+                "the snapshot was written while transactions through 0x{seen:x} were being applied, but the log ends \
+                 earlier: some of them may be partially applied; {COMPARE}"
+            ));
+        }
+        defects
+    }
+}
+
+impl Repairs {
+    pub fn findings(&self) -> Vec<Finding> {
+        let orphans =
+            describe(&self.orphans, "ephemeral znodes without a session are left out, as at ZooKeeper's next start");
+        let lost_acls = describe(
+            &self.lost_acls,
+            "znodes whose ACL is missing get `world:anyone:` without permissions, so only the super user has access \
+             until it sets another ACL",
+        );
+        let unreachable =
+            describe(&self.unreachable, "znodes whose parent is missing are left out, as by ZooKeeper's next snapshot");
+        orphans.into_iter().chain(lost_acls).map(Finding::warning).chain(unreachable.map(Finding::defect)).collect()
+    }
+}
+
+fn describe(paths: &[String], what: &str) -> Option<String> {
+    let mut named: Vec<String> = paths.iter().take(MAX_PATHS).map(|path| format!("{path:?}")).collect();
+    if paths.len() > MAX_PATHS {
+        named.push(format!("and {} more", paths.len() - MAX_PATHS));
+    }
+    (!paths.is_empty()).then(|| format!("{what}: {}", named.join(", ")))
+}
