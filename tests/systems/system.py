@@ -3,7 +3,6 @@
 The ensemble is that of the tests with kazoo: Ringkeeper, or Debian's ZooKeeper with RINGKEEPER_TARGET=zookeeper.
 """
 
-import hashlib
 import pathlib
 import re
 import subprocess
@@ -11,6 +10,7 @@ import sys
 import time
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parent.parent / "harness/python"))
+from downloads import class_path, fetched  # noqa: F401
 from servers import (  # noqa: F401
     BINARY,
     DIGEST_LOGIN,
@@ -29,24 +29,6 @@ from servers import (  # noqa: F401
 )
 
 LOGGING = pathlib.Path(__file__).resolve().parent / "log4j.properties"
-FIELDS = ["groupId", "artifactId", "version", "classifier"]
-POM = """<project xmlns="http://maven.apache.org/POM/4.0.0"><modelVersion>4.0.0</modelVersion>
-<groupId>ringkeeper</groupId><artifactId>systems</artifactId><version>1</version><dependencies>{}</dependencies></project>
-"""
-
-
-def dependency(artifact):
-    fields = "".join(f"<{field}>{value}</{field}>" for field, value in zip(FIELDS, artifact.split(":"), strict=False))
-    return f"<dependency>{fields}</dependency>"
-
-
-def class_path(*artifacts):
-    """Of these (`group:artifact:version`, maybe with a classifier) and all that they need, fetched once."""
-    pom = POM.format("".join(map(dependency, artifacts)))
-    place = REPOSITORY / "target/systems" / hashlib.sha256(pom.encode()).hexdigest()[:16]
-    place.mkdir(parents=True, exist_ok=True)
-    (place / "pom.xml").write_text(pom)
-    return f"{fetched(place.name, 'mvn', '-q', '-B', 'dependency:copy-dependencies', '-DoutputDirectory=jars')}/jars/*"
 
 
 def compiled(directory, folder, jars):
@@ -54,18 +36,6 @@ def compiled(directory, folder, jars):
     sources = (pathlib.Path(__file__).resolve().parent.parent / "java" / folder).glob("*.java")
     subprocess.run(["javac", "-nowarn", "-cp", jars, "-d", directory / "classes", *sources], check=True)
     return directory / "classes"
-
-
-def fetched(name, *command):
-    """The folder in which this command was once run: what it has fetched is there."""
-    place = REPOSITORY / "target/systems" / name
-    if not (place / "complete").exists():
-        place.mkdir(parents=True, exist_ok=True)
-        done = subprocess.run(command, cwd=place, check=False, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
-        if done.returncode != 0:
-            raise RuntimeError(f"{' '.join(command)} failed:\n{done.stdout}")
-        (place / "complete").touch()
-    return place
 
 
 def hadoop_configuration(folder, settings, *names):

@@ -93,7 +93,7 @@ def write_config(directory: pathlib.Path, number: int | None, settings: dict[str
 class Server:
     """One process. It need not serve yet when this returns."""
 
-    def __init__(self, directory, number=None, lines=()):
+    def __init__(self, directory, number=None, lines=(), launch: bool = True):
         self.directory = pathlib.Path(directory)
         self.port = free_port()
         users = " ".join(f'user_{name}="{password}"' for name, password in USERS.items())
@@ -109,9 +109,10 @@ class Server:
         }
         self.config = write_config(self.directory, number, settings, [f"{SUPER_SETTING}\n", *lines])
         self.process = None
-        self.launch()
+        if launch:
+            self.launch()
 
-    def launch(self):
+    def command(self) -> list[str]:
         if TARGET == "zookeeper":
             command = ["java", "-Xmx512m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-cp", CLASS_PATH]
             command += ["-Dorg.slf4j.simpleLogger.defaultLogLevel=error"]
@@ -120,10 +121,13 @@ class Server:
             command += ["org.apache.zookeeper.server.quorum.QuorumPeerMain", str(self.config)]
         else:
             command = [str(BINARY), "serve", str(self.config)]
+        return command
+
+    def launch(self):
         with open(self.directory / "output", "ab") as output:
             # The preexec_fn makes one system call, so it is safe with threads.
             self.process = subprocess.Popen(
-                command, cwd=self.directory, stdout=output, stderr=output, preexec_fn=die_with_parent  # noqa: PLW1509
+                self.command(), cwd=self.directory, stdout=output, stderr=output, preexec_fn=die_with_parent  # noqa: PLW1509
             )
 
     def wait(self):
@@ -131,7 +135,7 @@ class Server:
         while "Mode: " not in self.query("srvr"):
             if self.process.poll() is not None or time.monotonic() > deadline:
                 text = (self.directory / "output").read_text(errors="replace")
-                raise RuntimeError(f"{TARGET} did not start:\n{text[-4000:]}")
+                raise RuntimeError(f"the server in {self.directory} did not start:\n{text[-4000:]}")
             time.sleep(0.01)
 
     def query(self, command: str) -> str:
