@@ -67,10 +67,15 @@ impl Source {
     pub fn read(&self, progress: &mut dyn FnMut()) -> anyhow::Result<(Tree, Vec<Finding>)> {
         match self {
             Source::Directories(directories) => {
-                let stored = directories.patiently(|dirs| Ok(read(dirs)?));
-                let stored = stored.with_context(|| directories.data.display().to_string())?;
+                let stored = directories.read_committed()?;
                 let mut findings = directories.describe_losses(stored.loss.as_ref(), stored.epochs);
-                findings.extend(stored.uncommitted.map(|end| Finding::warning(end.describe_omitted())));
+                if let Some(end) = stored.uncommitted {
+                    findings.push(Finding::warning(format!(
+                        "{}: {}",
+                        directories.data.display(),
+                        end.describe_omitted()
+                    )));
+                }
                 Ok((stored.tree, findings))
             }
             Source::Snapshot(path) => Ok((read_snapshot(path, progress)?, Vec::new())),
@@ -324,6 +329,11 @@ impl Directories {
     /// may not have synced the last ones.
     pub fn is_committed(&self, epochs: Epochs) -> bool {
         !epochs.shared && !self.in_use()
+    }
+
+    /// As [`read`]; the server may be running.
+    pub fn read_committed(&self) -> anyhow::Result<Stored> {
+        self.patiently(|dirs| Ok(read(dirs)?)).with_context(|| self.data.display().to_string())
     }
 
     /// Describes what the directories lack, although a state could be read from them.

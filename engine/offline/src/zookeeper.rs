@@ -14,9 +14,12 @@ use ringkeeper_zookeeper_files::{
 use std::fs::File;
 use std::io::{self, BufWriter, Read, Write};
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 /// Folder in both directories that holds all files; the number is the version of their format.
 pub const VERSION: &str = "version-2";
+/// ZooKeeper writes a snapshot under its final name. An incomplete one that grows within this time is not corrupt.
+const SNAPSHOT_GROWTH_WAIT: Duration = Duration::from_millis(200);
 
 /// Directories in which a ZooKeeper server keeps its state.
 pub struct ZooKeeperDirs {
@@ -71,25 +74,54 @@ impl ZooKeeperDirs {
 
     /// Reads the state after the last transaction, or after `through`. Calls `progress` at irregular steps.
     pub fn convert(&self, through: Option<i64>, progress: &mut dyn FnMut()) -> anyhow::Result<Converted> {
-        // An ignored file may be the one that is missing.
-        let context = || self.ignored.iter().fold(self.describe(), |text, ignored| format!("{text} ({ignored})"));
-        let Loaded { tree, report } = load(self, through, progress).with_context(context)?;
+        let newest = self.newest_snapshot();
+        let Loaded { tree, mut report } =
+            load(self, through, progress).with_context(|| self.describe_with_ignored())?;
         let (tree, repairs) = into_tree(tree).map_err(Unsupported).with_context(|| self.describe())?;
         let mut findings: Vec<Finding> = self.ignored.iter().cloned().map(Finding::warning).collect();
+        if !report.passed_over.is_empty() {
+            std::thread::sleep(SNAPSHOT_GROWTH_WAIT);
+            if self.newest_snapshot() != newest {
+                let skipped = report.passed_over.remove(0);
+                findings
+                    .push(Finding::warning(format!("ZooKeeper is running, and still writing a snapshot: {skipped}")));
+            }
+        }
         findings.extend(report.findings());
         findings.extend(repairs.findings());
         if report.snapshot_only {
-            let age = report.last_change.map_or_else(
-                || "which is empty".to_owned(),
-                |at| format!("whose last change is from {}", moment(WallMs(at))),
-            );
-            findings.push(Finding::warning(format!(
-                "no transaction logs were found for {}, {age}, so all later writes are missing: if ZooKeeper had a \
-                 dataLogDir, pass its zoo.cfg instead of the directory (or, to `import`, --zookeeper-log-dir)",
-                report.snapshot
-            )));
+            findings.push(Finding::warning(self.describe_missing_logs(&report)));
         }
         Ok(Converted { tree, report, repairs, findings })
+    }
+
+    /// Returns its name and length.
+    fn newest_snapshot(&self) -> Option<(String, u64)> {
+        let name = self.names().ok()?.into_iter().max_by_key(|name| snapshot_zxid(name))?;
+        let length = self.snapshots.join(&name).metadata().ok()?.len();
+        Some((name, length))
+    }
+
+    fn describe_missing_logs(&self, report: &Report) -> String {
+        let age = match report.last_change {
+            Some(at) => format!("whose last change is from {}", moment(WallMs(at))),
+            None => "which is empty".to_owned(),
+        };
+        let advice = if self.logs == self.snapshots {
+            "if ZooKeeper had a dataLogDir, pass its zoo.cfg (or, to `import`, --zookeeper-log-dir)".to_owned()
+        } else {
+            format!("check that {} is the right directory, and mounted", self.logs.display())
+        };
+        format!(
+            "no transaction logs were found for {}, {age}, so any later writes are missing. There are none right after \
+             an export or a snapshot from the leader. Otherwise, {advice}",
+            report.snapshot
+        )
+    }
+
+    /// Returns the paths for an error message. An ignored file may be the cause, or the remedy.
+    pub fn describe_with_ignored(&self) -> String {
+        self.ignored.iter().fold(self.describe(), |text, ignored| format!("{text} ({ignored})"))
     }
 
     /// Reads the file `acceptedEpoch` or `currentEpoch`. Returns 0 if there is none, as on a standalone server.

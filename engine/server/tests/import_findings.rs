@@ -138,6 +138,7 @@ fn import_and_checks_report_corrupt_and_missing_files() {
     zk.log(1, &[create("/a"), create("/b")]);
     fs::write(zk.file("snapshot.2"), b"ZKSN").unwrap();
     zk.assert_all_report("an older snapshot was used", 0, 1);
+    assert!(ringkeeper(&[&"log", &"check", &zk.at("zk"), &"--json"]).out.contains(r#""zxid":"0x2""#));
     fs::rename(zk.file("snapshot.2"), zk.file("snapshot.4")).unwrap();
     zk.assert_all_report("snapshot.4 shows that the server had reached 0x4", 0, 1);
     zk.log(5, &[create("/e")]);
@@ -153,7 +154,8 @@ fn import_and_checks_report_corrupt_and_missing_files() {
     zk.assert_all_report("next snapshot: \"/a/child\"", 0, 1);
 
     ["snapshot.0", "snapshot.4"].iter().for_each(|name| fs::remove_file(zk.file(name)).unwrap());
-    assert_fails(&[&"log", &"check", &zk.at("zk")], "transaction 0x5 follows 0x2");
+    let logs_only = ringkeeper(&[&"log", &"check", &zk.at("zk")]);
+    assert!(logs_only.status == Some(0) && logs_only.err.contains("transaction 0x5 follows 0x2"), "{logs_only:?}");
 }
 
 #[test]
@@ -168,6 +170,10 @@ fn forgotten_log_directory_is_named_with_the_date_of_the_last_change() {
     zk.assert_all_report("no transaction logs were found for snapshot.9", 0, 0);
     zk.log(9, &[create("/a")]);
     assert_eq!(ringkeeper(&[&"snapshot", &"check", &zk.at("zk")]).err, "");
+    // A snapshot that was written during transactions needs its log, but is not corrupt without it.
+    fs::remove_file(zk.file("log.9")).unwrap();
+    fs::rename(zk.file("snapshot.9"), zk.file("snapshot.8")).unwrap();
+    zk.assert_all_report("partially applied", 0, 0);
 }
 
 #[test]

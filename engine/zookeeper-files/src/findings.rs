@@ -26,11 +26,21 @@ impl Finding {
 
 impl Report {
     pub fn findings(&self) -> Vec<Finding> {
-        self.warnings()
-            .into_iter()
-            .map(Finding::warning)
-            .chain(self.defects().into_iter().map(Finding::defect))
-            .collect()
+        let mut findings: Vec<Finding> = self.warnings().into_iter().map(Finding::warning).collect();
+        findings.extend(self.defects().into_iter().map(Finding::defect));
+        if let Some(seen) = self.beyond_the_log {
+            let text = format!(
+                "the snapshot was written while transactions through 0x{seen:x} were being applied, but the log ends \
+                 earlier: some of them may be partially applied"
+            );
+            // Without any log, this may be a healthy dataDir whose dataLogDir was not given.
+            findings.push(if self.snapshot_only {
+                Finding::warning(text)
+            } else {
+                Finding::defect(format!("{text}; {COMPARE}"))
+            });
+        }
+        findings
     }
 
     fn warnings(&self) -> Vec<String> {
@@ -71,12 +81,6 @@ impl Report {
                 "the imported state differs from ZooKeeper's: ZooKeeper's digest was {:x}, that of these files is {:x}; \
                  {COMPARE}",
                 stated.value, found.value
-            ));
-        }
-        if let Some(seen) = self.beyond_the_log {
-            defects.push(format!(
-                "the snapshot was written while transactions through 0x{seen:x} were being applied, but the log ends \
-                 earlier: some of them may be partially applied; {COMPARE}"
             ));
         }
         defects

@@ -1,7 +1,7 @@
 //! The thread that copies the old ensemble. It finds the leader, takes what the copy lacks, and then each transaction.
 
 use super::members::OldMembers;
-use super::record::{Mark, Record};
+use super::record::{Mark, Record, hash_paths};
 use super::{Source, Takeover};
 use crate::executor::Executors;
 use anyhow::Context as _;
@@ -206,7 +206,11 @@ impl Takeover {
         let (last, nodes, digest) = (tree.last_zxid(), tree.node_count(), tree.zookeeper_digest());
         anyhow::ensure!(digest == sent, "the copy differs from what the leader has sent: please report this");
         info!(%last, nodes, "received a snapshot from the ZooKeeper ensemble");
-        self.shared.lock().early = tree.sessions().map(|(id, _)| id.0).collect();
+        let mut shared = self.shared.lock();
+        let record = shared.record.clone().expect("a copy has a record");
+        self.store(&mut shared, Record { lost_acls: hash_paths(&repairs.lost_acls), ..record })?;
+        shared.early = tree.sessions().map(|(id, _)| id.0).collect();
+        drop(shared);
         self.mark(Mark::Snapshot { zxid: last.wire(), digest });
         let (step, bytes) = whole(&mut tree);
         self.give(executors, Input::Copy(step, vec![(last, digest)]), last, bytes);

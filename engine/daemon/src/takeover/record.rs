@@ -32,13 +32,17 @@ pub struct Record {
     pub membership: String,
     /// Client ports that a ZooKeeper server on this machine uses, too.
     pub(crate) shared_ports: BTreeSet<u16>,
+    /// Hash of the paths whose ACL was missing in the copied snapshot, if there were any. ZooKeeper's digest omits ACLs, so
+    /// only this shows that two copies differ in them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub lost_acls: Option<u64>,
 }
 
 impl Record {
     #[expect(clippy::new_without_default, reason = "two new records differ")]
     pub fn new() -> Record {
         let (votes, membership, shared_ports) = Default::default();
-        Record { format: FORMAT, disk: random(), votes, membership, shared_ports }
+        Record { format: FORMAT, disk: random(), votes, membership, shared_ports, lost_acls: None }
     }
 
     /// Returns `None` if there is no readable record. A new one has another disk, so lost votes cannot be cast again.
@@ -114,6 +118,12 @@ fn hash_of(fences: &Fences) -> u64 {
     let mut hash = Sha256::new();
     fences.iter().for_each(|fence| hash.update(fence.to_be_bytes()));
     u64::from_be_bytes(*hash.finalize().first_chunk().expect("a hash has 32 bytes")) | 1
+}
+
+/// Returns the value for [`Record::lost_acls`].
+pub(super) fn hash_paths(paths: &[String]) -> Option<u64> {
+    let hash = Sha256::digest(paths.join("\0"));
+    hash.first_chunk().copied().map(u64::from_be_bytes).filter(|_| !paths.is_empty())
 }
 
 pub fn random() -> u64 {

@@ -30,6 +30,9 @@ extendedTypesEnabled=true, ZooKeeper treats TTL znodes as ephemeral znodes of ex
 docs/guides/migration.md for the full procedure.
 Exit status: 0 exported, 1 failed, 2 invalid command line.";
 
+pub(super) const SALVAGE: &str =
+    "export from another server, or save what is left with `ringkeeper restore ZOO_CFG NEW_DIR` and export that";
+
 /// Convert a Ringkeeper data directory to a ZooKeeper data directory
 #[derive(Args)]
 #[command(after_help = EXAMPLES)]
@@ -60,10 +63,7 @@ pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
     let stored = source::read_whole_log(&from)?;
     drop(progress);
     if let Some(loss) = stored.loss.as_ref().filter(|loss| loss.log.is_some()) {
-        anyhow::bail!(
-            "{loss}: export from another server, or save what is left with `ringkeeper restore DATA_DIR NEW_DIR` and \
-             export that"
-        );
+        anyhow::bail!("{loss}: {SALVAGE}");
     }
     print_findings(&from.describe_losses(stored.loss.as_ref(), stored.epochs));
     anyhow::ensure!(
@@ -78,6 +78,12 @@ pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
         zookeeper::write(to, &stored.tree, with_digest)
     })?;
 
+    if to.ends_with(zookeeper::VERSION) {
+        eprintln!(
+            "warning: the files are in {}: the target must be the dataDir itself",
+            to.join(zookeeper::VERSION).display()
+        );
+    }
     if let Some(end) = stored.uncommitted {
         eprintln!("warning: {}", end.describe_included());
     }

@@ -22,7 +22,7 @@ Examples:
   Import the state after a specific transaction:
     ringkeeper import /var/lib/zookeeper /var/lib/ringkeeper --through 0x40000a1b2
 
-For an ensemble, stop all servers and import from the last leader, which has the longest history. Then start one
+For an ensemble, stop all servers and import from the one with the highest zxid in `ringkeeper log check`. Start one
 server on the new directory, either standalone, or once with `--bootstrap true` together with servers that have empty
 directories and replicate everything from it.
 

@@ -35,7 +35,7 @@ Examples:
 DIR is the directory of the transaction log. For a separate dataLogDir, pass zoo.cfg instead, or add `--data-dir`. The
 server may be running, in which case its latest writes may be missing. A transaction that is not known to be
 committed is marked `committed=false`. `check` also verifies that the log continues a snapshot, and prints the end of
-the history as `zxid`. It loads a ZooKeeper directory as `import` does, with the same warnings.
+the history as `zxid`. It loads a ZooKeeper directory as `import` does, with as much memory and the same warnings.
 Exit status: 0 success, 1 failed, or a file is corrupt or missing, 2 invalid command line.";
 
 /// Inspect a transaction log: dump, check
@@ -102,10 +102,9 @@ fn check(input: &Input) -> anyhow::Result<ExitCode> {
     drop(progress);
     let found = found?;
     let (end, findings) = check_history(&location, &found)?;
-    fail_on_defects(findings)?;
     let zxid = |zxid: u64| (found.transactions > 0).then(|| describe::zxid(zxid));
     let facts = json!({
-        "intact": true,
+        "intact": !findings.iter().any(|finding| finding.is_defect),
         "transactions": found.transactions,
         "first": zxid(found.first),
         "last": zxid(found.last),
@@ -114,32 +113,35 @@ fn check(input: &Input) -> anyhow::Result<ExitCode> {
         "committed_through": found.committed.map(|zxid| zxid.to_string()),
         "torn_end": found.torn,
     });
-    tell([facts], input.json)
+    // Also after a defect: this server may still have the newest history.
+    let status = tell([facts], input.json)?;
+    fail_on_defects(findings).map(|()| status)
 }
 
 /// Checks that the log continues a snapshot. Returns the end of the history, if the files show it.
 fn check_history(location: &Location, found: &Found) -> anyhow::Result<(Option<Zxid>, Vec<Finding>)> {
-    let gaps = |is_defect, remark: &str| -> Vec<Finding> {
-        found.gaps.iter().map(|gap| Finding { text: format!("{gap}: {remark}"), is_defect }).collect()
+    let gaps = |remark: &str| -> Vec<Finding> {
+        found.gaps.iter().map(|gap| Finding::warning(format!("{gap}: {remark}"))).collect()
     };
     let Location { log, data } = location;
     if log.is_file() {
-        return Ok((None, gaps(false, "the transactions in between are missing, unless a snapshot has them")));
+        return Ok((None, gaps("the transactions in between are missing, unless a snapshot has them")));
     }
     if !zookeeper::is_one(log) {
         let (end, findings) = verify_history(&location.directories()).with_context(|| log.display().to_string())?;
         return Ok((Some(end), findings));
     }
     let dirs = ZooKeeperDirs::find(data.as_ref().unwrap_or(log), Some(log))?;
-    if data.is_none() && !dirs.names()?.iter().any(|name| snapshot_zxid(name).is_some()) {
-        let mut findings = gaps(true, "the transactions in between are missing, unless a snapshot has them");
+    let names = dirs.names()?;
+    if names.is_empty() || data.is_none() && !names.iter().any(|name| snapshot_zxid(name).is_some()) {
+        let mut findings = gaps("the transactions in between are missing, unless a snapshot has them");
         let unchecked =
             "no snapshots were found, so only the logs were checked: pass ZooKeeper's zoo.cfg, or --data-dir";
         findings.push(Finding::warning(unchecked.to_owned()));
         return Ok((None, findings));
     }
     // A gap after the snapshot fails the conversion. One before it is normal after a snapshot from the leader.
-    let mut findings = gaps(false, "a snapshot has the transactions in between");
+    let mut findings = gaps("a snapshot has the transactions in between");
     let end = match counted("replaying:", |step| dirs.convert(None, step)) {
         Ok(converted) => {
             findings.extend(converted.findings);
@@ -228,7 +230,8 @@ fn read(location: &Location, each: Visitor<'_>) -> anyhow::Result<Found> {
         names.retain(|name| log_zxid(name).is_some());
         names.sort_by_key(|name| log_zxid(name));
         for name in names {
-            read_zookeepers(&name, dirs.open(&name)?, &mut found, each)?;
+            read_zookeepers(&name, dirs.open(&name)?, &mut found, each)
+                .with_context(|| dirs.describe_with_ignored())?;
         }
     } else {
         read_ours(&location.directories(), &mut found, each)?;

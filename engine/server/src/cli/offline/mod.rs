@@ -70,9 +70,11 @@ pub(super) fn run(tool: &Tool) -> Result<ExitCode, Failure> {
     }
     let lacks_log = !matches!(tool, Tool::Log(_)) && matches!(error.downcast_ref(), Some(OpenError::Incomplete(_)));
     let is_corrupt = matches!(tool, Tool::Import(_)) && matches!(error.downcast_ref(), Some(FileError::Damaged { .. }));
+    let needs_salvage = matches!(tool, Tool::Export(_)) && matches!(error.downcast_ref(), Some(OpenError::Corrupt(_)));
     let mut failure = Failure::from(error);
     failure.lines.extend(lacks_log.then(|| LOG_DIR_HINT.to_owned()));
     failure.lines.extend(is_corrupt.then(|| CORRUPTION_HINT.to_owned()));
+    failure.lines.extend(needs_salvage.then(|| format!("hint: {}", export::SALVAGE)));
     Err(failure)
 }
 

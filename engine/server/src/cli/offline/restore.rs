@@ -204,6 +204,8 @@ fn save_damaged(from: &Directories, arguments: &Arguments) -> anyhow::Result<Exi
     }
     if let Some(loss) = &loss {
         eprintln!("warning: transactions after {} are missing: {loss}", tree.last_zxid());
+    } else if epochs.has_lost_data() {
+        eprintln!("warning: this server had lost data, so transactions after {} may be missing", tree.last_zxid());
     }
     let facts =
         json!({"restored": data, "into": to.data.display().to_string(), "lost": loss.map(|loss| loss.to_string())});

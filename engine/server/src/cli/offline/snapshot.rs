@@ -188,6 +188,10 @@ fn check(input: &Input) -> anyhow::Result<ExitCode> {
     }
     let read = counted("checking:", |step| match &source {
         Source::ZooKeeper(dirs) => read_with_older_snapshots(dirs, step),
+        // A busy server always has uncommitted transactions, which are nothing for a scheduled check to warn of.
+        Source::Directories(dirs) if dirs.in_use() => {
+            dirs.read_committed().map(|stored| (stored.tree, dirs.describe_losses(stored.loss.as_ref(), stored.epochs)))
+        }
         _ => source.read(step),
     });
     sound &= report(path, read.and_then(|(tree, findings)| fail_on_defects(findings).map(|()| tree)), json)?;

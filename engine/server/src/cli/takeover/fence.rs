@@ -80,6 +80,9 @@ pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
         let (id, told) = (server.id(), told.join(" "));
         anyhow::bail!("server {id} is already fenced for another ensemble, at {told}: undo that fence first");
     }
+    if before.is_none() && survey.decided().is_none() {
+        survey.check_lost_acls()?;
+    }
     if arguments.dry_run {
         return dry_run(&server, &survey);
     }

@@ -156,6 +156,9 @@ fn before_the_cutover(survey: &Survey) -> String {
                 report this as a bug"
             .into();
     }
+    if let Err(error) = survey.check_lost_acls() {
+        return error.to_string();
+    }
     if any(&|facts| facts["cannot_store"] == true) {
         return "give each server enough disk space for its copy".into();
     }
@@ -221,6 +224,14 @@ mod tests {
         ] {
             assert!(advice(3, |facts| facts[name] = value.clone()).starts_with(expected), "{name}");
         }
+    }
+
+    #[test]
+    fn copies_must_lack_the_same_acls() {
+        assert!(advice(3, |facts| facts["decision"]["record"]["lost_acls"] = 7.into()).starts_with("stop ZooKeeper"));
+        let differing =
+            advice(3, |facts| facts["decision"]["record"]["lost_acls"] = facts["decision"]["server"].clone());
+        assert!(differing.starts_with("the copies differ"), "{differing}");
     }
 
     #[test]

@@ -166,6 +166,18 @@ impl Survey {
         self.count(has) * 2 > self.voters()
     }
 
+    /// Fails if the copies lack different ACLs. Each ZooKeeper server loses its own, and may reuse their numbers later.
+    pub(super) fn check_lost_acls(&self) -> anyhow::Result<()> {
+        let copies = self.servers.iter().filter(|server| server.has_copy()).filter_map(|copy| copy.standing.as_ref());
+        let hashes: BTreeSet<Option<u64>> = copies.map(|standing| standing.record.lost_acls).collect();
+        anyhow::ensure!(
+            hashes.len() <= 1,
+            "the copies differ in the znodes whose ACL is missing, which the server logs name. Check the ACLs of these \
+             znodes in ZooKeeper. Then, while ZooKeeper runs, restart all new servers together with empty data directories"
+        );
+        Ok(())
+    }
+
     pub(super) fn decided(&self) -> Option<&Fences> {
         self.standings().find_map(|standing| standing.record.votes.decided.as_ref())
     }
