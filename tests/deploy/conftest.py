@@ -29,9 +29,10 @@ def build_package(tree: Path, binary: Path, output: Path) -> Path:
 
 
 @pytest.fixture(scope="session")
-def root() -> Path:
+def root(request: pytest.FixtureRequest) -> Path:
+    """The system that the hosts boot. A test names more Debian packages for it in an indirect parameter."""
     try:
-        return make_root()
+        return make_root(*getattr(request, "param", []))
     except Unavailable as reason:
         skip("the deployment tests", reason)
         raise

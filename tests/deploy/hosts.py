@@ -57,7 +57,7 @@ def own_cgroup() -> Path:
     raise Unavailable("no writable cgroup v2 hierarchy is mounted")
 
 
-def make_root() -> Path:
+def make_root(*extra_packages: str) -> Path:
     """Checks that this machine can run hosts, and returns the Debian system that they boot."""
     if os.geteuid() != 0:
         raise Unavailable("only root can create hosts")
@@ -69,7 +69,8 @@ def make_root() -> Path:
         tried = run("unshare", *NAMESPACES, "--fork", "sh", "-c", probe, check=False)
     if tried.returncode != 0:
         raise Unavailable(f"cannot create namespaces, an overlay or a network: {tried.stdout.strip()}")
-    made = subprocess.run([HERE / "make-root"], capture_output=True, text=True, check=False)
+    environment = os.environ | {"EXTRA_PACKAGES": " ".join(extra_packages)}
+    made = subprocess.run([HERE / "make-root"], env=environment, capture_output=True, text=True, check=False)
     if made.returncode == 77:
         raise Unavailable(made.stderr.strip())
     assert made.returncode == 0, made.stderr
