@@ -19,7 +19,9 @@ def jars(version: str) -> str:
     with open(__file__) as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
         needed = "io.dropwizard.metrics:metrics-core:4.2.26", "org.xerial.snappy:snappy-java:1.1.10.5"
-        return class_path(f"org.apache.zookeeper:zookeeper:{version}", *needed)
+        release = class_path(f"org.apache.zookeeper:zookeeper:{version}", *needed)
+        # The first logger wins, so all releases log alike.
+        return f"{class_path('org.slf4j:slf4j-simple:1.7.36')}:{release}"
 
 
 class ZooKeeper(Server):
@@ -32,9 +34,9 @@ class ZooKeeper(Server):
         quick_start = ["-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-XX:-UsePerfData", "-Dzookeeper.jmx.log4j.disable=true"]
         # ZooKeeper takes these only as system properties.
         properties = [f"-D{line}" for line in self.config.read_text().splitlines() if line.startswith("znode.")]
-        logging = pathlib.Path(__file__).with_name("logging")
+        properties.append("-Dorg.slf4j.simpleLogger.defaultLogLevel=warn")
         main = "org.apache.zookeeper.server.ZooKeeperServerMain"
-        return ["java", *quick_start, *properties, "-cp", f"{logging}:{self.jars}", main, str(self.config)]
+        return ["java", *quick_start, *properties, "-cp", self.jars, main, str(self.config)]
 
     def files(self, kind: str) -> dict[int, pathlib.Path]:
         """Returns the files of the kind `log` or `snapshot`, by the zxid in their name."""
