@@ -220,7 +220,7 @@ fn message(data: &[u8]) -> Vec<u8> {
 struct Passwords;
 
 impl LinkLogin for Passwords {
-    fn judge(&self) -> Box<dyn Exchange> {
+    fn accept(&self) -> Box<dyn Exchange> {
         SCRAM.mechanism.begin(SERVER_NONCE.to_owned())
     }
 

@@ -259,7 +259,7 @@ fn idle_link_times_out_but_a_slow_message_keeps_it_open() {
     on_executor(|| async {
         let (listen, addr) = port();
         let mut settings = config(1, listen, &[(8, addr), (9, addr)]);
-        settings.limits.silence = Duration::from_millis(400);
+        settings.limits.idle_timeout = Duration::from_millis(400);
         let server = start(settings);
         let mut slow = blocking(move || greet(addr, 8, 1, 4)).await;
         server.expect(Seen::Up(8, 4)).await;

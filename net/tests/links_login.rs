@@ -20,7 +20,7 @@ struct Password {
 }
 
 impl LinkLogin for Password {
-    fn judge(&self) -> Box<dyn Exchange> {
+    fn accept(&self) -> Box<dyn Exchange> {
         self.users.begin("theirs".to_owned())
     }
 

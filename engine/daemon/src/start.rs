@@ -365,7 +365,7 @@ fn links(
             dial: tls.dial,
             accept: if tls.or_plain { ListenerProtocol::Either } else { ListenerProtocol::Tls },
         }),
-        limits: LinkLimits { silence: link_silence(ensemble), ..LinkLimits::default() },
+        limits: LinkLimits { idle_timeout: link_silence(ensemble), ..LinkLimits::default() },
     })
 }
 

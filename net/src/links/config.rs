@@ -58,7 +58,7 @@ pub struct LinkLimits {
     pub max_queued: usize,
     /// A link on which nothing comes for this time, or a sixth longer, ends; zero: never. After a network partition the
     /// kernel may repeat its bytes only after minutes, and a new connection works at once.
-    pub silence: Duration,
+    pub idle_timeout: Duration,
     /// Time that sent bytes may stay unacknowledged before the kernel ends the connection (`TCP_USER_TIMEOUT`); zero
     /// leaves it to the kernel.
     pub user_timeout: Duration,
@@ -72,7 +72,7 @@ impl Default for LinkLimits {
             retry_min: Duration::from_millis(20),
             retry_max: Duration::from_millis(250),
             max_queued: 256 << 20,
-            silence: Duration::ZERO,
+            idle_timeout: Duration::ZERO,
             user_timeout: Duration::ZERO,
         }
     }

@@ -38,7 +38,7 @@ impl Links {
         if let Some(entry) = peer.entry().filter(|entry| entry.dialler.borrow_mut().needs_resolving()) {
             self.resolver.start(peer.id, &entry.address);
         }
-        let works = match self.limits.silence {
+        let works = match self.limits.idle_timeout {
             // Without heartbeats, only a connection that this server has made proves anything.
             Duration::ZERO => holder.origin != Origin::Accepted,
             silence => holder.heard.get().elapsed() < WORKS_FOR.min(silence / 2),

@@ -37,7 +37,7 @@ const LOGIN_TIMEOUT: Duration = Duration::from_secs(10);
 /// Method by which servers prove their identity to each other.
 pub trait LinkLogin: Debug + Send + Sync {
     /// Begins to check a server that has connected and logs in.
-    fn judge(&self) -> Box<dyn Exchange>;
+    fn accept(&self) -> Box<dyn Exchange>;
 
     /// Checks that a server that has logged in as `principal` may be the one with these hosts. For a guest, which is
     /// not in the list of servers, they are the result of [`LinkLogin::host_of`].
@@ -143,7 +143,7 @@ impl Links {
         let side = match link.origin {
             Origin::Accepted => {
                 link.stream.lock().outbound.push_raw(&self.identity.greeting(greeted.peer, 0, true));
-                Side::Judge(Some(sasl.login.judge()))
+                Side::Judge(Some(sasl.login.accept()))
             }
             Origin::Dialled(_) => match sasl.login.initiate(&self.hosts(greeted.peer)) {
                 Ok(initiator) => Side::Initiator(Some(initiator)),

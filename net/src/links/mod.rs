@@ -464,7 +464,7 @@ impl Links {
         self.unsettled.set(next.is_some());
     }
 
-    /// Exempts the links to these peers from [`LinkLimits::silence`], and no others.
+    /// Exempts the links to these peers from [`LinkLimits::idle_timeout`], and no others.
     pub fn tolerate_silence(&self, peers: ServerSet) {
         self.may_be_silent.set(peers);
     }
@@ -472,11 +472,11 @@ impl Links {
     /// Ends links that bring nothing. Returns the time of the next look at them.
     fn end_silent(&self, now: Instant) -> Option<Instant> {
         const LOOKS: u8 = 6;
-        if self.limits.silence.is_zero() {
+        if self.limits.idle_timeout.is_zero() {
             return None;
         }
         if self.next_look.get() <= now {
-            self.next_look.set(now + self.limits.silence / u32::from(LOOKS));
+            self.next_look.set(now + self.limits.idle_timeout / u32::from(LOOKS));
             let up: Vec<Rc<Link>> =
                 self.table.borrow().values().filter(|link| link.stage() == Stage::Up).cloned().collect();
             for link in up {

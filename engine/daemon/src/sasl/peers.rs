@@ -65,7 +65,7 @@ impl PeerLogin {
 }
 
 impl LinkLogin for PeerLogin {
-    fn judge(&self) -> Box<dyn Exchange> {
+    fn accept(&self) -> Box<dyn Exchange> {
         self.current().mechanism.begin(nonce())
     }
 
