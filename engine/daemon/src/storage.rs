@@ -4,7 +4,7 @@ use crate::directory::{Owner, Places};
 use ringkeeper_config::key_type::parse_purge_interval;
 use ringkeeper_config::{Config, keys};
 use ringkeeper_host::clock::Clock;
-use ringkeeper_node::{Clock as _, OnCorruption, Recovered, recover_for_ensemble, recover_or_give_up};
+use ringkeeper_node::{Clock as _, OnCorruption, Recovered, recover_for_ensemble, recover_or_discard};
 use ringkeeper_txnlog::Log;
 use ringkeeper_txnlog::config::{DriverKind, LogConfig, RecoveryProgress, SnapshotConfig};
 use ringkeeper_txnlog::disk::FsDisk;
@@ -85,7 +85,7 @@ impl StorageSettings {
                 "with ensemble.repair=auto this server would discard the corrupt data and replicate it again from \
                  the other servers"
             }
-            OnCorruption::GiveUp => {
+            OnCorruption::Discard => {
                 "this server cannot discard the corrupt data, which may be the only copy: keep its directories, and \
                  start it with new ones to replicate everything from the other servers. If they were copied from a \
                  running server, use `ringkeeper backup` instead: a slow copy can miss every snapshot"
@@ -104,7 +104,7 @@ pub(crate) async fn recover(settings: StorageSettings, clock: Clock) -> Result<(
     let dirs = Dirs { log: Arc::clone(&log_disk) as _, data };
     places.take(&dirs)?;
     settings.own()?;
-    let recover = if places.on_corruption == OnCorruption::Alone { recover_or_give_up } else { recover_for_ensemble };
+    let recover = if places.on_corruption == OnCorruption::Alone { recover_or_discard } else { recover_for_ensemble };
     let (recovery, state) = recover(&dirs, &settings.log, &settings.snapshot, places.on_corruption)?;
     let log = Log::go_live(recovery, &log_disk, settings.driver, clock.now()).await?;
     report(&state, began);

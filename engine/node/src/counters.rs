@@ -40,7 +40,7 @@ pub struct Learner {
     /// Status that the leader knows.
     pub status: LearnerStatus,
     /// Number of transactions of the current epoch that it has not acknowledged.
-    pub lacks: u64,
+    pub lag_transactions: u64,
     /// Time for which it has lacked the first of them.
     pub lag: Duration,
 }
@@ -95,9 +95,9 @@ impl ReplicaIo {
     /// Returns the servers that follow this one, while it leads.
     pub fn learners(&self, now: Instant, proposed: Zxid) -> Vec<Learner> {
         let learner = |status: LearnerStatus| {
-            let lacks = lacking(status.acked, proposed);
-            let since = if lacks == 0 { None } else { self.timeline.lacking_since(status.acked) };
-            Learner { status, lacks, lag: since.map_or(Duration::ZERO, |since| now.since(since)) }
+            let lag_transactions = lacking(status.acked, proposed);
+            let since = if lag_transactions == 0 { None } else { self.timeline.lacking_since(status.acked) };
+            Learner { status, lag_transactions, lag: since.map_or(Duration::ZERO, |since| now.since(since)) }
         };
         self.replica.learners().into_iter().map(learner).collect()
     }
@@ -124,7 +124,7 @@ mod tests {
     #[test]
     fn lag_counts_only_transactions_of_the_newest_epoch() {
         let at = |epoch: u64, counter: u64| Zxid(epoch << 32 | counter);
-        for (acked, proposed, lacks) in [
+        for (acked, proposed, lag_transactions) in [
             (at(2, 5), at(2, 5), 0),
             (at(2, 5), at(2, 8), 3),
             (at(2, 8), at(2, 5), 0),
@@ -132,7 +132,7 @@ mod tests {
             (at(1, 2), at(4, 0), 0),
             (Zxid::ZERO, at(1, 7), 7),
         ] {
-            assert_eq!(lacking(acked, proposed), lacks, "{acked} of {proposed}");
+            assert_eq!(lacking(acked, proposed), lag_transactions, "{acked} of {proposed}");
         }
     }
 }

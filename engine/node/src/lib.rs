@@ -44,7 +44,7 @@ pub use local_snapshot::verify_state;
 pub use lost_writes::WRITE_BACK;
 pub use published_tree::{HeldTree, TreeRef};
 pub use queues::{Queues, REPLICA};
-pub use recovery::{OnCorruption, Recovered, recover, recover_for_ensemble, recover_or_give_up};
+pub use recovery::{OnCorruption, Recovered, recover, recover_for_ensemble, recover_or_discard};
 pub use replica_io::{Halted, PeerLinks, ReplicaIo};
 pub use replica_loop::ReplicaLoop;
 pub use ringkeeper_txnlog::space::DiskUse;

@@ -87,7 +87,7 @@ impl ReplicaIo {
     }
 
     /// Requests a snapshot, which begins as soon as none is running.
-    pub fn want_snapshot(&mut self) {
+    pub fn request_snapshot(&mut self) {
         self.snapshot_wanted = true;
     }
 

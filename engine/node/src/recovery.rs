@@ -75,10 +75,10 @@ pub enum OnCorruption {
     /// The server has no other voters: it does not start either, unless everything that its state needs is there.
     Alone,
     /// The server gives up damaged data, and all that depends on it, to get it from the other voters.
-    GiveUp,
+    Discard,
 }
 
-/// Opens the directories and recovers the stored state, as [`recover`]; with [`OnCorruption::GiveUp`] also if it is
+/// Opens the directories and recovers the stored state, as [`recover`]; with [`OnCorruption::Discard`] also if it is
 /// damaged.
 ///
 /// A server that gives up acknowledged data must not vote before a leader has brought it up to date. That is durable
@@ -87,7 +87,7 @@ pub enum OnCorruption {
 ///
 /// # Errors
 /// If the error [is corruption](OpenError::is_corruption), the corrupt data was not, or could not be, discarded.
-pub fn recover_or_give_up(
+pub fn recover_or_discard(
     dirs: &Dirs,
     log: &LogConfig,
     snapshots: &SnapshotConfig,
@@ -111,7 +111,7 @@ pub fn recover_or_give_up(
                 return taken_up.map_err(|(error, _)| error);
             }
             Err((error, _)) if error.is_read_error() => {
-                if on_corruption != OnCorruption::GiveUp || read_errors::may_pass(&*dirs.data) {
+                if on_corruption != OnCorruption::Discard || read_errors::may_pass(&*dirs.data) {
                     return Err(read_errors::described(error));
                 }
                 error.to_string()
@@ -122,7 +122,7 @@ pub fn recover_or_give_up(
         let is_certain = suspected.as_ref() == Some(&found);
         match taken_up {
             Err((error, _))
-                if !error.is_corruption() || on_corruption != OnCorruption::GiveUp || attempt > ATTEMPTS =>
+                if !error.is_corruption() || on_corruption != OnCorruption::Discard || attempt > ATTEMPTS =>
             {
                 return Err(error);
             }
@@ -147,7 +147,7 @@ pub fn recover_or_give_up(
     unreachable!("attempts are bounded")
 }
 
-/// Like [`recover_or_give_up`], for a server whose configuration has other voters. If it has only run standalone, and has nothing
+/// Like [`recover_or_discard`], for a server whose configuration has other voters. If it has only run standalone, and has nothing
 /// but sessions from that time, it starts empty: its ensemble ID would keep it from joining them.
 pub fn recover_for_ensemble(
     dirs: &Dirs,
@@ -155,14 +155,14 @@ pub fn recover_for_ensemble(
     snapshots: &SnapshotConfig,
     on_corruption: OnCorruption,
 ) -> Result<(Recovery, Recovered), OpenError> {
-    let (recovery, recovered) = recover_or_give_up(dirs, log, snapshots, on_corruption)?;
+    let (recovery, recovered) = recover_or_discard(dirs, log, snapshots, on_corruption)?;
     if !recovered.is_unused_standalone() {
         return Ok((recovery, recovered));
     }
     drop(recovery);
     tracing::info!("this server has run standalone without a write other than sessions: it starts as an empty server");
     discard_all(dirs)?;
-    recover_or_give_up(dirs, log, snapshots, on_corruption)
+    recover_or_discard(dirs, log, snapshots, on_corruption)
 }
 
 /// Accepts the loss of data beside a good state, if the server may do that without the operator.
@@ -362,7 +362,7 @@ mod tests {
 
     /// Returns the number of transactions that a start finds, and whether the server is still a member.
     fn start(disk: &SimDisk) -> Result<(u64, bool), OpenError> {
-        let started = recover_or_give_up(&dirs(disk), &config(), &SnapshotConfig::default(), OnCorruption::GiveUp);
+        let started = recover_or_discard(&dirs(disk), &config(), &SnapshotConfig::default(), OnCorruption::Discard);
         let (recovery, recovered) = started?;
         let tail: u64 = recovered.tail.iter().map(|batch| u64::from(batch.count())).sum();
         Ok((recovered.summary.frames + tail, recovery.epochs().is_member()))

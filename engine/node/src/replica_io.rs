@@ -408,7 +408,7 @@ impl ReplicaIo {
     }
 
     /// Reports what the watchdog has done since the last iteration. The next one must follow at once.
-    pub fn was_busy(&mut self, busy: Option<BusyPeriod>) {
+    pub fn set_busy_period(&mut self, busy: Option<BusyPeriod>) {
         self.busy = busy;
     }
 

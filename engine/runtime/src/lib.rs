@@ -245,7 +245,7 @@ impl Arrivals {
     }
 
     /// Resets an eventfd, so that its past events are not reported again. Only glommio would report them.
-    pub fn silence(&self) {
+    pub fn reset_eventfd(&self) {
         if let ArrivalsOn::Glommio(fd) = &self.0 {
             let _ = rustix::io::read(fd.get_ref(), &mut [0; 8]);
         }

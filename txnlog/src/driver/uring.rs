@@ -331,7 +331,7 @@ async fn reap(ring: Weak<RefCell<Ring>>, ended: Arrivals) {
         if ended.wait().await.is_err() {
             ringkeeper_runtime::sleep(EXHAUSTED_PAUSE).await;
         }
-        ended.silence();
+        ended.reset_eventfd();
         let Some(ring) = ring.upgrade() else { return };
         ring.borrow_mut().reap();
     }

@@ -159,7 +159,7 @@ fn run(command: &Command, name: &str, call: Call<'_>) -> Response {
         Ok(server) => server,
         Err(why) => return response(shown, Status::SERVICE_UNAVAILABLE, Some(why.to_string()), Value::Null),
     };
-    if !server.answers && !command.always {
+    if !server.serves_reads && !command.always {
         let error = format!("This ZooKeeper instance is {NOT_SERVING}");
         let reason = Some(&server.consensus.why_no_leader).filter(|why_no_leader| !why_no_leader.is_empty());
         return response(name, Status::OK, Some(error), reason.map_or(Value::Null, |reason| json!({"reason": reason})));

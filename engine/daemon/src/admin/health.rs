@@ -63,7 +63,7 @@ pub(super) fn ready_as_in_clickhouse(context: &AdminContext) -> Response {
 /// Responds like the admin command `ruok`, but omits the reason for a failure, which describes the ensemble.
 pub(super) fn ruok(context: &AdminContext) -> Response {
     let (status, serves) = match context.query(Needs::default(), None) {
-        Ok(server) => (Status::OK, server.answers),
+        Ok(server) => (Status::OK, server.serves_reads),
         Err(_) => (Status::SERVICE_UNAVAILABLE, false),
     };
     response("ruok", status, (!serves).then(|| format!("This ZooKeeper instance is {NOT_SERVING}")), Value::Null)

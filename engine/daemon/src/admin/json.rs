@@ -78,7 +78,7 @@ pub(in crate::admin) fn last_snapshot(input: &CommandInput<'_>) -> Fields {
 
 /// Returns the values of mntr; numbers become JSON numbers.
 pub(in crate::admin) fn monitor(input: &CommandInput<'_>) -> Fields {
-    if !input.server.answers {
+    if !input.server.serves_reads {
         return Ok(json!({"version": version::zookeeper()}));
     }
     let values = server::values(input.server).into_iter();
@@ -336,7 +336,7 @@ pub(in crate::admin) fn dump(input: &CommandInput<'_>) -> Fields {
     let mut by_time: BTreeMap<WallMs, Vec<SessionId>> = server.listings.sessions.0.iter().cloned().collect();
     // Only a leader lists its own sessions here, as in ZooKeeper.
     for (at, sessions) in
-        server.listings.own_sessions.iter().filter(|_| server.mode == Mode::Leader).flat_map(|own| &own.0)
+        server.listings.local_sessions.iter().filter(|_| server.mode == Mode::Leader).flat_map(|own| &own.0)
     {
         by_time.entry(*at).or_default().extend(sessions);
     }

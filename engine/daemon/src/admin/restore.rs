@@ -96,7 +96,7 @@ fn receive_and_replace(upload: &mut Upload<'_>, context: &AdminContext) -> Resul
 fn check_memory(tree: &Tree, context: &AdminContext) -> Result<(), Refusal> {
     const NODE: u64 = 200;
     let size = tree.approximate_data_size() + NODE * tree.node_count() as u64;
-    let copies = if context.executors.for_clients() > 0 { 2 } else { 1 };
+    let copies = if context.executors.client_count() > 0 { 2 } else { 1 };
     let percent = context.status.live.current().limits.memory.percent;
     has_room(2 * size * copies, context.status.live.memory(), percent)
 }

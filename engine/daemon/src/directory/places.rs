@@ -41,7 +41,7 @@ impl Places {
     pub(crate) fn of(config: &Config) -> Places {
         let on_corruption = match config.ensemble.as_ref().filter(|own| own.ids(true).any(|id| id != own.id)) {
             None => OnCorruption::Alone,
-            Some(ensemble) if ensemble.repair => OnCorruption::GiveUp,
+            Some(ensemble) if ensemble.repair => OnCorruption::Discard,
             Some(_) => OnCorruption::Refuse,
         };
         let (data, log) = (config.data.dir.clone(), config.data.log_dir.clone());
@@ -83,8 +83,8 @@ impl Places {
     fn may_replace(&self, apart: &PairMismatch, initialize: bool) -> bool {
         match (self.on_corruption, apart) {
             (OnCorruption::Alone, _) => false,
-            (OnCorruption::GiveUp, PairMismatch::LogMissing) => initialize || begins_anew(&self.log),
-            (OnCorruption::GiveUp, PairMismatch::DataMissing) => initialize || begins_anew(&self.data),
+            (OnCorruption::Discard, PairMismatch::LogMissing) => initialize || begins_anew(&self.log),
+            (OnCorruption::Discard, PairMismatch::DataMissing) => initialize || begins_anew(&self.data),
             _ => initialize,
         }
     }

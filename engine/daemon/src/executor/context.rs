@@ -83,7 +83,7 @@ impl ServerContext {
         let mut facts = ServerStatus {
             serving: status.serving,
             has_ended: status.has_ended,
-            answers: status.serving || status.read_only,
+            serves_reads: status.serving || status.read_only,
             mode: self.mode(&status, members.as_ref()),
             warnings: io
                 .replica
@@ -147,7 +147,7 @@ impl ServerContext {
             (facts.tree.node_count, facts.clients.global_sessions) = (head.nodes, head.sessions);
         }
         if needs.sessions {
-            facts.listings.own_sessions = io.replica.has_local_sessions().then(Deadlines::default);
+            facts.listings.local_sessions = io.replica.has_local_sessions().then(Deadlines::default);
         }
         if needs.root_acl {
             facts.tree.root_acl = tree.get("/").and_then(|root| root.acl().clone());
@@ -155,7 +155,7 @@ impl ServerContext {
         if needs.metrics {
             facts.tree.highest_sequences = tree.highest_sequences(REPORTED_SEQUENCES);
             let measures = io.measures();
-            facts.consensus.part_since_ms = now.since(measures.role.since).as_millis() as u64;
+            facts.consensus.role_duration_ms = now.since(measures.role.since).as_millis() as u64;
             facts.process.clock_us = wall_us;
             facts.consensus.leader_change =
                 measures.role.change.and_then(|change| ChangeTimes::of(change, now, wall_us));
@@ -186,7 +186,7 @@ impl ServerContext {
 
     /// Adds the facts that the operating system provides. This reads files unless [`super::Lane::of`] is `None`, so
     /// only then may an executor call it.
-    pub(crate) fn completed(&self, mut facts: ServerStatus, needs: Needs) -> ServerStatus {
+    pub(crate) fn add_process_status(&self, mut facts: ServerStatus, needs: Needs) -> ServerStatus {
         facts.warnings.extend(self.warnings(facts.storage.log_room));
         let (expiries, now) = (self.live.expiries(), clock::wall());
         facts.warnings.extend(self.live.rejoin_warning(now));

@@ -65,7 +65,7 @@ impl FrontendStatus {
     /// Adds these facts to the replica's.
     pub(crate) fn add_to(self, mut facts: ServerStatus) -> ServerStatus {
         facts.serving &= !self.is_stopping;
-        facts.answers &= !self.is_stopping;
+        facts.serves_reads &= !self.is_stopping;
         facts.clients.features = self.features;
         facts.clients.latency = Latency::from(&self.stats.latency);
         facts.clients.received = self.stats.packets_received;

@@ -39,7 +39,7 @@ pub(crate) trait ExternalSource: Debug + Send + Sync {
 /// Client ports that this server shares with another on its machine.
 pub(crate) trait PortSharing: Debug + Send + Sync {
     /// Sets whether this server should listen on them. Called on every tick.
-    fn set_ours(&self, are_ours: bool);
+    fn set_should_listen(&self, are_ours: bool);
 }
 
 /// State of the link to another server.

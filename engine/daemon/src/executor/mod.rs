@@ -114,14 +114,14 @@ async fn serve(plan: Plan, stop: StopRequest) -> Result<(), ServerFailed> {
     let awaited_peers = addresses.as_ref().map(|addresses| check_address(addresses, &mut replica, recovered.epochs));
     let queues = {
         let executors = plan.executors.clone();
-        Queues::new(executors.for_clients(), move |executor| executors.wake(executor))
+        Queues::new(executors.client_count(), move |executor| executors.wake(executor))
     };
     let replica = ReplicaLoop::new(replica, recovered.tree, log, Arc::clone(&queues));
     let listeners = report.end();
-    let limits = plan.frontend.limits.share(plan.executors.for_clients().into());
+    let limits = plan.frontend.limits.share(plan.executors.client_count().into());
     let config = FrontendConfig { limits, ..plan.frontend };
     let client_loop = |index| ClientLoop::new(&replica, index, config.clone());
-    let loops: Vec<ClientLoop> = (0..plan.executors.for_clients()).map(client_loop).collect();
+    let loops: Vec<ClientLoop> = (0..plan.executors.client_count()).map(client_loop).collect();
     let event_loop = match loops.is_empty() {
         true => EventLoop::Whole(replica, Frontend::new(config)),
         false => EventLoop::Replica(replica),
@@ -136,7 +136,7 @@ async fn serve(plan: Plan, stop: StopRequest) -> Result<(), ServerFailed> {
         let own_executor = plan.placement.has_link_executor.then(|| LinkPlacement {
             runtime: plan.runtime,
             placement: plan.placement.clone(),
-            number: 1 + usize::from(plan.executors.for_clients()),
+            number: 1 + usize::from(plan.executors.client_count()),
             queues,
         });
         RunningLinks::start(peers, own_executor, &worker, heartbeat, clock)

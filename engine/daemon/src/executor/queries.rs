@@ -216,7 +216,7 @@ impl Executors {
     }
 
     /// Number of client executors.
-    pub(crate) fn for_clients(&self) -> u8 {
+    pub(crate) fn client_count(&self) -> u8 {
         u8::try_from(self.all.len() - 1).expect("made from a u8")
     }
 

@@ -59,7 +59,7 @@ impl ServerContext {
             viewer.restrict_requests(reader("ACL check of paths"), &mut facts)?;
         }
         facts.listings.is_too_large = allowance.is_exceeded();
-        Some(self.completed(facts, needs))
+        Some(self.add_process_status(facts, needs))
     }
 }
 
@@ -256,7 +256,7 @@ impl Reader<'_> {
             Deadlines::of(buckets, clocks)
         };
         facts.listings.sessions = grouped(false);
-        facts.listings.own_sessions = facts.listings.own_sessions.is_some().then(|| grouped(true));
+        facts.listings.local_sessions = facts.listings.local_sessions.is_some().then(|| grouped(true));
         Some(())
     }
 }

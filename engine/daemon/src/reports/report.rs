@@ -125,7 +125,7 @@ impl Reporter {
         Report {
             server: server.consensus.server_id,
             version: version::NUMBER.to_owned(),
-            role: if server.answers { server.mode.name().to_owned() } else { String::new() },
+            role: if server.serves_reads { server.mode.name().to_owned() } else { String::new() },
             why: if server.serving { String::new() } else { server.why_not_serving().unwrap_or_default() },
             zxid: (server.tree.zxid.epoch().0, server.tree.zxid.counter()),
             epoch: Some(server.consensus.epoch.0),
@@ -177,7 +177,7 @@ impl Reporter {
 }
 
 fn lag(learner: &Learner) -> (u8, Lag) {
-    (learner.status.id.0, Lag { transactions: learner.lacks, ms: learner.lag.as_millis() as u64 })
+    (learner.status.id.0, Lag { transactions: learner.lag_transactions, ms: learner.lag.as_millis() as u64 })
 }
 
 fn millis(nanos: f64) -> f32 {

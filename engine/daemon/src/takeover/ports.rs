@@ -77,7 +77,7 @@ impl SharedPorts {
 }
 
 impl PortSharing for SharedPorts {
-    fn set_ours(&self, are_ours: bool) {
+    fn set_should_listen(&self, are_ours: bool) {
         if self.state.lock().are_ours.replace(are_ours) != Some(are_ours) {
             self.changed.notify_one();
         }

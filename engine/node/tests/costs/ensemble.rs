@@ -12,7 +12,7 @@ use ringkeeper_core::shared_bytes::{Shareable, SharedBytes};
 use ringkeeper_core::zab::{Message, Quorum, RoleChange};
 use ringkeeper_node::{
     ClientLoop, Clock, EventLoop, LinkLoop, LinkQueues, OnCorruption, PeerLinks, QueuedLinks, Queues, REPLICA,
-    ReplicaLoop, recover_or_give_up,
+    ReplicaLoop, recover_or_discard,
 };
 use ringkeeper_txnlog::Log;
 use ringkeeper_txnlog::config::{LogConfig, SnapshotConfig};
@@ -104,7 +104,7 @@ impl Server {
         let log = LogConfig { segment_bytes: 48 << 20, prepare_rate: 0, look_every: None, ..LogConfig::default() };
         let dirs = Dirs::one(Arc::new(SimDisk::new(1)));
         let (recovery, recovered) =
-            recover_or_give_up(&dirs, &log, &SnapshotConfig::default(), OnCorruption::GiveUp).expect("an empty disk");
+            recover_or_discard(&dirs, &log, &SnapshotConfig::default(), OnCorruption::Discard).expect("an empty disk");
         let (log, device) = Log::simulated(recovery, 1, now).expect("a working disk");
         let config = ReplicaConfig {
             id,

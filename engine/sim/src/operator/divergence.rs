@@ -159,7 +159,7 @@ impl Datacenter {
         self.current_mut().is_paused = is_short || self.rng.percent(30);
         let path = self.corrupt(faulty, Corruption::WrongValue);
         if self.rng.percent(50) {
-            self.machines[faulty].process.as_mut()?.replica_loop_mut().io.want_snapshot();
+            self.machines[faulty].process.as_mut()?.replica_loop_mut().io.request_snapshot();
         }
         let is_wrong = |process: &Process| !has_right_value(&process.tree(), &path);
         let since = self.now;

@@ -1,7 +1,7 @@
 //! Recovery from a simulated disk.
 
 use ringkeeper_core::ids::Instant;
-use ringkeeper_node::{OnCorruption, Recovered, recover_for_ensemble, recover_or_give_up};
+use ringkeeper_node::{OnCorruption, Recovered, recover_for_ensemble, recover_or_discard};
 use ringkeeper_txnlog::Log;
 use ringkeeper_txnlog::config::{LogConfig, SnapshotConfig};
 use ringkeeper_txnlog::error::OpenError;
@@ -27,8 +27,8 @@ impl Storage {
         now: Instant,
         rng: &mut Rng,
     ) -> Result<Storage, OpenError> {
-        let recover = if discards_unused { recover_for_ensemble } else { recover_or_give_up };
-        let (recovery, recovered) = recover(&dirs(disk), log, snapshots, OnCorruption::GiveUp)?;
+        let recover = if discards_unused { recover_for_ensemble } else { recover_or_discard };
+        let (recovery, recovered) = recover(&dirs(disk), log, snapshots, OnCorruption::Discard)?;
         let (log, device) = Log::simulated(recovery, rng.next_u64(), now)?;
         Ok(Storage { log, device, recovered })
     }

@@ -62,7 +62,7 @@ impl World {
         process.executors[executor].held = None;
         if executor == REPLICA {
             let busy = process.state.watchdog.begin_iteration(clock.now());
-            process.replica_loop_mut().io.was_busy(busy);
+            process.replica_loop_mut().io.set_busy_period(busy);
         }
         let outputs = match process.begin_iteration(executor, &clock) {
             Ok(outputs) => outputs,

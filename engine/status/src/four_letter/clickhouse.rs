@@ -84,8 +84,13 @@ impl ServerStatus {
             (Word::Rqld, Mode::Follower) => vec![ServerId(self.consensus.server_id)],
             (Word::Ydld, Mode::Leader) => {
                 let can_lead = |learner: &&Learner| learner.status.votes && learner.status.up_to_date;
-                let mut learners: Vec<_> =
-                    self.consensus.learners.iter().filter(can_lead).map(|one| (one.lacks, one.status.id)).collect();
+                let mut learners: Vec<_> = self
+                    .consensus
+                    .learners
+                    .iter()
+                    .filter(can_lead)
+                    .map(|one| (one.lag_transactions, one.status.id))
+                    .collect();
                 learners.sort_unstable();
                 learners.into_iter().map(|(_, id)| id).collect()
             }

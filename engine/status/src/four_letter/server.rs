@@ -155,12 +155,12 @@ pub(super) fn dirs(server: &ServerStatus, out: &mut String) {
 pub(super) fn dump(server: &ServerStatus, out: &mut String) {
     line!(out, "SessionTracker dump:");
     let session = |session: &SessionId, out: &mut String| line!(out, "\t{session}");
-    if let Some(own) = &server.listings.own_sessions {
+    if let Some(own) = &server.listings.local_sessions {
         sets("Local Session", own, out, session);
     }
     match server.mode {
         Mode::Standalone | Mode::Leader => {
-            let title = if server.listings.own_sessions.is_some() { "Global Session" } else { "Session" };
+            let title = if server.listings.local_sessions.is_some() { "Global Session" } else { "Session" };
             sets(title, &server.listings.sessions, out, session);
         }
         // Only the leader knows when a session ends.

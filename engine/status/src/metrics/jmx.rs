@@ -28,7 +28,7 @@ pub(super) fn families(server: &ServerStatus, gauges: &[Gauge]) -> Vec<Family> {
     let family = |(name, of): (&'static str, &str)| {
         let value = gauges.iter().find(|(gauge, ..)| *gauge == of).and_then(|(.., value)| value.parse().ok());
         // A server without a leader has no such beans.
-        let series = value.filter(|_| server.answers).map(|value| (labels.clone(), value));
+        let series = value.filter(|_| server.serves_reads).map(|value| (labels.clone(), value));
         let help = "ZooKeeper MBean attribute, under the JMX exporter's name.";
         Family { name, help, series: Series::Gauge(series.into_iter().collect()) }
     };

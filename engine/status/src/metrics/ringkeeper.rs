@@ -70,7 +70,7 @@ fn state(server: &ServerStatus) -> Vec<Family> {
             "ringkeeper_role",
             "1 for the server's current role. All are 0 while it has no leader and is not read-only.",
             "role",
-            MODES.map(|mode| (mode.name(), f64::from(server.answers && server.mode == mode))),
+            MODES.map(|mode| (mode.name(), f64::from(server.serves_reads && server.mode == mode))),
         ),
         Family::gauge("ringkeeper_epoch", "The established epoch, or the last one known.", server.consensus.epoch.0),
         Family::gauge(
@@ -147,7 +147,7 @@ fn ensemble(server: &ServerStatus) -> Vec<Family> {
             "ringkeeper_learner_lag_transactions",
             "On the leader: replication lag, as the number of transactions that the follower or observer has not yet \
              acknowledged as written to disk.",
-            |learner| learner.lacks as f64,
+            |learner| learner.lag_transactions as f64,
         ),
         per_learner(
             "ringkeeper_learner_lag_seconds",

@@ -22,7 +22,7 @@ use std::time::Duration;
 
 fn leader() -> ServerStatus {
     let measures = Box::new(measures());
-    ServerStatus { serving: true, answers: true, mode: Mode::Leader, measures, ..ServerStatus::default() }
+    ServerStatus { serving: true, serves_reads: true, mode: Mode::Leader, measures, ..ServerStatus::default() }
 }
 
 /// Returns a distribution with this number of values, each of a second.
@@ -102,7 +102,7 @@ fn measures() -> Measures {
 fn learner(id: u8, votes: bool, up_to_date: bool) -> Learner {
     Learner {
         status: LearnerStatus { id: ServerId(id), votes, up_to_date, acked: Zxid(1) },
-        lacks: u64::from(id),
+        lag_transactions: u64::from(id),
         lag: Duration::from_secs(u64::from(id)),
     }
 }
@@ -113,7 +113,7 @@ fn text(mode: Mode) -> String {
     let server = ServerStatus {
         mode,
         serving: true,
-        answers: true,
+        serves_reads: true,
         measures: Box::new(measures()),
         consensus: ConsensusStatus { learners, ..ConsensusStatus::default() },
         ..ServerStatus::default()
@@ -217,7 +217,7 @@ fn zookeeper_metric_names_keep_their_meaning() {
 #[test]
 fn jmx_style_metrics_have_the_gauges_values() {
     let server = ServerStatus {
-        answers: true,
+        serves_reads: true,
         mode: Mode::Follower,
         consensus: ConsensusStatus { server_id: 2, ..ConsensusStatus::default() },
         clients: ClientsStatus { watch_count: 7, ..ClientsStatus::default() },
@@ -230,7 +230,7 @@ fn jmx_style_metrics_have_the_gauges_values() {
     }
     let alone = ServerStatus { mode: Mode::Standalone, ..server.clone() };
     assert_values(&told(&alone), &[("zookeeper_watchcount", 7.0)]);
-    let without_leader = ServerStatus { answers: false, ..server };
+    let without_leader = ServerStatus { serves_reads: false, ..server };
     assert!(!told(&without_leader).lines().any(|line| line.starts_with("zookeeper_")));
 }
 

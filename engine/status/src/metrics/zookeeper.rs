@@ -88,7 +88,7 @@ fn leader_gauges(server: &ServerStatus) -> [Gauge; 9] {
         (
             "leader_uptime",
             "On the leader: milliseconds since it became leader.",
-            server.consensus.part_since_ms.to_string(),
+            server.consensus.role_duration_ms.to_string(),
         ),
         ("last_proposal_size", "On the leader: size of the last transaction, in bytes.", sizes.last.to_string()),
         ("max_proposal_size", "On the leader: size of the largest transaction, in bytes.", sizes.max.to_string()),

@@ -25,7 +25,7 @@ pub struct ServerStatus {
     /// True if the server takes requests: it leads, or it follows and is up to date.
     pub serving: bool,
     /// True if the server answers words with its facts: it serves all clients, or only read-only ones.
-    pub answers: bool,
+    pub serves_reads: bool,
     /// True once the ensemble has ended its service, as a ZooKeeper ensemble goes on with its data.
     pub has_ended: bool,
     pub mode: Mode,
@@ -96,7 +96,7 @@ pub struct ConsensusStatus {
     /// Snapshots that it sends, receives or loads.
     pub progress: Vec<Progress>,
     /// Milliseconds since the server took on its role.
-    pub part_since_ms: u64,
+    pub role_duration_ms: u64,
     /// Last change of leaders; `None` for a stand-alone server.
     pub leader_change: Option<ChangeTimes>,
     /// Servers that follow this one.
@@ -190,7 +190,7 @@ pub struct Listings {
     /// Sessions by expiry time, soonest first.
     pub sessions: Deadlines<SessionId>,
     /// Sessions that only this server knows, by expiry time; `None` if the server opens none.
-    pub own_sessions: Option<Deadlines<SessionId>>,
+    pub local_sessions: Option<Deadlines<SessionId>>,
     /// All sessions and their timeouts in milliseconds.
     pub session_timeouts: Vec<(SessionId, i32)>,
     /// Paths of ephemeral nodes by their session.

@@ -44,8 +44,8 @@ struct Request {
 
 impl Request {
     fn response(self, status: &ServerContext, server: Option<ServerStatus>) -> Vec<u8> {
-        let reason = server.as_ref().filter(|server| !server.answers).and_then(ServerStatus::why_not_serving);
-        let server = server.filter(|server| server.answers);
+        let reason = server.as_ref().filter(|server| !server.serves_reads).and_then(ServerStatus::why_not_serving);
+        let server = server.filter(|server| server.serves_reads);
         let mut text = answer(self.word, self.mask, self.whitelist, &status.environment, server.as_ref());
         // ZooKeeper's tools look only at the line before.
         if let Some(reason) = reason.filter(|_| self.word == Word::Srvr) {
@@ -71,7 +71,7 @@ impl Worker {
             self.stream(conn, request, lane).await.unwrap_or_default()
         } else {
             let facts = self.executors.query(Needs::of(word), command).answered().await;
-            let server = facts.map(|facts| status.completed(facts, Needs::of(word)));
+            let server = facts.map(|facts| status.add_process_status(facts, Needs::of(word)));
             let successors = server.as_ref().map(|server| server.successors(word)).unwrap_or_default();
             if !successors.is_empty() {
                 status.monitoring.transfer_leadership(successors, &status.progress);

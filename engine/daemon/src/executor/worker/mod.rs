@@ -174,7 +174,7 @@ impl Worker {
             if is_tick && let Some(time) = restore_time(&replica.tree()) {
                 watchdog.allow(time);
             }
-            replica.io.was_busy(watchdog.begin_iteration());
+            replica.io.set_busy_period(watchdog.begin_iteration());
         }
         if let Some(frontend) = event_loop.frontend().filter(|_| self.is_woken.get()) {
             self.sasl_steps.1.try_iter().for_each(|step| frontend.finish_sasl_step(step));
@@ -347,7 +347,7 @@ impl Worker {
         if let Some(replica) = event_loop.replica() {
             match query.command {
                 Some(AdminCommand::Reset(Reset::Server)) => self.status.reset_measures(&mut replica.io),
-                Some(AdminCommand::TakeSnapshot) => replica.io.want_snapshot(),
+                Some(AdminCommand::TakeSnapshot) => replica.io.request_snapshot(),
                 Some(AdminCommand::Reset(Reset::Connections)) | None => {}
             }
             let readings = self.clock.readings();

@@ -29,7 +29,7 @@ impl Worker {
             self.live.set_leader_knows_clickhouse(replica.io.replica.leader_knows_clickhouse());
             let is_unused = self.status.takeover.as_ref().is_some_and(|takeover| takeover.is_unused());
             let replica = &replica.io.replica;
-            self.status.shared_ports.set_ours(!(replica.is_copying() || replica.has_ended() || is_unused));
+            self.status.shared_ports.set_should_listen(!(replica.is_copying() || replica.has_ended() || is_unused));
         }
         let now = std::time::Instant::now();
         if let (Some(sockets), Some(frontend)) = (self.sockets.get(), event_loop.frontend()) {
@@ -71,7 +71,7 @@ impl Worker {
 
     /// Applies the configured limits, and this executor's share of the memory that is left.
     fn apply_limits(&self, frontend: &mut Frontend, sockets: &Sockets, memory: &Measurement) {
-        let frontends = usize::from(self.executors.for_clients());
+        let frontends = usize::from(self.executors.client_count());
         let largest_data = LARGEST_DATA.min(sockets.max_frame());
         let budgets =
             Budgets::of(memory.bound.headroom(memory.used), frontends, largest_data, frontend.pending_bytes());
