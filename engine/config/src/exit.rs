@@ -5,7 +5,7 @@ use std::fmt::Write;
 use std::process::ExitCode;
 
 macro_rules! statuses {
-    ($($status:ident = $number:literal, $again_helps:literal, $meaning:literal;)*) => {
+    ($($status:ident = $number:literal, $restart_may_help:literal, $meaning:literal;)*) => {
         /// Reason for the end of the program.
         #[derive(Debug, Clone, Copy, PartialEq, Eq)]
         #[repr(u8)]
@@ -26,9 +26,9 @@ macro_rules! statuses {
             /// Returns true if a restart can help: the reason may pass by itself, or the operator may mount a disk or correct a
             /// setting, and the server should then start without another command. Returns false if a restart could do harm: the
             /// server must not start on a directory that the operator is about to restore from a backup.
-            pub const fn again_helps(self) -> bool {
+            pub const fn restart_may_help(self) -> bool {
                 match self {
-                    $(Status::$status => $again_helps,)*
+                    $(Status::$status => $restart_may_help,)*
                 }
             }
         }
@@ -52,7 +52,7 @@ statuses! {
     Foreign = 80, true, "the directory holds the data of another server, another ensemble or ZooKeeper";
     Newer = 81, false, "the data was written by a newer version of Ringkeeper";
     Mismatch = 82, true, "data and transaction log do not belong together, or one of them is missing";
-    Impatient = 130, false, "stopped immediately by a second stop signal";
+    ForcedStop = 130, false, "stopped immediately by a second stop signal";
 }
 
 impl Status {
@@ -80,7 +80,7 @@ pub fn help() -> String {
 pub fn table() -> String {
     let mut text = "| Status | Meaning | Restart may help |\n|---|---|---|\n".to_owned();
     for status in Status::ALL {
-        let again = if status.again_helps() { "yes" } else { "no" };
+        let again = if status.restart_may_help() { "yes" } else { "no" };
         let _ = writeln!(text, "| {} | {} | {again} |", status.number(), status.meaning());
     }
     text

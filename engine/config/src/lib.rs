@@ -44,7 +44,7 @@ pub use typed::jaas_section::{KerberosClient, TicketCache};
 pub use typed::limits::Limits;
 pub use typed::membership::Member;
 pub use typed::peer_sasl::{OwnCredentials, PeerSasl};
-pub use typed::reconfig::beside;
+pub use typed::reconfig::dynamic_file_path;
 pub use typed::sasl::{Logins, Sasl};
 pub use typed::tls::{CONVERT, ClientAuth, Password, PeerKind, PeerTls, Revocation, Store, Tls};
 pub use typed::{

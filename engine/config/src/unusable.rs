@@ -5,20 +5,20 @@ use thiserror::Error;
 
 /// A directory, or a file with keys or certificates, that a setting names and that cannot be used.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
-#[error("{setting} {wrong}; {remedy}")]
+#[error("{setting} {reason}; {remedy}")]
 pub struct UnusablePath {
     /// The setting with its source and value: `zoo.cfg:3: dataDir=/data`.
     pub setting: String,
     /// Description of the problem; it continues the sentence that begins with the setting.
-    pub wrong: String,
+    pub reason: String,
     pub remedy: String,
     pub status: Status,
 }
 
 impl UnusablePath {
     /// Describes a file from the configuration that does not have the expected content.
-    pub fn file(setting: &str, wrong: impl Into<String>, remedy: impl Into<String>) -> UnusablePath {
-        let (wrong, remedy, status) = (wrong.into(), remedy.into(), Status::Configuration);
-        UnusablePath { setting: setting.to_owned(), wrong, remedy, status }
+    pub fn file(setting: &str, reason: impl Into<String>, remedy: impl Into<String>) -> UnusablePath {
+        let (reason, remedy, status) = (reason.into(), remedy.into(), Status::Configuration);
+        UnusablePath { setting: setting.to_owned(), reason, remedy, status }
     }
 }

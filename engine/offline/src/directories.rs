@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 
 /// Names that an empty directory may hold: `myid` says nothing about the state, and file systems have `lost+found` at their
 /// top.
-pub const NO_CONTENT: [&str; 2] = ["myid", "lost+found"];
+pub const IGNORED_NAMES: [&str; 2] = ["myid", "lost+found"];
 
 /// Directories in which a server keeps its state. Both may be the same.
 #[derive(Clone, PartialEq, Eq, Debug)]

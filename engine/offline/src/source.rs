@@ -45,7 +45,7 @@ impl Source {
     /// Errors: there is no stored state.
     pub fn find(path: &Path, log: Option<&Path>) -> anyhow::Result<Source> {
         if path.is_dir() {
-            return Ok(match zookeeper::is_one(path) {
+            return Ok(match zookeeper::is_zookeeper_dir(path) {
                 true => Source::ZooKeeper(ZooKeeperDirs::find(path, log)?),
                 false => Source::Directories(Directories::new(path, log)),
             });
@@ -230,7 +230,7 @@ pub fn read_whole_log(from: &Directories) -> anyhow::Result<Stored> {
         false => Ok(()),
     };
     must_be_stopped()?;
-    let recovery = Recovery::open(from.look_at()?, LogConfig::default(), SnapshotConfig::default());
+    let recovery = Recovery::open(from.open_read_only()?, LogConfig::default(), SnapshotConfig::default());
     let stored = recovery.and_then(|recovery| take_state(recovery, true));
     // No lock is held, because the directories may be read-only or full.
     must_be_stopped()?;
@@ -291,7 +291,7 @@ impl Directories {
 
     /// Opens the directories for reading, without a lock: a server can use them meanwhile.
     /// Errors: they hold no state of a server.
-    pub fn look_at(&self) -> anyhow::Result<Dirs> {
+    pub fn open_read_only(&self) -> anyhow::Result<Dirs> {
         self.must_exist()?;
         Ok(Dirs { log: ViewDisk::new(&self.log), data: ViewDisk::new(&self.data) })
     }
@@ -300,12 +300,12 @@ impl Directories {
     /// damage: then the function runs again.
     pub(crate) fn patiently<T>(&self, mut look: impl FnMut(Dirs) -> anyhow::Result<T>) -> anyhow::Result<T> {
         for _ in 1..ATTEMPTS {
-            match look(self.look_at()?) {
+            match look(self.open_read_only()?) {
                 Err(_) if self.in_use() => std::thread::sleep(PAUSE),
                 result => return result,
             }
         }
-        look(self.look_at()?)
+        look(self.open_read_only()?)
     }
 
     /// Opens and locks the directories for this process, and creates missing ones. Returns the log's directory a second time,
@@ -367,10 +367,10 @@ impl Directories {
     /// Errors: the directories hold no state of a server, or an incomplete one.
     pub fn must_exist(&self) -> anyhow::Result<()> {
         anyhow::ensure!(
-            !unfinished::is_one(&self.data),
+            !unfinished::is_unfinished(&self.data),
             "{} {}; {}",
             self.data.display(),
-            unfinished::WRONG,
+            unfinished::REASON,
             unfinished::REMEDY
         );
         let of_data = |name: &String| name == EPOCHS || name.starts_with("snap.");
@@ -565,14 +565,14 @@ mod tests {
         directories.must_be_empty().unwrap();
         let mut tree = tree(20_000);
         bootstrap(&directories, &mut tree, Epoch(6)).unwrap();
-        let found = read(directories.look_at().unwrap()).unwrap();
+        let found = read(directories.open_read_only().unwrap()).unwrap();
         assert_eq!((found.tree.last_zxid(), found.tree.digest()), (Zxid(0x5_0000_0007), tree.digest()));
         assert_eq!((found.epochs.accepted, found.epochs.current, found.uncommitted), (Epoch(6), Epoch(6), None));
         assert!(found.epochs.is_member() && !found.epochs.shared && found.epochs.ensemble != 0);
         assert!(directories.must_be_empty().is_err());
         let again = Directories::new(&tmp.path().join("again"), None);
         super::bootstrap(&again, &mut tree, Epoch(6)).unwrap();
-        let other = read(again.look_at().unwrap()).unwrap().epochs.ensemble;
+        let other = read(again.open_read_only().unwrap()).unwrap().epochs.ensemble;
         assert_ne!(found.epochs.ensemble, other, "two ensembles from one state have different IDs");
     }
 }

@@ -5,7 +5,7 @@
 //! replaces the first one. An interruption leaves directories that are untouched, that are complete, or that every server
 //! refuses, older releases too.
 
-use crate::directories::{Directories, NO_CONTENT, create, must_have_none, names, new_identity, sync};
+use crate::directories::{Directories, IGNORED_NAMES, create, must_have_none, names, new_identity, sync};
 use anyhow::Context as _;
 use ringkeeper_txnlog::disk::{LOCK, PROBE};
 use ringkeeper_txnlog::epochs::EPOCHS;
@@ -27,7 +27,7 @@ const MAGIC: &[u8; 8] = b"RK-EPOCH";
 /// Version of the record. A server that finds a higher version than its own reports data of a newer release, and never damage.
 const VERSION: u32 = u32::MAX;
 /// Message about an unfinished directory, and its remedy.
-pub const WRONG: &str = "is incomplete: a restore or an import into it was interrupted, or is still running";
+pub const REASON: &str = "is incomplete: a restore or an import into it was interrupted, or is still running";
 pub const REMEDY: &str = "run the same `ringkeeper restore` or `ringkeeper import` again";
 const NOTE: &[u8] = b"An interrupted restore or import left this directory. Run the same command again.\n";
 
@@ -56,12 +56,12 @@ fn marked(data: &Path) -> io::Result<Option<u64>> {
     }
     // Beside other files, a blank record is the damaged one of a server.
     let is_blank = found.iter().all(|byte| *byte == 0);
-    let is_alone = is_blank && names(data)?.iter().all(|name| name == EPOCHS || NO_CONTENT.contains(&&**name));
+    let is_alone = is_blank && names(data)?.iter().all(|name| name == EPOCHS || IGNORED_NAMES.contains(&&**name));
     Ok(is_alone.then_some(0))
 }
 
 /// Returns true if a restore or an import into this data directory was interrupted, or is still going on.
-pub fn is_one(data: &Path) -> bool {
+pub fn is_unfinished(data: &Path) -> bool {
     marked(data).is_ok_and(|id| id.is_some())
 }
 
@@ -81,7 +81,7 @@ fn remains(to: &Directories, dir: &Path, marked: Option<u64>) -> anyhow::Result<
         Err(e) if e.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
         names => names.with_context(|| format!("reading {}", dir.display()))?,
     };
-    names.retain(|name| !NO_CONTENT.contains(&&**name) && !to.is_below(&dir.join(name)));
+    names.retain(|name| !IGNORED_NAMES.contains(&&**name) && !to.is_below(&dir.join(name)));
     let is_ours = marked.is_some_and(|id| dir == to.data || names.contains(&folder(id)));
     let left = |name: &str| match marked {
         Some(_) if is_ours => OURS.iter().any(|ours| name.starts_with(ours)),
@@ -230,9 +230,9 @@ mod tests {
             let data = tmp.path().join(lost.to_string());
             fs::create_dir(&data).unwrap();
             fs::write(data.join(EPOCHS), vec![0; lost]).unwrap();
-            assert!(is_one(&data), "the power failed while it was written");
+            assert!(is_unfinished(&data), "the power failed while it was written");
             fs::write(data.join("snap.0000000000000001"), "").unwrap();
-            assert!(!is_one(&data) && Directories::new(&data, None).must_be_empty().is_err());
+            assert!(!is_unfinished(&data) && Directories::new(&data, None).must_be_empty().is_err());
         }
     }
 }

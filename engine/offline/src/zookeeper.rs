@@ -1,7 +1,7 @@
 //! Reads and writes directories of ZooKeeper.
 
 use crate::describe::moment;
-use crate::directories::{Directories, NO_CONTENT, create, names, sync};
+use crate::directories::{Directories, IGNORED_NAMES, create, names, sync};
 use anyhow::Context as _;
 use ringkeeper_core::ids::{Epoch, WallMs};
 use ringkeeper_core::session::password;
@@ -196,7 +196,7 @@ fn has_name(dir: &Path, is_wanted: fn(&str) -> bool) -> bool {
 
 /// Returns true if this is a directory of ZooKeeper, in any of the accepted forms. One that Ringkeeper uses is not, even if it
 /// still has the `version-2` that was imported, as in the container image.
-pub fn is_one(dir: &Path) -> bool {
+pub fn is_zookeeper_dir(dir: &Path) -> bool {
     (dir.join(VERSION).is_dir() || dir.ends_with(VERSION) || has_files(dir)) && !has_ringkeeper_files(dir)
 }
 
@@ -208,7 +208,7 @@ pub fn must_be_empty(target: &Directories) -> anyhow::Result<()> {
             names => names.with_context(|| format!("reading {}", dir.display()))?,
         };
         if let Some(name) =
-            names.iter().find(|name| !NO_CONTENT.contains(&&***name) && !target.is_below(&dir.join(name)))
+            names.iter().find(|name| !IGNORED_NAMES.contains(&&***name) && !target.is_below(&dir.join(name)))
         {
             anyhow::bail!(
                 "{} is not empty (it contains {name}): existing files are never overwritten, move everything but myid \
@@ -242,10 +242,10 @@ pub fn write(dir: &Path, tree: &Tree, digest: bool) -> anyhow::Result<u64> {
     let zxid = tree.last_zxid();
     let epoch = zxid.epoch().0.to_string();
     for name in ["acceptedEpoch", "currentEpoch"] {
-        whole_file(&inside.join(name), |file| file.write_all(epoch.as_bytes()))?;
+        write_atomically(&inside.join(name), |file| file.write_all(epoch.as_bytes()))?;
     }
     let name = format!("snapshot.{:x}", zxid.0);
-    let bytes = whole_file(&inside.join(name), |file| write_snapshot(tree, digest, file))?;
+    let bytes = write_atomically(&inside.join(name), |file| write_snapshot(tree, digest, file))?;
     for dir in [&inside, dir] {
         sync(dir).with_context(|| format!("syncing {}", dir.display()))?;
     }
@@ -259,7 +259,7 @@ pub fn unresumable_sessions(tree: &Tree) -> usize {
 }
 
 /// Writes a file that gets its name only when all of it is on the disk.
-pub fn whole_file<T>(path: &Path, fill: impl FnOnce(&mut BufWriter<File>) -> io::Result<T>) -> anyhow::Result<T> {
+pub fn write_atomically<T>(path: &Path, fill: impl FnOnce(&mut BufWriter<File>) -> io::Result<T>) -> anyhow::Result<T> {
     let tmp = path.with_added_extension("tmp");
     let written = create(&tmp).and_then(|file| {
         let mut file = BufWriter::with_capacity(1 << 20, file);

@@ -153,7 +153,7 @@ fn systemd_unit_has_the_settings_that_doctor_recommends() {
     let hopeless = unit.lines().find_map(|line| line.strip_prefix("RestartPreventExitStatus=")).unwrap();
     assert!(hopeless.split(' ').any(|one| one == status.to_string()), "{status}");
     // The unit lists exactly the exit statuses after which a restart does not help.
-    let output = Status::ALL.into_iter().filter(|status| *status != Status::Stopped && !status.again_helps());
+    let output = Status::ALL.into_iter().filter(|status| *status != Status::Stopped && !status.restart_may_help());
     let output: Vec<String> = output.map(|status| status.number().to_string()).collect();
     assert_eq!(hopeless, output.join(" "));
     if !is_installed("systemd-analyze", "the check of the unit") {

@@ -36,7 +36,7 @@ pub struct Vote {
 
 /// Asks a server for its vote. `own` is the asker's number, and must be above those of the ensemble. `login` is for servers that want
 /// one.
-pub fn ask(mut stream: impl Read + Write, own: i64, login: Option<&mut dyn Initiator>) -> io::Result<Vote> {
+pub fn request_vote(mut stream: impl Read + Write, own: i64, login: Option<&mut dyn Initiator>) -> io::Result<Vote> {
     // Nobody dials this address: it only has to have the right form.
     let address = b"127.0.0.1:1";
     let mut bytes = Vec::new();
@@ -76,7 +76,7 @@ pub fn ask(mut stream: impl Read + Write, own: i64, login: Option<&mut dyn Initi
 
 /// Returns the place of the leader among the servers that were asked, if a majority of them names it. A server that did not
 /// answer has no vote.
-pub fn elected(votes: &[Option<Vote>]) -> Option<usize> {
+pub fn find_leader(votes: &[Option<Vote>]) -> Option<usize> {
     let has_leader = |vote: &&Vote| matches!(vote.state, State::Following | State::Leading);
     votes.iter().position(|vote| {
         let Some(leading) = vote.as_ref().filter(|vote| vote.state == State::Leading) else { return false };

@@ -19,6 +19,6 @@ mod packet;
 #[allow(clippy::unwrap_used, reason = "tests fail by panicking")]
 mod tests;
 
-pub use election::{State, Vote, ask, elected};
+pub use election::{State, Vote, find_leader, request_vote};
 pub use learner::{Error, Joined, LeaderEvent, Learner, Start};
 pub use login::log_in;

@@ -4,7 +4,7 @@ use crate::packet::{
     ACK, ACK_EPOCH, COMMIT, DIFF, INFORM, INFORM_AND_ACTIVATE, LEADER_INFO, NEW_LEADER, OBSERVER_INFO, PING, PROPOSAL,
     SNAP, TRUNC, UP_TO_DATE,
 };
-use crate::{Error, Joined, LeaderEvent, Learner, Start, State, Vote, ask, elected};
+use crate::{Error, Joined, LeaderEvent, Learner, Start, State, Vote, find_leader, request_vote};
 use std::io::{self, Cursor, Read, Write};
 
 /// A connection whose other end has said everything already.
@@ -168,11 +168,11 @@ fn vote(state: State, leader: i64) -> Option<Vote> {
 #[test]
 fn leader_is_recognized_only_if_a_majority_names_it() {
     let (leading, following) = (vote(State::Leading, 3), vote(State::Following, 3));
-    assert_eq!(elected(&[following.clone(), None, leading.clone()]), Some(2));
-    assert_eq!(elected(&[None, None, leading.clone()]), None);
-    assert_eq!(elected(&[vote(State::Looking, 3), None, leading.clone()]), None, "it is only wished for");
-    assert_eq!(elected(&[following.clone(), following, None]), None, "the leader itself is silent");
-    assert_eq!(elected(&[vote(State::Leading, 1), vote(State::Following, 1), leading]), Some(0), "one of before");
+    assert_eq!(find_leader(&[following.clone(), None, leading.clone()]), Some(2));
+    assert_eq!(find_leader(&[None, None, leading.clone()]), None);
+    assert_eq!(find_leader(&[vote(State::Looking, 3), None, leading.clone()]), None, "it is only wished for");
+    assert_eq!(find_leader(&[following.clone(), following, None]), None, "the leader itself is silent");
+    assert_eq!(find_leader(&[vote(State::Leading, 1), vote(State::Following, 1), leading]), Some(0), "one of before");
 }
 
 #[test]
@@ -182,7 +182,7 @@ fn a_vote_is_read_in_the_form_of_each_version() {
     let new = hex(&format!(
         "00000034 00000001 0000000000000003 0000000100000005 0000000000000001 0000000000000001 00000002 {membership}"
     ));
-    let told = |bytes| ask(&mut wire(&[bytes]), 120, None).unwrap();
+    let told = |bytes| request_vote(&mut wire(&[bytes]), 120, None).unwrap();
     assert_eq!(told(old), Vote { state: State::Leading, leader: 3, zxid: E1 + 5, epoch: 1, membership: None });
     assert_eq!(told(new).membership.as_deref(), Some("server.1"));
 }

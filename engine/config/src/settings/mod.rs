@@ -305,7 +305,7 @@ impl Settings {
     }
 
     /// Returns the settings of a running server after it has applied those of `read` that need no restart.
-    pub fn with_live_ones_of(&self, read: &Settings, waiting: &[Group]) -> Settings {
+    pub fn with_live_changes(&self, read: &Settings, waiting: &[Group]) -> Settings {
         let mut settings = self.clone();
         for key in keys::HONOURED.iter().filter(|key| is_live(key, waiting)) {
             match read.given(key) {
@@ -469,7 +469,7 @@ mod tests {
                 "server.1 a:1:2 -> b:1:2, live false",
             ]
         );
-        let after = running.with_live_ones_of(&read, &[]);
+        let after = running.with_live_changes(&read, &[]);
         assert_eq!((after.text(&keys::MAX_CNXNS), after.text(&keys::TICK_TIME)), (Some("500"), Some("2000")));
         assert!(changes(&after, &read, &[]).iter().all(|change| !change.live), "they are taken over once");
         assert_eq!(changes(&running, &running, &[]), []);
@@ -488,7 +488,7 @@ mod tests {
         let read = settings("ssl.keyStore.location=/b\nmaxCnxns=2");
         let told = changes(&running, &read, &[Group::Tls]);
         assert_eq!(told.iter().map(|change| change.live).collect::<Vec<_>>(), [false, true], "{told:?}");
-        let after = running.with_live_ones_of(&read, &[Group::Tls]);
+        let after = running.with_live_changes(&read, &[Group::Tls]);
         assert_eq!(after.text(&keys::SSL_KEY_STORE), Some("/a"));
         assert_eq!(after.text(&keys::MAX_CNXNS), Some("2"));
     }

@@ -159,7 +159,7 @@ fn a_jaas_file_in_a_script_is_used_or_is_a_failure() {
     assert!(
         matches!(access("$ZOOCFGDIR").sasl.unwrap().logins, Logins::Passwords(users) if users.expose()["a"] == "c")
     );
-    assert!(access("$(pwd)").sasl_failure.unwrap().wrong.contains("depends on running a script"));
+    assert!(access("$(pwd)").sasl_failure.unwrap().reason.contains("depends on running a script"));
 }
 
 #[test]

@@ -65,7 +65,7 @@ pub(crate) fn check_line(line: &Setting, member: &Member, problems: &mut Problem
 
 /// Rejects a start if there is ZooKeeper's record of a change that it has not completed.
 pub(crate) fn check_leftover(settings: &Settings, problems: &mut Problems) {
-    let Some(path) = settings.inputs().file.as_ref().map(|(path, _)| beside(path, "next")) else { return };
+    let Some(path) = settings.inputs().file.as_ref().map(|(path, _)| dynamic_file_path(path, "next")) else { return };
     if path.exists() {
         let wrong = "ZooKeeper started a membership change, and may not have completed it";
         let remedy = "restart the ZooKeeper servers, wait until this file is gone, and then import their data; or \
@@ -75,7 +75,7 @@ pub(crate) fn check_leftover(settings: &Settings, problems: &mut Problems) {
 }
 
 /// Returns the path of a file with members beside the configuration file, as ZooKeeper names it: `zoo.cfg.dynamic.100000003`.
-pub fn beside(config: &Path, version: &str) -> PathBuf {
+pub fn dynamic_file_path(config: &Path, version: &str) -> PathBuf {
     let mut path = config.as_os_str().to_owned();
     path.push(format!(".dynamic.{version}"));
     path.into()

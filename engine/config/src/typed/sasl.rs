@@ -209,7 +209,7 @@ mod tests {
             ("a\0b", "cannot be read: found a NUL byte"),
         ] {
             let failure = with(text.as_bytes(), "").0.access.sasl_failure.unwrap();
-            assert!(failure.wrong.contains(why), "{failure}");
+            assert!(failure.reason.contains(why), "{failure}");
         }
         for text in ["Client { a.B required; };", "Server { };"] {
             let (Config { access, .. }, warnings) = with(text.as_bytes(), "");

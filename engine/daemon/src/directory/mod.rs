@@ -27,7 +27,7 @@ struct RequiredDirectory<'a> {
 
 impl RequiredDirectory<'_> {
     fn unusable(&self, (status, wrong, remedy): Diagnosis) -> UnusablePath {
-        UnusablePath { setting: self.setting.clone(), wrong, remedy, status }
+        UnusablePath { setting: self.setting.clone(), reason: wrong, remedy, status }
     }
 
     fn failed(&self, error: &io::Error) -> UnusablePath {
@@ -73,8 +73,8 @@ fn look(config: &Config) -> Result<(), DirectoryError> {
             Err(error) if error.kind() == io::ErrorKind::NotFound => may_be_made(config, &needed)?,
             Err(error) => return Err(needed.failed(&error).into()),
         }
-        if *needed.path == places.data && unfinished::is_one(needed.path) {
-            let diagnosis = (Status::Damaged, unfinished::WRONG.to_owned(), unfinished::REMEDY.to_owned());
+        if *needed.path == places.data && unfinished::is_unfinished(needed.path) {
+            let diagnosis = (Status::Damaged, unfinished::REASON.to_owned(), unfinished::REMEDY.to_owned());
             return Err(needed.unusable(diagnosis).into());
         }
         let contents = Contents::of(needed.path).map_err(|diagnosis| needed.unusable(diagnosis))?;
@@ -169,7 +169,7 @@ mod tests {
         assert_eq!(examine(&load(&missing, "")), Ok(()));
         assert_eq!(examine_access(&load(&missing, "")), Ok(()));
         let refused = examine(&load(&missing, "datadir.autocreate=false")).unwrap_err();
-        assert_eq!((refused.status, refused.wrong.as_str()), (Status::Directory, "does not exist"));
+        assert_eq!((refused.status, refused.reason.as_str()), (Status::Directory, "does not exist"));
     }
 
     #[test]

@@ -367,7 +367,7 @@ pub(super) fn on(apart: &PairMismatch, config: &Config, places: &Places) -> Unus
     use PairMismatch::{LogMissing, LogWithData, OlderLog, Strangers, Unfit};
     let is_the_log = matches!(apart, LogMissing | Strangers | OlderLog | Unfit(_) | LogWithData);
     let setting = config.settings.named(if is_the_log { &keys::DATA_LOG_DIR } else { &keys::DATA_DIR });
-    UnusablePath { setting, wrong, remedy, status: Status::Mismatch }
+    UnusablePath { setting, reason: wrong, remedy, status: Status::Mismatch }
 }
 
 #[cfg(test)]

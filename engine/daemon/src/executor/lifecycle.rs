@@ -29,7 +29,7 @@ impl StopRequest {
         let asked = Arc::new(AtomicBool::new(false));
         for signal in [SIGTERM, SIGINT] {
             // The order matters: the first signal must find the flag down.
-            flag::register_conditional_shutdown(signal, Status::Impatient.number().into(), Arc::clone(&asked))?;
+            flag::register_conditional_shutdown(signal, Status::ForcedStop.number().into(), Arc::clone(&asked))?;
             flag::register(signal, Arc::clone(&asked))?;
         }
         // SIGXFSZ must not end the process: a write beyond the limit on file sizes fails, and is handled like a full disk.

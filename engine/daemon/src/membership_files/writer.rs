@@ -3,7 +3,7 @@
 use super::contradiction::written_version;
 use super::static_file::{escaped, pointing_to, with_defaults};
 use super::steps::{Step, obstacle, run};
-use ringkeeper_config::{Ensemble, Inputs, Settings, Source, beside, keys};
+use ringkeeper_config::{Ensemble, Inputs, Settings, Source, dynamic_file_path, keys};
 use ringkeeper_core::ids::{ServerId, Zxid};
 use ringkeeper_core::membership::{Member, Membership, QuorumAddress};
 use std::ffi::{OsStr, OsString};
@@ -88,7 +88,7 @@ impl Writer {
             self.has_explained = true;
         }
         let name: &OsStr = self.config.as_deref().and_then(Path::file_name).unwrap_or(OsStr::new("zoo.cfg"));
-        let path: PathBuf = beside(&self.data_dir.join(name), &version_text(version));
+        let path: PathBuf = dynamic_file_path(&self.data_dir.join(name), &version_text(version));
         if let Err(error) = run(&self.steps_for_members(&path, members, version, None)) {
             warn!("cannot write the ensemble membership to {}: {error}", path.display());
         }
@@ -111,10 +111,10 @@ impl Writer {
         let omits_port =
             |own: &&Member| own.client.as_ref().is_some_and(|at| self.is_tls_only || Some(at.port) == self.tls_port);
         let Some(own) = members.get(self.own).filter(omits_port) else {
-            return (beside(config, &version_text(version)), members.clone());
+            return (dynamic_file_path(config, &version_text(version)), members.clone());
         };
         let members = members.clone().with_addresses(self.own, &Member { client: None, ..own.clone() });
-        (beside(&config.with_added_extension("tls"), &version_text(version)), members)
+        (dynamic_file_path(&config.with_added_extension("tls"), &version_text(version)), members)
     }
 
     /// Returns the steps to a configuration file that names a file with these members; none if it already does.

@@ -146,7 +146,7 @@ impl Operator {
         {
             admission.replace(rules);
         }
-        let settings = Arc::new(running.settings.with_live_ones_of(&config.settings, waiting));
+        let settings = Arc::new(running.settings.with_live_changes(&config.settings, waiting));
         self.live.change(Current { settings, limits: config.limits, words: config.words, ..running.clone() });
     }
 }

@@ -3,7 +3,7 @@
 use super::dial::{Dialler, Stream};
 use anyhow::Context as _;
 use ringkeeper_config::Origin;
-use ringkeeper_zookeeper_observer::{Vote, ask, elected};
+use ringkeeper_zookeeper_observer::{Vote, find_leader, request_vote};
 use std::io;
 use std::net::TcpStream;
 use std::sync::atomic::{AtomicI64, Ordering};
@@ -39,7 +39,7 @@ impl OldEnsemble {
             let (stream, socket) = self.dialler.connect(&origin.host, origin.election)?;
             socket.set_read_timeout(Some(VOTES_WITHIN))?;
             let mut login = self.dialler.login(&origin.host);
-            ask(stream, own, login.as_deref_mut().map(|login| login as _))
+            request_vote(stream, own, login.as_deref_mut().map(|login| login as _))
         };
         std::thread::scope(|scope| {
             let asked: Vec<_> = self.servers.iter().map(|origin| scope.spawn(move || vote(origin))).collect();
@@ -71,7 +71,7 @@ impl OldEnsemble {
         let silent = silent.filter_map(|(origin, vote)| Some(format!("{origin}: {}", vote.as_ref().err()?)));
         let silent: Vec<String> = silent.collect();
         let votes: Vec<Option<Vote>> = votes.into_iter().map(Result::ok).collect();
-        let leader = elected(&votes).map(|at| &self.servers[at]).with_context(|| {
+        let leader = find_leader(&votes).map(|at| &self.servers[at]).with_context(|| {
             let silent = if silent.is_empty() { String::new() } else { format!(" ({})", silent.join("; ")) };
             format!("no leader is recognized by a majority of the ZooKeeper servers{silent}")
         })?;

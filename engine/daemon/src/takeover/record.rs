@@ -1,7 +1,7 @@
 //! What a new server stores about a takeover, and what it tells the commands about its part in the decision.
 
 use ringkeeper_core::takeover::{Acceptor, Ballot, FenceId, Fences, Reply, successor_id};
-use ringkeeper_offline::zookeeper::whole_file;
+use ringkeeper_offline::zookeeper::write_atomically;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 use std::collections::{BTreeMap, BTreeSet};
@@ -52,7 +52,7 @@ impl Record {
     }
 
     pub fn write(&self, dir: &Path) -> anyhow::Result<()> {
-        whole_file(&dir.join(FILE), |file| Ok(serde_json::to_writer(file, self)?))?;
+        write_atomically(&dir.join(FILE), |file| Ok(serde_json::to_writer(file, self)?))?;
         Ok(File::open(dir)?.sync_all()?)
     }
 }

@@ -8,7 +8,7 @@ use super::{RECEIPT, Shared, Takeover};
 use anyhow::Context as _;
 use ringkeeper_config::Origin;
 use ringkeeper_core::takeover::Proposal;
-use ringkeeper_offline::zookeeper::whole_file;
+use ringkeeper_offline::zookeeper::write_atomically;
 use ringkeeper_status::{TakeoverMeasures, TakeoverStage};
 use serde_json::{Value, json};
 use std::fs::File;
@@ -115,7 +115,7 @@ impl Takeover {
             return Ok(receipt);
         }
         own_record(&shared, receipt.disk)?;
-        whole_file(&self.dir.join(format!("{RECEIPT}{}", receipt.server)), |file| file.write_all(bytes))?;
+        write_atomically(&self.dir.join(format!("{RECEIPT}{}", receipt.server)), |file| file.write_all(bytes))?;
         File::open(&self.dir)?.sync_all()?;
         if shared.receipts.take(receipt.clone(), log) {
             (shared.ready, shared.probed, shared.obstacle) = (None, None, None);

@@ -3,10 +3,10 @@
 use super::Checkpoint;
 use super::frames_file::{self, file_name, read_head};
 use super::inventory::{CORRUPT, Chain, DataFile, Inventory, REACHED};
-use crate::directories::{NO_CONTENT, create, names};
+use crate::directories::{IGNORED_NAMES, create, names};
 use crate::reserve::Reserve;
 use crate::source::verify_snapshot;
-use crate::zookeeper::{self, whole_file};
+use crate::zookeeper::{self, write_atomically};
 use anyhow::Context as _;
 use ringkeeper_core::ids::{WallMs, Zxid};
 use ringkeeper_txnlog::disk::ViewDisk;
@@ -50,7 +50,7 @@ pub(super) struct FileFacts {
 pub(super) struct Misplaced(String);
 
 impl BackupDir {
-    pub fn is_one(path: &Path) -> bool {
+    pub fn is_backup(path: &Path) -> bool {
         path.join(IDENTITY).exists() || lost_identity(path).is_some()
     }
 
@@ -60,7 +60,7 @@ impl BackupDir {
         let identity = match File::open(&file) {
             Err(e) if e.kind() == io::ErrorKind::NotFound => {
                 let zookeepers = "; it is a ZooKeeper directory: convert it with `ringkeeper import`";
-                let hint = if zookeeper::is_one(path) { zookeepers } else { "" };
+                let hint = if zookeeper::is_zookeeper_dir(path) { zookeepers } else { "" };
                 let other = || anyhow::anyhow!("{} does not contain a backup{hint}", path.display());
                 return Err(lost_identity(path).unwrap_or_else(other));
             }
@@ -78,7 +78,8 @@ impl BackupDir {
             fs::create_dir_all(path).with_context(|| format!("creating {}", path.display()))?;
             let names = names(path).with_context(|| format!("reading {}", path.display()))?;
             // Release 0.2.0 left `backup.json.tmp` on a full disk.
-            if let Some(name) = names.iter().find(|name| !NO_CONTENT.contains(&&***name) && !name.starts_with(IDENTITY))
+            if let Some(name) =
+                names.iter().find(|name| !IGNORED_NAMES.contains(&&***name) && !name.starts_with(IDENTITY))
             {
                 anyhow::bail!("{} is not empty (it contains {name}): choose another directory", path.display());
             }
@@ -216,7 +217,7 @@ impl BackupDir {
         inventory.reported = reported.or(inventory.reported);
         let text = inventory.reported.map_or_else(String::new, |reported| format!("{}\n", marker_content(reported)));
         let reached = inventory.reached;
-        whole_file(&self.path.join(marker_name(reached)), |file| file.write_all(text.as_bytes()))?;
+        write_atomically(&self.path.join(marker_name(reached)), |file| file.write_all(text.as_bytes()))?;
         sync_directory(&self.path).with_context(|| format!("syncing {}", self.path.display()))?;
         let older = std::mem::replace(&mut inventory.markers, vec![reached]);
         older.into_iter().filter(|zxid| *zxid != reached).try_for_each(|zxid| self.remove(&marker_name(zxid)))
@@ -398,7 +399,7 @@ mod tests {
         for damaged in [Some(""), Some(&content[..20]), None] {
             damaged.map_or_else(|| fs::remove_file(&file), |text| fs::write(&file, text)).unwrap();
             let error = format!("{:#}", BackupDir::open(tmp.path()).err().unwrap());
-            assert!(BackupDir::is_one(tmp.path()) && error.ends_with(content.trim()), "{error}");
+            assert!(BackupDir::is_backup(tmp.path()) && error.ends_with(content.trim()), "{error}");
             assert_eq!(lock_error(tmp.path()), Some(error));
         }
     }

@@ -66,7 +66,7 @@ impl LocalSource<'_> {
     fn stopped_state(&self) -> ServerState {
         let open = |dirs| Recovery::open(dirs, LogConfig::default(), SnapshotConfig::default()).ok();
         let summary =
-            self.from.look_at().ok().and_then(open).and_then(|mut recovery| recovery.replay(&mut Ignore).ok());
+            self.from.open_read_only().ok().and_then(open).and_then(|mut recovery| recovery.replay(&mut Ignore).ok());
         let lost = summary.and_then(|summary| summary.loss?.log);
         lost.map_or(ServerState::Complete, |lost| ServerState::Stale(format!("has lost data ({lost})")))
     }

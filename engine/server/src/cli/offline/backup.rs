@@ -134,7 +134,7 @@ pub(super) fn take(source: &mut dyn Source, to: &Path, keep_from: Option<WallMs>
 fn to_file(server: &Address, arguments: &Arguments) -> anyhow::Result<ExitCode> {
     let to = arguments.to.as_deref().context("no destination: pass --into BACKUP_DIR or --to FILE")?;
     anyhow::ensure!(
-        !BackupDir::is_one(to),
+        !BackupDir::is_backup(to),
         "{} is an incremental backup directory: use --into instead of --to, or pass a file name",
         to.display()
     );

@@ -127,7 +127,7 @@ fn check_history(location: &Location, found: &Found) -> anyhow::Result<(Option<Z
     if log.is_file() {
         return Ok((None, gaps("the transactions in between are missing, unless a snapshot has them")));
     }
-    if !zookeeper::is_one(log) {
+    if !zookeeper::is_zookeeper_dir(log) {
         let (end, findings) = verify_history(&location.directories()).with_context(|| log.display().to_string())?;
         return Ok((Some(end), findings));
     }
@@ -224,7 +224,7 @@ fn read(location: &Location, each: Visitor<'_>) -> anyhow::Result<Found> {
             false => "cannot be read alone: for a log segment, pass its directory or the server's zoo.cfg",
         };
         anyhow::bail!("{} {hint}", path.display());
-    } else if zookeeper::is_one(path) {
+    } else if zookeeper::is_zookeeper_dir(path) {
         let dirs = ZooKeeperDirs::find(path, None)?;
         let mut names = dirs.names()?;
         names.retain(|name| log_zxid(name).is_some());
@@ -256,7 +256,7 @@ fn read_zookeepers(name: &str, file: impl io::Read, found: &mut Found, each: Vis
 }
 
 fn read_ours(directories: &Directories, found: &mut Found, each: Visitor<'_>) -> anyhow::Result<()> {
-    let dirs = directories.look_at()?;
+    let dirs = directories.open_read_only()?;
     let context = || directories.log.display().to_string();
     let recovery = Recovery::open(dirs, LogConfig::default(), SnapshotConfig::default()).with_context(context)?;
     let mut stopped = None;

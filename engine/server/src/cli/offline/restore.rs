@@ -136,7 +136,7 @@ pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
     }
     let (from, target) = (arguments.backup.as_deref().expect("clap demands it"), target(arguments));
     let (is_choosing, json) = (arguments.list || target != Target::Newest, arguments.json);
-    let is_salvage = !is_choosing && !arguments.verify && !BackupDir::is_one(from);
+    let is_salvage = !is_choosing && !arguments.verify && !BackupDir::is_backup(from);
     let from_log = arguments.from_log_dir.as_deref();
     if is_salvage && locate::is_configuration(from) {
         return save_damaged(&locate::ringkeeper(from, from_log)?, arguments);

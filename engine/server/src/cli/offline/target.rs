@@ -3,7 +3,7 @@
 use super::locate::absolute;
 use ringkeeper_core::ids::Epoch;
 use ringkeeper_core::tree::Tree;
-use ringkeeper_offline::directories::NO_CONTENT;
+use ringkeeper_offline::directories::IGNORED_NAMES;
 use ringkeeper_offline::{Directories, ownership, source};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
@@ -23,7 +23,7 @@ pub(super) fn write<T>(
     let filled = fill();
     // Also after a failure, so that the owner can run the command again.
     for dir in to.each().filter(|dir| dir.exists()) {
-        give_to_owner(dir, &|name| !NO_CONTENT.contains(&name) && !to.is_below(&dir.join(name)));
+        give_to_owner(dir, &|name| !IGNORED_NAMES.contains(&name) && !to.is_below(&dir.join(name)));
     }
     let owner = to.each().find_map(non_root_owner);
     let of_root: Vec<String> = to.each().filter(|dir| non_root_owner(dir).is_none()).map(quote).collect();
