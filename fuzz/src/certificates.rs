@@ -8,7 +8,7 @@
 
 use crate::pki::{self, Cert, Key, Role, dns, oid, seq};
 use crate::script;
-use ringkeeper_net::{Trust, certificate_is_for};
+use ringkeeper_net::{Trust, verify_hosts};
 use std::sync::Arc;
 
 /// Actions. A step with any other is a whole certificate.
@@ -62,7 +62,7 @@ pub fn run(input: &[u8]) -> usize {
         let Some((leaf, sent)) = chain.split_first() else { return 0 };
         let (role, is_constrained) = (ROLES[usize::from(options & !CONSTRAINED) % 3], options & CONSTRAINED != 0);
         let trust = if is_constrained { &authorities.constrained_trust } else { &authorities.trust };
-        let is_for_other_host = certificate_is_for(&leaf.der[..].into(), &[OTHER_HOST.to_owned()]).is_ok();
+        let is_for_other_host = verify_hosts(&leaf.der[..].into(), &[OTHER_HOST.to_owned()]).is_ok();
         if pki::verdict(trust, role, leaf, sent).is_err() {
             return 0;
         }

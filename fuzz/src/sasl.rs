@@ -67,7 +67,7 @@ impl Recording {
         let (mut responses, mut challenges, mut challenge) = (Vec::new(), Vec::new(), Vec::new());
         loop {
             let response = client.answer(&challenge).expect("the client accepts a correct challenge");
-            let answer = server.take(&response).expect("the server accepts a correct response");
+            let answer = server.step(&response).expect("the server accepts a correct response");
             challenge = answer.token.unwrap_or_default();
             responses.push(response);
             challenges.push(challenge.clone());
@@ -105,7 +105,7 @@ pub fn run(input: &[u8]) -> usize {
 fn to_server(recording: &Recording, tokens: &[&[u8]]) -> usize {
     let (mut server, mut has_ended, mut accepted) = (recording.mechanism.begin(SERVER_NONCE.to_owned()), false, 0);
     for token in tokens {
-        let answer = server.take(token);
+        let answer = server.step(token);
         assert!(answer.is_err() || !has_ended, "an exchange allows one attempt");
         match answer.map(|answer| answer.principal) {
             Ok(None) => {}

@@ -1,6 +1,5 @@
 //! Accepts connections: limits, socket options, and a pause when file descriptors run out.
 
-use crate::transport::ListenerProtocol;
 use crate::wake::ThreadWaker;
 use crossbeam::queue::SegQueue;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
@@ -21,7 +20,7 @@ const COMPLAINT_INTERVAL: Duration = Duration::from_secs(10);
 pub(crate) enum Accepted {
     Connection(SocketAddr, OwnedFd),
     /// No connection waits.
-    Nobody,
+    WouldBlock,
     /// One connection failed before it was accepted.
     Failed,
     /// The process or the machine is out of file descriptors or memory.
@@ -37,7 +36,7 @@ pub(crate) fn accept(listener: &TcpListener, options: SocketOptions, warnings: &
             }
             Accepted::Connection(peer, Socket::from(stream).into())
         }
-        Err(error) if error.kind() == io::ErrorKind::WouldBlock => Accepted::Nobody,
+        Err(error) if error.kind() == io::ErrorKind::WouldBlock => Accepted::WouldBlock,
         Err(error) if out_of_resources(&error) => {
             warnings.warn(|| tracing::warn!(%error, "cannot accept connections: raise the open file limit"));
             Accepted::Exhausted
@@ -190,7 +189,7 @@ impl Handover {
     }
 
     /// Hands over one end of a pair of sockets whose other end is in this process. It counts towards no limit.
-    pub fn give_own(&self, fd: OwnedFd) {
+    pub fn push_internal(&self, fd: OwnedFd) {
         self.waiting.push((None, fd, ListenerProtocol::Plain));
         self.waker.wake();
     }
@@ -231,6 +230,16 @@ const KEEPALIVE_IDLE: Duration = Duration::from_secs(60);
 pub struct SocketOptions {
     /// Have the kernel probe silent peers (`tcpKeepAlive`). Sessions time out by themselves.
     pub keepalive: bool,
+}
+
+/// Protocol of a listening socket's connections.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum ListenerProtocol {
+    /// ZooKeeper's protocol without TLS.
+    Plain,
+    Tls,
+    /// TLS or plain; the first byte of a connection decides.
+    Either,
 }
 
 /// Options of a listening socket.
@@ -276,7 +285,7 @@ fn listen_with(addr: SocketAddr, options: ListenOptions) -> io::Result<TcpListen
 ///
 /// # Errors
 /// The error of the last address; `AddrNotAvailable` if there is none.
-pub fn first_that_listens(addresses: Vec<SocketAddr>, options: ListenOptions) -> io::Result<TcpListener> {
+pub fn listen_on_first(addresses: Vec<SocketAddr>, options: ListenOptions) -> io::Result<TcpListener> {
     let mut refused = io::Error::from(io::ErrorKind::AddrNotAvailable);
     for address in addresses {
         match listen_with(address, options) {

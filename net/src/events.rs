@@ -4,13 +4,13 @@
 //! The work of one pass is bounded. Connections with little to do are handled as their events arrive. Bulk transfers (unsent
 //! output, or more input than one read takes) queue for a budget of their own, so a light client does not wait for them.
 
-use crate::accept::{Accepted, Admitted, EXHAUSTED_PAUSE, accept};
+use crate::accept::{Accepted, Admitted, EXHAUSTED_PAUSE, ListenerProtocol, accept};
 use crate::connection::{Connection, Phase};
 use crate::framer::{Fault, Framer, Outcome};
 use crate::input::Read;
 use crate::readiness::Event;
 use crate::sockets::{HANDOVER_TOKEN, LISTENER_TOKEN, Listening, Sockets};
-use crate::transport::{ListenerProtocol, Received, Transport};
+use crate::transport::{Received, Transport};
 use ringkeeper_base::work::{self, Work};
 use std::net::SocketAddr;
 use std::os::fd::{AsFd, OwnedFd};
@@ -36,7 +36,7 @@ impl Sockets {
             }
             // The same wait may have woken the links or the log behind this task. They have news only after they have run.
             ringkeeper_runtime::yield_now().await;
-            if self.service.has_news() {
+            if self.service.has_pending_updates() {
                 ringkeeper_runtime::yield_now().await;
             }
             self.handshakes.begin_pass();
@@ -251,7 +251,7 @@ impl Sockets {
             match accepted {
                 Accepted::Connection(peer, fd) => self.admit(peer, fd, *protocol),
                 Accepted::Failed => {}
-                Accepted::Nobody => return,
+                Accepted::WouldBlock => return,
                 Accepted::Exhausted => {
                     // The listener stays ready. To avoid a busy loop, it leaves the set until a tick puts it back.
                     self.paused.borrow_mut().push((Instant::now() + EXHAUSTED_PAUSE, token));
@@ -295,7 +295,7 @@ impl Sockets {
     }
 
     fn adopt(&self, (peer, fd, protocol): Admitted) {
-        let id = peer.map_or_else(|| self.service.opened_own(), |peer| self.service.opened(peer));
+        let id = peer.map_or_else(|| self.service.opened_internal(), |peer| self.service.opened(peer));
         let counted = peer.is_some();
         let peer = peer.unwrap_or(SocketAddr::from((std::net::Ipv6Addr::UNSPECIFIED, 0)));
         let transport = if protocol == ListenerProtocol::Either { Transport::Undecided } else { Transport::Plain };

@@ -31,15 +31,15 @@ mod transport;
 mod wake;
 
 pub use accept::Handover;
+pub use accept::ListenerProtocol;
 pub use accept::{ConnectionLimiter, ConnectionLimits};
-pub use accept::{DEFAULT_BACKLOG, ListenOptions, SocketOptions, first_that_listens, listen, raise_fd_limit};
+pub use accept::{DEFAULT_BACKLOG, ListenOptions, SocketOptions, listen, listen_on_first, raise_fd_limit};
 pub use framer::{Fault, ForeignProtocol, Framer, Frames, Outcome, Rules, Word};
 pub use ringkeeper_certificates::{
     BadRevocationList, CrlValidity, HandshakeFailure, OcspRequest, OwnPath, RevocationList, Revocations, Trust,
-    certificate_has_address, certificate_is_for, crypto_provider,
+    certificate_has_address, crypto_provider, verify_hosts,
 };
 pub use sockets::Service;
 pub use sockets::{Listening, MemoryLimits, SocketStats, Sockets, SocketsConfig};
 pub use tls::{TlsConfig, TlsEndpoint, begins_tls};
-pub use transport::ListenerProtocol;
 pub use wake::Signal;

@@ -1,6 +1,8 @@
 //! All client connections of one executor, as the iteration sees them: send, resume, tick, stop.
 
-use crate::accept::{ConnectionLimiter, EXHAUSTED_PAUSE, Handover, SocketOptions, Warnings, prepare_accepted};
+use crate::accept::{
+    ConnectionLimiter, EXHAUSTED_PAUSE, Handover, ListenerProtocol, SocketOptions, Warnings, prepare_accepted,
+};
 use crate::backpressure::PausedConnections;
 use crate::connection::{Connection, Phase, Table};
 use crate::framer::{Frames, Rules};
@@ -8,7 +10,7 @@ use crate::input::Input;
 use crate::output::OutputMemory;
 use crate::readiness::Readiness;
 use crate::tls::TlsEndpoint;
-use crate::transport::{Handshakes, ListenerProtocol, Scratch};
+use crate::transport::{Handshakes, Scratch};
 use ringkeeper_base::work::Work;
 use ringkeeper_protocol::ids::ConnId;
 use std::cell::{Cell, RefCell};
@@ -380,8 +382,8 @@ pub trait Service {
     /// reused as soon as the service has asked to close the connection or has been told that it is gone.
     fn opened(&self, peer: SocketAddr) -> ConnId;
 
-    /// A connection was made from within this process, see [`crate::Handover::give_own`].
-    fn opened_own(&self) -> ConnId;
+    /// A connection was made from within this process, see [`crate::Handover::push_internal`].
+    fn opened_internal(&self) -> ConnId;
 
     /// The connection's TLS handshake is complete; nothing has been received before. `certificate` (DER) is the
     /// client's, if it has sent one; TLS has checked that it is trusted and that the client has its key.
@@ -389,7 +391,7 @@ pub trait Service {
 
     /// Returns true if the service is about to handle news that clients may already know from another server. Their
     /// requests are read after it has handled them.
-    fn has_news(&self) -> bool {
+    fn has_pending_updates(&self) -> bool {
         false
     }
 

@@ -4,7 +4,7 @@
 //! All executors share the terms of new connections, which may be replaced at run time: new connections get the new
 //! certificate, existing ones keep what they have negotiated.
 
-use ringkeeper_certificates::{is_for_one_of, refused};
+use ringkeeper_certificates::{rejection_advice, verify_server_names};
 use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::{ClientConnection, Connection, ServerConnection};
 use std::cell::Cell;
@@ -62,7 +62,7 @@ struct Shared {
 
 impl fmt::Debug for TlsEndpoint {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("TlsEndpoint").field("under_way", &self.handshakes_under_way()).finish_non_exhaustive()
+        f.debug_struct("TlsEndpoint").field("under_way", &self.handshakes_in_progress()).finish_non_exhaustive()
     }
 }
 
@@ -78,7 +78,7 @@ impl TlsEndpoint {
     }
 
     /// Returns the number of handshakes under way, over all executors.
-    pub fn handshakes_under_way(&self) -> u32 {
+    pub fn handshakes_in_progress(&self) -> u32 {
         self.0.under_way.load(Ordering::Relaxed)
     }
 
@@ -93,25 +93,25 @@ impl TlsEndpoint {
 
     /// Returns the settings and the time limit of handshakes for a thread that accepts connections by itself. Its
     /// handshakes do not count as under way.
-    pub fn accepting(&self) -> (Arc<rustls::ServerConfig>, Duration) {
+    pub fn server_config(&self) -> (Arc<rustls::ServerConfig>, Duration) {
         let terms = self.terms();
         (terms.accept, terms.handshake_timeout)
     }
 
     /// Returns the settings for a thread that connects to servers by itself, and whether it must check that a server's certificate is
     /// for its host; `None` if there are no terms for that.
-    pub fn connecting(&self) -> Option<(Arc<rustls::ClientConfig>, bool)> {
+    pub fn client_config(&self) -> Option<(Arc<rustls::ClientConfig>, bool)> {
         let terms = self.terms();
         Some((terms.connect?, terms.verify_connected))
     }
 
     /// Begins the server's side of a new connection.
-    pub(crate) fn accept(&self) -> Result<Session, TlsRefusal> {
+    pub(crate) fn accept(&self) -> Result<Session, TlsError> {
         let terms = self.terms();
         let place = HandshakePermit::begin(&self.0);
         // Counted first: two executors must not both take the last place.
-        if terms.max_handshakes != 0 && self.handshakes_under_way() > terms.max_handshakes {
-            return Err(TlsRefusal::TooMany(terms.max_handshakes));
+        if terms.max_handshakes != 0 && self.handshakes_in_progress() > terms.max_handshakes {
+            return Err(TlsError::TooMany(terms.max_handshakes));
         }
         let conn = ServerConnection::new(Arc::clone(&terms.accept))?.into();
         Ok(Session::new(conn, place, terms))
@@ -121,7 +121,7 @@ impl TlsEndpoint {
     ///
     /// # Panics
     /// If there are no terms for that.
-    pub(crate) fn connect(&self, name: ServerName<'static>) -> Result<Session, TlsRefusal> {
+    pub(crate) fn connect(&self, name: ServerName<'static>) -> Result<Session, TlsError> {
         let terms = self.terms();
         let config = terms.connect.clone().expect("whoever connects was given terms for it");
         let conn = ClientConnection::new(config, name)?.into();
@@ -147,7 +147,7 @@ impl Drop for HandshakePermit {
 
 /// Reason why a connection gets no TLS.
 #[derive(Debug, Error)]
-pub(crate) enum TlsRefusal {
+pub(crate) enum TlsError {
     /// Too many handshakes are under way.
     #[error("{0} handshakes are already in progress (netty.server.outstandingHandshake.limit)")]
     TooMany(u32),
@@ -169,7 +169,7 @@ fn explain(error: &rustls::Error) -> String {
             "the client presented no certificate, and ssl.clientAuth=need requires one; a key of type RSASSA-PSS works \
              only with TLS 1.3"
         }
-        Error::InvalidCertificate(bad) => refused(bad).unwrap_or(
+        Error::InvalidCertificate(bad) => rejection_advice(bad).unwrap_or(
             "the client's certificate was rejected; check that it, or its CA, is in ssl.trustStore.location",
         ),
         Error::AlertReceived(AlertDescription::UnknownCA | AlertDescription::CertificateUnknown) => {
@@ -206,6 +206,23 @@ pub(crate) struct Opened {
     pub(crate) ended: bool,
 }
 
+/// Outcome of a handshake that rustls has completed.
+pub(crate) enum HandshakeOutcome {
+    /// `certificate` is the peer's, in DER, if it has sent one.
+    Accepted { certificate: Option<Vec<u8>> },
+    /// Host name verification is on, and the peer's certificate is not for its IP address.
+    AddressMismatch,
+}
+
+impl HandshakeOutcome {
+    pub(crate) fn into_certificate(self) -> Option<Vec<u8>> {
+        match self {
+            HandshakeOutcome::Accepted { certificate } => certificate,
+            HandshakeOutcome::AddressMismatch => None,
+        }
+    }
+}
+
 impl Session {
     fn new(mut conn: Connection, place: HandshakePermit, terms: TlsConfig) -> Session {
         // Unsent output is counted and limited where it waits for the socket.
@@ -217,8 +234,8 @@ impl Session {
     /// more. There may be output to send afterwards, also after an error.
     ///
     /// # Errors
-    /// [`TlsRefusal`]: the connection must end.
-    pub(crate) fn open(&mut self, mut wire: &[u8], plain: &mut [u8]) -> Result<Opened, TlsRefusal> {
+    /// [`TlsError`]: the connection must end.
+    pub(crate) fn open(&mut self, mut wire: &[u8], plain: &mut [u8]) -> Result<Opened, TlsError> {
         assert!(plain.len() >= wire.len() + RECORD_BYTES, "there is room for what may come out");
         let mut opened = Opened { bytes: 0, ended: false };
         while !wire.is_empty() && !opened.ended {
@@ -284,20 +301,15 @@ impl Session {
         self.terms.handshake_timeout
     }
 
-    /// Returns true once, when the handshake is complete.
-    pub(crate) fn has_completed(&mut self) -> bool {
-        !self.conn.is_handshaking() && self.handshake.take().is_some()
-    }
-
-    /// Returns a result once, when the handshake is complete: the client's certificate as it was sent, if it has one.
-    ///
-    /// # Errors
-    /// The certificate is not for this address, and must be.
-    pub(crate) fn completed(&mut self, peer: IpAddr) -> Option<Result<Option<Vec<u8>>, TlsRefusal>> {
-        let name = ServerName::from(peer.to_canonical());
-        self.has_completed().then(|| match self.verify_names(&[name]) {
-            Ok(()) => Ok(self.certificate().map(|certificate| certificate.to_vec())),
-            Err(_) => Err(TlsRefusal::Address),
+    /// Returns the outcome of the handshake at the first call after it has completed, and releases its permit.
+    pub(crate) fn take_completion(&mut self, peer: IpAddr) -> Option<HandshakeOutcome> {
+        if self.conn.is_handshaking() {
+            return None;
+        }
+        self.handshake.take()?;
+        Some(match self.verify_names(&[ServerName::from(peer.to_canonical())]) {
+            Ok(()) => HandshakeOutcome::Accepted { certificate: self.certificate().map(|der| der.to_vec()) },
+            Err(_) => HandshakeOutcome::AddressMismatch,
         })
     }
 
@@ -311,7 +323,7 @@ impl Session {
             Connection::Server(_) => self.terms.verify_accepted,
         };
         match self.certificate() {
-            Some(certificate) if must_be => is_for_one_of(certificate, names),
+            Some(certificate) if must_be => verify_server_names(certificate, names),
             _ => Ok(()),
         }
     }
@@ -333,7 +345,7 @@ impl HandshakeSteps {
     }
 
     /// Takes one step. Returns false if none is left.
-    pub(crate) fn may_step(&self) -> bool {
+    pub(crate) fn try_take(&self) -> bool {
         let left = self.0.get();
         self.0.set(left.saturating_sub(1));
         left > 0
@@ -416,7 +428,7 @@ mod tests {
 
     /// Passes the client's bytes to the server in pieces of `step`, and the answers back. Returns the bytes that the
     /// server has received.
-    fn exchange(server: &mut Session, client: &mut ClientConnection, step: usize) -> Result<Vec<u8>, TlsRefusal> {
+    fn exchange(server: &mut Session, client: &mut ClientConnection, step: usize) -> Result<Vec<u8>, TlsError> {
         let (mut heard, mut plain) = (Vec::new(), vec![0; step + RECORD_BYTES]);
         loop {
             let wire = said(client);
@@ -445,10 +457,10 @@ mod tests {
         let acceptor = TlsEndpoint::new(pki.terms());
         for step in [1, 7, 1000, 100_000] {
             let (mut server, mut client) = (acceptor.accept().unwrap(), pki.client("somebody"));
-            assert!(server.completed(HERE).is_none());
+            assert!(server.take_completion(HERE).is_none());
             assert_eq!(exchange(&mut server, &mut client, step).unwrap(), b"");
-            let certificate = server.completed(HERE).unwrap().unwrap();
-            assert!(certificate.is_some() && server.completed(HERE).is_none(), "told once");
+            let certificate = server.take_completion(HERE).unwrap().into_certificate();
+            assert!(certificate.is_some() && server.take_completion(HERE).is_none(), "told once");
 
             let sent: Vec<u8> = (0..40_000u32).map(|n| n as u8).collect();
             client.writer().write_all(&sent).unwrap();
@@ -485,13 +497,13 @@ mod tests {
         let pki = Pki::new();
         let acceptor = TlsEndpoint::new(TlsConfig { max_handshakes: 1, ..pki.terms() });
         let mut one = acceptor.accept().unwrap();
-        assert!(matches!(acceptor.accept(), Err(TlsRefusal::TooMany(1))));
-        assert_eq!(acceptor.handshakes_under_way(), 1, "whoever is refused takes no place");
+        assert!(matches!(acceptor.accept(), Err(TlsError::TooMany(1))));
+        assert_eq!(acceptor.handshakes_in_progress(), 1, "whoever is refused takes no place");
         exchange(&mut one, &mut pki.client("somebody"), 1000).unwrap();
-        assert!(one.completed(HERE).is_some());
-        assert_eq!(acceptor.handshakes_under_way(), 0);
+        assert!(one.take_completion(HERE).is_some());
+        assert_eq!(acceptor.handshakes_in_progress(), 0);
         drop(acceptor.accept().unwrap());
-        assert_eq!(acceptor.handshakes_under_way(), 0, "a connection that is lost gives it back too");
+        assert_eq!(acceptor.handshakes_in_progress(), 0, "a connection that is lost gives it back too");
     }
 
     #[test]
@@ -501,11 +513,11 @@ mod tests {
         let verdict = |name| {
             let mut server = acceptor.accept().unwrap();
             exchange(&mut server, &mut pki.client(name), 1000).unwrap();
-            server.completed(HERE).unwrap()
+            server.take_completion(HERE).unwrap()
         };
-        assert!(verdict("127.0.0.1").is_ok());
-        assert!(matches!(verdict("127.0.0.2"), Err(TlsRefusal::Address)));
-        assert!(matches!(verdict("localhost"), Err(TlsRefusal::Address)), "names are not looked up");
+        assert!(matches!(verdict("127.0.0.1"), HandshakeOutcome::Accepted { .. }));
+        assert!(matches!(verdict("127.0.0.2"), HandshakeOutcome::AddressMismatch));
+        assert!(matches!(verdict("localhost"), HandshakeOutcome::AddressMismatch), "names are not looked up");
     }
 
     #[test]
@@ -514,7 +526,7 @@ mod tests {
         let names = |names: &[&str]| -> Vec<ServerName<'static>> {
             names.iter().map(|name| ServerName::try_from((*name).to_owned()).unwrap()).collect()
         };
-        let judge = |all: &[&str]| is_for_one_of(&chain[0], &names(all));
+        let judge = |all: &[&str]| verify_server_names(&chain[0], &names(all));
         assert_eq!(judge(&["zk1.example.com", "zk2.example.com"]), Ok(()));
         assert_eq!(judge(&["10.0.0.1", "zk1.example.com"]), Err("DnsName(\"zk2.example.com\")".to_owned()));
         assert!(judge(&[]).is_err());
@@ -541,7 +553,7 @@ mod tests {
         let mut client = ClientConnection::new(Arc::new(config), ServerName::try_from("localhost").unwrap()).unwrap();
         let refused = exchange(&mut server, &mut client, 1000).unwrap_err();
         assert!(refused.to_string().contains("ssl.trustStore.location"), "{refused}");
-        assert!(server.completed(HERE).is_none());
+        assert!(server.take_completion(HERE).is_none());
         let mut alert = Vec::new();
         server.take_output(&mut alert);
         assert!(!alert.is_empty(), "the client is told");

@@ -6,22 +6,12 @@
 use crate::connection::{Connection, Phase};
 use crate::nonblocking;
 use crate::sockets::{SCRATCH_BYTES, Sockets};
-use crate::tls::{HandshakeSteps, Opened, RECORD_BYTES, Session, TlsRefusal, begins_tls};
+use crate::tls::{HandshakeOutcome, HandshakeSteps, Opened, RECORD_BYTES, Session, TlsError, begins_tls};
 use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::io;
 use std::rc::{Rc, Weak};
 use std::time::Instant;
-
-/// Protocol of a listening socket's connections.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum ListenerProtocol {
-    /// ZooKeeper's protocol without TLS.
-    Plain,
-    Tls,
-    /// TLS or plain; the first byte of a connection decides.
-    Either,
-}
 
 /// Transport of one connection.
 #[derive(Debug)]
@@ -103,7 +93,7 @@ impl Sockets {
         let is_tls = match &*conn.transport.borrow() {
             Transport::Plain | Transport::Undecided => false,
             Transport::Tls(session) => {
-                if conn.phase() == Phase::Open && session.is_handshaking() && !self.handshakes.steps.may_step() {
+                if conn.phase() == Phase::Open && session.is_handshaking() && !self.handshakes.steps.try_take() {
                     self.rearm(conn);
                     return Received::Nothing;
                 }
@@ -145,7 +135,7 @@ impl Sockets {
             }
             Err(refusal) => {
                 match refusal {
-                    TlsRefusal::TooMany(_) => self.count(|stats| stats.handshakes_exceeded += 1),
+                    TlsError::TooMany(_) => self.count(|stats| stats.handshakes_exceeded += 1),
                     _ => self.count(|stats| stats.handshakes_failed += 1),
                 }
                 self.complain(conn, &refusal);
@@ -158,35 +148,32 @@ impl Sockets {
     /// Decrypts the `taken` bytes of the socket that are in the scratch.
     fn open(&self, conn: &Rc<Connection>, scratch: &mut Scratch, taken: usize) -> Received {
         // The service may send from within its callback, and closing sends too: nothing may be borrowed from here on.
-        let (opened, completed) = match self.exchange(conn, scratch, taken) {
-            Ok(outcome) => outcome,
-            Err(_) => return Received::Lost,
-        };
-        match (opened, completed) {
-            (Ok(Opened { bytes, ended }), completed @ (None | Some(Ok(_)))) => {
-                if let Some(Ok(certificate)) = completed {
+        let Ok(Decrypted { input, handshake }) = self.exchange(conn, scratch, taken) else { return Received::Lost };
+        let error = match (input, handshake) {
+            (Err(error), _) => error,
+            (Ok(_), Some(HandshakeOutcome::AddressMismatch)) => TlsError::Address,
+            (Ok(Opened { bytes, ended }), handshake) => {
+                if let Some(HandshakeOutcome::Accepted { certificate }) = handshake {
                     self.service.secured(conn.id, certificate.as_deref());
                 }
-                Received::Bytes { bytes, taken, ended }
+                return Received::Bytes { bytes, taken, ended };
             }
-            (Err(refusal), _) | (_, Some(Err(refusal))) => {
-                self.count(|stats| stats.handshakes_failed += 1);
-                self.complain(conn, &refusal);
-                self.close(conn);
-                Received::Closing
-            }
-        }
+        };
+        self.count(|stats| stats.handshakes_failed += 1);
+        self.complain(conn, &error);
+        self.close(conn);
+        Received::Closing
     }
 
     /// Passes the received bytes to TLS, and sends its answer to them. An error is the socket's.
     fn exchange(&self, conn: &Connection, scratch: &mut Scratch, taken: usize) -> io::Result<Decrypted> {
         let mut transport = conn.transport.borrow_mut();
         let Transport::Tls(session) = &mut *transport else { unreachable!("only what speaks TLS is opened") };
-        let opened = session.open(&scratch.wire[..taken], &mut scratch.plain);
+        let input = session.open(&scratch.wire[..taken], &mut scratch.plain);
         let wire = &mut *self.wire.borrow_mut();
         session.take_output(wire);
         self.send_records(conn, wire)?;
-        Ok((opened, session.completed(conn.peer.ip())))
+        Ok(Decrypted { input, handshake: session.take_completion(conn.peer.ip()) })
     }
 
     /// Counts a connection without TLS, if the server has TLS.
@@ -245,8 +232,12 @@ impl Sockets {
     }
 }
 
-/// Decrypted input, and the result of the handshake if these bytes have ended it.
-type Decrypted = (Result<Opened, TlsRefusal>, Option<Result<Option<Vec<u8>>, TlsRefusal>>);
+/// Result of passing received bytes to a TLS session.
+struct Decrypted {
+    input: Result<Opened, TlsError>,
+    /// Set if these bytes have completed the handshake.
+    handshake: Option<HandshakeOutcome>,
+}
 
 fn is_handshaking(conn: &Connection) -> bool {
     matches!(&*conn.transport.borrow(), Transport::Tls(session) if session.is_handshaking())

@@ -151,7 +151,7 @@ impl Service for Echo {
         ConnId { frontend: 0, slot: self.next.replace(self.next.get() + 1), generation: 0 }
     }
 
-    fn opened_own(&self) -> ConnId {
+    fn opened_internal(&self) -> ConnId {
         ConnId { frontend: 0, slot: self.next.replace(self.next.get() + 1), generation: 0 }
     }
 

@@ -295,9 +295,9 @@ pub fn verdict(trust: &Arc<Trust>, role: Role, leaf: &Cert, sent: &[Cert]) -> Re
     let (leaf, sent) = (CertificateDer::from(&leaf.der[..]), encoded(sent));
     let (now, name) = (UnixTime::since_unix_epoch(Duration::from_secs(NOW)), ServerName::try_from("unused").unwrap());
     let verdict = match role {
-        Role::Server => trust.of_peers().verify_server_cert(&leaf, &sent, &name, &[], now).map(drop),
-        Role::Client => trust.of_clients(true).verify_client_cert(&leaf, &sent, now).map(drop),
-        Role::Application => trust.of_applications(true).verify_client_cert(&leaf, &sent, now).map(drop),
+        Role::Server => trust.peer_verifier().verify_server_cert(&leaf, &sent, &name, &[], now).map(drop),
+        Role::Client => trust.client_verifier(true).verify_client_cert(&leaf, &sent, now).map(drop),
+        Role::Application => trust.application_verifier(true).verify_client_cert(&leaf, &sent, now).map(drop),
     };
     verdict.map_err(|error| format!("{error:?}"))
 }

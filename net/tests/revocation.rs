@@ -30,14 +30,14 @@ impl Checker {
     }
 
     fn wanted(&self) -> Vec<String> {
-        self.revocations.take_wanted().into_iter().collect()
+        self.revocations.take_missing_crl_urls().into_iter().collect()
     }
 
     /// Responds to the only OCSP request.
     fn respond(&self, signer: &Cert, is_revoked: bool, this: &str, next: Option<&str>) -> Result<(), String> {
         let [ocsp_request] = &self.revocations.ocsp_requests(NOW, 1 << 30)[..] else { panic!("not one request") };
         let response = signer.ocsp_response(&ocsp_request.request, is_revoked, this, next);
-        self.revocations.answered(ocsp_request, &response, NOW, &crypto_provider())
+        self.revocations.add_ocsp_response(ocsp_request, &response, NOW, &crypto_provider())
     }
 }
 
@@ -142,9 +142,9 @@ fn crls_for_the_own_chain_are_wanted_if_they_can_be_verified() {
     let root = Cert::ca("root").self_signed();
     let ca = Cert::ca("ca").by(&root);
     let (checker, own) = (Checker::new(&[&root], &[]), Cert::new("own").crl_at(&uri("http://ca.example.com")).by(&ca));
-    checker.revocations.want_for(&own.der);
+    checker.revocations.request_crl_for(&own.der);
     assert_eq!(checker.wanted(), [""; 0]);
-    [&ca, &own].iter().for_each(|certificate| checker.revocations.want_for(&certificate.der));
+    [&ca, &own].iter().for_each(|certificate| checker.revocations.request_crl_for(&certificate.der));
     assert_eq!(checker.wanted(), ["http://ca.example.com"]);
     checker.download(&ca.crl(CURRENT, &[])).unwrap();
 }

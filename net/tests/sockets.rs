@@ -326,11 +326,11 @@ impl Service for Reader {
     fn opened(&self, _: SocketAddr) -> ConnId {
         ConnId { frontend: 0, slot: 0, generation: 0 }
     }
-    fn opened_own(&self) -> ConnId {
+    fn opened_internal(&self) -> ConnId {
         unreachable!("nobody hands over any")
     }
     fn secured(&self, _: ConnId, _: Option<&[u8]>) {}
-    fn has_news(&self) -> bool {
+    fn has_pending_updates(&self) -> bool {
         self.news.is_raised()
     }
     fn receive(&self, _: ConnId, frames: &mut Frames<'_>) {

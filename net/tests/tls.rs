@@ -5,7 +5,7 @@ use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose as Purpose, IsCa, Issuer,
     KeyPair, KeyUsagePurpose, date_time_ymd,
 };
-use ringkeeper_net::{Trust, certificate_is_for, crypto_provider};
+use ringkeeper_net::{Trust, crypto_provider, verify_hosts};
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
@@ -102,13 +102,13 @@ fn shake_hands(
     let accept = ServerConfig::builder_with_provider(Arc::clone(provider))
         .with_protocol_versions(&[version])
         .unwrap()
-        .with_client_cert_verifier(server.1.of_clients(true))
+        .with_client_cert_verifier(server.1.client_verifier(true))
         .with_cert_resolver(certified(server.0));
     let connect = ClientConfig::builder_with_provider(Arc::clone(provider))
         .with_protocol_versions(&[version])
         .unwrap()
         .dangerous()
-        .with_custom_certificate_verifier(client.1.of_servers())
+        .with_custom_certificate_verifier(client.1.server_verifier())
         .with_client_cert_resolver(certified(client.0));
     let mut accept = ServerConnection::new(Arc::new(accept)).unwrap();
     let mut connect = ClientConnection::new(Arc::new(connect), ServerName::try_from("localhost").unwrap()).unwrap();
@@ -223,7 +223,11 @@ fn version_1_certificates_and_wide_keys_from_a_ca_are_accepted() {
 fn certificate_request_lists_all_trusted_subjects() {
     let (root, own) = (self_signed(authority), of_file(OWN));
     let trust = Trust::new(vec![root.chain[0].clone(), own.chain[0].clone()], &crypto_provider()).unwrap();
-    assert_eq!(trust.of_clients(true).root_hint_subjects().len(), 2, "Java's clients choose their certificate by it");
+    assert_eq!(
+        trust.client_verifier(true).root_hint_subjects().len(),
+        2,
+        "Java's clients choose their certificate by it"
+    );
 }
 
 /// Checks whether a certificate with this common name and these alternative names is for `host`.
@@ -235,7 +239,7 @@ fn names(common: Option<&str>, alternative: &[&str], host: &str) -> Result<(), S
         params.distinguished_name.push(DnType::CommonName, common);
     }
     let certificate = params.self_signed(&KeyPair::generate().unwrap()).unwrap();
-    certificate_is_for(certificate.der(), &[host.to_owned()])
+    verify_hosts(certificate.der(), &[host.to_owned()])
 }
 
 #[test]

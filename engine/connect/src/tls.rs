@@ -61,7 +61,7 @@ impl ClientTls {
         let builder = ClientConfig::builder_with_provider(Arc::clone(&provider))
             .with_safe_default_protocol_versions()?
             .dangerous()
-            .with_custom_certificate_verifier(trust.of_servers_with_pinned(local));
+            .with_custom_certificate_verifier(trust.server_verifier_with_pinned(local));
         Ok(Arc::new(match &self.key_store {
             None => builder.with_no_client_auth(),
             Some(store) => {

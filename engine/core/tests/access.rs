@@ -114,7 +114,7 @@ impl Mechanism for Blocking {
 }
 
 impl Exchange for Blocking {
-    fn take(&mut self, token: &[u8]) -> Result<Answer, String> {
+    fn step(&mut self, token: &[u8]) -> Result<Answer, String> {
         Ok(Answer { token: None, principal: Some(String::from_utf8_lossy(token).into_owned()) })
     }
 

@@ -231,8 +231,8 @@ fn a_multi_has_one_result_for_each_operation() {
         [
             MultiResult::Done(OpCode::CheckNotExists),
             MultiResult::Done(OpCode::RemoveRecursive),
-            MultiResult::There { path: path("/there") },
-            MultiResult::There { path: path("/new") },
+            MultiResult::CreatedIfNotExists { path: path("/there") },
+            MultiResult::CreatedIfNotExists { path: path("/new") },
             MultiResult::Done(OpCode::TryRemove),
             MultiResult::Done(OpCode::TryRemove),
             MultiResult::Done(OpCode::RemoveRecursive),

@@ -26,19 +26,19 @@ const WORDS: [(Oid<'static>, &str); 9] = [
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CertificateInfo {
     pub subject: String,
-    pub begins: WallMs,
-    pub ends: WallMs,
+    pub not_before: WallMs,
+    pub not_after: WallMs,
 }
 
 /// Reads a certificate (DER). Returns `None` if it is invalid.
-pub fn facts(der: &[u8]) -> Option<CertificateInfo> {
+pub fn certificate_info(der: &[u8]) -> Option<CertificateInfo> {
     let (_, certificate) = parse_x509_certificate(der).ok()?;
     let wall = |seconds: i64| WallMs(seconds.saturating_mul(1000));
     let validity = certificate.validity();
     Some(CertificateInfo {
         subject: java_name(certificate.subject()),
-        begins: wall(validity.not_before.timestamp()),
-        ends: wall(validity.not_after.timestamp()),
+        not_before: wall(validity.not_before.timestamp()),
+        not_after: wall(validity.not_after.timestamp()),
     })
 }
 

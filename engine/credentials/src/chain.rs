@@ -1,7 +1,7 @@
 //! The chain of certificates that other parties see. It begins with the certificate of the key; the file may have any
 //! order.
 
-use crate::certificate::facts;
+use crate::certificate::certificate_info;
 use crate::store::{Identity, KINDS, StoreReader};
 use ringkeeper_config::UnusablePath;
 use rustls::crypto::CryptoProvider;
@@ -18,7 +18,7 @@ impl StoreReader<'_> {
         let Identity { certificates, key } = self.identity()?;
         let key = provider.key_provider.load_private_key(key);
         let key = key.map_err(|why| self.unusable_key(format!("contains a key that cannot be used: {why}"), KINDS))?;
-        let Some(first) = facts(&certificates[0]) else {
+        let Some(first) = certificate_info(&certificates[0]) else {
             return Err(self.unusable("does not begin with a valid certificate", "recreate the file"));
         };
         chain(&certificates, &key).map(|chain| CertifiedKey::new(chain, key)).ok_or_else(|| {

@@ -238,7 +238,7 @@ pub fn read_bounded(path: &Path, max_bytes: u64) -> io::Result<Vec<u8>> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::certificate::facts;
+    use crate::certificate::certificate_info;
     use rcgen::{CertificateParams, DnType, KeyPair};
 
     /// Written by `keytool` of Java 17, each with a key on P-256; valid for a hundred years.
@@ -265,12 +265,12 @@ mod tests {
             let certified = StoreReader(&self.store)
                 .certified(&ringkeeper_certificates::crypto_provider())
                 .map_err(|why| why.to_string())?;
-            Ok(facts(&certified.cert[0]).unwrap().subject)
+            Ok(certificate_info(&certified.cert[0]).unwrap().subject)
         }
 
         fn trusted(&self) -> Result<Vec<String>, String> {
             let all = StoreReader(&self.store).certificates().map_err(|why| why.to_string())?;
-            Ok(all.iter().map(|der| facts(der).unwrap().subject).collect())
+            Ok(all.iter().map(|der| certificate_info(der).unwrap().subject).collect())
         }
     }
 

@@ -86,7 +86,7 @@ impl OwnSession {
         let (stream, other) = UnixStream::pair()?;
         stream.set_read_timeout(Some(timeout))?;
         stream.set_write_timeout(Some(timeout))?;
-        handover.give_own(other.into());
+        handover.push_internal(other.into());
         let mut own = OwnSession { stream, id: 0, xid: 0 };
         let request = ConnectRequest {
             protocol_version: 0,

@@ -33,7 +33,7 @@ use ringkeeper_host::clock::wall;
 use ringkeeper_net::links::{Admission, LinkLimits, LinkLogin, LinkSasl, LinkTls, LinksConfig, PeerAddress};
 use ringkeeper_net::{
     ConnectionLimiter, DEFAULT_BACKLOG, ListenOptions, ListenerProtocol, Listening, Rules, SocketOptions,
-    SocketsConfig, TlsEndpoint, first_that_listens, raise_fd_limit,
+    SocketsConfig, TlsEndpoint, listen_on_first, raise_fd_limit,
 };
 use ringkeeper_offline::Directories;
 use ringkeeper_status::four_letter::Environment;
@@ -317,7 +317,7 @@ fn bind_one(
         config.settings.given(host).map_or(port, |host| host.to_string())
     };
     let addresses = address.resolve().map_err(|source| ServerFailed::Resolve { setting: setting(), source })?;
-    first_that_listens(addresses, client_port_options(config)).map_err(|source| ServerFailed::Listen {
+    listen_on_first(addresses, client_port_options(config)).map_err(|source| ServerFailed::Listen {
         setting: match source.kind() {
             io::ErrorKind::AddrNotAvailable => setting(),
             _ => config.settings.named(port),
@@ -346,7 +346,7 @@ fn links(
     endpoint: Option<TlsEndpoint>,
     seed: u64,
 ) -> Result<LinksConfig, ServerFailed> {
-    let listen = open_own_entry(config, ensemble, |port| first_that_listens(port, ListenOptions::default()))?;
+    let listen = open_own_entry(config, ensemble, |port| listen_on_first(port, ListenOptions::default()))?;
     let others = ensemble.members.iter().filter(|member| member.id != ensemble.id && ensemble.is_linked_to(member));
     let peers = others.map(|member| {
         let address: PeerAddress = member.peer_text().parse().expect("the configuration has checked hosts and ports");

@@ -15,9 +15,9 @@ use x509_parser::extensions::GeneralName;
 ///
 /// # Errors
 /// The names in the certificate, as text for the operator.
-pub fn certificate_is_for(certificate: &CertificateDer<'_>, hosts: &[String]) -> Result<(), String> {
+pub fn verify_hosts(certificate: &CertificateDer<'_>, hosts: &[String]) -> Result<(), String> {
     let names = hosts.iter().filter_map(|host| ServerName::try_from(host.trim_matches(['[', ']'])).ok());
-    is_for_one_of(certificate, &names.collect::<Vec<_>>())
+    verify_server_names(certificate, &names.collect::<Vec<_>>())
 }
 
 /// Returns true if an IP address is among the alternative names of a certificate.
@@ -29,7 +29,7 @@ pub fn certificate_has_address(certificate: &CertificateDer<'_>) -> bool {
 ///
 /// # Errors
 /// The names in the certificate, as text for the operator.
-pub fn is_for_one_of(certificate: &CertificateDer<'_>, names: &[ServerName<'_>]) -> Result<(), String> {
+pub fn verify_server_names(certificate: &CertificateDer<'_>, names: &[ServerName<'_>]) -> Result<(), String> {
     let Some(presented) = X509::read(certificate).map(|x509| PresentedNames::of(&x509)) else {
         return Err("no readable name".to_owned());
     };

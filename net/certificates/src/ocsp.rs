@@ -31,7 +31,7 @@ const MAX_CERTIFICATES: usize = 16;
 #[derive(Clone, Debug)]
 pub struct OcspRequest {
     /// HTTP URL of the responder.
-    pub place: String,
+    pub url: String,
     /// Request to send, in DER.
     pub request: Vec<u8>,
     id: CertId,
@@ -58,7 +58,7 @@ impl Status {
 impl OcspRequest {
     /// Creates the request about a certificate; `None` if it names no responder.
     pub(super) fn about(x509: &X509<'_>, authority: &[u8]) -> Option<OcspRequest> {
-        let place = x509.responder()?;
+        let url = x509.responder()?;
         let hash = |bytes: &[u8]| OctetString::new(Sha1::digest(bytes).to_vec()).ok();
         let id = CertId {
             hash_algorithm: AlgorithmIdentifierOwned { oid: SHA1, parameters: Some(Null.into()) },
@@ -74,7 +74,7 @@ impl OcspRequest {
             request_extensions: None,
         };
         let request = DerRequest { tbs_request: request, optional_signature: None }.to_der().ok()?;
-        Some(OcspRequest { place, request, id, authority: authority.to_vec() })
+        Some(OcspRequest { url, request, id, authority: authority.to_vec() })
     }
 
     /// Returns the key that identifies the certificate.

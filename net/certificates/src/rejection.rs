@@ -44,7 +44,7 @@ impl From<Rejection> for CertificateError {
 }
 
 /// Returns advice for a certificate that is refused for its own properties, and not for its issuer.
-pub fn refused(bad: &CertificateError) -> Option<&'static str> {
+pub fn rejection_advice(bad: &CertificateError) -> Option<&'static str> {
     use rustls::CertificateError as Bad;
     match bad {
         Bad::Expired | Bad::ExpiredContext { .. } | Bad::NotValidYet | Bad::NotValidYetContext { .. } => Some(

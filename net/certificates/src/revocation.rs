@@ -88,7 +88,7 @@ impl Revocations {
     ///
     /// # Errors
     /// The reason why the answer cannot be used.
-    pub fn answered(
+    pub fn add_ocsp_response(
         &self,
         ocsp_request: &OcspRequest,
         answer: &[u8],
@@ -129,7 +129,7 @@ impl Revocations {
         self.lists.add_configured(list);
     }
 
-    /// Verifies a list in DER that was downloaded from one of the URLs of [`Revocations::take_wanted`], and stores it.
+    /// Verifies a list in DER that was downloaded from one of the URLs of [`Revocations::take_missing_crl_urls`], and stores it.
     /// Returns its `nextUpdate`.
     ///
     /// # Errors
@@ -184,13 +184,13 @@ impl Revocations {
     }
 
     /// Removes and returns the URLs of lists that are missing or have expired.
-    pub fn take_wanted(&self) -> BTreeSet<String> {
+    pub fn take_missing_crl_urls(&self) -> BTreeSet<String> {
         std::mem::take(&mut *self.wanted.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
     /// Notes that the list for this certificate of the server's own chain will be needed, if its issuer is known and
     /// the list can so be verified. A CA is known from the trust store, or from an earlier call with its certificate.
-    pub fn want_for(&self, certificate: &[u8]) {
+    pub fn request_crl_for(&self, certificate: &[u8]) {
         let Some(x509) = X509::read(certificate) else { return };
         if x509.fields.is_ca() {
             self.lists.add_configured_issuer(x509.to_issuer());

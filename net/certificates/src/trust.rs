@@ -10,7 +10,7 @@
 //!
 //! Source: `sun.security.validator` of OpenJDK 17, and its answers for certificates as in the tests.
 
-use super::names::is_for_one_of;
+use super::names::verify_server_names;
 use super::path::{PathValidator, Role};
 use super::revocation::Revocations;
 use super::signature::{PSS_KEY_SCHEMES, PublicKey};
@@ -41,7 +41,7 @@ pub struct Trust {
 pub fn authority_verifier(roots: Arc<RootCertStore>, provider: &CryptoProvider) -> Arc<dyn ServerCertVerifier> {
     let mut paths = PathValidator::new(provider.signature_verification_algorithms, None);
     roots.roots.iter().for_each(|anchor| paths.add_anchor(anchor, true));
-    Arc::new(Trust { certificates: Vec::new(), paths, subjects: roots.subjects() }).of_peers()
+    Arc::new(Trust { certificates: Vec::new(), paths, subjects: roots.subjects() }).peer_verifier()
 }
 
 impl fmt::Debug for Trust {
@@ -86,12 +86,12 @@ impl Trust {
 
     /// Returns the verifier for servers to which this process connects. Their certificate must be for the requested
     /// name.
-    pub fn of_servers(self: &Arc<Trust>) -> Arc<dyn ServerCertVerifier> {
-        self.of_servers_with_pinned(None)
+    pub fn server_verifier(self: &Arc<Trust>) -> Arc<dyn ServerCertVerifier> {
+        self.server_verifier_with_pinned(None)
     }
 
-    /// As [`Trust::of_servers`], but a server with exactly the `pinned` certificate may have any name.
-    pub fn of_servers_with_pinned(
+    /// As [`Trust::server_verifier`], but a server with exactly the `pinned` certificate may have any name.
+    pub fn server_verifier_with_pinned(
         self: &Arc<Trust>,
         pinned: Option<CertificateDer<'static>>,
     ) -> Arc<dyn ServerCertVerifier> {
@@ -100,18 +100,18 @@ impl Trust {
 
     /// Returns the verifier for servers to which this process connects, without a check of their names. Only for
     /// links between servers, which check these when they know which server it is.
-    pub fn of_peers(self: &Arc<Trust>) -> Arc<dyn ServerCertVerifier> {
+    pub fn peer_verifier(self: &Arc<Trust>) -> Arc<dyn ServerCertVerifier> {
         Arc::new(Servers { trust: Arc::clone(self), by_name: false, pinned: None })
     }
 
     /// Returns the verifier for accepted connections. `must`: they must show a certificate; otherwise they may.
-    pub fn of_clients(self: &Arc<Trust>, must: bool) -> Arc<dyn ClientCertVerifier> {
+    pub fn client_verifier(self: &Arc<Trust>, must: bool) -> Arc<dyn ClientCertVerifier> {
         Arc::new(Clients { trust: Arc::clone(self), must, role: Role::Client })
     }
 
-    /// As [`Trust::of_clients`], for a port on which certificates are never matched with host names. A CA's constraints
+    /// As [`Trust::client_verifier`], for a port on which certificates are never matched with host names. A CA's constraints
     /// on DNS names then do not apply to a common name such as `alice`.
-    pub fn of_applications(self: &Arc<Trust>, must: bool) -> Arc<dyn ClientCertVerifier> {
+    pub fn application_verifier(self: &Arc<Trust>, must: bool) -> Arc<dyn ClientCertVerifier> {
         Arc::new(Clients { trust: Arc::clone(self), must, role: Role::Application })
     }
 
@@ -179,7 +179,7 @@ impl ServerCertVerifier for Servers {
     ) -> Result<ServerCertVerified, Error> {
         self.trust.verify(certificate, between, now, Role::Server)?;
         if self.by_name && self.pinned.as_ref() != Some(certificate) {
-            is_for_one_of(certificate, std::slice::from_ref(name)).map_err(|is_for| {
+            verify_server_names(certificate, std::slice::from_ref(name)).map_err(|is_for| {
                 CertificateError::NotValidForNameContext { expected: name.to_owned(), presented: vec![is_for] }
             })?;
         }

@@ -56,10 +56,10 @@ impl Links {
         if self.admission.borrow().is_none() {
             return endpoint.clone();
         }
-        let (accept, handshake_timeout) = endpoint.accepting();
+        let (accept, handshake_timeout) = endpoint.server_config();
         TlsEndpoint::new(TlsConfig {
             accept,
-            connect: endpoint.connecting().map(|(connect, _)| connect),
+            connect: endpoint.client_config().map(|(connect, _)| connect),
             handshake_timeout,
             max_handshakes: 0,
             verify_accepted: false,

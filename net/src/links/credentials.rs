@@ -4,7 +4,7 @@
 //! One CA or Kerberos realm often serves applications too, so a credential that it has issued proves little by itself.
 
 use regex::Regex;
-use ringkeeper_certificates::certificate_is_for;
+use ringkeeper_certificates::verify_hosts;
 use rustls::pki_types::{CertificateDer, DnsName};
 use std::net::IpAddr;
 use x509_parser::extensions::GeneralName;
@@ -80,7 +80,7 @@ impl PeerCertificate {
 
     /// Checks that the certificate is for one of these hosts. The error lists its names.
     pub(crate) fn is_for(&self, hosts: &[String]) -> Result<(), String> {
-        certificate_is_for(&self.der, hosts).map_err(|names| names.chars().take(LOGGED_CHARS).collect())
+        verify_hosts(&self.der, hosts).map_err(|names| names.chars().take(LOGGED_CHARS).collect())
     }
 }
 

@@ -4,6 +4,7 @@
 //! that is aligned for frames. Of an incomplete message, envelope and head are kept, and the tail's memory grows as its
 //! bytes arrive: a length alone allocates nothing. Most of a long tail is received straight into that memory.
 
+use crate::accept::ListenerProtocol;
 use crate::accept::{Accepted, EXHAUSTED_PAUSE, SocketOptions, accept};
 use crate::links::Links;
 use crate::links::greeting::LinkFault;
@@ -12,7 +13,6 @@ use crate::links::identity::{Mismatch, Origin};
 use crate::links::link::{End, Link, Stage};
 use crate::links::receiving::Transport;
 use crate::readiness::Readiness;
-use crate::transport::ListenerProtocol;
 use ringkeeper_protocol::checksum;
 use ringkeeper_protocol::frame::FrameBuf;
 use std::cell::Cell;
@@ -233,7 +233,7 @@ impl Links {
             match accepted {
                 Accepted::Connection(remote, fd) => self.welcome(remote, fd),
                 Accepted::Failed => {}
-                Accepted::Nobody => return,
+                Accepted::WouldBlock => return,
                 Accepted::Exhausted => {
                     // The listener stays ready. To avoid a busy loop, it leaves the set for a moment.
                     port.accept_again.set(Some(Instant::now() + EXHAUSTED_PAUSE));

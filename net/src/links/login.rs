@@ -252,7 +252,7 @@ impl Links {
             }),
             Some(Side::Judge(place)) => place.take().map(|mut exchange| {
                 self.answers.find(link.token, move || {
-                    let answer = exchange.take(&token);
+                    let answer = exchange.step(&token);
                     StepResult::Answer(exchange, answer)
                 })
             }),

@@ -1,5 +1,6 @@
 //! Reads links: greetings first, then messages.
 
+use crate::accept::ListenerProtocol;
 use crate::links::Links;
 use crate::links::config::{Peer, UpLink};
 use crate::links::credentials::PeerCertificate;
@@ -8,9 +9,8 @@ use crate::links::identity::{AcceptedPeer, Mismatch, Origin, stranger};
 use crate::links::link::{End, Link, Stage};
 use crate::nonblocking;
 use crate::sockets::SCRATCH_BYTES;
-use crate::tls::{RECORD_BYTES, Session, TlsEndpoint, TlsRefusal, begins_tls};
-use crate::transport::ListenerProtocol;
-use ringkeeper_certificates::refused;
+use crate::tls::{RECORD_BYTES, Session, TlsEndpoint, TlsError, begins_tls};
+use ringkeeper_certificates::rejection_advice;
 use ringkeeper_protocol::ids::ServerId;
 use rustls::pki_types::ServerName;
 use std::io;
@@ -31,7 +31,7 @@ impl Links {
     /// Reads the bytes that have arrived. If the peer has `ended` the connection, it is read to its end.
     pub(crate) fn read(&self, link: &Rc<Link>, ended: bool) {
         for _ in 0..READS {
-            if link.stage() == Stage::Securing && !self.handshakes.may_step() {
+            if link.stage() == Stage::Securing && !self.handshakes.try_take() {
                 break;
             }
             let (received, wanted) = self.receive(link);
@@ -359,7 +359,7 @@ impl Links {
         }
     }
 
-    fn shake_hands(&self, link: &Rc<Link>, session: Result<Session, TlsRefusal>) {
+    fn shake_hands(&self, link: &Rc<Link>, session: Result<Session, TlsError>) {
         match session {
             Ok(session) => {
                 link.deadline.set(Instant::now() + session.handshake_timeout());
@@ -389,7 +389,7 @@ impl Links {
         let mut scratch = self.scratch.borrow_mut();
         let mut state = link.stream.lock();
         let (opened, completed) = match &mut state.transport {
-            Transport::Tls(session) => (session.open(wire, &mut scratch), session.completed(link.remote.ip())),
+            Transport::Tls(session) => (session.open(wire, &mut scratch), session.take_completion(link.remote.ip())),
             _ => unreachable!("only what speaks TLS is opened"),
         };
         state.failed |= opened.is_err();
@@ -406,9 +406,9 @@ impl Links {
         if let Err(error) = sent {
             return self.end(link, End::Down(error.into()));
         }
-        if let Some(certificate) = completed {
+        if let Some(outcome) = completed {
             // The session compares the names with the source address, and fails, only if there are no admission rules.
-            link.credentials.borrow_mut().certificate = certificate.ok().flatten().map(PeerCertificate::parse);
+            link.credentials.borrow_mut().certificate = outcome.into_certificate().map(PeerCertificate::parse);
             self.secured(link);
         }
         if link.stage() < Stage::Ended {
@@ -433,9 +433,9 @@ impl Links {
 }
 
 /// Returns the text of a refusal, with advice for the operator.
-fn explain(refusal: &TlsRefusal) -> String {
+fn explain(refusal: &TlsError) -> String {
     use rustls::{AlertDescription as Alert, CertificateError as Bad, Error, InvalidMessage};
-    let TlsRefusal::Tls(error) = refusal else {
+    let TlsError::Tls(error) = refusal else {
         return refusal.to_string();
     };
     let hint = match error {
@@ -455,7 +455,7 @@ fn explain(refusal: &TlsRefusal) -> String {
             "the peer's certificate must be valid for both server and client use (extended key usage serverAuth and \
              clientAuth)"
         }
-        Error::InvalidCertificate(bad) => refused(bad).unwrap_or("the peer's certificate was rejected"),
+        Error::InvalidCertificate(bad) => rejection_advice(bad).unwrap_or("the peer's certificate was rejected"),
         Error::AlertReceived(Alert::CertificateExpired) => {
             "the peer rejected this server's certificate: renew it or its intermediate CA certificate (`ringkeeper \
              doctor` names the one that has expired), or correct the clocks"

@@ -3,7 +3,7 @@
 use crate::ids::SessionId;
 use core::fmt::{self, Debug, Formatter};
 use hmac::{Hmac, KeyInit as _, Mac as _};
-use ringkeeper_protocol::sasl::is_same;
+use ringkeeper_protocol::sasl::constant_time_eq;
 use sha2::Sha256;
 
 /// The secret with which a client resumes its session. It cannot be printed, or compared with `==`.
@@ -18,7 +18,7 @@ impl Password {
 
     /// Compares in constant time.
     pub(crate) fn matches(&self, given: &[u8]) -> bool {
-        is_same(&self.0, given)
+        constant_time_eq(&self.0, given)
     }
 }
 

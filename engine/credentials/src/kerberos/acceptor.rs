@@ -60,7 +60,7 @@ enum Next {
 }
 
 impl Exchange for Conversation {
-    fn take(&mut self, token: &[u8]) -> Result<Answer, String> {
+    fn step(&mut self, token: &[u8]) -> Result<Answer, String> {
         match std::mem::replace(&mut self.next, Next::Over) {
             Next::Ticket => {
                 let (reply, client) = self.context.accept(&self.key, token)?;

@@ -199,7 +199,7 @@ impl ServerContext {
             facts.measures.memory = self.live.memory();
             facts.measures.admin = self.live.admin_measures();
             facts.measures.loaded = self.live.loaded();
-            facts.measures.handshakes = self.tls.as_ref().map_or(0, TlsEndpoint::handshakes_under_way);
+            facts.measures.handshakes = self.tls.as_ref().map_or(0, TlsEndpoint::handshakes_in_progress);
             [facts.measures.certificate_seconds, facts.measures.crl_seconds] =
                 [expiries.certificate_ends(), expiries.crl_ends()].map(|ends| Some((ends?.0 - now.0).div_euclid(1000)));
             facts.measures.is_crl_overdue = expiries.is_crl_overdue(now);

@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 use ringkeeper_config::Address;
 use ringkeeper_core::membership::{ClientAddress, Member};
 use ringkeeper_net::links::Links;
-use ringkeeper_net::{ListenOptions, Sockets, first_that_listens};
+use ringkeeper_net::{ListenOptions, Sockets, listen_on_first};
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
 use std::io;
@@ -194,7 +194,7 @@ fn open_apart(
 ) {
     let named = address.to_string();
     let work = move || {
-        let listener = address.resolve().and_then(|addresses| first_that_listens(addresses, options));
+        let listener = address.resolve().and_then(|addresses| listen_on_first(addresses, options));
         then(&address, listener);
     };
     if let Err(error) = ringkeeper_runtime::spawn_thread("ports", work) {

@@ -4,7 +4,7 @@
 use crate::sasl;
 use ringkeeper_config::{Config, Origin, OwnCredentials};
 use ringkeeper_core::sasl::Initiator;
-use ringkeeper_net::{TlsEndpoint, certificate_is_for};
+use ringkeeper_net::{TlsEndpoint, verify_hosts};
 use ringkeeper_zookeeper_observer::log_in;
 use rustls::pki_types::ServerName;
 use rustls::{ClientConnection, StreamOwned};
@@ -62,7 +62,7 @@ impl Dialler {
         let socket = connect(host, port)?;
         socket.set_read_timeout(Some(READS_WITHIN))?;
         let shared = socket.try_clone()?;
-        let Some((config, is_verified)) = self.tls.as_ref().and_then(TlsEndpoint::connecting) else {
+        let Some((config, is_verified)) = self.tls.as_ref().and_then(TlsEndpoint::client_config) else {
             return Ok((Box::new(socket), shared));
         };
         let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
@@ -74,7 +74,7 @@ impl Dialler {
         if let Some(certificate) = certificate.filter(|_| is_verified) {
             let wrong =
                 |names| io::Error::other(format!("its certificate is for {names} (ssl.quorum.hostnameVerification)"));
-            certificate_is_for(certificate, &[host.to_owned()]).map_err(wrong)?;
+            verify_hosts(certificate, &[host.to_owned()]).map_err(wrong)?;
         }
         Ok((Box::new(stream), shared))
     }

@@ -5,7 +5,7 @@ use crate::executor::ClientPort;
 use crate::executor::hooks::PortSharing;
 use parking_lot::{Condvar, Mutex};
 use ringkeeper_config::Address;
-use ringkeeper_net::first_that_listens;
+use ringkeeper_net::listen_on_first;
 use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
@@ -59,7 +59,7 @@ impl SharedPorts {
             for port in wrong {
                 let address =
                     Address { port: if port.is_open { 0 } else { port.address.port }, ..port.address.clone() };
-                match address.resolve().and_then(|addresses| first_that_listens(addresses, clients.options())) {
+                match address.resolve().and_then(|addresses| listen_on_first(addresses, clients.options())) {
                     Ok(listener) => {
                         clients.replace(listener, port.is_secure);
                         port.is_open = !port.is_open;

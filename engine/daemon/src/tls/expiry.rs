@@ -2,7 +2,7 @@
 
 use ringkeeper_config::{PeerKind, Tls};
 use ringkeeper_core::ids::WallMs;
-use ringkeeper_credentials::certificate::{facts, java_name};
+use ringkeeper_credentials::certificate::{certificate_info, java_name};
 use ringkeeper_host::date;
 use ringkeeper_net::{CrlValidity, OwnPath, Revocations, crypto_provider};
 use std::collections::{BTreeMap, BTreeSet};
@@ -42,13 +42,13 @@ impl Expiry {
     pub(super) fn all(tls: &Tls, path: &OwnPath, revocations: Option<&Revocations>, now: WallMs) -> Vec<Expiry> {
         let (peer_kind, is_for_servers) = (tls.peer_kind, tls.peer_kind == PeerKind::Servers);
         let certificates =
-            path.certificates.iter().filter_map(|der| facts(der)).enumerate().map(|(at, facts)| Expiry {
+            path.certificates.iter().filter_map(|der| certificate_info(der)).enumerate().map(|(at, facts)| Expiry {
                 kind: if at == 0 { Kind::Leaf } else { Kind::Intermediate },
                 name: facts.subject,
                 peer_kind,
                 setting: tls.key_store.setting.clone(),
-                warn_from: WallMs(facts.ends.0 - WARNING_DAYS * DAY_MS),
-                ends: facts.ends,
+                warn_from: WallMs(facts.not_after.0 - WARNING_DAYS * DAY_MS),
+                ends: facts.not_after,
                 blocks_rejoin: is_for_servers,
             });
         let Some((revocations, config)) = revocations.zip(tls.revocation.as_ref()) else {

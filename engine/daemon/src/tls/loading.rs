@@ -4,7 +4,7 @@ use super::objections::objections;
 use super::{Expiry, FOR_EVER, Loaded, ServedCertificate, revocation};
 use ringkeeper_config::{ClientAuth, PeerKind, Tls, UnusablePath};
 use ringkeeper_core::ids::WallMs;
-use ringkeeper_credentials::certificate::{CertificateInfo, facts};
+use ringkeeper_credentials::certificate::{CertificateInfo, certificate_info};
 use ringkeeper_credentials::store::StoreReader;
 use ringkeeper_host::date;
 use ringkeeper_net::{OwnPath, Revocations, TlsConfig, Trust, crypto_provider};
@@ -21,8 +21,8 @@ pub fn load(tls: &Tls, now: WallMs) -> Result<Loaded, UnusablePath> {
     let mut warnings = Vec::new();
     let provider = Arc::new(provider(tls, &mut warnings)?);
     let certified = StoreReader(&tls.key_store).certified(&provider)?;
-    let facts = facts(&certified.cert[0]).expect("it was read to find the key's");
-    let mut rejected_until = facts.begins;
+    let facts = certificate_info(&certified.cert[0]).expect("it was read to find the key's");
+    let mut rejected_until = facts.not_before;
     let mut rejections = Vec::from_iter(not_valid_yet(tls, facts.clone(), now));
     let fingerprint = crc32c::crc32c(&certified.cert[0]);
     let revocations = tls.revocation.as_ref().map(revocation::read).transpose()?;
@@ -30,7 +30,7 @@ pub fn load(tls: &Tls, now: WallMs) -> Result<Loaded, UnusablePath> {
     if let (Some(revocations), Some(config)) = (&revocations, &tls.revocation) {
         // The other servers mostly have certificates of the same CAs, so their CRLs are fetched before the first
         // connection. Issuers come first, since their keys verify the lists.
-        certified.cert.iter().rev().for_each(|certificate| revocations.want_for(certificate));
+        certified.cert.iter().rev().for_each(|certificate| revocations.request_crl_for(certificate));
         let ignored = revocations.verify_configured(u64::try_from(now.0 / 1000).unwrap_or(0), &provider);
         warnings.extend(ignored.iter().map(|warning| format!("{}: {warning}", config.setting)));
     }
@@ -62,7 +62,7 @@ pub fn load(tls: &Tls, now: WallMs) -> Result<Loaded, UnusablePath> {
     let connect = trust.filter(|_| tls.peer_kind == PeerKind::Servers).map(|trust| {
         let builder = ClientConfig::builder_with_provider(Arc::clone(&provider));
         let builder = builder.with_protocol_versions(versions(tls)).map_err(nothing_to_speak)?;
-        let builder = builder.dangerous().with_custom_certificate_verifier(trust.of_peers());
+        let builder = builder.dangerous().with_custom_certificate_verifier(trust.peer_verifier());
         let mut config = builder.with_client_cert_resolver(certified);
         config.resumption = Resumption::disabled();
         Ok(Arc::new(config))
@@ -79,7 +79,7 @@ pub fn load(tls: &Tls, now: WallMs) -> Result<Loaded, UnusablePath> {
     let served = ServedCertificate {
         peer_kind: tls.peer_kind,
         subject: facts.subject,
-        ends: facts.ends,
+        ends: facts.not_after,
         fingerprint,
         authorities,
     };
@@ -96,9 +96,13 @@ fn versions(tls: &Tls) -> &'static [&'static SupportedProtocolVersion] {
     }
 }
 
-fn not_valid_yet(tls: &Tls, CertificateInfo { subject, begins, .. }: CertificateInfo, now: WallMs) -> Option<String> {
-    let (setting, from) = (&tls.key_store.setting, date::minute(begins));
-    (now.0 < begins.0).then(|| format!("{setting} has a certificate ({subject}) that is not valid before {from} UTC: until then, peers will reject it"))
+fn not_valid_yet(
+    tls: &Tls,
+    CertificateInfo { subject, not_before, .. }: CertificateInfo,
+    now: WallMs,
+) -> Option<String> {
+    let (setting, from) = (&tls.key_store.setting, date::minute(not_before));
+    (now.0 < not_before.0).then(|| format!("{setting} has a certificate ({subject}) that is not valid before {from} UTC: until then, peers will reject it"))
 }
 
 fn own_path(tls: &Tls, chain: &[CertificateDer<'_>], trust: Option<&Trust>, provider: &CryptoProvider) -> OwnPath {
@@ -120,7 +124,7 @@ fn trust(
     let is_needed = tls.client_auth != ClientAuth::None || tls.peer_kind == PeerKind::Servers;
     let Some(store) = tls.trust_store.as_ref().filter(|_| is_needed) else { return Ok((None, Vec::new())) };
     let certificates = StoreReader(store).certificates()?;
-    let names = certificates.iter().filter_map(|der| facts(der)).map(|facts| facts.subject).collect();
+    let names = certificates.iter().filter_map(|der| certificate_info(der)).map(|facts| facts.subject).collect();
     let trust = Trust::with_revocations(certificates, provider, revocations).map_err(|why| {
         let remedy = format!("provide the certificates of the CAs that issue certificates to {}", tls.peer_kind.name());
         UnusablePath::file(&store.setting, format!("cannot be used: {why}"), remedy)
@@ -132,8 +136,8 @@ fn trust(
 fn verifier(tls: &Tls, trust: Option<&Arc<Trust>>) -> Arc<dyn ClientCertVerifier> {
     match (tls.client_auth, trust) {
         (ClientAuth::None, _) | (_, None) => Arc::new(NoClientAuth),
-        (auth, Some(trust)) if tls.peer_kind == PeerKind::Servers => trust.of_clients(auth == ClientAuth::Need),
-        (auth, Some(trust)) => trust.of_applications(auth == ClientAuth::Need),
+        (auth, Some(trust)) if tls.peer_kind == PeerKind::Servers => trust.client_verifier(auth == ClientAuth::Need),
+        (auth, Some(trust)) => trust.application_verifier(auth == ClientAuth::Need),
     }
 }
 

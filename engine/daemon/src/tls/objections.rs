@@ -4,7 +4,7 @@
 use ringkeeper_config::{Tls, server_names};
 use ringkeeper_core::ids::WallMs;
 use ringkeeper_net::links::certificate_matches;
-use ringkeeper_net::{Trust, certificate_has_address, certificate_is_for};
+use ringkeeper_net::{Trust, certificate_has_address, verify_hosts};
 use rustls::Error;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use std::net::IpAddr;
@@ -39,8 +39,8 @@ fn verify(trust: &Arc<Trust>, chain: &[CertificateDer<'_>], now: WallMs) -> Resu
     let now = UnixTime::since_unix_epoch(Duration::from_millis(u64::try_from(now.0).unwrap_or(0)));
     let (own, between) = (&chain[0], &chain[1..]);
     let anybody = ServerName::from(IpAddr::from([127, 0, 0, 1]));
-    trust.of_peers().verify_server_cert(own, between, &anybody, &[], now)?;
-    trust.of_clients(true).verify_client_cert(own, between, now).map(drop)
+    trust.peer_verifier().verify_server_cert(own, between, &anybody, &[], now)?;
+    trust.client_verifier(true).verify_client_cert(own, between, now).map(drop)
 }
 
 fn is_of_time(why: &Error) -> bool {
@@ -65,7 +65,7 @@ fn elsewhere(tls: &Tls, certificate: &CertificateDer<'_>) -> Option<String> {
     if hosts.is_empty() || !(tls.verify_connected || tls.verify_accepted) {
         return None;
     }
-    let is_for = certificate_is_for(certificate, &hosts).err()?;
+    let is_for = verify_hosts(certificate, &hosts).err()?;
     // The host names may resolve to the addresses in the certificate.
     if certificate_has_address(certificate) && hosts.iter().any(|host| host.parse::<IpAddr>().is_err()) {
         return None;

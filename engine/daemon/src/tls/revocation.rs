@@ -130,7 +130,7 @@ impl Fetching {
         if self.busy.load(Ordering::Relaxed) {
             return;
         }
-        let urls = self.schedule.lock().due_urls(&revocations.take_wanted(), now);
+        let urls = self.schedule.lock().due_urls(&revocations.take_missing_crl_urls(), now);
         let ocsp_requests =
             self.schedule.lock().due_requests(revocations.ocsp_requests(seconds(), RENEW.as_secs()), now);
         if urls.is_empty() && ocsp_requests.is_empty() {
@@ -171,7 +171,7 @@ fn send_requests(ocsp_requests: Vec<OcspRequest>, revocations: &Revocations, sch
     // A responder that is down costs one timeout per round, not one per certificate.
     let mut down = BTreeSet::new();
     for ocsp_request in ocsp_requests {
-        let place = &ocsp_request.place;
+        let place = &ocsp_request.url;
         let mut succeeded = false;
         if !down.contains(place) {
             let response = post(&ocsp_request);
@@ -179,7 +179,8 @@ fn send_requests(ocsp_requests: Vec<OcspRequest>, revocations: &Revocations, sch
                 down.insert(place.clone());
             }
             let response = response.map_err(|error| error.to_string());
-            match response.and_then(|bytes| revocations.answered(&ocsp_request, &bytes, seconds(), &crypto_provider()))
+            match response
+                .and_then(|bytes| revocations.add_ocsp_response(&ocsp_request, &bytes, seconds(), &crypto_provider()))
             {
                 Ok(()) => succeeded = true,
                 Err(why) => error!(place, "cannot check a certificate's revocation status (OCSP): {why}"),
@@ -195,7 +196,7 @@ fn agent() -> Agent {
 
 fn post(ocsp_request: &OcspRequest) -> Result<Vec<u8>, ureq::Error> {
     let mut response =
-        agent().post(&ocsp_request.place).content_type("application/ocsp-request").send(&ocsp_request.request[..])?;
+        agent().post(&ocsp_request.url).content_type("application/ocsp-request").send(&ocsp_request.request[..])?;
     response.body_mut().with_config().limit(MAX_ANSWER).read_to_vec()
 }
 

@@ -8,7 +8,7 @@ use rcgen::{
 use ringkeeper_config::key_type::Group;
 use ringkeeper_config::{AlternativeName, ClientAuth, Config, Inputs, Password, PeerKind, Store};
 use ringkeeper_core::acl::Id;
-use ringkeeper_credentials::certificate::facts;
+use ringkeeper_credentials::certificate::certificate_info;
 use std::fs;
 use std::path::PathBuf;
 use std::process::Command;
@@ -298,7 +298,7 @@ fn subjects_are_spelt_as_java_does() {
         parts.iter().for_each(|(kind, value)| name.push(kind.clone(), value.clone()));
         let (pem, _) = bench.certificate(name, 2040);
         let der = x509_parser::pem::parse_x509_pem(pem.as_bytes()).unwrap().1.contents;
-        facts(&der).unwrap().subject
+        certificate_info(&der).unwrap().subject
     };
     let text = |text: &str| DnValue::Utf8String(text.to_owned());
     let email = DnType::CustomDnType(vec![1, 2, 840, 113_549, 1, 9, 1]);

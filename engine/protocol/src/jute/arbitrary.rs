@@ -230,7 +230,7 @@ impl Parts {
             4 => MultiResult::Checked,
             5 => MultiResult::Children(List::new(&self.lists[0])),
             6 => MultiResult::Data { data: self.data(), stat: self.stat },
-            7 => MultiResult::There { path: self.path() },
+            7 => MultiResult::CreatedIfNotExists { path: self.path() },
             8 => MultiResult::Done(OpCode::TryRemove),
             _ => MultiResult::Error(self.int),
         }

@@ -135,7 +135,7 @@ impl Feature {
     }
 
     /// Returns true if the leader must know the feature, not only the server that the client is connected to.
-    pub const fn takes_the_leader(self) -> bool {
+    pub const fn needs_leader_support(self) -> bool {
         matches!(
             self,
             Feature::CheckNotExists

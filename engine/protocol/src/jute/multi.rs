@@ -229,7 +229,7 @@ pub enum MultiResult<'a> {
     /// Answer to a getData.
     Data { data: Option<&'a [u8]>, stat: Stat },
     /// Answer to a `CreateIfNotExists`: the path, whether the node existed or not.
-    There { path: Cow<'a, str> },
+    CreatedIfNotExists { path: Cow<'a, str> },
     /// Answer to another of ClickHouse Keeper's requests. It has no body.
     Done(OpCode),
     /// An error code. In a failed multi 0 before the operation that failed, -2 after it.
@@ -247,7 +247,7 @@ impl<'a> MultiResult<'a> {
             MultiResult::Checked => OpCode::Check,
             MultiResult::Children(_) => OpCode::GetChildren,
             MultiResult::Data { .. } => OpCode::GetData,
-            MultiResult::There { .. } => OpCode::CreateIfNotExists,
+            MultiResult::CreatedIfNotExists { .. } => OpCode::CreateIfNotExists,
             MultiResult::Done(op) => *op,
             MultiResult::Error(_) => OpCode::Error,
         }
@@ -271,7 +271,7 @@ impl<'a> Item<'a> for MultiResult<'a> {
             Some(OpCode::Check) => MultiResult::Checked,
             Some(OpCode::GetChildren) => MultiResult::Children(List::read_required(r)?),
             Some(OpCode::GetData) => MultiResult::Data { data: r.buffer()?, stat: r.stat()? },
-            Some(OpCode::CreateIfNotExists) => MultiResult::There { path: r.required_string()? },
+            Some(OpCode::CreateIfNotExists) => MultiResult::CreatedIfNotExists { path: r.required_string()? },
             Some(op @ (OpCode::CheckNotExists | OpCode::CheckStat | OpCode::RemoveRecursive | OpCode::TryRemove)) => {
                 MultiResult::Done(op)
             }
@@ -283,7 +283,7 @@ impl<'a> Item<'a> for MultiResult<'a> {
     fn write(&self, w: &mut Writer<'_>) {
         write_header(w, self.op(), if let MultiResult::Error(code) = self { *code } else { 0 });
         match self {
-            MultiResult::Created { path } | MultiResult::There { path } => w.string(path),
+            MultiResult::Created { path } | MultiResult::CreatedIfNotExists { path } => w.string(path),
             MultiResult::Created2 { path, stat } => {
                 w.string(path);
                 w.stat(stat);

@@ -3,7 +3,7 @@
 //!
 //! Source: RFC 2831, as Java's server implements it: one realm, `auth` alone, one authentication for each exchange.
 
-use super::{Answer, Exchange, Initiator, Mechanism, is_same};
+use super::{Answer, Exchange, Initiator, Mechanism, constant_time_eq};
 use md5::{Digest as _, Md5};
 use std::collections::BTreeMap;
 use std::fmt::{Debug, Formatter, Write as _};
@@ -37,7 +37,7 @@ impl Mechanism for DigestMd5 {
     }
 
     fn accepts(&self, user: &str, password: &str) -> bool {
-        !user.is_empty() && self.0.get(user).is_some_and(|own| is_same(own.as_bytes(), password.as_bytes()))
+        !user.is_empty() && self.0.get(user).is_some_and(|own| constant_time_eq(own.as_bytes(), password.as_bytes()))
     }
 }
 
@@ -57,7 +57,7 @@ enum Next {
 }
 
 impl Exchange for Conversation {
-    fn take(&mut self, token: &[u8]) -> Result<Answer, String> {
+    fn step(&mut self, token: &[u8]) -> Result<Answer, String> {
         match std::mem::replace(&mut self.next, Next::Nothing) {
             // The first token is ignored: the server begins.
             Next::Challenge => {
@@ -79,7 +79,7 @@ impl Conversation {
         // An unknown user takes as long as a wrong password, and gets the same error.
         let password = self.passwords.0.get(&user).filter(|_| !user.is_empty());
         let proofs = response.proofs(&user, password.map_or("", String::as_str))?;
-        let is_right = is_same(proofs.of_client.as_bytes(), response.required("response")?);
+        let is_right = constant_time_eq(proofs.of_client.as_bytes(), response.required("response")?);
         if !is_right || password.is_none() {
             return Err(format!("wrong password, or no such user: {user:?}"));
         }
@@ -162,7 +162,7 @@ impl Initiator for DigestMd5Login {
     fn finish(&mut self, token: &[u8]) -> Result<(), String> {
         let last = Response::parse(token)?;
         match &self.expected {
-            Some(expected) if is_same(expected.as_bytes(), last.required("rspauth")?) => Ok(()),
+            Some(expected) if constant_time_eq(expected.as_bytes(), last.required("rspauth")?) => Ok(()),
             _ => Err("the server did not prove that it knows the password".to_owned()),
         }
     }
@@ -304,7 +304,7 @@ mod tests {
     /// Returns an exchange whose challenge was sent.
     fn challenged() -> Box<dyn Exchange> {
         let mut exchange = users().begin("N0nce".to_owned());
-        let answer = exchange.take(b"").unwrap();
+        let answer = exchange.step(b"").unwrap();
         assert_eq!(answer.token.unwrap(), br#"realm="zk-sasl-md5",nonce="N0nce",charset=utf-8,algorithm=md5-sess"#);
         assert_eq!(answer.principal, None);
         exchange
@@ -328,13 +328,13 @@ mod tests {
             ("アプリ", "8d73b0c6fdfcff56bef0142928a9e7a2", "768ed15e9b88f9a8d49737cb2d24c316"),
         ];
         for (user, proof, of_server) in cases {
-            let answer = challenged().take(response(user, proof).as_bytes()).unwrap();
+            let answer = challenged().step(response(user, proof).as_bytes()).unwrap();
             assert_eq!(answer.principal.as_deref(), Some(user));
             assert_eq!(answer.token.unwrap(), format!("rspauth={of_server}").into_bytes());
         }
         // A client can ask for another identity, but keeps its own.
         let other = response("app", "cb79ea34dcb498d6b4d145270942431a") + ",authzid=\"other\"";
-        assert_eq!(challenged().take(other.as_bytes()).unwrap().principal.as_deref(), Some("app"));
+        assert_eq!(challenged().step(other.as_bytes()).unwrap().principal.as_deref(), Some("app"));
     }
 
     #[test]
@@ -344,9 +344,9 @@ mod tests {
                 DigestMd5::new([(r#"o"d\d"#, "x"), ("アプリ", "秘密")].map(|(u, p)| (u.to_owned(), p.to_owned())));
             let (mut server, mut client) =
                 (users.begin("N0nce".to_owned()), DigestMd5Login::new(user, password, "c".to_owned()));
-            let challenge = server.take(&client.answer(b"")?)?.token.unwrap();
+            let challenge = server.step(&client.answer(b"")?)?.token.unwrap();
             assert!(!client.has_said_all());
-            let answer = server.take(&client.answer(&challenge)?)?;
+            let answer = server.step(&client.answer(&challenge)?)?;
             assert!(client.has_said_all() && client.finish(b"rspauth=00").is_err());
             client.finish(&answer.token.unwrap())?;
             Ok::<_, String>(answer.principal.unwrap())
@@ -359,7 +359,7 @@ mod tests {
     #[test]
     fn wrong_credentials_and_malformed_responses_are_rejected() {
         let right = response("app", OF_APP);
-        let wrong = |changed: String| challenged().take(changed.as_bytes()).unwrap_err();
+        let wrong = |changed: String| challenged().step(changed.as_bytes()).unwrap_err();
         assert_eq!(wrong(response("app", &OF_APP.replace('1', "2"))), "wrong password, or no such user: \"app\"");
         assert_eq!(wrong(response("nobody", OF_APP)), "wrong password, or no such user: \"nobody\"");
         assert!(wrong(response("", OF_APP)).contains("no such user"));
@@ -378,7 +378,7 @@ mod tests {
         assert_eq!(wrong(right.replace("cnonce=\"c\",", "")), "the response has no cnonce");
         assert_eq!(wrong(right.replace(&format!(",response={OF_APP}"), "")), "the response has no response");
         for text in ["", "username", "username=\"app", "=x", "\u{0}"] {
-            assert!(challenged().take(text.as_bytes()).is_err(), "{text:?}");
+            assert!(challenged().step(text.as_bytes()).is_err(), "{text:?}");
         }
         assert!(wrong("x".repeat(5000)).contains("5000 bytes"));
     }
@@ -387,22 +387,22 @@ mod tests {
     fn exchange_allows_only_one_attempt() {
         let right = response("app", OF_APP);
         let mut exchange = challenged();
-        exchange.take(right.as_bytes()).unwrap();
+        exchange.step(right.as_bytes()).unwrap();
         assert_eq!(
-            exchange.take(right.as_bytes()),
+            exchange.step(right.as_bytes()),
             Err("the SASL exchange is already complete".into()),
             "a response counts once"
         );
         let mut exchange = challenged();
-        exchange.take(b"username=\"app\"").unwrap_err();
+        exchange.step(b"username=\"app\"").unwrap_err();
         assert_eq!(
-            exchange.take(right.as_bytes()),
+            exchange.step(right.as_bytes()),
             Err("the SASL exchange is already complete".into()),
             "there is no second guess"
         );
         let mut exchange = users().begin("N0nce".to_owned());
-        assert_eq!(exchange.take(right.as_bytes()).unwrap().principal, None, "a response comes after the challenge");
-        assert!(exchange.take(b"").is_err());
+        assert_eq!(exchange.step(right.as_bytes()).unwrap().principal, None, "a response comes after the challenge");
+        assert!(exchange.step(b"").is_err());
     }
 
     #[test]

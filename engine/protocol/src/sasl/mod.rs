@@ -24,9 +24,9 @@ pub trait Exchange: Debug + Send {
     /// # Errors
     /// The client has not proved its identity, and cannot any more in this exchange. The text is for the log: it
     /// contains no secret.
-    fn take(&mut self, token: &[u8]) -> Result<Answer, String>;
+    fn step(&mut self, token: &[u8]) -> Result<Answer, String>;
 
-    /// Returns true if [`Exchange::take`] reads files or the network, so that an event loop must not call it.
+    /// Returns true if [`Exchange::step`] reads files or the network, so that an event loop must not call it.
     fn may_block(&self) -> bool {
         false
     }
@@ -51,7 +51,7 @@ pub trait Initiator: Debug + Send {
 }
 
 /// Returns true if both are the same, in a time that does not reveal where they differ.
-pub fn is_same(expected: &[u8], given: &[u8]) -> bool {
+pub fn constant_time_eq(expected: &[u8], given: &[u8]) -> bool {
     expected.len() == given.len() && expected.iter().zip(given).fold(0, |all, (a, b)| all | (a ^ b)) == 0
 }
 

@@ -3,7 +3,7 @@
 //!
 //! Source: RFC 5802, RFC 7677. Names and passwords are taken byte for byte.
 
-use super::{Answer, Exchange, Initiator, Mechanism, is_same};
+use super::{Answer, Exchange, Initiator, Mechanism, constant_time_eq};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use hmac::{Hmac, KeyInit as _, Mac as _};
@@ -137,7 +137,7 @@ impl Debug for Conversation {
 }
 
 impl Exchange for Conversation {
-    fn take(&mut self, token: &[u8]) -> Result<Answer, String> {
+    fn step(&mut self, token: &[u8]) -> Result<Answer, String> {
         match std::mem::replace(&mut self.next, Next::Nothing) {
             Next::First => self.challenge(token),
             Next::Last { user, nonce, said } => self.judge(token, user, &nonce, &said),
@@ -172,7 +172,7 @@ impl Conversation {
         let keys = self.users.keys.get(&user);
         let is_right = |keys: &&Keys| {
             let key = proof.map(|proof| xor(&proof, &sum(&keys.stored, said.as_bytes())));
-            key.is_some_and(|key| is_same(&hash(&key), &keys.stored))
+            key.is_some_and(|key| constant_time_eq(&hash(&key), &keys.stored))
         };
         let keys = keys.filter(is_right).ok_or_else(|| format!("wrong password, or no such user: {user:?}"))?;
         let shown = BASE64.encode(sum(&keys.of_server, said.as_bytes()));
@@ -239,7 +239,7 @@ impl Initiator for ScramLogin {
     fn finish(&mut self, token: &[u8]) -> Result<(), String> {
         let [shown] = fields(token, ["v"])?;
         match &self.expected {
-            Some(expected) if is_same(expected.as_bytes(), shown.as_bytes()) => Ok(()),
+            Some(expected) if constant_time_eq(expected.as_bytes(), shown.as_bytes()) => Ok(()),
             _ => Err("the peer did not prove that it knows the password".to_owned()),
         }
     }
@@ -255,10 +255,10 @@ mod tests {
             [("zk", "secret"), ("a,b=c", "p=,ü")].map(|(user, password)| (user.to_owned(), password.to_owned()));
         let mut server = Scram::new(users, [7; 32]).begin("server".to_owned());
         let mut client = ScramLogin::new(name, password, "client".to_owned());
-        let challenge = server.take(&client.answer(b"")?)?;
-        let answer = server.take(&client.answer(&challenge.token.unwrap())?)?;
+        let challenge = server.step(&client.answer(b"")?)?;
+        let answer = server.step(&client.answer(&challenge.token.unwrap())?)?;
         client.finish(&answer.token.unwrap())?;
-        assert!(server.take(b"").is_err(), "an exchange is good for one attempt");
+        assert!(server.step(b"").is_err(), "an exchange is good for one attempt");
         Ok(answer.principal.unwrap())
     }
 
@@ -286,9 +286,9 @@ mod tests {
         let keys = Keys::new("pencil", BASE64.decode("W22ZaJ0SNY7soEsUEjb6gQ==").unwrap());
         let users = Users { keys: [("user".to_owned(), keys)].into(), secret: [0; 32] };
         let mut server = Scram(Arc::new(users)).begin(theirs.to_owned());
-        let first = server.take(format!("n,,n=user,r={nonce}").as_bytes()).unwrap();
+        let first = server.step(format!("n,,n=user,r={nonce}").as_bytes()).unwrap();
         assert_eq!(first.token.unwrap(), challenge.into_bytes());
-        assert_eq!(server.take(last.as_bytes()).unwrap().principal.as_deref(), Some("user"));
+        assert_eq!(server.step(last.as_bytes()).unwrap().principal.as_deref(), Some("user"));
     }
 
     #[test]
@@ -296,11 +296,11 @@ mod tests {
         let users = || Scram::new([("zk".to_owned(), "secret".to_owned())], [7; 32]);
         let mut client = ScramLogin::new("zk", "secret", "client".to_owned());
         let mut first = users().begin("one".to_owned());
-        let challenge = first.take(&client.answer(b"").unwrap()).unwrap().token.unwrap();
+        let challenge = first.step(&client.answer(b"").unwrap()).unwrap().token.unwrap();
         let last = client.answer(&challenge).unwrap();
         let mut second = users().begin("two".to_owned());
-        second.take(b"n,,n=zk,r=client").unwrap();
-        assert!(second.take(&last).unwrap_err().contains("another exchange"), "a replayed answer");
+        second.step(b"n,,n=zk,r=client").unwrap();
+        assert!(second.step(&last).unwrap_err().contains("another exchange"), "a replayed answer");
         assert!(
             client.finish(b"v=AAAA").is_err() && client.finish(b"").is_err(),
             "somebody else in the server's place"
@@ -313,7 +313,7 @@ mod tests {
             assert!(client.answer(wrong.as_bytes()).is_err(), "{wrong}");
         }
         for wrong in ["", "y,,n=zk,r=x", "n,,r=x", "n,,n=zk", "\u{0}"] {
-            assert!(users().begin("one".to_owned()).take(wrong.as_bytes()).is_err(), "{wrong:?}");
+            assert!(users().begin("one".to_owned()).step(wrong.as_bytes()).is_err(), "{wrong:?}");
         }
     }
 }

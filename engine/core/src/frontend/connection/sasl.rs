@@ -60,7 +60,7 @@ pub struct FinishedSaslStep(SaslStep, Result<Answer, String>);
 
 impl SaslStep {
     pub fn run(mut self) -> FinishedSaslStep {
-        let answer = self.exchange.take(&self.token);
+        let answer = self.exchange.step(&self.token);
         FinishedSaslStep(self, answer)
     }
 

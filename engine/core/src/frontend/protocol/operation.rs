@@ -112,7 +112,9 @@ fn write_clickhouse_results(reply: &mut ReplyFrame<'_>, op: i32, expected: &[Exp
         let own = expected.take(&mut results);
         match expected {
             Expected::Standard => own.iter().for_each(|one| reply.multi_result(&multi_result(one, applied))),
-            Expected::Existing(path) => reply.multi_result(&MultiResult::There { path: Cow::Borrowed(path) }),
+            Expected::Existing(path) => {
+                reply.multi_result(&MultiResult::CreatedIfNotExists { path: Cow::Borrowed(path) })
+            }
             Expected::Done(op) => reply.multi_result(&MultiResult::Done(*op)),
             Expected::Gone => reply.multi_result(&MultiResult::Done(OpCode::RemoveRecursive)),
         }

@@ -56,7 +56,7 @@ pub fn clickhouse_features(config: &FrontendConfig, leader_knows_dialect: bool) 
     let Some(config) = &config.clickhouse else { return Features::default() };
     let may_use = |feature: &Feature| match feature {
         Feature::CreateTtl => config.extended_types,
-        feature => leader_knows_dialect || !feature.takes_the_leader(),
+        feature => leader_knows_dialect || !feature.needs_leader_support(),
     };
     Feature::ALL.into_iter().filter(may_use).collect()
 }

@@ -113,7 +113,7 @@ impl Frontend {
         let number = [self.config.index.into(), self.sasl_steps.count_token()];
         let mut exchange = login.begin_step().unwrap_or_else(|| sasl.begin(number));
         if !exchange.may_block() {
-            let answer = exchange.take(token);
+            let answer = exchange.step(token);
             login.end_step(exchange);
             self.answer_sasl(id, xid, answer);
         } else if !self.sasl_steps.push(SaslStep { conn: id, xid, exchange, token: token.to_vec() }) {

@@ -135,7 +135,7 @@ async fn connection(socket: TcpStream, addr: SocketAddr, port: &Port, slot: Arc<
         }
         return request(socket, caller(None, false), port, &slot).await;
     };
-    let (config, handshake_timeout) = secure.endpoint.accepting();
+    let (config, handshake_timeout) = secure.endpoint.server_config();
     match timeout(handshake_timeout, TlsAcceptor::from(config).accept(socket).into_fallible()).await {
         Ok(Ok(stream)) => {
             let certificate = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);

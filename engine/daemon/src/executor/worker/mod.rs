@@ -390,7 +390,7 @@ impl Service for Worker {
         self.with_frontend(|frontend| frontend.open(self.clock.now(), peer))
     }
 
-    fn opened_own(&self) -> ConnId {
+    fn opened_internal(&self) -> ConnId {
         self.with_frontend(|frontend| frontend.open_own(self.clock.now()))
     }
 
@@ -401,7 +401,7 @@ impl Service for Worker {
 
     /// Returns true if an iteration is due, which may bring commits: clients are read after it. So a client that has
     /// heard of a write at another server can read it here, if the commit arrived before the request.
-    fn has_news(&self) -> bool {
+    fn has_pending_updates(&self) -> bool {
         self.are_links_unchecked.set(self.links.get().is_some());
         self.watchdog.get().is_some() && self.due.is_raised()
     }
