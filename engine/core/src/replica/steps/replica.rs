@@ -142,63 +142,127 @@ impl Replica {
         }
     }
 
+    /// Runs the phases of an iteration. Their order lets a request be received, prepared and sent to the followers in
+    /// one iteration; each phase documents what it needs from the earlier ones.
     fn run_step(&mut self, iteration: &mut Iteration<'_>, inbox: &mut Inbox, inputs: &mut Vec<Input>) {
-        let now = iteration.now;
+        self.begin_step(iteration.now);
+        let needs_full_settle =
+            inputs.iter().any(|input| !matches!(input, Input::Message(..) | Input::LogDurable { .. }));
+        self.take_inputs(iteration, inbox, inputs);
+        self.advance_consensus(iteration, needs_full_settle);
+        if let Err(reason) = self.check_for_divergence(iteration) {
+            return self.halt(iteration, reason);
+        }
+        self.prepare_transactions(iteration);
+        self.send_to_peers(iteration);
+        self.respond_to_clients(iteration);
+        self.end_step(iteration);
+    }
+
+    /// Phase 1: renews the budgets and advances the clocks. It comes before any timeout is checked, so that a pause of
+    /// this server expires no session.
+    fn begin_step(&mut self, now: Instant) {
         self.budgets = Budgets::new(self.config.work_budget);
         self.reaped_at.get_or_insert(now);
         self.extend_deadlines(now);
         self.zab.advance_clock(now);
-        let has_news = inputs.iter().any(|input| !matches!(input, Input::Message(..) | Input::LogDurable { .. }));
+    }
+
+    /// Phase 2: takes the events of the log and the links, and then queues the clients' requests. The events come first
+    /// because they decide whether enough disks have space for writes.
+    fn take_inputs(&mut self, iteration: &mut Iteration<'_>, inbox: &mut Inbox, inputs: &mut Vec<Input>) {
         inputs.drain(..).for_each(|input| self.input(iteration, input));
         iteration.can_write = self.zab.can_write();
         inbox.drain().for_each(|request| self.take_request(iteration, request));
+    }
+
+    /// Phase 3: lets consensus act on all events at once, and applies what it commits. The later phases then see the
+    /// current role, and the requests that other servers have forwarded.
+    fn advance_consensus(&mut self, iteration: &mut Iteration<'_>, needs_full_settle: bool) {
+        // This transaction belongs to the history that a new ensemble starts with, so it cannot wait for phase 5.
         self.drop_foreign_members(iteration);
-        if has_news || self.zab.is_looking() {
+        if needs_full_settle || self.zab.is_looking() {
             self.zab.settle();
         } else {
             self.zab.settle_again();
         }
         self.act_on_output(iteration);
+    }
+
+    /// Phase 4: compares the tree's digest with those of other servers, before requests are validated against a tree
+    /// that may be corrupt. An error is the reason to halt.
+    fn check_for_divergence(&mut self, iteration: &mut Iteration<'_>) -> Result<(), String> {
         if iteration.has_tick || self.has_digests_to_compare() {
-            if let Err(reason) = self.compare_digests(iteration) {
-                return self.halt(iteration, reason);
-            }
+            self.compare_digests(iteration)?;
             // The comparison may begin or end a role.
             self.act_on_output(iteration);
         }
+        Ok(())
+    }
+
+    /// Phase 5: builds the leader's batch, and runs every server's timers. Zxids are assigned in the order of these
+    /// calls, so new requests do not wait behind the expensive parked work of the same iteration.
+    ///
+    /// A pending replacement of the tree blocks other proposals, so it is tried wherever it can have become ready.
+    fn prepare_transactions(&mut self, iteration: &mut Iteration<'_>) {
         self.finalize_new_ensemble(iteration);
         self.admit_new_disks(iteration);
+        // The last proposal that a replacement waits for may just have been applied.
         self.replace_tree_if_ready(iteration);
         self.prepare_new(iteration);
+        // A new request may be a replacement.
         self.replace_tree_if_ready(iteration);
         if iteration.has_tick {
-            self.bootstrap_membership(iteration);
-            self.drop_disabled_membership(iteration);
-            self.replicate_addresses(iteration);
-            self.begin_expiry(iteration);
-            self.list_silent_sessions(now);
-            self.hold_clients(iteration);
+            self.run_periodic_tasks(iteration);
         }
+        // A tick starts the expiry, which parks the expensive closes for the next call.
         self.expire_sessions(iteration);
         self.serve_parked(iteration);
+        // A parked request may be a replacement, too.
         self.replace_tree_if_ready(iteration);
+        // The marker of a leadership transfer follows all other proposals.
         self.continue_move(iteration);
+    }
+
+    fn run_periodic_tasks(&mut self, iteration: &mut Iteration<'_>) {
+        self.bootstrap_membership(iteration);
+        self.drop_disabled_membership(iteration);
+        self.replicate_addresses(iteration);
+        self.begin_expiry(iteration);
+        self.list_silent_sessions(iteration.now);
+        self.hold_clients(iteration);
+    }
+
+    /// Phase 6: sends a leader's batch and decisions, or a follower's requests. It follows all preparation, so that the
+    /// transactions share messages and a log write. Consensus runs again to emit those in this iteration.
+    fn send_to_peers(&mut self, iteration: &mut Iteration<'_>) {
         self.seal();
         self.forward(iteration.has_tick);
         self.send_decisions();
         self.zab.settle_again();
         self.act_on_output(iteration);
+    }
+
+    /// Phase 7: responds to rejected writes, `sync` calls and reconfigurations. They wait for transactions to be
+    /// applied or for a quorum's confirmation, which phase 6 may have brought. Other writes get their response when
+    /// applied.
+    fn respond_to_clients(&mut self, iteration: &mut Iteration<'_>) {
         self.send_answers(iteration, None, self.role.has_leader());
         self.answer_reconfigurations(iteration);
+    }
+
+    /// Phase 8: does what depends on all that this iteration has applied.
+    fn end_step(&mut self, iteration: &mut Iteration<'_>) {
         self.renew_epoch_if_exhausted(iteration);
-        self.ask_for_snapshot(iteration);
+        self.request_snapshot_if_due(iteration);
+        // `is_due` must see the parked tasks that can continue now, or they would wait for the next input.
         self.wake_parked(iteration);
-        self.backlog.note_lag(now, iteration.tree.last_zxid(), self.role.leads());
+        self.backlog.note_lag(iteration.now, iteration.tree.last_zxid(), self.role.leads());
         self.budgets.end_iteration();
     }
 
-    /// Extends the sessions' deadlines if this server was stopped for a while, as with its machine, or has not heard its
-    /// quorum: the clients may have been there all the time.
+    /// Extends the sessions' deadlines if this server was stopped for a while, as with its machine, or has not heard
+    /// its quorum: the clients may have been there all the time.
     fn extend_deadlines(&mut self, now: Instant) {
         let previous = core::mem::replace(&mut self.last_iteration_at, now);
         let paused_at = Some(previous).filter(|previous| now.since(*previous) > self.config.tick);
@@ -379,7 +443,7 @@ impl Replica {
         self.snapshots.begin();
     }
 
-    fn ask_for_snapshot(&mut self, iteration: &mut Iteration<'_>) {
+    fn request_snapshot_if_due(&mut self, iteration: &mut Iteration<'_>) {
         let is_due = self.snapshots.is_due(&self.config, &iteration.tree);
         if is_due
             && self.has_log_space
