@@ -3,11 +3,11 @@
 /// Declares a struct whose fields have defaults: `pub port: u16 = 2181`.
 #[macro_export]
 macro_rules! settings {
-    ($(#[$about_all:meta])* pub struct $name:ident {
-        $($(#[$about:meta])* pub $field:ident: $type:ty = $default:expr,)*
+    ($(#[$type_attr:meta])* pub struct $name:ident {
+        $($(#[$attr:meta])* pub $field:ident: $type:ty = $default:expr,)*
     }) => {
-        $(#[$about_all])*
-        pub struct $name { $($(#[$about])* pub $field: $type,)* }
+        $(#[$type_attr])*
+        pub struct $name { $($(#[$attr])* pub $field: $type,)* }
 
         impl Default for $name {
             fn default() -> $name {
@@ -20,11 +20,11 @@ macro_rules! settings {
 /// Declares an enum with its numbers, and the conversion from a number.
 #[macro_export]
 macro_rules! numbered {
-    ($(#[$about_all:meta])* pub enum $name:ident { $($(#[$about:meta])* $variant:ident = $number:literal,)* }) => {
-        $(#[$about_all])*
+    ($(#[$type_attr:meta])* pub enum $name:ident { $($(#[$attr:meta])* $variant:ident = $number:literal,)* }) => {
+        $(#[$type_attr])*
         #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
         #[repr(i32)]
-        pub enum $name { $($(#[$about])* $variant = $number,)* }
+        pub enum $name { $($(#[$attr])* $variant = $number,)* }
 
         impl $name {
             /// All variants, in the order of declaration.

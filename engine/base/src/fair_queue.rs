@@ -4,9 +4,9 @@
 //! Each level is start-time fair queueing (Goyal, Vin and Cheng, SIGCOMM 1996): whoever has received the least work in
 //! virtual time is next, and time spent idle earns nothing beyond a small credit.
 //!
-//! In that algorithm only members that stay move the virtual time, so a stream of newcomers would overtake the others for
-//! ever. Here their work moves it too. With `n` members waiting, one that is `lead` ahead of the virtual time is overtaken
-//! by newcomers for about `2 * n * (lead + credit)` of work.
+//! In that algorithm only members that stay move the virtual time, so a stream of newcomers would overtake the others
+//! for ever. Here their work moves it too. With `n` members waiting, one that is `lead` ahead of the virtual time is
+//! overtaken by newcomers for about `2 * n * (lead + credit)` of work.
 
 use crate::work::Work;
 use core::hash::Hash;
@@ -56,7 +56,8 @@ impl<G: Copy + Eq + Hash, M: Copy + Eq + Hash> FairQueue<G, M> {
         self.groups.push(group, 0);
     }
 
-    /// Takes the next member. The caller does some of its work, charges that, and pushes the member again if it has more.
+    /// Takes the next member. The caller does some of its work, charges that, and pushes the member again if it has
+    /// more.
     pub fn pop(&mut self) -> Option<(G, M)> {
         let group = self.groups.pop()?;
         let members = self.members.get_mut(&group).expect("a waiting group has members");

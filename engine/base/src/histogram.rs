@@ -4,11 +4,11 @@
 use core::time::Duration;
 
 /// Buckets for each power of two.
-const PARTS: usize = 4;
-const PART_BITS: u32 = 2;
-/// Values from here on (half an hour, in nanoseconds) are counted in the last bucket.
+const SUB_BUCKETS: usize = 4;
+const SUB_BUCKET_BITS: u32 = 2;
+/// Values from 2 to this power on (half an hour, in nanoseconds) are counted in the last bucket.
 const POWERS: usize = 41;
-const BUCKETS: usize = (POWERS - 1) * PARTS;
+const BUCKETS: usize = (POWERS - 1) * SUB_BUCKETS;
 
 /// A distribution of integers. A quantile of it is at most a quarter too large.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -31,22 +31,22 @@ impl Default for Histogram {
 /// Returns the bucket of a value: below 4 each value has its own, above each power of two has four.
 #[inline]
 const fn bucket(value: u64) -> usize {
-    if value < PARTS as u64 {
+    if value < SUB_BUCKETS as u64 {
         return value as usize;
     }
     let power = value.ilog2();
-    let part = (value >> (power - PART_BITS)) as usize & (PARTS - 1);
-    let at = (power as usize - 1) * PARTS + part;
+    let part = (value >> (power - SUB_BUCKET_BITS)) as usize & (SUB_BUCKETS - 1);
+    let at = (power as usize - 1) * SUB_BUCKETS + part;
     if at < BUCKETS { at } else { BUCKETS - 1 }
 }
 
 #[inline]
-const fn bound(bucket: usize) -> u64 {
-    if bucket < PARTS {
+const fn upper_bound(bucket: usize) -> u64 {
+    if bucket < SUB_BUCKETS {
         return bucket as u64;
     }
-    let shift = bucket / PARTS - 1;
-    (((PARTS + bucket % PARTS + 1) as u64) << shift) - 1
+    let shift = bucket / SUB_BUCKETS - 1;
+    (((SUB_BUCKETS + bucket % SUB_BUCKETS + 1) as u64) << shift) - 1
 }
 
 impl Histogram {
@@ -137,12 +137,12 @@ impl Histogram {
 
     /// Returns a value that at least this part of all values (0 to 1) do not exceed; 0 if there is none.
     pub fn quantile(&self, part: f64) -> u64 {
-        let wanted = ((self.count as f64 * part).ceil() as u64).max(1);
+        let rank = ((self.count as f64 * part).ceil() as u64).max(1);
         let mut seen = 0;
         for (at, times) in self.buckets.iter().enumerate() {
             seen += times;
-            if seen >= wanted {
-                return bound(at).min(self.max);
+            if seen >= rank {
+                return upper_bound(at).min(self.max);
             }
         }
         self.max
@@ -162,7 +162,7 @@ mod tests {
     fn buckets_follow_each_other_without_gap_or_overlap() {
         assert_eq!(bucket(0), 0);
         for at in 0..BUCKETS - 1 {
-            assert_eq!((bucket(bound(at)), bucket(bound(at) + 1)), (at, at + 1));
+            assert_eq!((bucket(upper_bound(at)), bucket(upper_bound(at) + 1)), (at, at + 1));
         }
         assert_eq!(bucket(u64::MAX), BUCKETS - 1);
     }
@@ -172,8 +172,8 @@ mod tests {
         let mut seen = Histogram::default();
         (1..=1000).for_each(|value| seen.record(value * 1000));
         for (part, exact) in [(0.5, 500_000), (0.95, 950_000), (0.99, 990_000), (1.0, 1_000_000)] {
-            let told = seen.quantile(part);
-            assert!(told >= exact && told as f64 <= exact as f64 * 1.25, "{part}: {told} for {exact}");
+            let estimate = seen.quantile(part);
+            assert!(estimate >= exact && estimate as f64 <= exact as f64 * 1.25, "{part}: {estimate} for {exact}");
         }
         assert_eq!((seen.count(), seen.min(), seen.max(), seen.mean()), (1000, 1000, 1_000_000, 500_500.0));
     }

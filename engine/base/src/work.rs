@@ -1,7 +1,7 @@
 //! Work units, which measure what an event loop does in one iteration.
 //!
 //! Work is counted, not timed: a count is the same in a test, in the simulator and on an
-//! overloaded machine. The prices are estimates, chosen so that a unit is roughly a nanosecond of CPU time.
+//! overloaded machine. The costs are estimates, chosen so that a unit is roughly a nanosecond of CPU time.
 
 /// An amount of work, in units of roughly a nanosecond of CPU time.
 pub type Work = u64;
@@ -20,13 +20,13 @@ pub const EVENT: Work = 100;
 /// The system call that sends a connection's output.
 pub const SEND: Work = 5_000;
 
-/// Returns the price of producing `count` bytes of a reply, and of sending them.
+/// Returns the cost of producing `count` bytes of a reply, and of sending them.
 #[inline]
 pub const fn reply(count: usize) -> Work {
     count as Work
 }
 
-/// Returns the price of copying `count` bytes.
+/// Returns the cost of copying `count` bytes.
 #[inline]
 pub const fn bytes(count: usize) -> Work {
     count as Work / 2

@@ -13,9 +13,9 @@
 //! **Where a setting is read.** `ringkeeper-config` parses and checks it. [`start`] passes it to the part that uses it;
 //! `reload` and `executor/worker/tick.rs` apply the settings that can change at run time.
 //!
-//! **Where a client is throttled.** `Worker::receive` in `executor/worker/mod.rs` stops reading a connection as soon as
-//! the core's `Frontend::accepts_input` returns false. `Worker::apply_limits` gives the frontend its limits, and
-//! `ringkeeper_net::ConnectionLimiter` rejects connections before they have a session.
+//! **Where a client is throttled.** `Worker::receive` in `executor/worker/service.rs` stops reading a connection as
+//! soon as the core's `Frontend::accepts_input` returns false. `Worker::apply_limits` gives the frontend its limits,
+//! and `ringkeeper_net::ConnectionLimiter` rejects connections before they have a session.
 //!
 //! This crate is internal: its API may change in any release.
 

@@ -170,7 +170,7 @@ pub fn run(config: Config, controls: RuntimeControls) -> Result<(), ServerFailed
         links: config.ensemble.as_ref().map(|own| links(&config, own, peer_endpoint, seed)).transpose()?,
         peer_sasl,
         admission,
-        status,
+        context: status,
         executors,
         listeners,
     });

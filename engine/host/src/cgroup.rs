@@ -7,17 +7,17 @@ const UNLIMITED: u64 = 1 << 60;
 
 /// Returns the CPU quota, in CPUs; `None` if there is none.
 pub fn quota(files: &dyn Files) -> Option<f64> {
-    let unified = groups(files, "").into_iter().filter_map(|group| {
+    let v2 = groups(files, "").into_iter().filter_map(|group| {
         let text = files.text(&format!("{group}/cpu.max"))?;
         let (quota, period) = text.split_once(' ')?;
         Some(quota.parse::<f64>().ok()? / period.parse::<f64>().ok()?)
     });
-    let split = groups(files, "cpu").into_iter().filter_map(|group| {
+    let v1 = groups(files, "cpu").into_iter().filter_map(|group| {
         let quota: f64 = files.text(&format!("{group}/cpu.cfs_quota_us"))?.parse().ok()?;
         let period: f64 = files.text(&format!("{group}/cpu.cfs_period_us"))?.parse().ok()?;
         (quota > 0.0).then_some(quota / period)
     });
-    unified.chain(split).filter(|processors| processors.is_finite()).min_by(f64::total_cmp)
+    v2.chain(v1).filter(|cpus| cpus.is_finite()).min_by(f64::total_cmp)
 }
 
 /// Returns the number of times that the group was throttled for exhausting its CPU quota.
@@ -32,10 +32,9 @@ pub const MEMORY: [&str; 2] = ["memory.max", "memory.high"];
 
 /// Returns the lowest limit on memory in bytes; `None` if there is none. `names` are those of [`MEMORY`] that count.
 pub fn memory(files: &dyn Files, names: &[&str]) -> Option<u64> {
-    let unified =
-        groups(files, "").into_iter().flat_map(|group| names.iter().map(move |name| format!("{group}/{name}")));
-    let split = groups(files, "memory").into_iter().map(|group| format!("{group}/memory.limit_in_bytes"));
-    unified.chain(split).filter_map(|path| files.number(&path)).filter(|bytes| *bytes < UNLIMITED).min()
+    let v2 = groups(files, "").into_iter().flat_map(|group| names.iter().map(move |name| format!("{group}/{name}")));
+    let v1 = groups(files, "memory").into_iter().map(|group| format!("{group}/memory.limit_in_bytes"));
+    v2.chain(v1).filter_map(|path| files.number(&path)).filter(|bytes| *bytes < UNLIMITED).min()
 }
 
 /// Returns the bytes that this process may use: the lowest limit of its cgroups, or else the memory of the machine.

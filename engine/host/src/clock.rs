@@ -1,13 +1,13 @@
-//! The only clock of the server. The core reads none: it is given the time.
+//! The monotonic, wall and CPU clocks of the event loops. The core reads no clock: it is given the time.
 
 use ringkeeper_core::ids::{self, WallMs};
 use rustix::time::{ClockId, DynamicClockId, clock_gettime_dynamic};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 /// The origin lies this far before the start, so that "never" and "at start" are different instants.
-const HEAD_START: ids::Instant = ids::Instant(1_000_000_000);
+const START_INSTANT: ids::Instant = ids::Instant(1_000_000_000);
 
-/// Reads the wall clock. Before 1970 it is 1970.
+/// Reads the wall clock. A time before the Unix epoch reads as 0.
 #[inline]
 pub fn wall() -> WallMs {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
@@ -34,7 +34,7 @@ impl Clock {
         Clock { start: std::time::Instant::now() }
     }
 
-    /// Microseconds since 1970 by the wall clock; before 1970 it is 1970.
+    /// Returns the microseconds since the Unix epoch, or 0 before it.
     #[inline]
     pub fn wall_micros(&self) -> u64 {
         let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
@@ -47,14 +47,14 @@ impl Clock {
     }
 
     pub fn started(&self) -> ids::Instant {
-        HEAD_START
+        START_INSTANT
     }
 }
 
 impl ringkeeper_node::Clock for Clock {
     #[inline]
     fn now(&self) -> ids::Instant {
-        HEAD_START.plus(self.start.elapsed())
+        START_INSTANT.plus(self.start.elapsed())
     }
 
     #[inline]

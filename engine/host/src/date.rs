@@ -5,20 +5,20 @@ use ringkeeper_core::ids::WallMs;
 
 /// Formats a time as Java's `Date` does: `Sat Nov 21 10:41:26 UTC 2026`.
 pub fn java(at: WallMs) -> String {
-    text(at, "%a %b %d %H:%M:%S UTC %Y")
+    format_utc(at, "%a %b %d %H:%M:%S UTC %Y")
 }
 
 /// Formats date, hour and minute: `2026-11-21 10:41`.
 pub fn minute(at: WallMs) -> String {
-    text(at, "%Y-%m-%d %H:%M")
+    format_utc(at, "%Y-%m-%d %H:%M")
 }
 
 /// Formats a time for file names: `20261121T104126Z`.
 pub fn compact(at: WallMs) -> String {
-    text(at, "%Y%m%dT%H%M%SZ")
+    format_utc(at, "%Y%m%dT%H%M%SZ")
 }
 
-fn text(at: WallMs, format: &str) -> String {
+fn format_utc(at: WallMs, format: &str) -> String {
     // A certificate without an end is valid until slightly after the last time that can be formatted.
     let at = Timestamp::from_millisecond(at.0).unwrap_or(Timestamp::MAX);
     at.strftime(format).to_string()

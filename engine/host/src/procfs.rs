@@ -17,6 +17,7 @@ pub trait Files {
     }
 }
 
+/// The real files of this machine.
 pub struct Host;
 
 impl Files for Host {

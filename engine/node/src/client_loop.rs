@@ -2,7 +2,7 @@
 
 use crate::progress::Progress;
 use crate::published_tree::{HeldTree, PublishedTree, TreeRef};
-use crate::queues::{Numbered, Queues, ToReplica};
+use crate::queues::{Queues, ToReplica, VersionedBatch};
 use crate::{Clock, ReplicaLoop};
 use ringkeeper_core::applied_batch::AppliedBatch;
 use ringkeeper_core::exchange::{ClientSink, Inbox};
@@ -21,7 +21,7 @@ pub struct ClientLoop {
     queues: Arc<Queues>,
     published_tree: PublishedTree,
     /// Batch that was taken from the queue before the tree that shows it was published.
-    early: Option<Numbered>,
+    unpublished_batch: Option<VersionedBatch>,
     /// Batches that are being delivered; empty otherwise.
     batches: Vec<Arc<AppliedBatch>>,
     requests: Inbox,
@@ -46,10 +46,10 @@ impl ReplicaStall {
     }
 }
 
-/// Most time that one tick adds to a stall: when the whole process is paused, the replica is not to blame.
-const TICK_MAX: Duration = Duration::from_millis(100);
-/// Stall from which on connections are checked.
-const STALL_MIN: Duration = Duration::from_millis(500);
+/// Maximum time that one tick adds to a stall: when the whole process is paused, the replica is not to blame.
+const MAX_STALL_PER_TICK: Duration = Duration::from_millis(100);
+/// Length from which a stall is reported to the frontend, which disconnects clients before their sessions expire.
+const STALL_THRESHOLD: Duration = Duration::from_millis(500);
 
 impl ClientLoop {
     /// Creates the client loop with this index, for which there must be a queue. `config` has the limits of one loop.
@@ -62,7 +62,7 @@ impl ClientLoop {
             index,
             queues,
             published_tree,
-            early: None,
+            unpublished_batch: None,
             batches: Vec::new(),
             requests: Inbox::new(),
             stall: ReplicaStall::default(),
@@ -82,8 +82,8 @@ impl ClientLoop {
         // Read before the tree, which then shows their effects.
         let processed = self.queues.commits.processed();
         let released = if self.stall.is_overdue(processed) { u64::MAX } else { processed };
-        let (frontend, tree) = self.up_to_date();
-        let shown = tree.version();
+        let (frontend, tree) = self.catch_up();
+        let tree_version = tree.version();
         frontend.release_reads(released, &tree);
         frontend.settle(&tree);
         drop(tree);
@@ -97,8 +97,11 @@ impl ClientLoop {
         }
         let has_batches = self.queues.set_takes_all(self.index, self.frontend.is_woken_by_all_transactions());
         // The replica decides whom to wake after it has published a batch. Until then, it still sees new interests.
-        let is_published = || self.published_tree.read().version() > shown;
-        if self.frontend.follows_all_transactions() && (has_batches || self.early.is_some()) && is_published() {
+        let is_published = || self.published_tree.read().version() > tree_version;
+        if self.frontend.follows_all_transactions()
+            && (has_batches || self.unpublished_batch.is_some())
+            && is_published()
+        {
             self.queues.wake(usize::from(self.index) + 1);
         }
         let slow = self.frontend.take_slow();
@@ -109,7 +112,7 @@ impl ClientLoop {
 
     /// Makes the next reads wait for the input that is in the sockets of the links now.
     pub fn await_link_input(&self) {
-        self.queues.commits.arrive_unread();
+        self.queues.commits.record_unread_arrival();
         self.queues.wake_links();
     }
 
@@ -121,28 +124,31 @@ impl ClientLoop {
 
     /// Checks at every tick whether the replica's loop is stalled.
     pub(crate) fn watch_replica(&mut self, now: Instant) {
-        let (before, iterations) = (&self.stall, self.queues.iterations.load(Ordering::Relaxed));
-        let longer = before.length + now.since(before.checked_at).min(TICK_MAX);
+        let before = &self.stall;
+        let iterations = self.queues.iterations.load(Ordering::Relaxed);
+        let longer = before.length + now.since(before.checked_at).min(MAX_STALL_PER_TICK);
         let length = if iterations == before.iterations { longer } else { Duration::ZERO };
         let arrivals = [self.queues.commits.arrived(), before.arrivals[0]];
         self.stall = ReplicaStall { iterations, checked_at: now, length, arrivals };
-        if length >= STALL_MIN {
+        if length >= STALL_THRESHOLD {
             self.frontend.replica_stalled(length);
         }
     }
 
     /// Returns the published tree, after everything that it shows was reported to the frontend.
-    pub(crate) fn up_to_date(&mut self) -> (&mut Frontend, TreeRef<'_>) {
-        let ClientLoop { frontend, index, queues, published_tree, early, batches, stall, .. } = self;
-        let (arrived, processed) = (queues.commits.arrived(), queues.commits.processed());
-        frontend.hold_reads(Some(arrived).filter(|_| arrived > processed && !stall.is_overdue(processed)));
+    pub(crate) fn catch_up(&mut self) -> (&mut Frontend, TreeRef<'_>) {
+        let ClientLoop { frontend, index, queues, published_tree, unpublished_batch, batches, stall, .. } = self;
+        let arrived = queues.commits.arrived();
+        let processed = queues.commits.processed();
+        let must_hold = arrived > processed && !stall.is_overdue(processed);
+        frontend.hold_reads(must_hold.then_some(arrived));
         let copy = published_tree.read();
-        let shown = copy.version();
+        let tree_version = copy.version();
         let tree = TreeRef::Published(copy);
-        while let Some((number, batch)) = early.take().or_else(|| queues.next_batch(*index)) {
-            if number > shown {
+        while let Some((number, batch)) = unpublished_batch.take().or_else(|| queues.next_batch(*index)) {
+            if number > tree_version {
                 // The replica is between handing out and publishing; it wakes this executor after that, if need be.
-                *early = Some((number, batch));
+                *unpublished_batch = Some((number, batch));
                 break;
             }
             batches.push(batch);
@@ -177,7 +183,7 @@ mod tests {
             index: 0,
             queues: Arc::clone(&queues),
             published_tree,
-            early: None,
+            unpublished_batch: None,
             batches: Vec::new(),
             requests,
             stall,
@@ -222,7 +228,7 @@ mod tests {
             index: 0,
             queues: Arc::clone(&queues),
             published_tree,
-            early: None,
+            unpublished_batch: None,
             batches: Vec::new(),
             requests,
             stall: ReplicaStall::default(),
@@ -232,7 +238,7 @@ mod tests {
         let mut batch = Outbox::default();
         batch.answer(&Tree::new(), trees.read().last_zxid(), Answer::Close { conn });
         drop(trees.write().expect("equal copies"));
-        queues.hand_out(&(1, Arc::new(batch.take().expect("an answer"))), || {
+        queues.distribute(&(1, Arc::new(batch.take().expect("an answer"))), || {
             clients.iterate(Instant(2));
             assert!(clients.frontend.next_output().is_none(), "it is too early");
             trees.publisher().publish(Changes { replacement: Some(Box::new(Tree::new())), transactions: None });

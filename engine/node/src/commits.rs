@@ -1,5 +1,5 @@
-//! Tracks input that may commit transactions, from its arrival at the server until the replica has published its effects. Reads
-//! at client executors wait for that.
+//! Tracks input that may commit transactions, from its arrival at the server until the replica has published its
+//! effects. Reads at client executors wait for that.
 
 use ringkeeper_core::replica::Input;
 use ringkeeper_core::zab::Message;
@@ -15,26 +15,26 @@ pub(crate) fn may_commit(input: &Input) -> bool {
     }
 }
 
-/// Each field is the number of an arrival.
+/// Arrivals of such input are numbered from 1. Each field is the highest number that has reached a stage.
 #[derive(Default)]
 pub(crate) struct Commits {
     last_arrival: AtomicU64,
-    /// The last one that a client executor has seen in the sockets of the links.
+    /// The last arrival that a client executor has seen in the sockets of the links.
     seen_unread: AtomicU64,
-    /// The links have been read since this one.
+    /// The links have been read since this arrival.
     last_read_arrival: AtomicU64,
     last_processed_arrival: AtomicU64,
 }
 
 impl Commits {
     /// Counts an arrival that the replica can take by now. Returns its number.
-    pub(crate) fn arrive(&self) -> u64 {
+    pub(crate) fn record_arrival(&self) -> u64 {
         self.last_arrival.fetch_add(1, SeqCst) + 1
     }
 
     /// Counts an arrival that is still in a socket.
-    pub(crate) fn arrive_unread(&self) {
-        self.seen_unread.fetch_max(self.arrive(), SeqCst);
+    pub(crate) fn record_unread_arrival(&self) {
+        self.seen_unread.fetch_max(self.record_arrival(), SeqCst);
     }
 
     pub(crate) fn arrived(&self) -> u64 {
@@ -52,7 +52,8 @@ impl Commits {
 
     /// Returns the last arrival up to which the replica can take all of them.
     pub(crate) fn available(&self) -> u64 {
-        let (arrived, read) = (self.arrived(), self.last_read_arrival.load(SeqCst));
+        let arrived = self.arrived();
+        let read = self.last_read_arrival.load(SeqCst);
         if self.seen_unread.load(SeqCst) > read { read } else { arrived }
     }
 
@@ -60,7 +61,7 @@ impl Commits {
         self.last_processed_arrival.load(SeqCst)
     }
 
-    /// Returns true if that is progress.
+    /// Records that the effects of all arrivals up to this one are published. Returns true if the number has advanced.
     pub(crate) fn set_processed(&self, arrivals: u64) -> bool {
         self.last_processed_arrival.fetch_max(arrivals, SeqCst) < arrivals
     }

@@ -1,4 +1,4 @@
-//! Counters behind the frontends, for monitoring: the replica, its log, and its part in the ensemble. They are plain numbers, as
+//! Monitoring counters of the replica, its log, its role and its learners. They are plain numbers, as
 //! atomic ones would cost every request something: monitoring asks each executor for its own.
 
 use crate::ReplicaIo;
@@ -20,7 +20,7 @@ pub struct ReplicaIoMeasures {
     /// Durations of the stages of writes.
     pub stages: StageMeasures,
     pub log: LogMeasures,
-    /// Changes of this server's part in the ensemble.
+    /// Changes of this server's role in the ensemble.
     pub role: RoleMeasures,
     /// Durations of the snapshots that were taken, in nanoseconds.
     pub snapshots: Histogram,
@@ -41,7 +41,7 @@ pub struct Learner {
     pub status: LearnerStatus,
     /// Number of transactions of the current epoch that it has not acknowledged.
     pub lag_transactions: u64,
-    /// Time for which it has lacked the first of them.
+    /// Age of the oldest of those transactions.
     pub lag: Duration,
 }
 
@@ -89,14 +89,15 @@ impl ReplicaIo {
         self.role_log.measures = RoleMeasures { since: self.role_log.measures.since, ..RoleMeasures::default() };
         self.role_log.counts = SyncCounts::default();
         self.slowness.gaps.clear();
-        (self.snapshot_times, self.snapshot_failures) = (Histogram::default(), 0);
+        self.snapshot_times = Histogram::default();
+        self.snapshot_failures = 0;
     }
 
     /// Returns the servers that follow this one, while it leads.
     pub fn learners(&self, now: Instant, proposed: Zxid) -> Vec<Learner> {
         let learner = |status: LearnerStatus| {
-            let lag_transactions = lacking(status.acked, proposed);
-            let since = if lag_transactions == 0 { None } else { self.timeline.lacking_since(status.acked) };
+            let lag_transactions = count_unacknowledged(status.acked, proposed);
+            let since = if lag_transactions == 0 { None } else { self.timeline.unacknowledged_since(status.acked) };
             Learner { status, lag_transactions, lag: since.map_or(Duration::ZERO, |since| now.since(since)) }
         };
         self.replica.learners().into_iter().map(learner).collect()
@@ -110,7 +111,7 @@ impl ReplicaIo {
 
 /// Returns the number of transactions between the last acknowledged one and the last proposed one. If the former is of
 /// an earlier epoch, the number that followed it there is unknown: only those of the current epoch count.
-fn lacking(acked: Zxid, proposed: Zxid) -> u64 {
+fn count_unacknowledged(acked: Zxid, proposed: Zxid) -> u64 {
     match acked.epoch() == proposed.epoch() {
         true => proposed.0.saturating_sub(acked.0),
         false => u64::from(proposed.counter()),
@@ -132,7 +133,7 @@ mod tests {
             (at(1, 2), at(4, 0), 0),
             (Zxid::ZERO, at(1, 7), 7),
         ] {
-            assert_eq!(lacking(acked, proposed), lag_transactions, "{acked} of {proposed}");
+            assert_eq!(count_unacknowledged(acked, proposed), lag_transactions, "{acked} of {proposed}");
         }
     }
 }

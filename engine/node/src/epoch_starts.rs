@@ -1,5 +1,6 @@
-//! The file with the fingerprint of each epoch's first transaction, for the part of the history that only a snapshot has.
-//! It lets servers compare histories that their logs have dropped. A server without it only detects less.
+//! The file with the fingerprint of each epoch's first transaction, for the part of the history that only a snapshot
+//! has. It lets servers compare histories that their logs have dropped. The file is optional: without it, a server
+//! detects fewer divergences.
 
 use crate::ReplicaIo;
 use crate::local_snapshot::LocalSnapshot;
@@ -13,11 +14,12 @@ use ringkeeper_txnlog::log::Pending;
 use std::io;
 use std::time::Duration;
 
-const NAME: &str = "epoch-starts";
-const TEMPORARY: &str = "epoch-starts.tmp";
+const FILE_NAME: &str = "epoch-starts";
+const TEMP_FILE_NAME: &str = "epoch-starts.tmp";
 const FORMAT: u64 = 1;
-const WORD: usize = size_of::<u64>();
-/// Interval at which the file is brought up to date without a new snapshot: a learner inherits its leader's fingerprints.
+const WORD_BYTES: usize = size_of::<u64>();
+/// Interval at which the file is brought up to date without a new snapshot: a learner inherits its leader's
+/// fingerprints.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -38,7 +40,8 @@ impl Record {
 
     fn decode(block: &[u8; BLOCK]) -> Option<Record> {
         let (content, _) = block.split_last_chunk().filter(|(content, crc)| crc32c(content).to_le_bytes() == **crc)?;
-        let mut rows = content.chunks_exact(3 * WORD).map(|row| [0, WORD, 2 * WORD].map(|at| u64_at(row, at)));
+        let mut rows =
+            content.chunks_exact(3 * WORD_BYTES).map(|row| [0, WORD_BYTES, 2 * WORD_BYTES].map(|at| u64_at(row, at)));
         let [FORMAT, ensemble, count] = rows.next()? else { return None };
         let starts = rows.take(count as usize).map(|[prev, zxid, origin]| Fingerprint {
             prev: Zxid(prev),
@@ -49,14 +52,16 @@ impl Record {
     }
 
     fn write(&self, disk: &dyn Disk) -> io::Result<()> {
-        replace_file(disk, (TEMPORARY, NAME), &self.encode())
+        replace_file(disk, (TEMP_FILE_NAME, FILE_NAME), &self.encode())
     }
 }
 
-/// Returns the stored fingerprints through the snapshot that a start has loaded. The file may be a leftover of other data.
+/// Returns the stored fingerprints through the snapshot that a start has loaded. The file may be a leftover of other
+/// data.
 pub(crate) fn load(disk: &dyn Disk, ensemble: u64, snapshot: Zxid) -> impl Iterator<Item = Fingerprint> + use<> {
     let mut block = [0; BLOCK];
-    let record = disk.open(NAME).and_then(|file| file.read_at(0, &mut block)).ok().and_then(|_| Record::decode(&block));
+    let record =
+        disk.open(FILE_NAME).and_then(|file| file.read_at(0, &mut block)).ok().and_then(|_| Record::decode(&block));
     let starts = record.filter(|record| record.ensemble == ensemble).unwrap_or_default().starts;
     starts.into_iter().filter(move |start| start.zxid <= snapshot)
 }
@@ -68,7 +73,8 @@ pub(crate) struct EpochStarts {
     stored: Option<Record>,
     job: Option<Pending<io::Result<()>>>,
     /// Time of the last check, and the newest snapshot then.
-    checked: (Instant, Zxid),
+    checked_at: Instant,
+    checked_snapshot: Zxid,
 }
 
 impl ReplicaIo {
@@ -77,15 +83,19 @@ impl ReplicaIo {
         // The log releases nothing for a snapshot before that is complete.
         let Some(snapshot) = self.snapshot.as_ref().map(LocalSnapshot::zxid).or(self.newest_snapshot()) else { return };
         let file = &mut self.epoch_starts;
-        if file.checked.1 == snapshot && self.now.since(file.checked.0) < CHECK_INTERVAL {
+        if file.checked_snapshot == snapshot && self.now.since(file.checked_at) < CHECK_INTERVAL {
             return;
         }
         if let Some(job) = &file.job {
             let Some(result) = job.take() else { return };
             // The log reports a disk that is full or fails. Here it is enough to try again.
-            file.stored.take_if(|_| !matches!(result, Ok(Ok(()))));
+            if !matches!(result, Ok(Ok(()))) {
+                file.stored = None;
+            }
         }
-        (file.job, file.checked) = (None, (self.now, snapshot));
+        file.job = None;
+        file.checked_at = self.now;
+        file.checked_snapshot = snapshot;
         let record =
             Record { ensemble: self.replica.ensemble_id(), starts: self.replica.epoch_starts(snapshot).to_vec() };
         if file.stored.as_ref() != Some(&record) && !self.replica.is_quarantined() {
@@ -110,7 +120,7 @@ mod tests {
         assert_eq!(loaded(7, 9), [start(3), start(9)]);
         assert_eq!(loaded(7, 8), [start(3)]);
         assert_eq!(loaded(5, 9), []);
-        disk.flip(NAME, 40, 0);
+        disk.flip(FILE_NAME, 40, 0);
         assert_eq!(loaded(7, 9), []);
     }
 }

@@ -105,7 +105,7 @@ impl EventLoop {
     pub fn reading(&mut self) -> (&mut Frontend, TreeRef<'_>) {
         match self {
             EventLoop::Whole(replica, frontend) => (frontend, replica.tree()),
-            EventLoop::Clients(clients) => clients.up_to_date(),
+            EventLoop::Clients(clients) => clients.catch_up(),
             EventLoop::Replica(_) => panic!("the replica's executor has no connections"),
         }
     }

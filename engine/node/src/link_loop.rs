@@ -20,19 +20,19 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicI64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
-/// Received bytes that the replica has not taken, from which on further ones stay in the sockets.
+/// The links stop reading when the replica has this many received bytes waiting.
 const CONGESTED_BYTES: usize = 8 << 20;
 
 /// A call of the replica to its links.
 enum Command {
-    /// For the link to a peer that has this number.
+    /// A command for one link, identified by its peer and its number in [`LinkNumbers`].
     Link(ServerId, u64, LinkCommand),
     SetMembers(Box<Membership>),
     UseConfiguredMembers,
     StopDialling(ServerSet),
     TolerateSilence(ServerSet),
     RecordAddresses,
-    IsMember,
+    MarkAsMember,
 }
 
 enum LinkCommand {
@@ -108,7 +108,9 @@ impl LinkLoop {
         }
         // This comes before the commands: the numbers must include every link that has come up.
         let has_inputs = self.pass_inputs();
-        unread.into_iter().for_each(|arrivals| self.queues.executors.commits.set_read(arrivals));
+        if let Some(arrivals) = unread {
+            self.queues.executors.commits.set_read(arrivals);
+        }
         if has_inputs || unread.is_some() {
             self.queues.executors.wake(REPLICA);
         }
@@ -118,13 +120,13 @@ impl LinkLoop {
         self.links.flush();
     }
 
-    /// Updates what the replica may ask about the links. The driver calls it every few milliseconds.
+    /// Publishes the links' problems for the replica's status. The driver calls it every few milliseconds.
     pub fn tick(&self) {
         let contradictions = self.links.contradictions();
         *self.queues.contradictions.lock().unwrap_or_else(PoisonError::into_inner) = contradictions;
     }
 
-    /// Returns false if there are none.
+    /// Queues the received inputs for the replica. Returns false if there are none.
     fn pass_inputs(&mut self) -> bool {
         let mut inputs = Vec::new();
         self.links.deliver(&mut inputs);
@@ -133,11 +135,12 @@ impl LinkLoop {
             return false;
         }
         inputs.iter().for_each(|input| self.numbers.count(input));
-        let (bytes, may_commit) = (inputs.iter().map(memory_of).sum(), inputs.iter().any(may_commit));
+        let bytes = inputs.iter().map(memory_of).sum();
+        let may_commit = inputs.iter().any(may_commit);
         self.queues.input_bytes.fetch_add(bytes, Ordering::Relaxed);
         self.queues.inputs.push((inputs, bytes));
         if may_commit {
-            self.queues.executors.commits.arrive();
+            self.queues.executors.commits.record_arrival();
         }
         true
     }
@@ -153,7 +156,7 @@ impl LinkLoop {
             Command::StopDialling(peers) => self.links.stop_dialling(peers),
             Command::TolerateSilence(peers) => self.links.tolerate_silence(peers),
             Command::RecordAddresses => self.links.record_addresses(),
-            Command::IsMember => self.links.is_member(),
+            Command::MarkAsMember => self.links.mark_as_member(),
         }
     }
 }
@@ -198,7 +201,8 @@ impl QueuedLinks {
 
 impl PeerLinks for QueuedLinks {
     fn deliver(&self, inputs: &mut Vec<Input>) {
-        let (mut numbers, mut ended) = (self.numbers.borrow_mut(), self.ended_links.borrow_mut());
+        let mut numbers = self.numbers.borrow_mut();
+        let mut ended = self.ended_links.borrow_mut();
         // What arrives meanwhile is left to the next iteration, or this one might never end.
         for _ in 0..self.queues.inputs.len() {
             let Some((arrived, bytes)) = self.queues.inputs.pop() else { break };
@@ -257,8 +261,8 @@ impl PeerLinks for QueuedLinks {
         self.push_for_link(peer, LinkCommand::Reject);
     }
 
-    fn is_member(&self) {
-        self.push(Command::IsMember);
+    fn mark_as_member(&self) {
+        self.push(Command::MarkAsMember);
     }
 
     fn contradictions(&self) -> Vec<String> {

@@ -23,7 +23,7 @@ const SLICE_NODES_MAX: usize = 4096;
 pub(crate) struct LocalSnapshot {
     began_at: Instant,
     slice_nodes: usize,
-    longest: Duration,
+    longest_slice: Duration,
     bytes: u64,
     head: SnapshotHead,
     is_tree_walked: bool,
@@ -45,7 +45,7 @@ impl ReplicaIo {
     /// Begins a snapshot of the tree as it is now.
     pub(crate) fn begin_snapshot(&mut self, tree: &mut Tree, copy: usize, clock: &dyn Clock) {
         if tree.snapshot_running().is_some() || self.walked_copy().is_some() {
-            // One that was requested is running; the log can wait for the next until as much again is logged.
+            // A requested snapshot is already running, so this periodic one is skipped.
             self.inputs.push(Input::SnapshotEnded);
             return;
         }
@@ -67,13 +67,13 @@ impl ReplicaIo {
             self.inputs.push(Input::SnapshotEnded);
             return;
         }
-        // It has all that was applied when another one was requested.
+        // This snapshot also satisfies a pending request.
         self.snapshot_wanted = false;
         tracing::debug!(zxid = %head.zxid, nodes = head.nodes, "snapshot started");
         self.snapshot = Some(LocalSnapshot {
             began_at: clock.now(),
             slice_nodes: SLICE_NODES,
-            longest: Duration::ZERO,
+            longest_slice: Duration::ZERO,
             bytes: 0,
             head,
             is_tree_walked: false,
@@ -127,12 +127,12 @@ impl ReplicaIo {
         let began = clock.now();
         let mut bytes = log.snapshot_buffer();
         let last = tree.snapshot_slice(progress.slice_nodes, &mut bytes);
-        progress.sliced(clock.now().since(began), bytes.len());
+        progress.record_slice(clock.now().since(began), bytes.len());
         progress.is_tree_walked = last;
         log.snapshot_chunk(Chunk::State(bytes), last);
     }
 
-    /// Aborts a walk whose purpose was given up, when the copy that it goes through is lent.
+    /// Aborts the walk of a failed or cancelled snapshot, if it is on this copy of the tree.
     pub(crate) fn drop_abandoned_walk(&mut self, tree: &mut Tree, copy: usize) {
         if self.abandoned_walks.remove(&copy) {
             tree.snapshot_abort();
@@ -143,11 +143,12 @@ impl ReplicaIo {
     pub(crate) fn snapshot_ended(&mut self, now: Instant, failure: Option<&str>) {
         let Some(progress) = self.snapshot.take() else { return };
         let took = now.since(progress.began_at);
-        let (zxid, ms) = (progress.head.zxid, took.as_millis() as u64);
+        let zxid = progress.head.zxid;
+        let ms = took.as_millis() as u64;
         match failure {
             None => {
                 self.snapshot_times.record_time(took);
-                let longest_slice_us = progress.longest.as_micros() as u64;
+                let longest_slice_us = progress.longest_slice.as_micros() as u64;
                 let (nodes, bytes) = (progress.head.nodes, progress.bytes);
                 tracing::info!(%zxid, nodes, bytes, ms, longest_slice_us, "snapshot taken");
             }
@@ -170,8 +171,8 @@ impl LocalSnapshot {
     }
 
     /// Records the duration of the last slice, and adapts the size of the next one.
-    fn sliced(&mut self, took: Duration, bytes: usize) {
-        self.longest = self.longest.max(took);
+    fn record_slice(&mut self, took: Duration, bytes: usize) {
+        self.longest_slice = self.longest_slice.max(took);
         self.bytes += bytes as u64;
         let nodes = if took > SLICE_TIME { self.slice_nodes / 2 } else { self.slice_nodes + self.slice_nodes / 8 };
         self.slice_nodes = nodes.clamp(SLICE_NODES_MIN, SLICE_NODES_MAX);

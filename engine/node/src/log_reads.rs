@@ -8,22 +8,22 @@ use ringkeeper_core::zab::{LogOutcome, LogRead};
 use ringkeeper_txnlog::reader::{LogReader, ReadOutcome, ReadTicket};
 use std::collections::BTreeMap;
 
-/// Size of the log, in uncompressed blocks of a snapshot (64 MiB in all), that is always read rather than a snapshot sent,
-/// for which the learner must give up its own, and its clients' connections.
-const READ_ANYWAY_BLOCKS: u64 = 256;
+/// Up to this size, the log is always preferred to a snapshot, which makes the learner discard its tree and disconnect
+/// its clients. The unit is uncompressed snapshot blocks (64 MiB in all).
+const ALWAYS_READ_BLOCKS: u64 = 256;
 
 /// Reads of the log, by learner.
 #[derive(Default)]
-pub(crate) struct LogReads(BTreeMap<ServerId, Reading>);
+pub(crate) struct LogReads(BTreeMap<ServerId, LearnerReads>);
 
 /// Reads for one learner, one at a time: requests of a learner from an earlier epoch must not pile up before a slow
 /// disk.
 #[derive(Default)]
-struct Reading {
+struct LearnerReads {
     /// Position at which the last read ended.
     reader: LogReader,
-    under_way: Option<(ReadTicket, Request)>,
-    /// Request that came meanwhile; the newest one counts.
+    in_flight: Option<(ReadTicket, Request)>,
+    /// The newest request that has arrived during the read in flight.
     next: Option<Request>,
 }
 
@@ -35,8 +35,8 @@ struct Request {
 }
 
 impl ReplicaIo {
-    /// Begins to read the log, unless sending a full snapshot is clearly cheaper. One that exists always is for a learner
-    /// without transactions, which has nothing to give up for it.
+    /// Begins to read the log, unless sending a full snapshot is clearly cheaper. An existing snapshot is always
+    /// cheaper for an empty learner, which has nothing to discard.
     pub(crate) fn read_log(&mut self, read: LogRead, tree: &Tree) {
         let is_empty = read.after == Zxid::ZERO && self.newest_snapshot() > Some(Zxid::ZERO);
         if read.first && is_empty {
@@ -48,31 +48,33 @@ impl ReplicaIo {
 
     fn start_read(&mut self, request: Request) {
         let read = request.read;
-        let reading = self.reads.0.entry(read.learner).or_default();
-        if reading.under_way.is_some() {
-            reading.next = Some(request);
+        let reads = self.reads.0.entry(read.learner).or_default();
+        if reads.in_flight.is_some() {
+            reads.next = Some(request);
             return;
         }
         if read.first {
-            reading.reader = LogReader::with_fingerprint();
+            reads.reader = LogReader::with_fingerprint();
         }
-        let reader = reading.reader.clone();
+        let reader = reads.reader.clone();
         let ticket = self.log().read_after(&reader, read.after, read.bytes);
-        self.reads.0.entry(read.learner).or_default().under_way = Some((ticket, request));
+        self.reads.0.entry(read.learner).or_default().in_flight = Some((ticket, request));
     }
 
     /// Returns true if the log after a transaction is so long that a new snapshot is cheaper. It is measured in whole
     /// segments behind the one that a read begins in.
     pub(crate) fn is_log_too_long(&mut self, after: Zxid, tree: &Tree) -> bool {
-        let read_anyway = READ_ANYWAY_BLOCKS * self.log().snapshot_config().block_bytes as u64;
-        self.can_take_snapshots() && self.log().bytes_behind(after) > read_anyway.max(tree.approximate_memory())
+        let always_read_bytes = ALWAYS_READ_BLOCKS * self.log().snapshot_config().block_bytes as u64;
+        self.can_take_snapshots() && self.log().bytes_behind(after) > always_read_bytes.max(tree.approximate_memory())
     }
 
-    pub(crate) fn log_was_read(&mut self, ticket: ReadTicket, outcome: ReadOutcome) {
-        let is_it = |reading: &&mut Reading| reading.under_way.as_ref().is_some_and(|(asked, _)| *asked == ticket);
-        let Some(reading) = self.reads.0.values_mut().find(is_it) else { return };
-        let Some((_, Request { read, is_too_expensive })) = reading.under_way.take() else { return };
-        let (next, fingerprint) = (reading.next.take(), reading.reader.fingerprint().filter(|_| read.first));
+    pub(crate) fn on_log_read(&mut self, ticket: ReadTicket, outcome: ReadOutcome) {
+        let has_ticket =
+            |reads: &&mut LearnerReads| reads.in_flight.as_ref().is_some_and(|(pending, _)| *pending == ticket);
+        let Some(reads) = self.reads.0.values_mut().find(has_ticket) else { return };
+        let Some((_, Request { read, is_too_expensive })) = reads.in_flight.take() else { return };
+        let next = reads.next.take();
+        let fingerprint = if read.first { reads.reader.fingerprint() } else { None };
         let outcome = match outcome {
             ReadOutcome::Frames(_) if is_too_expensive => LogOutcome::TooExpensive(fingerprint),
             ReadOutcome::Frames(batch) => LogOutcome::Frames(batch, fingerprint),

@@ -1,5 +1,6 @@
-//! Saves committed transactions that the other servers have lost in a power failure, which a `log.durability` other than
-//! `always` allows. The server then takes its leader's snapshot. A loss that no power failure explains quarantines it.
+//! Saves committed transactions that the other servers have lost in a power failure, which a `log.durability` other
+//! than `always` allows. The server then takes its leader's snapshot. A loss that no power failure explains quarantines
+//! it.
 
 use crate::ReplicaIo;
 use ringkeeper_core::defect::inject_bug;
@@ -18,10 +19,11 @@ use std::time::Duration;
 /// Longest time for which a kernel or a device is believed to keep a write in its cache. Linux's default is 30 s.
 pub const WRITE_BACK: Duration = Duration::from_secs(300);
 /// Time that an fsync may take.
-const SLOW_FSYNC: Duration = Duration::from_secs(30);
-/// A server fsyncs each segment that it leaves, so it loses at most one. Smaller batches make this many of that here.
+const MAX_FSYNC_TIME: Duration = Duration::from_secs(30);
+/// A server fsyncs each segment that it leaves, so it loses at most one. The same transactions may fill this many
+/// segments here, if they were written in smaller batches.
 const MAX_SEGMENTS: u64 = 3;
-const TEMPORARY: &str = "lost.tmp";
+const TEMP_FILE_NAME: &str = "lost.tmp";
 
 pub(crate) enum Saving {
     Reading { lost: LostWrites, ticket: ReadTicket, reader: LogReader, max_span: Duration },
@@ -41,7 +43,7 @@ impl ReplicaIo {
         let segment_bytes = log.config().segment_bytes;
         let is_small = log.bytes_behind(lost.after) <= MAX_SEGMENTS * segment_bytes;
         let max_span = match log.config().durability {
-            Durability::Interval(interval) if is_small => interval + SLOW_FSYNC,
+            Durability::Interval(interval) if is_small => interval + MAX_FSYNC_TIME,
             Durability::Os if is_small => WRITE_BACK,
             _ => return self.inputs.push(Input::LostWritesSaved(LossOutcome::Unexplained)),
         };
@@ -50,7 +52,7 @@ impl ReplicaIo {
         self.lost_writes = Some(Saving::Reading { lost, ticket, reader, max_span });
     }
 
-    pub(crate) fn lost_writes_read(&mut self, outcome: &ReadOutcome) {
+    pub(crate) fn on_lost_writes_read(&mut self, outcome: &ReadOutcome) {
         let Some(Saving::Reading { lost, reader, max_span, .. }) = self.lost_writes.take() else { return };
         let is_same_history =
             lost.fingerprint.zip(reader.fingerprint()).is_none_or(|(theirs, own)| !own.contradicts(&theirs));
@@ -62,7 +64,8 @@ impl ReplicaIo {
             }
             _ => return self.inputs.push(Input::LostWritesSaved(LossOutcome::Unexplained)),
         };
-        let (disk, ensemble) = (self.log().data_dir(), self.replica.ensemble_id());
+        let disk = self.log().data_dir();
+        let ensemble = self.replica.ensemble_id();
         self.lost_writes =
             Some(Saving::Writing(self.log().run_job("lost-writes", move || save(&*disk, &batch, ensemble))));
     }
@@ -84,10 +87,11 @@ fn span(batch: &FrameBatch) -> Duration {
 
 fn save(disk: &dyn Disk, batch: &FrameBatch, ensemble: u64) -> LossOutcome {
     let name = format!("lost.{:016x}-{:016x}", batch.first().0, batch.last().0);
-    let (file, transactions) = (disk.describe(&name), batch.count());
+    let file = disk.describe(&name);
+    let transactions = batch.count();
     if let Err(error) = write(disk, &name, batch, ensemble) {
         // A leftover is overwritten by the next attempt.
-        let _ = disk.remove(TEMPORARY);
+        let _ = disk.remove(TEMP_FILE_NAME);
         tracing::error!(file, %error, "cannot save the transactions that the other servers have lost: trying again");
         return LossOutcome::Failed;
     }
@@ -101,9 +105,11 @@ fn save(disk: &dyn Disk, batch: &FrameBatch, ensemble: u64) -> LossOutcome {
 }
 
 fn write(disk: &dyn Disk, name: &str, batch: &FrameBatch, ensemble: u64) -> io::Result<()> {
-    let (frames, bytes, wall) = (batch.count().into(), batch.as_bytes().len() as u64, batch.last_frame().wall());
+    let frames = batch.count().into();
+    let bytes = batch.as_bytes().len() as u64;
+    let wall = batch.last_frame().wall();
     let head = Head { prev: batch.prev(), last: batch.last(), frames, bytes, ensemble, wall };
     let mut content = [&head.encode()[..], batch.as_bytes()].concat();
     content.resize(content.len().next_multiple_of(BLOCK), 0);
-    replace_file(disk, (TEMPORARY, name), &content)
+    replace_file(disk, (TEMP_FILE_NAME, name), &content)
 }

@@ -1,8 +1,8 @@
 //! Decides whether an event loop is *stalling*: it makes next to no progress, in one long stall or in many short ones.
 //!
 //! Each loop has a debt. Time adds to it, and work pays it off [`WORK_FACTOR`] times as fast. The loop is stalling from
-//! a debt of [`HUNG_AFTER`] until it has paid off everything. CPU time is work, so that expensive requests cannot depose
-//! a leader; it counts only when the iteration ends, so that an endless loop is a stall too.
+//! a debt of [`HUNG_AFTER`] until it has paid off everything. CPU time is work, so that expensive requests cannot
+//! depose a leader; it counts only when the iteration ends, so that an endless loop is a stall too.
 
 use crate::{Clock, HUNG_AFTER};
 use ringkeeper_core::ids::Instant;

@@ -2,8 +2,8 @@
 //! is read while the other is written (left-right).
 //!
 //! The writer applies an iteration's transactions to the copy without readers, publishes it, and catches the other copy
-//! up when it next writes. A whole iteration, and with it a whole multi, appears at once. The copies share their values,
-//! and catching up costs a fraction of applying.
+//! up when it next writes. A whole iteration, and with it a whole multi, appears at once. The copies share their
+//! values, and catching up costs a fraction of applying.
 //!
 //! Neither side ever waits for a lock. Readers take the published copy, which is not written. If readers still hold the
 //! other one, the writer goes without it, and the last of them wakes it.
@@ -32,7 +32,7 @@ pub(crate) enum Trees {
 /// A tree to be read. Hold it for one batch of requests, never across an await: committed transactions may be waiting.
 pub enum TreeRef<'a> {
     Only(&'a Tree),
-    Published(Reading<'a>),
+    Published(PublishedGuard<'a>),
 }
 
 /// A tree to be written.
@@ -128,14 +128,14 @@ impl Trees {
         }
     }
 
-    /// Returns the tree to write to, with everything that was written before, and the index of its copy. Returns `None` while
-    /// readers hold that copy; the replica's executor is woken when they have left.
+    /// Returns the tree to write to, with everything that was written before, and the index of its copy. Returns `None`
+    /// while readers hold that copy; the replica's executor is woken when they have left.
     pub(crate) fn write(&mut self) -> Result<Option<(TreeMut<'_>, usize)>, Halted> {
         match self {
             Trees::One(tree) => Ok(Some((TreeMut::Only(tree), 0))),
             Trees::Two(publisher) => {
-                let at = publisher.written();
-                Ok(publisher.write()?.map(|tree| (TreeMut::Unpublished(tree), at)))
+                let index = publisher.write_index();
+                Ok(publisher.write()?.map(|tree| (TreeMut::Unpublished(tree), index)))
             }
         }
     }
@@ -144,7 +144,7 @@ impl Trees {
     /// copies swap roles.
     pub(crate) fn write_copy(&mut self, wanted: Option<usize>) -> Result<Option<(TreeMut<'_>, usize)>, Halted> {
         if let Trees::Two(publisher) = self
-            && wanted.is_some_and(|copy| copy != publisher.written())
+            && wanted.is_some_and(|copy| copy != publisher.write_index())
         {
             if publisher.write()?.is_none() {
                 return Ok(None);
@@ -167,7 +167,7 @@ impl Trees {
     }
 }
 
-struct Copy {
+struct TreeCopy {
     tree: RwLock<Tree>,
     /// Number of times that a copy had been published with changes when this one was.
     version: AtomicU64,
@@ -178,7 +178,7 @@ struct Copy {
 }
 
 struct Copies {
-    copies: [Copy; 2],
+    copies: [TreeCopy; 2],
     /// Index of the copy that is read.
     published_index: AtomicUsize,
     queues: Arc<Queues>,
@@ -186,10 +186,10 @@ struct Copies {
 
 impl Copies {
     /// Wakes the writer if it waits for the copy that a reader has just left.
-    fn left(&self, at: usize) {
+    fn wake_writer(&self, index: usize) {
         // Pairs with the fence in `Publisher::write`: either the writer finds the copy free, or this finds the flag.
         fence(Ordering::SeqCst);
-        let is_awaited = &self.copies[at].is_awaited;
+        let is_awaited = &self.copies[index].is_awaited;
         if is_awaited.load(Ordering::Relaxed) && is_awaited.swap(false, Ordering::Relaxed) {
             self.queues.wake(REPLICA);
         }
@@ -197,34 +197,38 @@ impl Copies {
 }
 
 /// A reader's hold on a copy.
-pub struct Reading<'a> {
-    /// Dropped before `read_guard`.
+pub struct PublishedGuard<'a> {
+    /// Dropped before `wake_on_drop`.
     tree: RwLockReadGuard<'a, Tree>,
-    read_guard: ReadGuard<'a>,
+    wake_on_drop: WakeOnDrop<'a>,
 }
 
-struct ReadGuard<'a>(&'a Copies, usize);
+/// Wakes a waiting writer after the read lock has been released.
+struct WakeOnDrop<'a> {
+    copies: &'a Copies,
+    index: usize,
+}
 
-impl Drop for ReadGuard<'_> {
+impl Drop for WakeOnDrop<'_> {
     fn drop(&mut self) {
-        self.0.left(self.1);
+        self.copies.wake_writer(self.index);
     }
 }
 
-impl Reading<'_> {
+impl PublishedGuard<'_> {
     pub(crate) fn version(&self) -> u64 {
-        self.read_guard.0.copies[self.read_guard.1].version.load(Ordering::Relaxed)
+        self.wake_on_drop.copies.copies[self.wake_on_drop.index].version.load(Ordering::Relaxed)
     }
 }
 
-/// Keeps the writer from a copy as a reader in the middle of a request does. A driver with one thread has no other way to
-/// interleave the two.
+/// Keeps the writer from a copy as a reader in the middle of a request does. A driver with one thread has no other way
+/// to interleave the two.
 pub struct HeldTree(Arc<Copies>, usize);
 
 impl Drop for HeldTree {
     fn drop(&mut self) {
         self.0.copies[self.1].holds.fetch_sub(1, Ordering::Relaxed);
-        self.0.left(self.1);
+        self.0.wake_writer(self.1);
     }
 }
 
@@ -233,15 +237,18 @@ impl Drop for HeldTree {
 pub(crate) struct PublishedTree(Arc<Copies>);
 
 impl PublishedTree {
-    pub(crate) fn read(&self) -> Reading<'_> {
+    pub(crate) fn read(&self) -> PublishedGuard<'_> {
         let Copies { copies, published_index, .. } = &*self.0;
         loop {
-            let at = published_index.load(Ordering::Acquire);
-            // Locking fails only if the copy is not published any more. A reader that was held up for an iteration may lock
-            // it when it is written but not published yet: that state must not be seen.
-            let reading = copies[at].tree.try_read().map(|tree| Reading { tree, read_guard: ReadGuard(&self.0, at) });
+            let index = published_index.load(Ordering::Acquire);
+            // Locking fails only if the copy is not published any more. A reader that was held up for an iteration may
+            // lock it when it is written but not published yet: that state must not be seen.
+            let reading = copies[index]
+                .tree
+                .try_read()
+                .map(|tree| PublishedGuard { tree, wake_on_drop: WakeOnDrop { copies: &self.0, index } });
             if let Ok(reading) = reading
-                && published_index.load(Ordering::Acquire) == at
+                && published_index.load(Ordering::Acquire) == index
             {
                 return reading;
             }
@@ -250,16 +257,16 @@ impl PublishedTree {
     }
 
     pub(crate) fn hold(&self) -> HeldTree {
-        let at = self.read().read_guard.1;
-        self.0.copies[at].holds.fetch_add(1, Ordering::Relaxed);
-        HeldTree(Arc::clone(&self.0), at)
+        let index = self.read().wake_on_drop.index;
+        self.0.copies[index].holds.fetch_add(1, Ordering::Relaxed);
+        HeldTree(Arc::clone(&self.0), index)
     }
 }
 
 /// The writing side of two copies.
 pub(crate) struct Publisher {
     published_tree: PublishedTree,
-    behind: Option<Changes>,
+    pending_changes: Option<Changes>,
     replaced_tree: Option<Box<Tree>>,
     /// Version of the published copy.
     version: u64,
@@ -268,14 +275,14 @@ pub(crate) struct Publisher {
 impl Publisher {
     fn new(mut tree: Tree, queues: Arc<Queues>) -> Publisher {
         tree.begin_journal();
-        let copies = [tree.twin(), tree].map(|tree| Copy {
+        let copies = [tree.twin(), tree].map(|tree| TreeCopy {
             tree: RwLock::new(tree),
             version: AtomicU64::new(0),
             is_awaited: AtomicBool::new(false),
             holds: AtomicUsize::new(0),
         });
         let published = PublishedTree(Arc::new(Copies { copies, published_index: AtomicUsize::new(0), queues }));
-        Publisher { published_tree: published, behind: None, replaced_tree: None, version: 0 }
+        Publisher { published_tree: published, pending_changes: None, replaced_tree: None, version: 0 }
     }
 
     pub(crate) fn version(&self) -> u64 {
@@ -283,7 +290,7 @@ impl Publisher {
     }
 
     /// Returns the index of the copy to write to.
-    fn written(&self) -> usize {
+    fn write_index(&self) -> usize {
         1 - self.published_tree.0.published_index.load(Ordering::Relaxed)
     }
 
@@ -292,7 +299,7 @@ impl Publisher {
     /// # Errors
     /// A transaction that the other copy has taken does not fit this one: the copies have diverged.
     fn write(&mut self) -> Result<Option<RwLockWriteGuard<'_, Tree>>, Halted> {
-        let copy = &self.published_tree.0.copies[self.written()];
+        let copy = &self.published_tree.0.copies[self.write_index()];
         let lock = || copy.tree.try_write().ok().filter(|_| copy.holds.load(Ordering::Relaxed) == 0);
         let locked = lock().or_else(|| {
             copy.is_awaited.store(true, Ordering::Relaxed);
@@ -300,7 +307,7 @@ impl Publisher {
             lock()
         });
         let Some(mut tree) = locked else { return Ok(None) };
-        let Some(Changes { replacement, transactions }) = self.behind.take() else { return Ok(Some(tree)) };
+        let Some(Changes { replacement, transactions }) = self.pending_changes.take() else { return Ok(Some(tree)) };
         if let Some(mut other) = replacement {
             std::mem::swap(&mut *tree, &mut other);
             self.replaced_tree = Some(other);
@@ -316,14 +323,14 @@ impl Publisher {
     pub(crate) fn publish(&mut self, changes: Changes) {
         self.version += 1;
         self.swap();
-        self.behind = Some(changes);
+        self.pending_changes = Some(changes);
     }
 
     fn swap(&mut self) {
-        assert!(self.behind.is_none(), "a copy is caught up before it is published");
-        let at = self.written();
-        self.published_tree.0.copies[at].version.store(self.version, Ordering::Relaxed);
-        self.published_tree.0.published_index.store(at, Ordering::Release);
+        assert!(self.pending_changes.is_none(), "a copy is caught up before it is published");
+        let index = self.write_index();
+        self.published_tree.0.copies[index].version.store(self.version, Ordering::Relaxed);
+        self.published_tree.0.published_index.store(index, Ordering::Release);
     }
 }
 

@@ -7,21 +7,22 @@ use ringkeeper_txnlog::Log;
 use ringkeeper_txnlog::disk::Disk;
 use ringkeeper_txnlog::format::BLOCK;
 
-const NAME: &str = "diverged";
+const FILE_NAME: &str = "diverged";
 
 /// Quarantines a replica whose directory has the file, or removes a file that no longer applies.
 pub(crate) fn resume(disk: &dyn Disk, replica: &mut Replica) {
-    if !disk.list().is_ok_and(|entries| entries.iter().any(|entry| entry.name == NAME)) {
+    if !disk.list().is_ok_and(|entries| entries.iter().any(|entry| entry.name == FILE_NAME)) {
         return;
     }
     let mut block = [0; BLOCK];
-    let len = disk.open(NAME).and_then(|file| file.read_at(0, &mut block)).unwrap_or(0);
+    let len = disk.open(FILE_NAME).and_then(|file| file.read_at(0, &mut block)).unwrap_or(0);
     let text = String::from_utf8_lossy(&block[..len]);
     let reason = text.split_once('\n').map_or("this server's data differs from that of a quorum", |(line, _)| line);
     if !replica.resume_quarantine(reason.to_owned())
-        && let Err(error) = disk.remove(NAME).and_then(|()| disk.sync_dir())
+        && let Err(error) = disk.remove(FILE_NAME).and_then(|()| disk.sync_dir())
     {
-        tracing::warn!(file = disk.describe(NAME), %error, "cannot remove the file: the next start will be quarantined");
+        let file = disk.describe(FILE_NAME);
+        tracing::warn!(file, %error, "cannot remove the file: the next start will be quarantined");
     }
 }
 
@@ -32,7 +33,7 @@ pub(crate) fn record(log: &Log, reason: String, halts: bool) {
 }
 
 fn write(disk: &dyn Disk, reason: &str) {
-    let file = disk.describe(NAME);
+    let file = disk.describe(FILE_NAME);
     tracing::error!(
         reason,
         file,
@@ -40,7 +41,7 @@ fn write(disk: &dyn Disk, reason: &str) {
     );
     let mut block = format!("{reason}\n").into_bytes();
     block.resize(BLOCK, b' ');
-    let written = disk.create(NAME).and_then(|file| {
+    let written = disk.create(FILE_NAME).and_then(|file| {
         disk.sync_dir()?;
         file.write_at(0, &block).and_then(|()| file.sync_data())
     });

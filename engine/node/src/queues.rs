@@ -22,7 +22,7 @@ pub(crate) enum ToReplica {
 }
 
 /// A batch, and the first version of the published tree that shows it.
-pub(crate) type Numbered = (u64, Arc<AppliedBatch>);
+pub(crate) type VersionedBatch = (u64, Arc<AppliedBatch>);
 
 /// What a client loop wants to be woken for, besides the replies to its clients.
 #[derive(Default)]
@@ -38,7 +38,7 @@ struct Interests {
 /// Queues between the replica's executor and those of client loops. Unused with `client.cores=0`.
 pub struct Queues {
     to_replica: SegQueue<ToReplica>,
-    to_clients: Box<[SegQueue<Numbered>]>,
+    to_clients: Box<[SegQueue<VersionedBatch>]>,
     interests: Box<[Interests]>,
     pub(crate) commits: Commits,
     /// Wakes the executor of the links, if they have their own.
@@ -89,13 +89,13 @@ impl Queues {
         self.wake_links.get().map_or_else(|| self.wake(REPLICA), |wake| wake());
     }
 
-    /// Hands a batch to every client loop, publishes the tree that shows it, and wakes those that have something to do: in this
-    /// order. The others take the batch before their next read, or at their next tick.
-    pub(crate) fn hand_out(&self, numbered: &Numbered, publish: impl FnOnce()) {
-        self.to_clients.iter().for_each(|queue| queue.push(numbered.clone()));
+    /// Hands a batch to every client loop, publishes the tree that shows it, and wakes those that have something to do:
+    /// in this order. The others take the batch before their next read, or at their next tick.
+    pub(crate) fn distribute(&self, versioned: &VersionedBatch, publish: impl FnOnce()) {
+        self.to_clients.iter().for_each(|queue| queue.push(versioned.clone()));
         publish();
         fence(Ordering::SeqCst);
-        let batch = &numbered.1;
+        let batch = &versioned.1;
         for (client_loop, interests) in (0..=u8::MAX).zip(&self.interests) {
             let takes_all = interests.all_transactions.load(Ordering::Relaxed) && batch.has_transactions();
             if batch.is_for(client_loop) || takes_all || batch.may_fire(&interests.watches) {
@@ -108,14 +108,14 @@ impl Queues {
         Arc::clone(&self.interests[usize::from(client_loop)].watches)
     }
 
-    /// Sets whether a client loop is woken for every transaction. Returns true if batches are waiting for it: those may have been
-    /// handed out before it had this interest, or its newest watches.
+    /// Sets whether a client loop is woken for every transaction. Returns true if batches are waiting for it: those may
+    /// have been handed out before it had this interest, or its newest watches.
     pub(crate) fn set_takes_all(&self, client_loop: u8, takes_all: bool) -> bool {
         let flag = &self.interests[usize::from(client_loop)].all_transactions;
         if flag.load(Ordering::Relaxed) != takes_all {
             flag.store(takes_all, Ordering::Relaxed);
         }
-        // Pairs with the fence in `hand_out`: either that finds the interests, or this finds the batch.
+        // Pairs with the fence in `distribute`: either that finds the interests, or this finds the batch.
         fence(Ordering::SeqCst);
         !self.to_clients[usize::from(client_loop)].is_empty()
     }
@@ -132,7 +132,7 @@ impl Queues {
         }
     }
 
-    /// Has a client loop woken as soon as more arrivals than `seen` are processed.
+    /// Requests a wake-up for a client loop as soon as more arrivals than `seen` are processed.
     pub(crate) fn await_processed(&self, client_loop: u8, seen: u64) {
         self.interests[usize::from(client_loop)].processed_arrivals.store(true, Ordering::SeqCst);
         if self.commits.processed() != seen {
@@ -150,13 +150,14 @@ impl Queues {
         }
     }
 
-    /// Returns, for each client loop that is behind with its watch events, whether it has a batch that it has not taken.
+    /// Returns, for each client loop that is behind with its watch events, whether it has a batch that it has not
+    /// taken.
     pub(crate) fn behind_with_events(&self) -> impl Iterator<Item = bool> {
         let all = self.interests.iter().zip(&self.to_clients);
         all.filter(|(interests, _)| interests.slows_replica.load(Ordering::SeqCst)).map(|(_, queue)| !queue.is_empty())
     }
 
-    pub(crate) fn next_batch(&self, client_loop: u8) -> Option<Numbered> {
+    pub(crate) fn next_batch(&self, client_loop: u8) -> Option<VersionedBatch> {
         self.to_clients[usize::from(client_loop)].pop()
     }
 }

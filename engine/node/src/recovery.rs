@@ -1,14 +1,13 @@
-//! Recovers a server's state from its disk, and translates the log's events into inputs of the replica.
+//! Recovers a server's state from its disk, and discards corrupt data that other servers can replace.
 
-use crate::epoch_starts;
+use crate::{epoch_starts, read_errors};
 use ringkeeper_core::frame::{Frame, FrameBatch};
 use ringkeeper_core::ids::{Epochs, Standing};
-use ringkeeper_core::replica::{Input, LogSinceSnapshot, Replay, Replica, ReplicaConfig};
+use ringkeeper_core::replica::{LogSinceSnapshot, Replay, Replica, ReplicaConfig};
 use ringkeeper_core::tree::{Loader, Tree};
 use ringkeeper_core::txn::TxnType;
 use ringkeeper_core::workers::Workers;
 use ringkeeper_core::zab::Fingerprints;
-use ringkeeper_txnlog::LogEvent;
 use ringkeeper_txnlog::config::{LogConfig, SnapshotConfig};
 use ringkeeper_txnlog::error::OpenError;
 use ringkeeper_txnlog::recovery::{Dirs, Rebuild, Recovery, Summary, discard_all, finish_discard, start_over};
@@ -19,7 +18,7 @@ use std::sync::Arc;
 pub struct Recovered {
     /// State that is known to be committed.
     pub tree: Tree,
-    /// Epochs that this server has promised to follow, and its rights.
+    /// The accepted and current epochs, and whether this server may vote.
     pub epochs: Epochs,
     /// Transactions in the log behind the tree, which are not known to be committed.
     pub tail: Vec<Arc<FrameBatch>>,
@@ -39,7 +38,8 @@ impl Recovered {
         replica
     }
 
-    /// Returns true for the data of a standalone server to which no client has written. Its first start may have been interrupted.
+    /// Returns true for the data of a standalone server to which no client has written. Its first start may have been
+    /// interrupted.
     fn is_unused_standalone(&self) -> bool {
         let sessions = [TxnType::CreateSession, TxnType::MoveSession, TxnType::CloseSession].map(|kind| kind as i32);
         let mut tail = self.tail.iter().flat_map(|batch| batch.frames());
@@ -53,9 +53,9 @@ impl Recovered {
 
 /// Reads the newest snapshot and the log behind it. After that the log can be prepared for new writes.
 pub fn recover(recovery: &mut Recovery) -> Result<Recovered, OpenError> {
-    let mut state = Rebuilding::new(recovery.snapshot_config().workers());
+    let mut state = TreeRebuilder::new(recovery.snapshot_config().workers());
     let summary = recovery.replay(&mut state)?;
-    let Rebuilding { tree, replay, mut fingerprints, .. } = state;
+    let TreeRebuilder { tree, replay, mut fingerprints, .. } = state;
     let stored =
         summary.snapshot.map(|snapshot| epoch_starts::load(recovery.data_dir(), recovery.epochs().ensemble, snapshot));
     stored.into_iter().flatten().for_each(|start| fingerprints.add_if_epoch_start(start));
@@ -63,27 +63,27 @@ pub fn recover(recovery: &mut Recovery) -> Result<Recovered, OpenError> {
     Ok(Recovered { tree, epochs: recovery.epochs(), tail: recovery.take_tail(), summary, replayed_log, fingerprints })
 }
 
-/// Maximum number of attempts to give up damaged data, as one damaged place can hide another. The last attempt gives up
+/// Maximum number of attempts to discard corrupt data, as one corruption can hide another. The last attempt discards
 /// everything.
-const ATTEMPTS: usize = 16;
+const MAX_ATTEMPTS: usize = 16;
 
-/// Reaction of a server to damaged data.
+/// Reaction of a server to corrupt data.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum OnCorruption {
     /// The server does not start.
     Refuse,
     /// The server has no other voters: it does not start either, unless everything that its state needs is there.
     Alone,
-    /// The server gives up damaged data, and all that depends on it, to get it from the other voters.
+    /// The server discards corrupt data, and all that depends on it, to get it from the other voters.
     Discard,
 }
 
 /// Opens the directories and recovers the stored state, as [`recover`]; with [`OnCorruption::Discard`] also if it is
-/// damaged.
+/// corrupt.
 ///
-/// A server that gives up acknowledged data must not vote before a leader has brought it up to date. That is durable
-/// before anything else is changed, so if the process ends at any moment, the server still reports the damage, or does
-/// not vote.
+/// A server that discards acknowledged data must not vote before a leader has brought it up to date. That is durable
+/// before anything else is changed, so if the process ends at any moment, the server still reports the corruption, or
+/// does not vote.
 ///
 /// # Errors
 /// If the error [is corruption](OpenError::is_corruption), the corrupt data was not, or could not be, discarded.
@@ -97,48 +97,48 @@ pub fn recover_or_discard(
     let open = if on_corruption == OnCorruption::Alone { Recovery::open_alone } else { Recovery::open };
     let mut suspected = None;
     for attempt in 1.. {
-        let taken_up = match open(dirs.clone(), log.clone(), snapshots.clone()) {
+        let outcome = match open(dirs.clone(), log.clone(), snapshots.clone()) {
             Ok(mut recovery) => match recover(&mut recovery) {
                 Ok(recovered) => Ok((recovery, recovered)),
                 Err(error) => Err((error, Some(recovery))),
             },
             Err(error) => Err((error, None)),
         };
-        let found = match &taken_up {
+        let finding = match &outcome {
             Ok((_, Recovered { summary: Summary { loss: Some(loss), .. }, .. })) => loss.to_string(),
             Ok(_) => {
-                read_errors::forget(&*dirs.data);
-                return taken_up.map_err(|(error, _)| error);
+                read_errors::reset(&*dirs.data);
+                return outcome.map_err(|(error, _)| error);
             }
             Err((error, _)) if error.is_read_error() => {
-                if on_corruption != OnCorruption::Discard || read_errors::may_pass(&*dirs.data) {
-                    return Err(read_errors::described(error));
+                if on_corruption != OnCorruption::Discard || read_errors::record_failure(&*dirs.data) {
+                    return Err(read_errors::to_transient(error));
                 }
                 error.to_string()
             }
             Err((error, _)) => error.to_string(),
         };
-        // An error on the way from the disk seldom occurs twice.
-        let is_certain = suspected.as_ref() == Some(&found);
-        match taken_up {
+        // The same finding must occur twice: data that was corrupted in transit from the disk is intact on a reread.
+        let is_confirmed = suspected.as_ref() == Some(&finding);
+        match outcome {
             Err((error, _))
-                if !error.is_corruption() || on_corruption != OnCorruption::Discard || attempt > ATTEMPTS =>
+                if !error.is_corruption() || on_corruption != OnCorruption::Discard || attempt > MAX_ATTEMPTS =>
             {
                 return Err(error);
             }
-            _ if !is_certain => {
-                tracing::warn!(damage = found, "stored data appears to be corrupt: reading it again");
-                suspected = Some(found);
+            _ if !is_confirmed => {
+                tracing::warn!(damage = finding, "stored data appears to be corrupt: reading it again");
+                suspected = Some(finding);
             }
-            Ok((recovery, recovered)) => go_on_without(recovery, &recovered, on_corruption)?,
+            Ok((recovery, recovered)) => accept_loss(recovery, &recovered, on_corruption)?,
             Err((error, recovery)) => {
                 tracing::error!(
                     damage = %error,
                     "stored data is corrupt: discarding it, to fetch it again from the other servers"
                 );
-                let in_part = recovery.filter(|_| attempt < ATTEMPTS).map(give_up_a_part);
-                if !in_part.transpose()?.unwrap_or(false) {
-                    give_up_all(dirs, error)?;
+                let tail_discarded = recovery.filter(|_| attempt < MAX_ATTEMPTS).map(discard_corrupt_tail);
+                if !tail_discarded.transpose()?.unwrap_or(false) {
+                    discard_everything(dirs, error)?;
                 }
                 tracing::error!("this server cannot vote until it has caught up with a leader");
             }
@@ -147,8 +147,8 @@ pub fn recover_or_discard(
     unreachable!("attempts are bounded")
 }
 
-/// Like [`recover_or_discard`], for a server whose configuration has other voters. If it has only run standalone, and has nothing
-/// but sessions from that time, it starts empty: its ensemble ID would keep it from joining them.
+/// Like [`recover_or_discard`], for a server whose configuration has other voters. If it has only run standalone, and
+/// has nothing but sessions from that time, it starts empty: its ensemble ID would keep it from joining them.
 pub fn recover_for_ensemble(
     dirs: &Dirs,
     log: &LogConfig,
@@ -165,17 +165,18 @@ pub fn recover_for_ensemble(
     recover_or_discard(dirs, log, snapshots, on_corruption)
 }
 
-/// Accepts the loss of data beside a good state, if the server may do that without the operator.
+/// Accepts a loss of data that has left a consistent state, if the server may do that without the operator.
 ///
 /// # Errors
 /// [`OpenError::Incomplete`] if not.
-fn go_on_without(recovery: Recovery, recovered: &Recovered, on_corruption: OnCorruption) -> Result<(), OpenError> {
+fn accept_loss(recovery: Recovery, recovered: &Recovered, on_corruption: OnCorruption) -> Result<(), OpenError> {
     let loss = recovered.summary.loss.as_ref().expect("something is lost");
     let was_removed = loss.log.as_ref().is_some_and(|log| log.removed.is_some());
     if on_corruption == OnCorruption::Refuse || on_corruption == OnCorruption::Alone && was_removed {
         return Err(OpenError::Incomplete(loss.to_string()));
     }
-    let (loss, through) = (loss.to_string(), recovered.summary.last);
+    let loss = loss.to_string();
+    let through = recovered.summary.last;
     let epochs = recovery.go_on_without()?;
     match epochs.has_lost_data() {
         true => tracing::error!(
@@ -188,44 +189,8 @@ fn go_on_without(recovery: Recovery, recovered: &Recovered, on_corruption: OnCor
     Ok(())
 }
 
-/// Counts starts that end because reading has failed. That is no proof of damage: the path to the storage may come
-/// back. In the end a server with peers treats data that stays unreadable as damaged.
-mod read_errors {
-    use ringkeeper_txnlog::disk::Disk;
-    use ringkeeper_txnlog::error::OpenError;
-    use std::io;
-
-    /// A file of one block, with the number of starts in a row that have failed so.
-    const NAME: &str = "read-errors";
-    /// Number of starts that may fail before the data counts as damaged; a service manager makes them in about a
-    /// minute.
-    const STARTS: u8 = 20;
-    const BLOCK: usize = 4096;
-
-    /// Counts one more start. Returns false when there have been enough.
-    pub(super) fn may_pass(disk: &dyn Disk) -> bool {
-        let mut block = [0; BLOCK];
-        let _ = disk.open(NAME).and_then(|file| file.read_at(0, &mut block));
-        block[0] = block[0].saturating_add(1);
-        // If the count cannot be written either, the disk is failing, and the count stays as it is.
-        let _ = disk.create(NAME).and_then(|file| file.write_at(0, &block));
-        block[0] <= STARTS
-    }
-
-    /// Resets the count, after the stored data could be read.
-    pub(super) fn forget(disk: &dyn Disk) {
-        let _ = disk.remove(NAME);
-    }
-
-    /// Returns the error as one of the disk, after which starting again helps.
-    pub(super) fn described(error: &OpenError) -> OpenError {
-        let source = io::Error::other("no data was discarded, because the error may be transient");
-        OpenError::Io { what: format!("cannot read stored data: {error}"), source }
-    }
-}
-
-/// Gives up all data. If the server may not do that, returns the damage itself.
-fn give_up_all(dirs: &Dirs, damage: OpenError) -> Result<(), OpenError> {
+/// Discards all data. If the server may not do that, returns the corruption itself.
+fn discard_everything(dirs: &Dirs, damage: OpenError) -> Result<(), OpenError> {
     match start_over(dirs) {
         Ok(_) => Ok(()),
         Err(OpenError::Refused(_)) => Err(damage),
@@ -233,8 +198,8 @@ fn give_up_all(dirs: &Dirs, damage: OpenError) -> Result<(), OpenError> {
     }
 }
 
-/// Gives up the data behind the last good transaction. Returns false if that does not repair the rest.
-fn give_up_a_part(recovery: Recovery) -> Result<bool, OpenError> {
+/// Discards the data behind the last good transaction. Returns false if that does not repair the rest.
+fn discard_corrupt_tail(recovery: Recovery) -> Result<bool, OpenError> {
     let Some(good_through) = recovery.corrupt_range().map(|damage| damage.good_through) else { return Ok(false) };
     match recovery.discard_after(good_through) {
         Ok(_) => Ok(true),
@@ -247,7 +212,7 @@ fn give_up_a_part(recovery: Recovery) -> Result<bool, OpenError> {
 }
 
 /// Tree that is being rebuilt.
-struct Rebuilding {
+struct TreeRebuilder {
     workers: &'static dyn Workers,
     tree: Tree,
     loader: Loader,
@@ -255,16 +220,17 @@ struct Rebuilding {
     fingerprints: Fingerprints,
 }
 
-impl Rebuilding {
-    fn new(workers: &'static dyn Workers) -> Rebuilding {
-        let (tree, loader) = (Tree::new(), Loader::with_workers(workers));
-        Rebuilding { workers, tree, loader, replay: Replay::default(), fingerprints: Fingerprints::default() }
+impl TreeRebuilder {
+    fn new(workers: &'static dyn Workers) -> TreeRebuilder {
+        let tree = Tree::new();
+        let loader = Loader::with_workers(workers);
+        TreeRebuilder { workers, tree, loader, replay: Replay::default(), fingerprints: Fingerprints::default() }
     }
 }
 
-impl Rebuild for Rebuilding {
+impl Rebuild for TreeRebuilder {
     fn begin(&mut self, _: &SnapshotHead) {
-        *self = Rebuilding::new(self.workers);
+        *self = TreeRebuilder::new(self.workers);
     }
 
     fn chunk(&mut self, bytes: &[u8]) -> Result<(), String> {
@@ -277,7 +243,7 @@ impl Rebuild for Rebuilding {
     }
 
     fn empty(&mut self) {
-        *self = Rebuilding::new(self.workers);
+        *self = TreeRebuilder::new(self.workers);
     }
 
     fn covered(&mut self, frame: &Frame<'_>) {
@@ -292,22 +258,6 @@ impl Rebuild for Rebuilding {
         self.fingerprints.recovered(&Frame::trusted(frames));
         self.replay.apply_first(&mut self.tree, frames).map_err(|error| error.to_string())
     }
-}
-
-/// Translates an event of the log into an input of the replica.
-///
-/// # Errors
-/// The reason why the process must end.
-pub(crate) fn input(event: LogEvent) -> Result<Input, String> {
-    Ok(match event {
-        LogEvent::Durable { through, generation } => Input::LogDurable { through, generation },
-        LogEvent::Room(room) => Input::LogRoom(room),
-        LogEvent::SpaceLow(is_low) => Input::LogSpaceLow(is_low),
-        LogEvent::EpochsSaved(epochs) => Input::EpochsSaved(epochs),
-        LogEvent::SnapshotDone { .. } | LogEvent::SnapshotFailed { .. } => Input::SnapshotEnded,
-        LogEvent::Read { .. } | LogEvent::SnapshotNeeded => unreachable!("these are for whoever owns the log"),
-        LogEvent::Failed(failure) => return Err(failure.to_string()),
-    })
 }
 
 #[cfg(test)]
@@ -398,7 +348,7 @@ mod tests {
             let disk = member();
             disk.inject(Fault::Read, read);
             match start(&disk) {
-                Ok(found) => assert_eq!(found, (TRANSACTIONS, true), "read {read}"),
+                Ok(finding) => assert_eq!(finding, (TRANSACTIONS, true), "read {read}"),
                 Err(error) => {
                     assert!(!error.is_corruption(), "read {read}: {error}");
                     failed += 1;

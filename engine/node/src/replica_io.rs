@@ -9,15 +9,14 @@ use crate::slowness::Slowness;
 use crate::snapshot_install::Install;
 use crate::snapshot_sending::Senders;
 use crate::write_stages::Timeline;
-use crate::{BusyPeriod, Clock, quarantine_file, recovery};
+use crate::{BusyPeriod, Clock, PeerLinks, quarantine_file};
 use ringkeeper_core::exchange::{ClientSink, Inbox};
 use ringkeeper_core::histogram::Histogram;
-use ringkeeper_core::ids::{Instant, ServerId, WallMs, Zxid};
-use ringkeeper_core::membership::Membership;
+use ringkeeper_core::ids::{Instant, WallMs, Zxid};
 use ringkeeper_core::progress::{LOG_INTERVAL, Progress};
 use ringkeeper_core::replica::{Effect, Input, LentTree, Replica};
 use ringkeeper_core::voters::ServerSet;
-use ringkeeper_core::zab::{Message, Notice, RoleChange};
+use ringkeeper_core::zab::{Notice, RoleChange};
 use ringkeeper_txnlog::{Log, LogEvent};
 use std::collections::BTreeSet;
 
@@ -36,45 +35,6 @@ enum KnownMembers {
     Agreed(Zxid),
 }
 
-/// The links to the other servers: one to each. While it is up it keeps order and loses nothing.
-pub trait PeerLinks {
-    /// Moves the messages that have arrived to the replica's inputs.
-    fn deliver(&self, inputs: &mut Vec<Input>);
-    /// Reads what is in the sockets at once, for the next [`PeerLinks::deliver`]: the event loop has been busy.
-    fn receive_now(&self) {}
-    /// Queues a message; [`PeerLinks::flush`] sends it. Without a link the message is dropped; an input
-    /// of its own tells the replica of the lost link.
-    fn send(&self, to: ServerId, message: &Message);
-    /// Ends the link to a server; it may come up again.
-    fn unlink(&self, peer: ServerId);
-    /// Sends the queued messages.
-    fn flush(&self);
-    /// Makes links to the members of the ensemble, which have changed.
-    fn set_members(&self, _members: &Membership) {}
-    /// Makes links to the servers of the configuration again: the members in the data were dropped.
-    fn use_configured_members(&self) {}
-    /// Stops dialling these servers, and dials all others again.
-    fn stop_dialling(&self, _peers: ServerSet) {}
-    /// Keeps the links to these servers however long they are silent, and no others.
-    fn tolerate_silence(&self, _peers: ServerSet) {}
-    /// Records the configured entries as those with which the data has run.
-    fn record_addresses(&self) {}
-    /// Ends the link to a server with a superseded disk, and rejects further connections of that process.
-    fn reject(&self, peer: ServerId) {
-        self.unlink(peer);
-    }
-    /// Reports that this server is one of the members, and not about to join them.
-    fn is_member(&self) {}
-    /// Returns the problems of links that should be up, for operators: servers that are not the expected ones.
-    fn contradictions(&self) -> Vec<String> {
-        Vec::new()
-    }
-    /// Returns the milliseconds to add to this server's wall clock, if most servers have another time.
-    fn clock_correction(&self) -> i64 {
-        0
-    }
-}
-
 /// The replica, and the data in transit between it, its disk and the other servers. The tree is lent.
 pub struct ReplicaIo {
     /// State machine for all ordered work.
@@ -86,7 +46,7 @@ pub struct ReplicaIo {
     /// `None` once it was taken to be closed, after the last iteration.
     pub(crate) log: Option<Log>,
     pub(crate) snapshot: Option<LocalSnapshot>,
-    /// Copies of the tree with a walk that must be aborted, as its purpose was given up.
+    /// Copies of the tree whose snapshot walk must be aborted, because the snapshot has failed or was cancelled.
     pub(crate) abandoned_walks: BTreeSet<usize>,
     pub(crate) role_log: RoleLog,
     pub(crate) slowness: Slowness,
@@ -99,11 +59,11 @@ pub struct ReplicaIo {
     has_snapshot_request: bool,
     /// Time at which the current iteration began.
     pub(crate) now: Instant,
-    /// Members that the links were told of; `None` before the first iteration.
+    /// Members that were last passed to the links; `None` before the first iteration.
     members: Option<KnownMembers>,
-    /// Servers that the links were told not to dial.
+    /// Servers that the links must not dial.
     peers_not_to_dial: ServerSet,
-    /// Servers whose links were told to tolerate silence.
+    /// Servers whose links must not time out, because of a snapshot transfer.
     snapshot_peers: ServerSet,
     /// True until the configured entries may be recorded.
     has_unrecorded_addresses: bool,
@@ -130,7 +90,10 @@ impl ReplicaIo {
     /// Creates the I/O of a replica that has not been started.
     pub(crate) fn new(mut replica: Replica, log: Log, copies: usize) -> ReplicaIo {
         quarantine_file::resume(&*log.data_dir(), &mut replica);
-        let (inbox, inputs, effects, events) = (Inbox::new(), Vec::new(), Vec::new(), Vec::new());
+        let inbox = Inbox::new();
+        let inputs = Vec::new();
+        let effects = Vec::new();
+        let events = Vec::new();
         ReplicaIo {
             peers_not_to_dial: replica.peers_not_to_dial(),
             has_unrecorded_addresses: !replica.is_at_home() || replica.has_edited_addresses(),
@@ -207,25 +170,26 @@ impl ReplicaIo {
                     continue;
                 }
                 LogEvent::SnapshotNeeded => {
-                    (self.snapshot_wanted, self.has_snapshot_request) = (true, true);
+                    self.snapshot_wanted = true;
+                    self.has_snapshot_request = true;
                     continue;
                 }
-                LogEvent::Durable { through, .. } => self.timeline.durable(now, *through),
+                LogEvent::Durable { through, .. } => self.timeline.record_durable(now, *through),
                 LogEvent::SnapshotDone { .. } => self.snapshot_ended(now, None),
                 LogEvent::SnapshotFailed { reason, .. } => self.snapshot_ended(now, Some(reason)),
                 LogEvent::Read { ticket, outcome }
                     if self.lost_writes.as_ref().is_some_and(|saving| saving.awaits(*ticket)) =>
                 {
-                    self.lost_writes_read(outcome);
+                    self.on_lost_writes_read(outcome);
                     continue;
                 }
                 LogEvent::Read { ticket, outcome } => {
-                    self.log_was_read(*ticket, outcome.clone());
+                    self.on_log_read(*ticket, outcome.clone());
                     continue;
                 }
                 _ => {}
             }
-            self.inputs.push(recovery::input(event).map_err(Halted)?);
+            self.inputs.push(to_input(event).map_err(Halted)?);
         }
         self.events = events;
         self.poll_lost_writes();
@@ -250,15 +214,15 @@ impl ReplicaIo {
         if self.peers.is_some() {
             let contradictions = || self.peers.as_ref().map_or_else(Vec::new, |peers| peers.contradictions());
             self.role_log.watch_role(now, tree.last_zxid(), &self.replica, contradictions);
-            self.follow_members();
-            self.follow_relocation();
+            self.update_link_members();
+            self.update_relocation();
         }
     }
 
     /// Carries out the step's effects. `copy` is the index of the copy of the tree that is lent, if that is writable.
     ///
     /// # Errors
-    /// The replica has found an invariant broken, or the log cannot be cut back.
+    /// The replica has found an invariant broken, or the log cannot be truncated.
     pub(crate) fn act(&mut self, mut tree: LentTree<'_>, copy: usize, clock: &dyn Clock) -> Result<(), Halted> {
         const WRITABLE: &str = "a step with a read-only tree neither takes nor installs a snapshot";
         if let Some(tree) = tree.writable() {
@@ -286,7 +250,7 @@ impl ReplicaIo {
                 Effect::Synchronised(how) => self.role_log.synchronised(&how),
                 Effect::RoleEnded(ended) => self.role_log.ended(ended),
                 Effect::Notice(notice @ Notice::MissedHeartbeats { peer, silence }) => {
-                    if self.slowness.missed_heartbeats(self.now, peer, silence) {
+                    if self.slowness.record_gap(self.now, peer, silence) {
                         tracing::warn!("{notice}");
                     }
                 }
@@ -303,7 +267,9 @@ impl ReplicaIo {
         }
         self.effects = effects;
         self.note_stages(tree.last_zxid(), clock);
-        if let Some(tree) = tree.writable().filter(|_| self.snapshot_wanted) {
+        if self.snapshot_wanted
+            && let Some(tree) = tree.writable()
+        {
             self.begin_wanted_snapshot(tree, copy, clock);
         }
         self.continue_install()?;
@@ -330,9 +296,10 @@ impl ReplicaIo {
         }
     }
 
-    /// Tells the links what a server at a new address may do. It follows [`ReplicaIo::follow_members`], so that no address of the
-    /// original is left when the links begin to dial.
-    fn follow_relocation(&mut self) {
+    /// For a server at a new address, updates which peers it may dial, and records the address once it is accepted. It
+    /// follows [`ReplicaIo::update_link_members`], so that no address of the original is left when the links begin to
+    /// dial.
+    fn update_relocation(&mut self) {
         let peers_not_to_dial = self.replica.peers_not_to_dial();
         if std::mem::replace(&mut self.peers_not_to_dial, peers_not_to_dial) != peers_not_to_dial {
             self.peers().stop_dialling(peers_not_to_dial);
@@ -346,9 +313,9 @@ impl ReplicaIo {
         }
     }
 
-    /// Tells the links of members that have changed. Not while this server catches up: it applies former memberships then, and
-    /// would leave the present members for addresses that are out of date.
-    fn follow_members(&mut self) {
+    /// Passes a changed membership to the links, except while this server catches up: it applies former memberships
+    /// then, and would leave the present members for addresses that are out of date.
+    fn update_link_members(&mut self) {
         if matches!(self.members, Some(KnownMembers::Agreed(_))) && self.replica.membership().is_none() {
             self.members = Some(KnownMembers::None);
             self.peers().use_configured_members();
@@ -366,7 +333,7 @@ impl ReplicaIo {
         let Some(peers) = &self.peers else { return };
         // Its own data has these members, or it has followed a leader that goes by the configuration.
         if members == KnownMembers::Configured || is_first && members != KnownMembers::None {
-            peers.is_member();
+            peers.mark_as_member();
         }
         if let Some(members) = self.replica.members_to_link() {
             peers.set_members(&members);
@@ -437,15 +404,15 @@ impl ReplicaIo {
     }
 
     /// Notes that the replies of the iteration were passed on.
-    pub(crate) fn replied(&mut self, clock: &dyn Clock) {
-        if self.timeline.owes_replies() {
-            self.timeline.replied(clock.now());
+    pub(crate) fn record_replies(&mut self, clock: &dyn Clock) {
+        if self.timeline.has_pending_replies() {
+            self.timeline.record_replies(clock.now());
         }
     }
 
-    /// Cuts the log back to `to`, as the leader does not have the transactions behind it.
+    /// Truncates the log after `to`, as the leader does not have the later transactions.
     fn truncate(&mut self, to: Zxid) -> Result<(), Halted> {
-        self.timeline.cut_back(to);
+        self.timeline.truncate(to);
         tracing::warn!(%to, "truncating the transaction log: later transactions were never committed");
         self.log().cut_back(to).map_err(|error| Halted(format!("cannot truncate the transaction log to {to}: {error}")))
     }
@@ -457,4 +424,20 @@ impl ReplicaIo {
             || self.replica.is_due()
             || self.install.as_ref().is_some_and(Install::replaces_tree)
     }
+}
+
+/// Translates an event of the log into an input of the replica.
+///
+/// # Errors
+/// The reason why the process must end.
+fn to_input(event: LogEvent) -> Result<Input, String> {
+    Ok(match event {
+        LogEvent::Durable { through, generation } => Input::LogDurable { through, generation },
+        LogEvent::Room(room) => Input::LogRoom(room),
+        LogEvent::SpaceLow(is_low) => Input::LogSpaceLow(is_low),
+        LogEvent::EpochsSaved(epochs) => Input::EpochsSaved(epochs),
+        LogEvent::SnapshotDone { .. } | LogEvent::SnapshotFailed { .. } => Input::SnapshotEnded,
+        LogEvent::Read { .. } | LogEvent::SnapshotNeeded => unreachable!("`poll_log` handles these events"),
+        LogEvent::Failed(failure) => return Err(failure.to_string()),
+    })
 }

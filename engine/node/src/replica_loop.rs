@@ -24,18 +24,19 @@ pub struct ReplicaLoop {
     /// Slow requests of the client loops.
     slow: Vec<SlowRequest>,
     outbox: Outbox,
-    /// True if readers have kept the last step from the tree. The last of them wakes this executor.
+    /// True if readers kept the last step from writing to the tree. The last of them wakes this executor.
     awaits_readers: bool,
-    /// True if they have kept a snapshot from its next slice. That comes first then, or a busy server would never finish it.
-    owes_slice: bool,
+    /// True if readers have delayed a snapshot's next slice. It then runs before the next step, or a busy server would
+    /// never finish the snapshot.
+    is_slice_overdue: bool,
     progress: Progress,
-    /// True if the replica was told that a loop of this server is stalling.
+    /// True if the replica was notified that a loop of this server is stalling.
     is_stalling: bool,
 }
 
 /// What a step has done to the tree.
 #[derive(Default)]
-struct Written {
+struct TreeChanges {
     /// If the tree was replaced before the step: the second copy of the new one.
     twin: Option<Box<Tree>>,
     journal: Journal,
@@ -52,7 +53,7 @@ impl ReplicaLoop {
             slow: Vec::new(),
             outbox: Outbox::default(),
             awaits_readers: false,
-            owes_slice: false,
+            is_slice_overdue: false,
             progress: Progress::default(),
             is_stalling: false,
         }
@@ -84,11 +85,14 @@ impl ReplicaLoop {
         clients: Option<&mut Frontend>,
     ) -> Result<(), Halted> {
         let commits = &self.queues.commits;
-        if let Some(unread) = commits.unread().filter(|_| self.queues.wake_links.get().is_none()) {
+        // Links without an executor of their own are read here.
+        if let Some(unread) = commits.unread()
+            && self.queues.wake_links.get().is_none()
+        {
             self.io.peers.iter().for_each(|peers| peers.receive_now());
             commits.set_read(unread);
         }
-        // Read before the input, which then includes them.
+        // The count is read first, so that the input taken below includes all counted arrivals.
         let mut arrivals = commits.available();
         self.io.take_messages();
         self.check_progress(now, clock);
@@ -98,18 +102,18 @@ impl ReplicaLoop {
             self.step(now, clock, frontend)?;
         } else {
             if self.io.peers.is_some() && self.io.inputs.iter().any(may_commit) {
-                // The log's events were not counted yet, nor were those of links on this executor. If something else has arrived
-                // since, the next iteration is due and includes this arrival.
-                arrivals += u64::from(self.queues.commits.arrive() == arrivals + 1);
+                // The log's events were not counted yet, nor were those of links on this executor. If something else
+                // has arrived since, the next iteration is due and includes this arrival.
+                arrivals += u64::from(self.queues.commits.record_arrival() == arrivals + 1);
             }
             self.take_requests();
-            if self.owes_slice {
+            if self.is_slice_overdue {
                 self.continue_snapshot(clock)?;
             }
             let mut outbox = std::mem::take(&mut self.outbox);
             outbox.is_behind_with_events = self.queues.behind_with_events().next().is_some();
             let written = self.step(now, clock, &mut outbox)?;
-            self.hand_out(&mut outbox, written);
+            self.distribute(&mut outbox, written);
             self.outbox = outbox;
             // A reader that never leaves can keep the replica from its steps. The other client loops must notice that.
             if !self.awaits_readers || !self.io.needs_writable_tree() {
@@ -122,8 +126,9 @@ impl ReplicaLoop {
         Ok(())
     }
 
-    /// Tells the replica when a loop of this server begins to stall, and when all have recovered. A client loop counts
-    /// too: it may hold the copy of the tree that must be written next, and its queue of batches grows meanwhile.
+    /// Notifies the replica when a loop of this server begins to stall, and when all have recovered. A client loop
+    /// counts too: it may hold the copy of the tree that must be written next, and its queue of batches grows
+    /// meanwhile.
     fn check_progress(&mut self, now: Instant, clock: &dyn Clock) {
         self.progress.begin_iteration(now, clock, &self.queues.deadlines[REPLICA]);
         let stalling = self.queues.deadlines.iter().position(|deadline| deadline.has_passed(now));
@@ -150,7 +155,7 @@ impl ReplicaLoop {
         }
     }
 
-    fn step(&mut self, now: Instant, clock: &dyn Clock, clients: &mut impl ClientSink) -> Result<Written, Halted> {
+    fn step(&mut self, now: Instant, clock: &dyn Clock, clients: &mut impl ClientSink) -> Result<TreeChanges, Halted> {
         let mut written = None;
         // As on one thread, a leader applies one transaction for each iteration of a client loop that is behind with
         // its events.
@@ -166,7 +171,7 @@ impl ReplicaLoop {
             self.io.act(LentTree::Writable(&mut tree), copy, clock)?;
             // An unused journal stays in the tree, with its memory.
             let journal = if clients.has_transactions() { tree.take_journal() } else { Journal::default() };
-            written = Some(Written { twin, journal });
+            written = Some(TreeChanges { twin, journal });
         }
         self.awaits_readers = written.is_none();
         if self.awaits_readers && !self.io.needs_writable_tree() {
@@ -179,24 +184,27 @@ impl ReplicaLoop {
     }
 
     /// Hands the step's batch to the client loops, and publishes the tree if it has changed.
-    fn hand_out(&mut self, outbox: &mut Outbox, written: Written) {
-        let (batch, publisher) = (outbox.take().map(Arc::new), self.trees.publisher());
+    fn distribute(&mut self, outbox: &mut Outbox, written: TreeChanges) {
+        let batch = outbox.take().map(Arc::new);
+        let publisher = self.trees.publisher();
         let transactions = batch.clone().filter(|batch| batch.has_transactions()).map(|batch| (batch, written.journal));
         let changes = Some(Changes { replacement: written.twin, transactions })
             .filter(|changes| changes.replacement.is_some() || changes.transactions.is_some());
         let version = publisher.version() + u64::from(changes.is_some());
         let publish = || changes.into_iter().for_each(|changes| publisher.publish(changes));
         match batch {
-            Some(batch) => self.queues.hand_out(&(version, batch), publish),
+            Some(batch) => self.queues.distribute(&(version, batch), publish),
             None => publish(),
         }
     }
 
     /// Runs background work. Returns true if another iteration is due at once.
     pub(crate) fn end_iteration(&mut self, clock: &dyn Clock) -> Result<bool, Halted> {
-        self.io.replied(clock);
+        self.io.record_replies(clock);
         self.continue_snapshot(clock)?;
-        self.trees.take_replaced().into_iter().for_each(|tree| self.io.discard_tree(*tree));
+        if let Some(tree) = self.trees.take_replaced() {
+            self.io.discard_tree(*tree);
+        }
         let has_sent = self.io.continue_sending(&self.trees.read());
         Ok(has_sent || !self.awaits_readers && self.io.is_due())
     }
@@ -204,11 +212,11 @@ impl ReplicaLoop {
     /// Takes the next slice of the running snapshot.
     fn continue_snapshot(&mut self, clock: &dyn Clock) -> Result<(), Halted> {
         let walked = self.io.walked_copy();
-        self.owes_slice = walked.is_some();
-        if self.owes_slice
+        self.is_slice_overdue = walked.is_some();
+        if self.is_slice_overdue
             && let Some((mut tree, _)) = self.trees.write_copy(walked)?
         {
-            self.owes_slice = false;
+            self.is_slice_overdue = false;
             self.io.continue_snapshot(&mut tree, clock);
         }
         Ok(())

@@ -1,4 +1,4 @@
-//! Log lines about this server's part in its ensemble, and counters of it.
+//! Logs and counts this server's role changes, and the catch-ups of its learners.
 
 use ringkeeper_core::histogram::Histogram;
 use ringkeeper_core::ids::{Instant, ServerId, Zxid};
@@ -7,14 +7,14 @@ use ringkeeper_core::zab::{LeaderChange, RoleChange, RoleEnded, SyncStart, Synch
 use std::time::Duration;
 
 /// Interval at which a server without a leader logs the reason.
-const NO_LEADER_REPORT: Duration = Duration::from_secs(5);
+const NO_LEADER_LOG_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Number of learners that were brought up to date, by method.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct SyncCounts {
-    /// Learners that got the transactions that they lacked, after their logs were cut back if necessary.
+    /// Learners that got the transactions that they lacked, after their logs were truncated if necessary.
     pub diff: u64,
-    /// Learners among these whose logs were cut back.
+    /// Learners among these whose logs were truncated.
     pub trunc: u64,
     /// Learners among these for which the leader's log was read.
     pub from_log: u64,
@@ -22,7 +22,7 @@ pub struct SyncCounts {
     pub snap: u64,
 }
 
-/// Changes of this server's part in the ensemble. Times are in nanoseconds.
+/// Changes of this server's role in the ensemble. Times are in nanoseconds.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct RoleMeasures {
     /// Number of times that it has begun to look for a leader.
@@ -38,13 +38,13 @@ pub struct RoleMeasures {
     pub syncs: Histogram,
     /// Last change of leaders; `None` for a standalone server.
     pub change: Option<LeaderChange>,
-    /// Time at which its present part began.
+    /// Time at which its current role began.
     pub since: Instant,
 }
 
 impl RoleMeasures {
     /// Records the durations of a change of leaders that is complete.
-    fn elected(&mut self, change: Option<LeaderChange>, role: RoleChange) {
+    fn record_election(&mut self, change: Option<LeaderChange>, role: RoleChange) {
         let Some(LeaderChange { noticed, elected: Some(elected), established: Some(established), .. }) = change else {
             return;
         };
@@ -56,13 +56,14 @@ impl RoleMeasures {
 }
 
 pub(crate) struct RoleLog {
-    /// This server's part, and when it was last logged.
-    role: (RoleChange, Instant),
+    role: RoleChange,
+    /// Time from which the interval until the next log line about a missing leader counts.
+    logged_at: Instant,
     read_only: bool,
-    late: bool,
+    is_lagging: bool,
     /// Time of the last log line about an interruption.
     interrupted_at: Option<Instant>,
-    /// Reason that the last attempt to get another part has ended. Many attempts can end in the same way; that is
+    /// Reason that the last attempt to get another role has ended. Many attempts can end in the same way; that is
     /// logged once.
     attempt_ended: Option<RoleEnded>,
     pub(crate) counts: SyncCounts,
@@ -72,9 +73,10 @@ pub(crate) struct RoleLog {
 impl Default for RoleLog {
     fn default() -> RoleLog {
         RoleLog {
-            role: (RoleChange::Looking, Instant::default()),
+            role: RoleChange::Looking,
+            logged_at: Instant::default(),
             read_only: false,
-            late: false,
+            is_lagging: false,
             interrupted_at: None,
             attempt_ended: None,
             counts: SyncCounts::default(),
@@ -84,7 +86,7 @@ impl Default for RoleLog {
 }
 
 impl RoleLog {
-    /// Logs a change of this server's part and, if it stays without a leader, the reason. `contradictions` are reasons
+    /// Logs a change of this server's role and, if it stays without a leader, the reason. `contradictions` are reasons
     /// that the links know.
     pub(crate) fn watch_role(
         &mut self,
@@ -94,23 +96,26 @@ impl RoleLog {
         contradictions: impl FnOnce() -> Vec<String>,
     ) {
         let role = replica.role();
-        if role != self.role.0 {
-            self.measure(now, role, replica.leader_change());
-            self.role = (role, now);
+        if role != self.role {
+            self.record_role_change(now, role, replica.leader_change());
+            self.role = role;
+            self.logged_at = now;
             self.attempt_ended = None;
-            tell_role(role, replica.source(), last);
-        } else if self.role.1 == Instant::default() || replica.is_copying() || replica.is_installing() {
+            log_role(role, replica.source(), last);
+        } else if self.logged_at == Instant::default() || replica.is_copying() || replica.is_installing() {
             // It needs no leader until it has started, its copy is complete, or its snapshot loaded.
-            self.role.1 = now;
-        } else if role == RoleChange::Looking && now.since(self.role.1) >= NO_LEADER_REPORT {
-            self.role.1 = now;
+            self.logged_at = now;
+        } else if role == RoleChange::Looking && now.since(self.logged_at) >= NO_LEADER_LOG_INTERVAL {
+            self.logged_at = now;
             let why = replica.explain_no_leader(&contradictions());
             match replica.is_catching_up() {
                 true => tracing::info!("catching up: {why}"),
                 false if replica.is_stopped_by_divergence() => tracing::warn!("diverged: {why}"),
                 false => tracing::warn!("still no leader; {why}"),
             }
-        } else if replica.is_interrupted() && self.interrupted_at.is_none_or(|at| now.since(at) >= NO_LEADER_REPORT) {
+        } else if replica.is_interrupted()
+            && self.interrupted_at.is_none_or(|at| now.since(at) >= NO_LEADER_LOG_INTERVAL)
+        {
             self.interrupted_at = Some(now);
             tracing::warn!("contact with the ensemble is interrupted, so writes wait; {}", replica.why_no_leader());
         }
@@ -119,9 +124,9 @@ impl RoleLog {
             tracing::warn!(%last, "entering read-only mode: serving read-only clients without a leader");
         }
         self.read_only = read_only;
-        let late = replica.is_lagging();
-        if late != std::mem::replace(&mut self.late, late) {
-            match late {
+        let is_lagging = replica.is_lagging();
+        if is_lagging != std::mem::replace(&mut self.is_lagging, is_lagging) {
+            match is_lagging {
                 true => tracing::warn!(%last, "clients are sent to other servers: {}", replica.why_no_leader()),
                 false if role != RoleChange::Looking => tracing::info!(%last, "serving clients again"),
                 false => {}
@@ -129,9 +134,9 @@ impl RoleLog {
         }
     }
 
-    fn measure(&mut self, now: Instant, role: RoleChange, change: Option<LeaderChange>) {
+    fn record_role_change(&mut self, now: Instant, role: RoleChange, change: Option<LeaderChange>) {
         let measures = &mut self.measures;
-        match (self.role.0, role) {
+        match (self.role, role) {
             (RoleChange::Looking, RoleChange::Looking) => {}
             (RoleChange::Looking, _) => {
                 let without = now.since(measures.since);
@@ -139,7 +144,7 @@ impl RoleLog {
                 if matches!(role, RoleChange::Leading { .. }) {
                     measures.until_leading.record_time(without);
                 }
-                measures.elected(change, role);
+                measures.record_election(change, role);
             }
             (_, RoleChange::Looking) => measures.looking_count += 1,
             _ => {}
@@ -147,7 +152,7 @@ impl RoleLog {
         measures.since = now;
     }
 
-    /// Logs the reason that a part has ended.
+    /// Logs the reason that a role has ended.
     pub(crate) fn ended(&mut self, ended: RoleEnded) {
         if self.attempt_ended.replace(ended) != Some(ended) {
             tracing::warn!("{ended}");
@@ -162,13 +167,13 @@ impl RoleLog {
             SyncStart::Diff => "DIFF",
             SyncStart::Trunc(_) => "TRUNC",
         };
-        let whole = matches!(start, SyncStart::Snap(_));
+        let is_snapshot = matches!(start, SyncStart::Snap(_));
         let counts = &mut self.counts;
-        counts.snap += u64::from(whole);
-        counts.diff += u64::from(!whole);
+        counts.snap += u64::from(is_snapshot);
+        counts.diff += u64::from(!is_snapshot);
         counts.trunc += u64::from(matches!(start, SyncStart::Trunc(_)));
-        counts.from_log += u64::from(!whole && from_log);
-        let source = match (whole, from_log) {
+        counts.from_log += u64::from(!is_snapshot && from_log);
+        let source = match (is_snapshot, from_log) {
             (true, false) => "state",
             (true, true) => "state and log",
             (false, false) => "memory",
@@ -179,7 +184,7 @@ impl RoleLog {
     }
 }
 
-fn tell_role(role: RoleChange, source: Option<ServerId>, last: Zxid) {
+fn log_role(role: RoleChange, source: Option<ServerId>, last: Zxid) {
     match role {
         RoleChange::Leading { epoch } => tracing::info!(epoch = epoch.0, %last, "leading"),
         RoleChange::Following { leader, epoch } => {

@@ -1,8 +1,8 @@
 //! Replaces a learner's state by a snapshot of its leader, without ever holding two trees.
 //!
-//! The server keeps its own state until the snapshot is durable, and its digest has been recomputed. From then on there is
-//! no way back, as a start would load that snapshot: the server frees its tree, and loads the file. An empty server has no
-//! tree to free, and loads the chunks while they arrive.
+//! The server keeps its own state until the snapshot is durable, and its digest has been recomputed. From then on there
+//! is no way back, as a start would load that snapshot: the server frees its tree, and loads the file. An empty server
+//! has no tree to free, and loads the chunks while they arrive.
 
 use crate::published_tree::NewTree;
 use crate::snapshot_load::SnapshotLoad;
@@ -17,10 +17,10 @@ use ringkeeper_txnlog::snapshot::{Chunk, Origin, SnapshotHead, UNLOADABLE};
 use std::collections::VecDeque;
 use std::time::Duration;
 
-/// Interval at which a loading server tells its leader that it makes progress.
+/// Interval at which a loading server reports to its leader that it makes progress.
 const REPORT_INTERVAL: Duration = Duration::from_millis(100);
 /// Bytes of a file that even a slow server verifies in a millisecond. One that takes longer has a hung disk.
-const VERIFIED_PER_MS: u64 = 2_000;
+const MIN_VERIFIED_BYTES_PER_MS: u64 = 2_000;
 
 pub(crate) struct Install {
     head: SnapshotHead,
@@ -28,8 +28,8 @@ pub(crate) struct Install {
     /// True until the first chunk, if this server is empty.
     may_load_early: bool,
     /// The load that runs before [`Step::Loading`].
-    early: Option<SnapshotLoad>,
-    /// Start of the present stage, its bytes that are done, and all of them.
+    early_load: Option<SnapshotLoad>,
+    /// Start of the present stage, and its completed and total bytes.
     began_at: Instant,
     bytes_done: u64,
     total: Option<u64>,
@@ -41,11 +41,11 @@ pub(crate) struct Install {
 
 /// The steps in their order.
 enum Step {
-    /// `chunks` have arrived, and wait for the log. That has not begun the snapshot while it ends another one, or
-    /// before the first chunk has announced the size.
+    /// `chunks` have arrived, and wait for the log. It starts writing once it has finished any other snapshot, and the
+    /// first chunk has announced the size.
     Receiving {
         chunks: VecDeque<SnapshotChunk>,
-        is_begun: bool,
+        is_writing: bool,
     },
     /// The tree is to be replaced by an empty one.
     Durable,
@@ -65,7 +65,7 @@ impl Install {
 
     /// Returns true if the log's events about a snapshot concern this one.
     pub(crate) fn is_being_written(&self) -> bool {
-        matches!(self.step, Step::Receiving { is_begun: true, .. })
+        matches!(self.step, Step::Receiving { is_writing: true, .. })
     }
 
     pub(crate) fn replaces_tree(&self) -> bool {
@@ -100,8 +100,9 @@ impl ReplicaIo {
             tree.snapshot_abort();
         }
         let head = SnapshotHead { zxid, digest, nodes, sessions, wall: clock.wall() };
-        let step = Step::Receiving { chunks: VecDeque::new(), is_begun: false };
-        let (may_load_early, began_at) = (tree.is_unwritten(), self.now);
+        let step = Step::Receiving { chunks: VecDeque::new(), is_writing: false };
+        let may_load_early = tree.is_unwritten();
+        let began_at = self.now;
         // An empty server has nothing to lose, so it trusts a sender that has verified the file itself.
         let mut is_checked =
             tree.last_zxid() != Zxid::ZERO || self.durable() != Zxid::ZERO || self.replica.has_older_source();
@@ -111,7 +112,7 @@ impl ReplicaIo {
             head,
             step,
             may_load_early,
-            early: None,
+            early_load: None,
             began_at,
             bytes_done: 0,
             total: None,
@@ -122,14 +123,19 @@ impl ReplicaIo {
 
     pub(crate) fn install_chunk(&mut self, chunk: SnapshotChunk) {
         let Some(install) = &mut self.install else { return };
-        let Step::Receiving { chunks, is_begun } = &mut install.step else { return };
-        if let Some(log) = self.log.as_mut().filter(|_| !*is_begun && chunks.is_empty()) {
+        let Step::Receiving { chunks, is_writing } = &mut install.step else { return };
+        if !*is_writing
+            && chunks.is_empty()
+            && let Some(log) = &mut self.log
+        {
             log.expect_snapshot(chunk.file_bytes);
         }
         install.total = chunk.file_bytes;
-        if let (true, Some(total), Some(log)) = (std::mem::take(&mut install.may_load_early), install.total, &self.log)
+        if std::mem::take(&mut install.may_load_early)
+            && let Some(total) = install.total
+            && let Some(log) = &self.log
         {
-            install.early = Some(SnapshotLoad::of_chunks(log, install.head.zxid, total, self.copies));
+            install.early_load = Some(SnapshotLoad::of_chunks(log, install.head.zxid, total, self.copies));
         }
         chunks.push_back(chunk);
     }
@@ -137,8 +143,8 @@ impl ReplicaIo {
     /// Discards the snapshot that is being received, as the rest will not come. One that is durable is still installed.
     pub(crate) fn abort_install(&mut self) {
         match self.install.as_ref().map(|install| &install.step) {
-            Some(Step::Receiving { is_begun: true, .. }) => self.log().abort_snapshot(),
-            Some(Step::Receiving { is_begun: false, .. }) => self.install_written(Err("the snapshot was aborted")),
+            Some(Step::Receiving { is_writing: true, .. }) => self.log().abort_snapshot(),
+            Some(Step::Receiving { is_writing: false, .. }) => self.install_written(Err("the snapshot was aborted")),
             _ => {}
         }
     }
@@ -149,14 +155,16 @@ impl ReplicaIo {
         self.unloadable_at = result.is_err_and(|reason| reason.starts_with(UNLOADABLE)).then_some(self.now);
         if let Err(reason) = result {
             tracing::warn!(reason, "the leader's snapshot was not stored; this server keeps its data");
-            if let Some(early) = self.install.take().and_then(|install| install.early) {
-                early.abandon(self.log());
+            if let Some(early_load) = self.install.take().and_then(|install| install.early_load) {
+                early_load.abandon(self.log());
             }
             return self.inputs.push(Input::InstallFailed);
         }
         let ms = self.now.since(install.began_at).as_millis() as u64;
         tracing::info!(bytes = install.bytes_done, ms, "stored the leader's snapshot; loading it");
-        (install.step, install.began_at, install.bytes_done) = (Step::Durable, self.now, 0);
+        install.step = Step::Durable;
+        install.began_at = self.now;
+        install.bytes_done = 0;
     }
 
     /// Returns the tree that must replace the lent one before the next step. Pass the old one to
@@ -167,8 +175,9 @@ impl ReplicaIo {
             self.inputs.insert(0, Input::TreeDiscarded);
             return Some(NewTree::of(Tree::new(), self.copies));
         };
-        let (zxid, nodes, ms) =
-            (install.head.zxid, install.head.nodes, self.now.since(install.began_at).as_millis() as u64);
+        let zxid = install.head.zxid;
+        let nodes = install.head.nodes;
+        let ms = self.now.since(install.began_at).as_millis() as u64;
         tracing::info!(%zxid, nodes, ms, "installed the leader's snapshot");
         self.install = None;
         self.timeline.restart();
@@ -178,12 +187,13 @@ impl ReplicaIo {
 
     /// Takes a copy of the tree that was replaced. With the last copy of the old one, loading begins.
     pub(crate) fn discard_tree(&mut self, tree: Tree) {
-        let Some(Install { step, head, early, .. }) = &mut self.install else { return };
+        let Some(Install { step, head, early_load, .. }) = &mut self.install else { return };
         let Step::Discarding(trees) = step else { return };
         trees.push(tree);
         if trees.len() == self.copies {
             let log = self.log.as_ref().expect("iterations end before the log is closed");
-            let load = early.take().unwrap_or_else(|| SnapshotLoad::of_file(log, head.zxid, std::mem::take(trees)));
+            let load =
+                early_load.take().unwrap_or_else(|| SnapshotLoad::of_file(log, head.zxid, std::mem::take(trees)));
             *step = Step::Loading(Box::new(load));
         }
     }
@@ -196,13 +206,13 @@ impl ReplicaIo {
         let Some(install) = &mut self.install else { return Ok(()) };
         let log = self.log.as_mut().expect("iterations end before the log is closed");
         match &mut install.step {
-            Step::Receiving { chunks, is_begun } => {
-                *is_begun =
-                    *is_begun || !chunks.is_empty() && log.begin_snapshot(install.head, Origin::Installed).is_ok();
-                while *is_begun
+            Step::Receiving { chunks, is_writing } => {
+                *is_writing =
+                    *is_writing || !chunks.is_empty() && log.begin_snapshot(install.head, Origin::Installed).is_ok();
+                while *is_writing
                     && log.snapshot_wants_more()
-                    && let Some(SnapshotChunk { bytes, last, file_bytes }) =
-                        chunks.pop_front_if(|chunk| install.early.as_ref().is_none_or(|load| load.offer(&chunk.bytes)))
+                    && let Some(SnapshotChunk { bytes, last, file_bytes }) = chunks
+                        .pop_front_if(|chunk| install.early_load.as_ref().is_none_or(|load| load.offer(&chunk.bytes)))
                 {
                     install.bytes_done += bytes.len() as u64;
                     self.inputs.push(Input::SnapshotChunkStored { bytes: bytes.len() as u64 });
@@ -210,11 +220,11 @@ impl ReplicaIo {
                     log.snapshot_chunk(chunk, last);
                     if last {
                         install.verifies_until =
-                            self.now.plus(Duration::from_millis(install.bytes_done / VERIFIED_PER_MS));
+                            self.now.plus(Duration::from_millis(install.bytes_done / MIN_VERIFIED_BYTES_PER_MS));
                     }
                 }
                 // The check of the stored file, or its load, reports the error if it lasts.
-                if let Some(failed) = install.early.take_if(|load| load.advance(log).is_err()) {
+                if let Some(failed) = install.early_load.take_if(|load| load.advance(log).is_err()) {
                     failed.abandon(log);
                 }
             }
@@ -223,7 +233,8 @@ impl ReplicaIo {
                 if let Some(new) = load.tree.take() {
                     install.step = Step::Loaded(new);
                 } else if let Some((done, total)) = load.position {
-                    (install.bytes_done, install.total) = (done, Some(total));
+                    install.bytes_done = done;
+                    install.total = Some(total);
                 }
             }
             Step::Durable | Step::Discarding(_) | Step::Loaded(_) => {}

@@ -1,6 +1,7 @@
-//! Loads a snapshot file beside a running event loop, in the same steps as a start.
+//! Loads a snapshot file while the event loop keeps running, in the same steps as at startup.
 //!
-//! One job reads the next piece. Meanwhile the event loop scans the present one, and another job builds its nodes.
+//! One job fills the next buffer from the file. Meanwhile the event loop scans the present one, and another job builds
+//! its nodes.
 
 use crate::published_tree::NewTree;
 use ringkeeper_core::ids::Zxid;
@@ -20,27 +21,27 @@ const CHUNKS_AHEAD: usize = 4;
 pub(crate) struct SnapshotLoad {
     /// Takes the file's chunks, if it is loaded while it arrives.
     chunks: Option<SyncSender<Arc<[u8]>>>,
-    /// While the next chunk has not arrived: the file, and memory for a piece.
-    waiting_read: Option<Read>,
-    read_job: Option<Job<Read>>,
+    /// While the next chunk has not arrived: the file, and a spare buffer.
+    waiting_read: Option<ReadState>,
+    read_job: Option<Job<ReadState>>,
     build_job: Option<Job<Built>>,
-    /// While nothing is being built: the loader, and memory for a piece.
+    /// While nothing is being built: the loader, and a spare buffer.
     idle: Option<(Box<Loader>, Vec<u8>)>,
     /// Number of copies of the tree that the server needs.
     copies: usize,
-    /// Bytes of the file that were read, and all of them.
+    /// Bytes of the file that were read, and its size.
     pub(crate) position: Option<(u64, u64)>,
     /// The result, when it is complete.
     pub(crate) tree: Option<Box<NewTree>>,
 }
 
-struct Read {
+struct ReadState {
     blocks: Blocks,
-    piece: Vec<u8>,
+    buffer: Vec<u8>,
 }
 
 enum Built {
-    Piece(Box<Loader>, Vec<u8>),
+    Partial(Box<Loader>, Vec<u8>),
     Tree(Box<NewTree>),
 }
 
@@ -61,7 +62,9 @@ impl SnapshotLoad {
 
     /// Frees the copies of the old tree, and then begins to load the stored snapshot of `zxid`.
     pub(crate) fn of_file(log: &Log, zxid: Zxid, old: Vec<Tree>) -> SnapshotLoad {
-        let (file, config, copies) = (log.snapshot_file(zxid), log.snapshot_config().clone(), old.len());
+        let file = log.snapshot_file(zxid);
+        let config = log.snapshot_config().clone();
+        let copies = old.len();
         let reading = log.run_job("load", move || {
             drop(old);
             config.workers().release_free_memory();
@@ -73,7 +76,7 @@ impl SnapshotLoad {
     /// Prepares to load a file of `total` bytes from the chunks that are [offered](SnapshotLoad::offer).
     pub(crate) fn of_chunks(log: &Log, zxid: Zxid, total: u64, copies: usize) -> SnapshotLoad {
         let (sender, receiver) = sync_channel(CHUNKS_AHEAD);
-        let waiting = Read { blocks: Blocks::of_chunks(zxid, total, receiver), piece: Vec::new() };
+        let waiting = ReadState { blocks: Blocks::of_chunks(zxid, total, receiver), buffer: Vec::new() };
         SnapshotLoad { chunks: Some(sender), waiting_read: Some(waiting), ..SnapshotLoad::new(log, copies) }
     }
 
@@ -85,42 +88,44 @@ impl SnapshotLoad {
         )
     }
 
-    /// Frees what was built, beside the event loop.
+    /// Frees what was built, on a background thread.
     pub(crate) fn abandon(self, log: &Log) {
         log.run_job("load", move || drop(self));
     }
 
-    fn read_next_piece(&mut self, log: &Log) {
-        if let Some(Read { blocks, piece }) = self.waiting_read.take_if(|waiting| waiting.blocks.has_more()) {
+    fn start_next_read(&mut self, log: &Log) {
+        if let Some(ReadState { blocks, buffer }) = self.waiting_read.take_if(|waiting| waiting.blocks.has_more()) {
             let config = log.snapshot_config().clone();
-            self.read_job = Some(log.run_job("load", move || read(blocks, piece, &config)));
+            self.read_job = Some(log.run_job("load", move || read(blocks, buffer, &config)));
         }
     }
 
-    /// Starts the jobs for the next piece, if those before have ended.
+    /// Starts the jobs for the next buffer, if those before have ended.
     pub(crate) fn advance(&mut self, log: &Log) -> Result<(), String> {
         if let Some(built) = self.build_job.as_ref().and_then(Pending::take) {
             self.build_job = None;
             match built?? {
-                Built::Piece(loader, spare) => self.idle = Some((loader, spare)),
+                Built::Partial(loader, spare) => self.idle = Some((loader, spare)),
                 Built::Tree(tree) => self.tree = Some(tree),
             }
         }
-        self.read_next_piece(log);
+        self.start_next_read(log);
         let Some(result) = self.idle.as_ref().and(self.read_job.as_ref()).and_then(Pending::take) else {
             return Ok(());
         };
-        let Read { blocks, piece } = result??;
+        let ReadState { blocks, buffer } = result??;
         let (mut loader, spare) = self.idle.take().expect("checked above");
-        let (final_crc, copies) = (blocks.has_ended().then(|| blocks.state_crc()), self.copies);
+        let final_crc = blocks.has_ended().then(|| blocks.state_crc());
+        let copies = self.copies;
         self.position = Some(blocks.position());
-        (self.read_job, self.waiting_read) = (None, final_crc.is_none().then_some(Read { blocks, piece: spare }));
-        self.read_next_piece(log);
-        loader.scan(&piece).map_err(|error| error.to_string())?;
+        self.read_job = None;
+        self.waiting_read = final_crc.is_none().then_some(ReadState { blocks, buffer: spare });
+        self.start_next_read(log);
+        loader.scan(&buffer).map_err(|error| error.to_string())?;
         self.build_job = Some(log.run_job("load", move || {
-            loader.fill(&piece).map_err(|error| error.to_string())?;
-            let Some(crc) = final_crc else { return Ok(Built::Piece(loader, piece)) };
-            drop(piece);
+            loader.fill(&buffer).map_err(|error| error.to_string())?;
+            let Some(crc) = final_crc else { return Ok(Built::Partial(loader, buffer)) };
+            drop(buffer);
             let tree = loader.finish_with_crc(crc).map_err(|error| error.to_string())?;
             Ok(Built::Tree(Box::new(NewTree::of(tree, copies))))
         }));
@@ -128,7 +133,7 @@ impl SnapshotLoad {
     }
 }
 
-fn read(mut blocks: Blocks, mut piece: Vec<u8>, config: &SnapshotConfig) -> Result<Read, String> {
-    blocks.read_state(config.piece_bytes(), config.workers(), &mut piece).map_err(|error| error.to_string())?;
-    Ok(Read { blocks, piece })
+fn read(mut blocks: Blocks, mut buffer: Vec<u8>, config: &SnapshotConfig) -> Result<ReadState, String> {
+    blocks.read_state(config.piece_bytes(), config.workers(), &mut buffer).map_err(|error| error.to_string())?;
+    Ok(ReadState { blocks, buffer })
 }

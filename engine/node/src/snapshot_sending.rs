@@ -20,21 +20,21 @@ use std::time::Duration;
 const CHUNK_BLOCKS: u64 = 4;
 /// At a low rate chunks are smaller, so that learners do not time out between them.
 const CHUNKS_PER_SECOND: u64 = 10;
-/// Time after an error that may pass, such as a lack of file descriptors, for which no transfer begins.
-const PAUSE_AFTER_ERROR: Duration = Duration::from_secs(1);
+/// Time after a transient error, such as a lack of file descriptors, for which no transfer begins.
+const TRANSFER_RETRY_DELAY: Duration = Duration::from_secs(1);
 /// Time after a failed snapshot for which learners get the log instead of a new one, however long it is.
-const RETRY_AFTER: Duration = Duration::from_secs(10);
+const SNAPSHOT_RETRY_DELAY: Duration = Duration::from_secs(10);
 /// The log that is kept for a learner may reach this size, or twice that of the tree. A learner that lags further would
 /// fill the disk, and starts again.
 const KEPT_LOG_BYTES: u64 = 1 << 30;
 
 #[derive(Default)]
 pub(crate) struct Senders {
-    /// Learners that wait for a snapshot, and the oldest one that will do.
+    /// Learners that wait for a snapshot, and the oldest acceptable zxid of it.
     waiting_learners: BTreeMap<ServerId, Zxid>,
     /// Transfers that wait for their next chunk to be read.
     idle: VecDeque<(Transfer, Source)>,
-    current_read: Option<(Transfer, Pending<Result<Read, OpenError>>)>,
+    current_read: Option<(Transfer, Pending<Result<ChunkRead, OpenError>>)>,
     /// Time before which no snapshot is taken for a learner.
     retry_at: Instant,
     paused_until: Instant,
@@ -43,12 +43,12 @@ pub(crate) struct Senders {
 struct Transfer {
     to: ServerId,
     zxid: Zxid,
-    /// The oldest snapshot that will do, until the learner has been told of this one.
+    /// The oldest acceptable snapshot, for a retry; `None` once this one has been announced to the learner.
     at_least: Option<Zxid>,
     /// False once the learner has asked for another snapshot.
     is_wanted: bool,
     began_at: Instant,
-    /// Bytes of the file that were read, and all of them.
+    /// Bytes of the file that were read, and its size.
     position: (u64, u64),
     bytes_sent: u64,
 }
@@ -58,7 +58,7 @@ enum Source {
     Open(SnapshotHead, Box<Blocks>),
 }
 
-struct Read {
+struct ChunkRead {
     head: SnapshotHead,
     blocks: Box<Blocks>,
     chunk: SnapshotChunk,
@@ -66,18 +66,22 @@ struct Read {
 
 impl Source {
     /// Reads the next chunk, which is decompressed unless the learner `takes_files`.
-    fn read(self, enough: usize, takes_files: bool) -> Result<Read, OpenError> {
+    fn read(self, target_bytes: usize, takes_files: bool) -> Result<ChunkRead, OpenError> {
         let (head, mut blocks) = match self {
             Source::Unopened(file) => file.open().map(|reader| (*reader.head(), Box::new(reader.blocks())))?,
             Source::Open(head, blocks) => (head, blocks),
         };
         let mut bytes = Vec::new();
         match takes_files {
-            true => bytes = blocks.read_stored(enough)?,
-            false => blocks.read_state(enough, &Serial, &mut bytes)?,
+            true => bytes = blocks.read_stored(target_bytes)?,
+            false => blocks.read_state(target_bytes, &Serial, &mut bytes)?,
         }
         let file_bytes = takes_files.then_some(blocks.position().1);
-        Ok(Read { head, chunk: SnapshotChunk { bytes: bytes.into(), last: blocks.has_ended(), file_bytes }, blocks })
+        Ok(ChunkRead {
+            head,
+            chunk: SnapshotChunk { bytes: bytes.into(), last: blocks.has_ended(), file_bytes },
+            blocks,
+        })
     }
 }
 
@@ -120,9 +124,9 @@ impl ReplicaIo {
             .then(|| "another server cannot catch up, because this one cannot take a snapshot: see its log".to_owned())
     }
 
-    /// Makes the learners that wait for a new snapshot join again: the log may do for them.
+    /// Makes the learners that wait for a new snapshot join again: the log may suffice for them.
     pub(crate) fn snapshot_failed_for_learners(&mut self) {
-        self.senders.retry_at = self.now.plus(RETRY_AFTER);
+        self.senders.retry_at = self.now.plus(SNAPSHOT_RETRY_DELAY);
         for to in std::mem::take(&mut self.senders.waiting_learners).into_keys() {
             self.disconnect_learner(to);
         }
@@ -139,10 +143,10 @@ impl ReplicaIo {
         self.begin_transfers(tree);
         let has_sent = self.send_read_chunk();
         self.read_next_chunk();
-        let most = KEPT_LOG_BYTES.max(2 * tree.approximate_memory());
+        let max_kept_bytes = KEPT_LOG_BYTES.max(2 * tree.approximate_memory());
         let needed = self.senders.transfers().map(|transfer| transfer.zxid).chain(self.replica.log_needed_after());
         let log = self.log.as_mut().expect("iterations end before the log is closed");
-        log.keep_after(needed.filter(|after| log.has_room() && log.bytes_behind(*after) <= most).min());
+        log.keep_after(needed.filter(|after| log.has_room() && log.bytes_behind(*after) <= max_kept_bytes).min());
         has_sent
     }
 
@@ -161,7 +165,8 @@ impl ReplicaIo {
                 self.senders.waiting_learners.insert(to, at_least);
                 continue;
             };
-            let (at_least, source) = (Some(at_least), Source::Unopened(self.log().snapshot_file(zxid)));
+            let at_least = Some(at_least);
+            let source = Source::Unopened(self.log().snapshot_file(zxid));
             let transfer =
                 Transfer { to, zxid, at_least, is_wanted: true, began_at: self.now, position: (0, 0), bytes_sent: 0 };
             self.senders.idle.push_back((transfer, source));
@@ -180,16 +185,21 @@ impl ReplicaIo {
             }
             is_receiving
         });
+        if current_read.is_some() {
+            return;
+        }
         let next = idle.iter().position(|(transfer, _)| replica.snapshot_window(transfer.to) > Some(0));
-        let Some((transfer, source)) = next.filter(|_| current_read.is_none()).and_then(|at| idle.remove(at)) else {
+        let Some((transfer, source)) = next.and_then(|at| idle.remove(at)) else {
             return;
         };
         let log = self.log.as_ref().expect("iterations end before the log is closed");
-        let (config, takes_files) = (log.snapshot_config(), replica.takes_files(transfer.to));
+        let config = log.snapshot_config();
+        let takes_files = replica.takes_files(transfer.to);
         let paced = if config.rate == 0 { u64::MAX } else { config.rate.div_ceil(CHUNKS_PER_SECOND) };
-        let enough = paced.min(CHUNK_BLOCKS * config.block_bytes as u64) as usize;
-        let bytes = |read: &Result<Read, _>| read.as_ref().map_or(0, |read| read.chunk.bytes.len() as u64);
-        *current_read = Some((transfer, log.run_paced_job("send", move || source.read(enough, takes_files), bytes)));
+        let target_bytes = paced.min(CHUNK_BLOCKS * config.block_bytes as u64) as usize;
+        let bytes = |read: &Result<ChunkRead, _>| read.as_ref().map_or(0, |read| read.chunk.bytes.len() as u64);
+        *current_read =
+            Some((transfer, log.run_paced_job("send", move || source.read(target_bytes, takes_files), bytes)));
     }
 
     /// Passes the chunk that has been read to the replica. Returns false if there is none.
@@ -201,7 +211,7 @@ impl ReplicaIo {
         };
         let learner = transfer.to.0;
         let not_run = |what| OpenError::Io { what, source: io::ErrorKind::WouldBlock.into() };
-        let Read { head, blocks, chunk } = match result.map_err(not_run).flatten() {
+        let ChunkRead { head, blocks, chunk } = match result.map_err(not_run).flatten() {
             Ok(read) => read,
             Err(error) => {
                 self.transfer_failed(&transfer, &error);
@@ -215,7 +225,8 @@ impl ReplicaIo {
             }
             tracing::info!(learner, %zxid, nodes, "sending a snapshot to the learner");
         }
-        (transfer.position, transfer.bytes_sent) = (blocks.position(), transfer.bytes_sent + chunk.bytes.len() as u64);
+        transfer.position = blocks.position();
+        transfer.bytes_sent += chunk.bytes.len() as u64;
         let is_last = chunk.last;
         self.replica.send_snapshot_chunk(transfer.to, chunk);
         if is_last {
@@ -232,7 +243,7 @@ impl ReplicaIo {
         let Transfer { to, zxid, at_least, .. } = *transfer;
         if matches!(error, OpenError::Io { source, .. } if source.kind() != io::ErrorKind::NotFound) {
             tracing::warn!(learner = to.0, %zxid, %error, "cannot open the snapshot for a learner: trying again");
-            self.senders.paused_until = self.now.plus(PAUSE_AFTER_ERROR);
+            self.senders.paused_until = self.now.plus(TRANSFER_RETRY_DELAY);
         } else if self.log().snapshots().contains(&zxid) {
             tracing::error!(learner = to.0, %zxid, %error, "cannot read the snapshot for a learner: taking a new one");
             self.log().forget_snapshot(zxid);

@@ -1,7 +1,8 @@
-//! Decides when heartbeats are sent on behalf of a replica's event loop that is busy, and when that loop counts as hung.
+//! Decides when heartbeats are sent on behalf of a replica's event loop that is busy, and when that loop counts as
+//! hung.
 //!
-//! The driver calls [`Watchdog::check`] from a thread that does nothing else. That thread stops together with the process, so
-//! peers still notice a crash, a pause or a network partition by the missing heartbeats.
+//! The driver calls [`Watchdog::check`] from a thread that does nothing else. That thread stops together with the
+//! process, so peers still notice a crash, a pause or a network partition by the missing heartbeats.
 
 use ringkeeper_core::ids::{Instant, ServerId, SessionId};
 use ringkeeper_core::replica::Input;
@@ -12,13 +13,15 @@ use std::time::Duration;
 /// Time without an iteration after which an event loop counts as hung.
 pub const HUNG_AFTER: Duration = Duration::from_secs(5);
 
-/// Bytes of a tree that a slow machine replaces in a second: it loads the new one, compares them, and frees the old one.
+/// Bytes of a tree that a slow machine replaces in a second: it loads the new one, compares them, and frees the old
+/// one.
 const RESTORE_BYTES_PER_SECOND: u64 = 20 << 20;
 
 /// Returns the time for which an online restore may block the event loop, if one is being prepared in `tree`. Without
 /// heartbeats meanwhile, a large restore would depose each leader that attempts it.
 pub fn restore_time(tree: &Tree) -> Option<Duration> {
-    // The snapshot is named after the session that writes it. That of an interrupted restore stays, but its session ends.
+    // The snapshot is named after the session that writes it. That of an interrupted restore stays, but its session
+    // ends.
     let writer = u64::from_str_radix(tree.get(RESTORE_PATH)?.children().next()?, 16).ok()?;
     let is_prepared = tree.session(SessionId(writer.cast_signed())).is_some();
     is_prepared.then(|| Duration::from_secs(tree.approximate_memory() / RESTORE_BYTES_PER_SECOND))
@@ -37,14 +40,14 @@ pub enum WatchdogAction {
 /// Watches the iterations of one event loop.
 #[derive(Debug)]
 pub struct Watchdog {
-    own: ServerId,
+    server_id: ServerId,
     interval: Duration,
     hung_after: Duration,
     /// Time at which the loop last took its input.
-    iteration: Instant,
+    iteration_began_at: Instant,
     /// Times of the heartbeats since then.
     heartbeats: Vec<Instant>,
-    hung: bool,
+    is_hung: bool,
     /// End of work that is known to take long. The limit counts from then on.
     allowed_until: Instant,
 }
@@ -52,24 +55,39 @@ pub struct Watchdog {
 /// Heartbeats that were sent on behalf of the loop since its previous iteration.
 #[derive(Debug)]
 pub struct BusyPeriod {
-    own: ServerId,
+    server_id: ServerId,
     heartbeats: Vec<Instant>,
 }
 
 impl Watchdog {
-    /// Creates the watchdog of server `own`, whose loop has an iteration every `tick` when it is idle.
-    pub fn new(own: ServerId, heartbeat: Duration, tick: Duration, hung_after: Duration, now: Instant) -> Watchdog {
+    /// Creates the watchdog of server `server_id`, whose loop has an iteration every `tick` when it is idle.
+    pub fn new(
+        server_id: ServerId,
+        heartbeat: Duration,
+        tick: Duration,
+        hung_after: Duration,
+        now: Instant,
+    ) -> Watchdog {
         // An idle loop must not look busy: busy time extends timeouts.
         let interval = heartbeat.max(tick * 3 / 2);
-        Watchdog { own, interval, hung_after, iteration: now, heartbeats: Vec::new(), hung: false, allowed_until: now }
+        Watchdog {
+            server_id,
+            interval,
+            hung_after,
+            iteration_began_at: now,
+            heartbeats: Vec::new(),
+            is_hung: false,
+            allowed_until: now,
+        }
     }
 
     /// Notes that the loop takes its input. After a busy period the driver reads the links first, and then calls
     /// [`BusyPeriod::report`].
     pub fn begin_iteration(&mut self, now: Instant) -> Option<BusyPeriod> {
-        (self.iteration, self.hung) = (now, false);
+        self.iteration_began_at = now;
+        self.is_hung = false;
         let was_busy = !self.heartbeats.is_empty();
-        was_busy.then(|| BusyPeriod { own: self.own, heartbeats: std::mem::take(&mut self.heartbeats) })
+        was_busy.then(|| BusyPeriod { server_id: self.server_id, heartbeats: std::mem::take(&mut self.heartbeats) })
     }
 
     /// Notes that the next iterations may take `time` longer, all together.
@@ -79,14 +97,14 @@ impl Watchdog {
 
     /// Returns what the driver must do now. The next call is due at [`Watchdog::next_check`].
     pub fn check(&mut self, now: Instant) -> WatchdogAction {
-        if self.hung || now < self.next_heartbeat() {
+        if self.is_hung || now < self.next_heartbeat() {
             return WatchdogAction::None;
         }
-        if now.since(self.iteration.max(self.allowed_until)) <= self.hung_after {
+        if now.since(self.iteration_began_at.max(self.allowed_until)) <= self.hung_after {
             self.heartbeats.push(now);
             return WatchdogAction::SendHeartbeat;
         }
-        self.hung = true;
+        self.is_hung = true;
         // Without heartbeats up to the limit, the whole process was paused.
         let was_busy = self.heartbeats.last().is_some_and(|last| now.since(*last) < self.hung_after / 2);
         if was_busy { WatchdogAction::ReportHung } else { WatchdogAction::None }
@@ -94,25 +112,25 @@ impl Watchdog {
 
     /// Returns the duration of the present iteration so far.
     pub fn busy_for(&self, now: Instant) -> Duration {
-        now.since(self.iteration)
+        now.since(self.iteration_began_at)
     }
 
     /// Returns the time of the next check. Iterations only postpone it, so the loop never has to wake the watchdog.
     pub fn next_check(&self, now: Instant) -> Instant {
-        if self.hung { now.plus(self.interval) } else { self.next_heartbeat() }
+        if self.is_hung { now.plus(self.interval) } else { self.next_heartbeat() }
     }
 
     fn next_heartbeat(&self) -> Instant {
-        self.heartbeats.last().unwrap_or(&self.iteration).plus(self.interval)
+        self.heartbeats.last().unwrap_or(&self.iteration_began_at).plus(self.interval)
     }
 }
 
 impl BusyPeriod {
-    /// Adds the heartbeats to the front of the replica's inputs, and moves ticks to the end: timeouts are checked after the
-    /// messages that arrived meanwhile.
+    /// Adds the heartbeats to the front of the replica's inputs, and moves ticks to the end: timeouts are checked after
+    /// the messages that arrived meanwhile.
     pub fn report(self, inputs: &mut Vec<Input>) {
         inputs.sort_by_key(|input| matches!(input, Input::Tick));
-        let sent = |at| Input::Message(self.own, Message::HeartbeatSent { at });
+        let sent = |at| Input::Message(self.server_id, Message::HeartbeatSent { at });
         inputs.splice(..0, self.heartbeats.iter().copied().map(sent));
     }
 }

@@ -7,7 +7,7 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 /// Batches that are remembered after they were applied, for requests that turn out to be slow.
-const REMEMBERED: usize = 1024;
+const RETAINED_BATCHES: usize = 1024;
 
 /// Durations of the stages of transactions, in nanoseconds. Each transaction counts once.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -37,7 +37,7 @@ pub struct Stages {
     pub quorum: Duration,
     /// Until it was applied.
     pub apply: Duration,
-    /// Until the answer was written.
+    /// Until the response was written.
     pub reply: Duration,
 }
 
@@ -68,7 +68,7 @@ pub(crate) struct Timeline {
     durable_batches: usize,
     applied_batches: usize,
     /// Number of batches appended in the current iteration, whose time of appending is not noted yet.
-    fresh: usize,
+    new_batches: usize,
     /// Number of transactions whose replies are not passed on yet, and when the last of them were applied.
     unreplied_transactions: Option<(u64, Instant)>,
     measures: StageMeasures,
@@ -77,21 +77,23 @@ pub(crate) struct Timeline {
 impl Timeline {
     /// Notes a batch that is handed to the log in the iteration that began at `now`.
     pub(crate) fn append(&mut self, now: Instant, batch: &FrameBatch) {
-        let (first, last, frames) = (batch.first(), batch.last(), batch.count());
-        let moments =
+        let first = batch.first();
+        let last = batch.last();
+        let frames = batch.count();
+        let times =
             StageTimes { first, last, frames, seen: now, appended: now, durable: None, committed: None, applied: now };
-        self.batches.push_back(moments);
-        self.fresh += 1;
+        self.batches.push_back(times);
+        self.new_batches += 1;
     }
 
-    /// Forgets the batches behind `to`, after the log was cut back: they are not part of the history.
-    pub(crate) fn cut_back(&mut self, to: Zxid) {
+    /// Forgets the batches after `to`, when the log is truncated: they are not part of the history.
+    pub(crate) fn truncate(&mut self, to: Zxid) {
         while self.batches.back().is_some_and(|batch| batch.last > to) {
             self.batches.pop_back();
         }
         self.durable_batches = self.durable_batches.min(self.batches.len());
         self.applied_batches = self.applied_batches.min(self.batches.len());
-        self.fresh = self.fresh.min(self.batches.len());
+        self.new_batches = self.new_batches.min(self.batches.len());
     }
 
     /// Forgets all batches, after the history was replaced.
@@ -100,7 +102,7 @@ impl Timeline {
     }
 
     /// Notes that everything through `through` is durable here, as the iteration that began at `now` learns.
-    pub(crate) fn durable(&mut self, now: Instant, through: Zxid) {
+    pub(crate) fn record_durable(&mut self, now: Instant, through: Zxid) {
         while let Some(batch) = self.batches.get_mut(self.durable_batches).filter(|batch| batch.last <= through) {
             batch.durable = Some(now);
             self.measures.log.record_many(nanos(now, batch.appended), u64::from(batch.frames));
@@ -110,46 +112,47 @@ impl Timeline {
 
     /// Returns true if [`Timeline::end_step`] has times to note.
     pub(crate) fn is_due(&self, applied: Zxid) -> bool {
-        self.fresh > 0 || self.batches.get(self.applied_batches).is_some_and(|batch| batch.last <= applied)
+        self.new_batches > 0 || self.batches.get(self.applied_batches).is_some_and(|batch| batch.last <= applied)
     }
 
     /// Notes that the step that began at `now` has ended at `end`; the tree shows everything through `applied`.
     /// `proposes`: the batches appended in the step were proposed here.
     pub(crate) fn end_step(&mut self, now: Instant, end: Instant, applied: Zxid, proposes: bool) {
-        let at = self.batches.len() - self.fresh;
+        let at = self.batches.len() - self.new_batches;
         for batch in self.batches.range_mut(at..) {
             batch.appended = end;
             if proposes {
                 self.measures.prepare.record_many(nanos(end, batch.seen), u64::from(batch.frames));
             }
         }
-        self.fresh = 0;
+        self.new_batches = 0;
         while let Some(batch) = self.batches.get_mut(self.applied_batches).filter(|batch| batch.last <= applied) {
             let frames = u64::from(batch.frames);
-            (batch.committed, batch.applied) = (Some(now), end);
+            batch.committed = Some(now);
+            batch.applied = end;
             self.measures.quorum.record_many(nanos(now, batch.appended), frames);
             self.measures.apply.record_many(nanos(end, now), frames);
             self.applied_batches += 1;
             self.unreplied_transactions =
                 Some((frames + self.unreplied_transactions.map_or(0, |(frames, _)| frames), end));
         }
-        self.forget();
+        self.drop_old_batches();
     }
 
     /// Returns true if [`Timeline::replied`] has times to note.
-    pub(crate) fn owes_replies(&self) -> bool {
+    pub(crate) fn has_pending_replies(&self) -> bool {
         self.unreplied_transactions.is_some()
     }
 
     /// Notes that the iteration's replies were passed on.
-    pub(crate) fn replied(&mut self, now: Instant) {
+    pub(crate) fn record_replies(&mut self, now: Instant) {
         if let Some((frames, applied)) = self.unreplied_transactions.take() {
             self.measures.reply.record_many(nanos(now, applied), frames);
         }
     }
 
-    fn forget(&mut self) {
-        while self.durable_batches.min(self.applied_batches) > REMEMBERED {
+    fn drop_old_batches(&mut self) {
+        while self.durable_batches.min(self.applied_batches) > RETAINED_BATCHES {
             self.batches.pop_front();
             self.durable_batches -= 1;
             self.applied_batches -= 1;
@@ -174,7 +177,7 @@ impl Timeline {
 
     /// Returns the time since which a server that has everything through `acked` lacks a transaction; `None` if it
     /// lacks none that is remembered.
-    pub(crate) fn lacking_since(&self, acked: Zxid) -> Option<Instant> {
+    pub(crate) fn unacknowledged_since(&self, acked: Zxid) -> Option<Instant> {
         let at = self.batches.partition_point(|batch| batch.last <= acked);
         self.batches.get(at).map(|batch| batch.appended)
     }
@@ -226,7 +229,7 @@ mod tests {
         let mut line = Timeline::default();
         line.append(ms(10), &batch(1..=3));
         line.end_step(ms(10), ms(11), Zxid(0), true);
-        line.durable(ms(14), Zxid(3));
+        line.record_durable(ms(14), Zxid(3));
         assert!(!line.is_due(Zxid(2)), "a batch is applied as a whole");
         line.end_step(ms(16), ms(17), Zxid(3), true);
         let stages = line.stages(Zxid(2), ms(7), ms(20)).expect("it is remembered");
@@ -234,9 +237,9 @@ mod tests {
         assert_eq!([queue, prepare, quorum, apply, reply].map(|d| d.as_millis()), [3, 1, 5, 1, 3]);
         assert_eq!(log, Some(Duration::from_millis(3)));
         assert_eq!(queue + prepare + quorum + apply + reply, Duration::from_millis(13));
-        assert!(line.owes_replies());
-        line.replied(ms(19));
-        assert!(!line.owes_replies());
+        assert!(line.has_pending_replies());
+        line.record_replies(ms(19));
+        assert!(!line.has_pending_replies());
         let StageMeasures { prepare, log, quorum, apply, reply } = line.measures();
         assert_eq!([prepare, log, quorum, apply, reply].map(Histogram::count), [3; 5]);
         assert_eq!([prepare, log, quorum, apply, reply].map(|seen| seen.max() / 1_000_000), [1, 3, 5, 1, 2]);
@@ -250,8 +253,8 @@ mod tests {
         line.end_step(ms(1), ms(1), Zxid(0), true);
         line.end_step(ms(2), ms(3), Zxid(2), true);
         line.end_step(ms(4), ms(5), Zxid(5), true);
-        line.replied(ms(7));
-        line.replied(ms(9));
+        line.record_replies(ms(7));
+        line.record_replies(ms(9));
         assert_eq!((line.measures().reply.count(), line.measures().reply.max() / 1_000_000), (5, 2));
     }
 
@@ -261,11 +264,11 @@ mod tests {
         line.append(ms(1), &batch(1..=2));
         line.append(ms(1), &batch(3..=4));
         line.end_step(ms(1), ms(1), Zxid(0), false);
-        line.durable(ms(2), Zxid(4));
-        line.cut_back(Zxid(2));
+        line.record_durable(ms(2), Zxid(4));
+        line.truncate(Zxid(2));
         line.append(ms(3), &batch(3..=3));
         line.end_step(ms(3), ms(3), Zxid(2), false);
-        line.durable(ms(4), Zxid(3));
+        line.record_durable(ms(4), Zxid(3));
         line.end_step(ms(5), ms(5), Zxid(3), false);
         assert_eq!(line.stages(Zxid(3), ms(3), ms(5)).map(|s| s.log), Some(Some(Duration::from_millis(1))));
         assert_eq!((line.measures().log.count(), line.measures().prepare.count()), (5, 0));
@@ -278,18 +281,18 @@ mod tests {
             line.append(ms(n), &batch(n..=n));
             line.end_step(ms(n), ms(n), Zxid(0), true);
         }
-        assert_eq!([0, 1, 3].map(|acked| line.lacking_since(Zxid(acked))), [Some(ms(1)), Some(ms(2)), None]);
+        assert_eq!([0, 1, 3].map(|acked| line.unacknowledged_since(Zxid(acked))), [Some(ms(1)), Some(ms(2)), None]);
     }
 
     #[test]
     fn memory_is_bounded() {
         let mut line = Timeline::default();
-        for n in 1..=3 * REMEMBERED as u64 {
+        for n in 1..=3 * RETAINED_BATCHES as u64 {
             line.append(ms(n), &batch(n..=n));
-            line.durable(ms(n), Zxid(n));
+            line.record_durable(ms(n), Zxid(n));
             line.end_step(ms(n), ms(n), Zxid(n), true);
         }
-        assert!(line.batches.len() <= REMEMBERED + 1);
+        assert!(line.batches.len() <= RETAINED_BATCHES + 1);
         assert_eq!(line.stages(Zxid(1), ms(1), ms(1)), None);
     }
 }

@@ -13,9 +13,9 @@ use std::rc::Rc;
 use std::time::Duration;
 
 /// Shorter waits use a kernel timer: the timeout of `epoll_wait` is in whole milliseconds, which would be too late.
-const PRECISE: Duration = Duration::from_millis(3);
+const TIMERFD_THRESHOLD: Duration = Duration::from_millis(3);
 /// Events of one wait. Sockets are in sets of their own, so few descriptors are watched here.
-const EVENTS: usize = 16;
+const MAX_EVENTS: usize = 16;
 
 pub(crate) struct Epoll {
     fd: OwnedFd,
@@ -31,41 +31,40 @@ impl Epoll {
         Ok(epoll)
     }
 
+    /// Raises `signal` whenever `fd` becomes readable. Returns the token for [`Epoll::unwatch`].
     pub(crate) fn watch(&self, fd: BorrowedFd<'_>, signal: &Rc<Signal>) -> io::Result<usize> {
         let mut signals = self.signals.borrow_mut();
-        let number = signals.iter().position(Option::is_none).unwrap_or_else(|| {
+        let token = signals.iter().position(Option::is_none).unwrap_or_else(|| {
             signals.push(None);
             signals.len() - 1
         });
         epoll::add(
             &self.fd,
             fd,
-            EventData::new_u64(number as u64),
+            EventData::new_u64(token as u64),
             EventFlags::IN | EventFlags::RDHUP | EventFlags::ET,
         )?;
-        signals[number] = Some(Rc::clone(signal));
-        Ok(number)
+        signals[token] = Some(Rc::clone(signal));
+        Ok(token)
     }
 
-    pub(crate) fn forget(&self, fd: BorrowedFd<'_>, number: usize) {
+    pub(crate) fn unwatch(&self, fd: BorrowedFd<'_>, token: usize) {
         // It fails only for a descriptor that is not in the set.
         let _ = epoll::delete(&self.fd, fd);
-        self.signals.borrow_mut()[number] = None;
+        self.signals.borrow_mut()[token] = None;
     }
 
     pub(crate) fn wait(&self, timeout: Duration) {
-        const NEVER: Timespec = Timespec { tv_sec: 0, tv_nsec: 0 };
-        if !timeout.is_zero() && timeout < PRECISE {
-            let once = Itimerspec {
-                it_interval: NEVER,
-                it_value: Timespec { tv_nsec: timeout.subsec_nanos().into(), ..NEVER },
-            };
+        const ZERO: Timespec = Timespec { tv_sec: 0, tv_nsec: 0 };
+        if !timeout.is_zero() && timeout < TIMERFD_THRESHOLD {
+            let once =
+                Itimerspec { it_interval: ZERO, it_value: Timespec { tv_nsec: timeout.subsec_nanos().into(), ..ZERO } };
             // Setting it also resets it. If that fails, the timeout below ends the wait a little later.
             let _ = timerfd_settime(&self.timer, TimerfdTimerFlags::empty(), &once);
         }
         // Whole milliseconds make this `epoll_pwait`, which every kernel has.
         let millis = Duration::from_millis(timeout.as_micros().div_ceil(1_000).min(60_000) as u64);
-        let mut events = [MaybeUninit::<Event>::uninit(); EVENTS];
+        let mut events = [MaybeUninit::<Event>::uninit(); MAX_EVENTS];
         match epoll::wait(&self.fd, &mut events, Timespec::try_from(millis).ok().as_ref()) {
             Ok((events, _)) => {
                 let signals = self.signals.borrow();

@@ -13,7 +13,7 @@
 //!   its own writes.
 
 use crate::ExecutorError;
-use crate::scheduler::POLLS_MAX;
+use crate::scheduler::MAX_POLLS;
 use crate::signal::Signal;
 use crate::timers::Timers;
 use glommio::io::PollableFd;
@@ -91,7 +91,7 @@ pub(crate) fn join<T: Send + 'static>(executor: Executor<T>) -> Result<T, Execut
 }
 
 pub(crate) async fn sleep(time: Duration) {
-    let waiters = Waiters::here();
+    let waiters = Waiters::current();
     let deadline = Instant::now() + time;
     if waiters.armed.get().is_none_or(|armed| deadline < armed) {
         waiters.arm(Some(deadline));
@@ -102,8 +102,8 @@ pub(crate) async fn sleep(time: Duration) {
 /// glommio polls for I/O only when no task is ready, and a task that yields stays ready. So some calls wait for a poll,
 /// as often as the default scheduler makes one.
 pub(crate) async fn yield_now() {
-    let waiters = Waiters::here();
-    waiters.yields.set((waiters.yields.get() + 1) % POLLS_MAX);
+    let waiters = Waiters::current();
+    waiters.yields.set((waiters.yields.get() + 1) % MAX_POLLS);
     if waiters.yields.get() == 0 { yield_to_io().await } else { crate::scheduler::yield_now().await }
 }
 
@@ -113,7 +113,7 @@ pub(crate) async fn yield_to_io() {
         if std::mem::replace(&mut has_waited, true) {
             return Poll::Ready(());
         }
-        let waiters = Waiters::here();
+        let waiters = Waiters::current();
         waiters.after_io.borrow_mut().push(cx.waker().clone());
         waiters.has_yielded.raise();
         Poll::Pending
@@ -135,7 +135,7 @@ impl Waiters {
         })
     }
 
-    fn here() -> Rc<Waiters> {
+    fn current() -> Rc<Waiters> {
         WAITERS.with(|current| current.get().cloned()).expect("the caller is a task of a glommio executor")
     }
 

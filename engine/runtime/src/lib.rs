@@ -66,7 +66,7 @@ thread_local! {
 }
 
 fn current() -> Runtime {
-    Runtime::current().expect("only an executor's own thread may ask this of it")
+    Runtime::current().expect("the caller runs on an executor")
 }
 
 /// Reason that an executor gave no result.
@@ -82,11 +82,11 @@ pub enum ExecutorError {
 
 /// An executor on a thread of its own.
 #[must_use = "whoever starts an executor waits for its end"]
-pub struct Executor<T: Send + 'static>(ExecutorOn<T>);
+pub struct Executor<T: Send + 'static>(ExecutorImpl<T>);
 
-enum ExecutorOn<T: Send + 'static> {
+enum ExecutorImpl<T: Send + 'static> {
     Glommio(glommio_executor::Executor<T>),
-    Own(JoinHandle<io::Result<T>>),
+    Epoll(JoinHandle<io::Result<T>>),
 }
 
 impl<T: Send + 'static> Executor<T> {
@@ -99,13 +99,13 @@ impl<T: Send + 'static> Executor<T> {
         name: &str,
         main: impl FnOnce() -> F + Send + 'static,
     ) -> Result<Executor<T>, ExecutorError> {
-        let (tell, started) = channel();
-        let main = move || begin(runtime, &tell, main);
+        let (started_sender, started) = channel();
+        let main = move || enter(runtime, &started_sender, main);
         let executor = match runtime {
-            Runtime::Glommio => glommio_executor::start(name, main).map(ExecutorOn::Glommio),
+            Runtime::Glommio => glommio_executor::start(name, main).map(ExecutorImpl::Glommio),
             Runtime::Epoll => {
                 let run = move || Scheduler::run(async { main().await });
-                std::thread::Builder::new().name(name.to_owned()).spawn(run).map(ExecutorOn::Own)
+                std::thread::Builder::new().name(name.to_owned()).spawn(run).map(ExecutorImpl::Epoll)
             }
         };
         let executor = Executor(executor.map_err(ExecutorError::Start)?);
@@ -122,33 +122,35 @@ impl<T: Send + 'static> Executor<T> {
     /// If it has ended by a panic.
     pub fn join(self) -> Result<T, ExecutorError> {
         match self.0 {
-            ExecutorOn::Glommio(executor) => glommio_executor::join(executor),
-            ExecutorOn::Own(thread) => thread.join().map_err(|_| ExecutorError::Panic)?.map_err(ExecutorError::Start),
+            ExecutorImpl::Glommio(executor) => glommio_executor::join(executor),
+            ExecutorImpl::Epoll(thread) => {
+                thread.join().map_err(|_| ExecutorError::Panic)?.map_err(ExecutorError::Start)
+            }
         }
     }
 }
 
-fn begin<F: Future>(runtime: Runtime, tell: &Sender<()>, main: impl FnOnce() -> F) -> F {
+fn enter<F: Future>(runtime: Runtime, started_sender: &Sender<()>, main: impl FnOnce() -> F) -> F {
     CURRENT.set(Some(runtime));
     // Sending fails if the starting thread has ended meanwhile.
-    let _ = tell.send(());
+    let _ = started_sender.send(());
     main()
 }
 
 /// A task of the executor that has started it. Dropping it ends the task; awaiting it returns the result.
 #[must_use = "a task that is dropped ends: await it, or detach it"]
-pub struct Task<T>(TaskOn<T>);
+pub struct Task<T>(TaskImpl<T>);
 
-enum TaskOn<T> {
+enum TaskImpl<T> {
     Glommio(glommio::Task<T>),
-    Own(scheduler::Task<T>),
+    Epoll(scheduler::Task<T>),
 }
 
 /// Starts a task on the calling executor. It runs after every task that is ready now.
 pub fn spawn_local<T: 'static>(future: impl Future<Output = T> + 'static) -> Task<T> {
     Task(match current() {
-        Runtime::Glommio => TaskOn::Glommio(glommio::spawn_local(future)),
-        Runtime::Epoll => TaskOn::Own(Scheduler::here().spawn(future)),
+        Runtime::Glommio => TaskImpl::Glommio(glommio::spawn_local(future)),
+        Runtime::Epoll => TaskImpl::Epoll(Scheduler::expect_current().spawn(future)),
     })
 }
 
@@ -156,16 +158,16 @@ impl<T> Task<T> {
     /// Lets the task run on its own.
     pub fn detach(self) {
         match self.0 {
-            TaskOn::Glommio(task) => _ = task.detach(),
-            TaskOn::Own(task) => task.detach(),
+            TaskImpl::Glommio(task) => _ = task.detach(),
+            TaskImpl::Epoll(task) => task.detach(),
         }
     }
 
     /// Ends the task, and waits until everything that it owned is dropped.
     pub async fn cancel(self) {
         match self.0 {
-            TaskOn::Glommio(task) => _ = task.cancel().await,
-            TaskOn::Own(task) => task.cancel().await,
+            TaskImpl::Glommio(task) => _ = task.cancel().await,
+            TaskImpl::Epoll(task) => task.cancel().await,
         }
     }
 }
@@ -175,8 +177,8 @@ impl<T> Future for Task<T> {
 
     fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<T> {
         match &mut self.get_mut().0 {
-            TaskOn::Glommio(task) => Pin::new(task).poll(cx),
-            TaskOn::Own(task) => Pin::new(task).poll(cx),
+            TaskImpl::Glommio(task) => Pin::new(task).poll(cx),
+            TaskImpl::Epoll(task) => Pin::new(task).poll(cx),
         }
     }
 }
@@ -206,7 +208,8 @@ pub async fn yield_to_io() {
     }
 }
 
-/// Makes the calling executor poll for this long after its last work, instead of sleeping. glommio's executors ignore it.
+/// Makes the calling executor poll for this long after its last work, instead of sleeping. glommio's executors ignore
+/// it.
 pub fn set_busy_poll(time: Duration) {
     if let Some(scheduler) = Scheduler::current() {
         scheduler.busy_poll.set(time);
@@ -214,23 +217,23 @@ pub fn set_busy_poll(time: Duration) {
 }
 
 /// A file descriptor that can be waited for. It belongs to the executor on which it was made.
-pub struct Arrivals(ArrivalsOn);
+pub struct Arrivals(ArrivalsImpl);
 
-enum ArrivalsOn {
+enum ArrivalsImpl {
     Glommio(PollableFd<OwnedFd>),
     /// With its number in the scheduler's epoll set.
-    Own(OwnedFd, Rc<Signal>, usize),
+    Epoll(OwnedFd, Rc<Signal>, usize),
 }
 
 impl Arrivals {
     /// Takes a descriptor that epoll can watch.
     pub fn new(fd: OwnedFd) -> io::Result<Arrivals> {
         Ok(Arrivals(match current() {
-            Runtime::Glommio => ArrivalsOn::Glommio(PollableFd::new(fd)?),
+            Runtime::Glommio => ArrivalsImpl::Glommio(PollableFd::new(fd)?),
             Runtime::Epoll => {
                 let signal = Rc::default();
-                let number = Scheduler::here().epoll.watch(fd.as_fd(), &signal)?;
-                ArrivalsOn::Own(fd, signal, number)
+                let number = Scheduler::expect_current().epoll.watch(fd.as_fd(), &signal)?;
+                ArrivalsImpl::Epoll(fd, signal, number)
             }
         }))
     }
@@ -239,14 +242,14 @@ impl Arrivals {
     /// not, and the wait may end without any data.
     pub async fn wait(&self) -> io::Result<()> {
         match &self.0 {
-            ArrivalsOn::Glommio(fd) => Ok(fd.readable().await?),
-            ArrivalsOn::Own(_, signal, _) => std::future::poll_fn(|cx| signal.poll(cx).map(Ok)).await,
+            ArrivalsImpl::Glommio(fd) => Ok(fd.readable().await?),
+            ArrivalsImpl::Epoll(_, signal, _) => std::future::poll_fn(|cx| signal.poll(cx).map(Ok)).await,
         }
     }
 
     /// Resets an eventfd, so that its past events are not reported again. Only glommio would report them.
     pub fn reset_eventfd(&self) {
-        if let ArrivalsOn::Glommio(fd) = &self.0 {
+        if let ArrivalsImpl::Glommio(fd) = &self.0 {
             let _ = rustix::io::read(fd.get_ref(), &mut [0; 8]);
         }
     }
@@ -254,8 +257,8 @@ impl Arrivals {
 
 impl Drop for Arrivals {
     fn drop(&mut self) {
-        if let (ArrivalsOn::Own(fd, _, number), Some(scheduler)) = (&self.0, Scheduler::current()) {
-            scheduler.epoll.forget(fd.as_fd(), *number);
+        if let (ArrivalsImpl::Epoll(fd, _, number), Some(scheduler)) = (&self.0, Scheduler::current()) {
+            scheduler.epoll.unwatch(fd.as_fd(), *number);
         }
     }
 }
@@ -263,8 +266,8 @@ impl Drop for Arrivals {
 impl AsFd for Arrivals {
     fn as_fd(&self) -> BorrowedFd<'_> {
         match &self.0 {
-            ArrivalsOn::Glommio(fd) => fd.get_ref().as_fd(),
-            ArrivalsOn::Own(fd, ..) => fd.as_fd(),
+            ArrivalsImpl::Glommio(fd) => fd.get_ref().as_fd(),
+            ArrivalsImpl::Epoll(fd, ..) => fd.as_fd(),
         }
     }
 }

@@ -7,7 +7,7 @@ use std::thread::{Builder, JoinHandle};
 
 thread_local! {
     /// The CPUs that a pinned thread could use before.
-    static FORMER: Cell<Option<CpuSet>> = const { Cell::new(None) };
+    static UNPINNED_CPUS: Cell<Option<CpuSet>> = const { Cell::new(None) };
 }
 
 /// Returns the CPUs that the calling thread may use: first one of each physical core, then their siblings.
@@ -21,19 +21,25 @@ pub fn allowed_cpus() -> io::Result<Vec<usize>> {
 /// Orders CPUs, each given with the name of its core if that is known.
 fn cores_first(cpus: impl Iterator<Item = (usize, Option<String>)>) -> Vec<usize> {
     let mut cores = std::collections::BTreeSet::new();
-    let (mut first, mut siblings) = (Vec::new(), Vec::new());
+    let mut first = Vec::new();
+    let mut siblings = Vec::new();
     for (cpu, core) in cpus {
-        (if core.is_none_or(|core| cores.insert(core)) { &mut first } else { &mut siblings }).push(cpu);
+        if core.is_none_or(|core| cores.insert(core)) {
+            first.push(cpu);
+        } else {
+            siblings.push(cpu);
+        }
     }
     [first, siblings].concat()
 }
 
 /// Pins the calling thread. From now on it must start threads with [`spawn_thread`].
 pub fn pin(cpu: usize) -> io::Result<()> {
-    let (former, mut only) = (sched_getaffinity(None)?, CpuSet::new());
+    let former = sched_getaffinity(None)?;
+    let mut only = CpuSet::new();
     only.set(cpu);
     sched_setaffinity(None, &only)?;
-    FORMER.set(FORMER.get().or(Some(former)));
+    UNPINNED_CPUS.set(UNPINNED_CPUS.get().or(Some(former)));
     Ok(())
 }
 
@@ -42,7 +48,7 @@ pub fn spawn_thread<T: Send + 'static>(
     name: &str,
     work: impl FnOnce() -> T + Send + 'static,
 ) -> io::Result<JoinHandle<T>> {
-    let former = FORMER.get();
+    let former = UNPINNED_CPUS.get();
     Builder::new().name(name.to_owned()).spawn(move || {
         // It fails only if none of those CPUs is allowed any more, and then the kernel has moved the thread already.
         let _ = former.map(|former| sched_setaffinity(None, &former));

@@ -1,5 +1,5 @@
 //! Checks that io_uring is available, for the log and for glommio. The checks run before either is started, so that the
-//! server can fall back or name the remedy, and is not killed by a sandbox.
+//! server can fall back or suggest a fix, and is not killed by a sandbox.
 
 use crate::glommio_executor::{EXECUTOR_RINGS, RING_DEPTH};
 use io_uring::{IoUring, Probe, opcode};
@@ -21,7 +21,7 @@ pub enum Unavailable {
     /// The kernel's io_uring lacks operations that are needed; 5.8 has them.
     #[error("the kernel's io_uring is too old: it lacks {0}")]
     TooOld(&'static str),
-    /// The process may lock too little memory; KiB.
+    /// The process may lock too little memory. The value is the limit in KiB.
     #[error(
         "the locked memory limit (RLIMIT_MEMLOCK) is {0} KiB, but {need} KiB are needed", need = MEMLOCK_BYTES >> 10
     )]
@@ -58,21 +58,21 @@ const OPERATIONS: [(u8, &str); 24] = [
 
 /// Returns an error if no ring can write and sync files. glommio needs more.
 pub fn probe_ring() -> Result<(), Unavailable> {
-    check_that_asking_is_survived()?;
+    check_setup_is_not_fatal()?;
     let mut ring = IoUring::new(1).map_err(Unavailable::Refused)?;
     check_operations(&ring, &[(opcode::Fsync::CODE, "IORING_OP_FSYNC"), (opcode::Write::CODE, "IORING_OP_WRITE")])?;
-    complete_one(&mut ring).map_err(Unavailable::Refused)
+    complete_nop(&mut ring).map_err(Unavailable::Refused)
 }
 
 /// Returns an error if this number of executors cannot run on glommio.
 pub fn probe(executors: usize) -> Result<(), Unavailable> {
-    check_that_asking_is_survived()?;
+    check_setup_is_not_fatal()?;
     // This comes first: if io_uring is refused altogether, raising a limit would not help.
     let mut ring = IoUring::new(RING_DEPTH).map_err(Unavailable::Refused)?;
     check_memlock()?;
     check_operations(&ring, &OPERATIONS)?;
     // `io_uring_setup` alone proves little: a sandbox may refuse the other calls.
-    complete_one(&mut ring).map_err(Unavailable::Refused)?;
+    complete_nop(&mut ring).map_err(Unavailable::Refused)?;
     // Before Linux 5.12 rings count as locked memory: all of them have to fit.
     let rings = (1..executors * EXECUTOR_RINGS).map(|_| IoUring::new(RING_DEPTH));
     let rings: io::Result<Vec<IoUring>> = rings.collect();
@@ -90,7 +90,7 @@ fn check_operations(ring: &IoUring, needed: &[(u8, &'static str)]) -> Result<(),
     missing.map_or(Ok(()), |(_, name)| Err(Unavailable::TooOld(name)))
 }
 
-fn complete_one(ring: &mut IoUring) -> io::Result<()> {
+fn complete_nop(ring: &mut IoUring) -> io::Result<()> {
     // SAFETY: an operation that does nothing points to nothing.
     unsafe { ring.submission().push(&opcode::Nop::new().build()) }.map_err(io::Error::other)?;
     while ring.completion().next().is_none() {
@@ -107,17 +107,17 @@ fn check_memlock() -> Result<(), Unavailable> {
     let allows = |limit: &Rlimit| limit.current.is_none_or(|bytes| bytes >= MEMLOCK_BYTES);
     let mut limit = getrlimit(Resource::Memlock);
     if !allows(&limit) {
-        let most = limit.maximum.map_or(MEMLOCK_BYTES, |bytes| bytes.min(MEMLOCK_BYTES));
+        let raised = limit.maximum.map_or(MEMLOCK_BYTES, |bytes| bytes.min(MEMLOCK_BYTES));
         // If this fails, the check below reports it.
-        let _ = setrlimit(Resource::Memlock, Rlimit { current: Some(most), ..limit });
+        let _ = setrlimit(Resource::Memlock, Rlimit { current: Some(raised), ..limit });
         limit = getrlimit(Resource::Memlock);
     }
     if allows(&limit) { Ok(()) } else { Err(Unavailable::Memlock(limit.current.unwrap_or(0) >> 10)) }
 }
 
-/// Some sandboxes kill a process that asks for io_uring instead of refusing it, so a child process asks first. It does
-/// so only once: forking takes long when a tree of gigabytes is loaded.
-fn check_that_asking_is_survived() -> Result<(), Unavailable> {
+/// Some sandboxes kill a process that sets up io_uring instead of returning an error, so a child process tries first.
+/// It does so only once: forking takes long when a tree of gigabytes is loaded.
+fn check_setup_is_not_fatal() -> Result<(), Unavailable> {
     static SURVIVED: OnceLock<bool> = OnceLock::new();
     match SURVIVED.get_or_init(child_survives) {
         true => Ok(()),

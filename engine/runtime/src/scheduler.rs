@@ -1,6 +1,7 @@
 //! Tasks and timers of one executor. It runs the tasks that are ready in order, and then waits in epoll.
 //!
-//! Waking a task of the same thread takes no lock. Waking one of another thread takes a system call only if that thread sleeps.
+//! Waking a task of the same thread takes no lock. Waking one of another thread takes a system call only if that thread
+//! sleeps.
 
 use crate::epoll::Epoll;
 use crate::signal::Signal;
@@ -18,7 +19,7 @@ use std::task::{Context, Poll, Wake, Waker};
 use std::time::{Duration, Instant};
 
 /// Polls of tasks after which I/O and timers are checked although more tasks are ready.
-pub(crate) const POLLS_MAX: usize = 61;
+pub(crate) const MAX_POLLS: usize = 61;
 
 /// The part of a scheduler that other threads use.
 struct Remote {
@@ -28,7 +29,7 @@ struct Remote {
 
 #[derive(Default)]
 struct RemoteState {
-    woken: Vec<Arc<Header>>,
+    woken: Vec<Arc<TaskWaker>>,
     is_asleep: bool,
 }
 
@@ -39,13 +40,13 @@ impl Remote {
 }
 
 /// The waker of a task.
-struct Header {
+struct TaskWaker {
     index: usize,
     is_queued: AtomicBool,
     remote: Arc<Remote>,
 }
 
-impl Wake for Header {
+impl Wake for TaskWaker {
     fn wake(self: Arc<Self>) {
         self.wake_by_ref();
     }
@@ -54,8 +55,8 @@ impl Wake for Header {
         if self.is_queued.swap(true, Ordering::AcqRel) {
             return;
         }
-        if let Some(own) = Scheduler::current().filter(|current| Arc::ptr_eq(&current.remote, &self.remote)) {
-            return own.ready.borrow_mut().push_back(Arc::clone(self));
+        if let Some(scheduler) = Scheduler::current().filter(|current| Arc::ptr_eq(&current.remote, &self.remote)) {
+            return scheduler.ready.borrow_mut().push_back(Arc::clone(self));
         }
         let mut state = self.remote.state();
         state.woken.push(Arc::clone(self));
@@ -69,7 +70,7 @@ impl Wake for Header {
 }
 
 struct Slot {
-    header: Arc<Header>,
+    waker: Arc<TaskWaker>,
     /// `None` while it is polled.
     future: Option<Pin<Box<dyn Future<Output = ()>>>>,
 }
@@ -77,7 +78,7 @@ struct Slot {
 pub(crate) struct Scheduler {
     tasks: RefCell<Vec<Option<Slot>>>,
     free: RefCell<Vec<usize>>,
-    ready: RefCell<VecDeque<Arc<Header>>>,
+    ready: RefCell<VecDeque<Arc<TaskWaker>>>,
     /// Tasks that continue after the next check for I/O.
     after_io: RefCell<Vec<Waker>>,
     timers: Timers,
@@ -96,6 +97,7 @@ struct Running(Rc<Scheduler>);
 
 impl Drop for Running {
     fn drop(&mut self) {
+        // Dropping a task may spawn another.
         while let tasks @ [_, ..] = &mut self.0.tasks.take()[..] {
             self.0.free.take();
             tasks.iter_mut().for_each(|task| *task = None);
@@ -109,8 +111,8 @@ impl Scheduler {
         CURRENT.try_with(|current| current.borrow().clone()).ok().flatten()
     }
 
-    pub(crate) fn here() -> Rc<Scheduler> {
-        Scheduler::current().expect("only an executor's own thread may ask this of it")
+    pub(crate) fn expect_current() -> Rc<Scheduler> {
+        Scheduler::current().expect("the caller runs on an executor")
     }
 
     /// Runs `main`, and the tasks that it starts, until it ends.
@@ -129,7 +131,8 @@ impl Scheduler {
             epoll,
         }));
         CURRENT.set(Some(Rc::clone(&running.0)));
-        let (main, mut has_run) = (running.0.spawn(main), Instant::now());
+        let main = running.0.spawn(main);
+        let mut last_run_at = Instant::now();
         loop {
             let polls = running.0.run_ready();
             if let Some(result) = main.state.result.take() {
@@ -137,9 +140,9 @@ impl Scheduler {
             }
             let now = Instant::now();
             if polls > 0 {
-                has_run = now;
+                last_run_at = now;
             }
-            running.0.wait(now, now - has_run < running.0.busy_poll.get());
+            running.0.wait(now, now - last_run_at < running.0.busy_poll.get());
         }
     }
 
@@ -163,33 +166,35 @@ impl Scheduler {
             tasks.push(None);
             tasks.len() - 1
         });
-        let header = Arc::new(Header { index, is_queued: AtomicBool::new(true), remote: Arc::clone(&self.remote) });
-        tasks[index] = Some(Slot { header: Arc::clone(&header), future: Some(Box::pin(future)) });
-        self.ready.borrow_mut().push_back(Arc::clone(&header));
-        Task { state, waker: Some(header.into()) }
+        let waker = Arc::new(TaskWaker { index, is_queued: AtomicBool::new(true), remote: Arc::clone(&self.remote) });
+        tasks[index] = Some(Slot { waker: Arc::clone(&waker), future: Some(Box::pin(future)) });
+        self.ready.borrow_mut().push_back(Arc::clone(&waker));
+        Task { state, waker: Some(waker.into()) }
     }
 
     /// Returns the number of tasks that were polled.
     fn run_ready(&self) -> usize {
-        for polls in 0..POLLS_MAX {
-            let Some(header) = self.ready.borrow_mut().pop_front() else { return polls };
-            let index = header.index;
+        for polls in 0..MAX_POLLS {
+            let Some(waker) = self.ready.borrow_mut().pop_front() else { return polls };
+            let index = waker.index;
             // A waker can outlive its task.
-            let is_its = |slot: &&mut Slot| Arc::ptr_eq(&slot.header, &header);
-            let future = self.tasks.borrow_mut()[index].as_mut().filter(is_its).and_then(|slot| slot.future.take());
+            let is_same_task = |slot: &&mut Slot| Arc::ptr_eq(&slot.waker, &waker);
+            let future =
+                self.tasks.borrow_mut()[index].as_mut().filter(is_same_task).and_then(|slot| slot.future.take());
             let Some(mut future) = future else { continue };
-            header.is_queued.swap(false, Ordering::AcqRel);
-            if future.as_mut().poll(&mut Context::from_waker(&header.into())).is_ready() {
+            waker.is_queued.swap(false, Ordering::AcqRel);
+            if future.as_mut().poll(&mut Context::from_waker(&waker.into())).is_ready() {
                 self.tasks.borrow_mut()[index] = None;
                 self.free.borrow_mut().push(index);
             } else if let Some(slot) = &mut self.tasks.borrow_mut()[index] {
                 slot.future = Some(future);
             }
         }
-        POLLS_MAX
+        MAX_POLLS
     }
 
-    /// Checks for I/O, timers and wake-ups by other threads. Sleeps until there is one, unless it `is_polling` or has work.
+    /// Checks for I/O, timers and wake-ups by other threads. Sleeps until there is one, unless it `is_polling` or has
+    /// work.
     fn wait(&self, now: Instant, is_polling: bool) {
         let has_work = is_polling || !self.ready.borrow().is_empty() || !self.after_io.borrow().is_empty();
         let sleeps = !has_work && {
@@ -258,7 +263,7 @@ impl<T> Future for Task<T> {
 }
 
 pub(crate) async fn sleep(time: Duration) {
-    Scheduler::here().timers.wait_until(Instant::now() + time).await;
+    Scheduler::expect_current().timers.wait_until(Instant::now() + time).await;
 }
 
 /// Puts the calling task at the end of the ready ones. It works on any runtime.
@@ -280,7 +285,7 @@ pub(crate) async fn yield_to_io() {
         if std::mem::replace(&mut has_waited, true) {
             return Poll::Ready(());
         }
-        Scheduler::here().after_io.borrow_mut().push(cx.waker().clone());
+        Scheduler::expect_current().after_io.borrow_mut().push(cx.waker().clone());
         Poll::Pending
     })
     .await;

@@ -1,7 +1,7 @@
 //! Renders slow requests and busy paths as JSON, for the admin commands and the console.
 
-use crate::four_letter::server::{self, HotRate};
-use crate::model::{ServerStatus, SlowEntry, named};
+use crate::four_letter::hot::{HotRate, rates};
+use crate::model::{ServerStatus, SlowEntry, named_stages};
 use serde_json::{Value, json};
 
 /// Returns the fields of each slow request, those of the newest first.
@@ -11,7 +11,8 @@ pub fn slow(server: &ServerStatus) -> impl Iterator<Item = Value> {
 
 fn slow_fields(entry: &SlowEntry) -> Value {
     let millis = |time: std::time::Duration| (time.as_secs_f64() * 1e6).round() / 1e3;
-    let by_name = |stages| -> Value { named(stages).into_iter().map(|(name, time)| (name, millis(time))).collect() };
+    let by_name =
+        |stages| -> Value { named_stages(stages).into_iter().map(|(name, time)| (name, millis(time))).collect() };
     json!({
         "answered": entry.at.0,
         "duration_ms": millis(entry.took),
@@ -35,5 +36,5 @@ pub fn hot(server: &ServerStatus) -> Vec<Value> {
             "samples_missed": hot.missed,
         })
     };
-    server::rates(&server.clients.hot).into_iter().map(fields).collect()
+    rates(&server.clients.hot).into_iter().map(fields).collect()
 }

@@ -5,8 +5,8 @@ use ringkeeper_core::text::PRODUCT;
 use ringkeeper_host::date;
 use std::sync::LazyLock;
 
-/// ZooKeeper release with whose behaviour this server is compatible. Clients parse the digits in the version line and choose
-/// features by them.
+/// ZooKeeper release with whose behaviour this server is compatible. Clients parse the digits in the version line and
+/// choose features by them.
 const COMPATIBLE_WITH: &str = "3.9.5";
 
 /// Version from the program's manifest.

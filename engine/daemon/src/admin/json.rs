@@ -6,7 +6,7 @@ use ringkeeper_config::{Member, Source, keys};
 use ringkeeper_core::frontend::{ResponseSize, SAMPLE};
 use ringkeeper_core::ids::{SessionId, WallMs};
 use ringkeeper_core::zab::RoleChange;
-use ringkeeper_status::four_letter::{TRACE_MASK, server};
+use ringkeeper_status::four_letter::{self, TRACE_MASK};
 use ringkeeper_status::json::{hot, slow};
 use ringkeeper_status::{Connection, ConnectionSession, Members, Mode, ServerStatus, version};
 use ringkeeper_txnlog::snapshot::snapshot_name;
@@ -81,7 +81,7 @@ pub(in crate::admin) fn monitor(input: &CommandInput<'_>) -> Fields {
     if !input.server.serves_reads {
         return Ok(json!({"version": version::zookeeper()}));
     }
-    let values = server::values(input.server).into_iter();
+    let values = four_letter::mntr_values(input.server).into_iter();
     Ok(values.map(|(name, value)| (name, number_or_text(value))).collect())
 }
 
@@ -296,7 +296,7 @@ pub(in crate::admin) fn connections(input: &CommandInput<'_>) -> Fields {
 /// Formats a connection as stats shows it.
 fn brief(connection: &Connection) -> Value {
     json!({
-        "remote_socket_address": server::java_address(connection.peer).trim_start_matches('/'),
+        "remote_socket_address": four_letter::java_address(connection.peer).trim_start_matches('/'),
         "interest_ops": connection.interest,
         "outstanding_requests": connection.queued,
         "packets_received": connection.received,
@@ -354,12 +354,12 @@ pub(in crate::admin) fn watches(input: &CommandInput<'_>) -> Fields {
 
 pub(in crate::admin) fn watches_by_path(input: &CommandInput<'_>) -> Fields {
     let ids = |sessions: Vec<SessionId>| -> Value { sessions.iter().map(|session| session.0).collect() };
-    let paths = server::sessions_by_path(input.server).into_iter();
+    let paths = four_letter::sessions_by_path(input.server).into_iter();
     let watched: Value = paths.map(|(path, sessions)| (path, ids(sessions))).collect();
     Ok(json!({"path_to_session_ids": watched}))
 }
 
 pub(in crate::admin) fn watch_summary(input: &CommandInput<'_>) -> Fields {
-    let counts = server::watch_counts(input.server);
+    let counts = four_letter::watch_counts(input.server);
     Ok(json!({"num_connections": counts.sessions, "num_paths": counts.paths, "num_total_watches": counts.watches}))
 }

@@ -3,27 +3,27 @@
 use super::hooks::{ExternalSource, Monitoring, PeerReports, PortSharing};
 use super::own_ports::ClientPort;
 use super::peer_clocks::TOLERATED_MS;
+use super::start_progress::Progress;
 use crate::audit::AuditLog;
 use crate::read_policy::ReadPolicy;
 use crate::reload::Live;
 use crate::tls::CertificateNames;
 use parking_lot::Mutex;
 use ringkeeper_config::{Data, Ensemble};
-use ringkeeper_core::progress;
 use ringkeeper_core::replica::ReplicaStatus;
 use ringkeeper_core::tree::Tree;
 use ringkeeper_core::zab::RoleChange;
 use ringkeeper_host::clock::{self, Readings};
-use ringkeeper_net::{Handover, TlsEndpoint};
+use ringkeeper_net::TlsEndpoint;
 use ringkeeper_node::ReplicaIo;
 use ringkeeper_runtime::Runtime;
 use ringkeeper_status::four_letter::Environment;
-use ringkeeper_status::metrics::{QuantileWindow, own_lines, resident_bytes};
+use ringkeeper_status::metrics::{QuantileWindow, extra_mntr_lines, resident_bytes};
 use ringkeeper_status::{
     AdminMeasures, ChangeTimes, ClientsStatus, ConsensusStatus, Deadlines, Descriptors, Directories, Measures, Members,
     Mode, Needs, ProcessStatus, ServerStatus, StorageStatus, TreeStatus,
 };
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 
 /// Number of parents whose sequence counters are reported.
 const REPORTED_SEQUENCES: usize = 10;
@@ -43,7 +43,7 @@ pub(crate) struct ServerContext {
     pub(crate) tls: Option<TlsEndpoint>,
     /// Maps a client's certificate to identities.
     pub(crate) certificate_names: CertificateNames,
-    /// The ensemble as configured; `None` for a stand-alone server.
+    /// The ensemble as configured; `None` for a standalone server.
     pub(crate) ensemble: Option<Arc<Ensemble>>,
     /// Audit log of clients' changes; `None` if there is none.
     pub(crate) audit: Option<Arc<AuditLog>>,
@@ -75,12 +75,12 @@ impl ServerContext {
         }
     }
 
-    /// Returns the facts that the replica's executor knows.
-    pub(crate) fn of_replica(&self, io: &ReplicaIo, tree: &Tree, needs: Needs, readings: Readings) -> ServerStatus {
+    /// Returns the part of the status that the replica's executor knows.
+    pub(crate) fn replica_status(&self, io: &ReplicaIo, tree: &Tree, needs: Needs, readings: Readings) -> ServerStatus {
         let Readings { now, wall_us, started } = readings;
         let status = io.replica.status(tree);
         let members = self.ensemble.as_ref().map(|ensemble| Members::of(ensemble, io.replica.membership()));
-        let mut facts = ServerStatus {
+        let mut server = ServerStatus {
             serving: status.serving,
             has_ended: status.has_ended,
             serves_reads: status.serving || status.read_only,
@@ -142,26 +142,27 @@ impl ServerContext {
             },
             ..ServerStatus::default()
         };
-        // Counts of the tree that stands in meanwhile would look like a loss of all data.
+        // While a snapshot is loaded, the tree is empty, and its counts would look like a loss of all data.
         if let Some(head) = io.loading_head() {
-            (facts.tree.node_count, facts.clients.global_sessions) = (head.nodes, head.sessions);
+            server.tree.node_count = head.nodes;
+            server.clients.global_sessions = head.sessions;
         }
         if needs.sessions {
-            facts.listings.local_sessions = io.replica.has_local_sessions().then(Deadlines::default);
+            server.listings.local_sessions = io.replica.has_local_sessions().then(Deadlines::default);
         }
         if needs.root_acl {
-            facts.tree.root_acl = tree.get("/").and_then(|root| root.acl().clone());
+            server.tree.root_acl = tree.get("/").and_then(|root| root.acl().clone());
         }
         if needs.metrics {
-            facts.tree.highest_sequences = tree.highest_sequences(REPORTED_SEQUENCES);
+            server.tree.highest_sequences = tree.highest_sequences(REPORTED_SEQUENCES);
             let measures = io.measures();
-            facts.consensus.role_duration_ms = now.since(measures.role.since).as_millis() as u64;
-            facts.process.clock_us = wall_us;
-            facts.consensus.leader_change =
+            server.consensus.role_duration_ms = now.since(measures.role.since).as_millis() as u64;
+            server.process.clock_us = wall_us;
+            server.consensus.leader_change =
                 measures.role.change.and_then(|change| ChangeTimes::of(change, now, wall_us));
-            facts.measures = Box::new(Measures { io: measures, ..Measures::default() });
+            server.measures = Box::new(Measures { io: measures, ..Measures::default() });
         }
-        facts
+        server
     }
 
     /// Returns warnings about a server that serves: its disk, memory and clock. An executor calls this, so it reads no
@@ -184,69 +185,33 @@ impl ServerContext {
         warnings
     }
 
-    /// Adds the facts that the operating system provides. This reads files unless [`super::Lane::of`] is `None`, so
-    /// only then may an executor call it.
-    pub(crate) fn add_process_status(&self, mut facts: ServerStatus, needs: Needs) -> ServerStatus {
-        facts.warnings.extend(self.warnings(facts.storage.log_room));
-        let (expiries, now) = (self.live.expiries(), clock::wall());
-        facts.warnings.extend(self.live.rejoin_warning(now));
-        facts.notes = self.live.notes(now);
-        facts.clients.busiest_clients = self.reports.busiest_clients();
+    /// Adds the part of the status that belongs to no executor, such as warnings, memory and file descriptors. This
+    /// reads files unless [`super::Lane::of`] is `None`, so only then may an executor call it.
+    pub(crate) fn add_process_status(&self, mut server: ServerStatus, needs: Needs) -> ServerStatus {
+        server.warnings.extend(self.warnings(server.storage.log_room));
+        let expiries = self.live.expiries();
+        let now = clock::wall();
+        server.warnings.extend(self.live.rejoin_warning(now));
+        server.notes = self.live.notes(now);
+        server.clients.busiest_clients = self.reports.busiest_clients();
         if needs.directories {
-            facts.storage.directories = Directories::measure(self.data.dir.clone(), self.data.log_dir.clone());
+            server.storage.directories = Directories::measure(self.data.dir.clone(), self.data.log_dir.clone());
         }
         if needs.metrics {
-            facts.measures.memory = self.live.memory();
-            facts.measures.admin = self.live.admin_measures();
-            facts.measures.loaded = self.live.loaded();
-            facts.measures.handshakes = self.tls.as_ref().map_or(0, TlsEndpoint::handshakes_in_progress);
-            [facts.measures.certificate_seconds, facts.measures.crl_seconds] =
+            server.measures.memory = self.live.memory();
+            server.measures.admin = self.live.admin_measures();
+            server.measures.loaded = self.live.loaded();
+            server.measures.handshakes = self.tls.as_ref().map_or(0, TlsEndpoint::handshakes_in_progress);
+            [server.measures.certificate_seconds, server.measures.crl_seconds] =
                 [expiries.certificate_ends(), expiries.crl_ends()].map(|ends| Some((ends?.0 - now.0).div_euclid(1000)));
-            facts.measures.is_crl_overdue = expiries.is_crl_overdue(now);
-            facts.measures.clock_difference_ms = self.ensemble.as_ref().map(|_| self.live.clock_difference());
-            facts.measures.takeover =
-                self.takeover.as_ref().map(|takeover| takeover.measures(facts.consensus.ensemble_id));
-            facts.process.resident_bytes = resident_bytes();
-            facts.metrics = own_lines(&facts);
-            facts.process.descriptors = Descriptors::gather();
+            server.measures.is_crl_overdue = expiries.is_crl_overdue(now);
+            server.measures.clock_difference_ms = self.ensemble.as_ref().map(|_| self.live.clock_difference());
+            server.measures.takeover =
+                self.takeover.as_ref().map(|takeover| takeover.measures(server.consensus.ensemble_id));
+            server.process.resident_bytes = resident_bytes();
+            server.metrics = extra_mntr_lines(&server);
+            server.process.descriptors = Descriptors::gather();
         }
-        facts
-    }
-}
-
-/// Progress of the server's start.
-#[derive(Debug, Default)]
-pub(crate) struct Progress {
-    handover: OnceLock<Arc<Handover>>,
-    load_progress: Mutex<Option<progress::Progress>>,
-}
-
-impl Progress {
-    /// Reports that the stored state is loaded and the executors answer. `handover` hands connections to one of them.
-    pub(crate) fn started(&self, handover: Arc<Handover>) {
-        assert!(self.handover.set(handover).is_ok(), "a server starts once");
-    }
-
-    /// Notes how much of the stored state has been read, at a start or after a leader's snapshot; `None` when all has.
-    pub(super) fn set_loading(&self, progress: Option<progress::Progress>) {
-        *self.load_progress.lock() = progress;
-    }
-
-    pub(crate) fn loading(&self) -> Option<progress::Progress> {
-        *self.load_progress.lock()
-    }
-
-    /// Returns false while the executors have no tree, or an empty one in place of one that is being loaded.
-    pub(crate) fn has_tree(&self) -> bool {
-        self.is_started() && self.loading().is_none()
-    }
-
-    pub(crate) fn is_started(&self) -> bool {
-        self.handover.get().is_some()
-    }
-
-    /// Returns the way to hand a connection to a client executor; `None` while the server is starting.
-    pub(crate) fn handover(&self) -> Option<&Arc<Handover>> {
-        self.handover.get()
+        server
     }
 }

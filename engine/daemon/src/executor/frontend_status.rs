@@ -7,7 +7,7 @@ use ringkeeper_core::work::{self, Work};
 use ringkeeper_net::SocketStats;
 use ringkeeper_status::{ExecutorLoad, Latency, Needs, ServerStatus};
 
-/// Facts that an executor with clients knows.
+/// Counters of one or more executors with clients.
 #[derive(Debug, Default)]
 pub(crate) struct FrontendStatus {
     stats: FrontendStats,
@@ -25,7 +25,7 @@ pub(crate) struct FrontendStatus {
 impl FrontendStatus {
     /// Returns the counters of one frontend.
     pub(crate) fn of(frontend: &Frontend, needs: Needs, now: Instant) -> FrontendStatus {
-        let mut facts = FrontendStatus {
+        let mut status = FrontendStatus {
             stats: frontend.stats(),
             features: frontend.clickhouse_features(),
             limits: frontend.limit_counts(),
@@ -33,12 +33,12 @@ impl FrontendStatus {
             ..FrontendStatus::default()
         };
         if needs.metrics {
-            facts.measures = frontend.measures().clone();
+            status.measures = frontend.measures().clone();
         }
         if needs.paths {
-            facts.hot = frontend.hot_paths(now);
+            status.hot = frontend.hot_paths(now);
         }
-        facts
+        status
     }
 
     /// Returns the part of the work of [`FrontendStatus::of`] that depends on the clients.
@@ -46,8 +46,8 @@ impl FrontendStatus {
         self.stats.connections as Work * work::NODE + work::bytes(self.hot.paths().map(str::len).sum())
     }
 
-    /// Merges the facts of another executor into these.
-    pub(crate) fn joined(mut self, other: FrontendStatus) -> FrontendStatus {
+    /// Merges the counters of another executor into these.
+    pub(crate) fn merged(mut self, other: FrontendStatus) -> FrontendStatus {
         self.stats.merge(&other.stats);
         if self.features == Features::default() {
             self.features = other.features;
@@ -62,25 +62,25 @@ impl FrontendStatus {
         self
     }
 
-    /// Adds these facts to the replica's.
-    pub(crate) fn add_to(self, mut facts: ServerStatus) -> ServerStatus {
-        facts.serving &= !self.is_stopping;
-        facts.serves_reads &= !self.is_stopping;
-        facts.clients.features = self.features;
-        facts.clients.latency = Latency::from(&self.stats.latency);
-        facts.clients.received = self.stats.packets_received;
-        facts.clients.sent = self.stats.packets_sent;
-        facts.clients.alive_connections = self.stats.connections as u64;
-        facts.clients.outstanding = self.stats.outstanding as u64;
-        facts.clients.response_size = self.stats.response_size;
-        facts.clients.auth_failed = self.stats.auth_failed;
-        facts.clients.watch_count = self.watches as u64;
-        facts.clients.hot = self.hot;
-        facts.measures.frontend = self.measures;
-        facts.measures.sockets = self.sockets;
-        facts.measures.limits = self.limits;
-        facts.measures.executors.extend(self.executors);
-        facts.measures.executors.sort_by(|a, b| a.name.cmp(&b.name));
-        facts
+    /// Adds these counters to the replica's status.
+    pub(crate) fn add_to(self, mut status: ServerStatus) -> ServerStatus {
+        status.serving &= !self.is_stopping;
+        status.serves_reads &= !self.is_stopping;
+        status.clients.features = self.features;
+        status.clients.latency = Latency::from(&self.stats.latency);
+        status.clients.received = self.stats.packets_received;
+        status.clients.sent = self.stats.packets_sent;
+        status.clients.alive_connections = self.stats.connections as u64;
+        status.clients.outstanding = self.stats.outstanding as u64;
+        status.clients.response_size = self.stats.response_size;
+        status.clients.auth_failed = self.stats.auth_failed;
+        status.clients.watch_count = self.watches as u64;
+        status.clients.hot = self.hot;
+        status.measures.frontend = self.measures;
+        status.measures.sockets = self.sockets;
+        status.measures.limits = self.limits;
+        status.measures.executors.extend(self.executors);
+        status.measures.executors.sort_by(|a, b| a.name.cmp(&b.name));
+        status
     }
 }

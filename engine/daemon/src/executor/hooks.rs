@@ -2,8 +2,8 @@
 //!
 //! In the other direction, the features query the event loop through [`Executors`].
 
-use super::context::{Progress, ServerContext};
 use super::queries::{AdminCommand, Executors};
+use super::{Progress, ServerContext};
 use ringkeeper_core::ids::ServerId;
 use ringkeeper_core::peer::ConsoleMessage;
 use ringkeeper_core::replica::{CopyReport, Input};
@@ -19,8 +19,8 @@ pub(crate) const REPORTS_SINCE_VERSION: u16 = 3;
 
 /// A source of transactions other than consensus: the ZooKeeper ensemble that is being taken over.
 pub(crate) trait ExternalSource: Debug + Send + Sync {
-    /// Starts to copy, until this server takes part in consensus. `sessions` are those that the copy has already;
-    /// `None` if this server takes part in consensus.
+    /// Starts copying, which lasts until this server takes part in consensus. `sessions` are those that the copy
+    /// already has, or `None` if nothing is left to copy.
     fn start(self: Arc<Self>, executors: Executors, sessions: Option<BTreeSet<i64>>) -> io::Result<()>;
 
     /// Moves the copied transactions to the replica's inputs, before an iteration.
@@ -39,7 +39,7 @@ pub(crate) trait ExternalSource: Debug + Send + Sync {
 /// Client ports that this server shares with another on its machine.
 pub(crate) trait PortSharing: Debug + Send + Sync {
     /// Sets whether this server should listen on them. Called on every tick.
-    fn set_should_listen(&self, are_ours: bool);
+    fn set_should_listen(&self, should_listen: bool);
 }
 
 /// State of the link to another server.
@@ -61,7 +61,8 @@ pub(crate) trait PeerReports: Debug + Send + Sync {
     /// Returns the next message for a single server.
     fn next_outgoing(&self) -> Option<(ServerId, Vec<u8>)>;
 
-    /// Returns the newest report for all other servers and its number, if that is not `sent`.
+    /// Returns the newest report for all other servers and its number, unless that equals `sent`, the number of the
+    /// last report that was sent.
     fn to_send(&self, sent: u64) -> Option<(u64, Arc<[u8]>)>;
 
     /// Returns the client addresses that have used most of this server's time recently, in descending order.

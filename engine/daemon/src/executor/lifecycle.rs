@@ -1,5 +1,5 @@
-//! Start and stop of service: signals, and notifications to the process manager (systemd with `Type=notify`, or any other that
-//! sets `NOTIFY_SOCKET`).
+//! Start and stop of service: signals, and notifications to the process manager (systemd with `Type=notify`, or any
+//! other that sets `NOTIFY_SOCKET`).
 
 use super::TICK;
 use super::worker::Worker;
@@ -15,7 +15,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 /// Pause between checks whether the replica has established its epoch.
-const ESTABLISHED_PAUSE: Duration = Duration::from_millis(1);
+const EPOCH_POLL_INTERVAL: Duration = Duration::from_millis(1);
 /// Time that requests in flight have to end once the server is asked to stop.
 const STOP_GRACE: Duration = Duration::from_secs(5);
 
@@ -26,15 +26,16 @@ pub(crate) struct StopRequest(Arc<AtomicBool>);
 impl StopRequest {
     /// Installs the signal handlers. A second signal ends the process at once.
     pub(crate) fn install() -> io::Result<StopRequest> {
-        let asked = Arc::new(AtomicBool::new(false));
+        let is_requested = Arc::new(AtomicBool::new(false));
         for signal in [SIGTERM, SIGINT] {
-            // The order matters: the first signal must find the flag down.
-            flag::register_conditional_shutdown(signal, Status::ForcedStop.number().into(), Arc::clone(&asked))?;
-            flag::register(signal, Arc::clone(&asked))?;
+            // The order matters: the first signal must find the flag unset.
+            flag::register_conditional_shutdown(signal, Status::ForcedStop.number().into(), Arc::clone(&is_requested))?;
+            flag::register(signal, Arc::clone(&is_requested))?;
         }
-        // SIGXFSZ must not end the process: a write beyond the limit on file sizes fails, and is handled like a full disk.
+        // SIGXFSZ must not end the process: a write beyond the limit on file sizes fails, and is handled like a full
+        // disk.
         flag::register(libc::SIGXFSZ, Arc::default())?;
-        Ok(StopRequest(asked))
+        Ok(StopRequest(is_requested))
     }
 
     pub(crate) fn is_raised(&self) -> bool {
@@ -42,40 +43,40 @@ impl StopRequest {
     }
 }
 
-/// Tells the process manager that clients are accepted. A server of an ensemble may still be without a leader: if its start
-/// waited for the other servers, the first of them would never have started.
-pub(super) fn tell_serving() {
-    tell(&[NotifyState::Ready, NotifyState::Status(STATUS_AT_START)]);
+/// Notifies the process manager that clients are accepted. A server of an ensemble may still be without a leader: if
+/// its start waited for the other servers, the first of them would never have started.
+pub(super) fn notify_ready() {
+    notify(&[NotifyState::Ready, NotifyState::Status(STATUS_AT_START)]);
 }
 
-fn tell(state: &[NotifyState<'_>]) {
+fn notify(state: &[NotifyState<'_>]) {
     if let Err(error) = sd_notify::notify(state) {
         warn!(%error, "cannot send a systemd notification to NOTIFY_SOCKET");
     }
 }
 
-/// Waits until the replica takes requests: its epoch must be durable first. Returns false if the server is asked to stop
-/// before.
+/// Waits until the replica takes requests: its epoch must be durable first. Returns false if the server is asked to
+/// stop before.
 ///
-/// Clients of a stand-alone server wait in the listening socket. A server of an ensemble accepts clients at once: it holds them
-/// until there is a leader, and disconnects them after a timeout.
-pub(super) async fn established(stop: &StopRequest, in_ensemble: bool, worker: &Worker) -> bool {
-    let mut ticked = Instant::now();
+/// Clients of a standalone server wait in the listening socket. A server of an ensemble accepts clients at once: it
+/// holds them until there is a leader, and disconnects them after a timeout.
+pub(super) async fn wait_until_established(stop: &StopRequest, in_ensemble: bool, worker: &Worker) -> bool {
+    let mut last_tick = Instant::now();
     while !in_ensemble && !worker.is_serving() {
         if stop.is_raised() {
             return false;
         }
-        if ticked.elapsed() >= TICK {
-            ticked = Instant::now();
+        if last_tick.elapsed() >= TICK {
+            last_tick = Instant::now();
             worker.tick();
         }
-        sleep(ESTABLISHED_PAUSE).await;
+        sleep(EPOCH_POLL_INTERVAL).await;
     }
     true
 }
 
 /// Ticks until the server was asked to stop, and has stopped or used up [`STOP_GRACE`].
-pub(super) async fn until_stopped(stop: StopRequest, worker: &Worker) {
+pub(super) async fn tick_until_stopped(stop: StopRequest, worker: &Worker) {
     let mut deadline = None;
     loop {
         sleep(TICK).await;
@@ -83,7 +84,7 @@ pub(super) async fn until_stopped(stop: StopRequest, worker: &Worker) {
         match deadline {
             None if stop.is_raised() => {
                 info!("stopping");
-                tell(&[NotifyState::Stopping, NotifyState::Status("stopping")]);
+                notify(&[NotifyState::Stopping, NotifyState::Status("stopping")]);
                 worker.begin_stop();
                 deadline = Some(Instant::now() + STOP_GRACE);
             }

@@ -2,7 +2,6 @@
 
 use super::peer_links::{PeerPlan, Peers};
 use super::watchdog::WatchdogThread;
-use super::worker::Worker;
 use super::worker::iterations::{Heaviest, Iterations, Phase};
 use super::{Placement, TICK, failed, spawn};
 use crate::error::ServerFailed;
@@ -11,7 +10,7 @@ use ringkeeper_core::ids::Instant;
 use ringkeeper_host::clock::{Clock, thread_time};
 use ringkeeper_net::Signal;
 use ringkeeper_net::links::Heartbeats;
-use ringkeeper_node::{Clock as _, LinkLoop, LinkQueues, PeerLinks as _, QueuedLinks, Queues};
+use ringkeeper_node::{Clock as _, LinkLoop, LinkQueues, PeerLinks, QueuedLinks, Queues};
 use ringkeeper_runtime::{Executor, Runtime, sleep, spawn_local};
 use ringkeeper_status::ExecutorLoad;
 use std::cell::Cell;
@@ -25,7 +24,15 @@ use tokio::sync::Notify;
 
 const NAME: &str = "links";
 
-/// The running links.
+/// What the replica's worker needs to use the links.
+pub(super) struct ReplicaLinks {
+    pub(super) peers: Box<dyn PeerLinks>,
+    pub(super) watchdog: WatchdogThread,
+    /// `None` if the links run on the replica's executor.
+    pub(super) link_executor: Option<Arc<LinkExecutor>>,
+}
+
+/// Handle with which the links are stopped.
 pub(super) enum RunningLinks {
     WithReplica(Peers),
     OwnExecutor(Executor<()>, Arc<LinkExecutor>, Heartbeats),
@@ -52,32 +59,38 @@ pub(super) struct LinkPlacement {
 }
 
 impl RunningLinks {
-    /// Starts the links, and gives them to the replica of `worker`. They run on its executor unless `own` is given.
+    /// Starts the links and the watchdog. Without a `placement`, the links run on the calling executor, and raise `due`
+    /// when they have input.
     pub(super) fn start(
         plan: PeerPlan,
-        own: Option<LinkPlacement>,
-        worker: &Worker,
+        placement: Option<LinkPlacement>,
+        due: &Rc<Signal>,
         heartbeat: Duration,
         clock: Clock,
-    ) -> Result<RunningLinks, ServerFailed> {
-        let (id, failed) = (plan.config.own, || failed("peer connections"));
-        let Some(LinkPlacement { runtime, placement, number, queues }) = own else {
-            let peers = Peers::new(plan, worker.due(), None).map_err(failed())?;
+    ) -> Result<(RunningLinks, ReplicaLinks), ServerFailed> {
+        let id = plan.config.own;
+        let failed = || failed("peer connections");
+        let Some(LinkPlacement { runtime, placement, number, queues }) = placement else {
+            let peers = Peers::new(plan, Rc::clone(due), None).map_err(failed())?;
             let watchdog = WatchdogThread::start(id, heartbeat, peers.heartbeats(), clock).map_err(failed())?;
-            worker.link(Box::new(peers.clone()), watchdog, None);
+            let for_replica = ReplicaLinks { peers: Box::new(peers.clone()), watchdog, link_executor: None };
             spawn_local(peers.clone().run()).detach();
-            return Ok(RunningLinks::WithReplica(peers));
+            return Ok((RunningLinks::WithReplica(peers), for_replica));
         };
-        let (shared, (report, start_result)) = (Arc::new(LinkExecutor::default()), channel());
+        let shared = Arc::new(LinkExecutor::default());
+        let (start_sender, start_result) = channel();
         let woken = Arc::clone(&shared);
         let queues = LinkQueues::new(queues, move || woken.wake.notify_one());
-        let (this, its_queues) = (Arc::clone(&shared), Arc::clone(&queues));
-        let executor =
-            spawn(runtime, NAME, move || this.run(plan, its_queues, report, clock, move || placement.apply(number)))?;
+        let this = Arc::clone(&shared);
+        let loop_queues = Arc::clone(&queues);
+        let executor = spawn(runtime, NAME, move || {
+            this.run(plan, loop_queues, start_sender, clock, move || placement.apply(number))
+        })?;
         let heartbeats = start_result.recv().map_err(io::Error::other).flatten().map_err(failed())?;
         let watchdog = WatchdogThread::start(id, heartbeat, heartbeats.clone(), clock).map_err(failed())?;
-        worker.link(Box::new(QueuedLinks::new(queues)), watchdog, Some(Arc::clone(&shared)));
-        Ok(RunningLinks::OwnExecutor(executor, shared, heartbeats))
+        let peers = Box::new(QueuedLinks::new(queues));
+        let for_replica = ReplicaLinks { peers, watchdog, link_executor: Some(Arc::clone(&shared)) };
+        Ok((RunningLinks::OwnExecutor(executor, shared, heartbeats), for_replica))
     }
 
     pub(super) fn heartbeats(&self) -> Heartbeats {
@@ -119,7 +132,8 @@ impl LinkExecutor {
         clock: Clock,
         pin: impl FnOnce(),
     ) {
-        let (due, has_ticked) = (Rc::new(Signal::default()), Rc::new(Cell::new(false)));
+        let due = Rc::new(Signal::default());
+        let has_ticked = Rc::new(Cell::new(false));
         let peers = match Peers::new(plan, Rc::clone(&due), Some(Arc::clone(&queues))) {
             Ok(peers) => peers,
             Err(error) => return drop(start_result.send(Err(error))),
@@ -127,14 +141,16 @@ impl LinkExecutor {
         drop(start_result.send(Ok(peers.heartbeats())));
         pin();
         let sockets = spawn_local(peers.clone().run());
-        let (this, woken) = (Arc::clone(&self), Rc::clone(&due));
+        let this = Arc::clone(&self);
+        let woken = Rc::clone(&due);
         let _wake_ups = spawn_local(async move {
             loop {
                 this.wake.notified().await;
                 woken.raise();
             }
         });
-        let (ticked, tick_due) = (Rc::clone(&has_ticked), Rc::clone(&due));
+        let ticked = Rc::clone(&has_ticked);
+        let tick_due = Rc::clone(&due);
         let _ticks = spawn_local(async move {
             loop {
                 sleep(TICK).await;
@@ -142,11 +158,13 @@ impl LinkExecutor {
                 tick_due.raise();
             }
         });
-        let (mut link_loop, mut iterations) = (LinkLoop::new(Box::new(peers.clone()), queues), Iterations::default());
+        let mut link_loop = LinkLoop::new(Box::new(peers.clone()), queues);
+        let mut iterations = Iterations::default();
         loop {
             due.wait().await;
             // Read before the iteration, which then sends the replica's last messages.
-            let (is_stopped, began) = (self.is_stopped.load(Ordering::Acquire), clock.now());
+            let is_stopped = self.is_stopped.load(Ordering::Acquire);
+            let began = clock.now();
             iterations.begin(began);
             if self.is_stalled(began) {
                 peers.receive_now();
@@ -157,7 +175,9 @@ impl LinkExecutor {
             iterations.end_phase(Phase::Processing, began);
             iterations.end_phase(Phase::Queries, began);
             iterations.end_phase(Phase::Output, ended);
-            iterations.end(ended, Heaviest::default(), thread_time).inspect(|long| long.log(NAME));
+            if let Some(long) = iterations.end(ended, Heaviest::default(), thread_time) {
+                long.log(NAME);
+            }
             if has_ticked.take() {
                 link_loop.tick();
                 *self.load.lock() = Some(iterations.load(NAME.to_owned()));

@@ -10,14 +10,16 @@ mod peer_clocks;
 mod peer_links;
 mod placement;
 mod queries;
+mod race;
 mod runtime;
 mod slow_log;
+mod start_progress;
 mod start_report;
 mod state_report;
 mod watchdog;
 mod worker;
 
-pub(crate) use context::{Progress, ServerContext};
+pub(crate) use context::ServerContext;
 pub(crate) use own_ports::ClientPort;
 pub(crate) use peer_clocks::TOLERATED_MS;
 pub use placement::DEDICATED_CORES;
@@ -25,13 +27,15 @@ pub(crate) use placement::Placement;
 pub(crate) use queries::{AdminCommand, Executors, Lane, Reader, View};
 pub(crate) use runtime::choose;
 pub use runtime::uring_refusal;
+pub(crate) use start_progress::Progress;
 
 use crate::directory::addresses::Addresses;
 use crate::error::ServerFailed;
 use crate::storage::{self, StorageSettings};
-use lifecycle::{StopRequest, established, tell_serving, until_stopped};
+use lifecycle::{StopRequest, notify_ready, tick_until_stopped, wait_until_established};
 use link_executor::{LinkPlacement, RunningLinks};
 use peer_links::PeerPlan;
+use race::{Either, race};
 use ringkeeper_config::exit::Status;
 use ringkeeper_core::frontend::{Frontend, FrontendConfig};
 use ringkeeper_core::ids::Epochs;
@@ -40,16 +44,13 @@ use ringkeeper_core::voters::ServerSet;
 use ringkeeper_host::clock::Clock;
 use ringkeeper_net::links::{Admission, Heartbeats, LinkSasl, LinksConfig};
 use ringkeeper_net::{Handover, Listening, SocketsConfig};
-use ringkeeper_node::{ClientLoop, Clock as _, EventLoop, Halted, Queues, REPLICA, ReplicaLoop};
+use ringkeeper_node::{ClientLoop, Clock as _, Halted, Queues, REPLICA, ReplicaLoop};
 use ringkeeper_runtime::{Executor, Runtime, spawn_local};
 use ringkeeper_status::Loaded;
 use start_report::StartReport;
-use std::future::poll_fn;
-use std::pin::pin;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::mpsc::{Sender, channel};
-use std::task::Poll;
 use std::time::{Duration, Instant};
 use worker::Worker;
 
@@ -65,13 +66,13 @@ pub(crate) struct Plan {
     pub(crate) frontend: FrontendConfig,
     pub(crate) sockets: SocketsConfig,
     pub(crate) storage: StorageSettings,
-    pub(crate) status: Arc<ServerContext>,
+    pub(crate) context: Arc<ServerContext>,
     pub(crate) listeners: Vec<Listening>,
-    /// Links to the other servers; `None` for a stand-alone server.
+    /// Links to the other servers; `None` for a standalone server.
     pub(crate) links: Option<LinksConfig>,
     /// SASL login on these links; `None` if they have none.
     pub(crate) peer_sasl: Option<LinkSasl>,
-    /// Rules that say which peers are servers.
+    /// Rules that decide which peers may connect as servers.
     pub(crate) admission: Option<Admission>,
     /// Handles to all executors, whose number follows from `client.cores`.
     pub(crate) executors: Executors,
@@ -81,7 +82,7 @@ pub(crate) struct Plan {
 pub(crate) fn run(plan: Plan) -> Result<(), ServerFailed> {
     let stop = StopRequest::install().map_err(failed("signal handlers"))?;
     state_report::start(plan.executors.clone()).map_err(failed("signal handlers"))?;
-    end_on_panic();
+    abort_on_panic();
     let executor = spawn(plan.runtime, "replica", move || serve(plan, stop))?;
     executor.join().map_err(|error| ServerFailed::Executor(error.to_string()))?
 }
@@ -95,14 +96,15 @@ async fn serve(plan: Plan, stop: StopRequest) -> Result<(), ServerFailed> {
     let clock = Clock::start();
     let advice = plan.storage.advice();
     let began = Instant::now();
-    let report = StartReport::begin(plan.storage.progress(), Arc::clone(&plan.status), plan.listeners);
+    let report = StartReport::begin(plan.storage.progress(), Arc::clone(&plan.context), plan.listeners);
     let report = report.map_err(failed("the thread that reports the start"))?;
     let recovered = storage::recover(plan.storage, clock).await;
     let (mut recovered, log) = recovered.map_err(|error| match error.is_corruption() {
         true => ServerFailed::Damaged { error, advice },
         false => ServerFailed::Storage(error),
     })?;
-    plan.status.live.set_loaded(Loaded::of(&recovered, began.elapsed()));
+    plan.context.live.set_loaded(Loaded::of(&recovered, began.elapsed()));
+
     let heartbeat = plan.replica.timing.heartbeat;
     let (uses_observer_master, copies) = (plan.replica.uses_observer_master, plan.replica.copies);
     let mut replica = recovered.replica(plan.replica);
@@ -110,7 +112,8 @@ async fn serve(plan: Plan, stop: StopRequest) -> Result<(), ServerFailed> {
         log.close(|| clock.now()).await?;
         return Err(ServerFailed::WouldLeave { ensemble });
     }
-    let addresses = plan.status.ensemble.as_ref().and_then(|ensemble| Addresses::new(&plan.status.data.dir, ensemble));
+    let addresses =
+        plan.context.ensemble.as_ref().and_then(|ensemble| Addresses::new(&plan.context.data.dir, ensemble));
     let awaited_peers = addresses.as_ref().map(|addresses| check_address(addresses, &mut replica, recovered.epochs));
     let queues = {
         let executors = plan.executors.clone();
@@ -122,45 +125,49 @@ async fn serve(plan: Plan, stop: StopRequest) -> Result<(), ServerFailed> {
     let config = FrontendConfig { limits, ..plan.frontend };
     let client_loop = |index| ClientLoop::new(&replica, index, config.clone());
     let loops: Vec<ClientLoop> = (0..plan.executors.client_count()).map(client_loop).collect();
-    let event_loop = match loops.is_empty() {
-        true => EventLoop::Whole(replica, Frontend::new(config)),
-        false => EventLoop::Replica(replica),
-    };
-    let worker = Worker::new(REPLICA, event_loop, plan.executors.clone(), Arc::clone(&plan.status), clock);
-    let sockets = loops.is_empty().then(|| worker.open_sockets(plan.sockets.clone())).transpose();
-    let sockets = sockets.map_err(failed("an epoll set"))?;
+    let frontend = loops.is_empty().then(|| Frontend::new(config));
+
+    // The links start before the worker, which takes the replica's end of them.
+    let due = Rc::default();
     let links = plan.links.map(|config| {
-        let (status, awaited_peers) = (Arc::clone(&plan.status), awaited_peers.unwrap_or_default());
+        let (context, awaited_peers) = (Arc::clone(&plan.context), awaited_peers.unwrap_or_default());
         let (sasl, admission) = (plan.peer_sasl, plan.admission);
-        let peers = PeerPlan { config, sasl, admission, status, uses_observer_master, awaited_peers, addresses };
+        let peers = PeerPlan { config, sasl, admission, context, uses_observer_master, awaited_peers, addresses };
         let own_executor = plan.placement.has_link_executor.then(|| LinkPlacement {
             runtime: plan.runtime,
             placement: plan.placement.clone(),
             number: 1 + usize::from(plan.executors.client_count()),
             queues,
         });
-        RunningLinks::start(peers, own_executor, &worker, heartbeat, clock)
+        RunningLinks::start(peers, own_executor, &due, heartbeat, clock)
     });
-    let links = links.transpose()?;
-    if let Some(takeover) = &plan.status.takeover {
+    let (links, replica_links) = links.transpose()?.unzip();
+    let executors = plan.executors.clone();
+    let worker =
+        Worker::for_replica(replica, frontend, replica_links, due, executors, Arc::clone(&plan.context), clock);
+    let sockets = loops.is_empty().then(|| worker.open_sockets(plan.sockets.clone())).transpose();
+    let sockets = sockets.map_err(failed("an epoll set"))?;
+    if let Some(takeover) = &plan.context.takeover {
         Arc::clone(takeover)
             .start(plan.executors.clone(), worker.copied_sessions())
             .map_err(failed("the thread that replicates from the ZooKeeper ensemble"))?;
     }
+
+    // The replica must already run to establish the epoch that clients wait for.
     let iterations = spawn_local(Rc::clone(&worker).run());
     let log = spawn_local(Rc::clone(&worker).watch_log());
-    let others = spawn_local(Rc::clone(&worker).watch_others());
-    let reading = sockets.as_ref().map(|sockets| spawn_local(Rc::clone(sockets).run()));
+    let wake_ups = spawn_local(Rc::clone(&worker).watch_wake_ups());
+    let socket_task = sockets.as_ref().map(|sockets| spawn_local(Rc::clone(sockets).run()));
     let serving = async {
-        if !established(&stop, links.is_some() || copies, &worker).await {
+        if !wait_until_established(&stop, links.is_some() || copies, &worker).await {
             return Ok(Vec::new());
         }
-        let clients = Clients {
+        let clients = ClientExecutors {
             runtime: plan.runtime,
             placement: plan.placement,
             sockets: plan.sockets,
             executors: plan.executors,
-            status: plan.status,
+            context: plan.context,
             links: links.as_ref().map(RunningLinks::heartbeats),
             stop: stop.clone(),
             clock,
@@ -168,31 +175,33 @@ async fn serve(plan: Plan, stop: StopRequest) -> Result<(), ServerFailed> {
         let started = match &sockets {
             Some(sockets) => {
                 sockets.accept_from(listeners, Vec::new()).map_err(failed("the listening sockets"))?;
-                clients.status.progress.started(sockets.handover());
+                clients.context.progress.mark_started(sockets.handover());
                 Vec::new()
             }
             None => clients.start(loops, listeners)?,
         };
-        // Only now: the threads that were started so far would have inherited it.
+        // This thread is pinned last, because the threads that it starts would inherit its CPU.
         clients.placement.apply(REPLICA);
         info!(client_executors = started.len(), "serving");
-        tell_serving();
-        until_stopped(stop, &worker).await;
+        notify_ready();
+        tick_until_stopped(stop, &worker).await;
         Ok::<_, ServerFailed>(started)
     };
-    let clients = match until_first(iterations, serving).await {
+    let clients = match race(iterations, serving).await {
         Either::Left(Halted(reason)) => halt(&reason),
         Either::Right(clients) => clients?,
     };
+
+    // The log is closed last, when no task can use it any more.
     for executor in clients {
         // These have ended already, or their grace period ends together with the replica's.
         executor.join().map_err(|error| ServerFailed::Executor(error.to_string()))?;
     }
     links.map(RunningLinks::stop).transpose()?;
     log.cancel().await;
-    others.cancel().await;
-    if let Some(reading) = reading {
-        reading.cancel().await;
+    wake_ups.cancel().await;
+    if let Some(socket_task) = socket_task {
+        socket_task.cancel().await;
     }
     let log = worker.take_log().expect("the log is closed once");
     log.close(|| clock.now()).await?;
@@ -200,8 +209,8 @@ async fn serve(plan: Plan, stop: StopRequest) -> Result<(), ServerFailed> {
     Ok(())
 }
 
-/// Compares the configured addresses with the recorded ones, and records them unless the ensemble must accept them first. Returns
-/// the peers that this server must not dial.
+/// Compares the configured addresses with the recorded ones, and records them unless the ensemble must accept them
+/// first. Returns the peers that this server must not dial.
 fn check_address(addresses: &Addresses, replica: &mut Replica, epochs: Epochs) -> ServerSet {
     addresses.check(replica);
     if epochs.shared && addresses.have_changed() || !replica.is_at_home() {
@@ -220,74 +229,77 @@ fn check_address(addresses: &Addresses, replica: &mut Replica, epochs: Epochs) -
 
 /// Common parameters of the client executors.
 #[derive(Clone)]
-struct Clients {
+struct ClientExecutors {
     runtime: Runtime,
     placement: Placement,
     sockets: SocketsConfig,
     executors: Executors,
-    status: Arc<ServerContext>,
+    context: Arc<ServerContext>,
     links: Option<Heartbeats>,
     stop: StopRequest,
     clock: Clock,
 }
 
 /// Source of a client executor's connections.
-enum Source {
+enum ConnectionSource {
     /// It accepts them, and distributes them among these others and itself.
     Accepted(Vec<Listening>, Vec<Arc<Handover>>),
     /// Another executor accepts them, and is sent the [`Handover`] of this one.
     HandedOver(Sender<Arc<Handover>>),
 }
 
-impl Clients {
-    /// Starts an executor for each loop. The first accepts connections, and distributes them among all. It also serves the
-    /// requests of the admin server.
+impl ClientExecutors {
+    /// Starts an executor for each loop. The first accepts connections, and distributes them among all. It also serves
+    /// the requests of the admin server.
     fn start(&self, loops: Vec<ClientLoop>, listeners: Vec<Listening>) -> Result<Vec<Executor<()>>, ServerFailed> {
-        let (tell, told) = channel();
+        let (sender, receiver) = channel();
         let mut loops = loops.into_iter().enumerate();
         let first = loops.next().expect("there is at least one client executor");
-        let others = loops.map(|other| self.start_one(other, Source::HandedOver(tell.clone())));
+        let others = loops.map(|other| self.start_one(other, ConnectionSource::HandedOver(sender.clone())));
         let mut started = others.collect::<Result<Vec<_>, _>>()?;
-        drop(tell);
-        started.push(self.start_one(first, Source::Accepted(listeners, told.iter().collect()))?);
+        drop(sender);
+        started.push(self.start_one(first, ConnectionSource::Accepted(listeners, receiver.iter().collect()))?);
         Ok(started)
     }
 
-    fn start_one(&self, (at, clients): (usize, ClientLoop), source: Source) -> Result<Executor<()>, ServerFailed> {
+    fn start_one(
+        &self,
+        (at, clients): (usize, ClientLoop),
+        source: ConnectionSource,
+    ) -> Result<Executor<()>, ServerFailed> {
         let this = self.clone();
         spawn(self.runtime, &format!("client-{at}"), move || async move {
             if let Err(error) = this.serve(at + 1, clients, source).await {
-                // The other executors must not go on without this one.
+                // The other executors must not continue without this one.
                 halt(&error.to_string());
             }
         })
     }
 
     /// Runs a client executor until the server stops.
-    async fn serve(self, number: usize, clients: ClientLoop, source: Source) -> Result<(), ServerFailed> {
+    async fn serve(self, number: usize, clients: ClientLoop, source: ConnectionSource) -> Result<(), ServerFailed> {
         self.placement.apply(number);
-        let event_loop = EventLoop::Clients(clients);
-        let worker = Worker::new(number, event_loop, self.executors.clone(), Arc::clone(&self.status), self.clock);
-        self.links.into_iter().for_each(|links| worker.watch_links(links));
+        let context = Arc::clone(&self.context);
+        let worker = Worker::for_clients(number, clients, self.links, self.executors.clone(), context, self.clock);
         let sockets = worker.open_sockets(self.sockets).map_err(failed("an epoll set"))?;
         let iterations = spawn_local(Rc::clone(&worker).run());
-        let others = spawn_local(Rc::clone(&worker).watch_others());
-        let reading = spawn_local(Rc::clone(&sockets).run());
+        let wake_ups = spawn_local(Rc::clone(&worker).watch_wake_ups());
+        let socket_task = spawn_local(Rc::clone(&sockets).run());
         match source {
-            Source::Accepted(listeners, others) => {
+            ConnectionSource::Accepted(listeners, others) => {
                 sockets.accept_from(listeners, others).map_err(failed("the listening sockets"))?;
-                self.status.progress.started(sockets.handover());
+                self.context.progress.mark_started(sockets.handover());
             }
-            Source::HandedOver(tell) => {
+            ConnectionSource::HandedOver(sender) => {
                 let handover = sockets.handover();
-                tell.send(handover).expect("the starter collects from all before it goes on");
+                sender.send(handover).expect("the receiver waits for every executor");
             }
         }
-        until_stopped(self.stop, &worker).await;
-        self.executors.one_has_stopped();
+        tick_until_stopped(self.stop, &worker).await;
+        self.executors.note_client_stopped();
         iterations.cancel().await;
-        others.cancel().await;
-        reading.cancel().await;
+        wake_ups.cancel().await;
+        socket_task.cancel().await;
         Ok(())
     }
 }
@@ -312,12 +324,12 @@ pub fn run_alone<T: Send + 'static, F: Future<Output = T> + 'static>(
     spawn(Runtime::Epoll, name, main)?.join().map_err(|error| ServerFailed::Executor(error.to_string()))
 }
 
-/// Time that a panic has for the rest of the log, its message and its backtrace.
-const PANIC_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(5);
+/// Time limit for flushing the server log and printing the message and backtrace of a panic.
+const PANIC_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A broken invariant on any thread ends the process: the others must not go on without it.
-fn end_on_panic() {
-    let usual = std::panic::take_hook();
+/// Makes a panic on any thread abort the process: the others must not continue without it.
+fn abort_on_panic() {
+    let default_hook = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |info| {
         // The message goes directly to standard error, and a blocked one must not keep the process alive.
         let _ = std::thread::Builder::new().spawn(|| {
@@ -325,33 +337,16 @@ fn end_on_panic() {
             std::process::abort();
         });
         crate::logging::flush();
-        usual(info);
+        default_hook(info);
         std::process::abort();
     }));
 }
 
-/// Ends the process at once and tells no client or server: nothing can be promised any more.
+/// Exits at once, without notifying clients or peers: the server's state can no longer be trusted.
 fn halt(reason: &str) -> ! {
     error!(reason, "halted");
     crate::logging::flush();
     std::process::exit(Status::Failed.number().into())
-}
-
-enum Either<A, B> {
-    Left(A),
-    Right(B),
-}
-
-/// Returns the result of the future that ends first; drops the other.
-async fn until_first<A, B>(left: impl Future<Output = A>, right: impl Future<Output = B>) -> Either<A, B> {
-    let (mut left, mut right) = (pin!(left), pin!(right));
-    poll_fn(|cx| {
-        if let Poll::Ready(a) = left.as_mut().poll(cx) {
-            return Poll::Ready(Either::Left(a));
-        }
-        right.as_mut().poll(cx).map(Either::Right)
-    })
-    .await
 }
 
 #[cfg(test)]
@@ -370,12 +365,12 @@ mod tests {
             let no_core_file = rustix::process::Rlimit { current: Some(0), maximum: Some(0) };
             rustix::process::setrlimit(rustix::process::Resource::Core, no_core_file).unwrap();
             crate::logging::start(&Logging { filter: "debug".to_owned(), format: LoggingFormat::Text }).unwrap();
-            super::end_on_panic();
+            super::abort_on_panic();
             // The entries still wait at the panic. They are more than a pipe holds, and so is the message.
-            let (tell, is_locked) = std::sync::mpsc::channel();
+            let (sender, is_locked) = std::sync::mpsc::channel();
             std::thread::spawn(move || {
                 let _stderr = std::io::stderr().lock();
-                tell.send(()).unwrap();
+                sender.send(()).unwrap();
                 std::thread::sleep(std::time::Duration::from_millis(100));
             });
             is_locked.recv().unwrap();

@@ -1,5 +1,5 @@
-//! Ports that the ensemble's members name for this server: a change of the members can give it others. They are opened on
-//! threads of their own, since to resolve a host name can take seconds.
+//! Opens the quorum and client ports that a reconfiguration assigns to this server. Each is opened on a background
+//! thread, because resolving a host name can take seconds.
 
 use super::context::ServerContext;
 use crossbeam::queue::SegQueue;
@@ -14,12 +14,12 @@ use std::io;
 use std::net::TcpListener;
 use std::sync::Arc;
 
-/// Ports of this server's line.
+/// The ports in this server's `server.N` entry.
 pub(super) struct OwnPorts {
-    status: Arc<ServerContext>,
-    /// This server's line in the newest members; `None` if it has none.
-    line: RefCell<Option<Member>>,
-    /// True if the line with this server's number is its own, and not that of a former server.
+    context: Arc<ServerContext>,
+    /// This server's entry in the newest membership; `None` if it has none.
+    entry: RefCell<Option<Member>>,
+    /// True if the entry with this server's ID is its own, and not that of a former server.
     is_member: Cell<bool>,
     /// Ports for the other servers that are being opened.
     requested_ports: RefCell<BTreeSet<u16>>,
@@ -28,38 +28,42 @@ pub(super) struct OwnPorts {
 }
 
 impl OwnPorts {
-    pub(super) fn new(status: Arc<ServerContext>) -> OwnPorts {
-        let (line, is_member, requested_ports, new_listeners) = Default::default();
-        OwnPorts { status, line, is_member, requested_ports, new_listeners }
+    pub(super) fn new(context: Arc<ServerContext>) -> OwnPorts {
+        let (entry, is_member, requested_ports, new_listeners) = Default::default();
+        OwnPorts { context, entry, is_member, requested_ports, new_listeners }
     }
 
-    /// Takes the line with this server's number as its own from now on.
-    pub(super) fn is_member(&self) {
+    /// Takes the entry with this server's ID as its own from now on.
+    pub(super) fn mark_as_member(&self) {
         self.is_member.set(true);
     }
 
-    /// Opens the ports of this server's new line that are not open yet; `open` are those for the other servers. A joining
-    /// server may find the line of a former one with its number, and goes on listening where it is configured.
-    pub(super) fn follow(&self, line: Option<&Member>, open: &[u16]) {
-        let former = self.line.replace(line.cloned());
-        let Some(line) = line else { return self.is_member.set(false) };
-        let is_open = |line: &Member| line.peers.iter().any(|peer| open.contains(&peer.quorum_port));
-        if !(is_open(line) || former.as_ref().is_some_and(is_open) || self.is_member.get() && self.is_here(line)) {
+    /// Opens the ports of this server's new entry; `open` are the quorum ports that are open already. A joining server
+    /// may find the entry of a former server with its ID. It ignores that, and keeps its configured ports.
+    pub(super) fn apply_entry(&self, entry: Option<&Member>, open: &[u16]) {
+        let previous = self.entry.replace(entry.cloned());
+        let Some(entry) = entry else { return self.is_member.set(false) };
+        let is_open = |entry: &Member| entry.peers.iter().any(|peer| open.contains(&peer.quorum_port));
+        let is_own_entry = is_open(entry)
+            || previous.as_ref().is_some_and(is_open)
+            || (self.is_member.get() && self.has_configured_host(entry));
+        if !is_own_entry {
             return;
         }
         self.is_member.set(true);
         // An entry with the TLS port says nothing about the plaintext one.
-        if let Some(client) = line.client.as_ref().filter(|at| Some(at.port) != self.status.secure_client_port) {
-            self.status.client_port.change(client);
+        if let Some(client) = entry.client.as_ref().filter(|at| Some(at.port) != self.context.secure_client_port) {
+            self.context.client_port.change(client);
         }
-        let everywhere = line.peers.len() > 1 || self.status.ensemble.as_ref().is_some_and(|own| own.listen_on_all);
-        for peer in line.peers.iter().filter(|peer| !open.contains(&peer.quorum_port)) {
+        let listens_on_all =
+            entry.peers.len() > 1 || self.context.ensemble.as_ref().is_some_and(|own| own.listen_on_all);
+        for peer in entry.peers.iter().filter(|peer| !open.contains(&peer.quorum_port)) {
             if !self.requested_ports.borrow_mut().insert(peer.quorum_port) {
                 continue;
             }
-            let address = Address { host: (!everywhere).then(|| peer.host.clone()), port: peer.quorum_port };
+            let address = Address { host: (!listens_on_all).then(|| peer.host.clone()), port: peer.quorum_port };
             let opened = Arc::clone(&self.new_listeners);
-            open_apart(address, ListenOptions::default(), move |address, listener| match listener {
+            listen_in_background(address, ListenOptions::default(), move |address, listener| match listener {
                 Ok(listener) => {
                     info!(%address, "listening for peer connections on an additional port");
                     opened.push(Ok(listener));
@@ -76,14 +80,14 @@ impl OwnPorts {
         }
     }
 
-    /// Returns true if a line names a host of the configured one.
-    fn is_here(&self, line: &Member) -> bool {
-        let configured = self.status.ensemble.iter().flat_map(|ensemble| &ensemble.me().peer);
-        configured.into_iter().any(|(host, _)| line.peers.iter().any(|peer| peer.host.eq_ignore_ascii_case(host)))
+    /// Returns true if the entry names one of this server's configured hosts.
+    fn has_configured_host(&self, entry: &Member) -> bool {
+        let configured = self.context.ensemble.iter().flat_map(|ensemble| &ensemble.me().peer);
+        configured.into_iter().any(|(host, _)| entry.peers.iter().any(|peer| peer.host.eq_ignore_ascii_case(host)))
     }
 
-    /// Has the links accept the other servers from the ports opened since the last call.
-    pub(super) fn listen_also(&self, links: &Links) {
+    /// Passes the quorum ports that were opened since the last call to the links.
+    pub(super) fn register_new_listeners(&self, links: &Links) {
         while let Some(opened) = self.new_listeners.pop() {
             let port = match opened {
                 Ok(listener) => listener.local_addr().and_then(|at| links.listen_also(listener).map(|()| at.port())),
@@ -97,7 +101,8 @@ impl OwnPorts {
     }
 }
 
-/// Port for clients without TLS. The replica's executor learns of its change, another one may accept the clients.
+/// The plaintext client port, and replacements for the client listeners. It is shared, because the executor that learns
+/// of a change need not be the one that accepts clients.
 #[derive(Debug)]
 pub(crate) struct ClientPort {
     options: ListenOptions,
@@ -107,18 +112,18 @@ pub(crate) struct ClientPort {
 #[derive(Debug, Default)]
 struct State {
     open: Option<u16>,
-    /// The port given by the newest members; that of the configuration before the first change.
-    given_port: Option<u16>,
-    /// Socket of the given port, until clients are accepted from it.
+    /// The port that the newest membership assigns; that of the configuration before the first change.
+    assigned_port: Option<u16>,
+    /// Socket of the assigned port, until clients are accepted from it.
     new_listener: Option<TcpListener>,
     /// The same for the port of TLS clients.
     new_secure_listener: Option<TcpListener>,
 }
 
 impl ClientPort {
-    /// `given` differs from `open` while a ZooKeeper server has the configured port.
-    pub(crate) fn new(open: Option<u16>, given: Option<u16>, options: ListenOptions) -> ClientPort {
-        ClientPort { options, state: Mutex::new(State { open, given_port: given, ..State::default() }) }
+    /// `assigned` differs from `open` while a ZooKeeper server has the configured port.
+    pub(crate) fn new(open: Option<u16>, assigned: Option<u16>, options: ListenOptions) -> ClientPort {
+        ClientPort { options, state: Mutex::new(State { open, assigned_port: assigned, ..State::default() }) }
     }
 
     pub(crate) fn options(&self) -> ListenOptions {
@@ -133,21 +138,22 @@ impl ClientPort {
     /// Opens the port that the members give the server, unless it only has clients with TLS.
     fn change(self: &Arc<Self>, next: &ClientAddress) {
         let mut state = self.state.lock();
-        if state.open.is_none() || state.given_port == Some(next.port) {
+        if state.open.is_none() || state.assigned_port == Some(next.port) {
             return;
         }
-        (state.given_port, state.new_listener) = (Some(next.port), None);
-        if state.open == state.given_port {
+        state.assigned_port = Some(next.port);
+        state.new_listener = None;
+        if state.open == state.assigned_port {
             return;
         }
-        let is_any = ["0.0.0.0", "0:0:0:0:0:0:0:0"].contains(&&*next.host);
-        let address = Address { host: (!is_any).then(|| next.host.clone()), port: next.port };
+        let is_wildcard = ["0.0.0.0", "0:0:0:0:0:0:0:0"].contains(&&*next.host);
+        let address = Address { host: (!is_wildcard).then(|| next.host.clone()), port: next.port };
         let this = Arc::clone(self);
-        open_apart(address, self.options, move |address, listener| {
+        listen_in_background(address, self.options, move |address, listener| {
             let mut state = this.state.lock();
             match listener {
                 // The members may have changed again.
-                Ok(listener) if state.given_port == Some(address.port) => state.new_listener = Some(listener),
+                Ok(listener) if state.assigned_port == Some(address.port) => state.new_listener = Some(listener),
                 Ok(_) => {}
                 Err(error) => error!(
                     %address, %error,
@@ -158,15 +164,15 @@ impl ClientPort {
         });
     }
 
-    /// Has clients accepted from this socket instead of the present one.
+    /// Queues a listener, which replaces the current one at the next tick.
     pub(crate) fn replace(&self, listener: TcpListener, is_secure: bool) {
         let state = &mut *self.state.lock();
         *(if is_secure { &mut state.new_secure_listener } else { &mut state.new_listener }) = Some(listener);
     }
 
-    /// Accepts clients from the changed port, once it is open, and no more from the former one. Clients that are connected
-    /// stay. Only the executor that accepts the server's clients changes anything.
-    pub(super) fn accept_from_changed(&self, sockets: &Sockets) {
+    /// Switches to the queued listeners; existing connections stay open. Has an effect only on the executor that
+    /// accepts the server's clients.
+    pub(super) fn switch_listeners(&self, sockets: &Sockets) {
         let mut state = self.state.lock();
         if let Some(listener) = state.new_secure_listener.take_if(|_| sockets.is_accepting())
             && let Err(error) = sockets.replace_listener(listener, true)
@@ -186,18 +192,18 @@ impl ClientPort {
     }
 }
 
-/// Opens a listening socket on a thread of its own, and passes it to `then`.
-fn open_apart(
+/// Opens a listening socket on a thread of its own, and passes it to `on_result`.
+fn listen_in_background(
     address: Address,
     options: ListenOptions,
-    then: impl FnOnce(&Address, io::Result<TcpListener>) + Send + 'static,
+    on_result: impl FnOnce(&Address, io::Result<TcpListener>) + Send + 'static,
 ) {
-    let named = address.to_string();
+    let address_text = address.to_string();
     let work = move || {
         let listener = address.resolve().and_then(|addresses| listen_on_first(addresses, options));
-        then(&address, listener);
+        on_result(&address, listener);
     };
     if let Err(error) = ringkeeper_runtime::spawn_thread("ports", work) {
-        error!(address = named, %error, "cannot start a thread to open the port");
+        error!(address = address_text, %error, "cannot start a thread to open the port");
     }
 }

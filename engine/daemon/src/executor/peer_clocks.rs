@@ -1,31 +1,33 @@
-//! Compares the wall clocks of the servers, which tell each other the time over their links. PURE: the caller reads the clocks.
+//! Compares the wall clocks of the servers, which exchange their readings over the links. The caller reads the clocks.
 //!
-//! The time to live of a node, and the times that clients see, are those of the leader. A leader whose clock is wrong uses the
-//! time of most servers instead of its own.
+//! The leader's clock decides when TTL znodes expire, and which timestamps clients see. A leader with a skewed clock
+//! uses the median time of all servers instead of its own.
 
 use ringkeeper_core::ids::ServerId;
 use ringkeeper_core::peer::CLOCK_BYTES;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// First version of the link protocol in which servers tell the time.
+/// First version of the link protocol in which servers exchange clock readings.
 pub(super) const SINCE_VERSION: u16 = 2;
-/// Largest difference that is not corrected: times to live are longer.
+/// Largest clock skew that is not corrected. Usual TTLs are longer.
 pub(crate) const TOLERATED_MS: i64 = 1_000;
-const TOLERATED: Duration = Duration::from_millis(TOLERATED_MS as u64);
+/// A reading is ignored if its round trip exceeds the previous one by more than this.
+const MAX_EXTRA_DELAY: Duration = Duration::from_millis(TOLERATED_MS as u64);
 
 /// Measured differences between this server's clock and another one's, in milliseconds.
 #[derive(Clone, Copy, Debug, Default)]
 struct Peer {
-    /// This server's time less the peer's when its message came: the clocks' difference plus the time that the message took.
+    /// This server's time minus the peer's when its message came: the clocks' difference plus the time that the message
+    /// took.
     local_offset: Option<i64>,
     /// The same, as the peer has measured it.
     remote_offset: Option<i64>,
 }
 
 impl Peer {
-    /// Returns the peer's time less this server's. Once both have measured, the times that messages take cancel out.
-    fn ahead(self) -> Option<i64> {
+    /// Returns the peer's time minus this server's. Once both have measured, the times that messages take cancel out.
+    fn ahead_ms(self) -> Option<i64> {
         let local_offset = self.local_offset?;
         Some(
             self.remote_offset
@@ -44,21 +46,21 @@ impl Peer {
 #[derive(Debug, Default)]
 pub(super) struct PeerClocks {
     peers: BTreeMap<ServerId, Peer>,
-    /// Readings of this server's monotonic and wall clocks at the last look.
+    /// Readings of this server's monotonic and wall clocks at the last check for a clock step.
     last: Option<(Duration, i64)>,
-    /// Correction that the operator was last told of, in milliseconds.
+    /// Correction that was last logged, in milliseconds.
     logged_correction: i64,
 }
 
 impl PeerClocks {
     /// Adjusts the measured differences if this server's wall clock was set since the last call.
-    pub(super) fn look(&mut self, monotonic: Duration, wall: i64) {
+    pub(super) fn adjust_for_clock_step(&mut self, monotonic: Duration, wall: i64) {
         let (before, wall_before) = self.last.replace((monotonic, wall)).unwrap_or((monotonic, wall));
         let passed = i64::try_from(monotonic.saturating_sub(before).as_millis()).unwrap_or(i64::MAX);
-        let set_by = wall - wall_before - passed;
+        let step_ms = wall - wall_before - passed;
         for peer in self.peers.values_mut() {
-            peer.local_offset = peer.local_offset.map(|local_offset| local_offset.saturating_add(set_by));
-            peer.remote_offset = peer.remote_offset.map(|remote_offset| remote_offset.saturating_sub(set_by));
+            peer.local_offset = peer.local_offset.map(|local_offset| local_offset.saturating_add(step_ms));
+            peer.remote_offset = peer.remote_offset.map(|remote_offset| remote_offset.saturating_sub(step_ms));
         }
     }
 
@@ -73,41 +75,45 @@ impl PeerClocks {
     }
 
     /// Records the clock reading of another server.
-    pub(super) fn hear(&mut self, from: ServerId, bytes: &[u8; CLOCK_BYTES], wall: i64) {
+    pub(super) fn record_reading(&mut self, from: ServerId, bytes: &[u8; CLOCK_BYTES], wall: i64) {
         let number = |at: usize| i64::from_le_bytes(core::array::from_fn(|n| bytes[at + n]));
         let local_offset = Some(wall.saturating_sub(number(1)));
         let measured = Peer { local_offset, remote_offset: (bytes[0] != 0).then(|| number(9)) };
         let peer = self.peers.entry(from).or_default();
-        // After a cut, or a pause of either server, messages are old: they tell nothing about the clocks.
-        let is_old = peer.round_trip().zip(measured.round_trip()).is_some_and(|(usual, now)| now > usual + TOLERATED);
+        // Messages that a partition or a pause has delayed would look like clock skew.
+        let is_old =
+            peer.round_trip().zip(measured.round_trip()).is_some_and(|(usual, now)| now > usual + MAX_EXTRA_DELAY);
         if !is_old {
             *peer = measured;
         }
     }
 
-    /// Returns the time that a message takes to a server and back, as measured by the last messages; `None` before that.
+    /// Returns the time that a message takes to a server and back, as measured by the last messages; `None` before
+    /// that.
     pub(super) fn round_trip(&self, peer: ServerId) -> Option<Duration> {
         self.peers.get(&peer)?.round_trip()
     }
 
-    /// Returns the median time of all servers less this server's, in milliseconds. 0 if this server's clock is in the middle;
-    /// of an even number of servers the middle lies between two.
-    pub(super) fn behind(&self) -> i64 {
-        let mut times: Vec<i64> = self.peers.values().filter_map(|peer| peer.ahead()).chain([0]).collect();
+    /// Returns the median time of all servers less this server's, in milliseconds. 0 if this server's clock is in the
+    /// middle; of an even number of servers the middle lies between two.
+    pub(super) fn behind_median_ms(&self) -> i64 {
+        let mut times: Vec<i64> = self.peers.values().filter_map(|peer| peer.ahead_ms()).chain([0]).collect();
         times.sort_unstable();
         let middle = &times[(times.len() - 1) / 2..=times.len() / 2];
-        let (least, most) = (middle[0], middle[middle.len() - 1]);
-        0.clamp(least, most)
+        let lower = middle[0];
+        let upper = middle[middle.len() - 1];
+        0.clamp(lower, upper)
     }
 
     /// Returns the milliseconds to add to this server's time for transactions.
     pub(super) fn correction(&self) -> i64 {
-        let behind = self.behind();
+        let behind = self.behind_median_ms();
         if behind.abs() > TOLERATED_MS { behind } else { 0 }
     }
 
-    /// Returns a message for the operator if the correction has begun, has ended, or has changed by more than [`TOLERATED_MS`].
-    pub(super) fn news(&mut self) -> Option<String> {
+    /// Returns a message for the operator if the correction has begun, has ended, or has changed by more than
+    /// [`TOLERATED_MS`].
+    pub(super) fn take_skew_message(&mut self) -> Option<String> {
         let correction = self.correction();
         if (correction - self.logged_correction).abs() <= TOLERATED_MS
             && (correction == 0) == (self.logged_correction == 0)
@@ -131,11 +137,11 @@ impl PeerClocks {
 mod tests {
     use super::*;
 
-    /// Servers with clocks that differ, and messages that take `way_ms`.
+    /// Servers with clocks that differ, and messages that take `latency_ms`.
     struct Servers {
         ahead: Vec<i64>,
         clocks: Vec<PeerClocks>,
-        way_ms: i64,
+        latency_ms: i64,
         now: i64,
     }
 
@@ -144,22 +150,22 @@ mod tests {
     }
 
     impl Servers {
-        fn new(ahead: &[i64], way_ms: i64) -> Servers {
+        fn new(ahead: &[i64], latency_ms: i64) -> Servers {
             let clocks = ahead.iter().map(|_| PeerClocks::default()).collect();
-            Servers { ahead: ahead.to_vec(), clocks, way_ms, now: 0 }
+            Servers { ahead: ahead.to_vec(), clocks, latency_ms, now: 0 }
         }
 
         /// Has each running server tell the others its time, three times.
-        fn talk(&mut self, running: &[usize]) {
+        fn exchange(&mut self, running: &[usize]) {
             for _ in 0..3 {
                 self.now += 1_000;
                 for from in running {
                     let wall = self.now + self.ahead[*from];
-                    self.clocks[*from].look(Duration::from_millis(self.now as u64), wall);
+                    self.clocks[*from].adjust_for_clock_step(Duration::from_millis(self.now as u64), wall);
                     for to in running.iter().filter(|to| *to != from) {
                         let message = self.clocks[*from].message(id(*to), wall);
-                        let arrives = self.now + self.way_ms + self.ahead[*to];
-                        self.clocks[*to].hear(id(*from), &message, arrives);
+                        let arrives = self.now + self.latency_ms + self.ahead[*to];
+                        self.clocks[*to].record_reading(id(*from), &message, arrives);
                     }
                 }
             }
@@ -174,7 +180,7 @@ mod tests {
     fn clock_is_corrected_to_the_majority() {
         for way in [0, 1, 300] {
             let mut servers = Servers::new(&[0, 3_600_000, 20], way);
-            servers.talk(&[0, 1, 2]);
+            servers.exchange(&[0, 1, 2]);
             assert_eq!(servers.corrections(), [0, -3_599_980, 0], "messages take {way} ms");
             let takes = Some(Duration::from_millis(2 * way as u64));
             assert_eq!(
@@ -183,38 +189,38 @@ mod tests {
                 "whatever the clocks say"
             );
             // The leader dies; the server with the wrong clock remembers the others' times.
-            servers.talk(&[1, 2]);
+            servers.exchange(&[1, 2]);
             assert_eq!(servers.corrections()[1], -3_599_980);
         }
         let mut two = Servers::new(&[0, 60_000], 5);
-        two.talk(&[0, 1]);
+        two.exchange(&[0, 1]);
         assert_eq!(two.corrections(), [0, 0], "nobody knows who is right");
     }
 
     #[test]
     fn correction_is_dropped_as_soon_as_the_clock_is_fixed() {
         let mut servers = Servers::new(&[0, -60_000, 0], 2);
-        servers.talk(&[0, 1, 2]);
-        assert!(servers.clocks[1].news().is_some_and(|said| said.contains("60.0 s behind")));
-        assert_eq!(servers.clocks[1].news(), None);
+        servers.exchange(&[0, 1, 2]);
+        assert!(servers.clocks[1].take_skew_message().is_some_and(|message| message.contains("60.0 s behind")));
+        assert_eq!(servers.clocks[1].take_skew_message(), None);
         servers.ahead[1] = 0;
         servers.now += 1_000;
-        servers.clocks[1].look(Duration::from_millis(servers.now as u64), servers.now);
+        servers.clocks[1].adjust_for_clock_step(Duration::from_millis(servers.now as u64), servers.now);
         assert_eq!(servers.clocks[1].correction(), 0);
-        assert!(servers.clocks[1].news().is_some_and(|said| said.contains("resolved")));
+        assert!(servers.clocks[1].take_skew_message().is_some_and(|message| message.contains("resolved")));
     }
 
     #[test]
     fn messages_delayed_by_a_partition_do_not_count_as_clock_skew() {
         let mut servers = Servers::new(&[0, 0, 0], 2);
-        servers.talk(&[0, 1, 2]);
+        servers.exchange(&[0, 1, 2]);
         let held: Vec<_> = [1, 2].map(|from| (id(from), servers.clocks[from].message(id(0), servers.now))).into();
         servers.now += 60_000;
         for (from, message) in held {
-            servers.clocks[0].hear(from, &message, servers.now);
+            servers.clocks[0].record_reading(from, &message, servers.now);
             assert_eq!(servers.clocks[0].round_trip(from), Some(Duration::from_millis(4)));
         }
-        assert_eq!((servers.corrections(), servers.clocks[0].news()), (vec![0; 3], None));
+        assert_eq!((servers.corrections(), servers.clocks[0].take_skew_message()), (vec![0; 3], None));
     }
 
     #[test]
@@ -224,9 +230,9 @@ mod tests {
         let crossing = [0, 1].map(|from| (from, servers.clocks[from].message(id(1 - from), servers.now)));
         servers.now += 3_000;
         for (from, message) in crossing {
-            servers.clocks[1 - from].hear(id(from), &message, servers.now);
+            servers.clocks[1 - from].record_reading(id(from), &message, servers.now);
         }
-        servers.talk(&[0, 1]);
+        servers.exchange(&[0, 1]);
         assert_eq!(servers.clocks[0].round_trip(id(1)), Some(Duration::from_millis(4)));
     }
 }

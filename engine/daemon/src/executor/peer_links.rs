@@ -1,4 +1,5 @@
-//! Links to the other servers. Received messages become the replica's input; the replica's messages are sent over the links.
+//! Links to the other servers. Received messages become the replica's input; the replica's messages are sent over the
+//! links. The links also carry clock readings and monitoring reports.
 
 use super::context::ServerContext;
 use super::hooks::{LinkState, PeerReports, REPORTS_SINCE_VERSION};
@@ -28,7 +29,7 @@ use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 /// Interval between comparisons of the clocks.
-const COMPARE_EVERY: Duration = Duration::from_secs(1);
+const CLOCK_COMPARISON_INTERVAL: Duration = Duration::from_secs(1);
 /// Version of the link protocol whose servers read the formats of a finalized ensemble.
 const FINALIZES_SINCE_VERSION: u16 = 4;
 /// Version of the link protocol whose servers accept a snapshot as it is stored.
@@ -36,10 +37,10 @@ const SNAPSHOT_FILES_SINCE_VERSION: u16 = 7;
 /// Version of the link protocol whose servers compare their histories and digests.
 const COMPARES_SINCE_VERSION: u16 = 8;
 /// Origin of the monotonic clock.
-static BEGINNING: LazyLock<std::time::Instant> = LazyLock::new(std::time::Instant::now);
+static CLOCK_ORIGIN: LazyLock<std::time::Instant> = LazyLock::new(std::time::Instant::now);
 
 /// Events of the links that the next iteration takes.
-pub(crate) struct Arrivals {
+pub(crate) struct LinkEvents {
     inputs: RefCell<Vec<Input>>,
     /// Servers that sent an invalid message: their links must end.
     faulty: RefCell<Vec<ServerId>>,
@@ -47,8 +48,8 @@ pub(crate) struct Arrivals {
     reports: Arc<dyn PeerReports>,
     /// Milliseconds to add to this server's time.
     correction: Cell<i64>,
-    /// True if there is a new link: the other servers are told the time at once.
-    greets: Cell<bool>,
+    /// True if there is a new link: the other servers get a clock reading at once.
+    has_new_link: Cell<bool>,
     due: Rc<Signal>,
     /// Set if the replica is on another executor.
     queues: Option<Arc<LinkQueues>>,
@@ -59,7 +60,7 @@ pub(super) struct PeerPlan {
     pub(super) config: LinksConfig,
     pub(super) sasl: Option<LinkSasl>,
     pub(super) admission: Option<Admission>,
-    pub(super) status: Arc<ServerContext>,
+    pub(super) context: Arc<ServerContext>,
     pub(super) uses_observer_master: bool,
     /// Peers that are not dialled at first.
     pub(super) awaited_peers: ServerSet,
@@ -70,7 +71,7 @@ pub(super) struct PeerPlan {
 #[derive(Clone)]
 pub(crate) struct Peers {
     links: Rc<Links>,
-    arrivals: Rc<Arrivals>,
+    events: Rc<LinkEvents>,
     own: ServerId,
     ports: Rc<OwnPorts>,
     /// The other servers in the configuration. A server that is no member finds the ensemble through them.
@@ -91,22 +92,24 @@ pub(crate) struct Peers {
 impl Peers {
     /// Creates the links of this configuration. `due` is raised when they have brought events.
     pub(super) fn new(plan: PeerPlan, due: Rc<Signal>, queues: Option<Arc<LinkQueues>>) -> io::Result<Peers> {
-        let PeerPlan { config, sasl, admission, status, uses_observer_master, awaited_peers, addresses } = plan;
-        let arrivals = Rc::new(Arrivals {
+        let PeerPlan { config, sasl, admission, context, uses_observer_master, awaited_peers, addresses } = plan;
+        let events = Rc::new(LinkEvents {
             due,
             queues,
-            reports: Arc::clone(&status.reports),
+            reports: Arc::clone(&context.reports),
             inputs: RefCell::default(),
             faulty: RefCell::default(),
             clocks: RefCell::default(),
             correction: Cell::default(),
-            greets: Cell::default(),
+            has_new_link: Cell::default(),
         });
-        let (own, configured_peers) = (config.own, Rc::new(config.peers.clone()));
+        let own = config.own;
+        let configured_peers = Rc::new(config.peers.clone());
         let others = Rc::new(RefCell::new(config.peers.iter().map(|(id, _)| *id).collect()));
-        let links = Links::new(config, sasl, Rc::clone(&arrivals) as Rc<dyn LinkService>)?;
+        let links = Links::new(config, sasl, Rc::clone(&events) as Rc<dyn LinkService>)?;
         let clocks_compared_at = Rc::new(Cell::new(std::time::Instant::now()));
-        let (ports, live) = (Rc::new(OwnPorts::new(Arc::clone(&status))), Arc::clone(&status.live));
+        let ports = Rc::new(OwnPorts::new(Arc::clone(&context)));
+        let live = Arc::clone(&context.live);
         let last_report_sent = Rc::default();
         links.await_peers(awaited_peers);
         if let Some(admission) = admission {
@@ -114,7 +117,7 @@ impl Peers {
         }
         Ok(Peers {
             links,
-            arrivals,
+            events,
             own,
             ports,
             configured_peers,
@@ -137,16 +140,19 @@ impl Peers {
         self.links.set_peers(peers);
     }
 
-    /// Tells the other servers the time, and compares this server's clock with theirs.
+    /// Sends a clock reading to the other servers, and compares this server's clock with theirs.
     fn compare_clocks(&self) {
         let now = std::time::Instant::now();
-        if !self.arrivals.greets.take() && now.duration_since(self.clocks_compared_at.get()) < COMPARE_EVERY {
+        if !self.events.has_new_link.take()
+            && now.duration_since(self.clocks_compared_at.get()) < CLOCK_COMPARISON_INTERVAL
+        {
             return;
         }
         self.clocks_compared_at.set(now);
-        let (monotonic, wall) = (now.duration_since(*BEGINNING), clock::wall().0);
-        let mut clocks = self.arrivals.clocks.borrow_mut();
-        clocks.look(monotonic, wall);
+        let monotonic = now.duration_since(*CLOCK_ORIGIN);
+        let wall = clock::wall().0;
+        let mut clocks = self.events.clocks.borrow_mut();
+        clocks.adjust_for_clock_step(monotonic, wall);
         let mut links = BTreeMap::new();
         for peer in &*self.others.borrow() {
             let version = self.version_of(*peer);
@@ -155,12 +161,12 @@ impl Peers {
                 self.links.send(*peer, &clocks.message(*peer, wall), Tail::None);
             }
         }
-        self.arrivals.reports.set_links(links);
-        if let Some(news) = clocks.news() {
-            warn!("{news}");
+        self.events.reports.set_links(links);
+        if let Some(message) = clocks.take_skew_message() {
+            warn!("{message}");
         }
-        self.arrivals.correction.set(clocks.correction());
-        self.live.set_clock_difference(-clocks.behind());
+        self.events.correction.set(clocks.correction());
+        self.live.set_clock_difference(-clocks.behind_median_ms());
     }
 
     /// Returns the version of the protocol on the link to a server; `None` while it is down.
@@ -168,12 +174,12 @@ impl Peers {
         Some(self.links.stats(peer)?.up?.version)
     }
 
-    /// Sends this server's report to the others, once each, and the questions and answers of the console.
+    /// Sends this server's report to the others, once each, and the queries and responses of the console.
     fn send_reports(&self) {
-        while let Some((to, message)) = self.arrivals.reports.next_outgoing() {
+        while let Some((to, message)) = self.events.reports.next_outgoing() {
             self.links.send(to, &message, Tail::None);
         }
-        let Some((number, report)) = self.arrivals.reports.to_send(self.last_report_sent.get()) else { return };
+        let Some((number, report)) = self.events.reports.to_send(self.last_report_sent.get()) else { return };
         self.last_report_sent.set(number);
         for peer in &*self.others.borrow() {
             if self.version_of(*peer) >= Some(REPORTS_SINCE_VERSION) {
@@ -195,10 +201,10 @@ impl Peers {
 
 impl PeerLinks for Peers {
     fn deliver(&self, inputs: &mut Vec<Input>) {
-        for peer in self.arrivals.faulty.borrow_mut().drain(..) {
+        for peer in self.events.faulty.borrow_mut().drain(..) {
             self.unlink(peer);
         }
-        inputs.append(&mut self.arrivals.inputs.borrow_mut());
+        inputs.append(&mut self.events.inputs.borrow_mut());
     }
 
     fn receive_now(&self) {
@@ -216,7 +222,7 @@ impl PeerLinks for Peers {
                 return;
             }
         };
-        // If the link has just gone, its end is among the next inputs.
+        // If the link has just closed, its `LinkDown` is among the next inputs.
         self.links.send(to, &head, tail);
     }
 
@@ -225,7 +231,7 @@ impl PeerLinks for Peers {
     }
 
     fn flush(&self) {
-        self.ports.listen_also(&self.links);
+        self.ports.register_new_listeners(&self.links);
         self.compare_clocks();
         self.send_reports();
         self.links.flush();
@@ -239,7 +245,7 @@ impl PeerLinks for Peers {
         let mut others: BTreeMap<ServerId, PeerAddress> =
             peer_addresses(self.own, members, &self.configured_peers, address);
         let own = members.get(self.own);
-        self.ports.follow(own, &self.links.listening_ports());
+        self.ports.apply_entry(own, &self.links.listening_ports());
         if self.uses_observer_master && own.is_some_and(|own| !own.votes) {
             let voters = members.voters();
             others.retain(|id, _| voters.contains(*id));
@@ -269,8 +275,8 @@ impl PeerLinks for Peers {
         self.links.reject(peer);
     }
 
-    fn is_member(&self) {
-        self.ports.is_member();
+    fn mark_as_member(&self) {
+        self.ports.mark_as_member();
     }
 
     fn contradictions(&self) -> Vec<String> {
@@ -278,20 +284,20 @@ impl PeerLinks for Peers {
     }
 
     fn clock_correction(&self) -> i64 {
-        self.arrivals.correction.get()
+        self.events.correction.get()
     }
 }
 
-impl Arrivals {
+impl LinkEvents {
     fn note_round_trip(&self, peer: ServerId, clocks: &PeerClocks) {
-        let input = clocks.round_trip(peer).map(|takes| Input::RoundTrip(peer, takes));
+        let input = clocks.round_trip(peer).map(|round_trip| Input::RoundTrip(peer, round_trip));
         self.inputs.borrow_mut().extend(input);
     }
 }
 
-impl LinkService for Arrivals {
+impl LinkService for LinkEvents {
     fn up(&self, peer: ServerId, _incarnation: u64) {
-        self.greets.set(true);
+        self.has_new_link.set(true);
         self.inputs.borrow_mut().push(Input::LinkUp(peer));
         self.note_round_trip(peer, &self.clocks.borrow());
     }
@@ -312,7 +318,7 @@ impl LinkService for Arrivals {
             Traffic::Console(kind, json) => return self.reports.receive(peer, kind, json),
             Traffic::Clock(reading) => {
                 let mut clocks = self.clocks.borrow_mut();
-                clocks.hear(peer, reading, clock::wall().0);
+                clocks.record_reading(peer, reading, clock::wall().0);
                 self.note_round_trip(peer, &clocks);
                 return self.correction.set(clocks.correction());
             }

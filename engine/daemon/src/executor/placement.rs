@@ -19,10 +19,11 @@ pub(crate) struct Placement {
 impl Placement {
     /// Must be called on a thread that is not pinned.
     pub(crate) fn of(config: &Config) -> Placement {
-        let (settings, executors) = (&config.settings, config.executor_count());
+        let settings = &config.settings;
+        let executors = config.executor_count();
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
-        let is_chosen = [&keys::PROFILE, &keys::CLIENT_CORES].iter().any(|key| settings.given(key).is_some());
-        if config.executors.profile == Profile::Shared && !is_chosen && cores >= DEDICATED_CORES {
+        let is_configured = [&keys::PROFILE, &keys::CLIENT_CORES].iter().any(|key| settings.given(key).is_some());
+        if config.executors.profile == Profile::Shared && !is_configured && cores >= DEDICATED_CORES {
             info!(
                 cores,
                 "one thread serves all clients; if these cores are reserved for this server, set profile=dedicated"
@@ -31,11 +32,11 @@ impl Placement {
         let mut cpus = Vec::new();
         if settings.is_on(&keys::EXECUTOR_PIN) {
             let allowed = ringkeeper_runtime::allowed_cpus().map_err(|error| error.to_string());
-            match allowed.and_then(|allowed| choose(allowed, cores, executors, claim)) {
+            match allowed.and_then(|allowed| choose_cpus(allowed, cores, executors, claim)) {
                 Ok(chosen) => {
                     let claims: Vec<UnixDatagram>;
                     (cpus, claims) = chosen.into_iter().unzip();
-                    // They last as long as the process.
+                    // The claims must last until the process exits.
                     std::mem::forget(claims);
                 }
                 Err(reason) => warn!("executors are not pinned (executor.pin): {reason}"),
@@ -45,7 +46,7 @@ impl Placement {
         Placement { cpus, busy_poll, has_link_executor: config.has_link_executor() }
     }
 
-    /// Applies it to the calling executor, which has this number.
+    /// Sets busy polling and the CPU of the calling executor, which has this index.
     pub(super) fn apply(&self, executor: usize) {
         ringkeeper_runtime::set_busy_poll(self.busy_poll);
         let Some(&cpu) = self.cpus.get(executor) else { return };
@@ -62,7 +63,7 @@ fn claim(cpu: usize) -> Option<UnixDatagram> {
 }
 
 /// Returns a CPU for each executor, with its claim. `cores` is the number of CPUs that the process can keep busy.
-fn choose<Claim>(
+fn choose_cpus<Claim>(
     allowed: Vec<usize>,
     cores: usize,
     executors: usize,
@@ -90,16 +91,18 @@ mod tests {
     #[test]
     fn executors_are_pinned_only_to_cpus_of_their_own() {
         let free = |_| Some(());
-        assert_eq!(choose(vec![4, 6, 5, 7], 4, 3, free), Ok(vec![(4, ()), (6, ()), (5, ())]));
-        assert!(choose(vec![4, 6], 2, 3, free).is_err_and(|reason| reason.contains("only 2 CPUs")));
-        assert!(choose((0..64).collect(), 4, 3, free).is_err_and(|reason| reason.contains("quota allows 4 of 64")));
+        assert_eq!(choose_cpus(vec![4, 6, 5, 7], 4, 3, free), Ok(vec![(4, ()), (6, ()), (5, ())]));
+        assert!(choose_cpus(vec![4, 6], 2, 3, free).is_err_and(|reason| reason.contains("only 2 CPUs")));
+        assert!(
+            choose_cpus((0..64).collect(), 4, 3, free).is_err_and(|reason| reason.contains("quota allows 4 of 64"))
+        );
     }
 
     #[test]
     fn servers_on_one_host_take_different_cpus() {
         // No real CPU has these numbers, and no other run of this test.
         let first = (std::process::id() as usize + 1) * 10_000;
-        let server = |executors| choose((first..first + 3).collect(), 3, executors, claim);
+        let server = |executors| choose_cpus((first..first + 3).collect(), 3, executors, claim);
         let running = server(2).unwrap();
         assert!(server(2).is_err_and(|reason| reason.contains("leave only 1 CPUs")));
         assert_eq!([running[0].0, running[1].0], [first, first + 1]);

@@ -1,6 +1,6 @@
 //! Lets other threads query the executors. Each query is short, and an executor runs them within one budget per
-//! iteration. A long listing is a series of reads, driven by the thread that wants it: that thread also stores, sorts and
-//! frees the entries.
+//! iteration. A long listing is a series of reads, driven by the thread that wants it: that thread also stores, sorts
+//! and frees the entries.
 
 use super::frontend_status::FrontendStatus;
 use crossbeam::queue::SegQueue;
@@ -20,11 +20,11 @@ use std::time::{Duration, Instant};
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 
 /// Budget of all queries in one iteration of an executor.
-const QUERIES: Work = work::ITERATION / 2;
+const ITERATION_BUDGET: Work = work::ITERATION / 2;
 /// Budget of one read.
-const SLICE: Work = work::ITERATION / 4;
-/// Price of waking the thread that waits for a read.
-const WAKE: Work = 5_000;
+const READ_BUDGET: Work = work::ITERATION / 4;
+/// Cost of waking the thread that waits for a read.
+const WAKE_COST: Work = 5_000;
 
 /// One executor's part of the server's status.
 pub(crate) enum StatusPart {
@@ -32,7 +32,7 @@ pub(crate) enum StatusPart {
     Clients(Box<FrontendStatus>),
 }
 
-/// Command that the executors do before they answer.
+/// Command that the executors run before they report their status.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum AdminCommand {
     /// Reset counters.
@@ -40,40 +40,42 @@ pub(crate) enum AdminCommand {
     TakeSnapshot,
 }
 
-/// Query for the counters of all executors, with the answers so far.
+/// Query for the counters of all executors, with the parts that have arrived.
 pub(crate) struct StatusQuery {
     pub(crate) needs: Needs,
     pub(crate) command: Option<AdminCommand>,
-    facts: SegQueue<StatusPart>,
+    parts: SegQueue<StatusPart>,
     missing_parts: AtomicUsize,
     complete: Notify,
 }
 
 impl StatusQuery {
-    /// Takes the answer of one executor.
-    pub(crate) fn answer(&self, facts: impl IntoIterator<Item = StatusPart>) {
-        facts.into_iter().for_each(|facts| self.facts.push(facts));
+    /// Adds the response of one executor.
+    pub(crate) fn respond(&self, parts: impl IntoIterator<Item = StatusPart>) {
+        parts.into_iter().for_each(|part| self.parts.push(part));
         if self.missing_parts.fetch_sub(1, Ordering::AcqRel) == 1 {
             self.complete.notify_one();
         }
     }
 
-    /// Waits for all answers, and merges them.
-    pub(crate) async fn answered(&self) -> Option<ServerStatus> {
+    /// Waits for all responses, and merges them.
+    pub(crate) async fn response(&self) -> Option<ServerStatus> {
         self.complete.notified().await;
-        let (mut replica, mut clients) = (None, FrontendStatus::default());
-        while let Some(facts) = self.facts.pop() {
-            match facts {
-                StatusPart::Replica(facts) => replica = Some(*facts),
-                StatusPart::Clients(facts) => clients = clients.joined(*facts),
+        let mut replica = None;
+        let mut clients = FrontendStatus::default();
+        while let Some(part) = self.parts.pop() {
+            match part {
+                StatusPart::Replica(status) => replica = Some(*status),
+                StatusPart::Clients(status) => clients = clients.merged(*status),
             }
         }
-        replica.map(|facts| clients.add_to(facts))
+        replica.map(|status| clients.add_to(status))
     }
 
-    /// As [`StatusQuery::answered`], for a thread without an executor. Returns `None` if an executor has not answered in time.
+    /// As [`StatusQuery::response`], for a thread without an executor. Returns `None` if an executor has not answered
+    /// in time.
     pub(crate) fn wait(&self, timeout: Duration) -> Option<ServerStatus> {
-        block_on(self.answered(), timeout).flatten()
+        block_on(self.response(), timeout).flatten()
     }
 }
 
@@ -147,11 +149,12 @@ impl Executors {
         }
     }
 
-    /// Asks all executors for their counters. They do the command first. [`super::ServerContext::collect`] adds the
+    /// Requests the counters of all executors. They run the command first. [`super::ServerContext::collect`] adds the
     /// listings.
     pub(crate) fn query(&self, needs: Needs, command: Option<AdminCommand>) -> Arc<StatusQuery> {
-        let (facts, missing_parts) = (SegQueue::new(), AtomicUsize::new(self.all.len()));
-        let query = Arc::new(StatusQuery { needs, command, facts, missing_parts, complete: Notify::new() });
+        let parts = SegQueue::new();
+        let missing_parts = AtomicUsize::new(self.all.len());
+        let query = Arc::new(StatusQuery { needs, command, parts, missing_parts, complete: Notify::new() });
         for executor in &*self.all {
             executor.queries.push(Arc::clone(&query));
             executor.wake.notify_one();
@@ -170,34 +173,36 @@ impl Executors {
     }
 
     /// Returns a reader whose reads have this name, and fail if an executor does not answer within the timeout.
-    pub(crate) fn reader(&self, what: &'static str, timeout: Duration) -> Reader<'_> {
-        Reader { executors: self, what, timeout }
+    pub(crate) fn reader(&self, name: &'static str, timeout: Duration) -> Reader<'_> {
+        Reader { executors: self, name, timeout }
     }
 
-    /// Runs the waiting queries of an executor until the budget of the iteration is exhausted. `answer` answers a status
-    /// query, and returns its work. Status queries and reads alternate, so that neither kind can starve the other.
+    /// Runs the waiting queries of an executor until the budget of the iteration is exhausted. `report_status` handles
+    /// a status query, and returns its work. Status queries and reads alternate, so that neither kind can starve the
+    /// other.
     pub(crate) fn serve(
         &self,
         executor: usize,
         view: &mut View<'_>,
-        mut answer: impl FnMut(&mut View<'_>, &StatusQuery) -> Work,
+        mut report_status: impl FnMut(&mut View<'_>, &StatusQuery) -> Work,
     ) -> ServedQueries {
         let Executor { queries, reads, .. } = &self.all[executor];
         let has_more = || !queries.is_empty() || !reads.is_empty();
-        let (mut budget, mut heaviest) = (Budget::new(QUERIES), None);
+        let mut budget = Budget::new(ITERATION_BUDGET);
+        let mut heaviest = None;
         while has_more() && !budget.is_exhausted() {
-            let query = queries.pop().map(|query| (answer(view, &query), "status query"));
-            let read = reads.pop().map(|(what, read)| {
-                let mut slice = Budget::new(SLICE);
+            let query = queries.pop().map(|query| (report_status(view, &query), "status query"));
+            let read = reads.pop().map(|(name, read)| {
+                let mut slice = Budget::new(READ_BUDGET);
                 read(view, &mut slice);
-                (slice.spent(), what)
+                (slice.spent(), name)
             });
-            for (work, what) in query.into_iter().chain(read) {
-                budget.charge(WAKE + work);
-                heaviest = heaviest.max(Some((work, what)));
+            for (work, name) in query.into_iter().chain(read) {
+                budget.charge(WAKE_COST + work);
+                heaviest = heaviest.max(Some((work, name)));
             }
         }
-        ServedQueries { heaviest: heaviest.map(|(_, what)| what), has_more: has_more() }
+        ServedQueries { heaviest: heaviest.map(|(_, name)| name), has_more: has_more() }
     }
 
     /// Returns the numbers of the executors with clients: the replica's has them all if there are no others.
@@ -221,7 +226,7 @@ impl Executors {
     }
 
     /// Records that a client executor has stopped.
-    pub(in crate::executor) fn one_has_stopped(&self) {
+    pub(in crate::executor) fn note_client_stopped(&self) {
         self.serving_executors.fetch_sub(1, Ordering::AcqRel);
     }
 
@@ -234,7 +239,7 @@ impl Executors {
 #[derive(Clone, Copy)]
 pub(crate) struct Reader<'a> {
     pub(crate) executors: &'a Executors,
-    what: &'static str,
+    name: &'static str,
     timeout: Duration,
 }
 
@@ -249,7 +254,7 @@ impl Reader<'_> {
         // The thread may have timed out.
         let read = move |view: &mut View<'_>, budget: &mut Budget| drop(sender.send(read(view, budget)));
         let executor = &self.executors.all[executor];
-        executor.reads.push((self.what, Box::new(read)));
+        executor.reads.push((self.name, Box::new(read)));
         executor.wake.notify_one();
         result.recv_timeout(self.timeout).ok()
     }
@@ -396,12 +401,12 @@ mod tests {
         EventLoop::Whole(replica, Frontend::new(FrontendConfig::default()))
     }
 
-    /// Runs the queries of one iteration. A status query costs `price`.
-    fn iterate(executors: &Executors, event_loop: &mut EventLoop, price: Work) -> ServedQueries {
+    /// Runs the queries of one iteration. A status query costs `cost`.
+    fn iterate(executors: &Executors, event_loop: &mut EventLoop, cost: Work) -> ServedQueries {
         let clocks = Clocks { now: ids::Instant(1), wall: WallMs(1) };
         executors.serve(0, &mut View { event_loop, clocks, is_stopping: false }, |_, query| {
-            query.answer([StatusPart::Replica(Box::default())]);
-            price
+            query.respond([StatusPart::Replica(Box::default())]);
+            cost
         })
     }
 
@@ -410,8 +415,8 @@ mod tests {
         let executors = Executors::new(1);
         let query = executors.query(Needs::default(), None);
         let answering = std::thread::spawn(move || {
-            executors.all[1].queries.pop().unwrap().answer([StatusPart::Clients(Box::default())]);
-            executors.all[0].queries.pop().unwrap().answer([StatusPart::Replica(Box::default())]);
+            executors.all[1].queries.pop().unwrap().respond([StatusPart::Clients(Box::default())]);
+            executors.all[0].queries.pop().unwrap().respond([StatusPart::Replica(Box::default())]);
         });
         assert!(query.wait(LONG).is_some());
         answering.join().unwrap();
@@ -421,7 +426,7 @@ mod tests {
     fn query_times_out_if_an_executor_is_stuck() {
         let executors = Executors::new(1);
         let query = executors.query(Needs::default(), None);
-        executors.all[0].queries.pop().unwrap().answer([StatusPart::Replica(Box::default())]);
+        executors.all[0].queries.pop().unwrap().respond([StatusPart::Replica(Box::default())]);
         assert!(query.wait(Duration::from_millis(10)).is_none());
     }
 
@@ -430,8 +435,8 @@ mod tests {
         let (executors, mut event_loop) = (Executors::new(0), event_loop());
         let queries: Vec<_> = (0..25).map(|_| executors.query(Needs::default(), None)).collect();
         for answered in [10, 20, 25] {
-            let served = iterate(&executors, &mut event_loop, QUERIES / 10 - WAKE);
-            assert_eq!(queries.iter().filter(|query| !query.facts.is_empty()).count(), answered);
+            let served = iterate(&executors, &mut event_loop, ITERATION_BUDGET / 10 - WAKE_COST);
+            assert_eq!(queries.iter().filter(|query| !query.parts.is_empty()).count(), answered);
             assert_eq!((served.has_more, served.heaviest), (answered < 25, Some("status query")));
         }
     }
@@ -442,7 +447,7 @@ mod tests {
         std::thread::scope(|scope| {
             let listing = scope.spawn(|| {
                 executors.reader("numbers", LONG).filter_map((0..100).collect(), |_, _, n: u32, budget| {
-                    budget.charge(SLICE / 2);
+                    budget.charge(READ_BUDGET / 2);
                     Some(n)
                 })
             });

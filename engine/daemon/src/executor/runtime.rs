@@ -10,11 +10,11 @@ pub(crate) fn choose(config: &Config) -> Result<Runtime, UringUnavailable> {
         let setting = config.settings.named(key);
         move |cause| UringUnavailable { cause, setting, is_runtime }
     };
-    // Probe in any case, before a large tree is loaded: the first probe forks, which is slow then. The log's driver probes again
-    // without a fork.
-    let for_log = ringkeeper_runtime::probe_ring().map_err(unavailable(&keys::LOG_DRIVER, false));
+    // The first probe forks, which is slow once a large tree is loaded. So it runs now, whatever the settings. The
+    // log's driver probes again without a fork.
+    let ring_probe = ringkeeper_runtime::probe_ring().map_err(unavailable(&keys::LOG_DRIVER, false));
     if needs_uring(config.log.driver) {
-        for_log?;
+        ring_probe?;
     }
     match config.runtime {
         RuntimeChoice::Epoll => Ok(Runtime::Epoll),

@@ -5,7 +5,7 @@ use ringkeeper_core::ids::Instant;
 use ringkeeper_core::jute::OpCode;
 use ringkeeper_node::Stages;
 use ringkeeper_status::metrics::op_name;
-use ringkeeper_status::{Clocks, SlowEntry, named};
+use ringkeeper_status::{Clocks, SlowEntry, named_stages};
 use std::collections::VecDeque;
 use std::time::Duration;
 
@@ -13,16 +13,16 @@ use std::time::Duration;
 const LOG_TARGET: &str = "ringkeeper::metrics::slow";
 
 /// Number of slow requests that are kept.
-const KEPT: usize = 100;
-/// Slow requests that are logged in each [`PERIOD`]. Further ones are only counted.
-const LOGGED: u32 = 10;
-const PERIOD: Duration = Duration::from_secs(1);
+const MAX_ENTRIES: usize = 100;
+/// Slow requests that are logged in each [`RATE_LIMIT_PERIOD`]. Further ones are only counted.
+const MAX_LOGGED_PER_PERIOD: u32 = 10;
+const RATE_LIMIT_PERIOD: Duration = Duration::from_secs(1);
 
 /// The last slow requests.
 #[derive(Debug, Default)]
 pub struct SlowLog {
     entries: VecDeque<SlowEntry>,
-    limit: Limit,
+    limit: RateLimit,
 }
 
 impl SlowLog {
@@ -30,11 +30,11 @@ impl SlowLog {
     pub(crate) fn add(&mut self, clocks: Clocks, requests: Vec<(SlowRequest, Option<Stages>)>) {
         for (request, stages) in requests {
             let entry = entry_of(request, stages, clocks);
-            match self.limit.admits(clocks.now) {
-                Some(passed_over) => log(&entry, passed_over),
+            match self.limit.try_admit(clocks.now) {
+                Some(suppressed) => log(&entry, suppressed),
                 None => tracing::debug!(target: LOG_TARGET, "slow request not logged: log rate limit reached"),
             }
-            if self.entries.len() == KEPT {
+            if self.entries.len() == MAX_ENTRIES {
                 self.entries.pop_front();
             }
             self.entries.push_back(entry);
@@ -60,44 +60,51 @@ fn entry_of(request: SlowRequest, stages: Option<Stages>, clocks: Clocks) -> Slo
     }
 }
 
-fn log(entry: &SlowEntry, passed_over: u32) {
+fn log(entry: &SlowEntry, suppressed: u32) {
     let SlowEntry { took, peer, session, op, path, stages, .. } = entry;
     let ms = took.as_millis() as u64;
-    let stages = stages.as_ref().map_or_else(|| "unknown: the request created no transaction".to_owned(), in_words);
+    let stages =
+        stages.as_ref().map_or_else(|| "unknown: the request created no transaction".to_owned(), format_stages);
     let path = path.as_deref().unwrap_or("-");
-    if passed_over > 0 {
-        tracing::warn!(target: LOG_TARGET, passed_over, "some slow requests were not logged: log rate limit reached");
+    if suppressed > 0 {
+        tracing::warn!(
+            target: LOG_TARGET,
+            passed_over = suppressed,
+            "some slow requests were not logged: log rate limit reached"
+        );
     }
     tracing::warn!(target: LOG_TARGET, ms, op, path, %session, %peer, stages, "slow request");
 }
 
 /// Formats the stages with their milliseconds.
-fn in_words(stages: &Stages) -> String {
-    let all = named(stages).into_iter();
+fn format_stages(stages: &Stages) -> String {
+    let all = named_stages(stages).into_iter();
     let texts: Vec<String> = all.map(|(name, time)| format!("{name} {:.1}", time.as_secs_f64() * 1000.0)).collect();
     texts.join(", ")
 }
 
-/// Admits at most [`LOGGED`] requests in a period.
+/// Admits at most [`MAX_LOGGED_PER_PERIOD`] requests in a period.
 #[derive(Debug, Default)]
-struct Limit {
+struct RateLimit {
     since: Option<Instant>,
     admitted_count: u32,
-    passed_over: u32,
+    suppressed: u32,
 }
 
-impl Limit {
-    /// Admits one more if the limit allows it. Returns the number of refused ones since the last that was admitted.
-    fn admits(&mut self, now: Instant) -> Option<u32> {
-        if self.since.is_none_or(|since| now.since(since) >= PERIOD) {
-            (self.since, self.admitted_count) = (Some(now), 0);
+impl RateLimit {
+    /// Admits one more if the limit allows it. Returns the number of suppressed requests since the last that was
+    /// admitted.
+    fn try_admit(&mut self, now: Instant) -> Option<u32> {
+        if self.since.is_none_or(|since| now.since(since) >= RATE_LIMIT_PERIOD) {
+            self.since = Some(now);
+            self.admitted_count = 0;
         }
-        if self.admitted_count >= LOGGED {
-            self.passed_over += 1;
+        if self.admitted_count >= MAX_LOGGED_PER_PERIOD {
+            self.suppressed += 1;
             return None;
         }
         self.admitted_count += 1;
-        Some(std::mem::take(&mut self.passed_over))
+        Some(std::mem::take(&mut self.suppressed))
     }
 }
 
@@ -123,24 +130,24 @@ mod tests {
         let mut slow = SlowLog::default();
         let clocks = Clocks { now: Instant(1_000_000_000), wall: WallMs(50_000) };
         let stages = Stages { queue: Duration::from_millis(2), ..Stages::default() };
-        slow.add(clocks, (1..=KEPT as u64 + 5).map(|ms| (request(ms), Some(stages))).collect());
+        slow.add(clocks, (1..=MAX_ENTRIES as u64 + 5).map(|ms| (request(ms), Some(stages))).collect());
         let kept = slow.entries();
-        assert_eq!((kept.len(), kept[0].took, &*kept[0].op), (KEPT, Duration::from_millis(6), "setData"));
+        assert_eq!((kept.len(), kept[0].took, &*kept[0].op), (MAX_ENTRIES, Duration::from_millis(6), "setData"));
         assert_eq!((kept[0].at, kept[0].stages), (WallMs(49_006), Some(stages)));
     }
 
     #[test]
     fn a_flood_is_not_logged() {
-        let mut limit = Limit::default();
-        let admitted = (0..25).filter(|n| limit.admits(Instant(n * 1_000_000)).is_some()).count();
+        let mut limit = RateLimit::default();
+        let admitted = (0..25).filter(|n| limit.try_admit(Instant(n * 1_000_000)).is_some()).count();
         assert_eq!(admitted, 10);
-        assert_eq!(limit.admits(Instant(1_000_000_000)), Some(15));
-        assert_eq!(limit.admits(Instant(1_000_000_001)), Some(0));
+        assert_eq!(limit.try_admit(Instant(1_000_000_000)), Some(15));
+        assert_eq!(limit.try_admit(Instant(1_000_000_001)), Some(0));
     }
 
     #[test]
     fn stages_are_formatted_in_order() {
         let stages = Stages { quorum: Duration::from_micros(2500), ..Stages::default() };
-        assert_eq!(in_words(&stages), "queue 0.0, prepare 0.0, quorum 2.5, apply 0.0, reply 0.0");
+        assert_eq!(format_stages(&stages), "queue 0.0, prepare 0.0, quorum 2.5, apply 0.0, reply 0.0");
     }
 }

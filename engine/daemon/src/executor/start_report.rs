@@ -1,4 +1,4 @@
-//! Reports the progress of a slow start: in the log, to the admin server, and to `ringkeeper status`.
+//! Reports the progress of a slow start: in the log, to the admin server, and to `ringkeeper context`.
 //!
 //! No executor runs yet, so a thread answers `srvr`. Other connections wait for the start, as they would in the
 //! listening socket.
@@ -18,10 +18,10 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 /// Clients of a start that is faster than this get their responses from the running server.
-const SLOW: Duration = Duration::from_secs(1);
+const RESPOND_AFTER: Duration = Duration::from_secs(1);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
-/// Most connections that are accepted and wait. They take file descriptors, which the start needs, too. Beyond that the
-/// oldest are closed, whose clients have most likely timed out.
+/// Maximum number of accepted connections that wait. They take file descriptors, which the start needs, too. Beyond
+/// that the oldest are closed, whose clients have most likely timed out.
 const MAX_WAITING: usize = 256;
 
 pub(super) struct StartReport {
@@ -33,30 +33,33 @@ pub(super) struct StartReport {
 impl StartReport {
     pub(super) fn begin(
         recovery: Arc<RecoveryProgress>,
-        status: Arc<ServerContext>,
+        context: Arc<ServerContext>,
         mut listeners: Vec<Listening>,
     ) -> io::Result<StartReport> {
-        let (stop_sender, ended) = channel();
+        let (stop_sender, stop_receiver) = channel();
         let report = move || {
             let began = Instant::now();
-            let (mut logged, mut stage_began) = (began, (None, began));
-            while ended.recv_timeout(POLL_INTERVAL) == Err(RecvTimeoutError::Timeout) {
+            let mut logged_at = began;
+            let mut current_stage = None;
+            let mut stage_began = began;
+            while stop_receiver.recv_timeout(POLL_INTERVAL) == Err(RecvTimeoutError::Timeout) {
                 let Some((stage, done, total)) = recovery.get() else { continue };
-                if stage_began.0 != Some(stage) {
-                    stage_began = (Some(stage), Instant::now() - POLL_INTERVAL);
+                if current_stage != Some(stage) {
+                    current_stage = Some(stage);
+                    stage_began = Instant::now() - POLL_INTERVAL;
                 }
-                let progress = Progress { stage, done, total: Some(total), elapsed: stage_began.1.elapsed() };
-                status.progress.set_loading(Some(progress));
-                if logged.elapsed() >= LOG_INTERVAL {
-                    logged = Instant::now();
+                let progress = Progress { stage, done, total: Some(total), elapsed: stage_began.elapsed() };
+                context.progress.set_loading(Some(progress));
+                if logged_at.elapsed() >= LOG_INTERVAL {
+                    logged_at = Instant::now();
                     info!("{progress}");
                 }
-                if began.elapsed() >= SLOW {
+                if began.elapsed() >= RESPOND_AFTER {
                     let plain = listeners.iter_mut().filter(|listening| listening.protocol != ListenerProtocol::Tls);
-                    plain.for_each(|listening| serve(listening, &status, &progress));
+                    plain.for_each(|listening| serve(listening, &context, &progress));
                 }
             }
-            status.progress.set_loading(None);
+            context.progress.set_loading(None);
             listeners
         };
         Ok(StartReport { stop_sender, thread: ringkeeper_runtime::spawn_thread("start-report", report)? })
@@ -69,7 +72,7 @@ impl StartReport {
     }
 }
 
-fn serve(listening: &mut Listening, status: &ServerContext, progress: &Progress) {
+fn serve(listening: &mut Listening, context: &ServerContext, progress: &Progress) {
     if listening.socket.set_nonblocking(true).is_err() {
         return;
     }
@@ -80,7 +83,7 @@ fn serve(listening: &mut Listening, status: &ServerContext, progress: &Progress)
         match stream.peek(&mut first) {
             Ok(4) if first == Word::Srvr.bytes() => {
                 // The client may have left.
-                let _ = respond(stream, status, progress);
+                let _ = respond(stream, context, progress);
                 false
             }
             Ok(len) => len > 0,
@@ -90,10 +93,10 @@ fn serve(listening: &mut Listening, status: &ServerContext, progress: &Progress)
     listening.accepted.drain(..listening.accepted.len().saturating_sub(MAX_WAITING));
 }
 
-fn respond(stream: &mut TcpStream, status: &ServerContext, progress: &Progress) -> io::Result<()> {
+fn respond(stream: &mut TcpStream, context: &ServerContext, progress: &Progress) -> io::Result<()> {
     // Closing a connection with unread input would reset it.
     let _word_and_newline = stream.read(&mut [0; 64])?;
-    let text = answer(Word::Srvr, 0, status.live.current().words, &status.environment, None);
+    let text = answer(Word::Srvr, 0, context.live.current().words, &context.environment, None);
     let reason = NotServing::Starting(&progress.to_string()).to_string();
     stream.write_all(format!("{text}{}\n", Notice::Reason(&reason)).as_bytes())
 }

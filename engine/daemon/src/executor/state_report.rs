@@ -1,5 +1,5 @@
-//! Answers SIGQUIT (`kill -3`), by which operators look into a Java server that hangs: logs the state of the server and of each
-//! of its threads. The server goes on.
+//! Handles SIGQUIT (`kill -3`), with which operators get a thread dump from a Java server: logs the state of the server
+//! and of each thread. The server keeps running.
 
 use super::queries::Executors;
 use ringkeeper_status::{Needs, ServerStatus};
@@ -9,8 +9,8 @@ use std::path::Path;
 use std::time::Duration;
 use std::{fs, io, thread};
 
-/// Timeout for the answers of the executors.
-const TIMEOUT: Duration = Duration::from_secs(2);
+/// Timeout for the responses of the executors.
+const QUERY_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Installs the handler: from now on SIGQUIT does not end the process.
 pub(super) fn start(executors: Executors) -> io::Result<()> {
@@ -18,9 +18,9 @@ pub(super) fn start(executors: Executors) -> io::Result<()> {
     thread::Builder::new().name("state-report".to_owned()).spawn(move || {
         for _ in signals.forever() {
             // The threads come first, since they need no executor.
-            threads(Path::new("/proc/self/task")).iter().for_each(Thread::tell);
-            match executors.query(Needs::default(), None).wait(TIMEOUT) {
-                Some(server) => tell(&server),
+            threads(Path::new("/proc/self/task")).iter().for_each(Thread::log);
+            match executors.query(Needs::default(), None).wait(QUERY_TIMEOUT) {
+                Some(server) => log_server_state(&server),
                 None => {
                     warn!("SIGQUIT: not all executors responded: the server is still starting, or an executor is hung")
                 }
@@ -30,7 +30,7 @@ pub(super) fn start(executors: Executors) -> io::Result<()> {
     Ok(())
 }
 
-fn tell(server: &ServerStatus) {
+fn log_server_state(server: &ServerStatus) {
     info!(
         mode = server.mode.name(),
         serving = server.serving,
@@ -46,7 +46,7 @@ struct Thread {
     name: String,
     id: u32,
     state: &'static str,
-    /// Kernel function in which the thread waits; empty if it runs, or if the kernel does not tell.
+    /// Kernel function in which the thread waits; empty if it runs, or if the kernel hides it.
     waits_in: String,
     /// CPU time in hundredths of a second.
     cpu_centiseconds: u64,
@@ -59,7 +59,7 @@ impl Thread {
         Thread::parse(&stat, waits_in.trim_matches(['0', '\n']))
     }
 
-    /// `stat` is as in proc(5). A name may have brackets and blanks in it.
+    /// `stat` is as in proc(5). A name may have parentheses and spaces in it.
     fn parse(stat: &str, waits_in: &str) -> Option<Thread> {
         let (id, rest) = stat.split_once(" (")?;
         let (name, rest) = rest.rsplit_once(") ")?;
@@ -81,7 +81,7 @@ impl Thread {
         })
     }
 
-    fn tell(&self) {
+    fn log(&self) {
         let Thread { name, id, state, waits_in, cpu_centiseconds } = self;
         info!(name, id, state, waits_in, cpu_seconds = *cpu_centiseconds as f64 / 100.0, "SIGQUIT: thread");
     }

@@ -19,8 +19,8 @@ pub(super) struct WatchdogThread {
 }
 
 impl WatchdogThread {
-    pub(super) fn start(own: ServerId, heartbeat: Duration, links: Heartbeats, clock: Clock) -> io::Result<Self> {
-        let watchdog = Arc::new(Mutex::new(Watchdog::new(own, heartbeat, TICK, HUNG_AFTER, clock.now())));
+    pub(super) fn start(server_id: ServerId, heartbeat: Duration, links: Heartbeats, clock: Clock) -> io::Result<Self> {
+        let watchdog = Arc::new(Mutex::new(Watchdog::new(server_id, heartbeat, TICK, HUNG_AFTER, clock.now())));
         let shared = Arc::downgrade(&watchdog);
         std::thread::Builder::new().name("watchdog".to_owned()).spawn(move || run(&shared, &links, clock))?;
         Ok(WatchdogThread { watchdog, clock })

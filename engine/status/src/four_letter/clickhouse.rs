@@ -17,7 +17,7 @@ pub(super) fn ftfl(server: &ServerStatus, out: &mut String) {
     }
 }
 
-/// csnp: a snapshot is begun. Its position is that of the last transaction at least.
+/// csnp: the last applied zxid. The snapshot that this word requests includes at least that transaction.
 pub(super) fn csnp(server: &ServerStatus, out: &mut String) {
     out.push_str(&server.tree.zxid.0.to_string());
 }
@@ -46,8 +46,8 @@ pub(super) fn dirs(server: &ServerStatus, out: &mut String) {
     line!(out, "log_dir_size: {}", server.storage.directories.log_bytes);
 }
 
-/// Brings the values of mntr into Keeper's form. ClickHouse fails on a fraction, and its operator discards the response of a
-/// leader without `followers`.
+/// Brings the values of mntr into Keeper's form. ClickHouse fails on a fraction, and its operator discards the response
+/// of a leader without `followers`.
 pub(super) fn adapt_mntr(server: &ServerStatus, values: &mut Vec<(String, String)>) {
     for (name, value) in values.iter_mut() {
         if name == "server_state" {
@@ -77,8 +77,8 @@ impl ServerStatus {
         if self.mode == Mode::Leader && is_only_member { Mode::Standalone.name() } else { self.mode.name() }
     }
 
-    /// Returns the servers that may take the leadership because of this word, the best one first. rqld: this one. ydld: those that
-    /// follow it, if it leads.
+    /// Returns the servers that may take the leadership because of this word, the best one first. rqld: this one. ydld:
+    /// those that follow it, if it leads.
     pub fn successors(&self, word: Word) -> Vec<ServerId> {
         match (word, self.mode) {
             (Word::Rqld, Mode::Follower) => vec![ServerId(self.consensus.server_id)],
@@ -89,7 +89,7 @@ impl ServerStatus {
                     .learners
                     .iter()
                     .filter(can_lead)
-                    .map(|one| (one.lag_transactions, one.status.id))
+                    .map(|learner| (learner.lag_transactions, learner.status.id))
                     .collect();
                 learners.sort_unstable();
                 learners.into_iter().map(|(_, id)| id).collect()

@@ -1,13 +1,14 @@
-//! Answers four-letter words, ZooKeeper's oldest status interface: a client sends four bytes on a new connection, and gets a
-//! text before the connection is closed.
+//! Answers four-letter words, ZooKeeper's oldest status interface: a client sends four bytes on a new connection, and
+//! gets a text before the connection is closed.
 //!
-//! This module turns plain facts into text. Names and formats are ZooKeeper's, checked against the answers of a real server
-//! (`fixtures/`), because monitoring tools parse them by the letter. Some words are ClickHouse Keeper's
+//! This module turns a [`ServerStatus`] into text. Names and formats are ZooKeeper's, checked against the responses of
+//! a real server (`fixtures/`), because monitoring tools depend on the exact text. Some words are ClickHouse Keeper's
 //! (`clickhouse.rs`), and two are this server's own: hotc and hotp.
 
 use crate::model::{Mode, ServerStatus};
 use ringkeeper_config::four_letter::{Whitelist, Word};
 use ringkeeper_core::text::{NOT_SERVING, NOT_WHITELISTED};
+
 /// Adds a line to a text. Writing to a string cannot fail.
 macro_rules! line {
     ($out:expr, $($arg:tt)*) => {{
@@ -17,11 +18,21 @@ macro_rules! line {
 }
 
 mod clickhouse;
-pub mod server;
+mod conf;
+mod cons;
+mod dump;
+mod envi;
+pub(crate) mod hot;
+mod mntr;
+mod srvr;
 #[cfg(test)]
 mod tests;
+mod watches;
 
-pub use server::Environment;
+pub use cons::java_address;
+pub use envi::Environment;
+pub use mntr::mntr_values;
+pub use watches::{sessions_by_path, watch_counts};
 
 /// Reason for not listing the watches or the ephemeral znodes.
 pub const TOO_LARGE: &str = "the listing is too large for the available memory (memory.limit.bytes)";
@@ -29,17 +40,17 @@ pub const TOO_LARGE: &str = "the listing is too large for the available memory (
 /// ZooKeeper's default for the mask that gtmk shows. There is no tracing by mask here, and stmk changes nothing.
 pub const TRACE_MASK: u64 = 306;
 
-/// Returns the answer to a word. `mask` is the argument of stmk. `server` is `None` while the server does not serve.
+/// Returns the response to a word. `mask` is the argument of stmk. `server` is `None` while the server does not serve.
 ///
 /// The caller does the resets that the word asks for ([`crate::Reset::of`]), and only if the word is admitted.
 pub fn answer(
     word: Word,
     mask: u64,
-    admitted: Whitelist,
+    whitelist: Whitelist,
     environment: &Environment,
     server: Option<&ServerStatus>,
 ) -> String {
-    if !admitted.admits(word) {
+    if !whitelist.admits(word) {
         return format!("{} {NOT_WHITELISTED}.\n", word.name());
     }
     let mut out = String::new();
@@ -53,35 +64,35 @@ pub fn answer(
         (_, Some(server)) if server.listings.is_too_large => {
             out = format!("{} is not executed because {TOO_LARGE}.\n", word.name());
         }
-        (_, Some(server)) => of_a_serving_server(word, server, &mut out),
+        (_, Some(server)) => write_status_response(word, server, &mut out),
     }
     out
 }
 
-fn of_a_serving_server(word: Word, server: &ServerStatus, out: &mut String) {
+fn write_status_response(word: Word, server: &ServerStatus, out: &mut String) {
     match word {
         Word::Apiv => out.push_str(clickhouse::API_VERSION),
-        Word::Conf => server::conf(server, out),
-        Word::Cons => server::connections(server, true, out),
+        Word::Conf => conf::conf(server, out),
+        Word::Cons => cons::connections(server, true, out),
         Word::Crst => out.push_str("Connection stats reset.\n"),
         Word::Csnp => clickhouse::csnp(server, out),
         Word::Dirs if server.has_clickhouse_form() => clickhouse::dirs(server, out),
-        Word::Dirs => server::dirs(server, out),
-        Word::Dump => server::dump(server, out),
+        Word::Dirs => conf::dirs(server, out),
+        Word::Dump => dump::dump(server, out),
         Word::Ftfl => clickhouse::ftfl(server, out),
-        Word::Hash => server::hash(server, out),
-        Word::Hotc => server::hotc(server, out),
-        Word::Hotp => server::hotp(server, out),
+        Word::Hash => srvr::hash(server, out),
+        Word::Hotc => hot::hotc(server, out),
+        Word::Hotp => hot::hotp(server, out),
         Word::Isro => out.push_str(if server.mode == Mode::ReadOnly { "ro" } else { "rw" }),
         Word::Lgif => clickhouse::lgif(server, out),
-        Word::Mntr => server::mntr(server, out),
+        Word::Mntr => mntr::mntr(server, out),
         Word::Rqld => out.push_str("Sent leadership request to leader."),
         Word::Srst => out.push_str("Server stats reset.\n"),
-        Word::Srvr => server::srvr(server, out),
-        Word::Stat => server::stat(server, out),
-        Word::Wchc => server::by_session(server, out),
-        Word::Wchp => server::by_path(server, out),
-        Word::Wchs => server::watch_summary(server, out),
+        Word::Srvr => srvr::srvr(server, out),
+        Word::Stat => srvr::stat(server, out),
+        Word::Wchc => watches::wchc(server, out),
+        Word::Wchp => watches::wchp(server, out),
+        Word::Wchs => watches::wchs(server, out),
         Word::Ydld => out.push_str("Sent yield leadership request to leader."),
         Word::Ruok | Word::Envi | Word::Gtmk | Word::Stmk => unreachable!("answered without a serving server"),
     }

@@ -1,8 +1,8 @@
-//! Exports the gauges again, under the names that the JMX exporter gives to the attributes of ZooKeeper's beans: dashboards of
-//! Kafka's distributions use these. (Source: the exporter's configurations that Strimzi and Confluent publish. If the two
-//! differ, a gauge has both names. Labels are Confluent's; Strimzi's dashboards use none.)
+//! Exports the gauges again, under the names that the JMX exporter gives to the attributes of ZooKeeper's beans:
+//! dashboards of Kafka's distributions use these. (Source: the exporter's configurations that Strimzi and Confluent
+//! publish. If the two differ, a gauge has both names. Labels are Confluent's; Strimzi's dashboards use none.)
 
-use super::prometheus::{Family, Labels, Series};
+use super::family::{Family, Labels, Series};
 use super::zookeeper::Gauge;
 use crate::model::{Mode, ServerStatus};
 
@@ -25,8 +25,8 @@ pub(super) const ATTRIBUTES: [(&str, &str); 13] = [
 
 pub(super) fn families(server: &ServerStatus, gauges: &[Gauge]) -> Vec<Family> {
     let labels = labels(server);
-    let family = |(name, of): (&'static str, &str)| {
-        let value = gauges.iter().find(|(gauge, ..)| *gauge == of).and_then(|(.., value)| value.parse().ok());
+    let family = |(name, source): (&'static str, &str)| {
+        let value = gauges.iter().find(|(gauge, ..)| *gauge == source).and_then(|(.., value)| value.parse().ok());
         // A server without a leader has no such beans.
         let series = value.filter(|_| server.serves_reads).map(|value| (labels.clone(), value));
         let help = "ZooKeeper MBean attribute, under the JMX exporter's name.";
@@ -35,14 +35,14 @@ pub(super) fn families(server: &ServerStatus, gauges: &[Gauge]) -> Vec<Family> {
     ATTRIBUTES.into_iter().map(family).collect()
 }
 
-/// Returns labels with the server's number in its ensemble and its role there.
+/// Returns labels with the server's ID in its ensemble and its role there.
 fn labels(server: &ServerStatus) -> Labels {
-    let part = match server.mode {
+    let member_type = match server.mode {
         Mode::Standalone => return Labels::new(),
         Mode::Leader => "Leader",
         Mode::Follower => "Follower",
         Mode::Observer => "Observer",
         Mode::ReadOnly => "ReadOnlyServer",
     };
-    vec![("server_id", server.consensus.server_id.to_string()), ("member_type", part.to_owned())]
+    vec![("server_id", server.consensus.server_id.to_string()), ("member_type", member_type.to_owned())]
 }

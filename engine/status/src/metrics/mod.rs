@@ -1,11 +1,14 @@
 //! Measurements of the server as named metrics: for Prometheus, for mntr and for the admin server's monitor.
 //!
-//! Each executor keeps its counters as plain numbers ([`ringkeeper_core::histogram`]). A status query collects copies from all
-//! executors. This module turns them into families of metrics, and these into text.
+//! Each executor keeps its counters as plain numbers ([`ringkeeper_core::histogram`]). A status query collects copies
+//! from all executors. This module turns them into families of metrics, and these into text.
 
+mod family;
 mod jmx;
+mod leader_change;
 #[cfg(test)]
 mod page;
+mod process;
 mod progress;
 pub mod prometheus;
 mod ringkeeper;
@@ -15,16 +18,17 @@ mod tests;
 mod window;
 mod zookeeper;
 
-pub use prometheus::{Depth, Family, Labels, Series, Unit};
-pub use ringkeeper::{op_name, resident_bytes};
+pub use family::{DetailLevel, Family, Labels, Series, Unit};
+pub use process::resident_bytes;
+pub use ringkeeper::op_name;
 pub use window::QuantileWindow;
 pub(crate) use zookeeper::decimals;
 pub use zookeeper::gauges;
 
 use crate::model::{Measures, ServerStatus};
 
-/// Returns all metrics for Prometheus: ZooKeeper's names, those of its beans, this server's own, and the usual ones of a
-/// process.
+/// Returns all metrics for Prometheus: ZooKeeper's names, those of its beans, this server's own, and the usual ones of
+/// a process.
 pub fn families(server: &ServerStatus) -> Vec<Family> {
     let gauges = gauges(server);
     let numbers = gauges.iter().map(|(name, help, value)| Family::gauge(name, help, value.parse().unwrap_or(0.0_f64)));
@@ -33,7 +37,7 @@ pub fn families(server: &ServerStatus) -> Vec<Family> {
     all.extend(jmx::families(server, &gauges));
     all.extend(ringkeeper::families(server));
     all.extend(progress::families(&server.consensus.progress));
-    all.extend(ringkeeper::process(&server.process.descriptors));
+    all.extend(process::families(&server.process.descriptors));
     all
 }
 
@@ -46,7 +50,7 @@ pub fn zookeeper_families(server: &ServerStatus) -> Vec<Family> {
 }
 
 /// Returns the lines of mntr that ZooKeeper lacks.
-pub fn own_lines(server: &ServerStatus) -> Vec<(String, i64)> {
+pub fn extra_mntr_lines(server: &ServerStatus) -> Vec<(String, i64)> {
     let Measures { limits, memory, sockets, executors, .. } = &*server.measures;
     let counts = [
         ("connections_rejected_by_rate", limits.connects_throttled),
@@ -64,7 +68,7 @@ pub fn own_lines(server: &ServerStatus) -> Vec<(String, i64)> {
         ("clock_us", server.process.clock_us),
     ];
     let counts = counts.map(|(name, count)| (name.to_owned(), count));
-    let lines = counts.into_iter().chain(ringkeeper::lines(server.consensus.leader_change));
+    let lines = counts.into_iter().chain(leader_change::mntr_lines(server.consensus.leader_change));
     let lines = lines.map(|(name, count)| (name, count.cast_signed()));
     let certificate = server.measures.certificate_seconds.map(|seconds| ("tls_certificate_expiry_seconds", seconds));
     let crl = server.measures.crl_seconds.map(|seconds| ("tls_crl_expiry_seconds", seconds));

@@ -1,23 +1,20 @@
 //! Metrics that ZooKeeper lacks, or has with another meaning: families that begin with `ringkeeper_`.
 
-use super::prometheus::{Family, Series, Unit, labelled};
-use crate::model::{ChangeTimes, Descriptors, ExecutorLoad, Measures, Mode, ServerStatus, micros};
+use super::family::{Family, Series, Unit, labelled};
+use crate::model::{ExecutorLoad, Measures, Mode, ServerStatus};
 use crate::version;
 use ringkeeper_core::histogram::Histogram;
 use ringkeeper_core::jute::OpCode;
 use ringkeeper_core::zab::RoleChange;
-use ringkeeper_node::DiskUse;
-use ringkeeper_node::Learner;
+use ringkeeper_node::{DiskUse, Learner};
 use ringkeeper_runtime::Runtime;
-use rustix::param::{clock_ticks_per_second, page_size};
-use std::fs;
 
 pub fn families(server: &ServerStatus) -> Vec<Family> {
     let measures = &*server.measures;
     let mut all = state(server);
     all.extend(disks(server));
     all.extend(ensemble(server));
-    all.extend(change(server.consensus.leader_change));
+    all.extend(super::leader_change::families(server.consensus.leader_change));
     all.extend(clients(measures));
     all.push(client_load(server));
     all.extend(limits(measures));
@@ -187,7 +184,7 @@ fn ensemble(server: &ServerStatus) -> Vec<Family> {
 fn clients(measures: &Measures) -> Vec<Family> {
     let (frontend, sockets, replica) = (&measures.frontend, &measures.sockets, &measures.io.replica);
     let limits = &measures.limits;
-    let requests = OpCode::ALL.into_iter().filter(|op| is_asked_for(*op));
+    let requests = OpCode::ALL.into_iter().filter(|op| is_client_request(*op));
     let events = ["created", "deleted", "changed", "children"].into_iter().zip(&frontend.notified);
     vec![
         Family::counters(
@@ -230,7 +227,7 @@ fn clients(measures: &Measures) -> Vec<Family> {
             "ringkeeper_watch_events_total",
             "Watch events sent, by type of znode change.",
             "event",
-            events.map(|(event, told)| (event, told.sum() as u64)),
+            events.map(|(event, watchers)| (event, watchers.sum() as u64)),
         ),
         Family::counter(
             "ringkeeper_connections_accepted_total",
@@ -281,7 +278,8 @@ fn client_load(server: &ServerStatus) -> Family {
     )
 }
 
-/// Metrics of limits. Connections and sessions that a limit has ended are counted in `ringkeeper_connections_closed_total`.
+/// Metrics of limits. Connections and sessions that a limit has ended are counted in
+/// `ringkeeper_connections_closed_total`.
 fn limits(measures: &Measures) -> [Family; 4] {
     let Measures { limits, memory, .. } = measures;
     [
@@ -396,7 +394,7 @@ fn executors(measures: &Measures) -> Vec<Family> {
 }
 
 /// Returns true for operations that the server accepts from clients.
-fn is_asked_for(op: OpCode) -> bool {
+fn is_client_request(op: OpCode) -> bool {
     !matches!(
         op,
         OpCode::Notification | OpCode::CreateSession | OpCode::Error | OpCode::DeleteContainer | OpCode::Check
@@ -407,138 +405,4 @@ fn is_asked_for(op: OpCode) -> bool {
 pub fn op_name(op: OpCode) -> String {
     let name = format!("{op:?}");
     name[..1].to_ascii_lowercase() + &name[1..]
-}
-
-// The last change of leaders: the wall clock's time at which this server noticed it, and the duration of each phase after that.
-// With the time at which the former leader was lost, an operator can divide the whole outage into phases.
-
-/// Returns names and values for mntr, in microseconds.
-pub fn lines(change: Option<ChangeTimes>) -> Vec<(String, u64)> {
-    let Some(change) = change else { return Vec::new() };
-    let mut lines = vec![("leader_change_noticed_us".to_owned(), change.noticed_us)];
-    lines.extend(change.phases().map(|(phase, took)| (format!("leader_change_{phase}_us"), micros(took))));
-    lines
-}
-
-/// Returns the families for Prometheus. For a stand-alone server they have no series.
-pub(super) fn change(change: Option<ChangeTimes>) -> [Family; 2] {
-    let noticed = change.map(|change| (Vec::new(), change.noticed_us as f64 / 1e6));
-    let phases = change.iter().flat_map(ChangeTimes::phases);
-    [
-        Family {
-            name: "ringkeeper_leader_change_noticed_timestamp_seconds",
-            help: "Time at which this server last detected that it had no leader, in seconds since the Unix epoch.",
-            series: Series::Gauge(noticed.into_iter().collect()),
-        },
-        Family::gauges(
-            "ringkeeper_leader_change_seconds",
-            "Duration of each phase of the last leader change. elect: until this server learned which leader a quorum \
-             had elected; synchronise: until a quorum had the leader's history (on the leader), or this server had \
-             caught up with the leader; first_commit: until a transaction of the new epoch was committed.",
-            "phase",
-            phases.map(|(phase, took)| (phase, took.as_secs_f64())),
-        ),
-    ]
-}
-
-// Metrics that every process exports under the same names.
-
-/// Returns metrics of the process, named as in Prometheus' own client libraries.
-pub fn process(descriptors: &Descriptors) -> Vec<Family> {
-    let stat = fs::read_to_string("/proc/self/stat").unwrap_or_default();
-    let uptime = fs::read_to_string("/proc/stat").unwrap_or_default();
-    let process = Process::of(&stat, &uptime, clock_ticks_per_second() as f64, page_size() as f64);
-    vec![
-        Family::counter_seconds("process_cpu_seconds_total", "Total user and system CPU time.", process.cpu_seconds),
-        Family::gauge("process_resident_memory_bytes", "Resident memory size.", process.resident_bytes),
-        Family::gauge("process_virtual_memory_bytes", "Virtual memory size.", process.virtual_bytes),
-        Family::gauge(
-            "process_start_time_seconds",
-            "Start time of the process, in seconds since the Unix epoch.",
-            process.start_seconds,
-        ),
-        Family::gauge("process_threads", "Number of threads in the process.", process.threads),
-        Family::gauge("process_open_fds", "Open file descriptors.", descriptors.open as f64),
-        Family::gauge("process_max_fds", "Maximum number of open file descriptors.", descriptors.max as f64),
-    ]
-}
-
-/// Returns the resident memory of this process in bytes; 0 if the system does not tell.
-pub fn resident_bytes() -> u64 {
-    let stat = fs::read_to_string("/proc/self/stat").unwrap_or_default();
-    Process::of(&stat, "", clock_ticks_per_second() as f64, page_size() as f64).resident_bytes as u64
-}
-
-/// Facts from /proc/self/stat. Those that cannot be read are 0.
-#[derive(Debug, Clone, Copy, PartialEq, Default)]
-struct Process {
-    cpu_seconds: f64,
-    threads: f64,
-    start_seconds: f64,
-    virtual_bytes: f64,
-    resident_bytes: f64,
-}
-
-impl Process {
-    /// Parses the texts of /proc/self/stat and /proc/stat.
-    fn of(own: &str, system: &str, ticks: f64, page: f64) -> Process {
-        // The second field is a name in brackets, which may contain anything. Field numbers are those of proc(5).
-        let rest: Vec<&str> = own.rsplit_once(')').map_or("", |(_, rest)| rest).split_whitespace().collect();
-        let field = |number: usize| rest.get(number - 3).and_then(|text| text.parse::<f64>().ok()).unwrap_or(0.0);
-        let boot = system.lines().find_map(|line| line.strip_prefix("btime ")?.trim().parse::<f64>().ok());
-        Process {
-            cpu_seconds: (field(14) + field(15)) / ticks,
-            threads: field(20),
-            start_seconds: boot.unwrap_or(0.0) + field(22) / ticks,
-            virtual_bytes: field(23),
-            resident_bytes: field(24) * page,
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use ringkeeper_core::ids::Instant;
-    use ringkeeper_core::zab::LeaderChange;
-
-    const CHANGE: LeaderChange = LeaderChange {
-        noticed: Instant(5_000_000),
-        elected: Some(Instant(7_000_000)),
-        established: Some(Instant(8_500_000)),
-        committed: Some(Instant(9_000_000)),
-    };
-
-    #[test]
-    fn leader_change_is_exported_as_a_timestamp_and_durations() {
-        let told = ChangeTimes::of(CHANGE, Instant(20_000_000), 1_000_000).unwrap();
-        let lines: Vec<_> = lines(Some(told)).into_iter().map(|(_, value)| value).collect();
-        assert_eq!(lines, [985_000, 2_000, 1_500, 500]);
-        let text = crate::metrics::prometheus::text(&change(Some(told)));
-        assert!(text.contains("noticed_timestamp_seconds 0.985\n"), "{text}");
-        assert!(text.contains("ringkeeper_leader_change_seconds{phase=\"synchronise\"} 0.0015\n"), "{text}");
-    }
-
-    #[test]
-    fn unfinished_leader_change_phases_are_omitted() {
-        let without_commit = ChangeTimes::of(LeaderChange { committed: None, ..CHANGE }, Instant(20_000_000), 1);
-        assert_eq!(lines(without_commit).len(), 3);
-        assert_eq!(ChangeTimes::of(LeaderChange { established: None, ..CHANGE }, Instant(20_000_000), 1), None);
-        assert!(lines(None).is_empty());
-    }
-
-    #[test]
-    fn proc_stat_fields_are_counted_after_the_command_name() {
-        let own = "42 (a) b) S 1 2 3 4 5 6 7 8 9 10 150 50 13 14 20 0 7 0 1000 4096000 25 99";
-        let process = Process::of(own, "cpu 1\nbtime 1700000000\n", 100.0, 4096.0);
-        let expected = Process {
-            cpu_seconds: 2.0,
-            threads: 7.0,
-            start_seconds: 1_700_000_010.0,
-            virtual_bytes: 4_096_000.0,
-            resident_bytes: 102_400.0,
-        };
-        assert_eq!(process, expected);
-        assert_eq!(Process::of("nonsense", "", 100.0, 4096.0), Process::default());
-    }
 }

@@ -1,7 +1,7 @@
 //! Checks the rules that all families obey.
 
-use super::page::{OWN_LINES, page};
-use super::{Series, families, own_lines, prometheus};
+use super::page::{EXTRA_MNTR_LINES, page};
+use super::{Series, extra_mntr_lines, families, prometheus};
 use crate::model::{
     AdminMeasures, ChangeTimes, ClientLoad, ExecutorLoad, Loaded, Measures, Members, MemoryUse, Mode, ServerStatus,
 };
@@ -237,7 +237,7 @@ fn jmx_style_metrics_have_the_gauges_values() {
 #[test]
 fn mntr_includes_ringkeepers_limit_metrics() {
     let server = ServerStatus { measures: Box::new(measures()), ..ServerStatus::default() };
-    let lines = own_lines(&server);
+    let lines = extra_mntr_lines(&server);
     let told: Vec<String> = lines.iter().take(10).map(|(name, count)| format!("{name} {count}")).collect();
     assert_eq!(
         told,
@@ -356,10 +356,11 @@ fn every_family_is_documented() {
 
 #[test]
 fn every_line_of_mntr_is_documented() {
-    let mut lines: Vec<String> = own_lines(&leader_with_all_metrics()).into_iter().map(|(name, _)| name).collect();
+    let mut lines: Vec<String> =
+        extra_mntr_lines(&leader_with_all_metrics()).into_iter().map(|(name, _)| name).collect();
     lines.push("runtime".to_owned());
     lines.sort_unstable();
-    assert_eq!(lines, OWN_LINES.map(|(name, _)| name));
+    assert_eq!(lines, EXTRA_MNTR_LINES.map(|(name, _)| name));
 }
 
 #[test]

@@ -1,5 +1,5 @@
-//! Limits the quantiles of summaries to the last ten minutes, as ZooKeeper's Prometheus provider does. Over the whole uptime,
-//! an incident would have to last for hours to show.
+//! Limits the quantiles of summaries to the last ten minutes, as ZooKeeper's Prometheus provider does. Over the whole
+//! uptime, an incident would have to last for hours to show.
 
 use super::zookeeper::{RARE_EVENTS, summaries};
 use super::{Family, Series};
@@ -30,7 +30,9 @@ impl QuantileWindow {
             return;
         }
         let frequent = |family: Family| match family.series {
-            Series::Summary(seen, ..) if !RARE_EVENTS.contains(&family.name) => Some((family.name, seen.all)),
+            Series::Summary(observations, ..) if !RARE_EVENTS.contains(&family.name) => {
+                Some((family.name, observations.all))
+            }
             _ => None,
         };
         // A leader has all of them, and this server may become one.
@@ -44,8 +46,8 @@ impl QuantileWindow {
         let oldest = self.samples.iter().find(|(at, _)| uptime_ms <= at + WINDOW_MS).or(self.samples.back());
         let Some((_, baseline)) = oldest else { return };
         for family in families {
-            if let (Series::Summary(seen, ..), Some(before)) = (&mut family.series, baseline.get(family.name)) {
-                seen.recent = Some(seen.all.since(before));
+            if let (Series::Summary(observations, ..), Some(before)) = (&mut family.series, baseline.get(family.name)) {
+                observations.recent = Some(observations.all.since(before));
             }
         }
     }

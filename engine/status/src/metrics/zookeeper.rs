@@ -3,7 +3,7 @@
 //! Source of the names: `ZooKeeperServer.dumpMonitorValues`, `LeaderZooKeeperServer`, `ServerMetrics`.
 
 use super::Family;
-use super::prometheus::{Depth, Unit};
+use super::family::{DetailLevel, Unit};
 use crate::model::{Measures, Mode, ServerStatus};
 use ringkeeper_core::histogram::Histogram;
 use ringkeeper_core::tree::NamespaceQuota;
@@ -101,8 +101,8 @@ pub(super) fn counters(server: &ServerStatus) -> Vec<Family> {
     let (limits, admin) = (&server.measures.limits, &server.measures.admin);
     let logged = backend.log.batch_frames.sum() as u64;
     let (replica, stages, synced) = (&backend.replica, &backend.stages, backend.learner_syncs);
-    let leads = |count: u64| if matches!(server.mode, Mode::Leader | Mode::Standalone) { count } else { 0 };
-    let follows = |count: u64| if matches!(server.mode, Mode::Follower | Mode::Observer) { count } else { 0 };
+    let if_leader = |count: u64| if matches!(server.mode, Mode::Leader | Mode::Standalone) { count } else { 0 };
+    let if_learner = |count: u64| if matches!(server.mode, Mode::Follower | Mode::Observer) { count } else { 0 };
     [
         ("diff_count", "Learner catch-ups in which this leader sent the missing transactions (DIFF).", synced.diff),
         ("snap_count", "Learner catch-ups in which this leader sent a snapshot (SNAP).", synced.snap),
@@ -111,13 +111,13 @@ pub(super) fn counters(server: &ServerStatus) -> Vec<Family> {
             "Times that this server entered leader election (the LOOKING state).",
             backend.role.looking_count,
         ),
-        ("commit_count", "Transactions committed while this server is the leader.", leads(stages.quorum.count())),
+        ("commit_count", "Transactions committed while this server is the leader.", if_leader(stages.quorum.count())),
         ("proposal_count", "Transactions proposed by this server.", stages.prepare.count()),
-        ("learner_proposal_received_count", "Transactions received from the leader.", follows(logged)),
+        ("learner_proposal_received_count", "Transactions received from the leader.", if_learner(logged)),
         (
             "learner_commit_received_count",
             "Transactions committed while this server is a follower or observer.",
-            follows(stages.quorum.count()),
+            if_learner(stages.quorum.count()),
         ),
         ("connection_request_count", "Requests to create or resume a session.", frontend.connect_requests),
         (
@@ -244,11 +244,14 @@ pub(super) fn summaries(mode: Mode, measures: &Measures) -> Vec<Family> {
     let [created, deleted, changed, children] = &frontend.notified;
     let leads = mode == Mode::Leader || mode == Mode::Standalone;
     let observes = mode == Mode::Observer;
-    let nothing = Histogram::default();
-    let quorum = if leads { &stages.quorum } else { &nothing };
-    let basic = |name, help, seen: &Histogram| Family::summary(name, help, Unit::Millis, Depth::Basic, seen);
-    let advanced = |name, help, seen: &Histogram| Family::summary(name, help, Unit::Millis, Depth::Advanced, seen);
-    let plain = |name, help, seen: &Histogram| Family::summary(name, help, Unit::Plain, Depth::Basic, seen);
+    let empty = Histogram::default();
+    let quorum = if leads { &stages.quorum } else { &empty };
+    let basic =
+        |name, help, histogram: &Histogram| Family::summary(name, help, Unit::Millis, DetailLevel::Basic, histogram);
+    let advanced =
+        |name, help, histogram: &Histogram| Family::summary(name, help, Unit::Millis, DetailLevel::Advanced, histogram);
+    let plain =
+        |name, help, histogram: &Histogram| Family::summary(name, help, Unit::Plain, DetailLevel::Basic, histogram);
     let mut all = vec![
         advanced("readlatency", "Read latency, in milliseconds.", &frontend.reads),
         advanced("updatelatency", "Write latency for this server's clients, in milliseconds.", &frontend.updates),
@@ -273,12 +276,12 @@ pub(super) fn summaries(mode: Mode, measures: &Measures) -> Vec<Family> {
         basic(
             "follower_sync_time",
             "Time that this server took to catch up as a follower after an election, in milliseconds.",
-            if observes { &nothing } else { &backend.role.syncs },
+            if observes { &empty } else { &backend.role.syncs },
         ),
         basic(
             "observer_sync_time",
             "Time that this server took to catch up as an observer after an election, in milliseconds.",
-            if observes { &backend.role.syncs } else { &nothing },
+            if observes { &backend.role.syncs } else { &empty },
         ),
         advanced(
             "prep_processor_queue_time_ms",
@@ -318,7 +321,8 @@ pub(super) fn summaries(mode: Mode, measures: &Measures) -> Vec<Family> {
     ];
     if let Some(loaded) = measures.loaded {
         // A server loads its state once, but ZooKeeper's metrics are distributions.
-        let (mut took, mut transactions) = (Histogram::default(), Histogram::default());
+        let mut took = Histogram::default();
+        let mut transactions = Histogram::default();
         took.record_time(loaded.took);
         transactions.record(loaded.transactions);
         let help = "Time to load the data from disk at startup, in milliseconds. Not cleared by a statistics reset.";

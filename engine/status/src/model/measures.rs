@@ -25,13 +25,14 @@ pub struct Measures {
     pub memory: MemoryUse,
     /// TLS handshakes in progress.
     pub handshakes: u32,
-    /// Seconds until the first certificate that clients or other servers see expires; negative after that, `None` without TLS.
+    /// Seconds until the first certificate that clients or other servers see expires; negative after that, `None`
+    /// without TLS.
     pub certificate_seconds: Option<i64>,
     /// The same for CRLs; `None` without one.
     pub crl_seconds: Option<i64>,
     /// A CRL is so near its end that a regular refresh would have replaced it.
     pub is_crl_overdue: bool,
-    /// Milliseconds by which this server's clock is ahead of those of most servers; `None` for a stand-alone server.
+    /// Milliseconds by which this server's clock is ahead of those of most servers; `None` for a standalone server.
     pub clock_difference_ms: Option<i64>,
     /// Snapshots and restores over HTTP.
     pub admin: AdminMeasures,
@@ -63,21 +64,21 @@ pub struct MemoryUse {
     pub used: u64,
     /// Bytes that the process may use.
     pub limit: u64,
-    /// True while new sessions and growing writes are refused.
+    /// True while new sessions and growing writes are rejected.
     pub short: bool,
 }
 
-/// Counters since the start or the last reset. Requests without permission, or for a command that is switched off, are not
-/// counted.
+/// Counters of the admin server since the start or the last reset. Requests without permission, or for a command that
+/// is switched off, are not counted.
 #[derive(Debug, Clone, Default)]
 pub struct AdminMeasures {
     /// Snapshots that could not be taken or sent.
     pub snapshot_errors: u64,
-    /// Snapshots refused because they were requested too soon after another one.
+    /// Snapshots rejected because they were requested too soon after another one.
     pub snapshots_too_soon: u64,
     /// Failed restores, including those from a file that is no usable snapshot.
     pub restore_errors: u64,
-    /// Restores refused because they were requested too soon after another one.
+    /// Restores rejected because they were requested too soon after another one.
     pub restores_too_soon: u64,
     /// Connections without TLS, on a port that accepts both.
     pub without_tls: u64,
@@ -85,6 +86,7 @@ pub struct AdminMeasures {
     pub restores: Histogram,
 }
 
+/// Cost of loading the stored state at startup.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Loaded {
     /// Time from opening the directories until the log was ready for writes.
@@ -113,8 +115,8 @@ pub struct ChangeTimes {
 }
 
 impl ChangeTimes {
-    /// Converts a change of leaders; `None` if it is not completed. `now` and `now_us` are readings of both clocks at the same
-    /// time.
+    /// Converts a change of leaders; `None` if it is not completed. `now` and `now_us` are readings of both clocks at
+    /// the same time.
     pub fn of(change: LeaderChange, now: Instant, now_us: u64) -> Option<ChangeTimes> {
         let LeaderChange { noticed, elected: Some(elected), established: Some(established), committed } = change else {
             return None;
@@ -140,9 +142,9 @@ pub fn micros(time: Duration) -> u64 {
 /// A slow request, with wall clock time.
 #[derive(Debug, Clone, PartialEq)]
 pub struct SlowEntry {
-    /// Time of the answer.
+    /// Time of the response.
     pub at: WallMs,
-    /// Time from the request's arrival to its answer.
+    /// Time from the request's arrival to its response.
     pub took: Duration,
     pub peer: SocketAddr,
     pub session: SessionId,
@@ -157,7 +159,7 @@ pub struct SlowEntry {
 }
 
 /// Returns the stages by name, in order.
-pub fn named(stages: &Stages) -> Vec<(&'static str, Duration)> {
+pub fn named_stages(stages: &Stages) -> Vec<(&'static str, Duration)> {
     let Stages { queue, prepare, log, quorum, apply, reply } = *stages;
     let mut all = vec![("queue", queue), ("prepare", prepare)];
     all.extend(log.map(|log| ("log", log)));
@@ -182,7 +184,7 @@ pub enum TakeoverStage {
     /// The takeover is decided, and this server is not a member yet.
     Completing,
     Over,
-    /// It belongs to an ensemble that it does not know to come from a takeover.
+    /// The server already had data of its own, and has copied nothing.
     OwnData,
 }
 
@@ -205,7 +207,10 @@ impl TakeoverStage {
 pub struct TakeoverMeasures {
     pub stage: TakeoverStage,
     pub is_following: bool,
+    /// Transactions that ZooKeeper's leader has proposed and the copy lacks.
     pub lag: i64,
+    /// True if the copy's digest differs from ZooKeeper's.
     pub differs: bool,
+    /// Number of ZooKeeper servers whose fence receipt this server has.
     pub fenced: usize,
 }

@@ -8,9 +8,9 @@ use ringkeeper_core::replica::CurrentMembership;
 /// Members of an ensemble, and this server.
 #[derive(Debug, Clone)]
 pub struct Members {
-    /// This server. One that is no member has the line of its own configuration.
+    /// This server. If it is not a member, this is the entry from its own configuration.
     pub me: Member,
-    /// All members, by rising id.
+    /// All members, in ascending order of ID.
     pub all: Vec<Member>,
     /// Transaction that set the members; 0 if the configuration names them.
     version: Zxid,
@@ -20,11 +20,13 @@ pub struct Members {
 
 impl Members {
     /// Returns the members that the ensemble has agreed on or, before it has, those of this server's configuration.
-    pub fn of(ensemble: &Ensemble, agreed: Option<&CurrentMembership>) -> Members {
-        let (all, version, rule): (Vec<Member>, _, _) = match agreed {
-            Some(CurrentMembership { members, version }) => {
-                (members.members().map(|(id, member)| shown(id.0, member)).collect(), *version, members.rule())
-            }
+    pub fn of(ensemble: &Ensemble, replicated: Option<&CurrentMembership>) -> Members {
+        let (all, version, rule): (Vec<Member>, _, _) = match replicated {
+            Some(CurrentMembership { members, version }) => (
+                members.members().map(|(id, member)| to_config_member(id.0, member)).collect(),
+                *version,
+                members.rule(),
+            ),
             None => (ensemble.members.clone(), Zxid::ZERO, ensemble.groups.clone()),
         };
         let me = all.iter().find(|member| member.id == ensemble.id).unwrap_or_else(|| ensemble.me()).clone();
@@ -47,7 +49,7 @@ impl Members {
     }
 }
 
-fn shown(id: u8, member: &membership::Member) -> Member {
+fn to_config_member(id: u8, member: &membership::Member) -> Member {
     Member {
         id,
         votes: member.votes,
@@ -73,8 +75,8 @@ mod tests {
         assert_eq!(configured.text(), ensemble.zookeeper_text());
         let text = "server.1=a:1:2:participant\nserver.2=b:1:2:observer;0.0.0.0:2181\ngroup.1=1\nweight.1=1\nversion=100000003";
         let (members, version) = Membership::read(text).unwrap();
-        let agreed = CurrentMembership { members: Arc::new(members), version: version.unwrap() };
-        let members = Members::of(&ensemble, Some(&agreed));
+        let replicated = CurrentMembership { members: Arc::new(members), version: version.unwrap() };
+        let members = Members::of(&ensemble, Some(&replicated));
         assert_eq!(members.text(), text);
         assert_eq!((members.voters().count(), members.get(4)), (1, None));
         assert_eq!((members.me.id, members.me.votes, members.me.elections[0]), (4, false, 6));

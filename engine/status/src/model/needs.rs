@@ -2,7 +2,7 @@
 
 use ringkeeper_config::four_letter::Word;
 
-/// Facts that are costly to collect. A `ServerStatus` has only those that its query needs.
+/// Parts of the status that are expensive to collect. A `ServerStatus` has only those that its query needs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Needs {
     /// `Listings::connections`.
@@ -25,7 +25,7 @@ pub struct Needs {
 }
 
 impl Needs {
-    /// Returns the costly facts that the response to `word` needs.
+    /// Returns the expensive parts that the response to `word` needs.
     pub const fn of(word: Word) -> Needs {
         Needs {
             connections: matches!(word, Word::Cons | Word::Stat),

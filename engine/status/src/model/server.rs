@@ -1,8 +1,8 @@
 //! A server's status, grouped by subject.
 
 use super::{
-    ChangeTimes, ClientLoad, Connection, Deadlines, Descriptors, Directories, Latency, Measures, Members, Mode,
-    SlowEntry, WatchCounts, Watches,
+    ChangeTimes, ClientLoad, Connection, Deadlines, Descriptors, Directories, Latency, Measures, Members, SlowEntry,
+    WatchCounts, Watches,
 };
 use ringkeeper_config::Settings;
 use ringkeeper_core::acl::AclRef;
@@ -24,9 +24,9 @@ use std::sync::Arc;
 pub struct ServerStatus {
     /// True if the server takes requests: it leads, or it follows and is up to date.
     pub serving: bool,
-    /// True if the server answers words with its facts: it serves all clients, or only read-only ones.
+    /// True if the server is `serving`, or in read-only mode. Only then do four-letter words show its status.
     pub serves_reads: bool,
-    /// True once the ensemble has ended its service, as a ZooKeeper ensemble goes on with its data.
+    /// True once the ensemble has stopped serving, because its data was handed back to ZooKeeper.
     pub has_ended: bool,
     pub mode: Mode,
     /// Warnings for operators about a server that serves.
@@ -60,8 +60,7 @@ impl ServerStatus {
         }
     }
 
-    /// Returns true if this server's ensemble has the other one as a member. Others may follow, too, where members can
-    /// change.
+    /// Returns true if `id` is a member of the ensemble. With dynamic reconfiguration, non-members may follow, too.
     pub fn is_member(&self, id: ServerId) -> bool {
         self.consensus.members.as_ref().is_none_or(|members| members.get(id.0).is_some())
     }
@@ -72,14 +71,14 @@ impl ServerStatus {
     }
 }
 
-/// The server's place in its ensemble.
+/// The server's role and peers in its ensemble.
 #[derive(Debug, Clone, Default)]
 pub struct ConsensusStatus {
     /// ID of the ensemble that the server's data belongs to; 0 for none.
     pub ensemble_id: u64,
-    /// Number of this server; 0 without an ensemble.
+    /// ID of this server; 0 without an ensemble.
     pub server_id: u8,
-    /// Members of the ensemble; `None` for a stand-alone server.
+    /// Members of the ensemble; `None` for a standalone server.
     pub members: Option<Members>,
     /// Role in the consensus protocol.
     pub role: Option<RoleChange>,
@@ -97,7 +96,7 @@ pub struct ConsensusStatus {
     pub progress: Vec<Progress>,
     /// Milliseconds since the server took on its role.
     pub role_duration_ms: u64,
-    /// Last change of leaders; `None` for a stand-alone server.
+    /// Last change of leaders; `None` for a standalone server.
     pub leader_change: Option<ChangeTimes>,
     /// Servers that follow this one.
     pub learners: Vec<Learner>,
@@ -210,4 +209,33 @@ pub struct ProcessStatus {
     pub descriptors: Descriptors,
     /// Runtime of the executors; empty if it is not known.
     pub runtime: &'static str,
+}
+
+/// Role of a server, in ZooKeeper's terms.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub enum Mode {
+    /// The only server.
+    #[default]
+    Standalone,
+    /// The leader of an ensemble.
+    Leader,
+    /// A voting member that follows.
+    Follower,
+    /// A member without a vote.
+    Observer,
+    /// A server without a quorum that serves read-only clients.
+    ReadOnly,
+}
+
+impl Mode {
+    /// Returns ZooKeeper's name of the role.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Mode::Standalone => "standalone",
+            Mode::Leader => "leader",
+            Mode::Follower => "follower",
+            Mode::Observer => "observer",
+            Mode::ReadOnly => "read-only",
+        }
+    }
 }

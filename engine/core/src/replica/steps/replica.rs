@@ -168,8 +168,8 @@ impl Replica {
         self.zab.advance_clock(now);
     }
 
-    /// Phase 2: takes the events of the log and the links, and then queues the clients' requests. The events come first
-    /// because they decide whether enough disks have space for writes.
+    /// Phase 2: takes the events of the log and the links, and queues the clients' requests, so that all that has
+    /// arrived is handled together. `can_write` is read after the events, which report full disks.
     fn take_inputs(&mut self, iteration: &mut Iteration<'_>, inbox: &mut Inbox, inputs: &mut Vec<Input>) {
         inputs.drain(..).for_each(|input| self.input(iteration, input));
         iteration.can_write = self.zab.can_write();
@@ -215,7 +215,7 @@ impl Replica {
         if iteration.has_tick {
             self.run_periodic_tasks(iteration);
         }
-        // A tick starts the expiry, which parks the expensive closes for the next call.
+        // A tick starts the expiry, which parks the closes of expired sessions for `serve_parked`.
         self.expire_sessions(iteration);
         self.serve_parked(iteration);
         // A parked request may be a replacement, too.

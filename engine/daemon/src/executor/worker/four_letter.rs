@@ -5,7 +5,7 @@ use super::Worker;
 use crate::executor::context::ServerContext;
 use crate::executor::hooks::StatusRequest;
 use crate::executor::queries::{AdminCommand, Lane};
-use crate::executor::{Either, until_first};
+use crate::executor::race::{Either, race};
 use ringkeeper_config::four_letter::{ConnectionPrefix, Whitelist, Word};
 use ringkeeper_core::ids::ConnId;
 use ringkeeper_core::text::Notice;
@@ -23,15 +23,15 @@ use tokio::sync::mpsc;
 const LOG_TARGET: &str = "ringkeeper::executor::worker::words";
 
 /// Bytes of a response that are sent, and encrypted, at once.
-const CHUNK: usize = 256 << 10;
-/// Timeout for one answer of an executor.
+const CHUNK_BYTES: usize = 256 << 10;
+/// Timeout for one response of an executor.
 const EXECUTOR_TIMEOUT: Duration = Duration::from_secs(30);
 /// Time after which a client that reads nothing of a long response is disconnected: it holds up its lane.
 const READ_TIMEOUT: Duration = Duration::from_secs(5);
 /// Time between checks whether a client has read the last chunk.
-const READ_POLL: Duration = Duration::from_millis(3);
+const READ_POLL_INTERVAL: Duration = Duration::from_millis(3);
 /// Time between checks whether a waiting client is still connected.
-const CONNECTION_POLL: Duration = Duration::from_millis(250);
+const CONNECTION_POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 #[derive(Clone, Copy)]
 struct Request {
@@ -43,12 +43,14 @@ struct Request {
 }
 
 impl Request {
-    fn response(self, status: &ServerContext, server: Option<ServerStatus>) -> Vec<u8> {
+    fn response(self, context: &ServerContext, server: Option<ServerStatus>) -> Vec<u8> {
         let reason = server.as_ref().filter(|server| !server.serves_reads).and_then(ServerStatus::why_not_serving);
         let server = server.filter(|server| server.serves_reads);
-        let mut text = answer(self.word, self.mask, self.whitelist, &status.environment, server.as_ref());
-        // ZooKeeper's tools look only at the line before.
-        if let Some(reason) = reason.filter(|_| self.word == Word::Srvr) {
+        let mut text = answer(self.word, self.mask, self.whitelist, &context.environment, server.as_ref());
+        // ZooKeeper's tools read only the first line, so an additional one is safe.
+        if self.word == Word::Srvr
+            && let Some(reason) = reason
+        {
             text.push_str(&format!("{}\n", Notice::Reason(&reason)));
         }
         text.into_bytes()
@@ -56,48 +58,50 @@ impl Request {
 }
 
 impl Worker {
-    /// Collects the facts that the word shows, responds, and closes the connection.
-    pub(super) async fn answer_word(self: Rc<Self>, conn: ConnId, name: [u8; 4], mask: u64) {
+    /// Collects the status that the word shows, responds, and closes the connection.
+    pub(super) async fn serve_word(self: Rc<Self>, conn: ConnId, name: [u8; 4], mask: u64) {
         let ConnectionPrefix::Word(word) = ConnectionPrefix::of(name) else {
             unreachable!("the sockets know the words of the same table")
         };
-        let status = &self.status;
+        let context = &self.context;
         let snapshot = (word == Word::Csnp).then_some(AdminCommand::TakeSnapshot);
         let command = Reset::of(word).map(AdminCommand::Reset).or(snapshot);
-        let request = Request { word, mask, whitelist: status.live.current().words, command };
-        let mut last = if !request.whitelist.admits(word) || self.is_stopping.get() {
-            request.response(status, None)
+        let request = Request { word, mask, whitelist: context.live.current().words, command };
+        let mut last_chunk = if !request.whitelist.admits(word) || self.is_stopping.get() {
+            request.response(context, None)
         } else if let Some(lane) = Lane::of(Needs::of(word), command) {
             self.stream(conn, request, lane).await.unwrap_or_default()
         } else {
-            let facts = self.executors.query(Needs::of(word), command).answered().await;
-            let server = facts.map(|facts| status.add_process_status(facts, Needs::of(word)));
+            let server = self.executors.query(Needs::of(word), command).response().await;
+            let server = server.map(|server| context.add_process_status(server, Needs::of(word)));
             let successors = server.as_ref().map(|server| server.successors(word)).unwrap_or_default();
             if !successors.is_empty() {
-                status.monitoring.transfer_leadership(successors, &status.progress);
+                context.monitoring.transfer_leadership(successors, &context.progress);
             }
-            request.response(status, server)
+            request.response(context, server)
         };
-        if let Some(sockets) = self.sockets.get() {
-            sockets.send(conn, &mut last, true);
+        if let Some(sockets) = self.role.sockets() {
+            sockets.send(conn, &mut last_chunk, true);
         }
         self.due.raise();
     }
 
-    /// Has a thread build the response, and sends all of it but the last chunk, which is returned. Returns `None` if the
-    /// client has left or does not read.
+    /// Has a thread build the response, and sends all of it but the last chunk, which is returned. Returns `None` if
+    /// the client has left or does not read.
     async fn stream(&self, conn: ConnId, request: Request, lane: Lane) -> Option<Vec<u8>> {
         let permit = self.while_open(conn, self.executors.enter(lane)).await?;
         let (sender, mut chunks) = mpsc::channel(1);
-        let (status, executors) = (Arc::clone(&self.status), self.executors.clone());
+        let context = Arc::clone(&self.context);
+        let executors = self.executors.clone();
         let build = move || {
             let bypasses_acls = request.whitelist.bypasses_acls(request.word);
-            let (needs, command) = (Needs::of(request.word), request.command);
-            let wanted = StatusRequest { needs, command, bypasses_acls, timeout: EXECUTOR_TIMEOUT };
-            let server = status.monitoring.collect(&status, &executors, wanted);
-            let response = request.response(&status, server);
+            let needs = Needs::of(request.word);
+            let command = request.command;
+            let status_request = StatusRequest { needs, command, bypasses_acls, timeout: EXECUTOR_TIMEOUT };
+            let server = context.monitoring.collect(&context, &executors, status_request);
+            let response = request.response(&context, server);
             // Sending fails once the executor has dropped the connection.
-            let _ = response.chunks(CHUNK).try_for_each(|chunk| sender.blocking_send(chunk.to_vec()));
+            let _ = response.chunks(CHUNK_BYTES).try_for_each(|chunk| sender.blocking_send(chunk.to_vec()));
             drop((response, permit));
         };
         if let Err(error) = ringkeeper_runtime::spawn_thread("four-letter", build) {
@@ -105,19 +109,21 @@ impl Worker {
             tracing::warn!(target: LOG_TARGET, %error, word, "cannot start a thread for a four-letter command");
             return None;
         }
-        let sockets = self.sockets.get()?;
+        let sockets = self.role.sockets()?;
         loop {
             let mut chunk = self.while_open(conn, chunks.recv()).await??;
-            if chunk.len() < CHUNK {
+            if chunk.len() < CHUNK_BYTES {
                 return Some(chunk);
             }
-            let (mut unsent, mut progress) = (sockets.send(conn, &mut chunk, false), Instant::now());
+            let mut unsent = sockets.send(conn, &mut chunk, false);
+            let mut progress = Instant::now();
             yield_to_io().await;
             while unsent > 0 {
-                sleep(READ_POLL).await;
+                sleep(READ_POLL_INTERVAL).await;
                 let left = sockets.send(conn, &mut chunk, false);
                 if left < unsent {
-                    (unsent, progress) = (left, Instant::now());
+                    unsent = left;
+                    progress = Instant::now();
                 }
                 if !self.keep_open(conn) || progress.elapsed() >= READ_TIMEOUT {
                     return None;
@@ -130,7 +136,7 @@ impl Worker {
     async fn while_open<T>(&self, conn: ConnId, future: impl Future<Output = T>) -> Option<T> {
         let mut future = pin!(future);
         loop {
-            let first = until_first(future.as_mut(), sleep(CONNECTION_POLL)).await;
+            let first = race(future.as_mut(), sleep(CONNECTION_POLL_INTERVAL)).await;
             match first {
                 _ if !self.keep_open(conn) => return None,
                 Either::Left(output) => return Some(output),

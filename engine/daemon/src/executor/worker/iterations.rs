@@ -1,7 +1,8 @@
 //! Times the iterations of an event loop, and logs long ones with their CPU time and cause.
 //!
-//! An iteration is measured from the end of the previous one. So it includes all that ran between the two: socket reads,
-//! TLS handshakes, links to peers. It also includes idle time, but at most one [`TICK`], as every tick starts an iteration.
+//! An iteration is measured from the end of the previous one. So it includes all that ran between the two: socket
+//! reads, TLS handshakes, links to peers. It also includes idle time, but at most one [`TICK`], as every tick starts an
+//! iteration.
 
 use crate::executor::TICK;
 use ringkeeper_core::ids::{Instant, SessionId};
@@ -11,11 +12,11 @@ use ringkeeper_status::ExecutorLoad;
 use std::time::Duration;
 
 /// Duration from which an iteration is long.
-const LONG: Duration = Duration::from_millis(100);
+const LONG_THRESHOLD: Duration = Duration::from_millis(100);
 /// Minimum time between two log lines of an executor.
 const LOG_INTERVAL: Duration = Duration::from_secs(1);
 /// Busy time from which the loop counts as stalled. Iterations within their work budget stay below it.
-const STALL: Duration = Duration::from_millis(10);
+const STALL_THRESHOLD: Duration = Duration::from_millis(10);
 
 /// Parts of an iteration, in order.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -101,7 +102,8 @@ pub(in crate::executor) struct Iterations {
     /// Time of the first request that was read since then.
     reading_since: Option<Instant>,
     /// Time and value of the last reading of the thread's CPU clock.
-    cpu_sample: (Instant, Duration),
+    cpu_sampled_at: Instant,
+    cpu_sample: Duration,
     last_logged_at: Option<Instant>,
     suppressed_count: u64,
 }
@@ -114,19 +116,20 @@ impl Iterations {
     }
 
     /// Notes that requests are being read.
-    pub(in crate::executor) fn reading(&mut self, now: Instant) {
+    pub(in crate::executor) fn note_reading(&mut self, now: Instant) {
         self.reading_since.get_or_insert(now);
     }
 
-    /// Ends [`Phase::Input`]. Returns the time for which the loop was stalled since the last call, and so could not see
-    /// whether a write to the transaction log had completed.
+    /// Counts an iteration, and ends its [`Phase::Input`]. Returns the time for which the loop was stalled since the
+    /// last call, and so could not see whether a write to the transaction log had completed.
     pub(in crate::executor) fn begin(&mut self, now: Instant) -> Option<Duration> {
         self.count += 1;
         let began = std::mem::replace(&mut self.ends[Phase::Input as usize], now);
-        let (reading_since, ended) = (self.reading_since.take(), self.last_ended_at?);
+        let reading_since = self.reading_since.take();
+        let ended = self.last_ended_at?;
         // A tick would have ended an idle wait of this length.
         let busy_since = if now.since(ended) > 2 * TICK { ended } else { reading_since.unwrap_or(now) };
-        Some(ended.since(began) + now.since(busy_since)).filter(|busy| *busy >= STALL)
+        Some(ended.since(began) + now.since(busy_since)).filter(|busy| *busy >= STALL_THRESHOLD)
     }
 
     /// Ends a phase. A later one that is left out takes no time.
@@ -144,11 +147,16 @@ impl Iterations {
     ) -> Option<LongIteration> {
         self.end_phase(Phase::Snapshot, now);
         let start = self.last_ended_at.replace(now);
-        if start.is_some() && now.since(self.cpu_sample.0) < TICK {
+        if start.is_some() && now.since(self.cpu_sampled_at) < TICK {
             return None;
         }
-        let (_, cpu_before) = std::mem::replace(&mut self.cpu_sample, (now, cpu_time()));
-        let (start, wall) = start.map(|start| (start, now.since(start))).filter(|(_, wall)| *wall >= LONG)?;
+        self.cpu_sampled_at = now;
+        let cpu_before = std::mem::replace(&mut self.cpu_sample, cpu_time());
+        let start = start?;
+        let wall = now.since(start);
+        if wall < LONG_THRESHOLD {
+            return None;
+        }
         self.long += 1;
         self.long_time += wall;
         if self.last_logged_at.is_some_and(|logged| now.since(logged) < LOG_INTERVAL) {
@@ -156,7 +164,7 @@ impl Iterations {
             return None;
         }
         self.last_logged_at = Some(now);
-        let cpu = self.cpu_sample.1.saturating_sub(cpu_before).min(wall);
+        let cpu = self.cpu_sample.saturating_sub(cpu_before).min(wall);
         let starts = std::iter::once(start).chain(self.ends);
         let phases =
             Phase::ALL.into_iter().zip(starts).map(|(phase, start)| (phase, self.ends[phase as usize].since(start)));
@@ -254,7 +262,7 @@ mod tests {
         let mut bench = Bench::started();
         let mut stall = |phases, reads: bool| {
             if reads {
-                bench.iterations.reading(bench.now);
+                bench.iterations.note_reading(bench.now);
             }
             bench.run(phases, 0);
             bench.stall.map(|stall| stall.as_millis())

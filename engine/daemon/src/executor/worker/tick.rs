@@ -9,30 +9,32 @@ use ringkeeper_net::{MemoryLimits, Sockets};
 use ringkeeper_node::Clock as _;
 
 /// Longest data of a znode, whatever `jute.maxbuffer` allows.
-const LARGEST_DATA: usize = ringkeeper_core::frame::MAX_LEN / 2;
+const MAX_DATA_BYTES: usize = ringkeeper_core::frame::MAX_LEN / 2;
 
 impl Worker {
-    /// Advances the time of sessions, connections and the log, and applies changed settings. Called every [`super::TICK`].
+    /// Advances the time of sessions, connections and the log, and applies changed settings. Called every
+    /// [`super::TICK`].
     pub(in crate::executor) fn tick(&self) {
         let event_loop = &mut *self.event_loop.borrow_mut();
         event_loop.tick(self.clock.now());
         if let Some(replica) = event_loop.replica() {
             self.live.set_freed_memory(replica.tree().freed_memory());
-            self.status.progress.set_loading(replica.io.loading());
+            self.context.progress.set_loading(replica.io.loading());
         }
         let memory = self.live.measure_memory();
-        let (memory_short, headroom) = (self.live.memory_changed(&memory), memory.bound.headroom(memory.used));
-        if let Some(audit) = &self.status.audit {
-            audit.set_headroom(headroom);
+        let memory_short = self.live.memory_changed(&memory);
+        if let Some(audit) = &self.context.audit {
+            audit.set_headroom(memory.bound.headroom(memory.used));
         }
         if let Some(replica) = event_loop.replica() {
             self.live.set_leader_knows_clickhouse(replica.io.replica.leader_knows_clickhouse());
-            let is_unused = self.status.takeover.as_ref().is_some_and(|takeover| takeover.is_unused());
+            let is_unused = self.context.takeover.as_ref().is_some_and(|takeover| takeover.is_unused());
             let replica = &replica.io.replica;
-            self.status.shared_ports.set_should_listen(!(replica.is_copying() || replica.has_ended() || is_unused));
+            self.context.shared_ports.set_should_listen(!(replica.is_copying() || replica.has_ended() || is_unused));
         }
         let now = std::time::Instant::now();
-        if let (Some(sockets), Some(frontend)) = (self.sockets.get(), event_loop.frontend()) {
+        if let (Some(clients), Some(frontend)) = (self.role.clients(), event_loop.frontend()) {
+            let sockets = clients.sockets();
             self.live.take_over_changes(|current| frontend.set_sasl(current.sasl.clone()));
             self.apply_limits(frontend, sockets, &memory);
             if let Some(short) = memory_short {
@@ -41,8 +43,8 @@ impl Worker {
             if let Some(knows) = self.live.leader_knows_clickhouse_changed() {
                 frontend.set_leader_knows_clickhouse(knows);
             }
-            self.warnings.tell(now, frontend.limit_counts());
-            self.login_failures.borrow_mut().tell(now, frontend.take_auth_failures());
+            clients.warnings.tell(now, frontend.limit_counts());
+            clients.login_failures.borrow_mut().tell(now, frontend.take_auth_failures());
             for client in frontend.take_mismatched() {
                 error!(%client, "internal error: a response did not match the client's request; closed the \
                                           connection. Please report this bug");
@@ -50,9 +52,8 @@ impl Worker {
             sockets.tick(now);
             sockets.close_stalled(now, frontend.is_congested(), |conn| frontend.is_closing(conn));
             sockets.keep_waiting_alive(now, |conn| frontend.heard(conn));
-        }
-        if let Some(sockets) = self.sockets.get() {
-            self.status.client_port.accept_from_changed(sockets);
+
+            self.context.client_port.switch_listeners(sockets);
         }
         if let (Some(replica), Some(short)) = (event_loop.replica(), memory_short) {
             replica.io.inputs.push(Input::MemoryShort(short));
@@ -60,7 +61,8 @@ impl Worker {
         if let (Some(replica), Some(permits)) = (event_loop.replica(), self.live.oracle_changed()) {
             replica.io.inputs.push(Input::Oracle { permits });
         }
-        if let (Some(files), Some(replica)) = (self.membership_files.get(), event_loop.replica())
+        if let (Some(ensemble), Some(replica)) = (self.role.ensemble(), event_loop.replica())
+            && let Some(files) = &ensemble.membership_files
             && let Some(current) = replica.io.replica.membership()
             && replica.io.replica.is_at_replicated_address()
         {
@@ -72,12 +74,12 @@ impl Worker {
     /// Applies the configured limits, and this executor's share of the memory that is left.
     fn apply_limits(&self, frontend: &mut Frontend, sockets: &Sockets, memory: &Measurement) {
         let frontends = usize::from(self.executors.client_count());
-        let largest_data = LARGEST_DATA.min(sockets.max_frame());
+        let max_data_bytes = MAX_DATA_BYTES.min(sockets.max_frame());
         let budgets =
-            Budgets::of(memory.bound.headroom(memory.used), frontends, largest_data, frontend.pending_bytes());
+            Budgets::of(memory.bound.headroom(memory.used), frontends, max_data_bytes, frontend.pending_bytes());
         let budgets @ Budgets { input, input_per_tick, .. } =
             budgets.with_reply_floor(&memory.bound, memory.used, frontends);
-        frontend.set_limits(self.status.live.current().limits.clients.share(frontends));
+        frontend.set_limits(self.context.live.current().limits.clients.share(frontends));
         frontend.set_memory_budgets(&budgets);
         frontend.set_memory_exhausted(memory.bound.is_exhausted(memory.used));
         let watch_bytes = frontend.watch_bytes().saturating_mul(frontends.max(1));

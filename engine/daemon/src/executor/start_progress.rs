@@ -1,0 +1,44 @@
+//! Shows other threads whether the server has started, and how much of its data it has loaded.
+
+use parking_lot::Mutex;
+use ringkeeper_core::progress;
+use ringkeeper_net::Handover;
+use std::sync::{Arc, OnceLock};
+
+/// Progress of the server's start.
+#[derive(Debug, Default)]
+pub(crate) struct Progress {
+    handover: OnceLock<Arc<Handover>>,
+    load_progress: Mutex<Option<progress::Progress>>,
+}
+
+impl Progress {
+    /// Reports that the stored state is loaded and the executors are running. `handover` hands connections to one of
+    /// them.
+    pub(crate) fn mark_started(&self, handover: Arc<Handover>) {
+        assert!(self.handover.set(handover).is_ok(), "a server starts once");
+    }
+
+    /// Notes how much of the stored state has been read, at a start or after a leader's snapshot; `None` when all has.
+    pub(super) fn set_loading(&self, progress: Option<progress::Progress>) {
+        *self.load_progress.lock() = progress;
+    }
+
+    pub(crate) fn loading(&self) -> Option<progress::Progress> {
+        *self.load_progress.lock()
+    }
+
+    /// Returns false while the executors have no tree, or an empty one in place of one that is being loaded.
+    pub(crate) fn has_tree(&self) -> bool {
+        self.is_started() && self.loading().is_none()
+    }
+
+    pub(crate) fn is_started(&self) -> bool {
+        self.handover.get().is_some()
+    }
+
+    /// Returns the way to hand a connection to a client executor; `None` while the server is starting.
+    pub(crate) fn handover(&self) -> Option<&Arc<Handover>> {
+        self.handover.get()
+    }
+}

@@ -1,0 +1,81 @@
+//! Passes the events of the client sockets to the frontend. Replies are sent later, at the end of the iteration.
+
+use super::Worker;
+use super::role::Role;
+use ringkeeper_core::frontend::Frontend;
+use ringkeeper_core::ids::ConnId;
+use ringkeeper_net::{Frames, Service};
+use ringkeeper_node::{Clock as _, EventLoop};
+use ringkeeper_runtime::spawn_local;
+use std::net::SocketAddr;
+
+impl Service for Worker {
+    fn opened(&self, peer: SocketAddr) -> ConnId {
+        self.with_frontend(|frontend| frontend.open(self.clock.now(), peer))
+    }
+
+    fn opened_internal(&self) -> ConnId {
+        self.with_frontend(|frontend| frontend.open_own(self.clock.now()))
+    }
+
+    fn secured(&self, conn: ConnId, certificate: Option<&[u8]>) {
+        let identities = self.context.certificate_names.identities(certificate);
+        self.with_frontend(|frontend| frontend.secured(conn, identities));
+    }
+
+    /// Returns true if an iteration is due, which may bring commits: clients are read after it. So a client that has
+    /// heard of a write at another server can read it here, if the commit arrived before the request.
+    fn has_pending_updates(&self) -> bool {
+        if let Role::Clients(_, Some(probe)) = &self.role {
+            probe.arm();
+        }
+        self.role.ensemble().is_some() && self.due.is_raised()
+    }
+
+    fn receive(&self, conn: ConnId, frames: &mut Frames<'_>) {
+        let event_loop = &mut *self.event_loop.borrow_mut();
+        let now = self.clock.now();
+        self.iterations.borrow_mut().note_reading(now);
+        let mut next = frames.next();
+        if let EventLoop::Clients(clients) = event_loop
+            && next.as_deref().is_some_and(Frontend::may_hold)
+            && let Role::Clients(_, Some(probe)) = &self.role
+            && probe.check_once()
+        {
+            clients.await_link_input();
+        }
+        let (frontend, tree) = event_loop.reading();
+        while let Some(frame) = next {
+            frontend.receive_shareable(now, conn, frame, &tree);
+            if !self.accepts(frontend, conn) {
+                break;
+            }
+            next = frames.next();
+        }
+        self.due.raise();
+    }
+
+    fn accepts_input(&self, conn: ConnId) -> bool {
+        self.with_frontend(|frontend| self.accepts(frontend, conn))
+    }
+
+    fn word(&self, conn: ConnId, word: [u8; 4], rest: &[u8]) {
+        let mask = rest.first_chunk::<8>().map_or(0, |mask| u64::from_be_bytes(*mask));
+        let this = self.this.upgrade().expect("the executor holds it while sockets are read");
+        spawn_local(this.serve_word(conn, word, mask)).detach();
+    }
+
+    fn heard(&self, conn: ConnId) {
+        self.with_frontend(|frontend| frontend.heard(conn));
+    }
+
+    fn unsent(&self, conn: ConnId, bytes: usize) {
+        self.with_frontend(|frontend| frontend.unsent(conn, bytes));
+        self.due.raise();
+    }
+
+    fn gone(&self, conn: ConnId) {
+        self.with_frontend(|frontend| frontend.gone(self.clock.now(), conn));
+        self.due.raise();
+    }
+}

@@ -1,0 +1,46 @@
+//! The replica's interface to the links between servers, which the daemon and the simulator implement.
+
+use ringkeeper_core::ids::ServerId;
+use ringkeeper_core::membership::Membership;
+use ringkeeper_core::replica::Input;
+use ringkeeper_core::voters::ServerSet;
+use ringkeeper_core::zab::Message;
+
+/// The links to the other servers: one to each. While a link is up, it keeps order and loses nothing.
+pub trait PeerLinks {
+    /// Moves the messages that have arrived to the replica's inputs.
+    fn deliver(&self, inputs: &mut Vec<Input>);
+    /// Reads what is in the sockets at once, for the next [`PeerLinks::deliver`]: the event loop has been busy.
+    fn receive_now(&self) {}
+    /// Queues a message; [`PeerLinks::flush`] sends it. Without a link the message is dropped; the replica learns of
+    /// that from [`Input::LinkDown`].
+    fn send(&self, to: ServerId, message: &Message);
+    /// Ends the link to a server; it may come up again.
+    fn unlink(&self, peer: ServerId);
+    /// Sends the queued messages.
+    fn flush(&self);
+    /// Makes links to the members of the ensemble, which have changed.
+    fn set_members(&self, _members: &Membership) {}
+    /// Makes links to the servers of the configuration again: the members in the data were dropped.
+    fn use_configured_members(&self) {}
+    /// Stops dialling these servers, and dials all others again.
+    fn stop_dialling(&self, _peers: ServerSet) {}
+    /// Keeps the links to these servers open even if nothing arrives on them. Replaces the previous set.
+    fn tolerate_silence(&self, _peers: ServerSet) {}
+    /// Records the configured `server.N` entries in the data directory, so that the next start can detect a move.
+    fn record_addresses(&self) {}
+    /// Ends the link to a server with a superseded disk, and rejects further connections of that process.
+    fn reject(&self, peer: ServerId) {
+        self.unlink(peer);
+    }
+    /// Reports that this server is one of the members, and not about to join them.
+    fn mark_as_member(&self) {}
+    /// Returns messages for operators about what prevents links, such as a peer with an unexpected identity.
+    fn contradictions(&self) -> Vec<String> {
+        Vec::new()
+    }
+    /// Returns the milliseconds to add to this server's wall clock, if most servers have another time.
+    fn clock_correction(&self) -> i64 {
+        0
+    }
+}

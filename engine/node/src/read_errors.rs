@@ -1,0 +1,34 @@
+//! Counts the starts that fail with a read error. Such an error does not prove corruption, since the storage may only
+//! be unreachable for a while. A server with peers eventually treats data that stays unreadable as corrupt.
+
+use ringkeeper_txnlog::disk::Disk;
+use ringkeeper_txnlog::error::OpenError;
+use std::io;
+
+/// A file of one block, with the number of consecutive starts that have failed.
+const FILE_NAME: &str = "read-errors";
+/// Number of starts that may fail before the data counts as corrupt. A service manager uses them up in about a
+/// minute.
+const MAX_FAILED_STARTS: u8 = 20;
+const BLOCK: usize = 4096;
+
+/// Counts a failed start. Returns true while the error may still be transient.
+pub(crate) fn record_failure(disk: &dyn Disk) -> bool {
+    let mut block = [0; BLOCK];
+    let _ = disk.open(FILE_NAME).and_then(|file| file.read_at(0, &mut block));
+    block[0] = block[0].saturating_add(1);
+    // If the count cannot be written either, the disk is failing, and the count stays as it is.
+    let _ = disk.create(FILE_NAME).and_then(|file| file.write_at(0, &block));
+    block[0] <= MAX_FAILED_STARTS
+}
+
+/// Resets the count, after the stored data could be read.
+pub(crate) fn reset(disk: &dyn Disk) {
+    let _ = disk.remove(FILE_NAME);
+}
+
+/// Converts the error into an I/O error, which is not treated as corruption.
+pub(crate) fn to_transient(error: &OpenError) -> OpenError {
+    let source = io::Error::other("no data was discarded, because the error may be transient");
+    OpenError::Io { what: format!("cannot read stored data: {error}"), source }
+}

@@ -1,0 +1,50 @@
+//! The words hotp and hotc: the most requested paths, and the busiest clients. ZooKeeper has no such words.
+
+use crate::model::{ClientLoad, ServerStatus};
+use ringkeeper_core::frontend::{HotPath, HotPaths, SAMPLE};
+
+const MAX_PATHS: usize = 50;
+
+/// Path with its request rates. They are estimates: only samples that were certainly of this path count.
+#[derive(Debug, Clone, PartialEq)]
+pub(crate) struct HotRate {
+    pub path: HotPath,
+    pub reads_per_second: f64,
+    pub writes_per_second: f64,
+}
+
+/// Returns the paths with the most requests, the most frequent first.
+pub(crate) fn rates(hot: &HotPaths) -> Vec<HotRate> {
+    let seconds = hot.period.as_secs_f64();
+    let rate = |samples: u64| match seconds > 0.0 {
+        true => (samples as f64 * f64::from(SAMPLE) / seconds * 10.0).round() / 10.0,
+        false => 0.0,
+    };
+    let rated =
+        |path: HotPath| HotRate { reads_per_second: rate(path.reads), writes_per_second: rate(path.writes), path };
+    hot.clone().hottest().into_iter().take(MAX_PATHS).map(rated).collect()
+}
+
+/// hotp: a line of column names, then reads per second, writes per second and path, separated by tabs. The path extends
+/// to the end of its line. Paths with a single sample are left out, since it says nothing about the rate.
+pub(super) fn hotp(server: &ServerStatus, out: &mut String) {
+    line!(out, "reads_per_second\twrites_per_second\tpath");
+    let significant = rates(&server.clients.hot).into_iter().filter(|rate| rate.path.samples() > 1);
+    for HotRate { path, reads_per_second, writes_per_second } in significant {
+        line!(out, "{reads_per_second}\t{writes_per_second}\t{}", escape_control_chars(&path.path));
+    }
+}
+
+/// Escapes control characters, as in `\n`: clients may send any text as a path, and it must stay on one line.
+fn escape_control_chars(path: &str) -> String {
+    let shown = |letter: char| if letter.is_control() { letter.escape_default().to_string() } else { letter.into() };
+    path.chars().map(shown).collect()
+}
+
+/// hotc: a line of column names, then the busiest client addresses with their load and connections, separated by tabs.
+pub(super) fn hotc(server: &ServerStatus, out: &mut String) {
+    line!(out, "estimated_load\tconnections\taddress");
+    for ClientLoad { address, connections, load } in &server.clients.busiest_clients {
+        line!(out, "{load}\t{connections}\t{address}");
+    }
+}
