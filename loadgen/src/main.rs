@@ -1,50 +1,47 @@
-//! `loadgen`: measures a coordination cluster from the client's side of the wire.
+//! `loadgen`: measures a ZooKeeper-compatible ensemble from the client's side of the wire.
 //!
-//! [`engine`] drives sessions from an event loop per thread; [`workers`] runs the loops and collects their counts ([`stats`]);
-//! [`run`] and [`fill`] are the commands; [`results`] are for programs, [`summary`] is for people. [`failover`] is a command
-//! with sessions that survive their servers; [`probe`] needs no server, [`compare`] and [`distance`] start servers themselves,
-//! [`report`] draws the results of the others, and [`self_test`] measures loadgen itself. Thresholds, comparisons and reports
-//! read results as [`metric`]s, and [`verdict`] decides whether two differ. loadgen shares only the wire format and the
-//! [`connect`] options with the server.
+//! The code that runs for every request (sessions, the event loop, workloads, histograms) is in [`loadgen_driver`].
+//! To see how a benchmark is measured, read `commands/run/mod.rs`, `measurement/load.rs` and `results/measured.rs`.
+//!
+//! # Layers
+//!
+//! A module imports only those before it in this list, and no folder has an import cycle. `.ci/layers` checks both.
+//!
+//! | Module | Job |
+//! |---|---|
+//! | `units` | parses and formats durations, counts and sizes |
+//! | `arguments` | flags and value parsers that several commands share |
+//! | `machine` | CPU accounting, and the description and baseline latencies of this machine |
+//! | `servers` | queries, starts and stops servers |
+//! | `faults` | injects a fault into a server, and undoes it |
+//! | `measurement` | prepares znodes, runs a load, and adds up what it recorded |
+//! | `results` | the JSON document, metrics, thresholds, verdicts and the exit status |
+//! | `reports` | turns documents into pages, tables and charts |
+//! | `commands` | one module for each command, and the list of them |
+//! | `cli` | parses the command line, and prints the help |
+//!
+//! # Adding a command
+//!
+//! 1. Write `commands/NAME.rs`: a struct of flags that derives `clap::Args` and `Debug`, has examples as its
+//!    `after_long_help`, and implements [`commands::command::Command`]. `commands/fill.rs` is a short model.
+//! 2. In `commands/mod.rs`, declare the module and add it to the list. If it connects to no server, also exempt it from
+//!    the test of the connection options in that file.
+//! 3. Record its flags in `tests/surface.txt`: `WRITE_SURFACE=1 cargo test -p loadgen --test all released_surface`.
 
+mod arguments;
 mod cli;
-mod compare;
-mod connect;
-mod cpu;
-mod distance;
-mod failover;
+mod commands;
 mod faults;
-mod fill;
-mod https;
-mod latency_log;
-mod live;
-mod metric;
-mod neighbours;
-#[allow(dead_code, reason = "only tests inject faults")]
-mod null_server;
-mod prepare;
-mod probe;
-mod report;
+mod machine;
+mod measurement;
+mod reports;
 mod results;
-mod run;
-mod scheduled;
-mod self_test;
-mod server_metrics;
-mod sessions;
-mod spread;
-mod stats;
-mod summary;
-mod threshold;
+mod servers;
 mod units;
-mod verdict;
-mod verify;
-mod watch;
-mod workers;
 
-use cli::{Cli, Command};
-use engine::{Failure, Stop};
-use loadgen_driver::{engine, keyspace, workload};
-use run::Exit;
+use cli::Cli;
+use loadgen_driver::engine::{Failure, Stop};
+use results::status::Exit;
 use signal_hook::consts::{SIGINT, SIGTERM};
 use signal_hook::flag;
 use std::process::ExitCode;
@@ -53,7 +50,7 @@ use std::sync::Arc;
 const INTERRUPTED: u8 = 130;
 
 fn main() -> ExitCode {
-    let cli = Cli::read();
+    let command = Cli::read();
     let stop = Stop::default();
     for signal in [SIGINT, SIGTERM] {
         // The first signal asks loadgen to end and report, the second one ends it. The order matters: the condition is read
@@ -65,22 +62,7 @@ fn main() -> ExitCode {
             return ExitCode::FAILURE;
         }
     }
-    let done = match &cli.command {
-        Command::Run(args) => run::run(args, &stop),
-        Command::Fill(args) => fill::fill(args, &stop),
-        Command::Failover(args) => failover::failover(args, &stop),
-        Command::Distance(args) => distance::distance(args, &stop),
-        Command::Probe(args) => probe::probe(args, &stop),
-        Command::Compare(args) => compare::compare(args, &stop),
-        Command::SelfTest(args) => self_test::self_test(args, &stop),
-        Command::Report(args) => report::report(args),
-        Command::Sessions(args) => sessions::sessions(args, &stop),
-        Command::Neighbours(args) => neighbours::neighbours(args, &stop),
-        Command::Watch(args) => watch::watch(args, &stop),
-        Command::Verify(args) => verify::verify(args, &stop),
-        Command::Worker => run::worker(&stop),
-    };
-    match done {
+    match command.run(&stop) {
         Ok(Exit::Fine) => ExitCode::SUCCESS,
         Ok(Exit::Failed) => ExitCode::FAILURE,
         Ok(Exit::ErrorReplies) => ExitCode::from(3),

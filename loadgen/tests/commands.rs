@@ -1,6 +1,7 @@
 //! Tests of `loadgen probe`, `self-test`, `fill` and `sessions`, and of the released command lines and result fields.
 
-use crate::support::null_server::{Behaviour, Handshake, NullServer};
+use crate::support::null_server::NullServer;
+use crate::support::null_server::behaviour::{Behaviour, Handshake};
 use crate::support::{NOBODY, finish, loadgen, logged_by, number, start, surface, wait_until};
 use std::net::Ipv4Addr;
 use std::path::Path;

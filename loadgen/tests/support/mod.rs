@@ -3,7 +3,7 @@
 pub mod certificates;
 pub mod comparison;
 pub mod ensemble;
-#[path = "../../src/null_server.rs"]
+#[path = "../../src/servers/null_server/mod.rs"]
 pub mod null_server;
 
 pub use ringkeeper_test_harness::ports::free_port;
@@ -23,7 +23,7 @@ use std::process::{Child, Command, Stdio};
 use std::sync::atomic::Ordering;
 
 impl null_server::NullServer {
-    pub fn start(behaviour: null_server::Behaviour) -> null_server::NullServer {
+    pub fn start(behaviour: null_server::behaviour::Behaviour) -> null_server::NullServer {
         null_server::NullServer::begin(behaviour).unwrap()
     }
 

@@ -1,0 +1,56 @@
+//! Resolves the server names of a command line, and assigns connections to the servers.
+
+use anyhow::{Context, Result, bail};
+use std::net::{SocketAddr, ToSocketAddrs};
+
+const DEFAULT_PORT: u16 = 2181;
+
+/// Resolves the servers' names, each to the first address that the resolver gives.
+pub fn resolve(servers: &[String]) -> Result<Vec<SocketAddr>> {
+    servers.iter().map(|server| resolve_one(server.trim())).collect()
+}
+
+pub fn resolve_one(server: &str) -> Result<SocketAddr> {
+    if server.is_empty() {
+        bail!("a server name is empty");
+    }
+    if let Some((_, path)) = server.split_once('/') {
+        bail!("server {server:?}: a chroot is not supported here; use --prefix /{path}");
+    }
+    let (host, port) = host_and_port(server)?;
+    let mut found = (host.as_str(), port).to_socket_addrs().with_context(|| format!("server {server:?}"))?;
+    found.next().with_context(|| format!("server {server:?} does not resolve to an address"))
+}
+
+/// Splits a server's name: with a port, or a bare name, a bare IPv4 or IPv6 address.
+pub fn host_and_port(server: &str) -> Result<(String, u16)> {
+    let bare = !server.contains(':') || server.parse::<std::net::Ipv6Addr>().is_ok() || server.ends_with(']');
+    let (host, port) = match server.rsplit_once(':') {
+        Some((host, port)) if !bare => {
+            (host, port.parse().with_context(|| format!("server {server:?}: invalid port"))?)
+        }
+        _ => (server, DEFAULT_PORT),
+    };
+    Ok((host.trim_matches(['[', ']']).to_owned(), port))
+}
+
+/// Returns the server of each of `count` connections, in turn.
+pub fn spread(servers: &[SocketAddr], count: usize) -> Vec<SocketAddr> {
+    servers.iter().copied().cycle().take(count).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn servers_may_lack_a_port_but_not_a_name() {
+        let resolve = |text: &str| resolve_one(text).map(|address| address.to_string());
+        assert_eq!(resolve("127.0.0.1").unwrap(), "127.0.0.1:2181");
+        assert_eq!(resolve("127.0.0.1:99").unwrap(), "127.0.0.1:99");
+        assert_eq!(resolve("::1").unwrap(), "[::1]:2181");
+        assert_eq!(resolve("[::1]:99").unwrap(), "[::1]:99");
+        assert!(resolve("127.0.0.1:2181/app").unwrap_err().to_string().contains("--prefix"));
+        assert!(resolve("").is_err() && resolve("127.0.0.1:port").is_err() && resolve("127.0.0.1:99999").is_err());
+    }
+}

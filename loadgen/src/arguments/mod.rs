@@ -1,0 +1,8 @@
+//! Flags and value parsers that several commands share. A command includes a group of flags with `#[command(flatten)]`.
+
+pub mod addresses;
+pub mod credentials;
+pub mod output;
+pub mod server_list;
+pub mod target;
+pub mod values;

@@ -1,0 +1,148 @@
+//! The servers of an ensemble, for commands that address each server individually.
+
+use super::addresses::resolve_one;
+use super::credentials::{Credentials, DEFAULT_SERVER, HEADING, Variables};
+use anyhow::Result;
+use clap::{Arg, Args};
+use loadgen_driver::security::Security;
+use serde::{Serialize, Serializer};
+use std::fmt;
+use std::net::SocketAddr;
+use std::ops::Deref;
+use std::str::FromStr;
+
+/// The servers of a command that treats each one separately.
+#[derive(Clone, Debug, Args, Serialize)]
+pub struct ServerList {
+    /// All servers of the ensemble, or the path of a zoo.cfg. Fault commands can use the ID as {id}; by default, servers
+    /// are numbered from 1. [env: RINGKEEPER_SERVERS]
+    #[arg(id = "servers", short = 's', long = "servers", visible_alias = "server", help_heading = HEADING)]
+    #[arg(value_name = "[ID=]HOST:PORT,...", value_delimiter = ',')]
+    #[serde(skip)]
+    names: Vec<String>,
+    #[arg(skip)]
+    servers: Vec<Server>,
+    #[command(flatten)]
+    #[serde(flatten)]
+    credentials: Credentials,
+}
+
+impl ServerList {
+    /// See [`Credentials::load`].
+    pub fn load(&mut self, default: Option<&str>, variables: Variables) -> Result<(), String> {
+        self.credentials.load(&mut self.names, default, variables)?;
+        let server = |name: &String| Ok(Server { security: self.security().clone(), ..name.parse()? });
+        self.servers = self.names.iter().map(server).collect::<Result<_, String>>()?;
+        Ok(())
+    }
+
+    pub fn security(&self) -> &Security {
+        &self.credentials.security
+    }
+
+    pub fn credentials(&self) -> &Credentials {
+        &self.credentials
+    }
+}
+
+impl Deref for ServerList {
+    type Target = [Server];
+
+    fn deref(&self) -> &[Server] {
+        &self.servers
+    }
+}
+
+/// Adds the default to the help of a [`ServerList`].
+pub fn with_default_server(option: Arg) -> Arg {
+    let help = format!("{} [default: {DEFAULT_SERVER}]", option.get_help().cloned().unwrap_or_default());
+    option.help(help)
+}
+
+#[derive(Clone, Debug)]
+pub struct Server {
+    /// Name that the user gave the server, for use in commands.
+    pub id: String,
+    /// Host as the user wrote it.
+    pub host: String,
+    pub address: SocketAddr,
+    pub security: Security,
+}
+
+impl FromStr for Server {
+    type Err = String;
+
+    /// Reads `HOST:PORT` or `ID=HOST:PORT`. Without an id, it stays empty until [`number`].
+    fn from_str(text: &str) -> Result<Server, String> {
+        let (id, place) = text.trim().split_once('=').unwrap_or(("", text.trim()));
+        let address = resolve_one(place).map_err(|error| format!("{error:#}"))?;
+        let port = format!(":{}", address.port());
+        let host = place.strip_suffix(&port).unwrap_or(place).trim_matches(['[', ']']);
+        Ok(Server { id: id.to_owned(), host: host.to_owned(), address, security: Security::default() })
+    }
+}
+
+impl fmt::Display for Server {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.address.fmt(f)
+    }
+}
+
+impl Serialize for Server {
+    fn serialize<S: Serializer>(&self, s: S) -> Result<S::Ok, S::Error> {
+        s.collect_str(self)
+    }
+}
+
+/// Names servers without an id by their position in the list, from 1 on.
+pub fn number(servers: &[Server]) -> Vec<Server> {
+    let id = |at: usize, id: &str| if id.is_empty() { (at + 1).to_string() } else { id.to_owned() };
+    servers.iter().enumerate().map(|(at, server)| Server { id: id(at, &server.id), ..server.clone() }).collect()
+}
+
+pub fn addresses(servers: &[Server]) -> Vec<SocketAddr> {
+    servers.iter().map(|server| server.address).collect()
+}
+
+/// Lists the servers for people.
+pub fn names(servers: &[Server]) -> String {
+    servers.iter().map(ToString::to_string).collect::<Vec<_>>().join(",")
+}
+
+impl Server {
+    /// Replaces the placeholders of a command by the server's values.
+    pub fn fill_in(&self, template: &str, pid: Option<u32>) -> String {
+        let pid = pid.map_or_else(String::new, |pid| pid.to_string());
+        template
+            .replace("{id}", &self.id)
+            .replace("{host}", &self.host)
+            .replace("{port}", &self.address.port().to_string())
+            .replace("{server}", &self.address.to_string())
+            .replace("{pid}", &pid)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn servers_have_ids_hosts_and_addresses() {
+        // 127.1 goes to the resolver like a name, but needs no /etc/hosts.
+        let named: Server = "a=127.1:99".parse().unwrap();
+        assert_eq!((named.id.as_str(), named.host.as_str(), named.address.port()), ("a", "127.1", 99));
+        let plain: Server = "127.0.0.1".parse().unwrap();
+        assert_eq!((plain.host.as_str(), plain.to_string().as_str()), ("127.0.0.1", "127.0.0.1:2181"));
+        let six: Server = "[::1]:99".parse().unwrap();
+        assert_eq!(six.host, "::1");
+        assert_eq!(number(&[plain, named]).iter().map(|s| s.id.as_str()).collect::<Vec<_>>(), ["1", "a"]);
+        assert!("127.0.0.1:x".parse::<Server>().is_err());
+    }
+
+    #[test]
+    fn command_placeholders_are_substituted() {
+        let server: Server = "7=127.1:99".parse().unwrap();
+        let filled = server.fill_in("ssh {host} kill {pid} # {id} {port} {server} {other}", Some(5));
+        assert!(filled.starts_with("ssh 127.1 kill 5 # 7 99 ") && filled.ends_with(":99 {other}"), "{filled}");
+    }
+}

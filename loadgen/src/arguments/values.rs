@@ -1,0 +1,64 @@
+//! Parsers for the values of flags, and the form in which values and parse errors are reported.
+
+use crate::units::parse_count;
+use anyhow::Result;
+use loadgen_driver::keyspace::check_prefix;
+use serde::{Serialize, Serializer};
+use std::time::Duration;
+
+pub fn seconds<S: Serializer>(d: &Duration, s: S) -> Result<S::Ok, S::Error> {
+    s.serialize_f64(d.as_secs_f64())
+}
+
+pub fn connections(text: &str) -> Result<usize, String> {
+    within(text, 1, 1_000_000)
+}
+
+pub fn depth(text: &str) -> Result<usize, String> {
+    within(text, 1, 100_000)
+}
+
+pub fn threads(text: &str) -> Result<usize, String> {
+    within(text, 1, 1_024)
+}
+
+pub fn within(text: &str, low: u64, high: u64) -> Result<usize, String> {
+    let n = parse_count(text)?;
+    if (low..=high).contains(&n) { Ok(n as usize) } else { Err(format!("it must be between {low} and {high}")) }
+}
+
+pub fn positive_count(text: &str) -> Result<u64, String> {
+    match parse_count(text)? {
+        0 => Err("it must be at least 1".into()),
+        n => Ok(n),
+    }
+}
+
+pub fn ratio(text: &str) -> Result<f64, String> {
+    let ratio: f64 = text.parse().map_err(|_| format!("{text:?} is not a number"))?;
+    if (0.0..=1.0).contains(&ratio) { Ok(ratio) } else { Err("it must be between 0 and 1".into()) }
+}
+
+pub fn prefix(text: &str) -> Result<String, String> {
+    check_prefix(text).map(|()| text.to_owned())
+}
+
+pub fn rate(text: &str) -> Result<f64, String> {
+    let rate: f64 = match parse_count(text) {
+        Ok(n) => n as f64,
+        Err(_) => text.parse().map_err(|_| format!("{text:?} is not a number"))?,
+    };
+    if rate.is_finite() && rate > 0.0 { Ok(rate) } else { Err("it must be greater than 0".into()) }
+}
+
+/// Returns clap's message without its hints on the command line.
+pub fn error_message(error: &clap::Error) -> String {
+    let text = error.to_string();
+    let text = text.strip_prefix("error: ").unwrap_or(&text);
+    let end = text.find("\n\nUsage").or_else(|| text.find("\n\nFor more")).unwrap_or(text.len());
+    text[..end].trim_end().to_owned()
+}
+
+pub fn optional_seconds<S: Serializer>(time: &Option<Duration>, serializer: S) -> Result<S::Ok, S::Error> {
+    time.map(|time| time.as_secs_f64()).serialize(serializer)
+}

@@ -1,0 +1,23 @@
+//! The interface that every command implements.
+
+use crate::arguments::credentials::Variables;
+use crate::results::status::Exit;
+use anyhow::Result;
+use loadgen_driver::engine::Stop;
+
+/// A command, implemented by the struct of its flags. The methods are called in this order. An error of the first two
+/// is reported as an invalid command line, with exit status 2.
+pub trait Command {
+    /// Determines the servers and reads the credentials, if the command line names servers to connect to.
+    fn load(&mut self, _variables: Variables) -> Result<(), String> {
+        Ok(())
+    }
+
+    /// Checks the flags that depend on each other.
+    fn check(&self) -> Result<(), String> {
+        Ok(())
+    }
+
+    /// Runs the command. SIGINT and SIGTERM set `stop`: the command should then end early, with partial results.
+    fn run(&self, stop: &Stop) -> Result<Exit>;
+}

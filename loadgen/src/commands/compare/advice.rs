@@ -1,0 +1,283 @@
+//! Answers the question behind a comparison of durability and batching settings: what durability costs on each disk, what can
+//! be lost without it, and what to put into `zoo.cfg`.
+
+use super::cells::Cell;
+use super::definition::Definition;
+use super::workload::disk_name;
+use crate::results::advice::{Advice, DiskAdvice, Item};
+use crate::results::verdict::{Finding, Outcome, Ratio};
+use crate::servers::variant::{Software, Variant};
+use itertools::Itertools;
+use ringkeeper_connect::redact;
+
+const DURABILITY: &str = "log.durability";
+const FORCE_SYNC: &str = "forceSync";
+/// An undecided difference that cannot be larger than this is still worth stating by its bound.
+const SMALL: f64 = 0.25;
+
+/// Names the acknowledged writes that a variant loses if a quorum loses power, and the setting; `None` if it is durable.
+fn loss(variant: &Variant) -> Option<String> {
+    let (key, value) = [DURABILITY, FORCE_SYNC].into_iter().find_map(|key| variant.settings.0.get_key_value(key))?;
+    let lost = match value.strip_prefix("interval:") {
+        Some(millis) if millis.parse::<u32>().is_ok() => format!("those of the last {millis} ms"),
+        Some(time) => format!("those of the last {time}"),
+        None if value == "os" || value == "no" => "all that the kernel has not flushed".into(),
+        None => return None,
+    };
+    Some(format!("{lost} with {key}={value}"))
+}
+
+/// A finding on the primary metric under each load, with the name of the load.
+type Effects<'c> = Vec<(&'c str, Finding<'static>)>;
+
+fn in_words(effects: &Effects<'_>) -> String {
+    let mut sentences = effects.iter().map(|(load, found)| {
+        let label = &found.metric.label;
+        match (found.outcome(), found.ratio) {
+            (Outcome::Better | Outcome::Worse, Some(ratio)) => {
+                let direction = if ratio.estimate > 1.0 { "higher" } else { "lower" };
+                format!("{load}: {label} is {direction}, {}.", found.numbers())
+            }
+            (Outcome::Equivalent, _) => format!("{load}: {label} is equivalent{}.", found.interval()),
+            (_, Some(Ratio { low, high, .. })) if (high - 1.0).max(1.0 - low) < SMALL => {
+                let percent = (100.0 * (high - 1.0).max(1.0 - low)).ceil();
+                format!("{load}: {label} differs by at most {percent} %, if at all{}.", found.interval())
+            }
+            _ => format!("{load}: cannot tell whether {label} differs{}.", found.interval()),
+        }
+    });
+    sentences.join(" ")
+}
+
+/// The variants that run the baseline's program, by their index.
+struct Adviser<'c> {
+    cells: &'c [Cell],
+    definition: &'c Definition,
+    baseline: usize,
+    durable: Vec<usize>,
+    /// Those that differ from the baseline in their durability alone.
+    not_durable: Vec<usize>,
+}
+
+/// Returns `None` unless a durable baseline is compared with a variant that is not durable.
+pub fn advise(cells: &[Cell], definition: &Definition, is_reliable: bool) -> Option<Advice> {
+    let (variants, baseline) = (&definition.variants, definition.baseline?);
+    let other_settings =
+        |at: usize| variants[at].settings.0.iter().filter(|(key, _)| *key != DURABILITY && *key != FORCE_SYNC);
+    let rivals = (0..variants.len()).filter(|at| *at != baseline && variants[*at].system == variants[baseline].system);
+    let (durable, mut not_durable): (Vec<usize>, Vec<usize>) = rivals.partition(|at| loss(&variants[*at]).is_none());
+    not_durable.retain(|at| other_settings(*at).eq(other_settings(baseline)));
+    if not_durable.is_empty() || loss(&variants[baseline]).is_some() {
+        return None;
+    }
+    if !is_reliable {
+        let recommendation = "No recommendation: these results are not reliable enough. Measure again.".into();
+        return Some(Advice { recommendation, disks: Vec::new() });
+    }
+    let adviser = Adviser { cells, definition, baseline, durable, not_durable };
+    let disks =
+        definition.disks().into_iter().map(|disk| DiskAdvice { disk: disk_name(disk), items: adviser.items(disk) });
+    Some(Advice { recommendation: adviser.recommendation(), disks: disks.collect() })
+}
+
+impl<'c> Adviser<'c> {
+    /// Compares one variant on a disk with another.
+    fn effects(&self, first: (usize, Option<u64>), second: (usize, Option<u64>)) -> Effects<'c> {
+        let cells = |(variant, disk): (usize, Option<u64>)| {
+            let (workloads, cells) = (&self.definition.workloads, self.cells);
+            let of_variant = cells[variant * workloads.len()..].iter().zip(workloads);
+            of_variant.filter(move |(_, workload)| workload.sync_delay_us == disk).map(|(cell, _)| cell)
+        };
+        let compare = |(own, other): (&'c Cell, &Cell)| Some((own.load.as_str(), own.against(other, own.primary())?));
+        cells(first).zip(cells(second)).filter_map(compare).collect()
+    }
+
+    fn against_baseline(&self, variant: usize, disk: Option<u64>) -> Effects<'c> {
+        self.effects((variant, disk), (self.baseline, disk))
+    }
+
+    /// Returns the best of the durable variants that are better under one load, and better or equivalent under all others.
+    fn winner(&self, disk: Option<u64>) -> Option<usize> {
+        // The product of the factors by which a variant is better.
+        let gain = |variant: usize| {
+            self.against_baseline(variant, disk).iter().try_fold(1.0, |gain, (_, found)| match found.outcome() {
+                Outcome::Better => found.ratio.map(|ratio| gain * ratio.estimate.max(1.0 / ratio.estimate)),
+                outcome => (outcome == Outcome::Equivalent).then_some(gain),
+            })
+        };
+        let gains =
+            self.durable.iter().filter_map(|variant| Some((*variant, gain(*variant).filter(|gain| *gain > 1.0)?)));
+        gains.max_by(|a, b| a.1.total_cmp(&b.1)).map(|(variant, _)| variant)
+    }
+
+    fn name(&self, variant: usize) -> &'c str {
+        &self.definition.variants[variant].name
+    }
+
+    /// Returns the settings of a variant that are not common to all.
+    fn lines(&self, variant: usize) -> Vec<String> {
+        let (own, common) = (&self.definition.variants[variant].settings.0, &self.definition.common.0);
+        own.iter()
+            .filter(|(key, value)| common.get(*key) != Some(value))
+            .map(|(key, value)| redact(&format!("{key}={value}")).into_owned())
+            .collect()
+    }
+
+    fn keep(&self) -> String {
+        match self.lines(self.baseline).is_empty() {
+            true => "Keep the default settings".into(),
+            false => format!("Keep the settings of {}", self.name(self.baseline)),
+        }
+    }
+
+    fn recommendation(&self) -> String {
+        let disks = self.definition.disks().into_iter();
+        let mut winners =
+            disks.filter_map(|disk| Some(format!("{}: use {}.", disk_name(disk), self.name(self.winner(disk)?))));
+        match winners.join(" ") {
+            _ if self.durable.is_empty() => format!("{} unless you can rebuild the data.", self.keep()),
+            winners if winners.is_empty() => format!("{}: no durable alternative was shown to be better.", self.keep()),
+            winners => winners,
+        }
+    }
+
+    fn items(&self, disk: Option<u64>) -> Vec<Item> {
+        let (own, reference) = ((self.baseline, disk), self.not_durable[0]);
+        let heading = format!("Cost of durability, compared with {}", self.name(reference));
+        let mut items = vec![Item::new(heading, in_words(&self.effects(own, (reference, disk))))];
+        if let Some(fastest) = self.definition.disks().into_iter().min().filter(|fastest| *fastest != disk) {
+            items.push(Item::new("Cost of the slower disk", in_words(&self.effects(own, (self.baseline, fastest)))));
+        }
+        for &variant in &self.durable {
+            let mut effects = self.against_baseline(variant, disk);
+            effects.retain(|(_, found)| matches!(found.outcome(), Outcome::Better | Outcome::Worse));
+            items.push(Item::new(self.name(variant), in_words(&effects)));
+        }
+        // Nothing was measured, or nothing differs.
+        items.retain(|item| !item.text.is_empty());
+        items.extend([self.risk(), self.configuration(disk)]);
+        items
+    }
+
+    fn risk(&self) -> Item {
+        let losses = self.not_durable.iter().filter_map(|at| loss(&self.definition.variants[*at])).join("; ");
+        let advice = "Use that only for data that you can rebuild.";
+        Item::new(
+            "Without durability",
+            format!("If a quorum loses power, acknowledged writes are lost: {losses}. {advice}"),
+        )
+    }
+
+    fn configuration(&self, disk: Option<u64>) -> Item {
+        let (text, variant) = match self.winner(disk) {
+            Some(winner) => (format!("Use {}:", self.name(winner)), winner),
+            None => (self.keep() + ":", self.baseline),
+        };
+        let mut lines = self.lines(variant);
+        if lines.is_empty() {
+            let is_zookeeper = self.definition.variants[variant].system.software() == Software::ZooKeeper;
+            lines.push(if is_zookeeper { format!("{FORCE_SYNC}=yes") } else { format!("{DURABILITY}=always") });
+        }
+        Item { lines, ..Item::new("zoo.cfg", text) }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::commands::compare::conclusions::tests::{measured, variant};
+    use crate::commands::compare::workload::Workload;
+    use serde_json::json;
+    use std::time::Duration;
+
+    /// Advises on the default, a batch delay, periodic fsync and none, with one client and saturated, on two disks. `of_delay`
+    /// has the latency and the throughput with the batch delay, and the throughput with a shorter one, as multiples
+    /// of the default's.
+    fn advice(of_delay: [f64; 3], is_reliable: bool) -> Advice {
+        let variants = vec![
+            variant("default", &[]),
+            Variant { name: "delay".into(), ..variant("", &[("log.batch.max.delay.us", "1000")]) },
+            Variant { name: "periodic".into(), ..variant("", &[(DURABILITY, "interval:10")]) },
+            Variant { name: "shorter delay".into(), ..variant("", &[("log.batch.max.delay.us", "9")]) },
+            Variant { name: "os".into(), ..variant("", &[(FORCE_SYNC, "no")]) },
+        ];
+        let load = |name: &str, is_single| Workload {
+            name: name.into(),
+            load: name.into(),
+            command: "run",
+            is_single,
+            ..Workload::default()
+        };
+        let on_disk = |ms| {
+            [load("1 client", true), load("saturated", false)]
+                .map(|load| load.with_sync_delay(Duration::from_millis(ms)))
+        };
+        let definition = Definition {
+            baseline: Some(0),
+            variants,
+            workloads: [on_disk(0), on_disk(2)].concat(),
+            ..Definition::default()
+        };
+        let (cells, _) = measured(&definition, |variant, load, _| {
+            let durable_us = if load < 2 { 500.0 } else { 2_500.0 };
+            let us = [durable_us, durable_us * of_delay[0], 250.0, durable_us, 250.0][variant];
+            json!({"rate": 1e5 * [1.0, of_delay[1], 1.02, of_delay[2], 1.02][variant], "all": {"latency_us": {"p50": us}}})
+        });
+        advise(&cells, &definition, is_reliable).unwrap()
+    }
+
+    fn texts(disk: &DiskAdvice) -> Vec<String> {
+        disk.items.iter().map(|item| format!("{} | {}{}", item.heading, item.text, item.lines.concat())).collect()
+    }
+
+    #[test]
+    fn each_disk_gets_the_cost_of_durability_the_risk_and_the_lines_for_zoo_cfg() {
+        let advice = advice([3.0, 1.0, 1.0], true);
+        assert_eq!(advice.recommendation, "Keep the default settings: no durable alternative was shown to be better.");
+        assert_eq!(
+            (advice.disks[0].disk.as_str(), advice.disks[1].disk.as_str()),
+            ("Real disk", "Slower disk (fsync +2 ms)")
+        );
+        assert_eq!(
+            texts(&advice.disks[1]),
+            [
+                "Cost of durability, compared with periodic | 1 client: p50 latency is higher, 2.50 ms vs. 250 µs (10.0×, \
+                 10.0 to 10.0). saturated: throughput is equivalent (0.98×, 0.98 to 0.98).",
+                "Cost of the slower disk | 1 client: p50 latency is higher, 2.50 ms vs. 500 µs (5.00×, 5.00 to 5.00). \
+                 saturated: throughput is equivalent (1.00×, 1.00 to 1.00).",
+                "delay | 1 client: p50 latency is higher, 7.50 ms vs. 2.50 ms (3.00×, 3.00 to 3.00).",
+                "Without durability | If a quorum loses power, acknowledged writes are lost: those of the last 10 ms with \
+                 log.durability=interval:10; all that the kernel has not flushed with forceSync=no. Use that only for data \
+                 that you can rebuild.",
+                "zoo.cfg | Keep the default settings:log.durability=always",
+            ]
+        );
+    }
+
+    #[test]
+    fn an_undecided_difference_is_stated_by_its_bound_if_that_is_small() {
+        let said = |rates: [f64; 3]| {
+            let ratio = Ratio::paired(rates.map(|rate| (rate, 100.0)), crate::results::metric::Summary::Median);
+            in_words(&vec![(
+                "w",
+                Finding { metric: &crate::results::metric::of_command("run")[0], values: [97.0, 100.0], ratio },
+            )])
+        };
+        assert_eq!(
+            said([93.0, 97.0, 101.0]),
+            "w: throughput differs by at most 13 %, if at all (0.97×, 0.88 to 1.07)."
+        );
+        assert!(said([60.0, 97.0, 140.0]).starts_with("w: cannot tell whether throughput differs ("));
+    }
+
+    #[test]
+    fn a_setting_is_recommended_only_if_it_hurts_no_load_and_the_machine_was_quiet() {
+        let harmless = advice([1.0, 1.5, 1.2], true);
+        assert!(harmless.recommendation.starts_with("Real disk: use delay."), "{harmless:?}");
+        assert_eq!(harmless.disks[0].items.last().unwrap().lines, ["log.batch.max.delay.us=1000"]);
+        assert!(advice([3.0, 1.5, 1.0], true).recommendation.starts_with("Keep the default"));
+        assert!(advice([1.0, 1.5, 2.0], true).recommendation.starts_with("Real disk: use shorter delay."), "the best");
+        let contended = advice([1.0, 1.5, 1.2], false);
+        assert!(contended.recommendation.starts_with("No recommendation") && contended.disks.is_empty());
+    }
+}

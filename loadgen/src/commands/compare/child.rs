@@ -1,0 +1,93 @@
+//! One run of loadgen itself, in a process of its own, so that its CPU time is counted apart.
+
+use super::workload::{Setting, Workload};
+use crate::arguments::credentials::Credentials;
+use crate::results::document::write_output;
+use crate::servers::ensemble::logged_command;
+use crate::servers::process::signal;
+use anyhow::{Context, Result};
+use loadgen_driver::engine::Stop;
+use rustix::process::Signal;
+use serde_json::Value;
+use std::fs;
+use std::path::Path;
+use std::process::{Child, ExitStatus};
+use std::time::Duration;
+
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+
+#[derive(Debug)]
+pub enum Outcome {
+    Measured(Value),
+    /// The run failed, with its message.
+    Failed(String),
+    Interrupted,
+}
+
+/// Runs a workload. Its output goes to `PATH.txt`, its result to `PATH.json`, its latencies to `PATH.hlog`.
+pub fn run(
+    workload: &Workload,
+    setting: &Setting<'_>,
+    credentials: &Credentials,
+    path: &Path,
+    stop: &Stop,
+) -> Result<Outcome> {
+    let arguments = workload.arguments(setting);
+    let program = std::env::current_exe().context("cannot find the loadgen executable")?;
+    let said = path.with_extension("txt");
+    let line = shlex::try_join(arguments.iter().map(String::as_str)).unwrap_or_else(|_| arguments.join(" "));
+    write_output(&said, &format!("$ loadgen {line}\n"))?;
+    let mut command = logged_command(program, &arguments, &said)?;
+    credentials.pass_to(&mut command);
+    let child = command.spawn().context("cannot start a loadgen child process")?;
+    let status = wait(child, stop)?;
+    Ok(match status.code() {
+        // Error replies and thresholds are findings, not failures of the measurement.
+        Some(0 | 3 | 4) => Outcome::Measured(result(Path::new(setting.json))?),
+        _ if stop.is_set() => Outcome::Interrupted,
+        _ => Outcome::Failed(last_line(&fs::read_to_string(&said).unwrap_or_default())),
+    })
+}
+
+fn wait(mut child: Child, stop: &Stop) -> Result<ExitStatus> {
+    let mut told = false;
+    loop {
+        if let Some(status) = child.try_wait().context("cannot wait for the loadgen child process")? {
+            return Ok(status);
+        }
+        if stop.is_set() && !told {
+            told = true;
+            // The run may have ended just now; then it needs no signal.
+            let _ = signal(child.id(), Signal::INT);
+        }
+        std::thread::sleep(POLL_INTERVAL);
+    }
+}
+
+fn result(path: &Path) -> Result<Value> {
+    let text = fs::read_to_string(path).with_context(|| format!("cannot read {}", path.display()))?;
+    let mut document: Value =
+        serde_json::from_str(&text).with_context(|| format!("{} is not a loadgen result", path.display()))?;
+    Ok(document["result"].take())
+}
+
+/// Returns the line with the error message.
+fn last_line(text: &str) -> String {
+    let lines = || text.lines().map(str::trim).filter(|line| !line.is_empty());
+    let telling = lines()
+        .rev()
+        .find(|line| line.starts_with("FAILED") || line.starts_with("loadgen: ") || line.starts_with("error: "));
+    telling.or_else(|| lines().next_back()).unwrap_or("no error message").to_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn error_line_is_extracted_from_child_output() {
+        assert_eq!(last_line("$ loadgen run\nFAILED: lost\nserver memory: 5\n\n"), "FAILED: lost");
+        assert_eq!(last_line("a\nb\n"), "b");
+        assert_eq!(last_line(""), "no error message");
+    }
+}

@@ -1,0 +1,215 @@
+//! Conclusions from the cells: the verdict on each comparison, and sentences that say so. Nothing is measured here.
+
+use super::cells::Cell;
+use super::definition::Definition;
+use crate::results::metric::{Better, of_command};
+use crate::results::verdict::{Finding, Outcome, Ratio, Verdict, describe, listed};
+use itertools::Itertools;
+use serde::Serialize;
+
+#[derive(Clone, PartialEq, Debug, Serialize)]
+pub struct Comparison {
+    pub workload: String,
+    pub variants: [String; 2],
+    #[serde(rename = "figure")]
+    pub metric: &'static str,
+    pub medians: [f64; 2],
+    /// Ratio of the first median to the second; `None` if the second is 0.
+    pub ratio: Option<f64>,
+    /// Trimmed geometric mean of the ratios within the repetitions, on which the verdict rests.
+    pub paired_ratio: Option<Ratio>,
+    pub conclusion: Verdict,
+    #[serde(rename = "verdict")]
+    pub outcome: Outcome,
+    /// Better or worse, if a difference is at least likely.
+    pub likely: Option<Outcome>,
+}
+
+#[derive(Debug, Default, Serialize)]
+pub struct Conclusions {
+    /// The short verdict: a sentence on the primary metric of each workload.
+    pub verdicts: Vec<String>,
+    /// A sentence on the best variant for each workload, if more than two are compared.
+    pub best: Vec<String>,
+    /// Comparison of each metric of each pair.
+    pub comparisons: Vec<Comparison>,
+    /// The comparisons in words: a sentence for each pair under each workload.
+    pub findings: Vec<String>,
+    /// Number of comparisons of a primary metric that are undecided.
+    pub undecided: usize,
+}
+
+/// Draws the conclusions, and notes the primary metric in the cells.
+pub fn conclude(cells: &mut [Cell], definition: &Definition) -> Conclusions {
+    let (mut found, pairs) = (Conclusions::default(), pairs(definition));
+    for workload in &definition.workloads {
+        let mut cells: Vec<&mut Cell> = cells.iter_mut().filter(|cell| cell.workload == workload.name).collect();
+        let behind = cells.iter().filter(|cell| cell.fell_behind()).map(|cell| cell.label.clone()).collect_vec();
+        for at in 0..cells.len() {
+            cells[at].primary_metric = workload.primary_metric(behind.is_empty());
+            let baseline = definition.baseline.filter(|baseline| *baseline != at);
+            cells[at].baseline_ratio =
+                baseline.and_then(|baseline| cells[at].against(cells[baseline], cells[at].primary())?.ratio);
+        }
+        let cells: Vec<&Cell> = cells.into_iter().map(|cell| &*cell).collect();
+        let named = |text: String| format!("{}: {text}", workload.name);
+        let baseline = definition.baseline.map(|at| cells[at]).filter(|cell| cell.overall(cell.primary()).is_some());
+        let main = baseline.or_else(|| best(&cells)).and_then(|reference| short_verdict(&cells, reference));
+        let overload = (!behind.is_empty()).then(|| format!("Below the offered rate: {}.", listed(&behind)));
+        let verdict = main.into_iter().chain(overload).join(" ");
+        found.verdicts.extend((!verdict.is_empty()).then(|| named(verdict)));
+        let of_best = best(&cells).filter(|_| cells.len() > 2).and_then(|best| short_verdict(&cells, best));
+        found.best.extend(of_best.map(|text| named(format!("best {text}"))));
+        for (first, second) in pairs.iter().map(|&(first, second)| (cells[first], cells[second])) {
+            let judged = of_command(workload.command).iter().filter(|metric| metric.better != Better::Neither);
+            let findings = judged.filter_map(|metric| first.against(second, metric)).collect_vec();
+            for comparison in findings.iter().map(|finding| comparison(first, second, finding)) {
+                let is_primary = comparison.metric == first.primary_metric;
+                found.undecided += usize::from(is_primary && comparison.conclusion == Verdict::Undecided);
+                found.comparisons.push(comparison);
+            }
+            found.findings.extend(describe([&first.label, &second.label], findings.into_iter()).map(named));
+        }
+    }
+    found
+}
+
+/// Returns the pairs of variants to compare. With a baseline, each variant is compared with it; without one, each pair is
+/// compared. Variants of one matrix are compared only if they differ in a single setting: with two, the effect of neither could
+/// be told.
+fn pairs(definition: &Definition) -> Vec<(usize, usize)> {
+    let count = definition.variants.len();
+    if let Some(baseline) = definition.baseline {
+        return (0..count).filter(|&one| one != baseline).map(|one| (one, baseline)).collect();
+    }
+    let comparable = |&(one, other): &(usize, usize)| {
+        let ((_, a), (_, b)) = (&definition.variants[one].axes, &definition.variants[other].axes);
+        let same_matrix = !a.0.is_empty() && definition.variants[one].axes.0 == definition.variants[other].axes.0;
+        !same_matrix || a.0.iter().filter(|(key, value)| b.0.get(*key) != Some(value)).count() == 1
+    };
+    (0..count).tuple_combinations().filter(comparable).collect()
+}
+
+fn comparison(first: &Cell, second: &Cell, finding: &Finding<'static>) -> Comparison {
+    let metric = finding.metric.key.as_str();
+    let medians = [first.median[metric], second.median[metric]];
+    Comparison {
+        workload: first.workload.clone(),
+        variants: [first.label.clone(), second.label.clone()],
+        metric,
+        medians,
+        ratio: (medians[1] != 0.0).then(|| medians[0] / medians[1]),
+        paired_ratio: finding.ratio,
+        conclusion: finding.ratio.map_or(Verdict::Undecided, |ratio| ratio.verdict()),
+        outcome: finding.outcome(),
+        likely: finding.likely(),
+    }
+}
+
+/// Returns the cell with the best value of the primary metric.
+fn best<'c>(cells: &[&'c Cell]) -> Option<&'c Cell> {
+    let cost = |cell: &Cell| {
+        cell.overall(cell.primary()).map(|value| if cell.primary().better == Better::More { -value } else { value })
+    };
+    cells.iter().filter_map(|cell| Some((*cell, cost(cell)?))).min_by(|a, b| a.1.total_cmp(&b.1)).map(|(cell, _)| cell)
+}
+
+/// Compares the primary metric of all other variants with that of `reference`; `None` if no other has it.
+fn short_verdict(cells: &[&Cell], reference: &Cell) -> Option<String> {
+    let metric = reference.primary();
+    let others = cells.iter().filter(|cell| cell.label != reference.label);
+    let findings = others.filter_map(|cell| Some((cell, cell.against(reference, metric)?)));
+    let others =
+        Outcome::group(findings.map(|(cell, found)| (found.outcome(), cell.label.clone() + &found.interval())));
+    let value = metric.unit.show(reference.overall(metric)?);
+    (!others.is_empty()).then(|| format!("{} is {value} with {}. {others}", metric.label, reference.label))
+}
+
+#[cfg(test)]
+pub mod tests {
+    use super::*;
+    use crate::commands::compare::cells::cells;
+    use crate::commands::compare::workload::Workload;
+    use crate::servers::settings::Settings;
+    use crate::servers::variant::{System, Variant};
+    use serde_json::{Value, json};
+
+    pub fn variant(origin: &str, axes: &[(&str, &str)]) -> Variant {
+        let axes = Settings(axes.iter().map(|(key, value)| ((*key).into(), (*value).into())).collect());
+        let system = System::Ringkeeper { binary: "/bin/sh".into() };
+        let name = format!("{origin} {}", axes.line()).trim().to_owned();
+        Variant { name, system, settings: axes.clone(), axes: (origin.into(), axes) }
+    }
+
+    /// Concludes from three repetitions; `result` gets the indices of the variant and the workload, and the repetition.
+    pub fn measured(definition: &Definition, result: impl Fn(usize, usize, u32) -> Value) -> (Vec<Cell>, Conclusions) {
+        let (mut cells, loads) = (cells(definition), definition.workloads.len());
+        for (at, cell) in cells.iter_mut().enumerate() {
+            (1..=3).for_each(|repetition| cell.add(repetition, result(at / loads, at % loads, repetition)));
+        }
+        let conclusions = conclude(&mut cells, definition);
+        (cells, conclusions)
+    }
+
+    /// Concludes on the variants a, b, ... under one workload; `result` gets the variant and the repetition.
+    fn concluded(variants: usize, baseline: Option<usize>, result: impl Fn(usize, u32) -> Value) -> Conclusions {
+        let variants = ["a", "b", "c", "d", "e"][..variants].iter().map(|name| variant(name, &[])).collect();
+        let workloads = vec![Workload { name: "w".into(), command: "run", ..Workload::default() }];
+        let definition = Definition { baseline, variants, workloads, ..Definition::default() };
+        measured(&definition, |variant, _, repetition| result(variant, repetition)).1
+    }
+
+    #[test]
+    fn variants_of_a_matrix_are_compared_where_they_differ_in_one_setting() {
+        let matrix = |d, b| variant("m", &[("driver", d), ("batch", b)]);
+        let variants = vec![matrix("x", "1"), matrix("x", "2"), matrix("y", "1"), matrix("y", "2"), variant("z", &[])];
+        let mut definition = Definition { variants, ..Definition::default() };
+        assert_eq!(pairs(&definition), [(0, 1), (0, 2), (0, 4), (1, 3), (1, 4), (2, 3), (2, 4), (3, 4)]);
+        definition.baseline = Some(4);
+        assert_eq!(pairs(&definition), [(0, 4), (1, 4), (2, 4), (3, 4)]);
+    }
+
+    #[test]
+    fn verdicts_separate_equivalent_variants_from_those_that_cannot_be_told_apart() {
+        let result = |variant: usize, repetition: u32| {
+            let erratic = [100.0, 1_000.0, 10_000.0][repetition as usize - 1];
+            let rate = [1_000.0, 3_000.0, 1_010.0, 100.0, erratic][variant] * f64::from(repetition);
+            json!({"rate": rate, "all": {"latency_us": {"p50": 50}}, "server": {"rss_bytes_after": 1024 << variant}})
+        };
+        let found = concluded(5, Some(0), result);
+        let verdict = "w: throughput is 2,000/s with a. Better: b (3.00×, 3.00 to 3.00). Worse: d (0.10×, 0.10 to 0.10). \
+                       Equivalent: c (1.01×, 1.01 to 1.01). Cannot tell: e (1.00×, 0.003 to 304).";
+        assert_eq!((found.verdicts, found.undecided), (vec![verdict.to_owned()], 1));
+        assert_eq!(
+            found.findings[0],
+            "w: b vs. a. Better: throughput 6,000/s vs. 2,000/s (3.00×, 3.00 to 3.00). Worse: server memory 2 KiB vs. 1 KiB \
+             (2.00×, 2.00 to 2.00). Equivalent: p50 latency 50.0 µs vs. 50.0 µs (1.00×, 1.00 to 1.00)."
+        );
+        assert!(found.best[0].starts_with("w: best throughput is 6,000/s with b. Worse: a (0.33×"), "{:?}", found.best);
+        let of_rate = found.comparisons.iter().filter(|comparison| comparison.metric == "rate");
+        let in_json = of_rate.map(|one| json!([one.outcome, one.conclusion])).collect_vec();
+        let expected =
+            [["better", "different"], ["noise", "equivalent"], ["worse", "different"], ["noise", "undecided"]];
+        assert_eq!(json!(in_json), json!(expected));
+    }
+
+    #[test]
+    fn a_moderate_loss_in_few_repetitions_is_undecided_but_likely() {
+        let rates = [[100.0, 100.0, 100.0], [88.0, 90.0, 93.0]];
+        let found =
+            concluded(2, Some(0), |variant, repetition| json!({"rate": rates[variant][repetition as usize - 1]}));
+        assert!(found.verdicts[0].ends_with("Cannot tell: b (0.90×, 0.84 to 0.97)."), "{:?}", found.verdicts);
+        let comparison = serde_json::to_value(&found.comparisons[0]).unwrap();
+        assert_eq!((&comparison["verdict"], &comparison["likely"]), (&json!("noise"), &json!("worse")));
+    }
+
+    #[test]
+    fn the_verdict_names_variants_that_did_not_reach_the_offered_rate() {
+        let found = concluded(2, None, |variant, _| json!({"rate": 500 - 400 * variant, "kept_up": variant == 0}));
+        assert!(
+            found.verdicts[0].ends_with("Worse: b (0.20×, 0.20 to 0.20). Below the offered rate: b."),
+            "{:?}",
+            found.verdicts
+        );
+    }
+}

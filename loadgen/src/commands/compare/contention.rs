@@ -1,0 +1,155 @@
+//! Finds what makes a comparison unreliable: a busy machine, a saturated load generator, a file system in memory.
+
+use super::cells::Cell;
+use super::definition::Definition;
+use crate::machine::cpu;
+use crate::machine::description::Machine;
+use crate::machine::wake::allowed_cores;
+use crate::results::metric::select;
+use crate::results::spread::Spread;
+use crate::servers::variant::System;
+use itertools::Itertools;
+use std::path::Path;
+
+/// Share of the CPU time that the hypervisor may take. Less is usual on a shared host, and only widens the intervals.
+const STOLEN: f64 = 0.1;
+/// Share of the cores that other processes may use, and the most cores on a large machine. The kernel's own threads work for
+/// the servers, but count as other processes.
+const OTHERS: (f64, f64) = (0.2, 1.5);
+/// Utilisation from which loadgen's threads count as saturated.
+const SATURATED: f64 = 0.9;
+/// `/proc/stat` counts in ticks of 10 ms, so a shorter time says little. In microseconds.
+const SHORTEST: f64 = 2e6;
+
+/// Use of the cores on which loadgen and its servers may run, in microseconds.
+#[derive(Clone, Copy, PartialEq, Debug, Default)]
+pub struct CpuUse {
+    cores: usize,
+    total: f64,
+    stolen: f64,
+    /// Time of all processes but the servers and loadgen; `None` if that of the servers is not known.
+    others: Option<f64>,
+}
+
+impl CpuUse {
+    /// Reads the use since the machine started. `servers` are their process IDs.
+    pub fn read(servers: &[u32]) -> CpuUse {
+        let servers = cpu::of_processes(servers).ok().filter(|_| !servers.is_empty());
+        let ours = servers.map(|servers| servers.cpu.total_us() + cpu::of_children().total_us());
+        CpuUse::parse(&std::fs::read_to_string("/proc/stat").unwrap_or_default(), &allowed_cores(), ours)
+    }
+
+    fn parse(stat: &str, cores: &[usize], ours: Option<f64>) -> CpuUse {
+        let tick = 1e6 / rustix::param::clock_ticks_per_second() as f64;
+        let mut times = [0.0; 8];
+        for mut fields in stat.lines().filter_map(|line| line.strip_prefix("cpu")).map(|line| line.split(' ')) {
+            if fields.next().and_then(|core| core.parse().ok()).is_some_and(|core| cores.contains(&core)) {
+                times.iter_mut().zip(fields).for_each(|(sum, ticks)| *sum += ticks.parse().unwrap_or(0.0) * tick);
+            }
+        }
+        let [user, nice, system, _idle, _iowait, irq, softirq, stolen] = times;
+        let others = ours.map(|ours| user + nice + system + irq + softirq - ours);
+        CpuUse { cores: cores.len(), total: times.iter().sum(), stolen, others }
+    }
+
+    /// Adds the use between two readings.
+    pub fn add(&mut self, before: CpuUse, after: CpuUse) {
+        self.cores = after.cores;
+        self.total += after.total - before.total;
+        self.stolen += after.stolen - before.stolen;
+        if let Some((before, after)) = before.others.zip(after.others) {
+            *self.others.get_or_insert(0.0) += after - before;
+        }
+    }
+
+    fn warnings(&self) -> Vec<String> {
+        let (cores, stolen) = (self.cores as f64, self.stolen / self.total);
+        let others = self.others.unwrap_or(0.0) / self.total * cores;
+        let mut warnings = Vec::new();
+        if others > (OTHERS.0 * cores).min(OTHERS.1) {
+            warnings.push(format!(
+                "The machine was busy: other processes used {others:.1} of its {cores} cores. Stop them."
+            ));
+        }
+        if stolen > STOLEN {
+            let percent = stolen * 100.0;
+            warnings.push(format!(
+                "The host was busy: CPU steal time was {percent:.0} %. Use a machine with dedicated cores."
+            ));
+        }
+        if self.total < SHORTEST * cores { Vec::new() } else { warnings }
+    }
+}
+
+/// Returns the reasons why the results may not show what the variants would do in production. `dir` has the servers' data.
+pub fn warnings(used: &CpuUse, cells: &[Cell], definition: &Definition, dir: &Path) -> Vec<String> {
+    let mut warnings = used.warnings();
+    warnings.extend(saturated_generator(cells, definition));
+    let local = definition.variants.iter().filter(|variant| variant.uses_local_disk());
+    let log_dirs = local.map(|variant| match (&variant.system, variant.settings.0.get("dataLogDir")) {
+        (System::Command(_), _) | (_, None) => dir,
+        (_, Some(own)) => Path::new(own),
+    });
+    for dir in log_dirs.unique() {
+        let kind = Machine::probe(dir).mount.map(|mount| mount.file_system);
+        if let Some(kind @ ("tmpfs" | "ramfs")) = kind.as_deref() {
+            let dir = dir.display();
+            warnings.push(format!(
+                "{dir} is on a {kind}, where an fsync costs nothing. Put --dir, or dataLogDir if it is set, on a disk."
+            ));
+        }
+    }
+    warnings
+}
+
+fn saturated_generator(cells: &[Cell], definition: &Definition) -> Option<String> {
+    let loads = cells.iter().zip(definition.workloads.iter().cycle()).filter(|(_, workload)| workload.threads > 0);
+    let mut saturated = loads.filter(|(cell, workload)| {
+        let cores = Spread::of(cell.repetitions.iter().flat_map(|result| select(result, "/loadgen/cores")));
+        cores.is_some_and(|cores| cores.median > SATURATED * workload.threads as f64)
+    });
+    let (cell, _) = saturated.next()?;
+    Some(format!(
+        "The load generator was saturated ({}, {}), so it may have limited the result. Add --threads to the workload.",
+        cell.workload, cell.label
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::commands::compare::workload::Workload;
+    use serde_json::json;
+
+    /// Returns the warnings after 10 s on two of three cores, which had these ticks of user and steal time each.
+    fn after(user: u32, steal: u32, ours_s: Option<f64>) -> Vec<String> {
+        let core = format!("{user} 0 0 {} 0 0 0 {steal} 0 0", 1_000 - user - steal);
+        let stat = format!("cpu  9 9 9 9 9 9 9 9\ncpu0 {core}\ncpu1 {core}\ncpu2 1000 0 0 0 0 0 0 0\nintr 5 5\n");
+        let mut used = CpuUse::default();
+        used.add(CpuUse::parse("", &[0, 1], Some(0.0)), CpuUse::parse(&stat, &[0, 1], ours_s.map(|s| s * 1e6)));
+        used.warnings()
+    }
+
+    #[test]
+    fn other_processes_and_steal_time_are_reported_and_the_servers_own_time_is_not() {
+        assert_eq!(after(950, 10, Some(18.0)), [""; 0]);
+        assert_eq!(
+            after(950, 10, Some(7.0)),
+            ["The machine was busy: other processes used 1.2 of its 2 cores. Stop them."]
+        );
+        assert_eq!(after(950, 10, None), [""; 0], "the time may be that of servers in containers");
+        assert!(after(500, 120, Some(10.0))[0].contains("CPU steal time was 12 %"));
+    }
+
+    #[test]
+    fn load_generator_is_saturated_when_all_its_threads_are_busy() {
+        let warning = |threads, cores| {
+            let mut cell = Cell::new("a", "w", "run");
+            cell.add(1, json!({"loadgen": {"cores": cores}}));
+            let workloads = vec![Workload { threads, ..Workload::default() }];
+            saturated_generator(&[cell], &Definition { workloads, ..Definition::default() })
+        };
+        assert!(warning(1, 0.97).is_some_and(|text| text.contains("saturated (w, a)")));
+        assert_eq!((warning(1, 0.6), warning(2, 0.97)), (None, None));
+    }
+}

@@ -1,0 +1,123 @@
+//! `loadgen compare`: measures settings or systems interleaved, under the same workloads.
+//!
+//! The [`definition`] lists the variants and workloads. The [`runner`] starts each variant and runs each [`workload`]
+//! in a [`child`] process, while [`contention`] watches the machine. The measurements are collected in [`cells`], from
+//! which the [`conclusions`] and the [`advice`] for `zoo.cfg` follow.
+
+mod advice;
+pub mod args;
+mod cells;
+mod child;
+mod conclusions;
+mod contention;
+mod definition;
+mod results;
+mod runner;
+mod schedule;
+mod setup;
+mod workload;
+
+use crate::commands::command::Command;
+use crate::commands::probe;
+use crate::commands::report::{ReportArgs, report_with_markdown};
+use crate::results::document::{Document, print_unless_closed, write_output};
+use crate::results::status::Exit;
+use crate::results::verdict;
+use crate::servers::settings_check::check_settings;
+use crate::servers::variant::Variant;
+use anyhow::{Context, Result, ensure};
+use args::CompareArgs;
+use contention::CpuUse;
+use definition::Definition;
+use loadgen_driver::engine::Stop;
+use results::CompareResults;
+use runner::ComparisonRun;
+use schedule::Progress;
+use std::fs;
+use std::time::SystemTime;
+
+/// Name of the document in the directory that a comparison writes.
+const DOCUMENT: &str = "compare.json";
+/// Writes by each method, to measure the floor of the machine.
+const FLOOR_WRITES: u32 = 500;
+
+impl Command for CompareArgs {
+    fn run(&self, stop: &Stop) -> Result<Exit> {
+        compare(self, stop)
+    }
+}
+
+fn compare(args: &CompareArgs, stop: &Stop) -> Result<Exit> {
+    let started = SystemTime::now();
+    let mut definition = Definition::read(args)?;
+    let longest_delay = definition.disks().into_iter().max().flatten();
+    let started_as: Vec<Variant> =
+        (0..definition.variants.len()).map(|at| definition.on_disk(at, longest_delay)).collect();
+    for (variant, key, why) in check_settings(&started_as, &definition.common, definition.servers.into())? {
+        let variant = &mut definition.variants[variant];
+        variant.settings.0.remove(&key);
+        let warning =
+            format!("[settings]: {key} is omitted for {}, so the variants differ in this setting: {why}", variant.name);
+        eprintln!("loadgen: warning: {warning}");
+        definition.warnings.push(warning);
+    }
+    if args.plan {
+        print!("{}", schedule::plan(&definition));
+        return Ok(Exit::Fine);
+    }
+    let output = &args.output;
+    let is_unused = !output.join(DOCUMENT).exists();
+    ensure!(is_unused, "{} already contains results: choose another directory", output.display());
+    for dir in [&output.join("runs"), &output.join("logs"), &args.dir] {
+        fs::create_dir_all(dir).with_context(|| format!("cannot create {}", dir.display()))?;
+    }
+    let found = CompareResults { cells: cells::cells(&definition), ..CompareResults::default() };
+    let mut comparison = ComparisonRun {
+        args,
+        definition: &definition,
+        stop,
+        found,
+        progress: Progress::new(&definition),
+        cpu_use: CpuUse::default(),
+    };
+    let is_local = definition.variants.iter().any(Variant::uses_local_disk);
+    let floor = is_local.then(|| probe::measure(&args.dir, FLOOR_WRITES, stop)).transpose();
+    let ended = comparison.repetitions();
+    let found = comparison.conclude(ended, floor)?;
+    publish(args, &definition, started, found)
+}
+
+fn publish(args: &CompareArgs, definition: &Definition, started: SystemTime, found: CompareResults) -> Result<Exit> {
+    let mut document = Document::new("compare", started, definition, found);
+    if definition.variants.iter().any(Variant::uses_local_disk) {
+        document = document.on_disk_of(&args.dir);
+    }
+    let found = &document.result;
+    for failure in &found.failures {
+        eprintln!("loadgen: {failure}");
+    }
+    // In each pair that is compared with one, the baseline comes second.
+    let worse =
+        found.conclusions.comparisons.iter().any(|comparison| comparison.likely == Some(verdict::Outcome::Worse));
+    let (json, html) = (args.output.join(DOCUMENT), args.output.join("report.html"));
+    document.write(&json)?;
+    let report = ReportArgs {
+        files: vec![json],
+        label: Vec::new(),
+        html: Some(html.clone()),
+        svg_dir: Some(args.output.join("pictures")),
+        title: definition.title.clone(),
+    };
+    // The results are complete without a report.
+    let tables = report_with_markdown(&report).inspect_err(|error| eprintln!("loadgen: no report: {error:#}"));
+    let page = tables.unwrap_or_default() + &setup::setup(definition, found, &document.environment);
+    write_output(&args.output.join("compare.md"), &page)?;
+    print_unless_closed(&page);
+    if !args.quiet {
+        // The answer has scrolled away behind the tables.
+        found.warnings.iter().for_each(|warning| eprintln!("loadgen: warning: {warning}"));
+        found.advice.iter().for_each(|advice| eprintln!("loadgen: {}", advice.recommendation));
+        eprintln!("loadgen: results are in {}; open {}", args.output.display(), html.display());
+    }
+    Ok(Exit::of(found.status, args.fail_if_worse && worse))
+}

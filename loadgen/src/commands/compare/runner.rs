@@ -1,0 +1,239 @@
+//! Runs the repetitions of a comparison: starts each variant, warms it up, and measures its workloads.
+
+use super::args::CompareArgs;
+use super::child::{self, Outcome};
+use super::contention::{self, CpuUse};
+use super::definition::Definition;
+use super::results::{CompareResults, InitialWarmUp};
+use super::schedule::{Progress, WarmUpTimes};
+use super::workload::{Setting, Workload, WorkloadFile};
+use super::{advice, conclusions};
+use crate::commands::probe;
+use crate::results::metric::{self, Metric};
+use crate::results::status::Status;
+use crate::results::verdict;
+use crate::servers::ensemble::{self, Ensemble};
+use crate::servers::launch::{Plan, fresh_dir};
+use crate::servers::variant::{System, Variant, file_name, rotation};
+use crate::units::duration;
+use anyhow::{Context, Result};
+use itertools::Itertools;
+use loadgen_driver::engine::{Failure, Stop};
+use ringkeeper_protocol::text::PRODUCT;
+use serde_json::Value;
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+/// The load of the initial warm-up: saturating, on the paths of reads and writes, and within ZooKeeper's default of 60
+/// connections.
+const WARM_UP: &str =
+    "-c 48 -d 16 --mix set=50,get=40,create=4,delete=6 --prefix /loadgen-warm-up --keys 1000 -w 0s -t 100ms --cleanup";
+
+pub struct ComparisonRun<'a> {
+    pub args: &'a CompareArgs,
+    pub definition: &'a Definition,
+    pub stop: &'a Stop,
+    pub found: CompareResults,
+    pub progress: Progress,
+    /// Use of the machine during all runs.
+    pub cpu_use: CpuUse,
+}
+
+impl ComparisonRun<'_> {
+    pub fn repetitions(&mut self) -> Result<()> {
+        let (Definition { repetitions, variants, .. }, began) = (self.definition, Instant::now());
+        while self.found.repetitions < *repetitions || self.adds_repetition(began.elapsed()) {
+            self.found.repetitions += 1;
+            for disk in self.definition.disks() {
+                for variant in rotation(variants.len(), self.found.repetitions, *repetitions) {
+                    self.measure(self.found.repetitions, variant, disk)?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Plans another repetition if `--until-decided` needs one, and it should end within the time limit.
+    fn adds_repetition(&mut self, elapsed: Duration) -> bool {
+        let Some(limit) = self.args.until_decided else { return false };
+        let (conclusions, done) =
+            (conclusions::conclude(&mut self.found.cells, self.definition), self.found.repetitions);
+        let undecided = conclusions.undecided;
+        if conclusions.comparisons.is_empty() || undecided == 0 && done >= verdict::FEWEST_TO_STOP {
+            return false;
+        }
+        let has_time = elapsed + elapsed / done <= limit;
+        let next = if has_time { "adding one" } else { "the time limit is reached" };
+        self.say(&format!("undecided comparisons after repetition {done}: {undecided}; {next}"));
+        self.progress.add_repetition(self.definition.disks().len());
+        has_time
+    }
+
+    /// Starts one variant, and measures it under all workloads of one disk.
+    fn measure(&mut self, repetition: u32, at: usize, disk: Option<u64>) -> Result<()> {
+        let definition = self.definition;
+        let variant = &definition.on_disk(at, disk);
+        self.progress.begin();
+        let on_disk = disk.map_or_else(String::new, |us| format!("-fsync-{us}us"));
+        let name = format!("{}{on_disk}-{repetition}", file_name(&variant.name));
+        ensemble::check_vacant(variant)?;
+        let dir = fresh_dir(&self.args.dir, &name)?;
+        let log = self.args.output.join("logs").join(&name);
+        let plan = Plan::new(variant, variant.servers(definition.servers), &dir, &log)?;
+        let ensemble = Ensemble::start(variant, plan, definition.credentials_for(variant), self.stop)?;
+        let times = self.identify(variant, &ensemble);
+        let mut is_cold = true;
+        let workloads = definition.workloads.iter().enumerate().filter(|(_, workload)| workload.sync_delay_us == disk);
+        for (number, (load, workload)) in workloads.enumerate() {
+            let cell = at * definition.workloads.len() + load;
+            // A fault restarts servers in every round, so only the first round can find them all warm. Ringkeeper needs no
+            // more than the warm-up that `run` does itself.
+            let is_needed =
+                (number == 0 || !workload.breaks) && (times == WarmUpTimes::OTHER || workload.command != "run");
+            if definition.steady_warmup && is_cold && is_needed {
+                is_cold = !self.warm_up(&ensemble, cell, repetition, times.initial)?;
+            }
+            if number == 0 {
+                self.progress.done((at, None));
+            }
+            let minimum = definition.steady_warmup.then_some(if is_cold { times.initial } else { times.each });
+            self.say(&format!("{} repetition {repetition}: {}: {}", self.progress.mark(), variant.name, workload.name));
+            self.progress.begin();
+            let name = format!("{}-{}-{repetition}", file_name(&variant.name), file_name(&workload.name));
+            let outcome = self.run(&ensemble, workload, ("runs", &name), repetition, minimum)?;
+            self.progress.done((at, Some(load)));
+            self.take(cell, repetition, outcome)?;
+            is_cold = workload.breaks || is_cold && workload.command != "run";
+        }
+        Ok(())
+    }
+
+    /// Notes the servers' version and hosts. Returns the warm-up that they need.
+    fn identify(&mut self, variant: &Variant, ensemble: &Ensemble<'_>) -> WarmUpTimes {
+        let version = ensemble.version();
+        let mut is_ringkeeper = matches!(variant.system, System::Ringkeeper { .. });
+        if let System::Command(_) = variant.system {
+            self.found.hosts.insert(variant.name.clone(), ensemble.hosts());
+            is_ringkeeper = version.as_ref().is_some_and(|version| version.contains(PRODUCT));
+        }
+        self.found.versions.extend(version.map(|version| (variant.name.clone(), version)));
+        if is_ringkeeper { WarmUpTimes::RINGKEEPER } else { WarmUpTimes::OTHER }
+    }
+
+    /// Warms freshly started servers up with a mixed load, before the workload of `cell`. Returns false if the load failed.
+    fn warm_up(&mut self, ensemble: &Ensemble<'_>, cell: usize, repetition: u32, minimum: Duration) -> Result<bool> {
+        let (variant, before) = (self.found.cells[cell].label.clone(), &self.found.cells[cell].workload);
+        let at_least = duration(minimum.as_nanos() as f64);
+        self.say(&format!("{} warming up {variant}, for at least {at_least}", self.progress.mark()));
+        let name = format!("{}-warm-up-for-{}-{repetition}", file_name(&variant), file_name(before));
+        let workload = WorkloadFile::of_flag("run", WARM_UP).expand(&[])?.remove(0);
+        match self.run(ensemble, &workload, ("logs", &name), repetition, Some(minimum))? {
+            Outcome::Measured(mut result) => {
+                let warnings = result["warnings"].as_array().into_iter().flatten().filter_map(Value::as_str);
+                self.found.cells[cell].warnings.extend(warnings.map(str::to_owned));
+                self.found.warm_ups.push(InitialWarmUp { variant, repetition, result: result["warm_up"].take() });
+                Ok(true)
+            }
+            Outcome::Failed(why) => {
+                self.found.cells[cell].warnings.push(format!("the initial warm-up failed: {why}"));
+                Ok(false)
+            }
+            Outcome::Interrupted => Err(Failure::Interrupted.into()),
+        }
+    }
+
+    /// Runs a workload, whose files get `name` in `folder` of the output.
+    fn run(
+        &mut self,
+        ensemble: &Ensemble<'_>,
+        workload: &Workload,
+        (folder, name): (&str, &str),
+        repetition: u32,
+        steady_warmup: Option<Duration>,
+    ) -> Result<Outcome> {
+        if self.stop.is_set() {
+            return Ok(Outcome::Interrupted);
+        }
+        if let Err(error) = ensemble.check() {
+            return Ok(Outcome::Failed(format!("{error:#}")));
+        }
+        // `with_extension` would take a dot in the name for the beginning of an extension.
+        let path = self.args.output.join(folder).join(name.replace('.', "_"));
+        let (json, hdr_log) = (path.with_extension("json"), path.with_extension("hlog"));
+        let setting = Setting {
+            addresses: ensemble.addresses(),
+            pids: &ensemble.pids(),
+            metrics: &ensemble.metrics(),
+            steady_warmup,
+            json: as_text(&json)?,
+            hdr_log: as_text(&hdr_log)?,
+            seed: repetition,
+        };
+        let before = CpuUse::read(setting.pids);
+        let outcome = child::run(workload, &setting, &ensemble.credentials, &path, self.stop);
+        self.cpu_use.add(before, CpuUse::read(setting.pids));
+        outcome
+    }
+
+    fn take(&mut self, cell: usize, repetition: u32, outcome: Outcome) -> Result<()> {
+        let cell = &mut self.found.cells[cell];
+        match outcome {
+            Outcome::Measured(result) => {
+                let show =
+                    |metric: &Metric| Some(format!("{} {}", metric.label, metric.unit.show(metric.of(&result)?)));
+                let shown = metric::of_command(cell.command)
+                    .iter()
+                    .filter(|metric| metric.is_headline)
+                    .filter_map(show)
+                    .join(", ");
+                cell.add(repetition, result);
+                self.say(&format!("    {shown}"));
+            }
+            Outcome::Failed(why) => {
+                cell.failures.push(why.clone());
+                self.say(&format!("    failed: {why}"));
+            }
+            Outcome::Interrupted => return Err(Failure::Interrupted.into()),
+        }
+        Ok(())
+    }
+
+    fn say(&self, line: &str) {
+        if !self.args.quiet {
+            eprintln!("{line}");
+        }
+    }
+
+    /// Draws the conclusions from the completed cells.
+    pub fn conclude(self, ended: Result<()>, floor: Result<Option<probe::ProbeResults>>) -> Result<CompareResults> {
+        let interrupted = self.stop.is_set();
+        let mut found = self.found;
+        found.warnings = contention::warnings(&self.cpu_use, &found.cells, self.definition, &self.args.dir);
+        found.conclusions = conclusions::conclude(&mut found.cells, self.definition);
+        let measured = found.cells.iter().any(|cell| !cell.repetitions.is_empty());
+        match ended {
+            Err(error) if !measured => return Err(error),
+            // The interrupt is the cause of this error.
+            Err(_) if interrupted => {}
+            Err(error) => found.failures.push(format!("{error:#}")),
+            Ok(()) => {}
+        }
+        match floor {
+            Ok(floor) => found.floor = floor,
+            Err(error) => found.failures.push(format!("cannot measure the machine's baseline latencies: {error:#}")),
+        }
+        let failed = !found.failures.is_empty() || found.cells.iter().any(|cell| !cell.failures.is_empty());
+        let is_reliable = found.warnings.is_empty() && !failed && !interrupted && found.repetitions > 1;
+        found.advice = advice::advise(&found.cells, self.definition, is_reliable);
+        found.status = match (interrupted, failed) {
+            (true, _) => Status::Interrupted,
+            (false, true) => Status::Failed,
+            (false, false) => Status::Complete,
+        };
+        Ok(found)
+    }
+}
+
+fn as_text(path: &Path) -> Result<&str> {
+    path.to_str().context("the name of the output directory must be valid UTF-8")
+}

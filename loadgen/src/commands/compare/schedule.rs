@@ -1,0 +1,140 @@
+//! The timing of a comparison: warm-up times, the estimate of the remaining time, and the output of `--plan`.
+
+use super::definition::Definition;
+use crate::servers::variant::System;
+use std::collections::BTreeMap;
+use std::fmt::Write as _;
+use std::time::{Duration, Instant};
+
+/// Minimum times of `--steady-warmup`.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct WarmUpTimes {
+    /// After the start of the servers.
+    pub initial: Duration,
+    /// Before each workload.
+    pub each: Duration,
+}
+
+impl WarmUpTimes {
+    /// Native code only needs its caches and buffers filled.
+    pub const RINGKEEPER: WarmUpTimes =
+        WarmUpTimes { initial: Duration::from_millis(600), each: Duration::from_millis(600) };
+    /// A JVM compiles in steps, with plateaus between them that a shorter warm-up would take for the end.
+    pub const OTHER: WarmUpTimes = WarmUpTimes { initial: Duration::from_secs(30), each: Duration::from_secs(5) };
+}
+
+/// Estimated time to start and end an ensemble.
+const TURNAROUND: Duration = Duration::from_millis(300);
+
+/// A part of the work: a workload of a variant, or (without one) its start and end.
+type Part = (usize, Option<usize>);
+
+/// Duration of each part, and its remaining repetitions.
+#[derive(Debug)]
+pub struct Progress {
+    parts: BTreeMap<Part, (Duration, u32)>,
+    repetitions: u32,
+    since: Instant,
+}
+
+impl Progress {
+    pub fn new(definition: &Definition) -> Progress {
+        let (mut parts, repetitions) = (BTreeMap::new(), definition.repetitions);
+        for (variant, system) in definition.variants.iter().map(|variant| &variant.system).enumerate() {
+            let is_jvm = matches!(system, System::ZooKeeper { .. });
+            let times = if is_jvm { WarmUpTimes::OTHER } else { WarmUpTimes::RINGKEEPER };
+            let warm_up = |time: Duration, applies: bool| time * u32::from(applies && definition.steady_warmup);
+            let starts = repetitions * definition.disks().len() as u32;
+            parts.insert((variant, None), (TURNAROUND + warm_up(times.initial, is_jvm), starts));
+            for (at, workload) in definition.workloads.iter().enumerate() {
+                parts.insert(
+                    (variant, Some(at)),
+                    (workload.planned + warm_up(times.each, workload.command == "run"), repetitions),
+                );
+            }
+        }
+        Progress { parts, repetitions, since: Instant::now() }
+    }
+
+    pub fn begin(&mut self) {
+        self.since = Instant::now();
+    }
+
+    pub fn done(&mut self, part: Part) {
+        if let Some((time, left)) = self.parts.get_mut(&part) {
+            (*time, *left) = (self.since.elapsed(), left.saturating_sub(1));
+        }
+    }
+
+    /// Plans one more repetition, after all others are done.
+    pub fn add_repetition(&mut self, starts_each: usize) {
+        self.repetitions += 1;
+        for ((_, workload), (_, left)) in &mut self.parts {
+            *left = if workload.is_some() { 1 } else { starts_each as u32 };
+        }
+    }
+
+    /// Estimates the remaining time.
+    pub fn remaining(&self) -> Duration {
+        self.parts.values().map(|(time, left)| *time * *left).sum()
+    }
+
+    /// Returns the progress in brackets: the current measurement, the number of all, the remaining time.
+    pub fn mark(&self) -> String {
+        let workloads = || self.parts.iter().filter(|((_, workload), _)| workload.is_some());
+        let all = workloads().count() as u32 * self.repetitions;
+        let left: u32 = workloads().map(|(_, (_, left))| left).sum();
+        format!("[{}/{all}, {} left]", all - left + 1, rough(self.remaining()))
+    }
+}
+
+/// Formats an estimated time, without false precision.
+pub fn rough(time: Duration) -> String {
+    match time.as_secs() {
+        seconds if seconds < 90 => format!("{seconds} s"),
+        seconds => format!("{} min", (seconds + 30) / 60),
+    }
+}
+
+pub fn plan(definition: &Definition) -> String {
+    let Definition { title, repetitions, variants, servers, .. } = definition;
+    let (variants, time) = (variants.len(), rough(Progress::new(definition).remaining()));
+    let mut text = format!("{title}\n\n{repetitions} repetitions of {variants} variants with {servers} servers each; ");
+    let _ = writeln!(text, "estimated total time: {time}");
+    text.push_str(
+        "\nIn each repetition, each variant is started, runs all workloads, and is stopped, in rotating order:\n",
+    );
+    for variant in &definition.variants {
+        let _ = writeln!(text, "  {}  {}", variant.name, variant.settings.line());
+    }
+    text.push_str("\nWorkloads:\n");
+    for workload in &definition.workloads {
+        let _ = writeln!(text, "  {}: {} {}", workload.name, workload.command, workload.options.join(" "));
+    }
+    text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn remaining_time_is_rounded() {
+        assert_eq!(
+            [0, 89, 90, 149, 150].map(|s| rough(Duration::from_secs(s))),
+            ["0 s", "89 s", "2 min", "2 min", "3 min"]
+        );
+    }
+
+    #[test]
+    fn time_estimate_prefers_measured_durations_to_planned_ones() {
+        let parts = BTreeMap::from([((0, None), (TURNAROUND, 2)), ((0, Some(0)), (Duration::from_secs(100), 2))]);
+        let mut progress = Progress { parts, repetitions: 2, since: Instant::now() };
+        assert_eq!(progress.remaining(), 2 * TURNAROUND + Duration::from_secs(200));
+        assert_eq!(progress.mark(), "[1/2, 3 min left]");
+        progress.begin();
+        progress.done((0, Some(0)));
+        assert!(progress.remaining() < Duration::from_secs(100), "it took no time at all");
+        assert!(progress.mark().starts_with("[2/2, "), "{}", progress.mark());
+    }
+}

@@ -1,0 +1,50 @@
+//! Describes the setup of a comparison, for its Markdown report.
+
+use super::definition::Definition;
+use super::results::CompareResults;
+use crate::commands::probe;
+use crate::machine::environment::Environment;
+use crate::reports::markup::Format::Markdown;
+use crate::servers::variant::{System, Variant};
+use crate::units::bytes;
+use itertools::Itertools;
+use ringkeeper_connect::redact;
+
+pub fn setup(definition: &Definition, found: &CompareResults, environment: &Environment) -> String {
+    let Environment { cpu, cores, kernel, loadgen, .. } = environment;
+    let (repetitions, memory) = (found.repetitions, bytes(environment.memory_bytes as f64));
+    let warm_up = if definition.steady_warmup { "until steady" } else { "only as configured in the workloads" };
+    let mut facts = vec![
+        format!("{repetitions} repetitions in rotating order; warm-up {warm_up}."),
+        format!("loadgen {loadgen} ran on: {cpu}, {cores} cores, {memory}, kernel {kernel}."),
+    ];
+    if let (Some(floor), Some(directory)) = (&found.floor, &environment.data_directory) {
+        let (directory, mount) =
+            (directory.display(), environment.file_system.as_deref().unwrap_or("unknown file system"));
+        facts.push(format!(
+            "Data directory: {directory} ({mount}). Baseline without a server: {}.",
+            probe::floor(floor)
+        ));
+    }
+    facts.extend(
+        definition.workloads.iter().map(|load| format!("{}: {} {}", load.name, load.command, load.options.join(" "))),
+    );
+    let row = |variant: &Variant| {
+        let jvm = if let System::ZooKeeper { jvm, .. } = &variant.system {
+            jvm.iter().map(|flag| redact(flag)).join(" ")
+        } else {
+            String::new()
+        };
+        let place = match found.hosts.get(&variant.name) {
+            Some(hosts) if hosts.is_empty() => "started by a command".into(),
+            Some(hosts) => format!("on {}", hosts.join(", ")),
+            None => "on loadgen's machine".into(),
+        };
+        let version = found.versions.get(&variant.name).cloned().unwrap_or_default();
+        let settings = format!("{} {jvm}", variant.settings.line()).trim().to_owned();
+        vec![variant.name.clone(), version, settings, format!("{} {place}", variant.servers(definition.servers))]
+    };
+    let (head, rows) =
+        (["variant", "version", "settings", "servers"].map(String::from), definition.variants.iter().map(row));
+    Markdown.part(false, "Setup", &(Markdown.list(&facts) + &Markdown.table("", &head, &rows.collect::<Vec<_>>())))
+}

@@ -1,0 +1,269 @@
+//! The results of `distance`, for each run and over all runs, and their metrics for `--fail-if`.
+
+use crate::results::metric::{Metric, Unit};
+use crate::results::spread::Spread;
+use crate::results::status::Status;
+use crate::results::threshold::Metrics;
+use loadgen_driver::times::Times;
+use serde::Serialize;
+use std::collections::BTreeMap;
+
+#[derive(Clone, Debug, Default, Serialize)]
+pub struct System {
+    pub name: String,
+    pub version: String,
+    #[serde(rename = "places")]
+    pub regions: Vec<RegionSpread>,
+    pub runs: Vec<RunResult>,
+}
+
+/// Latencies of the clients at a region, over all runs.
+#[derive(Clone, Debug, Serialize)]
+pub struct RegionSpread {
+    #[serde(rename = "place")]
+    pub region: String,
+    /// Runs in which this region had the leader.
+    pub led: usize,
+    pub round_trip_ms: Option<Spread>,
+    pub writes_p50_ms: Option<Spread>,
+    pub writes_p99_ms: Option<Spread>,
+    pub write_round_trips: Option<Spread>,
+    pub reads_p50_ms: Option<Spread>,
+    pub reads_p99_ms: Option<Spread>,
+}
+
+impl System {
+    pub fn new(name: &str) -> System {
+        System { name: name.to_owned(), ..System::default() }
+    }
+
+    pub fn add(&mut self, result: RunResult, version: String) {
+        self.version = version;
+        self.runs.push(result);
+        let regions = self.runs[0].regions.iter().enumerate();
+        self.regions = regions.map(|(at, first)| self.region(at, &first.region)).collect();
+    }
+
+    fn region(&self, at: usize, name: &str) -> RegionSpread {
+        let regions = || self.runs.iter().map(|run| &run.regions[at]);
+        let of = |metric: fn(&RegionResult) -> Option<f64>| Spread::of(regions().filter_map(metric));
+        RegionSpread {
+            region: name.to_owned(),
+            led: self.runs.iter().filter(|run| run.leader == name).count(),
+            round_trip_ms: of(|region| Some(region.round_trip_ms)),
+            writes_p50_ms: of(|region| Some(region.writes_us.percentiles()?.p50 / 1e3)),
+            writes_p99_ms: of(|region| Some(region.writes_us.percentiles()?.p99 / 1e3)),
+            write_round_trips: of(|region| region.write_round_trips),
+            reads_p50_ms: of(|region| Some(region.reads_us.percentiles()?.p50 / 1e3)),
+            reads_p99_ms: of(|region| Some(region.reads_us.percentiles()?.p99 / 1e3)),
+        }
+    }
+
+    pub fn cuts(&self, of_leader: bool) -> Vec<&Partition> {
+        self.runs.iter().flat_map(|run| &run.cuts).filter(|cut| cut.led == of_leader).collect()
+    }
+}
+
+/// Ratio of the medians of two systems.
+#[derive(Clone, Debug, Serialize)]
+pub struct Ratio {
+    pub system: String,
+    pub to: String,
+    #[serde(rename = "place")]
+    pub region: String,
+    pub writes_p50: f64,
+    pub writes_p99: f64,
+    pub reads_p50: f64,
+}
+
+#[derive(Clone, Debug, Serialize)]
+pub struct DistanceResults {
+    pub status: Status,
+    pub failures: Vec<String>,
+    pub systems: Vec<System>,
+    /// Ratios of the first system to each other one.
+    pub ratios: Vec<Ratio>,
+}
+
+impl DistanceResults {
+    pub fn new(systems: Vec<System>, failures: Vec<String>, interrupted: bool) -> DistanceResults {
+        let ratios = systems.iter().skip(1).flat_map(|other| ratios(&systems[0], other)).collect();
+        DistanceResults { status: Status::of(&failures, interrupted), failures, systems, ratios }
+    }
+
+    /// Returns the latencies of all runs together, with their names.
+    pub fn latencies(&self) -> Vec<(String, Times)> {
+        let mut series = Vec::new();
+        for system in &self.systems {
+            for (at, region) in system.regions.iter().enumerate() {
+                for (kind, of) in [("writes", writes as fn(&RegionResult) -> &Times), ("reads", reads)] {
+                    let mut times = Times::default();
+                    system.runs.iter().for_each(|run| times.add(of(&run.regions[at])));
+                    // A tag of the log has neither blanks nor commas.
+                    series.push((format!("{}.{}.{kind}", system.name, region.region).replace([' ', ','], "-"), times));
+                }
+            }
+        }
+        series
+    }
+}
+
+fn writes(region: &RegionResult) -> &Times {
+    &region.writes_us
+}
+
+fn reads(region: &RegionResult) -> &Times {
+    &region.reads_us
+}
+
+fn ratios(first: &System, other: &System) -> Vec<Ratio> {
+    let pairs = first.regions.iter().zip(&other.regions);
+    let ratio = |one: Option<Spread>, to: Option<Spread>| Some(one?.median / to?.median);
+    let of = |(one, to): (&RegionSpread, &RegionSpread)| {
+        Some(Ratio {
+            system: first.name.clone(),
+            to: other.name.clone(),
+            region: one.region.clone(),
+            writes_p50: ratio(one.writes_p50_ms, to.writes_p50_ms)?,
+            writes_p99: ratio(one.writes_p99_ms, to.writes_p99_ms)?,
+            reads_p50: ratio(one.reads_p50_ms, to.reads_p50_ms)?,
+        })
+    };
+    pairs.filter_map(of).collect()
+}
+
+impl Metrics for DistanceResults {
+    fn metrics() -> Vec<Metric> {
+        // The worst value of the first system.
+        let of_runs = |key, path: &str, unit| Metric::new(key, &format!("/systems/0/runs/*/{path}"), unit);
+        let mut metrics = vec![
+            of_runs("without-leader", "cuts/*/led=true/others_without_write_ms", Unit::MILLIS),
+            of_runs("without-follower", "cuts/*/led=false/others_without_write_ms", Unit::MILLIS),
+            of_runs("back", "cuts/*/back_ms", Unit::MILLIS),
+            of_runs("round-trips", "places/*/write_round_trips", Unit::Plain),
+            of_runs("leader-changes", "leader_changes", Unit::Count),
+            of_runs("lost", "cuts/*/connections_lost", Unit::Count),
+            of_runs("expired", "cuts/*/sessions_expired", Unit::Count),
+        ];
+        metrics.extend(Metric::latencies(&[
+            ("writes", "/systems/0/runs/*/places/*/writes_us"),
+            ("reads", "/systems/0/runs/*/places/*/reads_us"),
+        ]));
+        metrics
+    }
+}
+
+/// Results of one run of a system.
+#[derive(Clone, Debug, Serialize)]
+pub struct RunResult {
+    /// The region that led while nothing was cut off.
+    pub leader: String,
+    /// Changes of the leader during the undisturbed load.
+    pub leader_changes: i64,
+    #[serde(rename = "places")]
+    pub regions: Vec<RegionResult>,
+    pub cuts: Vec<Partition>,
+    /// Operations that were answered with an error, from the beginning to the end.
+    pub errors: BTreeMap<String, u64>,
+    /// Reason for missing cuts.
+    pub failure: Option<String>,
+}
+
+#[derive(Clone, Debug, Serialize)]
+pub struct RegionResult {
+    #[serde(rename = "place")]
+    pub region: String,
+    /// Round trip to the leader; at the leader's region, to the nearest quorum.
+    pub round_trip_ms: f64,
+    pub writes_us: Times,
+    /// Median write latency as a multiple of the round trip; `None` if there is no distance.
+    pub write_round_trips: Option<f64>,
+    pub reads_us: Times,
+}
+
+/// Cut of a region from all others, and its return.
+#[derive(Clone, Debug, Serialize)]
+pub struct Partition {
+    #[serde(rename = "place")]
+    pub region: String,
+    /// The region had the leader.
+    pub led: bool,
+    pub lasted_ms: f64,
+    /// The longest time in which no client of any other region had a write answered.
+    pub others_without_write_ms: f64,
+    /// Time in which clients at that region could read their server's state.
+    pub reads_for_ms: f64,
+    /// Connections that clients at that region lost, and sessions that they found expired.
+    pub connections_lost: usize,
+    pub sessions_expired: usize,
+    /// Time from the end of the cut until a client at that region had a write answered: its server is up to date then.
+    pub back_ms: f64,
+    /// The region that led afterwards.
+    pub leader_afterwards: String,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn region(name: &str, write_ms: u64) -> RegionResult {
+        let mut times = [Times::default(), Times::default()];
+        times[0].record(write_ms * 1_000_000);
+        times[1].record(100_000);
+        let [writes_us, reads_us] = times;
+        let write_round_trips = Some(write_ms as f64 / 80.0);
+        RegionResult { region: name.into(), round_trip_ms: 80.0, writes_us, write_round_trips, reads_us }
+    }
+
+    fn result(write_ms: u64) -> RunResult {
+        let cut = |led: bool| Partition {
+            region: if led { "us" } else { "eu" }.into(),
+            led,
+            lasted_ms: 3_000.0,
+            others_without_write_ms: if led { 500.0 } else { 20.0 },
+            reads_for_ms: 2_990.0,
+            connections_lost: usize::from(led),
+            sessions_expired: 0,
+            back_ms: 300.0,
+            leader_afterwards: "eu".into(),
+        };
+        let regions = vec![region("eu", write_ms), region("us", 80)];
+        RunResult {
+            leader: "us".into(),
+            leader_changes: 0,
+            regions,
+            cuts: vec![cut(true), cut(false)],
+            errors: BTreeMap::new(),
+            failure: None,
+        }
+    }
+
+    fn found() -> DistanceResults {
+        let mut systems = ["ours", "theirs"].map(System::new);
+        [80, 120, 88].into_iter().for_each(|ms| systems[0].add(result(ms), "1".into()));
+        systems[1].add(result(176), "2".into());
+        DistanceResults::new(systems.into(), Vec::new(), false)
+    }
+
+    #[test]
+    fn runs_are_summarized_as_medians_ranges_and_ratios() {
+        let found = found();
+        let writes = found.systems[0].regions[0].writes_p50_ms.unwrap();
+        let near = |value: f64, to: f64| (value - to).abs() < to / 500.0;
+        assert!(near(writes.median, 88.0) && near(writes.min, 80.0) && near(writes.max, 120.0), "{writes:?}");
+        assert_eq!(found.systems[0].regions.iter().map(|region| region.led).collect::<Vec<_>>(), [0, 3]);
+        let ratios: Vec<_> = found.ratios.iter().map(|ratio| (ratio.region.as_str(), ratio.writes_p50)).collect();
+        assert!(ratios[0].0 == "eu" && near(ratios[0].1, 0.5) && near(ratios[1].1, 1.0), "{ratios:?}");
+        assert_eq!(found.latencies().iter().map(|(_, times)| times.0.len()).sum::<u64>(), 3 * 4 + 4);
+    }
+
+    #[test]
+    fn thresholds_use_the_worst_result_of_the_first_system() {
+        let found = found();
+        let (result, metrics) = (serde_json::to_value(found).unwrap(), DistanceResults::metrics());
+        let metric = |name: &str| metrics.iter().find(|metric| metric.key == name).unwrap().of(&result).unwrap();
+        assert_eq!((metric("round-trips"), metric("leader-changes"), metric("lost")), (1.5, 0.0, 1.0));
+        assert_eq!((metric("without-leader"), metric("without-follower")), (500.0, 20.0));
+        assert!((metric("writes.p99") - 120e3).abs() < 1e3);
+    }
+}

@@ -1,0 +1,290 @@
+//! One run of a system: servers at all regions with their clients, an undisturbed load, and two cuts.
+
+use super::args::DistanceArgs;
+use super::clients::{Clients, PREFIX, node};
+use super::network::{LinkProperties, Network, Routes};
+use super::packets::{self, Device};
+use super::results::{Partition, RegionResult, RunResult};
+use super::topology::Topology;
+use crate::arguments::credentials::Credentials;
+use crate::arguments::server_list::{self, Server, number};
+use crate::arguments::target::TargetArgs;
+use crate::faults::task::outcome;
+use crate::measurement::prepare::Bench;
+use crate::measurement::scheduled::{Observations, Sample};
+use crate::measurement::setup::check_interrupt;
+use crate::servers::ensemble::Ensemble;
+use crate::servers::launch::{Plan, fresh_dir};
+use crate::servers::role::await_leader;
+use crate::servers::variant::{Variant, file_name};
+use anyhow::{Result, bail};
+use loadgen_driver::engine::{Clock, Nanos, OpKind, SECOND, Stop, millis, nanos};
+use loadgen_driver::keyspace::KeySpace;
+use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
+use std::ops::Range;
+use std::time::Duration;
+
+/// Load between two disturbances.
+const SETTLED: Duration = Duration::from_millis(500);
+
+/// Runs a system once. Returns the results and the system's version.
+pub fn run(
+    args: &DistanceArgs,
+    topology: &Topology,
+    variant: &Variant,
+    repetition: u32,
+    stop: &Stop,
+) -> Result<(RunResult, String)> {
+    let (clock, regions) = (Clock::start(), topology.regions.len());
+    let name = format!("{}-{repetition}", file_name(&variant.name));
+    let dir = fresh_dir(&args.dir, &name)?;
+    let log = args.logs.as_ref().unwrap_or(&dir).join(&name);
+    let properties = LinkProperties { topology: topology.clone(), jitter: args.jitter.clone(), loss: args.loss };
+    let (plan, network) = if args.packets {
+        let device = Device::open()?;
+        let address = |from, to| if from == to { packets::OWN } else { packets::address(from, to) };
+        let plan = Plan::wired(variant, regions, &dir, &log, |from, to, port| Ok((address(from, to), port).into()))?;
+        (plan, device.carry(properties, clock, u64::from(repetition))?)
+    } else {
+        let mut routes = Routes::default();
+        let plan = Plan::wired(variant, regions, &dir, &log, |from, to, port| {
+            let entrance = if from == to { port } else { routes.add(from, to, port)? };
+            Ok((Ipv4Addr::LOCALHOST, entrance).into())
+        })?;
+        (plan, Network::open(routes, properties, clock, u64::from(repetition))?)
+    };
+    let ensemble = Ensemble::start(variant, plan, Credentials::default(), stop)?;
+    let servers: Result<Vec<Server>, String> = ensemble.addresses().iter().map(|address| address.parse()).collect();
+    let servers = number(&servers.map_err(anyhow::Error::msg)?);
+    let version = ensemble.version().unwrap_or_default();
+    let leader = await_leader(&servers, args.timeout, stop)?;
+    make_nodes(args, &servers, clock, stop)?;
+    let clients = Clients::new(server_list::addresses(&servers), args.session_timeout, clock)?;
+    let mut experiment = Experiment { args, topology, servers, network, clients, clock, stop };
+    let result = experiment.run(leader)?;
+    // Errors of a session that is being given up do not count.
+    let _ = experiment.clients.pool.close(SECOND);
+    Ok((result, version))
+}
+
+/// Makes the nodes that clients write and read, and waits until all servers have them.
+fn make_nodes(args: &DistanceArgs, servers: &[Server], clock: Clock, stop: &Stop) -> Result<()> {
+    let addresses = server_list::addresses(servers);
+    let target = TargetArgs::new(&addresses, Credentials::default(), args.session_timeout, args.timeout);
+    let keys = KeySpace::new(PREFIX, 1, 1)?;
+    let bench = Bench { target: &target, servers: &addresses, keys: &keys, clock, quiet: true };
+    bench.prepare(stop, |tree| {
+        tree.make_prefix()?;
+        tree.make(&(0..servers.len()).map(node).collect::<Vec<_>>())?;
+        tree.sync(PREFIX)
+    })?;
+    Ok(())
+}
+
+struct Experiment<'a> {
+    args: &'a DistanceArgs,
+    topology: &'a Topology,
+    servers: Vec<Server>,
+    network: Network,
+    clients: Clients,
+    clock: Clock,
+    stop: &'a Stop,
+}
+
+impl Experiment<'_> {
+    fn run(&mut self, leader: usize) -> Result<RunResult> {
+        self.clients.pool.connect_all(nanos(self.args.timeout), usize::MAX, self.stop, |_| {})?;
+        self.clients.begin_load(self.args.rate);
+        self.work_for(self.args.warmup)?;
+        // Without a warm-up there may be no answer yet, and so no epoch.
+        let deadline = self.clock.now() + nanos(self.args.timeout);
+        self.clients.work_until(deadline, self.stop, |observations, _| observations.epoch > 0)?;
+        let (from, epoch) = (self.clock.now(), self.clients.pool.observations.epoch);
+        self.work_for(self.args.duration)?;
+        let measured = from..self.clock.now();
+        self.settle()?;
+        let regions = (0..self.topology.regions.len()).map(|region| self.region_result(region, leader, &measured));
+        let (regions, leader_changes) = (regions.collect(), self.clients.pool.observations.epoch - epoch);
+        let leader = self.name(leader);
+        let mut result =
+            RunResult { leader, leader_changes, regions, cuts: Vec::new(), errors: BTreeMap::new(), failure: None };
+        let cuts = [true, false].into_iter().filter(|_| !self.args.cut.is_zero());
+        for cut in cuts.map(|of_leader| self.cut_off(of_leader)) {
+            match cut {
+                Ok(cut) => result.cuts.push(cut),
+                Err(error) => {
+                    // Earlier measurements stay valid.
+                    result.failure = (!self.stop.is_set()).then(|| format!("{error:#}"));
+                    break;
+                }
+            }
+        }
+        result.errors.clone_from(&self.clients.pool.observations.errors);
+        Ok(result)
+    }
+
+    fn name(&self, region: usize) -> String {
+        self.topology.regions[region].clone()
+    }
+
+    fn work_for(&mut self, time: Duration) -> Result<()> {
+        let deadline = self.clock.now() + nanos(time);
+        self.clients.work_until(deadline, self.stop, |_, _| false)?;
+        Ok(check_interrupt(self.stop)?)
+    }
+
+    /// Continues the load until all operations that are due by now are answered, and a little longer.
+    fn settle(&mut self) -> Result<()> {
+        let (now, regions, timeout) = (self.clock.now(), 0..self.topology.regions.len(), self.args.timeout);
+        let answered = self.clients.work_until(now + nanos(timeout), self.stop, |observations, _| {
+            regions
+                .clone()
+                .all(|region| [OpKind::Set, OpKind::Get].iter().all(|kind| observations.has_answer(region, *kind, now)))
+        })?;
+        check_interrupt(self.stop)?;
+        if !answered {
+            bail!(
+                "not all clients received a response within {} s, although there was no network partition",
+                timeout.as_secs()
+            );
+        }
+        self.work_for(SETTLED)
+    }
+
+    fn region_result(&self, region: usize, leader: usize, period: &Range<Nanos>) -> RegionResult {
+        let observations = &self.clients.pool.observations;
+        let times =
+            |kind| observations.latencies(|of| (of.group, of.kind) == (region, kind) && period.contains(&of.intended));
+        let round_trip =
+            if region == leader { self.topology.to_quorum(leader) } else { self.topology.round_trip(region, leader) };
+        let (writes_us, reads_us) = (times(OpKind::Set), times(OpKind::Get));
+        let write_round_trips =
+            writes_us.percentiles().filter(|_| round_trip > 0).map(|found| found.p50 * 1e3 / round_trip as f64);
+        RegionResult {
+            region: self.name(region),
+            round_trip_ms: millis(round_trip),
+            writes_us,
+            write_round_trips,
+            reads_us,
+        }
+    }
+
+    /// Returns the leader. The clients continue meanwhile.
+    fn leader(&mut self) -> Result<usize> {
+        let (servers, timeout, stop) = (self.servers.clone(), self.args.timeout, self.stop.clone());
+        let asked = std::thread::spawn(move || await_leader(&servers, timeout, &stop));
+        while !asked.is_finished() {
+            let soon = self.clock.now() + SECOND / 100;
+            self.clients.work_until(soon, &Stop::default(), |_, _| false)?;
+        }
+        check_interrupt(self.stop)?;
+        outcome(asked)
+    }
+
+    /// Cuts off the leader's region, or the region nearest to it: then the others need an answer from farther away.
+    fn cut_off(&mut self, of_leader: bool) -> Result<Partition> {
+        let leader = self.leader()?;
+        let region = if of_leader { leader } else { self.topology.nearest(leader) };
+        let (at, timeout) = (self.clock.now(), nanos(self.args.timeout));
+        self.network.cut_off(region)?;
+        let others: Vec<usize> = (0..self.topology.regions.len()).filter(|other| *other != region).collect();
+        let long_enough = at + nanos(self.args.cut);
+        let others_write = self.clients.work_until(at + timeout, self.stop, |observations, now| {
+            now >= long_enough && others.iter().all(|other| observations.has_answer(*other, OpKind::Set, at))
+        })?;
+        let healed = self.clock.now();
+        self.network.heal()?;
+        check_interrupt(self.stop)?;
+        let (name, seconds) = (self.name(region), self.args.timeout.as_secs());
+        if !others_write {
+            bail!("{name} was partitioned, and not all other regions could write within {seconds} s");
+        }
+        let is_back = |observations: &Observations, _| observations.written_at(region, healed).is_some();
+        self.clients.work_until(healed + timeout, self.stop, is_back)?;
+        check_interrupt(self.stop)?;
+        let Some(back) = self.clients.pool.observations.written_at(region, healed) else {
+            bail!("{name} could not write within {seconds} s after its network partition was healed");
+        };
+        self.settle()?;
+        let leader_afterwards = self.leader()?;
+        let observations = &self.clients.pool.observations;
+        let last_read = observations.samples.iter().rev().find(|sample| {
+            (sample.group, sample.kind) == (region, OpKind::Get) && (at..healed).contains(&sample.answered)
+        });
+        let there = |events: &[(usize, Nanos)]| {
+            events.iter().filter(|(whose, when)| *whose == region && (at..back).contains(when)).count()
+        };
+        Ok(Partition {
+            region: name,
+            led: of_leader,
+            lasted_ms: millis(healed - at),
+            others_without_write_ms: millis(longest_gap(&observations.samples, region, at, healed)),
+            reads_for_ms: millis(last_read.map_or(0, |sample| sample.answered - at)),
+            connections_lost: there(&observations.losses),
+            sessions_expired: there(&observations.expired),
+            back_ms: millis(back - healed),
+            leader_afterwards: self.name(leader_afterwards),
+        })
+    }
+}
+
+impl Observations {
+    /// Returns true if an operation at this region that was scheduled after `since` was answered.
+    fn has_answer(&self, region: usize, kind: OpKind, since: Nanos) -> bool {
+        let newest = self.samples.iter().rev().find(|sample| (sample.group, sample.kind) == (region, kind));
+        newest.is_some_and(|sample| sample.intended > since)
+    }
+
+    /// Returns the time of the first write at this region that was answered after `since`.
+    fn written_at(&self, region: usize, since: Nanos) -> Option<Nanos> {
+        let later = self.samples.iter().rev().take_while(|sample| sample.answered > since);
+        let writes = later.filter(|sample| (sample.group, sample.kind) == (region, OpKind::Set));
+        writes.last().map(|sample| sample.answered)
+    }
+}
+
+/// Returns the longest time between two answered writes of the other regions, where the second came during the cut.
+fn longest_gap(samples: &[Sample], cut_off: usize, at: Nanos, healed: Nanos) -> Nanos {
+    let writes = samples.iter().filter(|sample| sample.group != cut_off && sample.kind == OpKind::Set);
+    let answers: Vec<Nanos> = writes.map(|sample| sample.answered).collect();
+    let gaps = answers.windows(2).filter(|pair| (at..=healed).contains(&pair[1]));
+    gaps.map(|pair| pair[1] - pair[0]).max().unwrap_or(healed - at)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn samples(writes: &[(usize, Nanos)]) -> Vec<Sample> {
+        let sample = |(region, answered): &(usize, Nanos)| {
+            let (region, answered) = (*region, *answered);
+            Sample { group: region, kind: OpKind::Set, intended: answered - 5, answered }
+        };
+        writes.iter().map(sample).collect()
+    }
+
+    #[test]
+    fn write_gap_around_a_partition_excludes_the_partitioned_region() {
+        let writes = samples(&[(0, 10), (1, 90), (2, 100), (0, 105), (1, 160), (2, 170), (2, 400)]);
+        assert_eq!(
+            longest_gap(&writes, 0, 101, 200),
+            60,
+            "from the last before the cut; that of place 0 does not count"
+        );
+        assert_eq!(longest_gap(&writes, 1, 101, 200), 65);
+        assert_eq!(longest_gap(&writes, 1, 171, 200), 29, "nothing was written");
+    }
+
+    #[test]
+    fn region_counts_as_written_only_after_a_newer_response() {
+        let observations = Observations { samples: samples(&[(0, 10), (1, 20), (0, 30)]), ..Observations::default() };
+        let has_written = |region, since| observations.has_answer(region, OpKind::Set, since);
+        assert!(has_written(0, 24) && !has_written(0, 25) && !has_written(2, 0));
+        assert!(!observations.has_answer(0, OpKind::Get, 0));
+        assert_eq!(
+            [0, 10, 29, 30].map(|since| observations.written_at(0, since)),
+            [Some(10), Some(30), Some(30), None]
+        );
+    }
+}

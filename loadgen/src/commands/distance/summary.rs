@@ -1,0 +1,113 @@
+//! The text summary of `distance`.
+
+use super::args::DistanceArgs;
+use super::results::{DistanceResults, Partition, Ratio, System};
+use crate::measurement::error_codes::errors;
+use crate::results::spread::Spread;
+use crate::results::summary::ending;
+use crate::units::{count, duration_ms, exact};
+use std::collections::BTreeMap;
+use std::fmt::Write as _;
+
+/// Formats the median, and the range if the runs differ.
+fn format_median(spread: Option<Spread>, show: impl Fn(f64) -> String) -> String {
+    match spread {
+        None => "-".into(),
+        Some(Spread { median, min, max, .. }) if min == max => show(median),
+        Some(Spread { median, min, max, .. }) => format!("{} ({} to {})", show(median), show(min), show(max)),
+    }
+}
+
+pub fn summary(args: &DistanceArgs, found: &DistanceResults) -> String {
+    let (rtt, jitter, loss, rate) =
+        (args.rtt.describe(), &args.jitter.text, exact(args.loss * 100.0), exact(args.rate));
+    let mut text = format!(
+        "round-trip times: {rtt}; jitter {jitter}, {loss}% packet loss; {rate} writes and reads per second offered \
+         in each region"
+    );
+    if args.repetitions > 1 {
+        let _ = write!(text, "; median of {} runs (range)", count(f64::from(args.repetitions)));
+    }
+    text.push('\n');
+    for system in found.systems.iter().filter(|system| !system.runs.is_empty()) {
+        // The date of the build follows the version.
+        let version = system.version.split(',').next().unwrap_or_default();
+        let _ = writeln!(text, "\n{} ({version})", system.name);
+        table(&mut text, system);
+        for of_leader in [true, false] {
+            push_cuts(&mut text, system, of_leader);
+        }
+        let mut codes = BTreeMap::new();
+        for (code, n) in system.runs.iter().flat_map(|run| &run.errors) {
+            *codes.entry(code.clone()).or_default() += n;
+        }
+        let _ = writeln!(text, "  {}", errors(&codes));
+    }
+    push_ratios(&mut text, found);
+    text.push('\n');
+    text + &ending(found.status, &found.failures)
+}
+
+fn table(text: &mut String, system: &System) {
+    let heading = ["", "RTT to leader", "writes p50", "p99", "round trips", "reads p50", "p99"].map(str::to_owned);
+    let mut rows = vec![heading];
+    for region in &system.regions {
+        let leads = match region.led {
+            0 => String::new(),
+            led if led == system.runs.len() => ", leader".into(),
+            led => format!(", leader in {led} of {} runs", system.runs.len()),
+        };
+        let quorum = if region.led > 0 { " (quorum)" } else { "" };
+        rows.push([
+            format!("{}{leads}", region.region),
+            format_median(region.round_trip_ms, duration_ms) + quorum,
+            format_median(region.writes_p50_ms, duration_ms),
+            format_median(region.writes_p99_ms, duration_ms),
+            format_median(region.write_round_trips, |times| format!("{times:.2}")),
+            format_median(region.reads_p50_ms, duration_ms),
+            format_median(region.reads_p99_ms, duration_ms),
+        ]);
+    }
+    for row in &rows {
+        for (column, cell) in row.iter().enumerate() {
+            let width = rows.iter().map(|row| row[column].chars().count()).max().unwrap_or_default();
+            let _ = if column == 0 { write!(text, "  {cell:<width$}") } else { write!(text, "  {cell:>width$}") };
+        }
+        text.push('\n');
+    }
+    let changes: i64 = system.runs.iter().map(|run| run.leader_changes).sum();
+    if changes > 0 {
+        let _ = writeln!(text, "  {changes} leader changes without a network partition");
+    }
+}
+
+fn push_cuts(text: &mut String, system: &System, of_leader: bool) {
+    let cuts = system.cuts(of_leader);
+    if cuts.is_empty() {
+        return;
+    }
+    let of = |metric: fn(&Partition) -> f64| Spread::of(cuts.iter().map(|cut| metric(cut)));
+    let sum = |metric: fn(&Partition) -> usize| count(cuts.iter().map(|cut| metric(cut)).sum::<usize>() as f64);
+    let _ = writeln!(
+        text,
+        "  {} partitioned for {}: write downtime in other regions {}; its own clients could read for {}, lost {} \
+         connections, {} sessions expired; recovery time {}",
+        if of_leader { "the leader's region" } else { "a follower's region" },
+        format_median(of(|cut| cut.lasted_ms), duration_ms),
+        format_median(of(|cut| cut.others_without_write_ms), duration_ms),
+        format_median(of(|cut| cut.reads_for_ms), duration_ms),
+        sum(|cut| cut.connections_lost),
+        sum(|cut| cut.sessions_expired),
+        format_median(of(|cut| cut.back_ms), duration_ms),
+    );
+}
+
+fn push_ratios(text: &mut String, found: &DistanceResults) {
+    for other in found.systems.iter().skip(1) {
+        let ratios: Vec<&Ratio> = found.ratios.iter().filter(|ratio| ratio.to == other.name).collect();
+        let Some(first) = ratios.first() else { continue };
+        let each: Vec<String> =
+            ratios.iter().map(|ratio| format!("{} {:.2}", ratio.region, ratio.writes_p50)).collect();
+        let _ = writeln!(text, "\n{} / {}, writes p50: {}", first.system, first.to, each.join(", "));
+    }
+}

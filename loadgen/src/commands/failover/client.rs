@@ -1,0 +1,226 @@
+//! Clients of `failover`: sessions that survive their servers, with writes and reads on a schedule that does not wait for
+//! replies.
+
+use super::history::{WriteHistory, WriteId, WriteOutcome};
+use crate::measurement::error_codes::error_name;
+use loadgen_driver::engine::pool::{SessionHandler, SessionPool};
+use loadgen_driver::engine::{
+    Arrival, CheckResult, Connection, ConnectionEvent, Failure, InFlight, Nanos, OpKind, Pacer, Result, SECOND, State,
+};
+use loadgen_driver::keyspace::Random;
+use loadgen_driver::workload::{check_body, create};
+use ringkeeper_protocol::jute::{Request, append_request};
+use std::borrow::Cow;
+use std::collections::VecDeque;
+
+/// Tag of a read whose node was not made by a write.
+const NO_WRITE: u32 = u32::MAX;
+
+/// Record of the clients' writes and observations.
+#[derive(Debug)]
+pub struct Observations {
+    pub history: WriteHistory,
+    pub recording: Recording,
+}
+
+#[derive(Debug)]
+pub struct Worker {
+    number: usize,
+    /// Operations that are due but cannot be sent without a connection, with their intended times.
+    waiting: VecDeque<(OpKind, Nanos)>,
+    /// Newest acknowledged write, and the time at which it was sent.
+    newest: Option<(u32, Nanos)>,
+}
+
+impl Worker {
+    pub fn new(number: usize) -> Worker {
+        Worker { number, waiting: VecDeque::new(), newest: None }
+    }
+
+    /// Returns true if a write that was sent after `when` was acknowledged.
+    pub fn has_written_since(&self, when: Nanos) -> bool {
+        self.newest.is_some_and(|(_, sent)| sent > when)
+    }
+
+    fn answered(&mut self, op: InFlight, err: i32, body: &[u8], now: Nanos, observations: &mut Observations) {
+        let (client, recording) = (self.number, &mut observations.recording);
+        let id = WriteId { client, number: op.tag };
+        match op.kind {
+            OpKind::Create => {
+                let outcome = if err == 0 { WriteOutcome::Acknowledged } else { WriteOutcome::Refused(err) };
+                observations.history.settle(id, outcome);
+                if err == 0 {
+                    self.newest = Some((op.tag, op.sent));
+                }
+            }
+            _ if op.tag != NO_WRITE && !observations.history.is_found(id, err, body) => {
+                let (number, code) = (id.number, error_name(err));
+                recording.stale_reads.push(format!("client {client} could not read its own write {number}: {code}"));
+            }
+            _ => {}
+        }
+        if err == 0 {
+            recording.samples.push(Sample { client, kind: op.kind, intended: op.intended, answered: now });
+        } else {
+            recording.refusals.push(ErrorReply { client, kind: op.kind, code: err });
+        }
+    }
+}
+
+impl SessionHandler for Worker {
+    type Observations = Observations;
+
+    /// Sends the waiting operations. A read is of the newest acknowledged write, or of a node that exists from the beginning.
+    fn send_requests(&mut self, connection: &mut Connection, now: Nanos, observations: &mut Observations) {
+        let (client, history) = (self.number, &mut observations.history);
+        while let Some((kind, intended)) = self.waiting.pop_front() {
+            let (out, xid) = connection.request();
+            let tag = if kind == OpKind::Create {
+                let id = history.begin(client);
+                append_request(out, xid, &create(Cow::Owned(history.path(id)), &history.value(id)));
+                id.number
+            } else {
+                let newest = self.newest.map(|(number, _)| number);
+                let path = newest.map(|number| history.path(WriteId { client, number }));
+                let path = Cow::Owned(path.unwrap_or_else(|| history.parent(client)));
+                append_request(out, xid, &Request::GetData { path, watch: false });
+                newest.unwrap_or(NO_WRITE)
+            };
+            connection.sent(InFlight { intended, sent: now, tag, kind });
+        }
+    }
+
+    fn received(&mut self, arrived: ConnectionEvent<'_>, now: Nanos, observations: &mut Observations) -> CheckResult {
+        match arrived {
+            ConnectionEvent::Reply { op, err, body, .. } => {
+                check_body(op.kind, err, body)?;
+                self.answered(op, err, body, now, observations);
+                Ok(())
+            }
+            ConnectionEvent::Event { .. } => Err("received an event for a watch that was not set".into()),
+            _ => Ok(()),
+        }
+    }
+
+    fn lost(&mut self, connection: &Connection, failure: &Failure, _: Nanos, observations: &mut Observations) {
+        if connection.state == State::Closing {
+            return;
+        }
+        let (client, mut unknown_writes) = (self.number, 0);
+        for op in connection.in_flight.iter().filter(|op| op.kind == OpKind::Create) {
+            observations.history.settle(WriteId { client, number: op.tag }, WriteOutcome::Unknown);
+            unknown_writes += 1;
+        }
+        let unanswered_reads = connection.in_flight.len() as u64 - unknown_writes;
+        observations.recording.losses.push(Loss { client, kind: failure.kind(), unknown_writes, unanswered_reads });
+    }
+
+    fn expired(&mut self, _: Nanos, observations: &mut Observations) {
+        observations.recording.expired.push(self.number);
+    }
+}
+
+#[derive(Clone, Copy, Debug)]
+pub struct Sample {
+    pub client: usize,
+    pub kind: OpKind,
+    pub intended: Nanos,
+    pub answered: Nanos,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub struct Loss {
+    pub client: usize,
+    pub kind: &'static str,
+    /// Writes in flight: their outcome is unknown.
+    pub unknown_writes: u64,
+    pub unanswered_reads: u64,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub struct ErrorReply {
+    pub client: usize,
+    pub kind: OpKind,
+    pub code: i32,
+}
+
+/// Observations of the clients in a round, in order.
+#[derive(Clone, Debug, Default)]
+pub struct Recording {
+    pub samples: Vec<Sample>,
+    pub losses: Vec<Loss>,
+    pub refusals: Vec<ErrorReply>,
+    /// Clients whose session had expired, with one entry for each time.
+    pub expired: Vec<usize>,
+    /// Reads that did not find a value that was acknowledged to the same client before.
+    pub stale_reads: Vec<String>,
+    /// Longest delay from the intended time of an operation until it was handed to its client: loadgen's own lateness.
+    pub late: Nanos,
+}
+
+/// Schedule of one kind of operation: equal intervals, the clients in turn. (Random arrivals would cause gaps of their own.)
+struct Schedule {
+    kind: OpKind,
+    pacer: Pacer,
+    turn_of: usize,
+}
+
+/// Clients and their schedules.
+pub struct Fleet {
+    pub pool: SessionPool<Worker>,
+    schedules: Vec<Schedule>,
+}
+
+impl Fleet {
+    pub fn new(pool: SessionPool<Worker>) -> Fleet {
+        Fleet { pool, schedules: Vec::new() }
+    }
+
+    /// Starts the load at `origin`, with these rates per second over all clients.
+    pub fn begin_load(&mut self, writes: f64, reads: f64, origin: Nanos) {
+        let pacer = |rate, origin| Pacer::new(Arrival::Fixed, rate, 0, 1, origin, Random::new(0));
+        self.schedules = vec![Schedule { kind: OpKind::Create, pacer: pacer(writes, origin), turn_of: 0 }];
+        if reads > 0.0 {
+            // Reads fall between the writes.
+            let origin = origin + (SECOND as f64 / reads / 2.0) as Nanos;
+            self.schedules.push(Schedule { kind: OpKind::Get, pacer: pacer(reads, origin), turn_of: 0 });
+        }
+    }
+
+    /// Ends the load, and waits until `deadline` for the last replies. Writes without a reply are of unknown outcome.
+    pub fn end_load(&mut self, deadline: Nanos) -> Result<()> {
+        self.schedules.clear();
+        while !self.pool.all(|client| client.handler.waiting.is_empty() && client.in_flight() == 0)
+            && self.pool.now() < deadline
+        {
+            self.pass(deadline)?;
+        }
+        let now = self.pool.now();
+        for client in &mut self.pool.clients {
+            client.handler.waiting.clear();
+            client.abandon_in_flight(now, &mut self.pool.observations);
+        }
+        Ok(())
+    }
+
+    /// Returns the observations since the last call.
+    pub fn take_recording(&mut self) -> Recording {
+        std::mem::take(&mut self.pool.observations.recording)
+    }
+
+    /// Hands operations that are due to their clients, connected or not, and runs the clients, at most until `until`.
+    pub fn pass(&mut self, until: Nanos) -> Result<()> {
+        let (now, mut wake) = (self.pool.now(), until);
+        for schedule in &mut self.schedules {
+            while schedule.pacer.next() <= now {
+                let intended = schedule.pacer.take();
+                let late = &mut self.pool.observations.recording.late;
+                *late = now.saturating_sub(intended).max(*late);
+                self.pool.clients[schedule.turn_of].handler.waiting.push_back((schedule.kind, intended));
+                schedule.turn_of = (schedule.turn_of + 1) % self.pool.clients.len();
+            }
+            wake = wake.min(schedule.pacer.next());
+        }
+        self.pool.pass(wake)
+    }
+}

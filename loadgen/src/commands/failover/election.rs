@@ -1,0 +1,164 @@
+//! Elections as servers report them in `mntr`, which is read before and after each round. Ringkeeper reports the phases
+//! of its last leader change, ZooKeeper only the duration of its elections.
+
+use crate::arguments::server_list::Server;
+use crate::servers::role::send_command;
+use loadgen_driver::engine::Nanos;
+use ringkeeper_client::four_letter::Fields;
+use std::time::{SystemTime, UNIX_EPOCH};
+
+/// Tolerance for clocks that differ slightly, in microseconds: a change of leaders that was noticed at most this long before
+/// the fault counts as its consequence.
+const SLACK_US: f64 = 100_000.0;
+
+/// Microseconds since 1970, by this machine's clock.
+pub fn wall_us() -> f64 {
+    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs_f64() * 1e6
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+pub struct Reading {
+    leads: bool,
+    /// Number of elections since the server was started, and their total duration in milliseconds.
+    elections: Option<(f64, f64)>,
+    /// Time at which the server last noticed that it had no leader, in microseconds since 1970 by this machine's clock.
+    noticed_us: Option<f64>,
+    /// Durations of the phases after that, in milliseconds.
+    elect: Option<f64>,
+    synchronise: Option<f64>,
+    first_commit: Option<f64>,
+}
+
+/// Change of leaders after a fault, as the present leader reports it. Times are in milliseconds.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct Change {
+    pub elect: f64,
+    /// Phases before and after the election, if they are reported.
+    pub phase_times: Option<PhaseTimes>,
+}
+
+/// Phases before and after an election. Times are in milliseconds.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct PhaseTimes {
+    /// Time from the fault until the server noticed that it had no leader.
+    pub noticed: f64,
+    /// Time from the election until a quorum had the leader's history.
+    pub synchronise: f64,
+    /// Time from then until the first commit; `None` if there was none.
+    pub first_commit: Option<f64>,
+}
+
+impl Change {
+    /// Returns the time at which the new leader was established, by the clock that showed `fault` at the fault. Never before
+    /// the fault.
+    pub fn established(&self, fault: Nanos) -> Option<Nanos> {
+        let phase_times = self.phase_times.as_ref()?;
+        let after = (phase_times.noticed + self.elect + phase_times.synchronise).max(0.0);
+        Some(fault + (after * 1e6) as Nanos)
+    }
+}
+
+/// Asks all servers. A server that does not answer, or may not, gives an empty reading.
+pub fn query_all(servers: &[Server]) -> Vec<Reading> {
+    let query = |server: &Server| {
+        let sent = wall_us();
+        // Each attempt takes at most a second; a server may be busy.
+        let answer =
+            (0..3).find_map(|_| send_command(server.address, &server.security, "mntr").ok()).unwrap_or_default();
+        Reading::parse(&answer, sent, wall_us())
+    };
+    servers.iter().map(query).collect()
+}
+
+impl Reading {
+    /// Reads the answer to `mntr`, which was requested at `sent_us` and received at `heard_us` by our clock.
+    fn parse(mntr: &str, sent_us: f64, heard_us: f64) -> Reading {
+        let fields = Fields::from_mntr(mntr);
+        let number = |name: &str| fields.number::<f64>(name);
+        let millis = |name: &str| number(name).map(|us| us / 1e3);
+        let ahead = number("zk_clock_us").map_or(0.0, |theirs| ahead(theirs, sent_us, heard_us));
+        Reading {
+            leads: fields.mode() == Some("leader"),
+            elections: number("zk_cnt_election_time").zip(number("zk_sum_election_time")),
+            noticed_us: number("zk_leader_change_noticed_us").map(|us| us - ahead),
+            elect: millis("zk_leader_change_elect_us"),
+            synchronise: millis("zk_leader_change_synchronise_us"),
+            first_commit: millis("zk_leader_change_first_commit_us"),
+        }
+    }
+
+    /// Returns the reported change of leaders, if it followed the fault.
+    fn change(&self, fault_us: f64) -> Option<Change> {
+        let (noticed_us, elect, synchronise) = (self.noticed_us?, self.elect?, self.synchronise?);
+        let noticed = (noticed_us - fault_us) / 1e3;
+        let phase_times = PhaseTimes { noticed, synchronise, first_commit: self.first_commit };
+        (noticed_us > fault_us - SLACK_US).then_some(Change { elect, phase_times: Some(phase_times) })
+    }
+
+    /// Returns the election since `before`, if there was exactly one.
+    fn election_since(&self, before: &Reading) -> Option<Change> {
+        let ((count, sum), (count_before, sum_before)) = (self.elections?, before.elections?);
+        (count - count_before == 1.0).then_some(Change { elect: sum - sum_before, phase_times: None })
+    }
+}
+
+/// Returns the time by which another clock is ahead of ours, if it showed `theirs` between our readings `sent` and `heard`. A
+/// time between these two counts as no clock offset.
+fn ahead(theirs: f64, sent: f64, heard: f64) -> f64 {
+    if (sent..=heard).contains(&theirs) { 0.0 } else { theirs - sent.midpoint(heard) }
+}
+
+/// Returns the change of leaders after a fault; `None` if there was none, or the new leader does not report it.
+pub fn change(before: &[Reading], after: &[Reading], fault_us: f64) -> Option<Change> {
+    let (leader, before) = after.iter().zip(before).find(|(reading, _)| reading.leads)?;
+    if leader.noticed_us.is_some() { leader.change(fault_us) } else { leader.election_since(before) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const RINGKEEPER: &str = "zk_server_state\tleader\nzk_cnt_election_time\t3\nzk_sum_election_time\t9\n\
+        zk_clock_us\t5000500\nzk_leader_change_noticed_us\t4002000\nzk_leader_change_elect_us\t1500\n\
+        zk_leader_change_synchronise_us\t2500\nzk_leader_change_first_commit_us\t700\n";
+
+    fn zookeeper(state: &str, count: u32, sum: u32) -> Reading {
+        let text = format!("zk_server_state\t{state}\nzk_cnt_election_time\t{count}\nzk_sum_election_time\t{sum}\n");
+        Reading::parse(&text, 0.0, 1.0)
+    }
+
+    #[test]
+    fn phase_times_are_read_from_the_new_leader() {
+        let after = [Reading::default(), Reading::parse(RINGKEEPER, 5_000_000.0, 5_001_000.0)];
+        let phase_times = PhaseTimes { noticed: 2.0, synchronise: 2.5, first_commit: Some(0.7) };
+        let told = Change { elect: 1.5, phase_times: Some(phase_times) };
+        assert_eq!(change(&[Reading::default(); 2], &after, 4_000_000.0), Some(told));
+        assert_eq!(change(&[Reading::default(); 2], &after, 4_900_000.0), None, "it was before the fault");
+    }
+
+    #[test]
+    fn remote_clock_offset_is_corrected() {
+        // Its clock is a second ahead of ours.
+        let reading = Reading::parse(RINGKEEPER, 4_000_000.0, 4_001_000.0);
+        assert_eq!(reading.noticed_us, Some(3_002_000.0));
+        assert_eq!([4.0, 5.0, 6.0, 7.0].map(|theirs| ahead(theirs, 5.0, 6.0)), [-1.5, 0.0, 0.0, 1.5]);
+    }
+
+    #[test]
+    fn election_time_is_read_from_zookeepers_mntr() {
+        let before = [zookeeper("leader", 1, 200), zookeeper("follower", 1, 230), zookeeper("follower", 2, 300)];
+        let after = |count, sum| [Reading::default(), zookeeper("leader", count, sum), zookeeper("follower", 3, 320)];
+        let election = Change { elect: 25.0, phase_times: None };
+        assert_eq!(change(&before, &after(2, 255), 0.0), Some(election));
+        assert_eq!(change(&before, &after(1, 230), 0.0), None, "there was none");
+        assert_eq!(change(&before, &after(3, 270), 0.0), None, "of several it does not tell the last");
+    }
+
+    #[test]
+    fn server_without_election_metrics_yields_no_phases() {
+        for answer in ["", "mntr is not executed because it is not in the whitelist.\n", "zk_server_state\tleader\n"] {
+            let reading = Reading::parse(answer, 0.0, 0.0);
+            assert_eq!(change(&[reading], &[reading], 0.0), None, "{answer}");
+        }
+    }
+}

@@ -1,0 +1,92 @@
+//! The history of all writes, with their outcomes.
+//!
+//! Each write creates a separate znode with a unique value, so that it can be verified independently of all others:
+//!
+//! ```text
+//! PREFIX/failover-5f3a9c01/c03/n00000042       run, client, number
+//! ```
+
+use ringkeeper_protocol::jute::{OpCode, Response};
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum WriteOutcome {
+    InFlight,
+    Acknowledged,
+    /// The server refused the write with this error code.
+    Refused(i32),
+    /// The connection was lost before a reply: the write may be done or not, now or later.
+    Unknown,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub struct WriteId {
+    pub client: usize,
+    /// Index among the client's writes.
+    pub number: u32,
+}
+
+#[derive(Debug)]
+pub struct WriteHistory {
+    root: String,
+    run: u32,
+    value_size: usize,
+    outcomes: Vec<Vec<WriteOutcome>>,
+}
+
+impl WriteHistory {
+    /// Makes the history of `clients` clients, which make nodes under `prefix`; `run` distinguishes runs.
+    pub fn new(prefix: &str, run: u32, clients: usize, value_size: usize) -> WriteHistory {
+        let root = format!("{prefix}/failover-{run:08x}");
+        WriteHistory { root, run, value_size, outcomes: vec![Vec::new(); clients] }
+    }
+
+    /// Returns the root of all nodes.
+    pub fn root(&self) -> &str {
+        &self.root
+    }
+
+    pub fn parent(&self, client: usize) -> String {
+        format!("{}/c{client:02}", self.root)
+    }
+
+    pub fn parents(&self) -> Vec<String> {
+        (0..self.outcomes.len()).map(|client| self.parent(client)).collect()
+    }
+
+    pub fn path(&self, id: WriteId) -> String {
+        format!("{}/c{:02}/n{:08}", self.root, id.client, id.number)
+    }
+
+    /// Returns the value of a write: its name, repeated up to the configured size.
+    pub fn value(&self, id: WriteId) -> Vec<u8> {
+        let stamp = format!("{:08x}/{:02}/{:08} ", self.run, id.client, id.number);
+        stamp.bytes().cycle().take(self.value_size.max(stamp.len())).collect()
+    }
+
+    /// Returns true if the reply to a read of a write's node has the value that was written.
+    pub fn is_found(&self, id: WriteId, err: i32, body: &[u8]) -> bool {
+        match Response::decode(OpCode::GetData, body) {
+            Ok(Response::Data { data, .. }) => err == 0 && data == Some(self.value(id).as_slice()),
+            _ => false,
+        }
+    }
+
+    /// Records the next write of a client as in flight.
+    pub fn begin(&mut self, client: usize) -> WriteId {
+        let outcomes = &mut self.outcomes[client];
+        outcomes.push(WriteOutcome::InFlight);
+        WriteId { client, number: (outcomes.len() - 1) as u32 }
+    }
+
+    pub fn settle(&mut self, id: WriteId, outcome: WriteOutcome) {
+        let known = &mut self.outcomes[id.client][id.number as usize];
+        debug_assert_eq!(*known, WriteOutcome::InFlight, "{id:?} is settled once");
+        *known = outcome;
+    }
+
+    pub fn writes(&self) -> impl Iterator<Item = (WriteId, WriteOutcome)> + '_ {
+        self.outcomes.iter().enumerate().flat_map(|(client, outcomes)| {
+            (0..).zip(outcomes).map(move |(number, outcome)| (WriteId { client, number }, *outcome))
+        })
+    }
+}

@@ -1,0 +1,58 @@
+//! `loadgen failover`: measures how a server's crash, pause or network partition affects clients.
+//!
+//! The [`runner`] repeats a [`round`], in which the [`client`]s write and read during a fault. Each round leaves a
+//! [`record`], from which the [`results`] are computed. At the end, [`verify`] reads every write back.
+
+pub mod args;
+mod client;
+mod election;
+mod gap;
+mod history;
+mod phases;
+mod record;
+pub mod results;
+mod round;
+mod runner;
+mod summary;
+mod timeline;
+mod verify;
+
+use crate::arguments::credentials::Variables;
+use crate::commands::command::Command;
+use crate::faults::args::Settings;
+use crate::measurement::setup::seed_from;
+use crate::results::document::Document;
+use crate::results::status::Exit;
+use anyhow::Result;
+use args::FailoverArgs;
+use loadgen_driver::engine::Stop;
+use runner::FailoverRun;
+use std::time::{Duration, SystemTime};
+
+impl Command for FailoverArgs {
+    fn load(&mut self, variables: Variables) -> Result<(), String> {
+        self.servers.load(None, variables)
+    }
+
+    fn check(&self) -> Result<(), String> {
+        self.faults.check(&self.servers)
+    }
+
+    fn run(&self, stop: &Stop) -> Result<Exit> {
+        failover(self, stop)
+    }
+}
+
+fn failover(args: &FailoverArgs, stop: &Stop) -> Result<Exit> {
+    let started = SystemTime::now();
+    let seed = args.seed.unwrap_or_else(|| seed_from(started));
+    let run = (seed_from(started) >> 8) as u32;
+    let mut run = FailoverRun::begin(args, run, seed, stop)?;
+    let began = SystemTime::now() - Duration::from_nanos(run.clock.now());
+    let failures: Vec<String> = run.rounds().err().iter().map(|error| format!("{error:#}")).collect();
+    let found = run.end(failures);
+    let document = Document::new("failover", started, Settings { args, fault: Some(args.faults.kind()), seed }, found);
+    let found = &document.result;
+    document.publish_log(&args.output.files, &summary::summary(args, found), began, &found.log)?;
+    Ok(args.limits.check(found.status, found))
+}

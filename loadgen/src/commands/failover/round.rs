@@ -1,0 +1,155 @@
+//! One round: load, a fault at a random moment, recovery, the server's return.
+
+use super::client::Worker;
+use super::election::{self, Reading, wall_us};
+use super::record::Record;
+use super::runner::FailoverRun;
+use crate::faults::effect::{EffectWatch, StateBeforeFault};
+use crate::faults::fault::Fault;
+use crate::faults::task::{self, Task};
+use crate::servers::role::await_leader;
+use anyhow::{Context, Error, Result, bail};
+use loadgen_driver::engine::pool::ReconnectingSession;
+use loadgen_driver::engine::{Nanos, SECOND, nanos};
+use std::thread::spawn;
+
+/// Time from the call to the first operation.
+const START_DELAY: Nanos = SECOND / 50;
+/// Time to wait for the last replies after the load.
+const DRAIN_TIMEOUT: Nanos = 5 * SECOND;
+/// Time between two checks of the tasks that run beside the clients.
+const POLL_INTERVAL: Nanos = SECOND / 200;
+
+impl FailoverRun<'_> {
+    /// Runs a round. Returns its record, with the error if it failed; `None` if it was interrupted, because gaps that were cut
+    /// short say nothing.
+    pub fn round(&mut self) -> Result<Option<(Record, Option<Error>)>> {
+        // Servers that were killed again must be waited for, or they stay as zombies.
+        self.processes.retain_mut(|process| matches!(process.try_wait(), Ok(None)));
+        let leader = self.await_leader()?;
+        let before = self.readings()?;
+        let target = self.args.faults.target.choose(leader, self.servers.len(), &mut self.random);
+        let mut fault = Fault::prepare(&self.args.faults, &self.servers[target])?;
+        let servers = self.servers.clone();
+        let ensemble = self.meanwhile(spawn(move || Ok(StateBeforeFault::take(&servers, leader, target))))?;
+        self.gather()?;
+        let lost_between = self.fleet.take_recording().losses.len() as u64;
+        let began = self.clock.now() + START_DELAY;
+        self.fleet.begin_load(self.args.write_rate, self.args.read_rate, began);
+        let lead = nanos(self.args.lead);
+        let lead = lead + self.random.below(lead.max(1));
+        self.pass_until(began + lead)?;
+        if self.stop.is_set() {
+            self.fleet.end_load(self.clock.now() + DRAIN_TIMEOUT)?;
+            return Ok(None);
+        }
+        let mut record = Record { target, leader, began, lost_between, ..Record::default() };
+        record.placed = self.fleet.pool.clients.iter().map(ReconnectingSession::at).collect();
+        (record.fault, record.fault_us) = (self.clock.now(), wall_us());
+        let watch = (target != leader && self.args.faults.needs_effect_watch()).then(|| ensemble.clone().watch());
+        let under_way = fault.inject()?;
+        let mut failure = self.recover(under_way, &mut record).err();
+        let cut_short = self.stop.is_set();
+        let needs_election = target == leader && !self.args.faults.allow_no_effect;
+        let effect = match failure {
+            None if !cut_short && needs_election => self.meanwhile(spawn(move || ensemble.require_new_leader())),
+            None if !cut_short => self.meanwhile(spawn(move || watch.map_or(Ok(()), EffectWatch::finish))),
+            _ => Ok(()),
+        };
+        record.undone = self.clock.now();
+        match fault.undo(self.stop.clone()).and_then(|returning| self.meanwhile(returning)) {
+            Ok(process) => {
+                self.processes.extend(process);
+                // A leader that was paused or partitioned claims to serve until it learns of its successor.
+                match self.await_leader() {
+                    Ok(_) => record.returned = Some(self.clock.now()),
+                    Err(_) if self.stop.is_set() => {}
+                    Err(error) => failure = failure.or(Some(error)),
+                }
+            }
+            Err(error) => failure = failure.or(Some(error)),
+        }
+        if failure.is_none() {
+            self.pass_until(self.clock.now() + nanos(self.args.settle))?;
+        }
+        record.ended = self.clock.now();
+        self.fleet.end_load(record.ended + DRAIN_TIMEOUT)?;
+        record.recording = self.fleet.take_recording();
+        if cut_short && failure.is_none() {
+            return Ok(None);
+        }
+        // The gaps of such a round must not reach the results.
+        effect?;
+        record.change = election::change(&before, &self.readings()?, record.fault_us);
+        Ok(Some((record, failure)))
+    }
+
+    /// Waits until one server leads and all others follow.
+    fn await_leader(&mut self) -> Result<usize> {
+        let (servers, timeout, stop) = (self.servers.clone(), self.args.faults.timeout, self.stop.clone());
+        self.meanwhile(spawn(move || await_leader(&servers, timeout, &stop)))
+    }
+
+    fn gather(&mut self) -> Result<()> {
+        self.fleet.pool.clients.iter_mut().for_each(ReconnectingSession::pin_to_home);
+        let connected = self.fleet.pool.connect_all(nanos(self.args.faults.timeout), usize::MAX, self.stop, |_| {});
+        if !self.stop.is_set() {
+            connected?;
+        }
+        self.fleet.pool.clients.iter_mut().for_each(ReconnectingSession::unpin);
+        Ok(())
+    }
+
+    fn pass_until(&mut self, when: Nanos) -> Result<()> {
+        while self.clock.now() < when && !self.stop.is_set() {
+            self.fleet.pass(when)?;
+        }
+        Ok(())
+    }
+
+    /// Keeps the sessions alive until a task is done.
+    fn meanwhile<T>(&mut self, task: Task<T>) -> Result<T> {
+        while !task.is_finished() {
+            self.fleet.pass(self.clock.now() + POLL_INTERVAL)?;
+        }
+        task::outcome(task)
+    }
+
+    fn readings(&mut self) -> Result<Vec<Reading>> {
+        let servers = self.servers.clone();
+        self.meanwhile(spawn(move || Ok(election::query_all(&servers))))
+    }
+
+    /// Waits until the fault has taken effect, and every client has had a write acknowledged that it sent after that.
+    fn recover(&mut self, under_way: Task<()>, record: &mut Record) -> Result<()> {
+        while !under_way.is_finished() {
+            if self.stop.is_set() {
+                return Ok(());
+            }
+            self.fleet.pass(self.clock.now() + POLL_INTERVAL)?;
+        }
+        task::outcome(under_way).context("injecting the fault")?;
+        record.effective = self.clock.now();
+        let since = record.effective;
+        let recovered = |client: &ReconnectingSession<Worker>| client.handler.has_written_since(since);
+        let back_at = record.fault + nanos(self.args.faults.downtime);
+        while !self.fleet.pool.all(recovered) || self.clock.now() < back_at {
+            if self.stop.is_set() {
+                return Ok(());
+            }
+            if self.clock.now() > record.fault + nanos(self.args.faults.timeout) {
+                let clients = &self.fleet.pool.clients;
+                let lost: Vec<_> = clients.iter().filter(|client| !recovered(client)).collect();
+                let apart = lost.first().filter(|client| !client.is_connected());
+                let why = apart.map_or("connected, but no response", |client| client.last_error());
+                let (n, all, seconds) = (lost.len(), clients.len(), self.args.faults.timeout.as_secs());
+                bail!(
+                    "{n} of {all} clients had no write acknowledged within {seconds} s of the fault; first client: \
+                     {why}"
+                );
+            }
+            self.fleet.pass(self.clock.now() + POLL_INTERVAL)?;
+        }
+        Ok(())
+    }
+}

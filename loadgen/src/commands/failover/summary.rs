@@ -1,0 +1,179 @@
+//! Output of `failover` for people: a line for each round, and the summary.
+
+use super::args::FailoverArgs;
+use super::results::{ClientErrors, FailoverResults, RoundResults};
+use crate::arguments::server_list::names;
+use crate::results::phases::PARTS;
+use crate::results::spread::Quantiles;
+use crate::results::summary::ending;
+use crate::units::{count, duration, duration_ms};
+use std::fmt::Write as _;
+
+pub fn line(number: u32, of: u32, round: &RoundResults) -> String {
+    let led = if round.led { "leader" } else { "follower" };
+    let worst = |gaps: &[f64]| duration_ms(gaps.iter().copied().fold(0.0, f64::max));
+    let until = if round.write_gap_open { ", until the round ended" } else { "" };
+    let gap = format!("write downtime {}{until}", duration_ms(round.write_gap_ms));
+    let back = round
+        .back_ms
+        .map_or("server not recovered".into(), |back| format!("server recovered after {}", duration_ms(back)));
+    format!(
+        "round {number:>3}/{of}  {} ({led}): {gap}; clients of surviving servers: max {}, {}; clients of the \
+         failed server: max {}; {back}",
+        round.server,
+        worst(&round.survivor_gap_ms),
+        losses(&round.survivors),
+        worst(&round.displaced_gap_ms),
+    )
+}
+
+fn losses(client_errors: &ClientErrors) -> String {
+    match client_errors.connections_lost {
+        0 => "no connection lost".into(),
+        1 => "1 connection lost".into(),
+        n => format!("{n} connections lost"),
+    }
+}
+
+fn title(args: &FailoverArgs) -> String {
+    let (fault, target) = (args.faults.kind().noun(), args.faults.target.noun());
+    let (servers, clients) = (names(&args.servers), args.clients * args.servers.len());
+    let (writes, reads) = (count(args.write_rate), count(args.read_rate));
+    let timeout = duration(args.session_timeout.as_secs_f64() * 1e9);
+    format!(
+        "{fault}: {target} of {servers}; {clients} clients, {writes} writes and {reads} reads per second offered; session timeout {timeout}"
+    )
+}
+
+pub fn summary(args: &FailoverArgs, found: &FailoverResults) -> String {
+    let mut text = format!("{}\n\n", title(args));
+    gaps(&mut text, found);
+    text.push('\n');
+    latencies(&mut text, found);
+    text.push('\n');
+    client_errors(&mut text, "clients of surviving servers", &found.survivors);
+    client_errors(&mut text, "clients of the failed server", &found.displaced);
+    if found.lost_between > 0 {
+        let _ = writeln!(text, "between rounds: {} connections lost", count(found.lost_between as f64));
+    }
+    verification(&mut text, found);
+    let late = duration_ms(found.late_ms);
+    let _ = writeln!(text, "loadgen issued operations at most {late} late; it used {:.2} cores", found.own_cores);
+    text + &ending(found.status, &found.failures)
+}
+
+fn row(text: &mut String, name: &str, cells: [String; 5]) {
+    let _ = writeln!(text, "{name:<38}{}", cells.map(|cell| format!("{cell:>10}")).concat());
+}
+
+fn gaps(text: &mut String, found: &FailoverResults) {
+    row(text, "", ["samples", "p50", "p90", "p99", "max"].map(str::to_owned));
+    if found.write_gap_ms.count > 0 {
+        row(text, "write downtime, around the fault", quantiles(&found.write_gap_ms));
+        phases(text, found);
+    }
+    for (name, q) in [
+        ("  before the fault", &found.steady_gap_ms),
+        ("  while the server rejoined", &found.return_gap_ms),
+        ("a client of a surviving server", &found.survivor_gap_ms),
+        ("a client of the failed server", &found.displaced_gap_ms),
+        ("server recovery time", &found.back_ms),
+    ] {
+        if q.count > 0 {
+            row(text, name, quantiles(q));
+        }
+    }
+}
+
+/// Appends the phases of the write downtime; `-` stands for a phase that no server reports.
+fn phases(text: &mut String, found: &FailoverResults) {
+    if found.phases_ms.get("elect").is_none() {
+        if found.rounds.iter().any(|round| round.led) {
+            text.push_str("  (no phases: there was no election, or the servers do not allow mntr)\n");
+        }
+        return;
+    }
+    for ((key, name), quantiles) in PARTS.iter().zip(&found.phases_ms.0) {
+        let cells = quantiles.as_ref().map_or_else(|| [const { "-" }; 5].map(str::to_owned), self::quantiles);
+        let indent = if *key == "whole" { "  " } else { "    " };
+        row(text, &format!("{indent}{name}"), cells);
+    }
+}
+
+fn quantiles(q: &Quantiles) -> [String; 5] {
+    [count(q.count as f64), duration_ms(q.p50), duration_ms(q.p90), duration_ms(q.p99), duration_ms(q.max)]
+}
+
+fn latencies(text: &mut String, found: &FailoverResults) {
+    row(text, "latency from the scheduled time", ["", "p50", "p90", "p99", "max"].map(str::to_owned));
+    for (name, series) in [
+        ("writes before the fault", "steady_writes"),
+        ("reads before the fault", "steady_reads"),
+        ("writes near fault, surviving servers", "survivor_writes"),
+        ("reads near fault, surviving servers", "survivor_reads"),
+        ("writes near fault, failed server", "displaced_writes"),
+        ("reads near fault, failed server", "displaced_reads"),
+    ] {
+        if let Some(times) = found.latency_us[series].percentiles() {
+            let [p50, p90, p99, max] = times.cells(["p50", "p90", "p99", "max"]);
+            row(text, name, [String::new(), p50, p90, p99, max]);
+        }
+    }
+    if found.survivors.with(&found.displaced).unknown_writes > 0 {
+        text.push_str("(operations with a response only; those in flight on a lost connection have no latency)\n");
+    }
+}
+
+fn client_errors(text: &mut String, whose: &str, t: &ClientErrors) {
+    let [lost, unknown, reads] = [t.connections_lost, t.unknown_writes, t.unanswered_reads].map(|n| count(n as f64));
+    let _ = write!(
+        text,
+        "{whose}: {lost} connections lost, {unknown} writes with unknown outcome, {reads} reads without a response"
+    );
+    if t.sessions_expired > 0 {
+        let _ = write!(text, ", {} sessions expired", count(t.sessions_expired as f64));
+    }
+    for (error, n) in &t.errors {
+        let _ = write!(text, ", {} x {error}", count(*n as f64));
+    }
+    text.push('\n');
+}
+
+fn verification(text: &mut String, found: &FailoverResults) {
+    let Some(v) = &found.verification else {
+        text.push_str("writes were not verified\n");
+        return;
+    };
+    let lost = if v.lost == 0 { "none is missing".into() } else { format!("{} ARE MISSING", count(v.lost as f64)) };
+    let [writes, unknown, done] = [v.acknowledged, v.unknown, v.unknown_done].map(|n| count(n as f64));
+    let _ = write!(text, "{writes} acknowledged writes, read back from each of {} servers: {lost}", v.servers);
+    if v.unknown > 0 {
+        let _ = write!(text, "; {done} of {unknown} writes with unknown outcome were applied");
+    }
+    text.push('\n');
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::commands::failover::results::Accumulator;
+    use crate::results::threshold::Threshold;
+
+    #[test]
+    fn thresholds_apply_to_gap_percentiles_and_error_counts() {
+        let mut found = Accumulator::default().conclude(Vec::new(), false, None, 0.0);
+        found.write_gap_ms = Quantiles::of([10.0, 20.0, 151.0]);
+        found.displaced.connections_lost = 2;
+        let holds = |text: &str| Threshold::parse::<FailoverResults>(text).unwrap().holds(&found);
+        assert_eq!(holds("write-gap.p99 > 150ms"), Some(true));
+        assert_eq!(holds("write-gap.max > 151ms"), Some(false), "as much is allowed");
+        assert_eq!(holds("write-gap.p50 > 0.03s"), Some(false));
+        assert_eq!(holds("survivor-losses > 0"), Some(false));
+        assert_eq!(holds("losses > 1"), Some(true));
+        assert_eq!(holds("back.p99 > 1s"), None, "nobody came back");
+        assert_eq!(holds("first-commit.p99 > 1s"), None, "nobody tells");
+        found.phases_ms.0[5] = Some(Quantiles::of([2.0]));
+        let threshold = Threshold::parse::<FailoverResults>("first-commit.max > 1s").unwrap();
+        assert_eq!(threshold.describe(&found), "first-commit.max is 2.00 ms");
+    }
+}

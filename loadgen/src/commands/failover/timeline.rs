@@ -1,0 +1,47 @@
+//! The timeline of a round: the number of acknowledged writes over time.
+
+use super::record::Record;
+use loadgen_driver::engine::Nanos;
+use serde::Serialize;
+
+/// Minimum length of a step. With few writes in a step, their number says little.
+const STEP: Nanos = 20_000_000;
+/// Approximate maximum of steps in a round.
+const MOST: Nanos = 200;
+
+/// Acknowledged writes, step by step. Times in milliseconds from the fault.
+#[derive(Clone, Debug, Serialize)]
+pub struct Timeline {
+    /// Start of the first step. One of the steps starts at the fault.
+    pub from_ms: f64,
+    pub step_ms: f64,
+    /// Start of the server's return.
+    pub undone_ms: f64,
+    pub returned_ms: Option<f64>,
+    /// Writes of all clients that were acknowledged in each step.
+    #[serde(serialize_with = "crate::results::document::on_one_line")]
+    pub writes: Vec<u64>,
+}
+
+impl Timeline {
+    /// Makes the timeline of a round. Incomplete steps at both ends are left out.
+    pub fn of(record: &Record) -> Timeline {
+        let (before, after) = (record.fault.saturating_sub(record.began), record.ended.saturating_sub(record.fault));
+        let step = ((before + after) / MOST).next_multiple_of(STEP).max(STEP);
+        let from = record.fault.saturating_sub(before / step * step);
+        let mut writes = vec![0; (before / step + after / step) as usize];
+        for at in record.acknowledged(None).filter(|at| *at >= from) {
+            if let Some(n) = writes.get_mut(((at - from) / step) as usize) {
+                *n += 1;
+            }
+        }
+        let ms = |at: Nanos| (at as f64 - record.fault as f64) / 1e6;
+        Timeline {
+            from_ms: ms(from),
+            step_ms: step as f64 / 1e6,
+            undone_ms: ms(record.undone),
+            returned_ms: record.returned.map(ms),
+            writes,
+        }
+    }
+}

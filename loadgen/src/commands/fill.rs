@@ -1,0 +1,172 @@
+//! `loadgen fill`: creates many znodes, or deletes those that earlier commands left.
+
+use crate::arguments::addresses::{resolve, spread};
+use crate::arguments::credentials::Variables;
+use crate::arguments::output::OutputArgs;
+use crate::arguments::target::TargetArgs;
+use crate::arguments::values::{connections, depth, positive_count, prefix};
+use crate::commands::command::Command;
+use crate::measurement::error_codes::{NODE_EXISTS, error_name};
+use crate::measurement::load::{LoadSpec, Span};
+use crate::measurement::prepare::Bench;
+use crate::measurement::progress::LiveLine;
+use crate::measurement::setup::{check_means, seed_from};
+use crate::results::document::Document;
+use crate::results::measured::{FillResult, Measured};
+use crate::results::status::{Exit, Status};
+use crate::results::summary::conclude;
+use crate::results::threshold::Limits;
+use crate::units::{count, value_size};
+use anyhow::Result;
+use clap::Args;
+use loadgen_driver::engine::{CheckResult, Clock, Job, Next, OpKind, Stop};
+use loadgen_driver::keyspace::{KeySpace, Random};
+use loadgen_driver::workload::{Sizes, Values, check_body, create};
+use ringkeeper_protocol::jute::append_request;
+use serde::Serialize;
+use std::borrow::Cow;
+use std::time::{Duration, SystemTime};
+
+impl Command for FillArgs {
+    fn load(&mut self, variables: Variables) -> Result<(), String> {
+        self.target.load(variables)
+    }
+
+    fn run(&self, stop: &Stop) -> Result<Exit> {
+        fill(self, stop)
+    }
+}
+
+fn fill(args: &FillArgs, stop: &Stop) -> Result<Exit> {
+    let started = SystemTime::now();
+    let keys = KeySpace::new(&args.prefix, args.count, args.keys_per_parent)?;
+    let servers = resolve(&args.target.servers)?;
+    check_means(args.connections, &args.output)?;
+    let (clock, quiet) = (Clock::start(), args.output.quiet);
+    let bench = Bench { target: &args.target, servers: &servers, keys: &keys, clock, quiet };
+    if args.remove {
+        let removed = bench.prepare(stop, |tree| tree.remove_all())?;
+        println!("{} znodes deleted under {}", count(removed as f64), args.prefix);
+        return Ok(Exit::Fine);
+    }
+    bench.prepare(stop, |tree| tree.make_parents())?;
+    let load_spec = LoadSpec {
+        servers: spread(&servers, args.connections),
+        threads: 1,
+        options: args.target.options(args.depth),
+        kinds: vec![OpKind::Create],
+        rate: None,
+        warmup: Duration::ZERO,
+        span: Span::Operations(args.count),
+        catch_up: None,
+        seed: seed_from(started),
+        pids: args.output.server_pid.clone(),
+        metrics: Vec::new(),
+        keeps_log: args.output.files.hdr_log.is_some(),
+        clock,
+        stop: stop.clone(),
+    };
+    let mut live = LiveLine::new(quiet, args.output.report_every);
+    let outcome = load_spec.execute(&mut live, |_, _| Creation::new(keys.clone(), args.value_size, load_spec.seed));
+    let mut measured = Measured::new(&outcome, &load_spec);
+    let found = result(&measured);
+    let only_existed = measured.status == Status::Complete && measured.error_replies() == found.existed;
+    measured.fill = Some(found);
+    let title = format!("{} znodes of {} bytes under {}", count(args.count as f64), args.value_size, args.prefix);
+    let document = Document::new("fill", started, args, measured);
+    Ok(match conclude(&title, &args.output, &args.limits, &document, &outcome.totals)? {
+        Exit::ErrorReplies if only_existed => Exit::Fine,
+        exit => exit,
+    })
+}
+
+fn result(measured: &Measured) -> FillResult {
+    let existed = measured.all.errors.get(&error_name(NODE_EXISTS)).copied().unwrap_or(0);
+    let created = measured.operations - measured.error_replies();
+    let growth = measured.server.as_ref().map(|s| s.rss_bytes_after as f64 - s.rss_bytes_before as f64);
+    FillResult { created, existed, rss_bytes_per_node: growth.filter(|_| created > 0).map(|b| b / created as f64) }
+}
+
+struct Creation {
+    keys: KeySpace,
+    values: Values,
+    random: Random,
+    next: u64,
+    path: String,
+}
+
+impl Creation {
+    fn new(keys: KeySpace, value_size: usize, seed: u64) -> Creation {
+        let mut random = Random::new(seed);
+        let values = Values::new(&Sizes::fixed(value_size), &mut random);
+        Creation { keys, values, random, next: 0, path: String::new() }
+    }
+}
+
+impl Job for Creation {
+    fn next(&mut self, _: usize, out: &mut Vec<u8>, xid: i32) -> Next {
+        if self.next == self.keys.keys() {
+            return Next::NoMore;
+        }
+        self.keys.key(self.next, &mut self.path);
+        self.next += 1;
+        append_request(out, xid, &create(Cow::Borrowed(&self.path), self.values.draw(&mut self.random)));
+        Next::Request(OpKind::Create, 0)
+    }
+
+    fn check_reply(&mut self, kind: OpKind, _: u32, err: i32, body: &[u8]) -> CheckResult {
+        check_body(kind, err, body)
+    }
+}
+
+const FILL_EXAMPLES: &str = "\
+Examples:
+  Create a million znodes of 100 bytes, and report the server memory that they use:
+      loadgen fill -s 127.0.0.1:2181 --count 1m --value-size 100 \\
+          --server-pid $(pgrep -d, ringkeeper)
+
+  Run a benchmark on those znodes:
+      loadgen run -s 127.0.0.1:2181 --prefix /fill --keys 1m --keys-per-parent 1000
+
+  Delete them:
+      loadgen fill -s 127.0.0.1:2181 --remove
+
+An interrupted fill can be repeated: znodes that already exist are left unchanged.";
+
+/// Creates a large number of znodes quickly
+///
+/// The znodes are those that `run` uses with the same prefix, keys and keys per parent.
+#[derive(Clone, Debug, Args, Serialize)]
+#[command(after_long_help = FILL_EXAMPLES, after_help = "See `loadgen fill --help` for examples.")]
+pub struct FillArgs {
+    #[command(flatten)]
+    #[serde(flatten)]
+    pub target: TargetArgs,
+    /// Number of znodes to create; 1m is a million.
+    #[arg(short = 'n', long, default_value = "100k", value_parser = positive_count, value_name = "N")]
+    pub count: u64,
+    /// Size of each value in bytes; 4k is 4096.
+    #[arg(short, long, default_value = "100", value_parser = value_size, value_name = "BYTES")]
+    pub value_size: usize,
+    /// Number of znodes per parent.
+    #[arg(long, default_value = "1000", value_parser = positive_count, value_name = "N")]
+    pub keys_per_parent: u64,
+    /// Path under which all znodes are created.
+    #[arg(long, default_value = "/fill", value_parser = prefix, value_name = "PATH")]
+    pub prefix: String,
+    /// Delete the znodes that earlier fills and runs left under the prefix, and create nothing.
+    #[arg(long)]
+    pub remove: bool,
+    /// Number of sessions, each with its own connection.
+    #[arg(short, long, default_value_t = 8, value_parser = connections, value_name = "N")]
+    pub connections: usize,
+    /// Creates in flight on each connection.
+    #[arg(short, long, default_value_t = 64, value_parser = depth, value_name = "N")]
+    pub depth: usize,
+    #[command(flatten)]
+    #[serde(flatten)]
+    pub limits: Limits<Measured>,
+    #[command(flatten)]
+    #[serde(flatten)]
+    pub output: OutputArgs,
+}

@@ -1,0 +1,270 @@
+//! One heavy load from start to end: setup, warm-up, measurement, cleanup.
+
+use super::clients::{Clients, POLL, Step, Target};
+use super::light::LightClient;
+use super::load::Load;
+use super::results::{Heavy, Row};
+use crate::machine::cpu;
+use crate::measurement::error_codes::error_name;
+use crate::measurement::setup::check_interrupt;
+use crate::servers::role::await_leader;
+use crate::units::{count, duration};
+use anyhow::{Context, Result, bail};
+use loadgen_driver::engine::{Nanos, OpKind, SECOND, Stop, nanos};
+use std::cell::Cell;
+use std::ops::Range;
+use std::rc::Rc;
+use std::time::Duration;
+
+/// Operations per multi, and multis in flight, when znodes are created and deleted: small, so that this is no heavy load.
+const BATCH: u32 = 100;
+const BATCH_DEPTH: usize = 8;
+/// Time by which sessions may expire early: servers read their clock only periodically.
+const EXPIRY_TOLERANCE: Nanos = SECOND / 2;
+/// Time for which the light client is still measured after ephemeral znodes are gone: a server may defer part of the work.
+const TAIL: Nanos = SECOND / 5;
+
+pub struct Scenario<'a> {
+    target: Target<'a>,
+    load: Load,
+    /// Znode that the heavy clients use, and whose children they create.
+    parent: Rc<str>,
+    /// Znode of the light client.
+    light: Rc<str>,
+    /// Connections lost so far, including setup and warm-up.
+    connections_lost: Cell<u64>,
+}
+
+/// What the heavy clients did, and when.
+struct Outcome {
+    period: Range<Nanos>,
+    heavy: Option<Heavy>,
+    gone_ms: Option<f64>,
+    failure: Option<String>,
+}
+
+impl<'a> Scenario<'a> {
+    pub fn new(target: Target<'a>, load: Load, parent: &str) -> Scenario<'a> {
+        let light = format!("{parent}-light").into();
+        Scenario { target, load, parent: parent.into(), light, connections_lost: Cell::new(0) }
+    }
+
+    pub fn run(&self) -> Result<Row> {
+        let first_epoch = self.set_up()?;
+        self.warm_up().context("warm-up")?;
+        let (epoch, lost_before) = (self.epoch()?, self.connections_lost.get());
+        let row = self.measure(self.load, self.target.args.duration)?;
+        Ok(Row {
+            elections: self.epoch()? - epoch,
+            setup_elections: epoch - first_epoch,
+            setup_connections_lost: lost_before,
+            ..row
+        })
+    }
+
+    /// Creates the persistent znodes. Returns the epoch before most of them were created.
+    fn set_up(&self) -> Result<i64> {
+        let mut client = self.client(self.target)?;
+        let ancestors = self.parent.match_indices('/').skip(1).map(|(end, _)| self.parent[..end].into());
+        let paths: Vec<Rc<str>> = ancestors.chain([self.parent.clone(), self.light.clone()]).collect();
+        client.run(1, |_| paths.iter().cloned().map(Step::Create).collect())?;
+        let epoch = self.epoch()?;
+        if !self.load.has_ephemerals() {
+            client.run(BATCH_DEPTH, |_| self.creates(0))?;
+        }
+        self.count_lost(client.replies().connections_lost);
+        Ok(epoch)
+    }
+
+    fn warm_up(&self) -> Result<()> {
+        let load = if self.load == Load::Expire { Load::Close } else { self.load };
+        let Target { args, clock, .. } = self.target;
+        let until = clock.now().saturating_add(nanos(args.warmup));
+        while clock.now() < until {
+            // A warm-up only has to run, but the measurement cannot create ephemerals that are still there.
+            let failures = self.measure(load, clock.until(until))?.failures;
+            if let Some(failure) = failures.into_iter().next().filter(|_| load.has_ephemerals()) {
+                bail!(failure);
+            }
+        }
+        Ok(())
+    }
+
+    /// Runs a load and the light client, with new sessions at the current leader.
+    fn measure(&self, load: Load, length: Duration) -> Result<Row> {
+        let Target { args, clock, stop } = self.target;
+        let leader = await_leader(&args.servers, args.timeout, stop)?;
+        let light = LightClient::start(self.target, leader, &self.light)?;
+        let timeout = if load == Load::Expire { args.expire_timeout } else { args.session_timeout };
+        let mut heavy = Clients::open(self.target, leader, load.clients(), timeout)?;
+        if load.has_ephemerals() {
+            self.create_ephemerals(&mut heavy)?;
+        }
+        let (began, cpu_before) = (clock.now(), cpu::own());
+        let (parent, znodes) = (self.parent.clone(), load.znodes(args.scale));
+        let outcome = match load {
+            Load::Count => self.repeat(&mut heavy, &Step::Count(parent, znodes), length),
+            Load::List => self.repeat(&mut heavy, &Step::List(parent, znodes), length),
+            // The load none has no clients that would send this.
+            Load::None | Load::Write => self.repeat(&mut heavy, &Step::Write(parent, &[b'x'; 1024]), length),
+            Load::Close | Load::Expire => self.end_sessions(&mut heavy, load, leader),
+        };
+        let Outcome { period, heavy: achieved, gone_ms, failure } = outcome?;
+        let loadgen_cores = cpu::own().since(&cpu_before).total_us() * 1e3 / (clock.now() - began) as f64;
+        let samples = light.finish()?;
+        check_interrupt(stop)?;
+
+        let (mut errors, light_connections_lost) =
+            (samples.observations.errors.clone(), samples.observations.losses.len() as u64);
+        for (code, n) in &heavy.replies().errors {
+            *errors.entry(error_name(*code)).or_default() += n;
+        }
+        let connections_lost = heavy.replies().connections_lost + light_connections_lost;
+        self.count_lost(connections_lost);
+        let [read_us, write_us] =
+            [OpKind::Get, OpKind::Set].map(|kind| samples.between(kind, period.start, period.end));
+        let mut failures = Vec::from_iter(failure);
+        if samples.unanswered > 0 {
+            failures.push(format!("{} requests of the light client got no reply", count(samples.unanswered as f64)));
+        } else if read_us.0.is_empty() || write_us.0.is_empty() {
+            failures.push("no read or no write of the light client succeeded".into());
+        }
+        Ok(Row {
+            load,
+            title: load.description(args.scale),
+            failures,
+            seconds: (period.end - period.start) as f64 / 1e9,
+            elections: 0,
+            connections_lost,
+            light_connections_lost,
+            setup_elections: 0,
+            setup_connections_lost: 0,
+            errors,
+            read_us,
+            write_us,
+            heavy: achieved,
+            gone_ms,
+            loadgen_cores,
+        })
+    }
+
+    fn repeat(&self, heavy: &mut Clients<'_>, step: &Step, length: Duration) -> Result<Outcome> {
+        let Target { args, clock, .. } = self.target;
+        let began = clock.now();
+        let completed = heavy.repeat(step, self.load.depth(args.scale), began.saturating_add(nanos(length)))?;
+        let period = began..clock.now();
+        let per_second = |n: u64| n as f64 * 1e9 / (period.end - period.start) as f64;
+        let operations = completed.iter().sum();
+        let heavy = completed.iter().min().map(|slowest| Heavy {
+            operations,
+            per_second: per_second(operations),
+            slowest_client_per_second: per_second(*slowest),
+            latency_us: heavy.replies().latency.clone(),
+        });
+        let failure = (heavy.is_some() && operations == 0).then(|| "no request of the heavy clients succeeded".into());
+        Ok(Outcome { period, heavy, gone_ms: None, failure })
+    }
+
+    fn create_ephemerals(&self, heavy: &mut Clients<'_>) -> Result<()> {
+        heavy.run(1, |session| self.creates(session as u32))?;
+        // Every session reads the number, so all session timeouts start together.
+        let (found, created) = (self.children(heavy)?, self.load.znodes(self.target.args.scale));
+        if found != created {
+            bail!("only {found} of {created} ephemeral znodes exist: sessions expired while they were created");
+        }
+        Ok(())
+    }
+
+    /// Closes the sessions or lets them expire, and waits until their znodes are gone.
+    fn end_sessions(&self, heavy: &mut Clients<'_>, load: Load, leader: usize) -> Result<Outcome> {
+        let Target { args, clock, .. } = self.target;
+        let expiry = (load == Load::Expire).then(|| heavy.disconnect());
+        let mut observer = Clients::open(self.target, leader, 1, args.session_timeout)?;
+        let from = expiry.unwrap_or_else(|| clock.now());
+        if expiry.is_none() {
+            heavy.close_sessions()?;
+        }
+        let (left, now) = loop {
+            let (left, now) = (self.children(&mut observer)?, clock.now());
+            if left == 0 || now > from + nanos(args.timeout) {
+                break (left, now);
+            }
+            heavy.poll(0)?;
+            observer.poll(POLL)?;
+        };
+        let failure = if left > 0 {
+            let (left, waited) = (count(f64::from(left)), duration((now - from) as f64));
+            Some(format!("{left} ephemeral znodes still exist after {waited} (--timeout)"))
+        } else if now + EXPIRY_TOLERANCE < from {
+            Some(format!("the sessions expired {} before their timeout", duration((from - now) as f64)))
+        } else {
+            None
+        };
+        let gone_ms = failure.is_none().then(|| now.saturating_sub(from) as f64 / 1e6);
+        while clock.now() < now + TAIL {
+            heavy.poll(POLL)?;
+        }
+        Ok(Outcome { period: from.min(now)..now + TAIL, heavy: None, gone_ms, failure })
+    }
+
+    /// Removes the znodes of the load, and the prefix if it is empty then. An interrupt does not stop this.
+    pub fn clean_up(&self) -> Result<()> {
+        let target = Target { stop: &Stop::default(), ..self.target };
+        let mut client = self.client(target)?;
+        let deletes = || {
+            let batches = (0..self.owners()).flat_map(|owner| self.batches(owner));
+            batches.map(|numbers| Step::DeleteChildren { parent: self.parent.clone(), numbers }).collect()
+        };
+        // One round is not enough if the server is removing ephemerals of a batch at the same time.
+        let deadline = target.clock.now() + nanos(target.args.timeout);
+        while self.children(&mut client)? > 0 {
+            if target.clock.now() > deadline {
+                bail!("it still has children");
+            }
+            client.run(BATCH_DEPTH, |_| deletes())?;
+            client.poll(POLL)?;
+        }
+        let paths = [self.parent.clone(), self.light.clone(), target.args.prefix.as_str().into()];
+        client.run(1, |_| paths.iter().cloned().map(Step::Delete).collect())
+    }
+
+    /// Opens one session at the leader.
+    fn client<'t>(&self, target: Target<'t>) -> Result<Clients<'t>> {
+        let leader = await_leader(&target.args.servers, target.args.timeout, target.stop)?;
+        Clients::open(target, leader, 1, target.args.session_timeout)
+    }
+
+    /// Returns the current epoch, from the zxid of a write: a leader that was just deposed could still answer `srvr`.
+    fn epoch(&self) -> Result<i64> {
+        let mut client = self.client(self.target)?;
+        client.run(1, |_| vec![Step::Write(self.light.clone(), &[])])?;
+        Ok(client.replies().zxid >> 32)
+    }
+
+    fn children(&self, client: &mut Clients<'_>) -> Result<u32> {
+        client.run(1, |_| vec![Step::Stat(self.parent.clone())])?;
+        Ok(client.replies().children)
+    }
+
+    fn count_lost(&self, connections: u64) {
+        self.connections_lost.set(self.connections_lost.get() + connections);
+    }
+
+    /// Returns the number of sessions that create the children.
+    fn owners(&self) -> u32 {
+        if self.load.has_ephemerals() { self.load.clients() as u32 } else { 1 }
+    }
+
+    /// Returns the numbers of the children that a session creates, one range per multi.
+    fn batches(&self, owner: u32) -> impl Iterator<Item = Range<u32>> + use<> {
+        let each = self.load.znodes(self.target.args.scale) / self.owners();
+        let end = (owner + 1) * each;
+        (owner * each..end).step_by(BATCH as usize).map(move |first| first..end.min(first + BATCH))
+    }
+
+    fn creates(&self, owner: u32) -> Vec<Step> {
+        let ephemeral = self.load.has_ephemerals();
+        let create = |numbers| Step::CreateChildren { parent: self.parent.clone(), numbers, ephemeral };
+        self.batches(owner).map(create).collect()
+    }
+}

@@ -1,0 +1,160 @@
+//! `loadgen report`: reads the documents of other commands, and writes a page and charts.
+
+use crate::commands::command::Command;
+use crate::reports::draw::Chart;
+use crate::reports::markup::Format;
+use crate::reports::page::Page;
+use crate::reports::report_data::{self, Conclusions};
+use crate::reports::sections::{Source, sections};
+use crate::reports::{bars, chart, subject, throughput};
+use crate::results::document::{print_unless_closed, write_output};
+use crate::results::status::Exit;
+use anyhow::{Context, Result};
+use clap::Args;
+use loadgen_driver::engine::Stop;
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::str::FromStr;
+
+impl Command for ReportArgs {
+    fn run(&self, _: &Stop) -> Result<Exit> {
+        report(self)
+    }
+}
+
+fn report(args: &ReportArgs) -> Result<Exit> {
+    report_with_markdown(args).map(|_| Exit::Fine)
+}
+
+/// Writes the files of a report. Returns its text and tables as Markdown.
+pub fn report_with_markdown(args: &ReportArgs) -> Result<String> {
+    let (sources, conclusions) = gather(args)?;
+    let sections = sections(&sources);
+    let charts: Vec<Vec<Chart>> =
+        sections.iter().enumerate().map(|(at, section)| chart::charts(section, at + 1)).collect();
+    let mut opening = throughput::charts(&sections);
+    // A verdict is on bars, unless all that was measured is one curve.
+    if !conclusions.verdicts.is_empty()
+        && let Some(overview) = bars::overview(&sections, conclusions.warnings.is_empty())
+    {
+        let is_one_curve = opening.len() == 1 && throughput::is_one_family(&sections);
+        opening.insert(usize::from(is_one_curve), overview);
+    }
+    if let Some(directory) = &args.svg_dir {
+        write_charts(directory, opening.iter().chain(charts.iter().flatten()))?;
+    }
+    let (title, sources, sections, conclusions) = (&args.title, &sources, &sections, &conclusions);
+    let page = Page { title, sources, sections, opening: &opening, charts: &charts, conclusions };
+    if let Some(file) = args.html.clone().or_else(|| args.svg_dir.is_none().then(|| "report.html".into())) {
+        write_output(&file, &page.html())?;
+        if file != Path::new("-") {
+            print_unless_closed(&file.display().to_string());
+        }
+    }
+    Ok(page.body(Format::Markdown))
+}
+
+/// Reads all files. Returns them with the conclusions that they contain.
+fn gather(args: &ReportArgs) -> Result<(Vec<Source>, Conclusions)> {
+    let plain = args.files.iter().map(|file| (file, None));
+    let labelled = args.label.iter().flat_map(|label| label.files.iter().map(|file| (file, Some(label.name.clone()))));
+    let (mut sources, mut conclusions) = (Vec::new(), Conclusions::default());
+    for (file, label) in labelled.chain(plain) {
+        let document = subject::read(file)?;
+        let measurements = report_data::extract(file, &document, &mut conclusions)?;
+        sources.push(Source { file: file.clone(), label, document, measurements });
+    }
+    Ok((sources, conclusions))
+}
+
+fn write_charts<'p>(directory: &Path, charts: impl Iterator<Item = &'p Chart>) -> Result<()> {
+    fs::create_dir_all(directory).with_context(|| format!("cannot create {}", directory.display()))?;
+    for chart in charts {
+        let file = directory.join(format!("{}.svg", chart.name));
+        write_output(&file, &chart.standalone())?;
+        print_unless_closed(&file.display().to_string());
+    }
+    Ok(())
+}
+
+const EXAMPLES: &str = "\
+Examples:
+  A report of one measurement:
+      loadgen run -s 127.0.0.1:2181 --json run.json && loadgen report run.json --html run.html
+
+  Two systems under the same loads, with three repetitions each; labels come from the file names
+  (ringkeeper-writes-1.json, zookeeper-writes-1.json):
+      loadgen report results/*.json --html comparison.html --title 'Ringkeeper vs. ZooKeeper'
+
+  The same with explicit labels:
+      loadgen report --label before=a.json,b.json --label after=c.json,d.json --html change.html
+
+  Charts only; each follows the reader's light or dark mode:
+      loadgen report failover-*.json --svg-dir charts
+
+Input: the JSON files of any loadgen command. Measurements of the same command with the same
+workload (connections, depth, operations, value size, rate, fault type) are shown side by side, with
+one row and one colour per label. Several files with the same label are repetitions: their median
+and range are shown. Runs that differ only in their rate or their connections, and the steps
+of --until-saturated, also become a throughput/latency curve.
+
+Each ratio has a confidence interval and a verdict, by the rule in `loadgen compare --help`. The
+files are not paired, so a drift of the machine between them looks like a difference. Each round of
+a failover counts as a repetition.";
+
+/// Creates an HTML report and SVG charts from the JSON files of other commands
+///
+/// The page is a single file without scripts; it follows the browser's light or dark mode.
+#[derive(Clone, Debug, Args)]
+#[command(after_long_help = EXAMPLES, after_help = "See `loadgen report --help` for examples.")]
+pub struct ReportArgs {
+    /// Files that other commands wrote with --json.
+    #[arg(value_name = "FILE", required_unless_present = "label")]
+    pub files: Vec<PathBuf>,
+    /// Show these files under this name; may be given several times.
+    #[arg(short, long, value_name = "NAME=FILE,...")]
+    pub label: Vec<Labelled>,
+    /// Write the page to this file; `-` is standard output. [default: report.html, unless there is --svg-dir]
+    #[arg(long, value_name = "FILE")]
+    pub html: Option<PathBuf>,
+    /// Write the charts to this directory, one SVG file each.
+    #[arg(long, value_name = "DIR")]
+    pub svg_dir: Option<PathBuf>,
+    /// Title of the page.
+    #[arg(long, default_value = "Measurements", value_name = "TEXT")]
+    pub title: String,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Labelled {
+    pub name: String,
+    pub files: Vec<PathBuf>,
+}
+
+impl FromStr for Labelled {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Labelled, String> {
+        let (name, files) = text.split_once('=').ok_or("expected NAME=FILE or NAME=FILE,FILE,...")?;
+        let files: Vec<PathBuf> = files.split(',').filter(|file| !file.is_empty()).map(PathBuf::from).collect();
+        match (name.trim(), files.is_empty()) {
+            ("", _) => Err("the name before '=' is empty".into()),
+            (_, true) => Err(format!("no file after '{name}='")),
+            (name, false) => Ok(Labelled { name: name.to_owned(), files }),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn label_argument_is_parsed_into_name_and_files() {
+        let labelled: Labelled = "new build=a.json,b.json".parse().unwrap();
+        assert_eq!((labelled.name.as_str(), labelled.files.len()), ("new build", 2));
+        for wrong in ["a.json", "=a.json", "x=", "x=,"] {
+            assert!(wrong.parse::<Labelled>().is_err(), "{wrong}");
+        }
+    }
+}

@@ -1,0 +1,142 @@
+//! `--generator`: sends the load from other machines.
+//!
+//! The coordinating `loadgen run` starts `loadgen worker` through each command, and exchanges lines of JSON over its standard
+//! input and output. A worker takes the place of one load thread: it starts on the coordinator's signal and reports every
+//! second's histograms, so nothing depends on synchronised clocks.
+
+use super::worker_protocol::{Assignment, Report, Start, lines, send};
+use crate::machine::cpu::CpuTime;
+use crate::measurement::load::LoadSpec;
+use anyhow::{Context, Result, bail, ensure};
+use loadgen_driver::engine::{Failure, Stop};
+use loadgen_driver::recorder::{Message, Phase, Window};
+use rustix::process::{Pid, Signal, kill_process_group};
+use serde::Serialize;
+use std::os::unix::process::CommandExt;
+use std::process::{Child, Command, Stdio};
+use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender};
+use std::time::{Duration, Instant};
+
+/// A worker reports every second; one that is silent for this long has failed.
+const SILENCE: Duration = Duration::from_secs(30);
+/// The same after an interrupt.
+const SILENCE_AFTER_STOP: Duration = Duration::from_secs(3);
+/// Time for a worker to close its sessions and exit.
+const EXIT_TIMEOUT: Duration = Duration::from_secs(3);
+const POLL: Duration = Duration::from_millis(10);
+
+/// A worker process. Dropping this ends it.
+struct Worker {
+    process: Child,
+    reports: Receiver<String>,
+    has_reported: bool,
+}
+
+/// Runs one worker in the place of a load thread. Returns the CPU time that it used in the measured window.
+pub fn relay(
+    command: &str,
+    assignment: &Assignment,
+    load_spec: &LoadSpec,
+    out: &Sender<Message>,
+    window: &Receiver<Window>,
+) -> Result<CpuTime, Failure> {
+    let failed = |error: String, in_flight| Failure::Generator { command: command.into(), error, in_flight };
+    let local = |error: anyhow::Error| failed(format!("{error:#}"), 0);
+    let mut worker = Worker::start(command).map_err(local)?;
+    worker.send(assignment);
+    let (thread, mut start, mut own) = (assignment.worker, 0, CpuTime::default());
+    loop {
+        // Without a receiver the measurement has failed already.
+        let forward = |message| drop(out.send(message));
+        match worker.receive(&load_spec.stop).map_err(local)? {
+            Report::Opened { sessions } => forward(Message::Opened(sessions)),
+            Report::Ready {} => {
+                forward(Message::Ready);
+                let Ok(window) = window.recv() else { return Ok(own) };
+                start = window.start;
+                let now = load_spec.clock.now().min(start);
+                worker.send(&Start(window.moved(now, 0)));
+            }
+            Report::Interval { mut interval, cpu } => {
+                if interval.phase() == Phase::Measure {
+                    own.add(&cpu);
+                }
+                interval.move_origin(0, start);
+                forward(Message::Interval { thread, interval });
+            }
+            Report::Done { ended, .. } if ended.interrupted && !load_spec.stop.is_set() => {
+                return Err(failed("it was interrupted".into(), ended.unanswered as usize));
+            }
+            Report::Done { ended, last_reply } => {
+                forward(Message::Done { thread, ended: Ok(ended), last_reply: start + last_reply });
+                return Ok(own);
+            }
+            Report::Failed { error, in_flight } => return Err(failed(error, in_flight)),
+        }
+    }
+}
+
+impl Worker {
+    fn start(command: &str) -> Result<Worker> {
+        let mut shell = Command::new("sh");
+        // A process group of its own: after Ctrl-C, the worker must live on to report its results.
+        shell.args(["-c", &format!("{command} worker")]).stdin(Stdio::piped()).stdout(Stdio::piped()).process_group(0);
+        let mut process = shell.spawn().context("cannot start sh")?;
+        let reports = lines(process.stdout.take().context("no output")?, || ());
+        Ok(Worker { process, reports, has_reported: false })
+    }
+
+    /// If the worker has exited, the next [`Worker::receive`] says so.
+    fn send(&mut self, message: &impl Serialize) {
+        if let Some(input) = &mut self.process.stdin {
+            let _ = send(input, message);
+        }
+    }
+
+    fn receive(&mut self, stop: &Stop) -> Result<Report> {
+        let began = Instant::now();
+        loop {
+            if stop.is_set() {
+                drop(self.process.stdin.take());
+            }
+            let limit = if stop.is_set() { SILENCE_AFTER_STOP } else { SILENCE };
+            ensure!(began.elapsed() < limit, "no response for {} s; it must not ask for a password", limit.as_secs());
+            match self.reports.recv_timeout(POLL) {
+                // Other lines are from the remote shell's startup files.
+                Ok(line) if line.starts_with("{\"") => {
+                    self.has_reported = true;
+                    return serde_json::from_str(&line).context("invalid report");
+                }
+                Ok(_) | Err(RecvTimeoutError::Timeout) => {}
+                Err(RecvTimeoutError::Disconnected) => {
+                    let status = self.finish().map_or_else(|| "killed".into(), |status| status.to_string());
+                    let hint =
+                        if self.has_reported { "" } else { "; the command must start the same version of loadgen" };
+                    bail!("it exited early ({status}){hint}");
+                }
+            }
+        }
+    }
+
+    /// Waits for the exit, and kills the process if it takes too long.
+    fn finish(&mut self) -> Option<std::process::ExitStatus> {
+        drop(self.process.stdin.take());
+        let began = Instant::now();
+        while began.elapsed() < EXIT_TIMEOUT {
+            if let Ok(Some(status)) = self.process.try_wait() {
+                return Some(status);
+            }
+            std::thread::sleep(POLL);
+        }
+        // The child leads a group of its own and was not waited for, so the ID is still that of its group.
+        let _ = kill_process_group(Pid::from_child(&self.process), Signal::KILL);
+        let _ = self.process.wait();
+        None
+    }
+}
+
+impl Drop for Worker {
+    fn drop(&mut self) {
+        self.finish();
+    }
+}

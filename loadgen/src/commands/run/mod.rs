@@ -1,0 +1,119 @@
+//! `loadgen run`: generates a load, and measures throughput, latency and CPU cost.
+//!
+//! Flags and a workload file become a [`plan`], which the [`runner`] executes. [`steady`] warms the servers up,
+//! [`search`] finds the saturation rate, and [`generator`] sends the load from [`worker`]s on other machines.
+
+pub mod args;
+mod generator;
+mod plan;
+mod runner;
+mod search;
+mod steady;
+pub mod worker;
+mod worker_protocol;
+mod workload_settings;
+
+use crate::arguments::addresses::resolve;
+use crate::arguments::credentials::Variables;
+use crate::commands::command::Command;
+use crate::measurement::prepare::{Bench, Preparation};
+use crate::measurement::progress::LiveLine;
+use crate::measurement::setup::{check_means, seed_from};
+use crate::results::document::Document;
+use crate::results::status::Exit;
+use crate::results::summary::conclude;
+use crate::results::warm_up::WarmUp;
+use crate::servers::metrics::scrape_all;
+use crate::units::count;
+use anyhow::Result;
+use args::RunArgs;
+use loadgen_driver::engine::{Clock, Stop};
+use loadgen_driver::keyspace::{KeySpace, Random};
+use plan::Plan;
+use runner::Run;
+use serde::Serialize;
+use std::time::SystemTime;
+
+#[derive(Serialize)]
+struct Settings<'a> {
+    #[serde(flatten)]
+    plan: &'a Plan,
+    seed: u64,
+}
+
+impl Command for RunArgs {
+    fn load(&mut self, variables: Variables) -> Result<(), String> {
+        self.load_credentials(variables)
+    }
+
+    fn check(&self) -> Result<(), String> {
+        self.plan().map(drop)
+    }
+
+    fn run(&self, stop: &Stop) -> Result<Exit> {
+        run(self, stop)
+    }
+}
+
+fn run(args: &RunArgs, stop: &Stop) -> Result<Exit> {
+    let started = SystemTime::now();
+    let plan = args.plan().map_err(anyhow::Error::msg)?;
+    let (quiet, seed) = (plan.output.quiet, plan.seed.unwrap_or_else(|| seed_from(started)));
+    let keys = KeySpace::new(&plan.prefix, plan.keys, plan.keys_per_parent)?;
+    let servers = resolve(&plan.target.servers)?;
+    check_means(if plan.run_options.generator.is_empty() { plan.connections } else { 0 }, &plan.output)?;
+    let security = &plan.target.credentials.security;
+    scrape_all(&plan.run_options.server_metrics, security)?;
+    let bench = Bench { target: &plan.target, servers: &servers, keys: &keys, clock: Clock::start(), quiet };
+    let make = |tree: &mut Preparation<'_>| {
+        if plan.mix.uses_keys() { tree.make_keys(&plan.value_size, Random::new(seed)) } else { tree.make_prefix() }
+    };
+    bench.prepare(stop, make)?;
+    let live = LiveLine::new(quiet, plan.output.report_every).with_leader_of(&servers, security);
+    let id = (seed_from(started) >> 8) as u32;
+    let mut run = Run { plan: &plan, bench: &bench, seed, id, stop, live };
+    // A search starts at a rate that is too low to warm anything up.
+    let warm_up_rate = plan.rate.filter(|_| plan.run_options.until_saturated.is_none());
+    let warm_up =
+        plan.run_options.steady_warmup.map(|least| steady::warm_up(&mut run, warm_up_rate, least)).transpose();
+    let mut taken = match &plan.run_options.until_saturated {
+        _ if warm_up.is_err() => run.nothing(warm_up.as_ref().err()),
+        Some(bound) => search::saturate(&mut run, bound),
+        None => run.measure(plan.rate, 0),
+    };
+    let warm_up = warm_up.ok().flatten();
+    if let Some(WarmUp { steady: false, seconds, basis, .. }) = &warm_up {
+        let warning = format!("{} was still falling after a warm-up of {seconds:.0} s", basis.name());
+        taken.measured.warnings.push(warning);
+    }
+    taken.measured.warm_up = warm_up;
+    let document = Document::new("run", started, Settings { plan: &plan, seed }, taken.measured);
+    let mut exit = conclude(&plan.title(), &plan.output, &plan.run_options.limits, &document, &taken.totals)?;
+    let found_none = document.result.saturation.as_ref().is_some_and(|saturation| saturation.rate.is_none());
+    if found_none && matches!(exit, Exit::Fine | Exit::ErrorReplies) {
+        exit = Exit::PastThreshold;
+    }
+    if plan.run_options.cleanup {
+        clean_up(&bench, exit);
+    } else if !quiet {
+        let prefix = shlex::try_quote(keys.prefix()).unwrap_or_default();
+        let keys = if plan.mix.uses_keys() { format!(" ({} keys)", count(plan.keys as f64)) } else { String::new() };
+        eprintln!(
+            "loadgen: the znodes under {prefix}{keys} stay on the servers; to delete them, add --cleanup or use \
+             `loadgen fill --remove --prefix {prefix}` with the same servers"
+        );
+    }
+    Ok(exit)
+}
+
+/// Removes the nodes of the run. A failure is reported, but does not change the exit status.
+fn clean_up(bench: &Bench<'_>, exit: Exit) {
+    if exit == Exit::Failed {
+        eprintln!("loadgen: the znodes under {} were not deleted because the run failed", bench.keys.prefix());
+        return;
+    }
+    // An interrupt that ended the run must not stop the cleanup. A second one ends the process.
+    if let Err(failure) = bench.prepare(&Stop::default(), |tree| tree.remove_all()) {
+        eprintln!("loadgen: cleanup: {failure}");
+    }
+}

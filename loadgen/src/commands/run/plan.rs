@@ -1,0 +1,180 @@
+//! The plan of a run: the effective settings, from the flags, the workload file and the defaults.
+
+use super::args::{RunArgs, RunOptions};
+use super::workload_settings::WorkloadSettings;
+use crate::arguments::credentials::{Credentials, DEFAULT_SERVER, Variables};
+use crate::arguments::output::OutputArgs;
+use crate::arguments::target::TargetArgs;
+use crate::arguments::values::seconds;
+use crate::measurement::load::{LoadSpec, Span};
+use crate::units::exact;
+use anyhow::Result;
+use loadgen_driver::engine::Arrival;
+use loadgen_driver::workload::{Distribution, Mix, Sizes};
+use serde::{Serialize, Serializer};
+use std::fmt::Display;
+use std::time::Duration;
+
+/// Default depth of an open loop, which must not wait for replies: deep enough that the limit is rarely reached.
+const OPEN_LOOP_DEPTH: usize = 256;
+
+#[derive(Clone, Debug, Serialize)]
+pub struct Plan {
+    #[serde(flatten)]
+    pub target: TargetArgs,
+    pub connections: usize,
+    pub depth: usize,
+    pub value_size: Sizes,
+    #[serde(serialize_with = "text")]
+    pub mix: Mix,
+    pub keys: u64,
+    #[serde(serialize_with = "text")]
+    pub key_distribution: Distribution,
+    pub keys_per_parent: u64,
+    pub prefix: String,
+    pub rate: Option<f64>,
+    pub arrival: Arrival,
+    #[serde(serialize_with = "seconds")]
+    pub duration: Duration,
+    pub ops: Option<u64>,
+    #[serde(serialize_with = "seconds")]
+    pub warmup: Duration,
+    pub threads: usize,
+    #[serde(skip)]
+    pub seed: Option<u64>,
+    #[serde(flatten)]
+    pub run_options: RunOptions,
+    #[serde(flatten)]
+    pub output: OutputArgs,
+}
+
+impl RunArgs {
+    /// See [`Credentials::load`]. The servers of a workload file override the variable.
+    pub fn load_credentials(&mut self, variables: Variables) -> Result<(), String> {
+        let servers = self.with_file()?.servers.unwrap_or_default();
+        self.credentials.load(self.settings.servers.insert(servers), Some(DEFAULT_SERVER), variables)
+    }
+
+    fn with_file(&self) -> Result<WorkloadSettings, String> {
+        let file = match &self.run_options.workload {
+            Some(path) => WorkloadSettings::read(path).map_err(|error| format!("{error:#}"))?,
+            None => WorkloadSettings::default(),
+        };
+        Ok(self.settings.clone().or(file))
+    }
+
+    /// Combines flags, file and defaults.
+    pub fn plan(&self) -> Result<Plan, String> {
+        let mut plan = Plan::new(self.with_file()?, self.run_options.clone(), self.output.clone())?;
+        plan.target.credentials = self.credentials.clone();
+        let (threads, connections) = (plan.all_threads(), plan.connections);
+        if threads > connections {
+            return Err(format!(
+                "{threads} threads for {connections} connections: each thread needs at least one connection"
+            ));
+        }
+        if plan.run_options.generator.iter().any(|command| command.trim().is_empty()) {
+            return Err("--generator needs a command that starts loadgen, such as 'ssh load1 loadgen'".into());
+        }
+        Ok(plan)
+    }
+}
+
+impl Plan {
+    fn new(settings: WorkloadSettings, run_options: RunOptions, output: OutputArgs) -> Result<Plan, String> {
+        let searching = run_options.until_saturated.is_some();
+        if settings.arrival.is_some() && settings.rate.is_none() && !searching {
+            return Err("--arrival applies only to an open loop: it needs --rate".into());
+        }
+        if settings.ops.is_some() && searching {
+            return Err(
+                "--until-saturated measures for a fixed duration: it cannot be combined with a number of operations"
+                    .into(),
+            );
+        }
+        let (duration, warmup) = if searching { (5, 2) } else { (10, 3) };
+        Ok(Plan {
+            target: TargetArgs {
+                servers: settings.servers.unwrap_or_else(|| vec![DEFAULT_SERVER.into()]),
+                session_timeout: settings.session_timeout.unwrap_or(Duration::from_secs(30)),
+                connect_timeout: settings.connect_timeout.unwrap_or(Duration::from_secs(10)),
+                credentials: Credentials::default(),
+            },
+            connections: settings.connections.unwrap_or(16),
+            depth: settings.depth.unwrap_or(if searching || settings.rate.is_some() { OPEN_LOOP_DEPTH } else { 1 }),
+            value_size: settings.value_size.unwrap_or_else(|| Sizes::fixed(100)),
+            mix: settings.mix.unwrap_or_else(|| Mix::reads(settings.read_ratio.unwrap_or(0.5))),
+            keys: settings.keys.unwrap_or(10_000),
+            key_distribution: settings.key_distribution.unwrap_or_default(),
+            keys_per_parent: settings.keys_per_parent.unwrap_or(100),
+            prefix: settings.prefix.unwrap_or_else(|| "/loadgen".into()),
+            rate: settings.rate,
+            arrival: settings.arrival.unwrap_or(Arrival::Poisson),
+            duration: settings.duration.unwrap_or(Duration::from_secs(duration)),
+            ops: settings.ops,
+            warmup: settings.warmup.unwrap_or(Duration::from_secs(warmup)),
+            threads: settings.threads.unwrap_or(1),
+            seed: settings.seed,
+            run_options,
+            output,
+        })
+    }
+
+    pub fn span(&self) -> Span {
+        self.ops.map_or(Span::Time(self.duration), Span::Operations)
+    }
+
+    /// Returns the number of load threads on all machines together.
+    pub fn all_threads(&self) -> usize {
+        self.threads * self.run_options.generator.len().max(1)
+    }
+
+    /// Returns the options of `loadgen run` that send the load of this measurement. They may contain a password.
+    pub fn options(&self, load_spec: &LoadSpec) -> Vec<String> {
+        let time = |time: Duration| format!("{}s", time.as_secs_f64());
+        let mut options = vec![
+            format!("--session-timeout={}", time(self.target.session_timeout)),
+            format!("--connect-timeout={}", time(self.target.connect_timeout)),
+            format!("--connections={}", self.connections),
+            format!("--depth={}", self.depth),
+            format!("--value-size={}", self.value_size),
+            format!("--mix={}", self.mix),
+            format!("--keys={}", self.keys),
+            format!("--key-distribution={}", self.key_distribution),
+            format!("--keys-per-parent={}", self.keys_per_parent),
+            format!("--prefix={}", self.prefix),
+            format!("--seed={}", load_spec.seed),
+            format!("--warmup={}", time(load_spec.warmup)),
+            match load_spec.span {
+                Span::Time(length) => format!("--duration={}", time(length)),
+                Span::Operations(count) => format!("--ops={count}"),
+            },
+        ];
+        if let Some((rate, arrival)) = load_spec.rate {
+            options.extend([format!("--rate={rate}"), format!("--arrival={arrival:?}").to_lowercase()]);
+        }
+        options.extend(self.target.credentials.worker_options(&self.target.servers));
+        options
+    }
+
+    pub fn title(&self) -> String {
+        let connections = if self.connections == 1 { "connection" } else { "connections" };
+        let arrival = format!("{:?}", self.arrival).to_lowercase();
+        let schedule = match (&self.run_options.until_saturated, self.rate) {
+            (Some(bound), _) => format!("open loop ({arrival}) at the highest rate with {bound}"),
+            (None, Some(rate)) => format!("open loop of {}/s offered ({arrival})", exact(rate)),
+            (None, None) => "closed loop".into(),
+        };
+        let keys = match self.key_distribution {
+            Distribution::Uniform => String::new(),
+            other => format!("; keys {other}"),
+        };
+        let Plan { connections: n, depth, mix, value_size, .. } = self;
+        let servers = self.target.servers.join(",");
+        format!("{n} {connections} x depth {depth} to {servers}; {mix}; values of {value_size} bytes{keys}; {schedule}")
+    }
+}
+
+fn text<S: Serializer>(value: &impl Display, s: S) -> Result<S::Ok, S::Error> {
+    s.collect_str(value)
+}

@@ -1,0 +1,200 @@
+//! `--until-saturated`: finds the highest rate at which a bound holds, by doubling the rate and then bisecting.
+
+use super::runner::{Run, RunOutput};
+use crate::results::measured::Measured;
+use crate::results::saturation::{Saturation, Step};
+use crate::results::status::Status;
+use crate::results::threshold::Threshold;
+use crate::units::{count, exact};
+
+/// Factor by which the rate grows until it does not hold.
+const GROWTH: f64 = 2.0;
+/// Factor by which the rate falls until it holds.
+const FALL: f64 = 4.0;
+/// Maximum ratio of the lowest rate that did not hold to the rate found.
+const PRECISION: f64 = 1.05;
+/// Minimum rate: below it, a step says nothing.
+const LEAST: f64 = 1.0;
+/// Maximum number of steps: enough to get from a thousand to thirty million.
+const STEPS: u32 = 20;
+
+#[derive(Clone, Debug)]
+pub struct Search {
+    /// Next rate to try; `None` at the end.
+    next: Option<f64>,
+    steps: u32,
+    held: Option<f64>,
+    broke: Option<f64>,
+}
+
+impl Search {
+    pub fn new(rate: f64) -> Search {
+        Search { next: Some(rate), steps: 0, held: None, broke: None }
+    }
+
+    /// Records whether the rate [`Search::next`] held.
+    pub fn note(&mut self, held: bool) {
+        let Some(rate) = self.next else { return };
+        self.steps += 1;
+        *(if held { &mut self.held } else { &mut self.broke }) = Some(rate);
+        self.next = match (self.held, self.broke) {
+            _ if self.steps == STEPS => None,
+            (Some(held), Some(broke)) if broke / held <= PRECISION => None,
+            (Some(held), Some(broke)) => Some(three_digits((held * broke).sqrt())),
+            (Some(held), None) => Some(held * GROWTH),
+            (None, Some(broke)) => Some(broke / FALL).filter(|rate| *rate >= LEAST),
+            (None, None) => None,
+        };
+    }
+}
+
+/// Rounds a rate to three digits, because people read it.
+fn three_digits(rate: f64) -> f64 {
+    let unit = 10f64.powf(rate.log10().floor() - 2.0);
+    (rate / unit).round() * unit
+}
+
+/// Rate at which the search starts by default.
+const BEGIN: f64 = 1_000.0;
+
+/// Runs the search. The result is the step at the rate found, or the last step if there is none or the search was interrupted.
+pub fn saturate(run: &mut Run<'_>, bound: &Threshold) -> RunOutput {
+    let mut rate = run.plan.rate.unwrap_or(BEGIN);
+    let mut search = Search::new(rate);
+    let mut steps: Vec<Step> = Vec::new();
+    let mut best = None;
+    let mut taken = loop {
+        let taken = run.measure(Some(rate), steps.len() as u32);
+        let whole = taken.measured.status == Status::Complete;
+        let step = Step::of(&taken.measured, check(&taken.measured, bound));
+        if !run.plan.output.quiet {
+            eprintln!("step {}: {}/s: {}", steps.len() + 1, exact(rate), step.verdict);
+        }
+        // An interrupted step says nothing about its rate.
+        if whole {
+            search.note(step.held);
+        }
+        let next = search.next.filter(|_| whole);
+        let held = step.held;
+        steps.push(step);
+        match (held, next) {
+            (true, Some(next)) => (best, rate) = (Some(taken), next),
+            (false, Some(next)) => rate = next,
+            (true, None) => break taken,
+            (false, None) => break best.filter(|_| whole).unwrap_or(taken),
+        }
+    };
+    taken.measured.saturation =
+        Some(Saturation { bound: bound.to_string(), rate: search.held, broke_at: search.broke, steps });
+    taken
+}
+
+/// Returns a description of the step: `Ok` if the rate holds, `Err` if not.
+fn check(measured: &Measured, bound: &Threshold) -> Result<String, String> {
+    if let Some(failure) = measured.failures.first() {
+        return Err(failure.clone());
+    }
+    if measured.status == Status::Interrupted {
+        return Err("interrupted".into());
+    }
+    let errors = measured.error_replies();
+    if errors > 0 {
+        return Err(format!("error replies: {}", count(errors as f64)));
+    }
+    if !measured.keeps_up() {
+        return Err(format!("only {}/s were completed", count(measured.rate)));
+    }
+    let told = bound.describe(measured);
+    match bound.holds(measured) {
+        Some(true) => Ok(told),
+        Some(false) => Err(format!("{told}: bound exceeded")),
+        None => Err(told),
+    }
+}
+
+impl Step {
+    fn of(measured: &Measured, verdict: Result<String, String>) -> Step {
+        Step {
+            offered_rate: measured.offered_rate.unwrap_or(0.0),
+            rate: measured.rate,
+            held: verdict.is_ok(),
+            verdict: verdict.unwrap_or_else(|why| why),
+            latency_us: measured.all.latency_us,
+            service_us: measured.all.service_us,
+            errors: measured.error_replies(),
+            unsent: measured.unsent,
+            server_cpu_us_per_op: measured.server.as_ref().and_then(|server| server.cost.cpu_us_per_op),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::results::measured::keeps_up;
+
+    /// Runs a search where the rates up to `limit` hold. Returns it with the rates that were tried.
+    fn search(begin: f64, limit: f64) -> (Search, Vec<f64>) {
+        let mut search = Search::new(begin);
+        let mut tried = Vec::new();
+        while let Some(rate) = search.next {
+            tried.push(rate);
+            search.note(rate <= limit);
+        }
+        (search, tried)
+    }
+
+    #[test]
+    fn rate_doubles_until_saturation_and_then_bisects() {
+        let (search, tried) = search(1_000.0, 5_100.0);
+        assert_eq!(tried, [1_000.0, 2_000.0, 4_000.0, 8_000.0, 5_660.0, 4_760.0, 5_190.0, 4_970.0]);
+        assert_eq!((search.held, search.broke), (Some(4_970.0), Some(5_190.0)));
+    }
+
+    #[test]
+    fn rate_falls_if_the_first_one_is_too_high() {
+        let (search, tried) = search(10_000.0, 700.0);
+        assert_eq!(tried[..3], [10_000.0, 2_500.0, 625.0]);
+        assert!(search.held.is_some_and(|held| (660.0..=700.0).contains(&held)), "{search:?}");
+    }
+
+    #[test]
+    fn search_terminates_for_any_saturation_rate() {
+        let (nothing, tried) = search(1_000.0, 0.0);
+        assert_eq!((nothing.held, tried.len()), (None, 5), "{tried:?}");
+        let (everything, tried) = search(1_000.0, f64::INFINITY);
+        assert_eq!((everything.broke, tried.len()), (None, STEPS as usize));
+        for exponent in 0..60 {
+            let limit = 1.3f64.powi(exponent);
+            let (found, tried) = search(1_000.0, limit);
+            assert!(tried.len() <= STEPS as usize);
+            let close = |held: f64| held <= limit && limit / held < PRECISION * 1.01;
+            assert!(found.held.is_none_or(close), "{limit}: {found:?}");
+            assert!(found.held.is_some() || limit < 4.0, "{limit}: {found:?}");
+        }
+    }
+
+    #[test]
+    fn no_rate_is_tried_twice() {
+        // All combinations of holding and not holding in the first twelve steps.
+        for outcomes in 0..1u32 << 12 {
+            let mut search = Search::new(100.0);
+            let mut tried: Vec<f64> = Vec::new();
+            for step in 0..STEPS {
+                let Some(rate) = search.next else { break };
+                assert!(!tried.contains(&rate), "{outcomes:b}: {rate} after {tried:?}");
+                tried.push(rate);
+                search.note(outcomes >> (step % 12) & 1 == 1);
+            }
+            assert!(tried.len() <= STEPS as usize);
+        }
+    }
+
+    #[test]
+    fn operations_at_the_end_of_a_window_need_not_complete_within_it() {
+        assert!(keeps_up(9_710, 10_000, 10.0) && !keeps_up(9_690, 10_000, 10.0));
+        assert!(keeps_up(860, 1_000, 1.0) && !keeps_up(840, 1_000, 1.0), "what comes in 150 ms");
+        assert!(keeps_up(3, 4, 60.0), "one operation is no backlog");
+        assert!(keeps_up(0, 10, 0.1) && keeps_up(0, 0, 0.0), "too short to tell: the bound judges");
+    }
+}

@@ -1,0 +1,105 @@
+//! `loadgen worker`: runs one load thread on behalf of `run --generator` on another machine.
+
+use super::args::RunArgs;
+use super::runner::Run;
+use super::worker_protocol::{Assignment, PROTOCOL, Report, Start, lines, send};
+use crate::arguments::addresses::resolve;
+use crate::arguments::credentials::Variables;
+use crate::commands::command::Command;
+use crate::machine::cpu;
+use crate::measurement::prepare::Bench;
+use crate::measurement::progress::LiveLine;
+use crate::measurement::setup::allow_open_files;
+use crate::results::status::Exit;
+use anyhow::{Context, Result, anyhow};
+use clap::{Args, Parser};
+use loadgen_driver::engine::{Clock, Failure, Stop};
+use loadgen_driver::keyspace::KeySpace;
+use loadgen_driver::recorder::{Message, Window};
+use std::sync::mpsc::{Receiver, Sender, channel};
+
+#[derive(Parser)]
+#[command(no_binary_name = true)]
+struct Options {
+    #[command(flatten)]
+    run: RunArgs,
+}
+
+/// Generates part of the load for `run --generator`.
+#[derive(Debug, Args)]
+#[command(hide = true)]
+pub struct WorkerArgs {}
+
+impl Command for WorkerArgs {
+    fn run(&self, stop: &Stop) -> Result<Exit> {
+        worker(stop)
+    }
+}
+
+fn worker(stop: &Stop) -> Result<Exit> {
+    if let Err(error) = work(stop) {
+        let in_flight = error.downcast_ref().map_or(0, Failure::in_flight);
+        send(&mut std::io::stdout(), &Report::Failed { error: format!("{error:#}"), in_flight })?;
+        return Ok(Exit::Failed);
+    }
+    Ok(Exit::Fine)
+}
+
+fn work(stop: &Stop) -> Result<()> {
+    let line =
+        std::io::stdin().lines().next().context("`loadgen worker` is started by `loadgen run --generator`")??;
+    let assignment = serde_json::from_str(&line).ok().filter(|found: &Assignment| found.protocol == PROTOCOL);
+    let Assignment { options, id, worker, workers, .. } = assignment.context("its version of loadgen differs")?;
+    let mut options = Options::try_parse_from(options)
+        .map_err(|error| anyhow!("{}", crate::arguments::values::error_message(&error)))?;
+    // Kerberos is configured while there is only one thread.
+    options.run.load_credentials(Variables::Ignore).map_err(anyhow::Error::msg)?;
+    let closed = stop.clone();
+    let input = &lines(std::io::stdin(), move || closed.now());
+    let mut plan = options.run.plan().map_err(anyhow::Error::msg)?;
+    plan.threads = workers;
+    allow_open_files(plan.connections.div_ceil(workers))?;
+    let keys = KeySpace::new(&plan.prefix, plan.keys, plan.keys_per_parent)?;
+    let servers = resolve(&plan.target.servers)?;
+    let bench = Bench { target: &plan.target, servers: &servers, keys: &keys, clock: Clock::start(), quiet: true };
+    let (seed, live) = (plan.seed.unwrap_or_default(), LiveLine::new(true, None));
+    let run = Run { plan: &plan, bench: &bench, seed, id, stop, live };
+    let load_spec = run.load_spec(plan.rate, plan.warmup, plan.span());
+    let job = run.job(0);
+    let (out, messages) = channel();
+    std::thread::scope(|scope| {
+        let thread = load_spec.spawn(scope, worker, out, &job);
+        let reported = report(&messages, &thread.begin, input, load_spec.clock);
+        // Also ends a load whose coordinator is gone.
+        stop.now();
+        reported
+    })
+}
+
+/// Translates between the load thread and the coordinator.
+fn report(messages: &Receiver<Message>, begin: &Sender<Window>, input: &Receiver<String>, clock: Clock) -> Result<()> {
+    let (out, mut start, mut cpu_before) = (&mut std::io::stdout(), 0, cpu::own());
+    for message in messages {
+        match message {
+            Message::Opened(0) => {}
+            Message::Opened(sessions) => send(out, &Report::Opened { sessions })?,
+            Message::Ready => {
+                send(out, &Report::Ready {})?;
+                let Ok(line) = input.recv() else { break };
+                let window = serde_json::from_str::<Start>(&line)?.0.moved(0, clock.now());
+                (start, cpu_before) = (window.start, cpu::own());
+                begin.send(window)?;
+            }
+            Message::Interval { mut interval, .. } => {
+                let cpu_now = cpu::own();
+                let cpu = cpu_now.since(&std::mem::replace(&mut cpu_before, cpu_now));
+                interval.move_origin(start, 0);
+                send(out, &Report::Interval { interval, cpu })?;
+            }
+            Message::Done { ended, last_reply, .. } => {
+                return send(out, &Report::Done { ended: ended?, last_reply: last_reply.saturating_sub(start) });
+            }
+        }
+    }
+    Ok(())
+}

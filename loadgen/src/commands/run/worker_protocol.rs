@@ -1,0 +1,60 @@
+//! The lines of JSON that `run --generator` and its workers exchange.
+
+use crate::machine::cpu::CpuTime;
+use anyhow::Result;
+use loadgen_driver::engine::Nanos;
+use loadgen_driver::recorder::{Interval, LoadEnd, Window};
+use serde::{Deserialize, Serialize};
+use std::io::{BufRead, BufReader, Read, Write};
+use std::sync::mpsc::{Receiver, channel};
+
+/// Rises when the messages change.
+pub const PROTOCOL: u32 = 1;
+
+/// The first line to a worker.
+#[derive(Serialize, Deserialize)]
+pub struct Assignment {
+    pub protocol: u32,
+    /// Options of `loadgen run` for the load of all workers together. They may contain a password.
+    pub options: Vec<String>,
+    /// Distinguishes the znodes of this measurement from those of others.
+    pub id: u32,
+    pub worker: usize,
+    pub workers: usize,
+}
+
+impl Assignment {
+    pub fn new(options: Vec<String>, id: u32, worker: usize, workers: usize) -> Assignment {
+        Assignment { protocol: PROTOCOL, options, id, worker, workers }
+    }
+}
+
+/// The second line to a worker: the window, counted from the receipt of the line. The end of the input stops the worker.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Start(pub Window);
+
+/// A line from a worker. Times count from the start of the load.
+#[derive(Debug, Serialize, Deserialize)]
+pub enum Report {
+    Opened { sessions: usize },
+    Ready {},
+    Interval { interval: Box<Interval>, cpu: CpuTime },
+    Done { ended: LoadEnd, last_reply: Nanos },
+    Failed { error: String, in_flight: usize },
+}
+
+pub fn send(out: &mut impl Write, message: &impl Serialize) -> Result<()> {
+    out.write_all((serde_json::to_string(message)? + "\n").as_bytes())?;
+    Ok(out.flush()?)
+}
+
+/// Forwards the lines of a stream to a channel, which is closed at its end.
+pub fn lines(stream: impl Read + Send + 'static, at_end: impl FnOnce() + Send + 'static) -> Receiver<String> {
+    let (out, lines) = channel();
+    std::thread::spawn(move || {
+        let all = BufReader::new(stream).split(b'\n').map_while(Result::ok);
+        let _ = all.map(|line| String::from_utf8_lossy(&line).into_owned()).try_for_each(|line| out.send(line));
+        at_end();
+    });
+    lines
+}

@@ -1,0 +1,231 @@
+//! `loadgen sessions`: opens many idle sessions, holds them, and has them reconnect when their server dies.
+
+pub mod args;
+pub mod results;
+
+use crate::arguments::credentials::{DEFAULT_SERVER, Variables};
+use crate::arguments::server_list;
+use crate::commands::command::Command;
+use crate::faults::injector::{FaultInjector, tell_who_goes_on};
+use crate::faults::task;
+use crate::machine::cpu::{self, Usage};
+use crate::measurement::progress::Progress;
+use crate::measurement::setup::check_means;
+use crate::results::document::Document;
+use crate::results::status::{Exit, Status};
+use crate::results::summary::ending;
+use crate::units::{bytes, count, duration};
+use anyhow::{Result, bail};
+use args::SessionsArgs;
+use loadgen_driver::engine::pool::{ReconnectingSession, SessionHandler, SessionPool};
+use loadgen_driver::engine::{
+    CheckResult, Clock, ConnectOptions, Connection, ConnectionEvent, Failure, HANDSHAKES, Nanos, SECOND, Stop, nanos,
+};
+use loadgen_driver::keyspace::Random;
+use loadgen_driver::times::Times;
+use results::SessionsResults;
+use std::time::SystemTime;
+
+/// Successive failed attempts after which a session is given up.
+const ATTEMPTS: usize = 5;
+
+impl Command for SessionsArgs {
+    fn load(&mut self, variables: Variables) -> Result<(), String> {
+        self.servers.load(Some(DEFAULT_SERVER), variables)
+    }
+
+    fn check(&self) -> Result<(), String> {
+        self.faults.check_chosen(&self.servers)
+    }
+
+    fn run(&self, stop: &Stop) -> Result<Exit> {
+        sessions(self, stop)
+    }
+}
+
+fn sessions(args: &SessionsArgs, stop: &Stop) -> Result<Exit> {
+    let started = SystemTime::now();
+    let sessions = usize::try_from(args.sessions)?;
+    check_means(sessions, &args.output)?;
+    let servers = server_list::number(&args.servers);
+    let clock = Clock::start();
+    let injector = FaultInjector::new(&servers, &args.faults, clock, stop)?;
+    let connect_options = ConnectOptions::new(
+        server_list::addresses(&servers),
+        args.servers.security(),
+        args.session_timeout,
+        args.connect_timeout,
+    );
+    let idle_session = |at: usize| {
+        ReconnectingSession::new(IdleSession::default(), at % servers.len(), Random::of_party(1, at as u64))
+    };
+    let mut pool = SessionPool::new(connect_options, (0..sessions).map(idle_session), Observations::default(), clock)?;
+    let mut found = open_and_hold(args, &mut pool, stop)?;
+    if let Some(injector) = injector.filter(|_| !stop.is_set() && found.failures.is_empty()) {
+        match storm(&mut pool, &injector, nanos(args.faults.timeout), stop) {
+            Ok(ms) => found.all_back_ms = Some(ms),
+            Err(_) if stop.is_set() => {}
+            Err(error) => found.failures.push(format!("{error:#}")),
+        }
+    }
+    conclude(args, &mut found, &pool, stop);
+    // Errors of a session that is being closed do not matter.
+    let _ = pool.close(SECOND);
+    tell_who_goes_on(&servers);
+    let document = Document::new("sessions", started, args, found);
+    let found = &document.result;
+    let latencies = [("ping".to_owned(), &found.ping_us), ("back".to_owned(), &found.back_us)];
+    document.publish(&args.output.files, &summary(args, found), started, &latencies)?;
+    Ok(args.limits.check(found.status, found))
+}
+
+fn conclude(args: &SessionsArgs, found: &mut SessionsResults, pool: &SessionPool<IdleSession>, stop: &Stop) {
+    let Observations { pings, gaps, lost, expired } = &pool.observations;
+    found.failed_attempts = pool.clients.iter().map(|client| client.failed_attempts).sum();
+    (found.connections_lost, found.sessions_expired, found.pings) = (*lost, *expired, pings.0.len());
+    (found.ping_us, found.back_us) = (pings.clone(), gaps.clone());
+    let unprovoked = "connections were lost although no fault was injected";
+    for (metric, n, what) in [("expired", *expired, "sessions expired"), ("lost", found.lost_while_held, unprovoked)] {
+        // A threshold for the metric permits the values below it.
+        if n > 0 && !args.limits.has(metric) {
+            found.failures.push(format!("{} {what}", count(n as f64)));
+        }
+    }
+    found.status = Status::of(&found.failures, stop.is_set());
+}
+
+fn open_and_hold(args: &SessionsArgs, pool: &mut SessionPool<IdleSession>, stop: &Stop) -> Result<SessionsResults> {
+    let pids = &args.output.server_pid;
+    let usage = || (!pids.is_empty()).then(|| cpu::of_processes(pids).ok()).flatten();
+    let (empty, began) = (usage(), pool.now());
+    let mut progress = Progress::new("opening sessions", args.sessions, args.output.quiet);
+    pool.handshakes = HANDSHAKES;
+    pool.connect_all(nanos(args.faults.timeout), ATTEMPTS, stop, |opened| progress.advance(opened as u64))?;
+    pool.handshakes = usize::MAX;
+    progress.finish();
+    let opening = (pool.now() - began).max(1);
+    let (before, held_from) = (usage(), pool.now());
+    let failure = hold(pool, nanos(args.duration), stop).err();
+    let (after, held) = (usage(), (pool.now() - held_from).max(1));
+    pool.clients.iter_mut().for_each(|client| client.failed_attempts = 0);
+    let growth = |before: Usage, after: Usage| after.rss_bytes as f64 - before.rss_bytes as f64;
+    Ok(SessionsResults {
+        failures: failure.iter().map(|error| format!("{error:#}")).collect(),
+        opened: args.sessions,
+        opened_per_second: args.sessions as f64 * 1e9 / opening as f64,
+        rss_bytes_before: empty.map(|usage| usage.rss_bytes),
+        rss_bytes_per_session: empty.zip(after).map(|(b, a)| growth(b, a) / args.sessions as f64),
+        server_core_percent: before.zip(after).map(|(b, a)| a.cpu.since(&b.cpu).total_us() * 1e5 / held as f64),
+        lost_while_held: pool.observations.lost,
+        ..SessionsResults::default()
+    })
+}
+
+/// Holds all sessions for `time`. Returns an error if no server is connected to any of them.
+fn hold(pool: &mut SessionPool<IdleSession>, time: Nanos, stop: &Stop) -> Result<()> {
+    let until = pool.now() + time;
+    while pool.now() < until && !stop.is_set() {
+        pool.pass(pool.now() + SECOND / 100)?;
+        if pool.all(|client| !client.is_connected() && client.attempts() >= ATTEMPTS) {
+            bail!("all sessions are disconnected: {}", pool.clients[0].last_error());
+        }
+    }
+    Ok(())
+}
+
+/// Injects a fault. Returns the time in milliseconds until all sessions were connected again.
+fn storm(pool: &mut SessionPool<IdleSession>, injector: &FaultInjector, timeout: Nanos, stop: &Stop) -> Result<f64> {
+    pool.clients.iter_mut().for_each(ReconnectingSession::unpin);
+    let mut whole_since = pool.now();
+    let under_way = injector.begin(Random::new(1));
+    while !under_way.is_finished() {
+        let was_whole = pool.all(ReconnectingSession::is_connected);
+        pool.pass(pool.now() + SECOND / 100)?;
+        if !was_whole && pool.all(ReconnectingSession::is_connected) {
+            whole_since = pool.now();
+        }
+    }
+    let fault = task::outcome(under_way)?;
+    if !pool.all(ReconnectingSession::is_connected) {
+        pool.connect_all(timeout, usize::MAX, stop, |_| {})?;
+        whole_since = pool.now();
+    }
+    Ok(whole_since.saturating_sub(fault.at) as f64 / 1e6)
+}
+
+#[derive(Default)]
+struct IdleSession {
+    lost_at: Option<Nanos>,
+}
+
+/// Latencies, losses and expiries of all sessions.
+#[derive(Default)]
+struct Observations {
+    /// Time from the sending of each ping to its answer.
+    pings: Times,
+    /// Time from the loss of each connection to the next one.
+    gaps: Times,
+    lost: u64,
+    expired: u64,
+}
+
+impl SessionHandler for IdleSession {
+    type Observations = Observations;
+
+    fn established(&mut self, _: &Connection, now: Nanos, observations: &mut Observations) {
+        self.lost_at.take().into_iter().for_each(|lost| observations.gaps.record(now - lost));
+    }
+
+    fn received(&mut self, event: ConnectionEvent<'_>, now: Nanos, observations: &mut Observations) -> CheckResult {
+        match event {
+            ConnectionEvent::Pong { sent } => observations.pings.record(now.saturating_sub(sent)),
+            ConnectionEvent::Session | ConnectionEvent::SessionClosed { .. } => {}
+            ConnectionEvent::Reply { .. } | ConnectionEvent::Event { .. } => {
+                return Err("reply to a request that was not sent".into());
+            }
+        }
+        Ok(())
+    }
+
+    fn lost(&mut self, _: &Connection, _: &Failure, now: Nanos, observations: &mut Observations) {
+        observations.lost += 1;
+        self.lost_at = Some(now);
+    }
+
+    fn expired(&mut self, _: Nanos, observations: &mut Observations) {
+        observations.expired += 1;
+    }
+}
+
+fn summary(args: &SessionsArgs, found: &SessionsResults) -> String {
+    let mut text = format!("{} sessions at {}\n\n", count(args.sessions as f64), server_list::names(&args.servers));
+    text += &format!("{} sessions opened, {}/s", count(found.opened as f64), count(found.opened_per_second));
+    if let Some(each) = found.rss_bytes_per_session {
+        text += &format!("; {} of server memory each", bytes(each));
+    }
+    if let Some(percent) = found.server_core_percent {
+        text += &format!("; holding them used {percent:.2} % of a core");
+    }
+    text += &format!("\n{} ping responses{}\n", count(found.pings as f64), percentiles_suffix(&found.ping_us));
+    if found.lost_while_held > 0 {
+        text += &format!("{} connections lost while the sessions were held\n", count(found.lost_while_held as f64));
+    }
+    if let Some(ms) = found.all_back_ms {
+        text += &format!(
+            "{} for {}: {} connections lost, all reconnected {} after the fault; {} attempts failed; reconnect \
+             time{}\n",
+            args.faults.kind().noun(),
+            args.faults.target.noun(),
+            count((found.connections_lost - found.lost_while_held) as f64),
+            duration(ms * 1e6),
+            count(found.failed_attempts as f64),
+            percentiles_suffix(&found.back_us)
+        );
+    }
+    text += &format!("{} sessions expired\n", count(found.sessions_expired as f64));
+    text + &ending(found.status, &found.failures)
+}
+
+fn percentiles_suffix(times: &Times) -> String {
+    times.percentiles().map_or_else(String::new, |times| format!(": {}", times.describe(["p50", "p99", "max"])))
+}

@@ -1,0 +1,126 @@
+//! `loadgen watch`: measures how fast one change reaches many watchers.
+
+pub mod args;
+pub mod results;
+mod round;
+
+use crate::arguments::addresses::resolve;
+use crate::arguments::credentials::Variables;
+use crate::commands::command::Command;
+use crate::machine::cpu;
+use crate::measurement::prepare::Bench;
+use crate::measurement::progress::Progress;
+use crate::measurement::setup::{check_means, seed_from};
+use crate::results::document::Document;
+use crate::results::status::{Exit, Status};
+use crate::results::summary::ending;
+use crate::units::count;
+use anyhow::Result;
+use args::WatchArgs;
+use loadgen_driver::engine::pool::{ReconnectingSession, SessionPool};
+use loadgen_driver::engine::{Clock, HANDSHAKES, SECOND, Stop};
+use loadgen_driver::keyspace::{KeySpace, Random};
+use results::WatchResults;
+use round::{Watcher, round};
+use std::time::SystemTime;
+
+impl Command for WatchArgs {
+    fn load(&mut self, variables: Variables) -> Result<(), String> {
+        self.target.load(variables)
+    }
+
+    fn run(&self, stop: &Stop) -> Result<Exit> {
+        watch(self, stop)
+    }
+}
+
+fn watch(args: &WatchArgs, stop: &Stop) -> Result<Exit> {
+    let started = SystemTime::now();
+    let servers = resolve(&args.target.servers)?;
+    let watchers = usize::try_from(args.watchers)?;
+    check_means(watchers + 1, &args.output)?;
+    let clock = Clock::start();
+    let keys = KeySpace::new(&args.prefix, 1, 1)?;
+    let node = format!("{}/watched-{:08x}", args.prefix, (seed_from(started) >> 8) as u32);
+    let bench = Bench { target: &args.target, servers: &servers, keys: &keys, clock, quiet: args.output.quiet };
+    bench.prepare(stop, |tree| {
+        tree.make_prefix()?;
+        tree.make(std::slice::from_ref(&node))?;
+        tree.sync(&node)
+    })?;
+    let watcher = |at: usize| {
+        let watcher = Watcher { changes: at == 0, persistent: args.persistent, ..Watcher::default() };
+        ReconnectingSession::new(watcher, at % servers.len(), Random::new(at as u64))
+    };
+    let connect_options = args.target.connect_options(servers.clone());
+    let mut pool = SessionPool::new(connect_options, (0..=watchers).map(watcher), node.clone(), clock)?;
+    (pool.handshakes, pool.reconnects) = (HANDSHAKES, false);
+    let found = measure(args, &mut pool, stop);
+    // Errors of a session that is being closed do not matter.
+    let _ = pool.close(SECOND);
+    // An interrupt that ended the rounds must not stop the cleanup.
+    let removed = bench.prepare(&Stop::default(), |tree| {
+        tree.remove(std::slice::from_ref(&node), "")?;
+        tree.remove(std::slice::from_ref(&args.prefix), "")
+    });
+    if let Err(failure) = removed {
+        eprintln!("loadgen: {node} was not deleted: {failure}");
+    }
+    let document = Document::new("watch", started, args, found);
+    let found = &document.result;
+    let latencies = [
+        ("from_sending".to_owned(), &found.from_sending_us),
+        ("from_answer".to_owned(), &found.from_answer_us),
+        ("last_event".to_owned(), &found.last_event_us),
+    ];
+    document.publish(&args.output.files, &summary(args, found), started, &latencies)?;
+    Ok(args.limits.check(found.status, found))
+}
+
+fn measure(args: &WatchArgs, pool: &mut SessionPool<Watcher>, stop: &Stop) -> WatchResults {
+    let (mut found, mut before, mut busy) = (WatchResults::default(), None, 0);
+    let mut progress = Progress::new("changes", args.warmup + args.rounds, args.output.quiet);
+    for number in 0..args.warmup + args.rounds {
+        if number == args.warmup {
+            before = cpu::of_processes(&args.output.server_pid).ok();
+        }
+        match round(pool, stop) {
+            Ok(()) if number >= args.warmup => busy += found.add(pool),
+            Ok(()) => {}
+            Err(_) if stop.is_set() => break,
+            Err(error) => {
+                found.failures.push(format!("{error:#}"));
+                break;
+            }
+        }
+        progress.advance(1);
+    }
+    progress.finish();
+    let after = cpu::of_processes(&args.output.server_pid).ok();
+    let used = before.zip(after).filter(|_| !args.output.server_pid.is_empty() && found.events > 0);
+    let events = found.events as f64;
+    found.status = Status::of(&found.failures, stop.is_set());
+    found.events_per_second = if busy > 0 { events * 1e9 / busy as f64 } else { 0.0 };
+    found.server_cpu_us_per_event = used.map(|(before, after)| after.cpu.since(&before.cpu).total_us() / events);
+    found
+}
+
+fn summary(args: &WatchArgs, found: &WatchResults) -> String {
+    let kind = if args.persistent { "persistent watches" } else { "watches" };
+    let (watchers, servers) = (count(args.watchers as f64), args.target.servers.join(","));
+    let mut text = format!("{watchers} {kind} at {servers}; {} changes\n\n", found.rounds);
+    for (name, times) in [
+        ("event after the change was sent", &found.from_sending_us),
+        ("event after the change's response", &found.from_answer_us),
+        ("last event of a round", &found.last_event_us),
+    ] {
+        if let Some(times) = times.percentiles() {
+            text += &format!("{name:<38} {}\n", times.describe(["p50", "p99", "max"]));
+        }
+    }
+    text += &format!("{} events, {}/s during delivery", count(found.events as f64), count(found.events_per_second));
+    if let Some(us) = found.server_cpu_us_per_event {
+        text += &format!("; {us:.2} µs of server CPU time each");
+    }
+    text + "\n" + &ending(found.status, &found.failures)
+}

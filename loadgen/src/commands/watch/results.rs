@@ -1,0 +1,55 @@
+//! The results of `watch`, and their metrics for `--fail-if`.
+
+use super::round::Watcher;
+use crate::results::metric::Metric;
+use crate::results::status::Status;
+use crate::results::threshold::Metrics;
+use loadgen_driver::engine::Nanos;
+use loadgen_driver::engine::pool::SessionPool;
+use loadgen_driver::times::Times;
+use serde::Serialize;
+
+/// Latencies in microseconds.
+#[derive(Clone, Debug, Default, Serialize)]
+pub struct WatchResults {
+    pub status: Status,
+    pub failures: Vec<String>,
+    pub rounds: u64,
+    pub events: u64,
+    /// Time from the sending of a change to an event.
+    pub from_sending_us: Times,
+    pub from_answer_us: Times,
+    /// Time from the sending of a change to the last event of the round.
+    pub last_event_us: Times,
+    /// Rate of the events between the first change and the last event of each round.
+    pub events_per_second: f64,
+    pub server_cpu_us_per_event: Option<f64>,
+}
+
+impl WatchResults {
+    /// Adds a round. Returns the time from the change to the last event.
+    pub fn add(&mut self, pool: &SessionPool<Watcher>) -> Nanos {
+        let writer = &pool.clients[0].handler;
+        let (sent, answered, mut last) = (writer.sent, writer.ready_at.unwrap_or_default(), writer.sent);
+        for at in pool.clients.iter().filter_map(|client| client.handler.told_at) {
+            self.events += 1;
+            self.from_sending_us.record(at.saturating_sub(sent));
+            self.from_answer_us.record(at.saturating_sub(answered));
+            last = last.max(at);
+        }
+        self.rounds += 1;
+        self.last_event_us.record(last - sent);
+        last - sent
+    }
+}
+
+impl Metrics for WatchResults {
+    fn metrics() -> Vec<Metric> {
+        let times = [("sent", "/from_sending_us"), ("answered", "/from_answer_us"), ("last", "/last_event_us")];
+        [
+            Metric::numbers(&[("rate", "/events_per_second"), ("cpu", "/server_cpu_us_per_event")]),
+            Metric::latencies(&times),
+        ]
+        .concat()
+    }
+}

@@ -1,0 +1,165 @@
+//! The flags that choose a fault and its target.
+
+use crate::arguments::server_list::Server;
+use crate::arguments::values::seconds;
+use crate::units::parse_duration;
+use clap::Args;
+use loadgen_driver::keyspace::Random;
+use rustix::process::Signal;
+use serde::Serialize;
+use std::time::Duration;
+
+/// Flags that describe a fault.
+#[derive(Clone, Debug, Args, Serialize)]
+pub struct FaultArgs {
+    /// Fault to inject into the server.
+    #[arg(long, value_enum)]
+    #[serde(skip)]
+    pub fault: Option<Kind>,
+    /// Command that injects the fault, instead of a signal to a process on this machine.
+    #[arg(long, conflicts_with = "fault", value_name = "COMMAND")]
+    pub fault_command: Option<String>,
+    /// Command that starts the server, or undoes the fault command. It may exit, or run the server in the foreground;
+    /// its output is not shown. Without it, a killed process is restarted with its original command line, environment
+    /// and working directory, and keeps running after loadgen exits. For a child of `ringkeeper dev`, loadgen first
+    /// waits 15 s for `dev` to restart it.
+    #[arg(long, value_name = "COMMAND")]
+    pub start_command: Option<String>,
+    /// Another program (systemd, Kubernetes) restarts the server: loadgen only waits for it.
+    #[arg(long, conflicts_with = "start_command")]
+    pub restarts_itself: bool,
+    /// Accept a fault command without a visible effect, such as one that only adds latency. Otherwise that is a failure.
+    #[arg(long, requires = "fault_command")]
+    pub allow_no_effect: bool,
+    /// Server to inject the fault into.
+    #[arg(long, value_enum, default_value_t = Target::Leader)]
+    pub target: Target,
+    /// Minimum time before the server is restarted (another program may restart it earlier, as `ringkeeper dev` does
+    /// after a second).
+    #[arg(long, default_value = "1s", value_parser = parse_duration, value_name = "TIME")]
+    #[serde(serialize_with = "seconds")]
+    pub downtime: Duration,
+    /// Timeout for each step, such as a failover or the start of a server. The run fails if a step takes longer.
+    #[arg(long = "timeout", alias = "patience", default_value = "60s")]
+    #[arg(value_parser = parse_duration, value_name = "TIME")]
+    #[serde(rename = "patience", serialize_with = "seconds")]
+    pub timeout: Duration,
+}
+
+impl FaultArgs {
+    /// Returns the kind of fault, if the user asked for one.
+    pub fn chosen(&self) -> Option<Kind> {
+        if self.fault_command.is_some() { Some(Kind::Command) } else { self.fault }
+    }
+
+    /// Returns the kind of fault, for a command that always needs one.
+    pub fn kind(&self) -> Kind {
+        self.chosen().unwrap_or(Kind::Kill)
+    }
+
+    /// Returns true if the target must be watched for an effect. A signal always has one.
+    pub fn needs_effect_watch(&self) -> bool {
+        self.fault_command.is_some() && !self.allow_no_effect
+    }
+
+    /// Checks the flags of a command that can run without a fault.
+    pub fn check_chosen(&self, servers: &[Server]) -> Result<(), String> {
+        if self.chosen().is_some() { self.check(servers) } else { Ok(()) }
+    }
+
+    /// Checks the flags that depend on each other.
+    pub fn check(&self, servers: &[Server]) -> Result<(), String> {
+        if servers.len() < 3 {
+            let n = servers.len();
+            return Err(format!(
+                "--servers lists {n}: an ensemble needs at least three servers to survive a fault; list all of them"
+            ));
+        }
+        for (at, server) in servers.iter().enumerate() {
+            if servers[..at].iter().any(|other| other.address == server.address) {
+                return Err(format!("--servers lists {server} twice"));
+            }
+        }
+        if self.fault_command.is_some() && self.start_command.is_none() && !self.restarts_itself {
+            return Err("--fault-command needs a --start-command that undoes it, or --restarts-itself".into());
+        }
+        if self.fault == Some(Kind::Pause) && (self.start_command.is_some() || self.restarts_itself) {
+            return Err("--fault pause is undone with SIGCONT: there is no server to restart".into());
+        }
+        if self.downtime >= self.timeout {
+            return Err("--downtime must be shorter than --timeout".into());
+        }
+        Ok(())
+    }
+}
+
+/// Fault of the server.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, clap::ValueEnum)]
+#[serde(rename_all = "lowercase")]
+pub enum Kind {
+    /// SIGKILL: the process dies at once, and the kernel closes its connections.
+    Kill,
+    /// SIGSTOP: the process is paused, and its connections stay open. SIGCONT resumes it.
+    Pause,
+    /// SIGTERM: the process can shut down gracefully.
+    Stop,
+    /// Run the fault command.
+    #[value(skip)]
+    Command,
+}
+
+impl Kind {
+    pub const fn noun(self) -> &'static str {
+        match self {
+            Kind::Kill => "SIGKILL",
+            Kind::Pause => "SIGSTOP",
+            Kind::Stop => "SIGTERM",
+            Kind::Command => "the fault command",
+        }
+    }
+
+    pub const fn signal(self) -> Option<Signal> {
+        match self {
+            Kind::Kill => Some(Signal::KILL),
+            Kind::Pause => Some(Signal::STOP),
+            Kind::Stop => Some(Signal::TERM),
+            Kind::Command => None,
+        }
+    }
+}
+
+/// Server that gets the fault.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, clap::ValueEnum)]
+#[serde(rename_all = "lowercase")]
+pub enum Target {
+    /// The leader.
+    Leader,
+    /// A follower, chosen at random in each round.
+    Follower,
+}
+
+impl Target {
+    /// Returns the index of the server that gets the fault, of `servers` servers.
+    pub fn choose(self, leader: usize, servers: usize, random: &mut Random) -> usize {
+        match self {
+            Target::Leader => leader,
+            Target::Follower => (leader + 1 + random.below(servers as u64 - 1) as usize) % servers,
+        }
+    }
+
+    pub const fn noun(self) -> &'static str {
+        match self {
+            Target::Leader => "the leader",
+            Target::Follower => "a follower",
+        }
+    }
+}
+
+/// Settings of a command with faults, as its JSON document has them.
+#[derive(Serialize)]
+pub struct Settings<'a, Args> {
+    #[serde(flatten)]
+    pub args: &'a Args,
+    pub fault: Option<Kind>,
+    pub seed: u64,
+}

@@ -1,0 +1,91 @@
+//! Injects and undoes a fault in the background of a load, with the checks before it and the notice after it.
+
+use super::args::FaultArgs;
+use super::effect::{EffectWatch, StateBeforeFault};
+use super::fault::{Fault, POLL_INTERVAL};
+use super::task::{Task, outcome};
+use crate::arguments::server_list::Server;
+use crate::servers::process;
+use crate::servers::role::{HEALTH_CHECK_TIMEOUT, await_leader};
+use anyhow::{Context, Result};
+use loadgen_driver::engine::{Clock, Nanos, Stop, nanos};
+use loadgen_driver::keyspace::Random;
+
+/// Tells the user which servers were started by loadgen: they continue when loadgen has ended, and their former supervisor does
+/// not know of them.
+pub fn tell_who_goes_on(servers: &[Server]) {
+    let ours = |pid: &u32| process::parent(*pid) == Some(std::process::id());
+    for server in servers {
+        if let Some(pid) = process::listening_on(server.address).ok().filter(ours) {
+            eprintln!("loadgen: restarted {server}; it keeps running as process {pid}");
+        }
+    }
+}
+
+/// Checks that faults can be injected, before the command begins. Returns the index of the leader.
+pub fn rehearse(servers: &[Server], args: &FaultArgs, stop: &Stop) -> Result<usize> {
+    let leader = await_leader(servers, HEALTH_CHECK_TIMEOUT, stop)?;
+    servers.iter().try_for_each(|server| Fault::prepare(args, server).map(drop))?;
+    Ok(leader)
+}
+
+/// A fault that was injected and undone.
+#[derive(Debug)]
+pub struct InjectedFault {
+    pub target: usize,
+    pub led: bool,
+    pub at: Nanos,
+    pub back: Nanos,
+}
+
+/// Runs faults from injection to undoing, in a thread beside a load.
+#[derive(Clone, Debug)]
+pub struct FaultInjector {
+    servers: Vec<Server>,
+    args: FaultArgs,
+    clock: Clock,
+    stop: Stop,
+}
+
+impl FaultInjector {
+    /// Prepares the faults that the user chose; `None` if there is none. `stop` ends a fault early: it is undone.
+    pub fn new(servers: &[Server], args: &FaultArgs, clock: Clock, stop: &Stop) -> Result<Option<FaultInjector>> {
+        if args.chosen().is_none() {
+            return Ok(None);
+        }
+        rehearse(servers, args, stop)?;
+        Ok(Some(FaultInjector { servers: servers.to_vec(), args: args.clone(), clock, stop: stop.clone() }))
+    }
+
+    pub fn begin(&self, random: Random) -> Task<InjectedFault> {
+        let injector = self.clone();
+        std::thread::spawn(move || injector.inject(random))
+    }
+
+    fn inject(&self, mut random: Random) -> Result<InjectedFault> {
+        let leader = await_leader(&self.servers, self.args.timeout, &self.stop)?;
+        let target = self.args.target.choose(leader, self.servers.len(), &mut random);
+        let mut fault = Fault::prepare(&self.args, &self.servers[target])?;
+        let watch =
+            self.args.needs_effect_watch().then(|| StateBeforeFault::take(&self.servers, leader, target).watch());
+        let at = self.clock.now();
+        let effective = outcome(fault.inject()?).context("injecting the fault");
+        let until = at + nanos(self.args.downtime);
+        while self.clock.now() < until && !self.stop.is_set() && effective.is_ok() {
+            std::thread::sleep(POLL_INTERVAL);
+        }
+        let seen = watch.map_or(Ok(()), EffectWatch::finish);
+        // A fault that failed is undone, too: it may have had an effect.
+        if let Some(mut process) = outcome(fault.undo(self.stop.clone())?)? {
+            // The server continues after loadgen. Until then loadgen waits for it, so that it does not stay as a zombie when it
+            // is killed again.
+            std::thread::spawn(move || process.wait());
+        }
+        effective?;
+        // An interrupt may have ended the fault before it could show.
+        if !self.stop.is_set() {
+            seen?;
+        }
+        Ok(InjectedFault { target, led: target == leader, at, back: self.clock.now() })
+    }
+}

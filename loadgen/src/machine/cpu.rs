@@ -1,0 +1,144 @@
+//! CPU time and memory of processes, from the kernel's accounting.
+//!
+//! A process's times cover all its threads, including ended ones and io_uring's workers. Work that the kernel does for a
+//! process in threads of its own (kworker, softirq) is not included.
+
+use anyhow::{Context, Result, bail};
+use serde::{Deserialize, Serialize};
+use std::fs;
+
+/// CPU time used so far, microseconds.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct CpuTime {
+    pub user_us: f64,
+    pub system_us: f64,
+}
+
+impl CpuTime {
+    pub fn total_us(&self) -> f64 {
+        self.user_us + self.system_us
+    }
+
+    pub fn since(&self, earlier: &CpuTime) -> CpuTime {
+        CpuTime { user_us: self.user_us - earlier.user_us, system_us: self.system_us - earlier.system_us }
+    }
+
+    /// Returns `total_us`, divided into user and system time as this is.
+    fn scaled_to(&self, total_us: f64) -> CpuTime {
+        let user = if self.total_us() > 0.0 { self.user_us / self.total_us() } else { 1.0 };
+        CpuTime { user_us: total_us * user, system_us: total_us * (1.0 - user) }
+    }
+
+    pub fn add(&mut self, other: &CpuTime) {
+        self.user_us += other.user_us;
+        self.system_us += other.system_us;
+    }
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+pub struct Usage {
+    pub cpu: CpuTime,
+    pub rss_bytes: u64,
+    pub threads: u64,
+}
+
+/// Returns the resources that the processes with these ids have used so far.
+pub fn of_processes(pids: &[u32]) -> Result<Usage> {
+    let mut sum = Usage::default();
+    for &pid in pids {
+        let one = of_process(pid)?;
+        sum.cpu.add(&one.cpu);
+        sum.rss_bytes += one.rss_bytes;
+        sum.threads += one.threads;
+    }
+    Ok(sum)
+}
+
+fn of_process(pid: u32) -> Result<Usage> {
+    let read = |what: &str| {
+        fs::read_to_string(format!("/proc/{pid}/{what}"))
+            .with_context(|| format!("cannot measure process {pid}: no such process"))
+    };
+    let (cpu, threads) = parse_stat(&read("stat")?).with_context(|| format!("/proc/{pid}/stat"))?;
+    let status = read("status")?;
+    // A process that ended but was not waited for has no memory.
+    let rss = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).map_or(Ok(0), parse_kib)?;
+    Ok(Usage { cpu: exact_total_us(pid).map_or(cpu, |total| cpu.scaled_to(total)), rss_bytes: rss, threads })
+}
+
+/// Reads the CPU clock of a process: `/proc` counts in ticks of 10 ms, too coarse for a short window.
+fn exact_total_us(pid: u32) -> Option<f64> {
+    let (mut clock, mut time) = (0, libc::timespec { tv_sec: 0, tv_nsec: 0 });
+    // SAFETY: both pointers are to live values of our own.
+    let read = unsafe {
+        libc::clock_getcpuclockid(pid.try_into().ok()?, &raw mut clock) == 0
+            && libc::clock_gettime(clock, &raw mut time) == 0
+    };
+    read.then(|| time.tv_sec as f64 * 1e6 + time.tv_nsec as f64 / 1e3)
+}
+
+/// Reads `/proc/PID/stat`. The second field, the name, may contain any character, so fields are counted from its end.
+fn parse_stat(stat: &str) -> Result<(CpuTime, u64)> {
+    let Some((_, rest)) = stat.rsplit_once(')') else { bail!("no process name") };
+    let fields: Vec<&str> = rest.split_ascii_whitespace().collect();
+    // Field 3 of proc(5) is the first here: utime is 14, stime 15, num_threads 20.
+    let field = |number: usize| -> Result<u64> {
+        let text = fields.get(number - 3).with_context(|| format!("no field {number}"))?;
+        text.parse().with_context(|| format!("field {number} is {text:?}"))
+    };
+    let tick_us = 1e6 / rustix::param::clock_ticks_per_second() as f64;
+    let cpu = CpuTime { user_us: field(14)? as f64 * tick_us, system_us: field(15)? as f64 * tick_us };
+    Ok((cpu, field(20)?))
+}
+
+fn parse_kib(text: &str) -> Result<u64> {
+    let number = text.trim().trim_end_matches("kB").trim();
+    Ok(number.parse::<u64>().with_context(|| format!("invalid memory size {text:?}"))? * 1024)
+}
+
+pub fn own() -> CpuTime {
+    resource_usage(libc::RUSAGE_SELF)
+}
+
+/// Returns the CPU time of all child processes that have ended and were waited for.
+pub fn of_children() -> CpuTime {
+    resource_usage(libc::RUSAGE_CHILDREN)
+}
+
+fn resource_usage(whose: i32) -> CpuTime {
+    // SAFETY: `rusage` consists of integers, for which zero is a value.
+    let mut usage: libc::rusage = unsafe { std::mem::zeroed() };
+    // SAFETY: the pointer is to a live `rusage` of our own. The call cannot fail with these arguments.
+    unsafe { libc::getrusage(whose, &raw mut usage) };
+    let us = |t: libc::timeval| t.tv_sec as f64 * 1e6 + t.tv_usec as f64;
+    CpuTime { user_us: us(usage.ru_utime), system_us: us(usage.ru_stime) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn proc_stat_is_parsed_after_a_name_with_spaces_and_parentheses() {
+        let line = "7 (a) b (c) S 1 7 7 0 -1 4194304 9 8 7 6 150 50 0 0 20 0 12 0 33 44 55";
+        let (cpu, threads) = parse_stat(line).unwrap();
+        assert_eq!((cpu.user_us, cpu.system_us, threads), (1_500_000.0, 500_000.0, 12), "at 100 ticks per second");
+        assert!(parse_stat("7 (x) S 1").is_err());
+        assert!(parse_stat("nonsense").is_err());
+    }
+
+    #[test]
+    fn own_cpu_time_agrees_with_proc_stat() {
+        let started = own().total_us();
+        while own().total_us() < started + 60_000.0 {}
+        // Other tests of this process use time, too: only the order of the readings is certain. The kernel reports whole ticks
+        // of 10 ms, for each mode.
+        let before = own().total_us();
+        let kernels = of_processes(&[std::process::id()]).unwrap();
+        let after = own().total_us();
+        let view = kernels.cpu.total_us();
+        assert!(before - 30_000.0 <= view && view <= after + 30_000.0, "{before} {kernels:?} {after}");
+        assert!(kernels.rss_bytes > 100_000 && kernels.threads >= 1);
+        assert!(of_processes(&[u32::MAX >> 1]).unwrap_err().to_string().contains("no such process"));
+    }
+}

@@ -1,0 +1,7 @@
+//! The machine that loadgen runs on: its description, its baseline latencies, and the CPU time of its processes.
+
+pub mod cpu;
+pub mod description;
+pub mod disk;
+pub mod environment;
+pub mod wake;

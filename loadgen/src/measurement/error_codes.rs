@@ -1,0 +1,48 @@
+//! ZooKeeper's error codes, and their names in results and messages.
+
+use crate::units::count;
+use std::collections::BTreeMap;
+
+pub const NO_NODE: i32 = -101;
+pub const NODE_EXISTS: i32 = -110;
+pub const NOT_EMPTY: i32 = -111;
+
+/// Returns the name and number of an error code (`KeeperException.Code`).
+pub fn error_name(code: i32) -> String {
+    let name = match code {
+        0 => "OK",
+        -1 => "SystemError",
+        -2 => "RuntimeInconsistency",
+        -3 => "DataInconsistency",
+        -4 => "ConnectionLoss",
+        -5 => "MarshallingError",
+        -6 => "Unimplemented",
+        -7 => "OperationTimeout",
+        -8 => "BadArguments",
+        -101 => "NoNode",
+        -102 => "NoAuth",
+        -103 => "BadVersion",
+        -108 => "NoChildrenForEphemerals",
+        -110 => "NodeExists",
+        -111 => "NotEmpty",
+        -112 => "SessionExpired",
+        -114 => "InvalidACL",
+        -115 => "AuthFailed",
+        -118 => "SessionMoved",
+        -119 => "NotReadOnly",
+        -124 => "SessionClosedRequireSaslAuth",
+        -125 => "QuotaExceeded",
+        -127 => "ThrottledOp",
+        _ => "unknown error",
+    };
+    format!("{name} ({code})")
+}
+
+/// Formats the number of errors of each kind.
+pub fn errors(errors: &BTreeMap<String, u64>) -> String {
+    if errors.is_empty() {
+        return "no errors".into();
+    }
+    let kinds: Vec<_> = errors.iter().map(|(kind, n)| format!("{kind}: {}", count(*n as f64))).collect();
+    format!("errors: {}", kinds.join(", "))
+}

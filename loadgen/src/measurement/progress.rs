@@ -1,0 +1,215 @@
+//! Progress of a measurement on standard error: one live line on a terminal, plain lines elsewhere.
+
+use super::error_codes::errors;
+use super::totals::{Point, Totals};
+use crate::servers::role::{Role, role};
+use crate::units::{count, duration};
+use loadgen_driver::recorder::Phase;
+use loadgen_driver::security::Security;
+use std::collections::BTreeSet;
+use std::io::{IsTerminal, Write};
+use std::net::SocketAddr;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, Instant};
+
+/// Current leader, if it is known.
+type Leader = Arc<Mutex<Option<SocketAddr>>>;
+
+/// Progress line: its output and its interval.
+#[derive(Debug)]
+pub struct LiveLine {
+    terminal: bool,
+    pub quiet: bool,
+    every: u64,
+    seen: u64,
+    shown: bool,
+    leader: Leader,
+}
+
+impl LiveLine {
+    /// Shows a line every `every` seconds; by default every second on a terminal, and every five seconds elsewhere.
+    pub fn new(quiet: bool, every: Option<u64>) -> LiveLine {
+        let terminal = std::io::stderr().is_terminal();
+        let every = every.unwrap_or(if terminal { 1 } else { 5 }).max(1);
+        LiveLine { terminal, quiet, every, seen: 0, shown: false, leader: Leader::default() }
+    }
+
+    /// Adds the leader among these servers to the line, if they report it.
+    pub fn with_leader_of(self, servers: &[SocketAddr], security: &Security) -> LiveLine {
+        if !self.quiet {
+            track_leader(servers, security, &self.leader);
+        }
+        self
+    }
+
+    /// Shows one second of a measurement.
+    pub fn show(&mut self, second: &Point, totals: &Totals) {
+        self.seen += 1;
+        if self.quiet || !self.seen.is_multiple_of(self.every) {
+            return;
+        }
+        let mut text = describe(second, totals);
+        if let Some(leader) = *self.leader.lock().unwrap_or_else(PoisonError::into_inner) {
+            text.push_str(&format!("  leader {leader}"));
+        }
+        show_line(&text, self.terminal);
+        self.shown = self.terminal;
+    }
+
+    pub fn clear(&mut self) {
+        if self.shown {
+            write_all("\r\x1b[K");
+            self.shown = false;
+        }
+    }
+}
+
+fn describe(second: &Point, totals: &Totals) -> String {
+    let of = totals.planned().map_or_else(String::new, |planned| format!("/{planned:.0}"));
+    let phase = match second.phase {
+        Phase::Warmup => "  warming up",
+        Phase::Measure => "",
+        Phase::Drain => "  awaiting replies",
+    };
+    let latency = if second.p50_us > 0.0 {
+        format!("  p50 {}  p99 {}", duration(second.p50_us * 1e3), duration(second.p99_us * 1e3))
+    } else {
+        String::new()
+    };
+    format!("{:4.0}{of} s  {}/s{latency}  {}{phase}", second.at_s, count(second.rate), errors(&totals.errors))
+}
+
+/// Progress of work of a known length, shown only if the work takes long enough.
+#[derive(Debug)]
+pub struct Progress {
+    title: String,
+    total: u64,
+    done: u64,
+    unlooked: u64,
+    began: Instant,
+    last: Instant,
+    terminal: bool,
+    shown: bool,
+}
+
+const SHOW_AFTER: Duration = Duration::from_millis(700);
+
+impl Progress {
+    /// Shows progress over `total` steps; 0 if the number is not known. Without a title, nothing is shown.
+    pub fn new(title: &str, total: u64, quiet: bool) -> Progress {
+        let now = Instant::now();
+        let title = if quiet { String::new() } else { title.to_owned() };
+        let terminal = std::io::stderr().is_terminal();
+        Progress { title, total, done: 0, unlooked: 0, began: now, last: now, terminal, shown: false }
+    }
+
+    pub fn advance(&mut self, steps: u64) {
+        self.done += steps;
+        self.unlooked += steps;
+        // Reading the clock at every step would cost too much.
+        if self.title.is_empty() || self.unlooked < 64 {
+            return;
+        }
+        self.unlooked = 0;
+        let now = Instant::now();
+        let every = if self.terminal { SHOW_AFTER / 4 } else { SHOW_AFTER * 4 };
+        if now - self.began > SHOW_AFTER && now - self.last > every {
+            self.last = now;
+            self.show();
+        }
+    }
+
+    /// Ends the progress line. If one was shown, it stays with the final numbers.
+    pub fn finish(mut self) {
+        if self.shown {
+            self.show();
+            if self.terminal {
+                write_all("\n");
+            }
+        }
+    }
+
+    fn show(&mut self) {
+        self.shown = true;
+        let rate = count(self.done as f64 / self.began.elapsed().as_secs_f64());
+        let done = count(self.done as f64);
+        let share = if self.total == 0 {
+            String::new()
+        } else {
+            let percent = 100.0 * self.done as f64 / self.total as f64;
+            format!(" of {} ({percent:.0} %)", count(self.total as f64))
+        };
+        show_line(&format!("{}: {done}{share}, {rate}/s", self.title), self.terminal);
+    }
+}
+
+/// On a terminal: carriage return, text, erase to the end of the line, which does not flicker.
+fn show_line(text: &str, is_terminal: bool) {
+    write_all(&if is_terminal { format!("\r{text}\x1b[K") } else { format!("{text}\n") });
+}
+
+fn write_all(text: &str) {
+    // A closed standard error is no reason to stop measuring.
+    let _ = std::io::stderr().lock().write_all(text.as_bytes());
+}
+
+/// Asks the servers once a second whether they lead, in a thread beside the load. The thread ends when `leader` is dropped. If
+/// no thread can be started, the leader stays unknown.
+fn track_leader(servers: &[SocketAddr], security: &Security, leader: &Leader) {
+    let (servers, leader) = (BTreeSet::from_iter(servers.iter().copied()), Arc::downgrade(leader));
+    let security = security.clone();
+    let _ = std::thread::Builder::new().name("lookout".into()).spawn(move || {
+        while let Some(roles) = roles_if_discoverable(&servers, &security) {
+            let Some(leader) = leader.upgrade() else { return };
+            let leads = servers.iter().zip(roles).find(|(_, role)| *role == Role::Leader);
+            *leader.lock().unwrap_or_else(PoisonError::into_inner) = leads.map(|(server, _)| *server);
+            drop(leader);
+            std::thread::sleep(Duration::from_secs(1));
+        }
+    });
+}
+
+/// Returns the roles of the servers; `None` if no leader can be found, because each server is standalone or does not allow
+/// `srvr`.
+fn roles_if_discoverable(servers: &BTreeSet<SocketAddr>, security: &Security) -> Option<Vec<Role>> {
+    let roles: Vec<Role> = servers.iter().map(|server| role(*server, security)).collect();
+    (!roles.iter().all(|role| matches!(role, Role::Forbidden | Role::Standalone))).then_some(roles)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::io::Read;
+    use std::net::TcpListener;
+
+    /// Starts a server that gives this answer to every word.
+    fn saying(answer: &'static str) -> SocketAddr {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let address = listener.local_addr().unwrap();
+        std::thread::spawn(move || {
+            for stream in listener.incoming() {
+                let mut stream = stream.unwrap();
+                let _ = stream.read_exact(&mut [0; 4]);
+                let _ = stream.write_all(answer.as_bytes());
+            }
+        });
+        address
+    }
+
+    #[test]
+    fn leader_is_tracked_and_polling_stops_if_srvr_is_not_whitelisted() {
+        let (follower, leader) = (saying("Mode: follower\n"), saying("Mode: leader\n"));
+        let (found, began) = (Leader::default(), Instant::now());
+        track_leader(&[follower, leader, leader], &Security::default(), &found);
+        while found.lock().unwrap().is_none() {
+            assert!(began.elapsed() < Duration::from_secs(60), "in vain");
+            std::thread::sleep(Duration::from_millis(5));
+        }
+        assert_eq!(*found.lock().unwrap(), Some(leader));
+        let forbidden = saying("srvr is not executed because it is not in the whitelist.\n");
+        while roles_if_discoverable(&[forbidden].into(), &Security::default()).is_some() {
+            assert!(began.elapsed() < Duration::from_secs(60), "in vain");
+        }
+        assert!(roles_if_discoverable(&[forbidden, follower].into(), &Security::default()).is_some());
+    }
+}

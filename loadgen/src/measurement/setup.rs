@@ -1,0 +1,33 @@
+//! Checks that a measurement can start or continue, and chooses its default seed.
+
+use crate::arguments::output::OutputArgs;
+use crate::machine::cpu;
+use anyhow::{Result, bail};
+use loadgen_driver::engine::{Failure, Stop};
+use std::time::SystemTime;
+
+/// Checks the limit of open files, and that the given processes exist, before anything is sent.
+pub fn check_means(connections: usize, output: &OutputArgs) -> Result<()> {
+    allow_open_files(connections)?;
+    cpu::of_processes(&output.server_pid)?;
+    Ok(())
+}
+
+pub fn check_interrupt(stop: &Stop) -> Result<(), Failure> {
+    if stop.is_set() { Err(Failure::Interrupted) } else { Ok(()) }
+}
+
+pub fn seed_from(time: SystemTime) -> u64 {
+    time.duration_since(SystemTime::UNIX_EPOCH).map_or(1, |d| d.as_nanos() as u64)
+}
+
+/// Raises the limit of open files to the user's maximum, and checks that it is enough.
+pub fn allow_open_files(needed: usize) -> Result<()> {
+    // If the limit cannot be raised, the old one stays, and connecting reports whether it is too low.
+    if let Ok(limit) = ringkeeper_net::raise_fd_limit()
+        && (limit as usize) < needed + 32
+    {
+        bail!("{needed} connections need more file descriptors than the limit of {limit}: raise `ulimit -n`");
+    }
+    Ok(())
+}

@@ -1,0 +1,247 @@
+//! Adds up the intervals that the event loops have recorded.
+
+use super::error_codes::error_name;
+use super::latency_log::LatencyLog;
+use loadgen_driver::engine::{Nanos, OpKind, SECOND};
+use loadgen_driver::recorder::{Counts, Interval, Phase, Window};
+use loadgen_driver::times::Times;
+use serde::Serialize;
+use std::collections::BTreeMap;
+use std::time::{Duration, SystemTime};
+
+#[derive(Clone, Debug, Default)]
+struct Second {
+    from: Nanos,
+    to: Nanos,
+    completed: u64,
+    errors: u64,
+    latency: Times,
+    /// Counts by kind, if there is a [`Totals::log`].
+    kinds: Vec<(OpKind, Counts)>,
+}
+
+/// Sum of all intervals of all threads, and its timeline over time.
+#[derive(Clone, Debug)]
+pub struct Totals {
+    /// Counts by kind, in the order of the mix.
+    pub kinds: Vec<(OpKind, Counts)>,
+    /// Replies that arrived within the measured window.
+    pub completed: u64,
+    /// Watch events that arrived within the measured window.
+    pub events: u64,
+    /// Seconds that all threads have completed.
+    pub timeline: Vec<Point>,
+    /// Number of errors by name, including the warm-up.
+    pub errors: BTreeMap<String, u64>,
+    /// The latencies second by second, without the warm-up, if the caller has put an empty log here.
+    pub log: Option<LatencyLog>,
+    /// Start of the measured window by the wall clock.
+    pub began: SystemTime,
+    window: Window,
+    measured_to: Nanos,
+    last_reply: Nanos,
+    pending: BTreeMap<(Phase, u32), Second>,
+    watermarks: Vec<(Phase, u32)>,
+}
+
+impl Totals {
+    pub fn new(kinds: &[OpKind], threads: usize, window: Window) -> Totals {
+        Totals {
+            kinds: kinds.iter().map(|kind| (*kind, Counts::default())).collect(),
+            completed: 0,
+            events: 0,
+            timeline: Vec::new(),
+            errors: BTreeMap::new(),
+            log: None,
+            began: SystemTime::now() + Duration::from_nanos(window.from - window.start),
+            window,
+            measured_to: window.from,
+            last_reply: window.from,
+            pending: BTreeMap::new(),
+            watermarks: vec![(Phase::Warmup, 0); threads],
+        }
+    }
+
+    pub fn add(&mut self, thread: usize, interval: &Interval) {
+        if interval.phase == Phase::Measure {
+            self.completed += interval.completed;
+            self.events += interval.events;
+            self.measured_to = self.measured_to.max(interval.to);
+        }
+        let key = (interval.phase, interval.index);
+        let second = self.pending.entry(key).or_insert_with(|| Second { from: interval.from, ..Second::default() });
+        second.to = second.to.max(interval.to);
+        second.completed += interval.completed;
+        if self.log.is_some() && interval.phase != Phase::Warmup {
+            if second.kinds.is_empty() {
+                second.kinds = self.kinds.iter().map(|(kind, _)| (*kind, Counts::default())).collect();
+            }
+            second.kinds.iter_mut().zip(&interval.kinds).for_each(|((_, sum), counts)| sum.add(counts));
+        }
+        for ((_, sum), counts) in self.kinds.iter_mut().zip(&interval.kinds) {
+            if interval.phase != Phase::Warmup {
+                sum.add(counts);
+            }
+            second.latency.add(&counts.latency);
+            for (code, n) in &counts.errors {
+                second.errors += n;
+                *self.errors.entry(error_name(*code)).or_default() += n;
+            }
+        }
+        self.watermarks[thread] = (interval.phase, interval.index + 1);
+        self.complete_seconds();
+    }
+
+    pub fn ended(&mut self, thread: usize, last_reply: Nanos) {
+        self.watermarks[thread] = (Phase::Drain, u32::MAX);
+        self.last_reply = self.last_reply.max(last_reply);
+        self.complete_seconds();
+    }
+
+    fn complete_seconds(&mut self) {
+        let passed = self.watermarks.iter().min().copied().unwrap_or_default();
+        while let Some(entry) = self.pending.first_entry().filter(|entry| *entry.key() < passed) {
+            let ((phase, _), second) = entry.remove_entry();
+            let length = second.to.saturating_sub(second.from);
+            let is_empty_rest = phase == Phase::Drain && second.latency.0.is_empty();
+            if let Some(log) = self.log.as_mut().filter(|_| phase != Phase::Warmup && !is_empty_rest) {
+                let [start, length] = [second.from.saturating_sub(self.window.from), length].map(Duration::from_nanos);
+                log.add_interval(start, length, &second.latency, &named(&second.kinds));
+            }
+            // A short rest at the end of a phase gives no reliable rate.
+            if length > SECOND / 20 {
+                let at_s = seconds(second.to.saturating_sub(self.window.start));
+                let rate = second.completed as f64 * SECOND as f64 / length as f64;
+                self.timeline.push(Point::new(phase, at_s, rate, &second.latency, second.errors));
+            }
+        }
+    }
+
+    /// Returns the planned seconds from the start to the end of the load; `None` if a number of operations ends it.
+    pub fn planned(&self) -> Option<f64> {
+        (self.window.until != Nanos::MAX).then(|| seconds(self.window.until - self.window.start))
+    }
+
+    /// Returns the length of the measured window in seconds: to its planned end, to the last reply if a number of operations
+    /// ends it, or to the interruption.
+    pub fn seconds(&self) -> f64 {
+        let end = if self.window.until == Nanos::MAX { self.last_reply } else { self.measured_to };
+        seconds(end.saturating_sub(self.window.from))
+    }
+
+    /// Returns the latencies with the names of their kinds; those from sending are separate.
+    pub fn named(&self) -> Vec<(String, &Times)> {
+        named(&self.kinds)
+    }
+
+    pub fn all(&self) -> Counts {
+        let mut all = Counts::default();
+        self.kinds.iter().for_each(|(_, counts)| all.add(counts));
+        all
+    }
+}
+
+fn named(kinds: &[(OpKind, Counts)]) -> Vec<(String, &Times)> {
+    let mut named = Vec::new();
+    for (kind, counts) in kinds {
+        named.push((kind.name().to_owned(), &counts.latency));
+        named.extend(counts.service.as_ref().map(|service| (format!("{}.service", kind.name()), service)));
+    }
+    named
+}
+
+fn seconds(ns: Nanos) -> f64 {
+    ns as f64 / SECOND as f64
+}
+
+#[derive(Clone, Debug, Serialize)]
+pub struct Point {
+    pub phase: Phase,
+    /// Time from the start of the load to the end of this second.
+    pub at_s: f64,
+    pub rate: f64,
+    /// Median latency; 0 if there were no answers.
+    pub p50_us: f64,
+    p90_us: f64,
+    pub p99_us: f64,
+    p99_9_us: f64,
+    max_us: f64,
+    errors: u64,
+}
+
+impl Point {
+    pub fn new(phase: Phase, at_s: f64, rate: f64, latency: &Times, errors: u64) -> Point {
+        let at = |quantile| latency.0.value_at_quantile(quantile) as f64 / 1e3;
+        let [p50_us, p90_us, p99_us, p99_9_us, max_us] = [0.5, 0.9, 0.99, 0.999, 1.0].map(at);
+        Point { phase, at_s, rate, p50_us, p90_us, p99_us, p99_9_us, max_us, errors }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use loadgen_driver::recorder::{Message, Recorder};
+    use std::sync::mpsc::{Receiver, channel};
+
+    fn recorder(window: Window) -> (Recorder, Receiver<Message>) {
+        let (out, messages) = channel();
+        (Recorder::new(0, &[OpKind::Set], false, window, out, channel().1), messages)
+    }
+
+    fn intervals(messages: &Receiver<Message>) -> Vec<(Phase, u32, Nanos, Nanos, u64, u64)> {
+        messages
+            .try_iter()
+            .map(|message| match message {
+                Message::Interval { interval: i, .. } => {
+                    (i.phase, i.index, i.from, i.to, i.completed, i.kinds[0].latency.0.len())
+                }
+                other => panic!("{other:?}"),
+            })
+            .collect()
+    }
+
+    #[test]
+    fn operations_are_measured_by_intended_time_and_counted_by_reply_time() {
+        let s = SECOND;
+        let (mut r, messages) = recorder(Window { start: 0, from: 2 * s, until: 3 * s + s / 2 });
+        r.tick(s / 2);
+        r.record(OpKind::Set, s / 2, s / 2, s, 0);
+        r.tick(2 * s);
+        // Intended for the warm-up, answered in the window: counts for the throughput, not for the latency.
+        r.record(OpKind::Set, s, s, 2 * s, 0);
+        r.record(OpKind::Set, 2 * s, 2 * s, 2 * s + 1000, 0);
+        r.tick(4 * s);
+        // Intended for the window, answered after it: counts for the latency, not for the throughput.
+        r.record(OpKind::Set, 3 * s, 3 * s, 4 * s, 0);
+        r.finish(4 * s);
+        assert_eq!(
+            intervals(&messages),
+            [
+                (Phase::Warmup, 0, 0, s, 1, 1),
+                (Phase::Warmup, 1, s, 2 * s, 0, 0),
+                (Phase::Measure, 0, 2 * s, 3 * s, 2, 1),
+                (Phase::Measure, 1, 3 * s, 3 * s + s / 2, 0, 0),
+                (Phase::Drain, 0, 3 * s + s / 2, 4 * s, 1, 1),
+            ]
+        );
+    }
+
+    #[test]
+    fn without_warmup_all_is_measured_until_the_operations_run_out() {
+        let (mut r, messages) = recorder(Window { start: 5, from: 5, until: Nanos::MAX });
+        r.record(OpKind::Set, 5, 5, 9, 0);
+        r.record(OpKind::Set, 5, 5, 9, -101);
+        r.finish(9);
+        assert_eq!(intervals(&messages), [(Phase::Measure, 0, 5, 9, 2, 1)]);
+        assert_eq!(r.last_reply(), 9);
+    }
+
+    #[test]
+    fn percentiles_serialize_in_microseconds_or_as_null() {
+        let mut times = Times::default();
+        assert!(serde_json::to_value(&times).unwrap().is_null());
+        times.record(5_000_000);
+        let told = serde_json::to_value(&times).unwrap();
+        assert!((4_900.0..5_100.0).contains(&told["p50"].as_f64().unwrap()), "{told}");
+    }
+}

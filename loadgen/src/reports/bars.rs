@@ -1,0 +1,132 @@
+//! Bar charts: a metric of several systems, with its range over the repetitions.
+
+use super::draw::{Anchor, Axis, Chart, NARROW, Svg, fill, fitted, width_of};
+use super::sections::{Section, System, primary};
+use crate::results::metric::{Better, Metric};
+use crate::results::verdict::{Finding, Outcome, factor};
+use itertools::Itertools;
+
+const ROW: f64 = 19.0;
+const MARGIN: f64 = 8.0;
+/// Width of the ratio to the baseline and its verdict.
+const VERDICT: f64 = 118.0;
+/// Maximum number of loads in the overview; each has its own bars further down.
+const OVERVIEW: usize = 6;
+
+/// Draws each headline metric of a section, in two columns; `None` if there is nothing to compare.
+pub fn headlines(section: &Section, name: String) -> Option<Chart> {
+    let metrics = section.headlines();
+    if section.systems.len() < 2 || metrics.is_empty() {
+        return None;
+    }
+    let mut svg = Svg::new(&section.title, "medians and ranges");
+    for row in metrics.chunks(2) {
+        let top = svg.bottom;
+        for (metric, left) in row.iter().zip([MARGIN, NARROW + MARGIN]) {
+            svg.bottom = top;
+            let bars = Bars::new(metric, &[section], left, false);
+            bars.caption(&mut svg, "", &direction(metric));
+            bars.draw(&mut svg, section);
+        }
+    }
+    Some(svg.finish(name, metrics.iter().map(|metric| describe(metric, section)).join(" ")))
+}
+
+/// Draws the primary metric of the first loads, each with one scale for all disks; `None` if there is nothing to compare.
+pub fn overview(sections: &[Section], with_verdicts: bool) -> Option<Chart> {
+    let compared = sections.iter().filter(|section| section.systems.len() > 1).filter_map(|section| {
+        let first = section.measurements().next()?;
+        Some(((first.load.as_ref().unwrap_or(&section.title), &primary(first)?.metric), section))
+    });
+    let compared = compared.collect_vec();
+    let loads = compared.iter().map(|(load, _)| *load).unique_by(|(name, metric)| (*name, &metric.key)).collect_vec();
+    let has_ratios = sections.iter().flat_map(Section::measurements).any(|one| one.baseline_ratio.is_some());
+    let part = if loads.len() > OVERVIEW { format!("the first {OVERVIEW} workloads") } else { String::new() };
+    let with_verdicts = with_verdicts && has_ratios;
+    let ratios = if with_verdicts { ", ratios to the baseline" } else { "" };
+    let mut svg = Svg::of_width(NARROW, &format!("Medians and ranges{ratios}"), &part);
+    let mut described = Vec::new();
+    for &(load, metric) in loads.iter().take(OVERVIEW) {
+        let disks =
+            compared.iter().filter(|(key, _)| *key == (load, metric)).map(|(_, section)| *section).collect_vec();
+        let bars = Bars::new(metric, &disks, MARGIN, with_verdicts);
+        let heading = format!("{load}: {}", direction(metric));
+        match width_of(&heading) > NARROW {
+            true => [load, &direction(metric)].into_iter().for_each(|line| bars.caption(&mut svg, "strong", line)),
+            false => bars.caption(&mut svg, "strong", &heading),
+        }
+        for section in disks {
+            if let Some(disk) = section.measurements().find_map(|measurement| measurement.disk.as_ref()) {
+                bars.caption(&mut svg, "soft", disk);
+            }
+            bars.draw(&mut svg, section);
+            described.push(format!("{}, {}", section.title, describe(metric, section)));
+        }
+    }
+    (!loads.is_empty()).then(|| svg.finish("00-overview".into(), described.join(" ")))
+}
+
+fn direction(metric: &Metric) -> String {
+    format!("{} ({} is better)", metric.label, if metric.better == Better::More { "higher" } else { "lower" })
+}
+
+/// Bars of one metric on one scale. Names and values stand on the bars, which leaves room for both on a phone.
+struct Bars<'m> {
+    metric: &'m Metric,
+    axis: Axis,
+    left: f64,
+    length: f64,
+    with_verdicts: bool,
+}
+
+impl<'m> Bars<'m> {
+    fn new(metric: &'m Metric, sections: &[&Section], left: f64, with_verdicts: bool) -> Bars<'m> {
+        let spreads = sections.iter().flat_map(|section| &section.systems).filter_map(|system| system.spread(metric));
+        // The range of a run that stalled is cut off, or it would leave no room for the bars.
+        let values = spreads.map(|spread| spread.max.min(1.25 * spread.median));
+        let length = NARROW - 2.0 * MARGIN - if with_verdicts { VERDICT } else { 0.0 };
+        Bars { metric, axis: Axis::spanning("", metric.unit, values.chain([0.0])), left, length, with_verdicts }
+    }
+
+    fn caption(&self, svg: &mut Svg, class: &str, text: &str) {
+        svg.canvas.text(class, (self.left, svg.bottom + 12.0), Anchor::Start, &fitted(text, NARROW));
+        svg.bottom += 17.0;
+    }
+
+    fn draw(&self, svg: &mut Svg, section: &Section) {
+        let (left, place) = (self.left, |value: f64| self.left + self.axis.place(value) * self.length);
+        for system in &section.systems {
+            let (top, spread) = (svg.bottom, system.spread(self.metric));
+            let value = spread.map_or("–".into(), |spread| self.metric.unit.show(spread.median));
+            if let Some(spread) = spread {
+                let (class, length) = (format!("bar {}", fill(system.style)), (place(spread.median) - left).max(1.0));
+                svg.canvas.rect(&class, (left, top), (length, ROW - 2.0), &median_and_range(self.metric, system));
+                svg.canvas.line("whisker", (place(spread.min), top + ROW - 3.0), (place(spread.max), top + ROW - 3.0));
+            }
+            let label = fitted(&system.label, self.length - width_of(&value) - MARGIN);
+            svg.canvas.text("", (left + 3.0, top + 12.0), Anchor::Start, &label);
+            svg.canvas.text("", (left + self.length - 3.0, top + 12.0), Anchor::End, &value);
+            let ratio = system.measurements.first().and_then(|one| one.baseline_ratio);
+            if let Some(ratio) = ratio.filter(|_| self.with_verdicts) {
+                let outcome = Finding { metric: self.metric, values: [0.0; 2], ratio: Some(ratio) }.outcome();
+                let class = if matches!(outcome, Outcome::Better | Outcome::Worse) { "strong" } else { "soft" };
+                let text = format!("{}×, {}", factor(ratio.estimate), outcome.name());
+                svg.canvas.text(class, (left + self.length + 6.0, top + 12.0), Anchor::Start, &text);
+            }
+            svg.bottom += ROW;
+        }
+        svg.bottom += MARGIN;
+    }
+}
+
+fn median_and_range(metric: &Metric, system: &System) -> String {
+    let Some(spread) = system.spread(metric) else { return format!("{} not measured", system.label) };
+    let [median, min, max] = [spread.median, spread.min, spread.max].map(|value| metric.unit.show(value));
+    let range =
+        if spread.count > 1 { format!(" (median of {}, from {min} to {max})", spread.count) } else { String::new() };
+    format!("{} {median}{range}", system.label)
+}
+
+fn describe(metric: &Metric, section: &Section) -> String {
+    format!("{}: {}.", metric.label, section.systems.iter().map(|system| median_and_range(metric, system)).join(", "))
+}

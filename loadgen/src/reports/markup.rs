@@ -1,0 +1,107 @@
+//! The elements of a report, as HTML or as Markdown. All text is escaped here.
+
+use super::draw::escape;
+use itertools::Itertools;
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Format {
+    Html,
+    Markdown,
+}
+
+impl Format {
+    fn text(self, text: &str) -> String {
+        match self {
+            Format::Html => escape(text),
+            Format::Markdown => text.replace('|', "\\|").replace('<', "&lt;").replace(['\n', '\r'], " "),
+        }
+    }
+
+    /// Returns markup that Markdown has no use for.
+    pub fn only_html(self, html: &str) -> &str {
+        if self == Format::Html { html } else { "" }
+    }
+
+    pub fn heading(self, level: usize, text: &str) -> String {
+        match self {
+            Format::Html => format!("<h{level}>{}</h{level}>\n", self.text(text)),
+            Format::Markdown => format!("{} {}\n\n", "#".repeat(level), self.text(text)),
+        }
+    }
+
+    pub fn paragraph(self, class: &str, text: &str) -> String {
+        match self {
+            Format::Html => format!("<p class=\"{class}\">{}</p>\n", self.text(text)),
+            Format::Markdown => self.text(text) + "\n\n",
+        }
+    }
+
+    /// Returns a part of the page with its heading; nothing if the body is empty. Only HTML folds it.
+    pub fn part(self, is_folded: bool, heading: &str, body: &str) -> String {
+        match self {
+            _ if body.is_empty() => String::new(),
+            Format::Html if is_folded => format!("<details><summary>{}</summary>\n{body}</details>\n", escape(heading)),
+            _ => self.heading(2, heading) + body,
+        }
+    }
+
+    pub fn list(self, items: &[String]) -> String {
+        self.list_of_markup(items.iter().map(|item| self.text(item)))
+    }
+
+    /// Returns a list whose items have a heading, a text, and lines of code.
+    pub fn headed_list<'i>(self, items: impl Iterator<Item = (&'i str, &'i str, &'i [String])>) -> String {
+        let (bold, code) =
+            if self == Format::Html { (["<b>", "</b>"], ["<code>", "</code>"]) } else { (["**"; 2], [" `", "`"]) };
+        let marked = |[open, close]: [&str; 2], text: &str| format!("{open}{}{close}", self.text(text));
+        self.list_of_markup(items.map(|(heading, text, lines)| {
+            let lines = lines.iter().map(|line| marked(code, line)).join("");
+            format!("{}. {}{lines}", marked(bold, heading), self.text(text))
+        }))
+    }
+
+    fn list_of_markup(self, items: impl Iterator<Item = String>) -> String {
+        match (self, items.collect_vec()) {
+            (_, items) if items.is_empty() => String::new(),
+            (Format::Html, items) => format!("<ul>\n<li>{}</li>\n</ul>\n", items.join("</li>\n<li>")),
+            (Format::Markdown, items) => format!("- {}\n\n", items.join("\n- ")),
+        }
+    }
+
+    /// Returns a table; nothing if there are no rows. The first column heads the rows. In a cell, text after a line break is a
+    /// note to the text before it.
+    pub fn table(self, caption: &str, head: &[String], rows: &[Vec<String>]) -> String {
+        let cell = |text: &String| match (self, text.split_once('\n')) {
+            (Format::Html, Some((text, note))) => format!("{}<small>{}</small>", escape(text), escape(note)),
+            (Format::Markdown, Some((text, note))) => self.text(&format!("{text} ({note})")),
+            (_, None) => self.text(text),
+        };
+        if rows.is_empty() {
+            return String::new();
+        } else if self == Format::Markdown {
+            let row = |row: &[String]| format!("| {} |\n", row.iter().map(cell).join(" | "));
+            let (rule, body) = ("|---".repeat(head.len()), rows.iter().map(|cells| row(cells)).join(""));
+            return format!("{}{}{rule}|\n{body}\n", self.paragraph("", caption).trim_start(), row(head));
+        }
+        let head = head.iter().map(|head| format!("<th scope=\"col\">{}</th>", escape(head))).join("");
+        let data = |row: &[String]| row.iter().map(|text| format!("<td>{}</td>", cell(text))).join("");
+        let body =
+            rows.iter().map(|row| format!("<tr><th scope=\"row\">{}</th>{}</tr>\n", cell(&row[0]), data(&row[1..])));
+        let (caption, body) = (escape(caption), body.collect::<String>());
+        format!(
+            "<div class=\"wide\"><table><caption>{caption}</caption>\n<thead><tr>{head}</tr></thead>\n<tbody>\n{body}</tbody></table></div>\n"
+        )
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn markdown_table_escapes_its_cells_and_puts_notes_in_parentheses() {
+        let (head, row) = (["", "p99"].map(String::from), ["a|<b>", "2 ms\n1 … 9 ms"].map(String::from));
+        let table = "|  | p99 |\n|---|---|\n| a\\|&lt;b> | 2 ms (1 … 9 ms) |\n\n";
+        assert_eq!(Format::Markdown.table("", &head, &[row.into()]), table);
+    }
+}

@@ -1,0 +1,30 @@
+//! The configuration advice in the result of a comparison.
+
+use serde::{Deserialize, Serialize};
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Advice {
+    /// The answer for all disks.
+    pub recommendation: String,
+    pub disks: Vec<DiskAdvice>,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct DiskAdvice {
+    pub disk: String,
+    pub items: Vec<Item>,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Item {
+    pub heading: String,
+    pub text: String,
+    /// Lines of `zoo.cfg` that follow the text.
+    pub lines: Vec<String>,
+}
+
+impl Item {
+    pub fn new(heading: impl Into<String>, text: String) -> Item {
+        Item { heading: heading.into(), text, lines: Vec::new() }
+    }
+}

@@ -1,0 +1,298 @@
+//! The result of a load: throughput, latencies, errors and CPU cost.
+
+use super::document::on_one_line;
+use super::metric::Metric;
+use super::saturation::Saturation;
+use super::status::Status;
+use super::threshold::Metrics;
+use super::warm_up::WarmUp;
+use crate::machine::cpu::CpuTime;
+use crate::measurement::error_codes::error_name;
+use crate::measurement::load::{LoadSpec, Outcome};
+use crate::measurement::totals::{Point, Totals};
+use crate::servers::metrics::{Fsyncs, Scrapes};
+use crate::units::{count, exact};
+use hdrhistogram::Histogram;
+use loadgen_driver::engine::OpKind;
+use loadgen_driver::recorder::Counts;
+use loadgen_driver::times::{Percentiles, Times};
+use serde::Serialize;
+use std::collections::BTreeMap;
+
+#[derive(Clone, Debug, Serialize)]
+pub struct Measured {
+    pub status: Status,
+    pub failures: Vec<String>,
+    /// Reasons why the results may not mean what they seem to.
+    pub warnings: Vec<String>,
+    pub seconds: f64,
+    /// Operations of the window that were answered, including errors.
+    pub operations: u64,
+    /// Replies that arrived within the window.
+    pub completed: u64,
+    /// Achieved rate: `completed` per second.
+    pub rate: f64,
+    /// Rate of the schedule of an open loop.
+    pub offered_rate: Option<f64>,
+    /// Whether an open loop achieved that rate.
+    pub kept_up: Option<bool>,
+    /// Scheduled operations that were sent late, because all connections had `--depth` operations in flight.
+    pub held_back: u64,
+    /// Scheduled operations that were never sent, because the server did not keep up.
+    pub unsent: u64,
+    /// Operations that were sent and have an unknown outcome: interrupted, or lost with their connection.
+    pub unanswered: u64,
+    /// Sessions that lost their connection and continued over another one.
+    pub reconnections: u64,
+    /// Watch events that arrived within the window.
+    pub events: u64,
+    pub all: KindResult,
+    pub kinds: BTreeMap<&'static str, KindResult>,
+    /// Cost of the server processes within the window.
+    pub server: Option<ServerCost>,
+    /// The servers' fsyncs within the window, with `--server-metrics`.
+    pub fsync: Option<Fsyncs>,
+    /// Cost of loadgen itself within the window.
+    pub loadgen: Cost,
+    /// Set by `run --steady-warmup`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub warm_up: Option<WarmUp>,
+    /// Set by `run --until-saturated`; the other fields are then those of the best step.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub saturation: Option<Saturation>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub fill: Option<FillResult>,
+    /// Timeline second by second, including the warm-up.
+    #[serde(rename = "course")]
+    pub timeline: Vec<Point>,
+}
+
+impl Measured {
+    pub fn new(outcome: &Outcome, load_spec: &LoadSpec) -> Measured {
+        let totals = &outcome.totals;
+        let all = totals.all();
+        let failures: Vec<String> = outcome.failures.iter().map(ToString::to_string).collect();
+        let lost_in_flight: usize = outcome.failures.iter().map(|failure| failure.in_flight()).sum();
+        let server = outcome.servers.map(|(before, after)| ServerCost {
+            pids: load_spec.pids.clone(),
+            cost: Cost::new(after.cpu.since(&before.cpu), totals),
+            rss_bytes_before: before.rss_bytes,
+            rss_bytes_after: after.rss_bytes,
+            threads: after.threads,
+        });
+        let scrapes = outcome.scrapes.as_ref().and_then(|scrapes| scrapes.as_ref().ok());
+        let kind = |counts: &Counts| KindResult::new(counts, totals.seconds());
+        let mut measured = Measured {
+            status: Status::of(&failures, outcome.ended.interrupted),
+            failures,
+            warnings: outcome.scrapes.iter().filter_map(|scrapes| scrapes.as_ref().err().cloned()).collect(),
+            seconds: totals.seconds(),
+            operations: all.operations(),
+            completed: totals.completed,
+            rate: if totals.seconds() > 0.0 { totals.completed as f64 / totals.seconds() } else { 0.0 },
+            offered_rate: load_spec.rate.map(|(rate, _)| rate),
+            kept_up: None,
+            held_back: outcome.ended.held_back,
+            unsent: outcome.ended.unsent,
+            unanswered: outcome.ended.unanswered + lost_in_flight as u64,
+            reconnections: outcome.ended.reconnected,
+            events: totals.events,
+            all: kind(&all),
+            kinds: totals.kinds.iter().map(|(op, counts)| (op.name(), kind(counts))).collect(),
+            server: server.or_else(|| ServerCost::of_metrics(scrapes?, totals)),
+            fsync: scrapes.and_then(Scrapes::fsyncs),
+            warm_up: None,
+            loadgen: Cost::new(outcome.own, totals),
+            saturation: None,
+            fill: None,
+            timeline: totals.timeline.clone(),
+        };
+        measured.kept_up = measured.offered_rate.map(|_| measured.keeps_up());
+        let (sources, servers) = (load_spec.metrics.len(), load_spec.options.connect_options.servers.len());
+        if sources > 0 && sources < servers {
+            measured.warnings.push(format!("--server-metrics covers only {sources} of the {servers} servers"));
+        }
+        let about_schedule = measured.schedule_warnings(load_spec.servers.len(), load_spec.options.depth);
+        measured.warnings.extend(about_schedule);
+        measured
+    }
+
+    /// Returns the number of operations that were due within the window.
+    fn scheduled(&self) -> u64 {
+        self.operations + self.unsent + self.unanswered
+    }
+
+    /// Returns true if the scheduled operations were completed within the window.
+    pub fn keeps_up(&self) -> bool {
+        keeps_up(self.completed, self.scheduled(), self.seconds)
+    }
+
+    fn schedule_warnings(&self, connections: usize, depth: usize) -> Vec<String> {
+        /// Share of delayed operations from which the limit can decide the p99.
+        const NOTICEABLE: f64 = 0.01;
+        let Some(offered) = self.offered_rate.filter(|_| self.status == Status::Complete) else { return Vec::new() };
+        let mut warnings = Vec::new();
+        if !self.keeps_up() {
+            let (achieved, offered) = (count(self.rate), exact(offered));
+            warnings
+                .push(format!("the achieved rate, {achieved}/s, did not keep up with the offered rate, {offered}/s"));
+        }
+        let delayed = (self.held_back + self.unsent) as f64;
+        if delayed > NOTICEABLE * self.scheduled() as f64 {
+            warnings.push(format!(
+                "{} operations waited in loadgen for the in-flight limit (--connections {connections} x --depth {depth}): \
+                 raise it; if the achieved rate then stays the same, the servers or loadgen are saturated",
+                count(delayed)
+            ));
+        }
+        warnings
+    }
+
+    pub fn error_replies(&self) -> u64 {
+        self.all.errors.values().sum()
+    }
+}
+
+impl Metrics for Measured {
+    fn metrics() -> Vec<Metric> {
+        let of_kind = |(_, name, _): &(_, &str, _)| Metric::latencies(&[(name, &format!("/kinds/{name}/latency_us"))]);
+        let mut metrics = Metric::latencies(&[("", "/all/latency_us")]);
+        metrics.extend(Metric::numbers(&[
+            ("rate", "/rate"),
+            ("unsent", "/unsent"),
+            ("unanswered", "/unanswered"),
+            ("cpu", "/server/cpu_us_per_op"),
+        ]));
+        metrics.push(Metric::sum("errors", "/all/errors/*"));
+        metrics.extend(OpKind::ALL.iter().flat_map(of_kind));
+        metrics
+    }
+}
+
+#[derive(Clone, Debug, Serialize)]
+pub struct KindResult {
+    pub operations: u64,
+    /// Achieved rate: replies per second within the window.
+    pub rate: f64,
+    pub errors: BTreeMap<String, u64>,
+    /// Latency from the intended time to the reply; `None` if no operation succeeded.
+    pub latency_us: Option<Percentiles>,
+    /// Latency from sending to the reply: shorter than `latency_us` by the time that an operation of an open loop waited to be
+    /// sent. `None` in a closed loop, where the two are the same.
+    pub service_us: Option<Percentiles>,
+    /// Distribution of `latency_us`: pairs of a quantile and its value in microseconds.
+    #[serde(serialize_with = "on_one_line")]
+    pub distribution: Vec<(f64, f64)>,
+}
+
+impl KindResult {
+    fn new(counts: &Counts, seconds: f64) -> KindResult {
+        KindResult {
+            rate: if seconds > 0.0 { counts.completed as f64 / seconds } else { 0.0 },
+            operations: counts.operations(),
+            errors: counts.errors.iter().map(|(code, n)| (error_name(*code), *n)).collect(),
+            latency_us: counts.latency.percentiles(),
+            service_us: counts.service.as_ref().and_then(Times::percentiles),
+            distribution: distribution(&counts.latency.0),
+        }
+    }
+}
+
+#[derive(Clone, Copy, Debug, Default, Serialize)]
+pub struct Cost {
+    /// CPU time for each completed operation.
+    pub cpu_us_per_op: Option<f64>,
+    pub user_us_per_op: Option<f64>,
+    pub system_us_per_op: Option<f64>,
+    pub cores: f64,
+}
+
+impl Cost {
+    fn new(cpu: CpuTime, totals: &Totals) -> Cost {
+        let (operations, seconds) = (totals.completed as f64, totals.seconds());
+        let per_op = |us: f64| (operations > 0.0).then_some(us / operations);
+        Cost {
+            cpu_us_per_op: per_op(cpu.total_us()),
+            user_us_per_op: per_op(cpu.user_us),
+            system_us_per_op: per_op(cpu.system_us),
+            cores: if seconds > 0.0 { cpu.total_us() / 1e6 / seconds } else { 0.0 },
+        }
+    }
+}
+
+#[derive(Clone, Debug, Serialize)]
+pub struct ServerCost {
+    pub pids: Vec<u32>,
+    #[serde(flatten)]
+    pub cost: Cost,
+    pub rss_bytes_before: u64,
+    pub rss_bytes_after: u64,
+    pub threads: u64,
+}
+
+impl ServerCost {
+    /// Metrics do not separate user from system time.
+    fn of_metrics(scrapes: &Scrapes, totals: &Totals) -> Option<ServerCost> {
+        let (rss_bytes_before, rss_bytes_after) = scrapes.rss_bytes()?;
+        let per_op = |cores: f64| cores * 1e6 * totals.seconds() / totals.completed as f64;
+        let cpu_us_per_op = scrapes.cores().filter(|_| totals.completed > 0).map(per_op);
+        let cost = Cost { cpu_us_per_op, cores: scrapes.cores().unwrap_or_default(), ..Cost::default() };
+        Some(ServerCost { pids: Vec::new(), cost, rss_bytes_before, rss_bytes_after, threads: scrapes.threads() })
+    }
+}
+
+#[derive(Clone, Copy, Debug, Serialize)]
+pub struct FillResult {
+    pub created: u64,
+    pub existed: u64,
+    /// Growth of the servers' resident memory for each node.
+    pub rss_bytes_per_node: Option<f64>,
+}
+
+/// Operations that are due at the end of a window may be completed after it.
+pub fn keeps_up(completed: u64, scheduled: u64, seconds: f64) -> bool {
+    /// Share of the schedule that may be late.
+    const LATE: f64 = 0.03;
+    /// Minimum of that share, in seconds of the schedule: in a short window the share alone would be almost nothing.
+    const LATE_SECONDS: f64 = 0.15;
+    let late = LATE.max(LATE_SECONDS / seconds).min(1.0);
+    completed as f64 >= scheduled as f64 * (1.0 - late) - 1.0
+}
+
+/// Returns a distribution in few points, which get closer towards the last one, at 1. Quantiles that less than one value
+/// exceeds are left out: the maximum says as much. A million values make some fifty points.
+fn distribution(histogram: &Histogram<u64>) -> Vec<(f64, f64)> {
+    /// Points for each factor of ten in the distance from 1.
+    const PER_DECADE: f64 = 8.0;
+    if histogram.is_empty() {
+        return Vec::new();
+    }
+    let beyond = |step: i32| 10_f64.powf(-f64::from(step) / PER_DECADE);
+    let steps = (0..).take_while(|step| beyond(*step) * histogram.len() as f64 >= 1.0);
+    let point = |q: f64| ((q * 1e10).round() / 1e10, histogram.value_at_quantile(q) as f64 / 1e3);
+    steps.map(|step| point(1.0 - beyond(step))).chain([(1.0, histogram.max() as f64 / 1e3)]).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn distribution_of(times_ns: impl Iterator<Item = u64>) -> Vec<(f64, f64)> {
+        let mut times = Times::default();
+        times_ns.for_each(|ns| times.record(ns));
+        distribution(&times.0)
+    }
+
+    #[test]
+    fn distribution_spans_min_to_max_and_is_densest_at_the_tail() {
+        let points = distribution_of((1..=100_000).map(|us| us * 1000));
+        assert_eq!(points.len(), 5 * 8 + 1 + 1, "five decades, both ends, and the maximum");
+        assert!(points.is_sorted_by(|a, b| a.0 < b.0 && a.1 <= b.1), "{points:?}");
+        for (quantile, us) in [(0.9, 90_000.0), (0.999, 99_900.0), (1.0, 100_000.0)] {
+            let found = points.iter().find(|point| (point.0 - quantile).abs() < 1e-9).unwrap().1;
+            assert!((found - us).abs() <= us / 500.0, "{quantile}: {points:?}");
+        }
+        assert_eq!(distribution_of([5_000].into_iter()).iter().map(|p| p.0).collect::<Vec<_>>(), [0.0, 1.0]);
+        assert_eq!(distribution_of(std::iter::empty()), []);
+    }
+}

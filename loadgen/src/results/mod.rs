@@ -1,0 +1,19 @@
+//! What commands publish, and how it is evaluated.
+//!
+//! Every measurement writes a JSON [`document`]. Thresholds, comparisons and reports read its values as [`metric`]s,
+//! and [`verdict`] decides whether two values differ. Result types that only one command uses are in that command's
+//! module.
+
+pub mod advice;
+pub mod document;
+pub mod guarantees;
+pub mod measured;
+pub mod metric;
+pub mod phases;
+pub mod saturation;
+pub mod spread;
+pub mod status;
+pub mod summary;
+pub mod threshold;
+pub mod verdict;
+pub mod warm_up;

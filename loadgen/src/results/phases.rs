@@ -1,0 +1,52 @@
+//! The durations of the phases of a failover, as result documents store them.
+
+use super::spread::Quantiles;
+use serde::{Serialize, Serializer};
+use serde_json::Value;
+
+/// Phases of a gap, by their names in documents and for people. After the fault, they end when the present leader noticed that
+/// it had no leader, when a quorum elected it, when a quorum had its history, when the first transaction of the new epoch was
+/// committed (if a client had to wait for that: transactions left by the former leader are answered before), and when a client
+/// received the answer to a write.
+pub const PARTS: [(&str, &str); 8] = [
+    ("whole", "during the leader change"),
+    ("before", "last write to fault"),
+    ("detect", "fault to detection"),
+    ("elect", "detection to election"),
+    ("synchronise", "election to quorum synced"),
+    ("first_commit", "quorum synced to first commit"),
+    ("answer", "first commit to first response"),
+    ("unexplained", "unexplained"),
+];
+
+/// Lengths of the [`PARTS`]; `None` for those that are not known.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct Phases<T>(pub [Option<T>; 8]);
+
+impl<T: Serialize> Serialize for Phases<T> {
+    fn serialize<S: Serializer>(&self, s: S) -> Result<S::Ok, S::Error> {
+        s.collect_map(PARTS.iter().map(|(key, _)| key).zip(&self.0))
+    }
+}
+
+impl<T> Phases<T> {
+    pub fn get(&self, key: &str) -> Option<&T> {
+        self.0[PARTS.iter().position(|(known, _)| *known == key)?].as_ref()
+    }
+}
+
+impl Phases<Quantiles> {
+    /// Returns the quantiles of each phase over many rounds; `None` for a phase that no server reports.
+    pub fn of_rounds(rounds: &[Phases<f64>]) -> Phases<Quantiles> {
+        Phases(std::array::from_fn(|at| {
+            Some(Quantiles::of(rounds.iter().filter_map(|round| round.0[at]))).filter(|quantiles| quantiles.count > 0)
+        }))
+    }
+}
+
+/// Reads the phases of all rounds from a result of `failover`. Results of older versions have none.
+pub fn of_result(result: &Value) -> Vec<Phases<f64>> {
+    let rounds = result.get("rounds").and_then(Value::as_array).into_iter().flatten();
+    let phases = rounds.filter_map(|round| round.get("phases_ms")?.as_object());
+    phases.map(|phases| Phases(PARTS.map(|(key, _)| phases.get(key)?.as_f64()))).collect()
+}

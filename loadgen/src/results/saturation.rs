@@ -1,0 +1,43 @@
+//! The result of `run --until-saturated`.
+
+use crate::units::exact;
+use loadgen_driver::times::Percentiles;
+use serde::Serialize;
+
+#[derive(Clone, Debug, Serialize)]
+pub struct Saturation {
+    pub bound: String,
+    pub rate: Option<f64>,
+    pub broke_at: Option<f64>,
+    pub steps: Vec<Step>,
+}
+
+impl Saturation {
+    /// Returns the result in words.
+    pub fn describe(&self) -> String {
+        let rate = |rate: f64| format!("{}/s offered", exact(rate));
+        match (self.rate, self.broke_at) {
+            (Some(held), Some(broke)) => {
+                let why = self.steps.iter().find(|step| step.offered_rate == broke).map_or("", |step| &step.verdict);
+                format!("{} holds up to {}; at {}: {why}", self.bound, rate(held), rate(broke))
+            }
+            (Some(held), None) => format!("{} holds at {}, the highest rate that was tried", self.bound, rate(held)),
+            (None, _) => format!("{} does not hold at any rate that was tried", self.bound),
+        }
+    }
+}
+
+#[derive(Clone, Debug, Serialize)]
+pub struct Step {
+    pub offered_rate: f64,
+    pub rate: f64,
+    pub held: bool,
+    pub verdict: String,
+    /// Latency from the intended time.
+    pub latency_us: Option<Percentiles>,
+    /// Latency from sending.
+    pub service_us: Option<Percentiles>,
+    pub errors: u64,
+    pub unsent: u64,
+    pub server_cpu_us_per_op: Option<f64>,
+}

@@ -1,0 +1,197 @@
+//! Thresholds such as `--fail-if 'get.p99 > 5ms'`. Each command defines its own metrics.
+
+use super::metric::{Metric, Unit};
+use super::status::{Exit, Status};
+use crate::units::{count, parse_count, parse_duration};
+use clap::Args;
+use itertools::Itertools;
+use serde::Serialize;
+use std::fmt;
+use std::marker::PhantomData;
+
+/// The results of a command that has thresholds.
+pub trait Metrics: Clone + fmt::Debug + Serialize + 'static {
+    /// Returns the metrics that a threshold may name.
+    fn metrics() -> Vec<Metric>;
+}
+
+type Comparison = fn(&f64, &f64) -> bool;
+
+/// Comparison signs. A sign that begins with another one comes before it.
+const COMPARISONS: [(&str, Comparison); 4] = [(">=", f64::ge), ("<=", f64::le), (">", f64::gt), ("<", f64::lt)];
+
+/// Condition on a metric. In a document it keeps its original text.
+#[derive(Clone, Debug, Serialize)]
+#[serde(transparent)]
+pub struct Threshold {
+    text: String,
+    #[serde(skip)]
+    metric: Metric,
+    #[serde(skip)]
+    comparison: Comparison,
+    /// In nanoseconds, if it is a time.
+    #[serde(skip)]
+    bound: f64,
+}
+
+impl Threshold {
+    /// Reads a condition on a metric of `F`.
+    pub fn parse<F: Metrics>(text: &str) -> Result<Threshold, String> {
+        let text = text.trim();
+        let at = text.find(['<', '>']).ok_or("expected METRIC > BOUND or METRIC < BOUND, such as 'p99 > 5ms'")?;
+        let (name, rest) = (text[..at].trim(), &text[at..]);
+        let metric = F::metrics().into_iter().find(|metric| metric.key == name.trim_start_matches('.'));
+        let metric =
+            metric.ok_or_else(|| format!("unknown metric {name:?}; the metrics are {}", names(&F::metrics())))?;
+        let found = COMPARISONS.into_iter().find_map(|(sign, comparison)| Some((comparison, rest.strip_prefix(sign)?)));
+        let (comparison, bound) = found.ok_or("expected >, <, >= or <=")?;
+        let bound = parse_bound(bound.trim(), metric.unit).map_err(|why| format!("{name}: {why}"))?;
+        Ok(Threshold { text: text.to_owned(), metric, comparison, bound })
+    }
+
+    fn value(&self, found: &impl Metrics) -> Option<f64> {
+        // Through the text of a document: a second serializer for every result would lengthen the build.
+        self.metric.of(&serde_json::from_str(&serde_json::to_string_pretty(found).ok()?).ok()?)
+    }
+
+    /// Returns true if the condition holds; `None` if the results lack the metric.
+    pub fn holds(&self, found: &impl Metrics) -> Option<bool> {
+        let scale = if let Unit::Time(ns) = self.metric.unit { ns } else { 1.0 };
+        self.value(found).map(|value| (self.comparison)(&(value * scale), &self.bound))
+    }
+
+    /// Returns the value of the metric in words. A number is not rounded to three digits: it might then equal its bound.
+    pub fn describe(&self, found: &impl Metrics) -> String {
+        let Metric { key, unit, .. } = &self.metric;
+        match (self.value(found), unit) {
+            (None, _) => format!("{key} was not measured"),
+            (Some(time), Unit::Time(_)) => format!("{key} is {}", unit.show(time)),
+            (Some(number), _) if number.fract() == 0.0 => format!("{key} is {}", count(number)),
+            (Some(number), _) => format!("{key} is {number:.2}"),
+        }
+    }
+}
+
+fn parse_bound(text: &str, unit: Unit) -> Result<f64, String> {
+    match (unit, parse_count(text)) {
+        (Unit::Time(_), _) => Ok(parse_duration(text)?.as_secs_f64() * 1e9),
+        (_, Ok(n)) => Ok(n as f64),
+        (_, Err(_)) => text.parse().map_err(|_| format!("expected a number, not {text:?}")),
+    }
+}
+
+/// Lists the names of metrics, and those with percentiles in short.
+fn names(metrics: &[Metric]) -> String {
+    let keys = || metrics.iter().map(|metric| metric.key.as_str());
+    let timed = keys().filter_map(|key| key.strip_suffix(".max")).collect_vec();
+    let percentile =
+        |key: &'_ str| key.split_once('.').filter(|(name, _)| timed.contains(name)).map(|(_, p)| p.to_owned());
+    let with_percentiles = format!("{} with .{}", timed.join(", "), keys().filter_map(percentile).unique().join(", ."));
+    let others = keys().filter(|key| percentile(key).is_none()).join(", ");
+    if others.is_empty() { with_percentiles } else { format!("{others}; {with_percentiles}") }
+}
+
+impl fmt::Display for Threshold {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.text)
+    }
+}
+
+/// Flags for thresholds.
+#[derive(Clone, Debug, Args, Serialize)]
+#[serde(bound = "")]
+pub struct Limits<F: Metrics> {
+    /// Exit with status 4 if this condition on a metric is true (>, <, >= or <=); may be given several times.
+    #[arg(long, value_name = "METRIC > BOUND", value_parser = Threshold::parse::<F>)]
+    pub fail_if: Vec<Threshold>,
+    #[arg(skip)]
+    #[serde(skip)]
+    of: PhantomData<F>,
+}
+
+impl<F: Metrics> Limits<F> {
+    /// Returns the exit status for the status of a measurement, and reports all thresholds that were passed. A threshold whose
+    /// metric is missing counts as passed: a check must not succeed without checking anything.
+    pub fn check(&self, status: Status, found: &F) -> Exit {
+        let passed = self.fail_if.iter().filter(|threshold| threshold.holds(found).unwrap_or(true));
+        let told = passed.inspect(|limit| eprintln!("loadgen: threshold violated: {limit}: {}", limit.describe(found)));
+        Exit::of(status, told.count() > 0)
+    }
+
+    /// Returns true if there is a threshold for the metric. Values below it are then accepted.
+    pub fn has(&self, metric: &str) -> bool {
+        self.fail_if.iter().any(|threshold| threshold.metric.key == metric)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Results with a time, a number, and a number that is missing.
+    #[derive(Clone, Debug, Serialize)]
+    struct Found {
+        wait_ms: f64,
+        losses: f64,
+    }
+
+    const FOUND: Found = Found { wait_ms: 151.0, losses: 2.5 };
+
+    impl Metrics for Found {
+        fn metrics() -> Vec<Metric> {
+            let waits = ["wait.p99", "wait.max"].map(|key| Metric::new(key, "/wait_ms", Unit::MILLIS));
+            [waits.into(), Metric::numbers(&[("losses", "/losses"), ("missing", "/missing")])].concat()
+        }
+    }
+
+    fn parse(text: &str) -> Threshold {
+        Threshold::parse::<Found>(text).unwrap()
+    }
+
+    #[test]
+    fn metrics_are_compared_in_their_unit() {
+        for (text, holds) in [
+            ("wait.p99 > 150ms", true),
+            ("wait.p99>0.151s", false),
+            ("wait.p99 >= 151ms", true),
+            ("wait.p99 <= 151ms", true),
+            ("wait.p99 < 151000us", false),
+            ("losses < 3", true),
+            ("losses > 2.5", false),
+            ("losses > 1k", false),
+        ] {
+            assert_eq!(parse(text).holds(&FOUND), Some(holds), "{text}");
+        }
+    }
+
+    #[test]
+    fn exceeded_threshold_is_reported_and_a_missing_metric_counts_as_exceeded() {
+        assert_eq!(parse("wait.p99 > 1ms").describe(&FOUND), "wait.p99 is 151 ms");
+        assert_eq!(parse("losses > 1").describe(&FOUND), "losses is 2.50");
+        for (limits, exit) in [
+            (["losses > 3", "wait.p99 > 1s"], Exit::Fine),
+            (["losses > 3", "losses < 3"], Exit::PastThreshold),
+            (["losses > 3", "missing > 3"], Exit::PastThreshold),
+        ] {
+            let limits = Limits { fail_if: limits.map(parse).into(), of: PhantomData };
+            assert_eq!(limits.check(Status::Complete, &FOUND), exit, "{limits:?}");
+        }
+    }
+
+    #[test]
+    fn invalid_thresholds_are_rejected() {
+        for (text, says) in [
+            ("wait.p99", "METRIC > BOUND"),
+            ("wait.p98 > 5ms", "the metrics are losses, missing; wait with .p99, .max"),
+            ("> 5ms", "unknown metric"),
+            ("wait.p99 > 5 parsecs", "wait.p99: \"5 parsecs\" has an unknown unit"),
+            ("wait.p99 >", "not a duration"),
+            ("losses > few", "expected a number"),
+            ("losses => 5", "unknown metric"),
+            ("losses =< 5", "unknown metric"),
+        ] {
+            let error = Threshold::parse::<Found>(text).unwrap_err();
+            assert!(error.contains(says), "{text}: {error}");
+        }
+    }
+}

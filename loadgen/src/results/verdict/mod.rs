@@ -1,0 +1,238 @@
+//! Decides whether two sets of measurements are different, equivalent, or too noisy to tell.
+//!
+//! The statistics are on logarithms, because the noise of a benchmark is proportional to its value.
+
+#[cfg(test)]
+mod tests;
+
+use crate::results::metric::{Better, Metric, Summary};
+use itertools::Itertools;
+use serde::{Deserialize, Serialize};
+
+/// The rule in words, for the pages that apply it.
+pub const RULE: &str = "Each ratio has a confidence interval of at least 95 %. Variants are different if all of it is more \
+                        than 5 % away from 1, and equivalent if all of it is within 10 %. Otherwise the measurement cannot tell.";
+
+/// Smallest ratio that is worth acting on. The margin also keeps false alarms rare among the many ratios of a comparison.
+const DIFFERENT: f64 = 1.05;
+/// Largest ratio of equivalent variants. It is above [`DIFFERENT`], so that enough repetitions decide any ratio.
+const EQUIVALENT: f64 = 1.10;
+/// Fewest repetitions after which a comparison may stop because it is decided. Each look at the data is another chance of a
+/// false alarm, and most of those come while the noise is still unknown.
+pub const FEWEST_TO_STOP: u32 = 10;
+/// Up to this many variants or metrics are named in one list; more are counted.
+const NAMED: usize = 6;
+
+/// Two-sided 95 % quantiles of Student's t, by degrees of freedom.
+const STUDENT: [(usize, f64); 13] = [
+    (1, 12.71),
+    (2, 4.30),
+    (3, 3.18),
+    (4, 2.78),
+    (5, 2.57),
+    (6, 2.45),
+    (7, 2.36),
+    (8, 2.31),
+    (9, 2.26),
+    (11, 2.20),
+    (15, 2.13),
+    (30, 2.04),
+    (120, 1.98),
+];
+
+/// Ratio of one set of measurements to another, with its confidence interval.
+#[derive(Clone, Copy, PartialEq, Debug, Serialize, Deserialize)]
+pub struct Ratio {
+    pub estimate: f64,
+    pub low: f64,
+    pub high: f64,
+    /// The estimate is a difference, and passes a t-test at the 5 % level. That happens by chance once in twenty times.
+    #[serde(skip)]
+    is_likely_different: bool,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Verdict {
+    Different,
+    Equivalent,
+    Undecided,
+}
+
+/// Trimmed mean of logarithms, with its variance.
+struct Mean {
+    value: f64,
+    variance: f64,
+    degrees_of_freedom: usize,
+}
+
+impl Mean {
+    /// Leaves out the highest and the lowest sixth, as Yuen's test does: one stall of a shared disk would otherwise hide any
+    /// difference. For a maximum the worst value is the point, so all count. Returns `None` for fewer than two values.
+    fn of(logarithms: impl Iterator<Item = f64>, summary: Summary) -> Option<Mean> {
+        let all = logarithms.sorted_by(f64::total_cmp).collect_vec();
+        let trimmed = if summary == Summary::Maximum { 0 } else { all.len() / 6 };
+        let kept = &all[trimmed..all.len() - trimmed];
+        let degrees_of_freedom = kept.len().checked_sub(1).filter(|degrees| *degrees > 0)?;
+        let mean = |values: &[f64]| values.iter().sum::<f64>() / values.len() as f64;
+        let winsorized = all.iter().map(|value| value.clamp(kept[0], kept[degrees_of_freedom])).collect_vec();
+        let centre = mean(&winsorized);
+        let squares: f64 = winsorized.iter().map(|value| (value - centre).powi(2)).sum();
+        Some(Mean {
+            value: mean(kept),
+            variance: squares / (degrees_of_freedom * kept.len()) as f64,
+            degrees_of_freedom,
+        })
+    }
+
+    fn ratio(&self) -> Option<Ratio> {
+        let (_, quantile) = STUDENT.into_iter().rfind(|row| row.0 <= self.degrees_of_freedom)?;
+        let margin = quantile * self.variance.sqrt();
+        let is_likely_different = self.value.abs() >= DIFFERENT.ln().max(margin);
+        // Two values say so little about the noise that a busy machine gives more than 5 % false alarms. Twice the margin is
+        // that of 97.5 %.
+        let margin = if self.degrees_of_freedom == 1 { 2.0 * margin } else { margin };
+        // JSON has no infinity.
+        let [estimate, low, high] = [0.0, -margin, margin].map(|by| (self.value + by).clamp(-30.0, 30.0).exp());
+        Some(Ratio { estimate, low, high, is_likely_different })
+    }
+}
+
+/// Zero counts as one half: a count of 0 is then less than one of 1, and their ratio is finite.
+fn logarithm(value: f64) -> f64 {
+    if value > 0.0 { value.ln() } else { 0.5_f64.ln() }
+}
+
+impl Ratio {
+    /// Compares values that were measured in pairs, which cancels a drift of the machine. `None` with fewer than two pairs.
+    pub fn paired(pairs: impl IntoIterator<Item = (f64, f64)>, summary: Summary) -> Option<Ratio> {
+        Mean::of(pairs.into_iter().map(|(first, second)| logarithm(first) - logarithm(second)), summary)?.ratio()
+    }
+
+    /// Compares independent values. `None` with fewer than two on a side.
+    pub fn unpaired(first: &[f64], second: &[f64], summary: Summary) -> Option<Ratio> {
+        let [first, second] = [first, second].map(|values| Mean::of(values.iter().copied().map(logarithm), summary));
+        let (first, second) = first.zip(second)?;
+        let degrees_of_freedom = 2 * first.degrees_of_freedom.min(second.degrees_of_freedom);
+        Mean { value: first.value - second.value, variance: first.variance + second.variance, degrees_of_freedom }
+            .ratio()
+    }
+
+    /// Applies the [`RULE`].
+    pub fn verdict(&self) -> Verdict {
+        match *self {
+            Ratio { low, high, .. } if low > DIFFERENT || high < 1.0 / DIFFERENT => Verdict::Different,
+            Ratio { low, high, .. } if low >= 1.0 / EQUIVALENT && high <= EQUIVALENT => Verdict::Equivalent,
+            _ => Verdict::Undecided,
+        }
+    }
+}
+
+/// A [`Verdict`] with the direction of a difference.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Outcome {
+    Better,
+    Worse,
+    #[serde(rename = "noise")]
+    Equivalent,
+    #[serde(rename = "noise")]
+    CannotTell,
+    /// One repetition does not show how much repetitions vary.
+    Unknown,
+}
+
+impl Outcome {
+    pub fn name(self) -> &'static str {
+        match self {
+            Outcome::Better => "better",
+            Outcome::Worse => "worse",
+            Outcome::Equivalent => "equivalent",
+            Outcome::CannotTell | Outcome::Unknown => "cannot tell",
+        }
+    }
+
+    /// Groups texts by their outcome, in a sentence for each: `Better: a; b. Cannot tell: c.`
+    pub fn group(texts: impl Iterator<Item = (Outcome, String)>) -> String {
+        let groups = texts.sorted_by_key(|(outcome, _)| *outcome).chunk_by(|(outcome, _)| *outcome);
+        let mut sentences = groups.into_iter().map(|(outcome, texts)| {
+            let (initial, rest) = outcome.name().split_at(1);
+            let why = if outcome == Outcome::Unknown { " from one repetition" } else { "" };
+            format!("{}{rest}{why}: {}.", initial.to_uppercase(), listed(&texts.map(|(_, text)| text).collect_vec()))
+        });
+        sentences.join(" ")
+    }
+}
+
+pub fn listed(names: &[String]) -> String {
+    match names.len() {
+        count if count > NAMED + 1 => format!("{}; and {} more", names[..NAMED].join("; "), count - NAMED),
+        _ => names.join("; "),
+    }
+}
+
+/// A metric of one variant, compared with another's.
+#[derive(Clone, Copy, Debug)]
+pub struct Finding<'m> {
+    pub metric: &'m Metric,
+    pub values: [f64; 2],
+    /// `None` if there are too few repetitions for an interval.
+    pub ratio: Option<Ratio>,
+}
+
+impl Finding<'_> {
+    pub fn outcome(&self) -> Outcome {
+        match self.ratio.map(|ratio| (ratio, ratio.verdict())) {
+            Some((ratio, Verdict::Different)) => self.direction(ratio),
+            Some((_, Verdict::Equivalent)) => Outcome::Equivalent,
+            Some((_, Verdict::Undecided)) => Outcome::CannotTell,
+            None => Outcome::Unknown,
+        }
+    }
+
+    /// Returns better or worse, if the ratio is at least likely to be a difference.
+    pub fn likely(&self) -> Option<Outcome> {
+        self.ratio.filter(|ratio| ratio.is_likely_different).map(|ratio| self.direction(ratio))
+    }
+
+    fn direction(&self, ratio: Ratio) -> Outcome {
+        if (ratio.estimate > 1.0) == (self.metric.better == Better::More) { Outcome::Better } else { Outcome::Worse }
+    }
+
+    /// Formats the ratio and its interval, in parentheses after a space; empty if a value is 0.
+    pub fn interval(&self) -> String {
+        match (self.values, self.ratio) {
+            ([first, second], _) if first <= 0.0 || second <= 0.0 => String::new(),
+            ([first, second], None) => format!(" ({}×)", factor(first / second)),
+            (_, Some(Ratio { estimate, low, high, .. })) => {
+                format!(" ({}×, {} to {})", factor(estimate), factor(low), factor(high))
+            }
+        }
+    }
+
+    /// Formats both values and their ratio.
+    pub fn numbers(&self) -> String {
+        let [first, second] = self.values.map(|value| self.metric.unit.show(value));
+        format!("{first} vs. {second}{}", self.interval())
+    }
+}
+
+pub fn factor(ratio: f64) -> String {
+    let digits = match ratio {
+        ratio if ratio < 0.0995 => 3,
+        ratio if ratio < 9.995 => 2,
+        ratio if ratio < 99.95 => 1,
+        ratio if ratio < 1e4 => 0,
+        _ => return "over 10,000".into(),
+    };
+    format!("{ratio:.digits$}")
+}
+
+/// Compares two variants in words; `None` if they have no metric in common.
+pub fn describe<'m>([first, second]: [&str; 2], findings: impl Iterator<Item = Finding<'m>>) -> Option<String> {
+    // Nothing is to be said of losses that neither had.
+    let findings = findings.filter(|finding| finding.metric.better != Better::Neither && finding.values != [0.0, 0.0]);
+    let text =
+        Outcome::group(findings.map(|found| (found.outcome(), format!("{} {}", found.metric.label, found.numbers()))));
+    (!text.is_empty()).then(|| format!("{first} vs. {second}. {text}"))
+}

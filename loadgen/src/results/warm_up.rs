@@ -1,0 +1,32 @@
+//! The result of `run --steady-warmup`.
+
+use serde::Serialize;
+
+#[derive(Clone, Debug, Serialize)]
+pub struct WarmUp {
+    /// False if the cost was still falling at the time limit.
+    pub steady: bool,
+    pub seconds: f64,
+    pub basis: Basis,
+    /// Cost of an operation in each sample.
+    #[serde(serialize_with = "crate::results::document::on_one_line")]
+    pub cost_us: Vec<f64>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Basis {
+    /// The servers' CPU time per operation.
+    Cpu,
+    /// The median latency, if the servers' CPU time is not known.
+    Latency,
+}
+
+impl Basis {
+    pub const fn name(self) -> &'static str {
+        match self {
+            Basis::Cpu => "CPU per operation",
+            Basis::Latency => "median latency",
+        }
+    }
+}

@@ -1,0 +1,249 @@
+//! The servers of a variant while they run.
+
+use super::launch::Plan;
+use super::metrics::{Source, scrape_all};
+use super::process::{is_gone, listening_on, signal};
+use super::role::{Role, check_accepted, role, send_command};
+use super::variant::{Commands, System, Variant};
+use crate::arguments::addresses::resolve;
+use crate::arguments::credentials::{Credentials, remove_variables};
+use anyhow::{Context, Result, bail, ensure};
+use itertools::Itertools;
+use loadgen_driver::engine::{Failure, Stop};
+use ringkeeper_client::four_letter::Fields;
+use rustix::process::{Pid, Signal, kill_process_group, set_parent_process_death_signal};
+use std::ffi::OsStr;
+use std::fs::{self, File};
+use std::net::{SocketAddr, TcpStream};
+use std::os::unix::ffi::OsStrExt;
+use std::os::unix::process::CommandExt;
+use std::path::Path;
+use std::process::{Child, Command, Stdio};
+use std::time::{Duration, Instant};
+
+const START_TIMEOUT: Duration = Duration::from_secs(90);
+/// Time for servers to end before they are killed, and for each server to answer before a load.
+const STOP_TIMEOUT: Duration = Duration::from_secs(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// Lines of a failed server's log that an error message shows.
+const LAST_LINES: usize = 12;
+
+/// Running servers and their directory. Dropping this ends the servers.
+#[derive(Debug)]
+pub struct Ensemble<'a> {
+    variant: &'a Variant,
+    plan: Plan,
+    servers: Vec<SocketAddr>,
+    pub credentials: Credentials,
+    children: Vec<Child>,
+}
+
+impl<'a> Ensemble<'a> {
+    /// Starts the servers and waits until they serve. An error has the last lines of their logs.
+    pub fn start(variant: &'a Variant, plan: Plan, credentials: Credentials, stop: &Stop) -> Result<Ensemble<'a>> {
+        let servers = resolve(&plan.addresses)?;
+        let mut ensemble = Ensemble { variant, plan, servers, credentials, children: Vec::new() };
+        for (line, log) in &ensemble.plan.commands {
+            let child = spawn(&variant.system, line, log).with_context(|| format!("cannot start {}", variant.name))?;
+            ensemble.children.push(child);
+        }
+        ensemble.await_all(stop)?;
+        Ok(ensemble)
+    }
+
+    fn await_all(&mut self, stop: &Stop) -> Result<()> {
+        let (began, name) = (Instant::now(), &self.variant.name);
+        loop {
+            let roles: Vec<Role> =
+                self.servers.iter().map(|server| role(*server, &self.credentials.security)).collect();
+            if roles.iter().all(|role| role.serves() || *role == Role::Forbidden) {
+                return Ok(());
+            }
+            check_accepted(self.servers.iter().copied(), &roles).with_context(|| name.clone())?;
+            ensure!(!stop.is_set(), Failure::Interrupted);
+            ensure!(!self.some_ended(), "{name} did not start: a server exited\n{}", self.log_tail());
+            if began.elapsed() > START_TIMEOUT {
+                let said = self.servers.iter().zip(&roles).map(|(server, role)| format!("{server} {role}")).join("; ");
+                bail!("{name} did not start within {} s: {said}\n{}", START_TIMEOUT.as_secs(), self.log_tail());
+            }
+            std::thread::sleep(POLL_INTERVAL);
+        }
+    }
+
+    /// Returns true if one of our processes ended with an error. A command may end successfully after it has started others.
+    fn some_ended(&mut self) -> bool {
+        let failed =
+            |child: &mut Child| child.try_wait().is_ok_and(|ended| ended.is_some_and(|status| !status.success()));
+        self.children.iter_mut().any(failed)
+    }
+
+    fn log_tail(&self) -> String {
+        let mut tails = self.plan.commands.iter().filter_map(|(_, log)| {
+            let text = String::from_utf8_lossy(&fs::read(log).unwrap_or_default()).into_owned();
+            let lines: Vec<&str> = text.lines().collect();
+            let last = &lines[lines.len().saturating_sub(LAST_LINES)..];
+            (!last.is_empty()).then(|| format!("--- {}\n{}", log.display(), last.join("\n")))
+        });
+        tails.join("\n")
+    }
+
+    pub fn addresses(&self) -> &[String] {
+        &self.plan.addresses
+    }
+
+    /// Checks that all servers still serve. It allows time for an election or a busy server.
+    pub fn check(&self) -> Result<()> {
+        let began = Instant::now();
+        for server in &self.servers {
+            loop {
+                let role = role(*server, &self.credentials.security);
+                if role.serves() || role == Role::Forbidden {
+                    break;
+                }
+                if began.elapsed() > STOP_TIMEOUT {
+                    bail!("{}: {server} {role}\n{}", self.variant.name, self.log_tail());
+                }
+                std::thread::sleep(POLL_INTERVAL);
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the current process ids of the servers: `failover` restarts servers. Empty if they cannot be determined.
+    pub fn pids(&self) -> Vec<u32> {
+        if let System::Command(Commands { pids: Some(command), .. }) = &self.variant.system {
+            let command = self.plan.fill_in(command);
+            let printed = Command::new("sh").args(["-c", &command]).stdin(Stdio::null()).stderr(Stdio::null()).output();
+            let text = printed.map(|output| String::from_utf8_lossy(&output.stdout).into_owned()).unwrap_or_default();
+            return text.split_ascii_whitespace().filter_map(|word| word.parse().ok()).collect();
+        }
+        // What listens on this machine may be a tunnel or a container's proxy.
+        if matches!(&self.variant.system, System::Command(Commands { metrics: Some(_), .. })) {
+            return Vec::new();
+        }
+        let found: Result<Vec<u32>> = self.servers.iter().map(|server| listening_on(*server)).collect();
+        // Several servers may be one process.
+        found.unwrap_or_default().into_iter().sorted().dedup().collect()
+    }
+
+    /// Returns the sources of the servers' metrics: the configured ones, or else `mntr` if all servers allow it.
+    pub fn metrics(&self) -> Vec<Source> {
+        if !self.plan.metrics.is_empty() {
+            return self.plan.metrics.clone();
+        }
+        let mntr: Vec<Source> = self.plan.addresses.iter().cloned().map(Source::Mntr).collect();
+        if scrape_all(&mntr, &self.credentials.security).is_ok() { mntr } else { Vec::new() }
+    }
+
+    /// Returns the version that the first server reports.
+    pub fn version(&self) -> Option<String> {
+        let srvr = send_command(*self.servers.first()?, &self.credentials.security, "srvr").ok()?;
+        Fields::from_srvr(&srvr).version().map(str::to_owned)
+    }
+
+    /// Describes the servers' machines, as far as `envi` does.
+    pub fn hosts(&self) -> Vec<String> {
+        let describe = |server: &SocketAddr| {
+            let envi = send_command(*server, &self.credentials.security, "envi").ok()?;
+            let fields = Fields::from_envi(&envi);
+            let [host, arch, kernel] = ["host.name", "os.arch", "os.version"].map(|name| fields.get(name));
+            Some(format!("{} ({}, kernel {})", host?, arch?, kernel?))
+        };
+        self.servers.iter().filter_map(describe).collect()
+    }
+
+    /// Returns all processes that have a file in our directory on their command line, whichever process started them.
+    fn ours(&self) -> Vec<u32> {
+        let mark = [self.plan.dir.as_os_str().as_bytes(), b"/"].concat();
+        let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
+        let pids = entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
+        pids.filter(|pid: &u32| *pid != std::process::id() && !is_gone(*pid))
+            .filter(|pid| {
+                let line = fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
+                line.windows(mark.len()).any(|part| part == mark)
+            })
+            .collect()
+    }
+
+    fn send(&mut self, what: Signal) {
+        for pid in self.ours() {
+            // A process that ended meanwhile needs no signal.
+            let _ = signal(pid, what);
+        }
+        for child in &mut self.children {
+            if matches!(child.try_wait(), Ok(None)) {
+                // The child leads a group of its own and was not waited for, so the ID is still that of its group.
+                let _ = kill_process_group(Pid::from_child(child), what);
+            }
+        }
+    }
+
+    fn running(&mut self) -> bool {
+        let alive = self.children.iter_mut().any(|child| matches!(child.try_wait(), Ok(None)));
+        alive || !self.ours().is_empty()
+    }
+}
+
+impl Drop for Ensemble<'_> {
+    fn drop(&mut self) {
+        for command in &self.plan.stop_commands {
+            let ended = Command::new("sh").args(["-c", command]).stdin(Stdio::null()).stdout(Stdio::null()).status();
+            if !ended.is_ok_and(|status| status.success()) {
+                eprintln!("loadgen: {}: the stop command failed: {command}", self.variant.name);
+            }
+        }
+        let began = Instant::now();
+        // A stopped process handles no other signal before SIGCONT.
+        self.send(Signal::CONT);
+        self.send(Signal::TERM);
+        wait_while(began + STOP_TIMEOUT, || self.running());
+        self.send(Signal::KILL);
+        wait_while(began + 2 * STOP_TIMEOUT, || self.running());
+        // A stop command may return before its server has exited.
+        wait_while(began + STOP_TIMEOUT, || !self.plan.stop_commands.is_empty() && check_vacant(self.variant).is_err());
+    }
+}
+
+fn wait_while(deadline: Instant, mut condition: impl FnMut() -> bool) {
+    while condition() && Instant::now() < deadline {
+        std::thread::sleep(POLL_INTERVAL);
+    }
+}
+
+/// Checks that the variant's addresses are free. (Ports that we choose are.)
+pub fn check_vacant(variant: &Variant) -> Result<()> {
+    let System::Command(Commands { addresses, .. }) = &variant.system else { return Ok(()) };
+    let taken = |server: &SocketAddr| TcpStream::connect_timeout(server, Duration::from_secs(1)).is_ok();
+    match resolve(addresses)?.into_iter().find(taken) {
+        Some(server) => bail!("{}: another process is already listening on {server}", variant.name),
+        None => Ok(()),
+    }
+}
+
+fn spawn(system: &System, line: &[String], log: &Path) -> Result<Child> {
+    let mut command = logged_command(&line[0], &line[1..], log)?;
+    // The user's own commands keep the user's environment.
+    if !matches!(system, System::Command(_)) {
+        remove_variables(&mut command);
+    }
+    // SAFETY: between fork and exec only a system call is made, which touches no memory.
+    unsafe {
+        command.pre_exec(|| {
+            // The kernel ends the servers if loadgen dies.
+            let _ = set_parent_process_death_signal(Some(Signal::TERM));
+            Ok(())
+        });
+    }
+    command.spawn().with_context(|| line.join(" "))
+}
+
+/// Returns a command that appends its output to `log`. It has a process group of its own, so Ctrl-C goes only to
+/// loadgen, which passes it on to a run once (the run then ends with its metrics) and ends servers when it is done.
+pub fn logged_command(program: impl AsRef<OsStr>, arguments: &[String], log: &Path) -> Result<Command> {
+    let cannot = || format!("cannot write {}", log.display());
+    let out = File::options().create(true).append(true).open(log).with_context(cannot)?;
+    let err = out.try_clone().with_context(cannot)?;
+    let mut command = Command::new(program);
+    command.args(arguments).stdin(Stdio::null()).stdout(out).stderr(err).process_group(0);
+    Ok(command)
+}

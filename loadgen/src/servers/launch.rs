@@ -1,0 +1,215 @@
+//! Prepares the start of a variant's servers: directories, ports, configuration files and commands.
+
+use super::metrics::Source;
+use super::settings::Settings;
+use super::variant::{CONFIG, Commands, SETTINGS, System, Variant, split_at_placeholder};
+use anyhow::{Context, Result, bail};
+use std::fs;
+use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU32, Ordering};
+
+/// Settings of all systems unless the user sets others: many clients connect from loopback, and loadgen uses four-letter words.
+const COMMON: [(&str, &str); 5] = [
+    ("tickTime", "2000"),
+    ("initLimit", "10"),
+    ("syncLimit", "5"),
+    ("maxClientCnxns", "0"),
+    ("4lw.commands.whitelist", "*"),
+];
+/// ZooKeeper's own HTTP server has a fixed port, which several on one machine cannot share.
+const OF_ZOOKEEPER: [(&str, &str); 1] = [("admin.enableServer", "false")];
+const PROMETHEUS: &str = "org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider";
+const MAIN_CLASS: &str = "org.apache.zookeeper.server.quorum.QuorumPeerMain";
+
+/// Makes a fresh directory below this one.
+pub fn fresh_dir(below: &Path, name: &str) -> Result<PathBuf> {
+    let dir = below.join(format!("{name}-{}", std::process::id()));
+    if dir.exists() {
+        fs::remove_dir_all(&dir).with_context(|| format!("cannot empty {}", dir.display()))?;
+    }
+    fs::create_dir_all(&dir).with_context(|| format!("cannot create {}", dir.display()))?;
+    fs::canonicalize(&dir).with_context(|| format!("cannot create {}", dir.display()))
+}
+
+/// Dropping this removes the directories.
+#[derive(Debug, Default)]
+pub struct Plan {
+    pub dir: PathBuf,
+    /// The servers' directories below the variant's `dataLogDir`.
+    log_dirs: Vec<PathBuf>,
+    /// Metrics that the servers are configured to serve.
+    pub metrics: Vec<Source>,
+    pub stop_commands: Vec<String>,
+    pub addresses: Vec<String>,
+    /// The start commands: a program with its arguments, and the log file for its output.
+    pub commands: Vec<(Vec<String>, PathBuf)>,
+}
+
+impl Plan {
+    /// Writes the configuration of a variant's servers into `dir`. Their logs will be `log-N.log`.
+    pub fn new(variant: &Variant, servers: usize, dir: &Path, log: &Path) -> Result<Plan> {
+        Plan::wired(variant, servers, dir, log, |_, _, port| Ok((Ipv4Addr::LOCALHOST, port).into()))
+    }
+
+    /// As [`Plan::new`], for servers that reach each other through a simulated network: `way` returns the address at which the first
+    /// server reaches the given port of the second. For the same server twice, it is the one on which that server listens.
+    pub fn wired(
+        variant: &Variant,
+        servers: usize,
+        dir: &Path,
+        log: &Path,
+        mut way: impl FnMut(usize, usize, u16) -> Result<SocketAddr>,
+    ) -> Result<Plan> {
+        let mut plan = Plan::default();
+        plan.dir = dir.into();
+        if let System::Command(commands) = &variant.system {
+            plan.add_commands(variant, commands, log)?;
+            return Ok(plan);
+        }
+        let ports = free_ports(4 * servers)?;
+        let (clients, others) = ports.split_at(servers);
+        let (metrics, peers) = others.split_at(servers);
+        for (at, (client, metrics)) in clients.iter().zip(metrics).enumerate() {
+            let mut settings = plan.add_server(variant, at + 1, (*client, *metrics))?;
+            for (peer, pair) in peers.chunks(2).enumerate().filter(|_| servers > 1) {
+                let [quorum, election] = [way(at, peer, pair[0])?, way(at, peer, pair[1])?];
+                settings.0.insert(format!("server.{}", peer + 1), format!("{quorum}:{}", election.port()));
+            }
+            let config = dir.join(format!("{}.cfg", at + 1));
+            fs::write(&config, settings.file())?;
+            let line = command(&variant.system, config.display().to_string());
+            plan.commands.push((line, log_of(log, &(at + 1).to_string())));
+        }
+        Ok(plan)
+    }
+
+    /// Makes the directories of a server on this machine. Returns its settings, without the `server.N` entries.
+    fn add_server(&mut self, variant: &Variant, id: usize, (client, metrics): (u16, u16)) -> Result<Settings> {
+        let mut settings = configuration(variant);
+        let mut set = |key: &str, value: String| settings.0.insert(key.into(), value);
+        let data = self.dir.join(format!("data{id}"));
+        fs::create_dir_all(&data).with_context(|| format!("cannot create {}", data.display()))?;
+        fs::write(data.join("myid"), format!("{id}\n"))?;
+        set("dataDir", data.display().to_string());
+        if let Some(parent) = variant.settings.0.get("dataLogDir") {
+            // Each server and each repetition needs an empty directory, and the user's own files there must stay.
+            let name = format!("{}-log{id}", self.dir.file_name().unwrap_or_default().to_string_lossy());
+            let own = fresh_dir(Path::new(parent), &name).context("dataLogDir")?;
+            set("dataLogDir", own.display().to_string());
+            self.log_dirs.push(own);
+        }
+        set("clientPort", client.to_string());
+        set("clientPortAddress", "127.0.0.1".into());
+        self.addresses.push(format!("127.0.0.1:{client}"));
+        let has_own_provider = variant.settings.0.contains_key("metricsProvider.className");
+        if matches!(variant.system, System::Ringkeeper { .. }) && !has_own_provider {
+            set("metricsProvider.className", PROMETHEUS.into());
+            set("metricsProvider.httpHost", "127.0.0.1".into());
+            set("metricsProvider.httpPort", metrics.to_string());
+            self.metrics.push(Source::Http(format!("http://127.0.0.1:{metrics}/metrics")));
+        }
+        Ok(settings)
+    }
+
+    fn add_commands(&mut self, variant: &Variant, commands: &Commands, log: &Path) -> Result<()> {
+        (self.addresses, self.metrics) = (commands.addresses.clone(), commands.metrics_sources()?);
+        let config = self.dir.join("zoo.cfg");
+        if variant.system.takes_settings() {
+            fs::write(&config, configuration(variant).file())?;
+        }
+        let config = shlex::try_quote(&config.display().to_string())?.into_owned();
+        let pairs: Vec<String> = variant.settings.0.iter().map(|(key, value)| format!("{key}={value}")).collect();
+        let flags = shlex::try_join(pairs.iter().flat_map(|pair| ["--set", pair]))?;
+        let each =
+            |template: &Option<String>| template.as_ref().map_or(Ok(Vec::new()), |t| commands.for_each_server(t));
+        let (start_each, stop_each) = (each(&commands.start_each)?, each(&commands.stop_each)?);
+        // The settings come last, so that nothing in their values is taken for a placeholder.
+        let filled = |command: &String| {
+            let with_config = split_at_placeholder(&self.fill_in(command), CONFIG).join(&config);
+            split_at_placeholder(&with_config, SETTINGS).join(&flags)
+        };
+        let starts: Vec<String> = commands.start.iter().chain(&start_each).map(filled).collect();
+        self.stop_commands = stop_each.iter().chain(&commands.stop).map(filled).collect();
+        for (at, start) in starts.into_iter().enumerate() {
+            let name = if commands.start.is_some() { "command".into() } else { (at + 1).to_string() };
+            self.commands.push((vec!["sh".into(), "-c".into(), start], log_of(log, &name)));
+        }
+        Ok(())
+    }
+
+    /// Returns a command of the user's with the directory put in.
+    pub fn fill_in(&self, command: &str) -> String {
+        command.replace("{dir}", &self.dir.display().to_string())
+    }
+}
+
+impl Drop for Plan {
+    fn drop(&mut self) {
+        for dir in self.log_dirs.iter().chain([&self.dir]) {
+            if let Err(error) = fs::remove_dir_all(dir) {
+                eprintln!("loadgen: cannot remove {}: {error}", dir.display());
+            }
+        }
+    }
+}
+
+fn log_of(log: &Path, name: &str) -> PathBuf {
+    log.with_file_name(format!("{}-{name}.log", log.file_name().unwrap_or_default().to_string_lossy()))
+}
+
+fn configuration(variant: &Variant) -> Settings {
+    let zookeeper = matches!(variant.system, System::ZooKeeper { .. });
+    let defaults = COMMON.iter().chain(OF_ZOOKEEPER.iter().filter(|_| zookeeper));
+    Settings(defaults.map(|(key, value)| ((*key).into(), (*value).into())).collect()).with(&variant.settings)
+}
+
+fn command(system: &System, config: String) -> Vec<String> {
+    match system {
+        System::Ringkeeper { binary } => vec![binary.display().to_string(), "serve".into(), config],
+        System::ZooKeeper { java, class_path, jvm } => {
+            let mut line = vec![java.display().to_string()];
+            line.extend(jvm.iter().cloned());
+            line.extend(["-Dorg.slf4j.simpleLogger.defaultLogLevel=warn".into(), "-cp".into(), class_path.clone()]);
+            line.extend([MAIN_CLASS.into(), config]);
+            line
+        }
+        System::Command(_) => Vec::new(),
+    }
+}
+
+/// Returns free ports below the range that the kernel gives to clients: a client could take one of those before the server
+/// listens.
+fn free_ports(count: usize) -> Result<Vec<u16>> {
+    static TRIED: AtomicU32 = AtomicU32::new(0);
+    const FIRST: u32 = 10_000;
+    const RANGE: u32 = 22_000;
+    let mut held = Vec::new();
+    for _ in 0..RANGE {
+        let n = std::process::id().wrapping_mul(7919).wrapping_add(TRIED.fetch_add(1, Ordering::Relaxed));
+        // All listeners are held until the last port is found, so the ports differ.
+        if let Ok(port) = u16::try_from(FIRST + n % RANGE)
+            && let Ok(listener) = TcpListener::bind(("127.0.0.1", port))
+        {
+            held.push((port, listener));
+        }
+        if held.len() == count {
+            return Ok(held.into_iter().map(|(port, _)| port).collect());
+        }
+    }
+    bail!("cannot find {count} free ports on loopback")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn ports_differ_and_are_free() {
+        let mut ports = free_ports(9).unwrap();
+        assert!(ports.iter().all(|port| TcpListener::bind(("127.0.0.1", *port)).is_ok()));
+        ports.sort_unstable();
+        ports.dedup();
+        assert_eq!(ports.len(), 9);
+    }
+}

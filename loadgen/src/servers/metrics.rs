@@ -1,0 +1,350 @@
+//! Reads CPU time, memory and fsync statistics from the servers' own metrics, on any host.
+//!
+//! Ringkeeper and ZooKeeper use the same names. Only Ringkeeper exports a histogram of fsync times, and only over HTTP.
+
+use super::https::TlsConnector;
+use super::role::send_command;
+use crate::arguments::addresses::resolve_one;
+use crate::arguments::credentials::hosts;
+use anyhow::{Context, Result, anyhow, bail, ensure};
+use loadgen_driver::security::Security;
+use ringkeeper_client::ProbeError;
+use ringkeeper_net::HandshakeFailure;
+use ringkeeper_protocol::text::PRODUCT;
+use serde::{Serialize, Serializer};
+use std::collections::HashMap;
+use std::fmt;
+use std::io::{self, ErrorKind, Read};
+use std::str::FromStr;
+use std::time::{Duration, Instant};
+use ureq::Agent;
+use ureq::http::{StatusCode, Version};
+use ureq::unversioned::resolver::DefaultResolver;
+use ureq::unversioned::transport::{Connector, TcpConnector};
+
+const TIMEOUT: Duration = Duration::from_secs(5);
+/// Maximum length of a response.
+const LONGEST: u64 = 8 << 20;
+const FSYNC_BUCKET: &str = "ringkeeper_log_sync_seconds_bucket";
+
+/// Where one server's metrics are read.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+#[serde(untagged)]
+pub enum Source {
+    /// URL of a page in Prometheus' text format.
+    #[serde(serialize_with = "serialize_url")]
+    Http(String),
+    /// The four-letter command `mntr` on the client port.
+    Mntr(String),
+}
+
+impl FromStr for Source {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Source, String> {
+        let text = text.trim();
+        let Some((scheme, rest)) = text.split_once("://") else {
+            let is_address = !text.is_empty() && !text.contains('/');
+            let form = "expected http://HOST:PORT/metrics, or HOST:PORT of the client port";
+            return if is_address { Ok(Source::Mntr(text.into())) } else { Err(form.into()) };
+        };
+        let scheme = scheme.to_ascii_lowercase();
+        if scheme != "http" && scheme != "https" {
+            return Err(format!(
+                "{scheme}:// is not supported: use http://, https://, or HOST:PORT of the client port"
+            ));
+        }
+        let (authority, path) = rest.find('/').map_or((rest, "/metrics"), |at| rest.split_at(at));
+        if rest.contains(char::is_whitespace) || authority.is_empty() {
+            return Err(format!("{text:?} is not a URL"));
+        }
+        Ok(Source::Http(format!("{scheme}://{authority}{path}")))
+    }
+}
+
+impl fmt::Display for Source {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&without_credentials(self.argument()))
+    }
+}
+
+/// Masks the `user:password@` of a URL.
+fn without_credentials(url: &str) -> String {
+    let masked = url.split_once("://").and_then(|(scheme, rest)| {
+        let at = rest.split('/').next()?.rfind('@')?;
+        Some(format!("{scheme}://***{}", &rest[at..]))
+    });
+    masked.unwrap_or_else(|| url.to_owned())
+}
+
+fn serialize_url<S: Serializer>(url: &str, serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.serialize_str(&without_credentials(url))
+}
+
+impl Source {
+    /// Returns the value for `--server-metrics`, which may contain a password.
+    pub fn argument(&self) -> &str {
+        let (Source::Http(text) | Source::Mntr(text)) = self;
+        text
+    }
+
+    pub fn scrape(&self, security: &Security) -> Result<Scrape> {
+        let explain = |error: anyhow::Error| match error.downcast_ref().and_then(HandshakeFailure::of) {
+            Some(HandshakeFailure::Plaintext) => anyhow!("{error}; the port does not accept TLS"),
+            Some(failure) => anyhow!("{error}; {}", failure.advice()),
+            None => error,
+        };
+        self.read(security).map_err(explain).with_context(|| format!("cannot read the metrics at {self}"))
+    }
+
+    fn read(&self, security: &Security) -> Result<Scrape> {
+        let text = match self {
+            Source::Http(url) => get(url, security)?,
+            Source::Mntr(server) => mntr(server, security)?,
+        };
+        let scrape = Scrape::parse(&text, Instant::now());
+        if scrape.fsyncs.or(scrape.cpu_seconds).or(scrape.rss_bytes).is_none() {
+            let start: String = text.trim().chars().take(80).collect();
+            bail!("the response has neither CPU time, memory nor fsync counts; it begins with {start:?}");
+        }
+        Ok(scrape)
+    }
+}
+
+/// A port that gets no load may be a plaintext one even if the load uses TLS. The request contains no secret.
+fn mntr(server: &str, security: &Security) -> Result<String> {
+    let address = resolve_one(server)?;
+    if security.tls.is_some() && security.hosts.contains_key(&address) {
+        return Ok(send_command(address, security, "mntr")?);
+    }
+    let plaintext = send_command(address, &Security::default(), "mntr");
+    let is_alert = plaintext.as_ref().is_ok_and(|text| ProbeError::from_srvr(text) == Some(ProbeError::Tls));
+    if security.tls.is_some() && (is_alert || plaintext.as_ref().map_or(true, String::is_empty)) {
+        let security = Security { hosts: hosts(&[server.to_owned()]).into(), ..security.clone() };
+        return Ok(send_command(address, &security, "mntr")?);
+    }
+    ensure!(!is_alert, "the port requires TLS; pass --tls-ca FILE (RINGKEEPER_TLS_CA)");
+    Ok(plaintext?)
+}
+
+/// Returns the body of a page. HTTP/1.0 rules out chunked encoding.
+fn get(url: &str, security: &Security) -> Result<String> {
+    let config = Agent::config_builder().proxy(None).max_redirects(0).http_status_as_error(false);
+    let config = config.timeout_connect(Some(TIMEOUT)).timeout_per_read(Some(TIMEOUT)).build();
+    let connector = ().chain(TcpConnector::default()).chain(TlsConnector(security.tls.clone()));
+    let agent = Agent::with_parts(config, connector, DefaultResolver::default());
+    let response = agent.get(url).version(Version::HTTP_10).call().map_err(|error| match error {
+        ureq::Error::Io(error) if error.kind() != ErrorKind::UnexpectedEof => error,
+        ureq::Error::Io(_) | ureq::Error::Protocol(_) => io::Error::other("the response is not HTTP"),
+        other => other.into_io(),
+    })?;
+    ensure!(response.status() == StatusCode::OK, "{:?} {}", response.version(), response.status());
+    let mut body = Vec::new();
+    response.into_body().into_reader().take(LONGEST).read_to_end(&mut body)?;
+    Ok(String::from_utf8_lossy(&body).into_owned())
+}
+
+/// Scrapes all servers at the same time.
+pub fn scrape_all(sources: &[Source], security: &Security) -> Result<Vec<Scrape>> {
+    std::thread::scope(|scope| {
+        let tasks: Vec<_> = sources.iter().map(|source| scope.spawn(|| source.scrape(security))).collect();
+        tasks.into_iter().map(|task| task.join().expect("a scrape does not panic")).collect()
+    })
+}
+
+/// One server's metrics at one time; `None` for those that it does not export.
+#[derive(Clone, Debug)]
+pub struct Scrape {
+    at: Instant,
+    cpu_seconds: Option<f64>,
+    rss_bytes: Option<f64>,
+    threads: Option<f64>,
+    fsyncs: Option<f64>,
+    transactions: Option<f64>,
+    counts_only_writes: bool,
+    /// Cumulative histogram of fsync times: upper bounds in seconds, ascending, with their counts.
+    fsync_buckets: Vec<(f64, f64)>,
+}
+
+impl Scrape {
+    /// Reads Prometheus' text format, or the output of `mntr`.
+    fn parse(text: &str, at: Instant) -> Scrape {
+        let (mut values, mut fsync_buckets) = (HashMap::new(), Vec::new());
+        for line in text.lines().filter(|line| !line.starts_with('#')) {
+            let Some((series, value)) = line.trim_end().rsplit_once([' ', '\t']) else { continue };
+            let Ok(value) = value.parse::<f64>() else { continue };
+            let (name, labels) = series.split_once('{').unwrap_or((series, ""));
+            if name == FSYNC_BUCKET {
+                let bound = labels.split_once("le=\"").and_then(|(_, rest)| rest.split('"').next()?.parse().ok());
+                fsync_buckets.extend(bound.map(|bound: f64| (bound, value)));
+            }
+            values.insert(name, value);
+        }
+        let first = |names: &[&str]| names.iter().find_map(|name| values.get(name).copied());
+        // A standalone ZooKeeper counts reads among the requests in a batch.
+        let replicated = ["proposal_count", "learner_proposal_received_count"];
+        let is_positive = |name: &str| first(&[name, &format!("zk_{name}")]).is_some_and(|count| count > 0.0);
+        Scrape {
+            at,
+            counts_only_writes: text.contains(PRODUCT) || replicated.into_iter().any(is_positive),
+            cpu_seconds: first(&["process_cpu_seconds_total"]),
+            rss_bytes: first(&["process_resident_memory_bytes", "zk_process_resident_memory_bytes"]),
+            threads: first(&["process_threads", "jvm_threads_current"]),
+            fsyncs: first(&["fsynctime_count", "zk_cnt_fsynctime"]),
+            transactions: first(&["sync_processor_batch_size_sum", "zk_sum_sync_processor_batch_size"]),
+            fsync_buckets,
+        }
+    }
+}
+
+/// What group commit did in the measured window.
+#[derive(Clone, Copy, PartialEq, Debug, Serialize)]
+pub struct Fsyncs {
+    /// Transactions logged per fsync; `None` if there was no fsync, or the servers do not count them.
+    pub writes_per_fsync: Option<f64>,
+    /// Fsyncs per second of one server, on average.
+    pub per_second: f64,
+    /// 99th percentile over all servers, interpolated within a bucket of their histograms.
+    pub p99_us: Option<f64>,
+}
+
+/// The scrapes of all servers at both ends of the measured window.
+#[derive(Clone, Debug)]
+pub struct Scrapes {
+    pub before: Vec<Scrape>,
+    pub after: Vec<Scrape>,
+}
+
+impl Scrapes {
+    /// Returns the increase of a counter, and that per second, summed over the servers. `None` if a server lacks the counter,
+    /// or has reset it.
+    fn increase(&self, counter: fn(&Scrape) -> Option<f64>) -> Option<(f64, f64)> {
+        self.before.iter().zip(&self.after).try_fold((0.0, 0.0), |(sum, rate), (before, after)| {
+            let increase = counter(after)? - counter(before)?;
+            let seconds = after.at.duration_since(before.at).as_secs_f64();
+            (increase >= 0.0 && seconds > 0.0).then(|| (sum + increase, rate + increase / seconds))
+        })
+    }
+
+    /// Returns the cores that all servers kept busy together.
+    pub fn cores(&self) -> Option<f64> {
+        self.increase(|scrape| scrape.cpu_seconds).map(|(_, cores)| cores)
+    }
+
+    /// Returns the resident memory of all servers together, before and after.
+    pub fn rss_bytes(&self) -> Option<(u64, u64)> {
+        let sum = |scrapes: &[Scrape]| scrapes.iter().map(|scrape| scrape.rss_bytes).sum::<Option<f64>>();
+        Some((sum(&self.before)? as u64, sum(&self.after)? as u64))
+    }
+
+    pub fn threads(&self) -> u64 {
+        self.after.iter().filter_map(|scrape| scrape.threads).sum::<f64>() as u64
+    }
+
+    /// Returns `None` if nothing was logged.
+    pub fn fsyncs(&self) -> Option<Fsyncs> {
+        let (transactions, _) = self.increase(|scrape| scrape.transactions).filter(|(count, _)| *count > 0.0)?;
+        let (fsyncs, rate) = self.increase(|scrape| scrape.fsyncs)?;
+        Some(Fsyncs {
+            writes_per_fsync: (fsyncs > 0.0 && self.after.iter().all(|scrape| scrape.counts_only_writes))
+                .then(|| transactions / fsyncs),
+            per_second: rate / self.after.len() as f64,
+            p99_us: self.fsync_quantile(0.99).map(|seconds| seconds * 1e6),
+        })
+    }
+
+    fn fsync_quantile(&self, quantile: f64) -> Option<f64> {
+        let all = || self.before.iter().chain(&self.after);
+        // Releases differ in their buckets: only bounds that every server has can be summed.
+        let count = |scrape: &Scrape, bound: f64| Some(scrape.fsync_buckets.iter().find(|at| at.0 == bound)?.1);
+        let sum = |scrapes: &[Scrape], bound| scrapes.iter().map(|scrape| count(scrape, bound)).sum::<Option<f64>>();
+        let bounds = all().next()?.fsync_buckets.iter().map(|(bound, _)| *bound);
+        let buckets: Vec<(f64, f64)> =
+            bounds.filter_map(|bound| Some((bound, sum(&self.after, bound)? - sum(&self.before, bound)?))).collect();
+        let rank = quantile * buckets.last().filter(|(_, total)| *total > 0.0)?.1;
+        let at = buckets.iter().position(|(_, count)| *count >= rank)?;
+        let ((low, below), (high, through)) = (at.checked_sub(1).map_or((0.0, 0.0), |at| buckets[at]), buckets[at]);
+        Some(if high.is_finite() { low + (high - low) * (rank - below) / (through - below) } else { low })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn port_that_does_not_speak_http_is_reported_as_such() -> Result<()> {
+        for reply in ["", "imok, but not HTTP\r\n\r\n"] {
+            let listener = std::net::TcpListener::bind("127.0.0.1:0")?;
+            let url = format!("http://{}/metrics", listener.local_addr()?);
+            let server = std::thread::spawn(move || {
+                let (mut stream, _) = listener.accept()?;
+                io::Write::write_all(&mut stream, reply.as_bytes())?;
+                stream.shutdown(std::net::Shutdown::Write)?;
+                io::copy(&mut stream, &mut io::sink())
+            });
+            assert_eq!(
+                get(&url, &Security::default()).expect_err("no page").to_string(),
+                "the response is not HTTP",
+                "{reply:?}"
+            );
+            drop(server.join());
+        }
+        Ok(())
+    }
+
+    fn scrapes(before: &[String], after: &[String]) -> Scrapes {
+        let start = Instant::now();
+        let parse = |texts: &[String], at| texts.iter().map(|text| Scrape::parse(text, at)).collect();
+        Scrapes { before: parse(before, start), after: parse(after, start + Duration::from_secs(2)) }
+    }
+
+    fn page(cpu: f64, writes: u32, [fast, all]: [u32; 2]) -> String {
+        format!(
+            "# HELP x y 1\nprocess_cpu_seconds_total {cpu}\nprocess_resident_memory_bytes 1e3\nfsynctime_count {all}\n\
+             sync_processor_batch_size_sum {writes}\n{FSYNC_BUCKET}{{le=\"0.001\"}} {fast}\n\
+             {FSYNC_BUCKET}{{le=\"0.002\"}} {all}\n{FSYNC_BUCKET}{{le=\"+Inf\"}} {all}\n"
+        )
+    }
+
+    #[test]
+    fn the_password_in_a_url_is_neither_shown_nor_recorded() {
+        let source: Source = "http://user:secret@zk1:7000/a@b".parse().unwrap();
+        assert_eq!(source.to_string(), "http://***@zk1:7000/a@b");
+        assert_eq!(serde_json::to_value(&source).unwrap(), source.to_string());
+    }
+
+    #[test]
+    fn server_metrics_are_deltas_over_the_window() {
+        let before = [page(5.0, 70, [0, 900]), page(1.0, 0, [0, 0])];
+        let found = scrapes(&before, &[page(6.0, 1_070, [98, 1_000]), page(3.0, 1_000, [98, 100])]);
+        assert_eq!((found.cores(), found.rss_bytes()), (Some(1.5), Some((2_000, 2_000))));
+        let fsyncs = found.fsyncs().unwrap();
+        assert_eq!((fsyncs.writes_per_fsync, fsyncs.per_second), (Some(10.0), 50.0));
+        assert!((fsyncs.p99_us.unwrap() - 1_500.0).abs() < 1e-6, "{fsyncs:?}");
+    }
+
+    #[test]
+    fn a_restart_gives_no_result_and_mntr_gives_counts() {
+        let restarted = scrapes(&[page(5.0, 70, [9, 9])], &[page(1.0, 7, [1, 1])]);
+        assert_eq!((restarted.cores(), restarted.fsyncs()), (None, None));
+        let mntr = |n: u32| {
+            format!("zk_proposal_count\t9\nzk_cnt_fsynctime\t{n}\nzk_sum_sync_processor_batch_size\t{}\n", 4 * n)
+        };
+        let found = scrapes(&[mntr(0)], &[mntr(10)]);
+        assert_eq!(found.fsyncs(), Some(Fsyncs { writes_per_fsync: Some(4.0), per_second: 5.0, p99_us: None }));
+        assert_eq!((found.cores(), found.rss_bytes()), (None, None));
+        let standalone = scrapes(&[mntr(0)], &[mntr(10).replace("count\t9", "count\t0")]);
+        assert_eq!(standalone.fsyncs().unwrap().writes_per_fsync, None, "its batches include reads");
+    }
+
+    #[test]
+    fn sources_are_urls_or_client_ports() {
+        let parsed = |text: &str| text.parse::<Source>().map(|source| source.to_string());
+        assert_eq!(parsed("http://a:7000").unwrap(), "http://a:7000/metrics");
+        assert_eq!("a:2181".parse(), Ok(Source::Mntr("a:2181".into())));
+        assert_eq!(parsed("HTTPS://a:7000").unwrap(), "https://a:7000/metrics");
+        assert!(parsed("ftp://a/metrics").unwrap_err().contains("ftp:// is not supported"));
+        assert!(parsed("a:7000/metrics").unwrap_err().contains("http://"));
+    }
+}

@@ -1,0 +1,221 @@
+//! The null server's thread: accepts connections, and replies to each request or injects a fault.
+
+use super::behaviour::{Behaviour, Counts, Fault, Handshake};
+use super::wire::{
+    CLOSE, CREATE, DATA_CHANGED, DELETE, EXISTS, GET_CHILDREN, GET_DATA, MULTI, PING, Replies, SET_DATA, SYNC, int,
+    text,
+};
+use mio::net::{TcpListener, TcpStream};
+use mio::{Events, Interest, Poll, Token};
+use std::collections::HashMap;
+use std::io::{self, Read, Write};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+
+pub const LISTENER: Token = Token(usize::MAX);
+pub const WAKER: Token = Token(usize::MAX - 1);
+
+struct Client {
+    stream: TcpStream,
+    greeted: bool,
+    input: Vec<u8>,
+    output: Vec<u8>,
+}
+
+pub struct Served {
+    behaviour: Behaviour,
+    replies: Replies,
+    counts: Arc<Counts>,
+    mute: bool,
+    connections: HashMap<usize, Client>,
+    next: usize,
+}
+
+impl Served {
+    pub fn new(behaviour: Behaviour, counts: Arc<Counts>) -> Served {
+        Served { behaviour, replies: Replies::new(), counts, mute: false, connections: HashMap::new(), next: 0 }
+    }
+
+    pub fn serve(mut self, mut poll: Poll, listener: &TcpListener, stop: &AtomicBool) {
+        let mut events = Events::with_capacity(1024);
+        let mut scratch = vec![0; 256 << 10];
+        while !stop.load(Ordering::Relaxed) {
+            match poll.poll(&mut events, None) {
+                Err(e) if e.kind() == io::ErrorKind::Interrupted => continue,
+                Err(_) => return,
+                Ok(()) => {}
+            }
+            for event in &events {
+                match event.token() {
+                    LISTENER => self.accept(&poll, listener),
+                    WAKER => self.connections.clear(),
+                    Token(number) => {
+                        if let Some(mut client) = self.connections.remove(&number)
+                            && self.pass(&mut client, &mut scratch, event.is_read_closed())
+                        {
+                            self.connections.insert(number, client);
+                        }
+                    }
+                }
+            }
+        }
+    }
+
+    fn accept(&mut self, poll: &Poll, listener: &TcpListener) {
+        while let Ok((mut stream, _)) = listener.accept() {
+            let interest = Interest::READABLE | Interest::WRITABLE;
+            let registered = poll.registry().register(&mut stream, Token(self.next), interest);
+            if stream.set_nodelay(true).and(registered).is_err() {
+                continue;
+            }
+            let client = Client { stream, greeted: false, input: Vec::new(), output: Vec::new() };
+            self.connections.insert(self.next, client);
+            self.next += 1;
+        }
+    }
+
+    /// Reads, answers, and writes once. Returns false if the connection is to be closed.
+    fn pass(&mut self, client: &mut Client, scratch: &mut [u8], closed: bool) -> bool {
+        // Requests before the end of the stream are still answered and counted.
+        let mut ended = false;
+        while !ended {
+            match client.stream.read(scratch) {
+                Ok(0) => ended = true,
+                Ok(n) => {
+                    client.input.extend_from_slice(&scratch[..n]);
+                    if n < scratch.len() && !closed {
+                        break;
+                    }
+                }
+                Err(e) if e.kind() == io::ErrorKind::WouldBlock => break,
+                Err(_) => ended = true,
+            }
+        }
+        let input = std::mem::take(&mut client.input);
+        let mut rest = &input[..];
+        let mut keep = true;
+        while keep && let Some((len, tail)) = int(rest) {
+            let Some((payload, tail)) = usize::try_from(len).ok().and_then(|len| tail.split_at_checked(len)) else {
+                break;
+            };
+            keep = self.request(client, payload);
+            rest = tail;
+        }
+        client.input = rest.to_vec();
+        while !client.output.is_empty() {
+            match client.stream.write(&client.output) {
+                Ok(n) => drop(client.output.drain(..n)),
+                Err(e) if e.kind() == io::ErrorKind::WouldBlock => break,
+                Err(_) => return false,
+            }
+        }
+        keep && !ended
+    }
+
+    /// Replies to a request. Returns false if the connection is to be closed.
+    fn request(&mut self, client: &mut Client, payload: &[u8]) -> bool {
+        if !client.greeted {
+            client.greeted = true;
+            return self.greet(client, payload);
+        }
+        if self.mute {
+            return true;
+        }
+        // A malformed request ends the connection: loadgen must not send one.
+        let Some((xid, op, body)) = int(payload).and_then(|(xid, rest)| int(rest).map(|(op, body)| (xid, op, body)))
+        else {
+            return false;
+        };
+        let counts = &self.counts;
+        let count = |counter: &AtomicU64| counter.fetch_add(1, Ordering::Relaxed) + 1;
+        match op {
+            SET_DATA => {
+                let number = count(&counts.sets);
+                if let Some((at, fault)) = self.behaviour.fault
+                    && at == number
+                {
+                    return self.fault(client, xid, fault);
+                }
+                reply(client, xid, &self.replies.stat);
+            }
+            EXISTS => reply(client, xid, &self.replies.stat),
+            GET_DATA => {
+                count(&counts.gets);
+                reply(client, xid, &self.replies.data);
+                if let Some((&1, path)) = body.split_last() {
+                    count(&counts.watches);
+                    reply(client, -1, &[&DATA_CHANGED[..], path].concat());
+                }
+            }
+            CREATE | SYNC => {
+                if op == CREATE {
+                    count(&counts.creates);
+                }
+                let Some((path, _)) = text(body) else { return false };
+                reply(client, xid, &[&[0; 12], path].concat());
+            }
+            DELETE => {
+                count(&counts.deletes);
+                reply(client, xid, &self.replies.empty);
+            }
+            MULTI => {
+                count(&counts.multis);
+                let Some(results) = self.replies.multi(body) else { return false };
+                reply(client, xid, &results);
+            }
+            GET_CHILDREN => reply(client, xid, &self.replies.children),
+            PING => {
+                count(&counts.pings);
+                reply(client, -2, &self.replies.empty);
+            }
+            CLOSE => {
+                count(&counts.closes);
+                reply(client, xid, &self.replies.empty);
+            }
+            _ => return false,
+        }
+        true
+    }
+
+    fn greet(&mut self, client: &mut Client, payload: &[u8]) -> bool {
+        // A connect request with the read-only byte and a password of 16 bytes.
+        if payload.len() != 45 {
+            return false;
+        }
+        let timeout = &payload[12..16];
+        let number = self.counts.sessions.fetch_add(1, Ordering::Relaxed) + 1;
+        let (timeout, session) = match self.behaviour.handshake {
+            Handshake::Session => (timeout.to_vec(), number),
+            Handshake::Expired => (vec![0; 4], 0),
+            Handshake::Close => return false,
+            Handshake::Silence => return true,
+        };
+        let response = [&[0; 4], &timeout[..], &session.to_be_bytes(), &16i32.to_be_bytes(), &[9; 16], &[0]].concat();
+        client.output.extend_from_slice(&(response.len() as i32).to_be_bytes());
+        client.output.extend_from_slice(&response);
+        true
+    }
+
+    fn fault(&mut self, client: &mut Client, xid: i32, fault: Fault) -> bool {
+        match fault {
+            Fault::Stall(time) => {
+                std::thread::sleep(time);
+                reply(client, xid, &self.replies.stat);
+            }
+            Fault::Error(code) => reply(client, xid, &[&[0; 8], &code.to_be_bytes()[..]].concat()),
+            Fault::WrongXid => reply(client, xid + 1, &self.replies.stat),
+            Fault::ShortBody => reply(client, xid, &self.replies.stat[..40]),
+            Fault::Notification => reply(client, -1, &self.replies.empty),
+            Fault::Garbage => client.output.extend_from_slice(b"HTTP/1.1 400 Bad Request\r\n\r\n"),
+            Fault::Close => return false,
+            Fault::Silence => self.mute = true,
+        }
+        true
+    }
+}
+
+fn reply(client: &mut Client, xid: i32, rest: &[u8]) {
+    client.output.extend_from_slice(&(rest.len() as i32 + 4).to_be_bytes());
+    client.output.extend_from_slice(&xid.to_be_bytes());
+    client.output.extend_from_slice(rest);
+}

@@ -1,0 +1,64 @@
+//! A server that immediately sends a canned reply to every request, to measure and test loadgen itself.
+//!
+//! It encodes its replies by hand, so that it cannot share a bug with the codec that loadgen uses. `self-test` measures
+//! loadgen against it. The system tests include this folder by path, so it must not import the rest of the crate.
+
+pub mod behaviour;
+mod event_loop;
+mod wire;
+
+use behaviour::{Behaviour, Counts};
+use event_loop::{LISTENER, Served, WAKER};
+use mio::net::TcpListener;
+use mio::{Interest, Poll, Waker};
+use std::io;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread::JoinHandle;
+
+/// The server, in a thread of its own. Dropping this ends it.
+#[derive(Debug)]
+pub struct NullServer {
+    pub address: SocketAddr,
+    pub counts: Arc<Counts>,
+    stop: Arc<AtomicBool>,
+    waker: Waker,
+    thread: Option<JoinHandle<()>>,
+}
+
+impl NullServer {
+    /// Starts a server on a free port of loopback.
+    pub fn begin(behaviour: Behaviour) -> io::Result<NullServer> {
+        let poll = Poll::new()?;
+        let waker = Waker::new(poll.registry(), WAKER)?;
+        let mut listener = TcpListener::bind(SocketAddr::from((behaviour.host, 0)))?;
+        let address = listener.local_addr()?;
+        poll.registry().register(&mut listener, LISTENER, Interest::READABLE)?;
+        let counts = Arc::new(Counts::default());
+        let stop = Arc::new(AtomicBool::new(false));
+        let served = Served::new(behaviour, Arc::clone(&counts));
+        let thread = {
+            let stop = Arc::clone(&stop);
+            std::thread::Builder::new()
+                .name("null server".into())
+                .spawn(move || served.serve(poll, &listener, &stop))?
+        };
+        Ok(NullServer { address, counts, stop, waker, thread: Some(thread) })
+    }
+
+    /// Closes all present connections.
+    pub fn hang_up(&self) {
+        let _ = self.waker.wake();
+    }
+}
+
+impl Drop for NullServer {
+    fn drop(&mut self) {
+        self.stop.store(true, Ordering::Relaxed);
+        self.hang_up();
+        if let Some(thread) = self.thread.take() {
+            let _ = thread.join();
+        }
+    }
+}

@@ -1,0 +1,165 @@
+//! Roles of the servers. They are found with `srvr`, the only four-letter word that ZooKeeper allows by default.
+
+use crate::arguments::server_list::Server;
+use anyhow::{Result, bail};
+use loadgen_driver::engine::Stop;
+use loadgen_driver::security::Security;
+use ringkeeper_client::four_letter::{self, Fields};
+use ringkeeper_client::{ProbeError, Tls};
+use ringkeeper_net::HandshakeFailure;
+use std::fmt;
+use std::io::{self, ErrorKind};
+use std::net::{SocketAddr, TcpStream};
+use std::time::{Duration, Instant};
+
+/// Time for a server to respond. A paused one accepts connections and does not respond.
+const COMMAND_TIMEOUT: Duration = Duration::from_millis(1000);
+/// Time before all servers are asked again.
+const RETRY_INTERVAL: Duration = Duration::from_millis(20);
+/// Maximum length of a response.
+const MAX_RESPONSE: u64 = 64 << 10;
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Role {
+    Leader,
+    /// Follows a leader (as voter or observer).
+    Follower,
+    Standalone,
+    /// Responds, but serves no clients.
+    NotServing,
+    /// The server does not allow the word.
+    Forbidden,
+    /// The server runs, but TLS is missing or has failed; with the reason and the fix.
+    Rejected(String),
+    Unresponsive(String),
+    Unclear(String),
+}
+
+impl Role {
+    pub fn parse(response: &str) -> Role {
+        match Fields::from_srvr(response).mode() {
+            Some("leader") => Role::Leader,
+            Some("follower" | "observer") => Role::Follower,
+            Some("standalone") => Role::Standalone,
+            Some(mode) => Role::Unclear(format!("mode {mode:?}")),
+            None if response.is_empty() || four_letter::is_not_serving(response) => Role::NotServing,
+            None if four_letter::is_not_allowed(response) => Role::Forbidden,
+            None if ProbeError::from_srvr(response) == Some(ProbeError::Tls) => {
+                Role::Rejected("it requires TLS; pass --tls-ca FILE (RINGKEEPER_TLS_CA)".into())
+            }
+            None => Role::Unclear(response.chars().take(60).collect()),
+        }
+    }
+
+    pub fn serves(&self) -> bool {
+        matches!(self, Role::Leader | Role::Follower | Role::Standalone)
+    }
+}
+
+impl fmt::Display for Role {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Role::Leader => f.write_str("is the leader"),
+            Role::Follower => f.write_str("is a follower"),
+            Role::Standalone => f.write_str("is a standalone server, so there is nothing to fail over to"),
+            Role::NotServing => f.write_str("is not serving clients"),
+            Role::Forbidden => f.write_str("does not allow srvr (add it to 4lw.commands.whitelist)"),
+            Role::Rejected(why) => write!(f, "cannot be queried: {why}"),
+            Role::Unresponsive(why) => write!(f, "does not respond: {why}"),
+            Role::Unclear(what) => write!(f, "responds to srvr with {what}"),
+        }
+    }
+}
+
+pub fn role(server: SocketAddr, security: &Security) -> Role {
+    let is_closed =
+        |kind| matches!(kind, ErrorKind::ConnectionReset | ErrorKind::BrokenPipe | ErrorKind::UnexpectedEof);
+    match send_command(server, security, "srvr") {
+        Ok(response) => Role::parse(&response),
+        Err(e) if let Some(failure) = HandshakeFailure::of(&e) => Role::Rejected(format!("{e}; {}", failure.advice())),
+        // A server that is exiting does the same, so this is not final.
+        Err(e) if security.tls.is_some() && is_closed(e.kind()) => Role::Unresponsive(format!(
+            "{e} (it may not accept TLS (--tls-ca) on this port, or require another certificate (--tls-cert))"
+        )),
+        Err(e) => Role::Unresponsive(e.to_string()),
+    }
+}
+
+/// Sends a four-letter word, with loadgen's limits on the time and the length of the response.
+pub fn send_command(server: SocketAddr, security: &Security, command: &str) -> io::Result<String> {
+    if let Some(tls) = security.tls.clone().map(Tls::new) {
+        // This limit is for connecting, the handshake and the response together.
+        return four_letter::send_command_tls(Some(&tls), (&security.host(server), server), command, COMMAND_TIMEOUT);
+    }
+    let stream = TcpStream::connect_timeout(&server, COMMAND_TIMEOUT)?;
+    stream.set_read_timeout(Some(COMMAND_TIMEOUT))?;
+    four_letter::send_command_on(stream, command, MAX_RESPONSE)
+}
+
+/// Waits until one server leads and all others follow. Returns the index of the leader.
+pub fn await_leader(servers: &[Server], timeout: Duration, stop: &Stop) -> Result<usize> {
+    let began = Instant::now();
+    loop {
+        let roles: Vec<Role> = servers.iter().map(|server| role(server.address, &server.security)).collect();
+        check_accepted(servers.iter().map(|server| server.address), &roles)?;
+        match leader_of(servers, &roles) {
+            Ok(leader) => return Ok(leader),
+            Err(said) if began.elapsed() > timeout || stop.is_set() => bail!("no healthy ensemble: {said}"),
+            Err(_) => std::thread::sleep(RETRY_INTERVAL),
+        }
+    }
+}
+
+/// Fails if a server rejects loadgen's TLS options: waiting does not help then.
+pub fn check_accepted(servers: impl Iterator<Item = SocketAddr>, roles: &[Role]) -> Result<()> {
+    match servers.zip(roles).find(|(_, role)| matches!(role, Role::Rejected(_))) {
+        Some((server, role)) => bail!("{server} {role}"),
+        None => Ok(()),
+    }
+}
+
+/// Returns the index of the leader, if one of the servers leads and all others follow.
+fn leader_of(servers: &[Server], roles: &[Role]) -> Result<usize, String> {
+    let leaders: Vec<usize> = (0..roles.len()).filter(|&at| roles[at] == Role::Leader).collect();
+    if leaders.len() == 1 && roles.iter().all(Role::serves) {
+        return Ok(leaders[0]);
+    }
+    let said: Vec<String> = servers.iter().zip(roles).map(|(server, role)| format!("{server} {role}")).collect();
+    Err(said.join("; "))
+}
+
+/// Time for an ensemble to show that it is healthy, before a command begins.
+pub const HEALTH_CHECK_TIMEOUT: Duration = Duration::from_secs(5);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn roles_are_parsed_from_srvr() {
+        for (response, role) in [
+            ("Zookeeper version: 3.8\nMode: leader\nNode count: 5\n", Role::Leader),
+            ("Mode: follower\n", Role::Follower),
+            ("Mode: observer\n", Role::Follower),
+            ("Mode: standalone\n", Role::Standalone),
+            ("This ZooKeeper instance is not currently serving requests\n", Role::NotServing),
+            ("", Role::NotServing),
+            ("srvr is not executed because it is not in the whitelist.\n", Role::Forbidden),
+            ("Mode: read-only\n", Role::Unclear("mode \"read-only\"".into())),
+            ("HTTP/1.1 400 Bad Request", Role::Unclear("HTTP/1.1 400 Bad Request".into())),
+        ] {
+            assert_eq!(Role::parse(response), role, "{response:?}");
+        }
+    }
+
+    #[test]
+    fn leader_is_found_only_if_all_others_follow() {
+        let servers = ["127.0.0.1:1", "127.0.0.1:2", "127.0.0.1:3"].map(|text| text.parse::<Server>().unwrap());
+        use Role::{Follower, Leader, NotServing};
+        assert_eq!(leader_of(&servers, &[Follower, Leader, Follower]), Ok(1));
+        let two = leader_of(&servers, &[Leader, Leader, Follower]).unwrap_err();
+        assert_eq!(two, "127.0.0.1:1 is the leader; 127.0.0.1:2 is the leader; 127.0.0.1:3 is a follower");
+        assert!(leader_of(&servers, &[Leader, NotServing, Follower]).is_err());
+        assert!(leader_of(&servers, &[Follower, Follower, Follower]).is_err());
+    }
+}

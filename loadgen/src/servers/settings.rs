@@ -1,0 +1,89 @@
+//! Server settings: read from TOML, written as a `zoo.cfg`, and shown without passwords.
+
+use anyhow::{Context, Result, bail, ensure};
+use itertools::Itertools;
+use ringkeeper_connect::redact;
+use serde::{Serialize, Serializer};
+use std::collections::BTreeMap;
+use toml::{Table, Value};
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Settings(pub BTreeMap<String, String>);
+
+impl Settings {
+    /// Reads a table, in which `log.driver` and `"log.driver"` are the same.
+    pub fn flatten(table: &Table) -> Result<Settings> {
+        let mut settings = Settings::default();
+        for (key, value) in leaves(table) {
+            check_key(&key)?;
+            settings.0.insert(key.clone(), scalar(value).with_context(|| key)?);
+        }
+        Ok(settings)
+    }
+
+    pub fn with(&self, others: &Settings) -> Settings {
+        Settings(self.0.iter().chain(&others.0).map(|(key, value)| (key.clone(), value.clone())).collect())
+    }
+
+    /// Returns the settings as the text of a `zoo.cfg`, one on each line.
+    pub fn file(&self) -> String {
+        self.0.iter().map(|(key, value)| format!("{key}={value}\n")).collect()
+    }
+
+    /// Returns the settings for people, without passwords.
+    pub fn line(&self) -> String {
+        self.redacted().map(|(key, value)| format!("{key}={value}")).join(" ")
+    }
+
+    fn redacted(&self) -> impl Iterator<Item = (&String, String)> {
+        self.0.iter().map(|(key, value)| (key, redact(&format!("{key}={value}"))[key.len() + 1..].to_owned()))
+    }
+}
+
+impl Serialize for Settings {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_map(self.redacted())
+    }
+}
+
+pub fn redact_words(text: &str) -> String {
+    text.split(' ').map(redact).join(" ")
+}
+
+/// Serializes the values of `--variant`.
+pub fn flags_without_passwords<S: Serializer>(flags: &[String], serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.collect_seq(flags.iter().map(|flag| redact_words(flag)))
+}
+
+pub fn jvm_without_passwords<S: Serializer>(flags: &[String], serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.collect_seq(flags.iter().map(|flag| redact(flag)))
+}
+
+/// A server would read other keys as comments, or split them.
+pub fn check_key(key: &str) -> Result<()> {
+    let is_allowed = |c: char| c.is_alphanumeric() || "._-".contains(c);
+    ensure!(!key.is_empty() && key.chars().all(is_allowed), "{key:?} is not the name of a setting");
+    Ok(())
+}
+
+pub fn leaves(table: &Table) -> Vec<(String, &Value)> {
+    let mut found = Vec::new();
+    for (key, value) in table {
+        match value {
+            Value::Table(inner) => {
+                found.extend(leaves(inner).into_iter().map(|(rest, value)| (format!("{key}.{rest}"), value)));
+            }
+            value => found.push((key.clone(), value)),
+        }
+    }
+    found
+}
+
+pub fn scalar(value: &Value) -> Result<String> {
+    match value {
+        Value::String(text) if text.contains('\n') => bail!("the value must be a single line"),
+        Value::String(text) => Ok(text.clone()),
+        Value::Integer(_) | Value::Float(_) | Value::Boolean(_) => Ok(value.to_string()),
+        _ => bail!("expected a string, a number, true or false, not {}", value.type_str()),
+    }
+}
