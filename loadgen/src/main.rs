@@ -63,10 +63,10 @@ fn main() -> ExitCode {
         }
     }
     match command.run(&stop) {
-        Ok(Exit::Fine) => ExitCode::SUCCESS,
+        Ok(Exit::Success) => ExitCode::SUCCESS,
         Ok(Exit::Failed) => ExitCode::FAILURE,
         Ok(Exit::ErrorReplies) => ExitCode::from(3),
-        Ok(Exit::PastThreshold) => ExitCode::from(4),
+        Ok(Exit::ThresholdViolated) => ExitCode::from(4),
         Ok(Exit::Interrupted) => {
             eprintln!("loadgen: interrupted");
             ExitCode::from(INTERRUPTED)

@@ -72,7 +72,7 @@ pub struct Server {
 impl FromStr for Server {
     type Err = String;
 
-    /// Reads `HOST:PORT` or `ID=HOST:PORT`. Without an id, it stays empty until [`number`].
+    /// Reads `HOST:PORT` or `ID=HOST:PORT`. Without an id, it stays empty until [`with_default_ids`].
     fn from_str(text: &str) -> Result<Server, String> {
         let (id, place) = text.trim().split_once('=').unwrap_or(("", text.trim()));
         let address = resolve_one(place).map_err(|error| format!("{error:#}"))?;
@@ -95,7 +95,7 @@ impl Serialize for Server {
 }
 
 /// Names servers without an id by their position in the list, from 1 on.
-pub fn number(servers: &[Server]) -> Vec<Server> {
+pub fn with_default_ids(servers: &[Server]) -> Vec<Server> {
     let id = |at: usize, id: &str| if id.is_empty() { (at + 1).to_string() } else { id.to_owned() };
     servers.iter().enumerate().map(|(at, server)| Server { id: id(at, &server.id), ..server.clone() }).collect()
 }
@@ -135,7 +135,7 @@ mod tests {
         assert_eq!((plain.host.as_str(), plain.to_string().as_str()), ("127.0.0.1", "127.0.0.1:2181"));
         let six: Server = "[::1]:99".parse().unwrap();
         assert_eq!(six.host, "::1");
-        assert_eq!(number(&[plain, named]).iter().map(|s| s.id.as_str()).collect::<Vec<_>>(), ["1", "a"]);
+        assert_eq!(with_default_ids(&[plain, named]).iter().map(|s| s.id.as_str()).collect::<Vec<_>>(), ["1", "a"]);
         assert!("127.0.0.1:x".parse::<Server>().is_err());
     }
 

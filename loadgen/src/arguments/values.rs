@@ -11,18 +11,18 @@ pub fn seconds<S: Serializer>(d: &Duration, s: S) -> Result<S::Ok, S::Error> {
 }
 
 pub fn connections(text: &str) -> Result<usize, String> {
-    within(text, 1, 1_000_000)
+    count_in_range(text, 1, 1_000_000)
 }
 
 pub fn depth(text: &str) -> Result<usize, String> {
-    within(text, 1, 100_000)
+    count_in_range(text, 1, 100_000)
 }
 
 pub fn threads(text: &str) -> Result<usize, String> {
-    within(text, 1, 1_024)
+    count_in_range(text, 1, 1_024)
 }
 
-pub fn within(text: &str, low: u64, high: u64) -> Result<usize, String> {
+pub fn count_in_range(text: &str, low: u64, high: u64) -> Result<usize, String> {
     let n = parse_count(text)?;
     if (low..=high).contains(&n) { Ok(n as usize) } else { Err(format!("it must be between {low} and {high}")) }
 }

@@ -8,14 +8,14 @@ use crate::arguments::values::{connections, depth, positive_count, prefix};
 use crate::commands::command::Command;
 use crate::measurement::error_codes::{NODE_EXISTS, error_name};
 use crate::measurement::load::{LoadSpec, Span};
-use crate::measurement::prepare::Bench;
+use crate::measurement::prepare::TreeSetup;
 use crate::measurement::progress::LiveLine;
-use crate::measurement::setup::{check_means, seed_from};
+use crate::measurement::setup::{check_resources, seed_from};
 use crate::results::document::Document;
 use crate::results::measured::{FillResult, Measured};
 use crate::results::status::{Exit, Status};
 use crate::results::summary::conclude;
-use crate::results::threshold::Limits;
+use crate::results::threshold::Thresholds;
 use crate::units::{count, value_size};
 use anyhow::Result;
 use clap::Args;
@@ -41,13 +41,13 @@ fn fill(args: &FillArgs, stop: &Stop) -> Result<Exit> {
     let started = SystemTime::now();
     let keys = KeySpace::new(&args.prefix, args.count, args.keys_per_parent)?;
     let servers = resolve(&args.target.servers)?;
-    check_means(args.connections, &args.output)?;
+    check_resources(args.connections, &args.output)?;
     let (clock, quiet) = (Clock::start(), args.output.quiet);
-    let bench = Bench { target: &args.target, servers: &servers, keys: &keys, clock, quiet };
+    let bench = TreeSetup { target: &args.target, servers: &servers, keys: &keys, clock, quiet };
     if args.remove {
         let removed = bench.prepare(stop, |tree| tree.remove_all())?;
         println!("{} znodes deleted under {}", count(removed as f64), args.prefix);
-        return Ok(Exit::Fine);
+        return Ok(Exit::Success);
     }
     bench.prepare(stop, |tree| tree.make_parents())?;
     let load_spec = LoadSpec {
@@ -75,7 +75,7 @@ fn fill(args: &FillArgs, stop: &Stop) -> Result<Exit> {
     let title = format!("{} znodes of {} bytes under {}", count(args.count as f64), args.value_size, args.prefix);
     let document = Document::new("fill", started, args, measured);
     Ok(match conclude(&title, &args.output, &args.limits, &document, &outcome.totals)? {
-        Exit::ErrorReplies if only_existed => Exit::Fine,
+        Exit::ErrorReplies if only_existed => Exit::Success,
         exit => exit,
     })
 }
@@ -165,7 +165,7 @@ pub struct FillArgs {
     pub depth: usize,
     #[command(flatten)]
     #[serde(flatten)]
-    pub limits: Limits<Measured>,
+    pub limits: Thresholds<Measured>,
     #[command(flatten)]
     #[serde(flatten)]
     pub output: OutputArgs,

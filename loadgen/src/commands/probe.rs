@@ -3,7 +3,7 @@
 use crate::arguments::addresses::resolve;
 use crate::arguments::credentials::{Credentials, HEADING, Variables};
 use crate::arguments::output::FileArgs;
-use crate::arguments::values::within;
+use crate::arguments::values::count_in_range;
 use crate::commands::command::Command;
 use crate::machine::description::Machine;
 use crate::machine::disk::{self, DiskResults, WRITE_METHODS};
@@ -11,8 +11,8 @@ use crate::machine::wake::{self, ServerTrip, WakeLatency, WakeResults};
 use crate::results::document::Document;
 use crate::results::metric::Metric;
 use crate::results::status::{Exit, Status};
-use crate::results::summary::ending;
-use crate::results::threshold::{Limits, Metrics};
+use crate::results::summary::footer;
+use crate::results::threshold::{Metrics, Thresholds};
 use crate::units::duration;
 use anyhow::Result;
 use clap::Args;
@@ -153,14 +153,14 @@ pub struct ProbeArgs {
     pub writes: u32,
     #[command(flatten)]
     #[serde(flatten)]
-    pub limits: Limits<ProbeResults>,
+    pub limits: Thresholds<ProbeResults>,
     #[command(flatten)]
     #[serde(skip)]
     pub files: FileArgs,
 }
 
 fn writes(text: &str) -> Result<u32, String> {
-    within(text, 1, 10_000_000).map(|n| n as u32)
+    count_in_range(text, 1, 10_000_000).map(|n| n as u32)
 }
 
 impl Metrics for ProbeResults {
@@ -195,7 +195,7 @@ fn summary(dir: &Path, found: &ProbeResults) -> String {
     row(&mut text, "  on another core", found.wake.other_core_us.as_ref(), Some("  only one core"));
     row(&mut text, "  on the same core", found.wake.same_core_us.as_ref(), None);
     row(&mut text, "  timer delay", found.wake.timer_us.as_ref(), None);
-    text + &ending(found.status, &found.failures)
+    text + &footer(found.status, &found.failures)
 }
 
 fn row(text: &mut String, name: &str, times: Option<&Times>, otherwise: Option<&str>) {

@@ -23,7 +23,7 @@ impl Command for ReportArgs {
 }
 
 fn report(args: &ReportArgs) -> Result<Exit> {
-    report_with_markdown(args).map(|_| Exit::Fine)
+    report_with_markdown(args).map(|_| Exit::Success)
 }
 
 /// Writes the files of a report. Returns its text and tables as Markdown.

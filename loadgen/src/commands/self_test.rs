@@ -17,8 +17,8 @@ use crate::results::document::Document;
 use crate::results::measured::Measured;
 use crate::results::metric::{Metric, Unit};
 use crate::results::status::{Exit, Status};
-use crate::results::summary::ending;
-use crate::results::threshold::{Limits, Metrics};
+use crate::results::summary::footer;
+use crate::results::threshold::{Metrics, Thresholds};
 use crate::servers::null_server::NullServer;
 use crate::servers::null_server::behaviour::Behaviour;
 use crate::units::{count, parse_duration};
@@ -87,7 +87,7 @@ pub struct SelfTestArgs {
     pub rate: Option<f64>,
     #[command(flatten)]
     #[serde(flatten)]
-    pub limits: Limits<SelfTestResults>,
+    pub limits: Thresholds<SelfTestResults>,
     #[command(flatten)]
     #[serde(skip)]
     pub output: SummaryArgs,
@@ -221,7 +221,7 @@ fn serve() -> Result<Exit> {
     std::io::stdout().flush()?;
     // The end of the input or an error: in either case the server is no longer needed.
     let _ = std::io::stdin().read_to_end(&mut Vec::new());
-    Ok(Exit::Fine)
+    Ok(Exit::Success)
 }
 
 impl Metrics for SelfTestResults {
@@ -258,5 +258,5 @@ fn summary(found: &SelfTestResults) -> String {
         }
     }
     let failures = [&found.maximum].into_iter().chain(&found.half).flat_map(|measured| measured.failures.clone());
-    text + &ending(Status::Complete, &failures.collect::<Vec<_>>())
+    text + &footer(Status::Complete, &failures.collect::<Vec<_>>())
 }

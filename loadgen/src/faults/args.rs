@@ -63,7 +63,7 @@ impl FaultArgs {
     }
 
     /// Checks the flags of a command that can run without a fault.
-    pub fn check_chosen(&self, servers: &[Server]) -> Result<(), String> {
+    pub fn check_if_chosen(&self, servers: &[Server]) -> Result<(), String> {
         if self.chosen().is_some() { self.check(servers) } else { Ok(()) }
     }
 

@@ -3,7 +3,7 @@
 use super::args::FaultArgs;
 use super::effect::{EffectWatch, StateBeforeFault};
 use super::fault::{Fault, POLL_INTERVAL};
-use super::task::{Task, outcome};
+use super::task::{Task, join};
 use crate::arguments::server_list::Server;
 use crate::servers::process;
 use crate::servers::role::{HEALTH_CHECK_TIMEOUT, await_leader};
@@ -13,7 +13,7 @@ use loadgen_driver::keyspace::Random;
 
 /// Tells the user which servers were started by loadgen: they continue when loadgen has ended, and their former supervisor does
 /// not know of them.
-pub fn tell_who_goes_on(servers: &[Server]) {
+pub fn report_restarted_servers(servers: &[Server]) {
     let ours = |pid: &u32| process::parent(*pid) == Some(std::process::id());
     for server in servers {
         if let Some(pid) = process::listening_on(server.address).ok().filter(ours) {
@@ -23,7 +23,7 @@ pub fn tell_who_goes_on(servers: &[Server]) {
 }
 
 /// Checks that faults can be injected, before the command begins. Returns the index of the leader.
-pub fn rehearse(servers: &[Server], args: &FaultArgs, stop: &Stop) -> Result<usize> {
+pub fn check_injectable(servers: &[Server], args: &FaultArgs, stop: &Stop) -> Result<usize> {
     let leader = await_leader(servers, HEALTH_CHECK_TIMEOUT, stop)?;
     servers.iter().try_for_each(|server| Fault::prepare(args, server).map(drop))?;
     Ok(leader)
@@ -53,11 +53,11 @@ impl FaultInjector {
         if args.chosen().is_none() {
             return Ok(None);
         }
-        rehearse(servers, args, stop)?;
+        check_injectable(servers, args, stop)?;
         Ok(Some(FaultInjector { servers: servers.to_vec(), args: args.clone(), clock, stop: stop.clone() }))
     }
 
-    pub fn begin(&self, random: Random) -> Task<InjectedFault> {
+    pub fn spawn(&self, random: Random) -> Task<InjectedFault> {
         let injector = self.clone();
         std::thread::spawn(move || injector.inject(random))
     }
@@ -69,14 +69,14 @@ impl FaultInjector {
         let watch =
             self.args.needs_effect_watch().then(|| StateBeforeFault::take(&self.servers, leader, target).watch());
         let at = self.clock.now();
-        let effective = outcome(fault.inject()?).context("injecting the fault");
+        let effective = join(fault.inject()?).context("injecting the fault");
         let until = at + nanos(self.args.downtime);
         while self.clock.now() < until && !self.stop.is_set() && effective.is_ok() {
             std::thread::sleep(POLL_INTERVAL);
         }
         let seen = watch.map_or(Ok(()), EffectWatch::finish);
         // A fault that failed is undone, too: it may have had an effect.
-        if let Some(mut process) = outcome(fault.undo(self.stop.clone())?)? {
+        if let Some(mut process) = join(fault.undo(self.stop.clone())?)? {
             // The server continues after loadgen. Until then loadgen waits for it, so that it does not stay as a zombie when it
             // is killed again.
             std::thread::spawn(move || process.wait());

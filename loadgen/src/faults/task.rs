@@ -7,6 +7,6 @@ use std::thread::JoinHandle;
 pub type Task<T> = JoinHandle<Result<T>>;
 
 /// Waits for the end of a task, and returns its result.
-pub fn outcome<T>(task: Task<T>) -> Result<T> {
+pub fn join<T>(task: Task<T>) -> Result<T> {
     task.join().unwrap_or_else(|_| Err(anyhow!("a background task exited without a result")))
 }

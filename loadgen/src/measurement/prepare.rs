@@ -68,7 +68,7 @@ where
 }
 
 /// Servers, key space and settings for work on the tree.
-pub struct Bench<'a> {
+pub struct TreeSetup<'a> {
     pub target: &'a TargetArgs,
     pub servers: &'a [SocketAddr],
     pub keys: &'a KeySpace,
@@ -76,7 +76,7 @@ pub struct Bench<'a> {
     pub quiet: bool,
 }
 
-impl Bench<'_> {
+impl TreeSetup<'_> {
     /// Runs work on the tree through a few sessions, and closes them afterwards.
     pub fn prepare<T>(&self, stop: &Stop, work: impl FnOnce(&mut Preparation<'_>) -> Result<T>) -> Result<T> {
         let servers = spread(self.servers, SESSIONS.max(self.servers.len()));
@@ -93,7 +93,7 @@ impl Bench<'_> {
 pub struct Preparation<'e> {
     engine: &'e mut Engine,
     sessions: usize,
-    bench: &'e Bench<'e>,
+    bench: &'e TreeSetup<'e>,
 }
 
 impl Preparation<'_> {

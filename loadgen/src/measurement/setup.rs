@@ -7,7 +7,7 @@ use loadgen_driver::engine::{Failure, Stop};
 use std::time::SystemTime;
 
 /// Checks the limit of open files, and that the given processes exist, before anything is sent.
-pub fn check_means(connections: usize, output: &OutputArgs) -> Result<()> {
+pub fn check_resources(connections: usize, output: &OutputArgs) -> Result<()> {
     allow_open_files(connections)?;
     cpu::of_processes(&output.server_pid)?;
     Ok(())

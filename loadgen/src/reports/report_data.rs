@@ -5,7 +5,7 @@ use super::subject::{Document, malformed};
 use crate::results::advice::Advice;
 use crate::results::guarantees::with_display_names;
 use crate::results::metric::{Metric, Unit, of_command, select};
-use crate::results::phases::{Phases, of_result as phases_of};
+use crate::results::phases::{Phases, phases_of};
 use crate::results::verdict::Ratio;
 use anyhow::{Context, Result, ensure};
 use loadgen_driver::times::Percentiles;

@@ -5,7 +5,7 @@ use super::markup::Format;
 use super::sections::{Section, Source, System};
 use super::subject::{INCIDENTAL, setting};
 use crate::results::metric::{Metric, Summary, Unit};
-use crate::results::phases::{PARTS, Phases};
+use crate::results::phases::{PHASE_NAMES, Phases};
 use crate::results::spread::Spread;
 use crate::results::verdict::{Finding, Ratio, describe};
 use crate::units::bytes;
@@ -83,7 +83,7 @@ pub fn phases(format: Format, section: &Section) -> String {
     let mut rows = Vec::new();
     for system in &section.systems {
         let rounds: Vec<_> = system.measurements.iter().flat_map(|measurement| measurement.phases.clone()).collect();
-        let parts = PARTS.iter().zip(Phases::of_rounds(&rounds).0).filter(|_| !rounds.is_empty());
+        let parts = PHASE_NAMES.iter().zip(Phases::of_rounds(&rounds).0).filter(|_| !rounds.is_empty());
         for ((_, name), quantiles) in parts {
             let shown = quantiles.map(|q| [q.p50, q.p90, q.max].map(|ms| Unit::MILLIS.show(ms)));
             let cells = shown.unwrap_or_else(|| std::array::from_fn(|_| "–".to_owned()));

@@ -8,7 +8,7 @@ use serde_json::Value;
 /// it had no leader, when a quorum elected it, when a quorum had its history, when the first transaction of the new epoch was
 /// committed (if a client had to wait for that: transactions left by the former leader are answered before), and when a client
 /// received the answer to a write.
-pub const PARTS: [(&str, &str); 8] = [
+pub const PHASE_NAMES: [(&str, &str); 8] = [
     ("whole", "during the leader change"),
     ("before", "last write to fault"),
     ("detect", "fault to detection"),
@@ -19,19 +19,19 @@ pub const PARTS: [(&str, &str); 8] = [
     ("unexplained", "unexplained"),
 ];
 
-/// Lengths of the [`PARTS`]; `None` for those that are not known.
+/// Lengths of the [`PHASE_NAMES`]; `None` for those that are not known.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Phases<T>(pub [Option<T>; 8]);
 
 impl<T: Serialize> Serialize for Phases<T> {
     fn serialize<S: Serializer>(&self, s: S) -> Result<S::Ok, S::Error> {
-        s.collect_map(PARTS.iter().map(|(key, _)| key).zip(&self.0))
+        s.collect_map(PHASE_NAMES.iter().map(|(key, _)| key).zip(&self.0))
     }
 }
 
 impl<T> Phases<T> {
     pub fn get(&self, key: &str) -> Option<&T> {
-        self.0[PARTS.iter().position(|(known, _)| *known == key)?].as_ref()
+        self.0[PHASE_NAMES.iter().position(|(known, _)| *known == key)?].as_ref()
     }
 }
 
@@ -45,8 +45,8 @@ impl Phases<Quantiles> {
 }
 
 /// Reads the phases of all rounds from a result of `failover`. Results of older versions have none.
-pub fn of_result(result: &Value) -> Vec<Phases<f64>> {
+pub fn phases_of(result: &Value) -> Vec<Phases<f64>> {
     let rounds = result.get("rounds").and_then(Value::as_array).into_iter().flatten();
     let phases = rounds.filter_map(|round| round.get("phases_ms")?.as_object());
-    phases.map(|phases| Phases(PARTS.map(|(key, _)| phases.get(key)?.as_f64()))).collect()
+    phases.map(|phases| Phases(PHASE_NAMES.map(|(key, _)| phases.get(key)?.as_f64()))).collect()
 }

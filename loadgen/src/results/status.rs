@@ -24,10 +24,10 @@ impl Status {
 /// Exit status of a command.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Exit {
-    Fine,
+    Success,
     Failed,
     ErrorReplies,
-    PastThreshold,
+    ThresholdViolated,
     Interrupted,
 }
 
@@ -37,8 +37,8 @@ impl Exit {
         match status {
             Status::Failed => Exit::Failed,
             Status::Interrupted => Exit::Interrupted,
-            Status::Complete if passed => Exit::PastThreshold,
-            Status::Complete => Exit::Fine,
+            Status::Complete if passed => Exit::ThresholdViolated,
+            Status::Complete => Exit::Success,
         }
     }
 }

@@ -3,7 +3,7 @@
 use super::document::Document;
 use super::measured::{Cost, FillResult, KindResult, Measured, ServerCost};
 use super::status::{Exit, Status};
-use super::threshold::Limits;
+use super::threshold::Thresholds;
 use crate::arguments::output::OutputArgs;
 use crate::measurement::error_codes::errors;
 use crate::measurement::latency_log::LatencyLog;
@@ -19,7 +19,7 @@ const PERCENTILES: [&str; 6] = ["p50", "p90", "p99", "p99.9", "p99.99", "max"];
 /// Returns the summary of a measurement, with `title` as its first line.
 pub fn summary(title: &str, measured: &Measured) -> String {
     if measured.status == Status::Failed && measured.operations == 0 {
-        return format!("{title}\n\n{}", ending(measured.status, &measured.failures));
+        return format!("{title}\n\n{}", footer(measured.status, &measured.failures));
     }
     let mut text = format!("{title}\n\n{:<17}{:>11}{:>11}", "", "operations", "achieved/s");
     text += &cells(PERCENTILES.map(str::to_owned));
@@ -35,7 +35,7 @@ pub fn summary(title: &str, measured: &Measured) -> String {
     }
     let _ = writeln!(text, "{}", errors(&measured.all.errors));
     text.extend(measured.failures.iter().map(|failure| format!("FAILED: {failure}\n")));
-    text += &ending(measured.status, &[]);
+    text += &footer(measured.status, &[]);
     text.extend(measured.warnings.iter().map(|warning| format!("WARNING: {warning}\n")));
     text.extend(remarks(measured).map(|line| line + "\n"));
     text
@@ -114,7 +114,7 @@ fn fsync_line(fsync: Fsyncs) -> String {
 }
 
 /// Returns the last lines of every summary: the interruption, and the failures.
-pub fn ending(status: Status, failures: &[String]) -> String {
+pub fn footer(status: Status, failures: &[String]) -> String {
     let interrupted = if status == Status::Interrupted { "Interrupted: results are partial.\n" } else { "" };
     let failures = failures.iter().map(|failure| format!("FAILED: {failure}\n"));
     [interrupted.to_owned()].into_iter().chain(failures).collect()
@@ -124,7 +124,7 @@ pub fn ending(status: Status, failures: &[String]) -> String {
 pub fn conclude<S: Serialize>(
     title: &str,
     output: &OutputArgs,
-    limits: &Limits<Measured>,
+    limits: &Thresholds<Measured>,
     document: &Document<S, Measured>,
     totals: &Totals,
 ) -> Result<Exit> {
@@ -136,7 +136,7 @@ pub fn conclude<S: Serialize>(
         totals.log.as_ref().unwrap_or(&empty),
     )?;
     Ok(match limits.check(measured.status, measured) {
-        Exit::Fine if measured.error_replies() > 0 && !limits.has("errors") => Exit::ErrorReplies,
+        Exit::Success if measured.error_replies() > 0 && !limits.has("errors") => Exit::ErrorReplies,
         exit => exit,
     })
 }

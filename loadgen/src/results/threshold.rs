@@ -100,7 +100,7 @@ impl fmt::Display for Threshold {
 /// Flags for thresholds.
 #[derive(Clone, Debug, Args, Serialize)]
 #[serde(bound = "")]
-pub struct Limits<F: Metrics> {
+pub struct Thresholds<F: Metrics> {
     /// Exit with status 4 if this condition on a metric is true (>, <, >= or <=); may be given several times.
     #[arg(long, value_name = "METRIC > BOUND", value_parser = Threshold::parse::<F>)]
     pub fail_if: Vec<Threshold>,
@@ -109,7 +109,7 @@ pub struct Limits<F: Metrics> {
     of: PhantomData<F>,
 }
 
-impl<F: Metrics> Limits<F> {
+impl<F: Metrics> Thresholds<F> {
     /// Returns the exit status for the status of a measurement, and reports all thresholds that were passed. A threshold whose
     /// metric is missing counts as passed: a check must not succeed without checking anything.
     pub fn check(&self, status: Status, found: &F) -> Exit {
@@ -169,11 +169,11 @@ mod tests {
         assert_eq!(parse("wait.p99 > 1ms").describe(&FOUND), "wait.p99 is 151 ms");
         assert_eq!(parse("losses > 1").describe(&FOUND), "losses is 2.50");
         for (limits, exit) in [
-            (["losses > 3", "wait.p99 > 1s"], Exit::Fine),
-            (["losses > 3", "losses < 3"], Exit::PastThreshold),
-            (["losses > 3", "missing > 3"], Exit::PastThreshold),
+            (["losses > 3", "wait.p99 > 1s"], Exit::Success),
+            (["losses > 3", "losses < 3"], Exit::ThresholdViolated),
+            (["losses > 3", "missing > 3"], Exit::ThresholdViolated),
         ] {
-            let limits = Limits { fail_if: limits.map(parse).into(), of: PhantomData };
+            let limits = Thresholds { fail_if: limits.map(parse).into(), of: PhantomData };
             assert_eq!(limits.check(Status::Complete, &FOUND), exit, "{limits:?}");
         }
     }

@@ -94,7 +94,7 @@ impl Commands {
     /// Returns a text for each server, with `{id}`, `{host}`, `{port}` and `{server}` replaced.
     pub fn for_each_server(&self, template: &str) -> Result<Vec<String>> {
         let servers: Result<Vec<_>, String> = self.addresses.iter().map(|address| address.parse()).collect();
-        let servers = crate::arguments::server_list::number(&servers.map_err(anyhow::Error::msg)?);
+        let servers = crate::arguments::server_list::with_default_ids(&servers.map_err(anyhow::Error::msg)?);
         Ok(servers.iter().map(|server| server.fill_in(template, None)).collect())
     }
 

@@ -63,7 +63,7 @@ fn compare(args: &CompareArgs, stop: &Stop) -> Result<Exit> {
     }
     if args.plan {
         print!("{}", schedule::plan(&definition));
-        return Ok(Exit::Fine);
+        return Ok(Exit::Success);
     }
     let output = &args.output;
     let is_unused = !output.join(DOCUMENT).exists();

@@ -237,11 +237,11 @@ fn scope(command: &WorkloadCommand) -> Result<(usize, Duration, bool)> {
         }
         WorkloadCommand::Watch(args) => (args.target.servers.len(), PREPARING, false),
         WorkloadCommand::Sessions(args) => {
-            args.faults.check_chosen(&args.servers).map_err(anyhow::Error::msg)?;
+            args.faults.check_if_chosen(&args.servers).map_err(anyhow::Error::msg)?;
             (args.servers.len(), args.duration + args.faults.downtime, args.faults.chosen().is_some())
         }
         WorkloadCommand::Verify(args) => {
-            args.faults.check_chosen(&args.servers).map_err(anyhow::Error::msg)?;
+            args.faults.check_if_chosen(&args.servers).map_err(anyhow::Error::msg)?;
             (args.servers.len(), args.duration, args.faults.chosen().is_some())
         }
         WorkloadCommand::Neighbours(args) if args.loads().len() == 1 => (args.servers.len(), args.planned(), false),

@@ -4,7 +4,7 @@ use super::results::DistanceResults;
 use super::topology::{self, Jitter, Regions, RoundTrips, Topology};
 use crate::arguments::output::SummaryArgs;
 use crate::arguments::values::{rate, seconds};
-use crate::results::threshold::Limits;
+use crate::results::threshold::Thresholds;
 use crate::servers::settings::Settings;
 use crate::servers::variant::{Variant, VariantFile, expand};
 use crate::units::parse_duration;
@@ -132,7 +132,7 @@ pub struct DistanceArgs {
     pub logs: Option<PathBuf>,
     #[command(flatten)]
     #[serde(flatten)]
-    pub limits: Limits<DistanceResults>,
+    pub limits: Thresholds<DistanceResults>,
     #[command(flatten)]
     #[serde(skip)]
     pub output: SummaryArgs,

@@ -7,10 +7,10 @@ use super::packets::{self, Device};
 use super::results::{Partition, RegionResult, RunResult};
 use super::topology::Topology;
 use crate::arguments::credentials::Credentials;
-use crate::arguments::server_list::{self, Server, number};
+use crate::arguments::server_list::{self, Server, with_default_ids};
 use crate::arguments::target::TargetArgs;
-use crate::faults::task::outcome;
-use crate::measurement::prepare::Bench;
+use crate::faults::task::join;
+use crate::measurement::prepare::TreeSetup;
 use crate::measurement::scheduled::{Observations, Sample};
 use crate::measurement::setup::check_interrupt;
 use crate::servers::ensemble::Ensemble;
@@ -56,7 +56,7 @@ pub fn run(
     };
     let ensemble = Ensemble::start(variant, plan, Credentials::default(), stop)?;
     let servers: Result<Vec<Server>, String> = ensemble.addresses().iter().map(|address| address.parse()).collect();
-    let servers = number(&servers.map_err(anyhow::Error::msg)?);
+    let servers = with_default_ids(&servers.map_err(anyhow::Error::msg)?);
     let version = ensemble.version().unwrap_or_default();
     let leader = await_leader(&servers, args.timeout, stop)?;
     make_nodes(args, &servers, clock, stop)?;
@@ -73,7 +73,7 @@ fn make_nodes(args: &DistanceArgs, servers: &[Server], clock: Clock, stop: &Stop
     let addresses = server_list::addresses(servers);
     let target = TargetArgs::new(&addresses, Credentials::default(), args.session_timeout, args.timeout);
     let keys = KeySpace::new(PREFIX, 1, 1)?;
-    let bench = Bench { target: &target, servers: &addresses, keys: &keys, clock, quiet: true };
+    let bench = TreeSetup { target: &target, servers: &addresses, keys: &keys, clock, quiet: true };
     bench.prepare(stop, |tree| {
         tree.make_prefix()?;
         tree.make(&(0..servers.len()).map(node).collect::<Vec<_>>())?;
@@ -179,7 +179,7 @@ impl Experiment<'_> {
             self.clients.work_until(soon, &Stop::default(), |_, _| false)?;
         }
         check_interrupt(self.stop)?;
-        outcome(asked)
+        join(asked)
     }
 
     /// Cuts off the leader's region, or the region nearest to it: then the others need an answer from farther away.

@@ -4,7 +4,7 @@ use super::args::DistanceArgs;
 use super::results::{DistanceResults, Partition, Ratio, System};
 use crate::measurement::error_codes::errors;
 use crate::results::spread::Spread;
-use crate::results::summary::ending;
+use crate::results::summary::footer;
 use crate::units::{count, duration_ms, exact};
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -45,7 +45,7 @@ pub fn summary(args: &DistanceArgs, found: &DistanceResults) -> String {
     }
     push_ratios(&mut text, found);
     text.push('\n');
-    text + &ending(found.status, &found.failures)
+    text + &footer(found.status, &found.failures)
 }
 
 fn table(text: &mut String, system: &System) {

@@ -3,9 +3,9 @@
 use super::results::FailoverResults;
 use crate::arguments::output::SummaryArgs;
 use crate::arguments::server_list::ServerList;
-use crate::arguments::values::{prefix, rate, seconds, within};
+use crate::arguments::values::{count_in_range, prefix, rate, seconds};
 use crate::faults::args::FaultArgs;
-use crate::results::threshold::Limits;
+use crate::results::threshold::Thresholds;
 use crate::units::{parse_duration, value_size};
 use anyhow::Result;
 use clap::Args;
@@ -91,7 +91,7 @@ pub struct FailoverArgs {
     #[arg(short = 'n', long, default_value_t = 10, value_parser = clap::value_parser!(u32).range(1..=100_000))]
     pub rounds: u32,
     /// Number of clients per server.
-    #[arg(short, long, default_value_t = 2, value_parser = |text: &str| within(text, 1, 1_000), value_name = "N")]
+    #[arg(short, long, default_value_t = 2, value_parser = |text: &str| count_in_range(text, 1, 1_000), value_name = "N")]
     pub clients: usize,
     /// Total writes per second of all clients.
     #[arg(long, default_value = "600", value_name = "PER_SECOND", value_parser = rate)]
@@ -132,7 +132,7 @@ pub struct FailoverArgs {
     pub seed: Option<u64>,
     #[command(flatten)]
     #[serde(flatten)]
-    pub limits: Limits<FailoverResults>,
+    pub limits: Thresholds<FailoverResults>,
     #[command(flatten)]
     #[serde(skip)]
     pub output: SummaryArgs,

@@ -112,7 +112,7 @@ impl FailoverRun<'_> {
         while !task.is_finished() {
             self.fleet.pass(self.clock.now() + POLL_INTERVAL)?;
         }
-        task::outcome(task)
+        task::join(task)
     }
 
     fn readings(&mut self) -> Result<Vec<Reading>> {
@@ -128,7 +128,7 @@ impl FailoverRun<'_> {
             }
             self.fleet.pass(self.clock.now() + POLL_INTERVAL)?;
         }
-        task::outcome(under_way).context("injecting the fault")?;
+        task::join(under_way).context("injecting the fault")?;
         record.effective = self.clock.now();
         let since = record.effective;
         let recovered = |client: &ReconnectingSession<Worker>| client.handler.has_written_since(since);

@@ -8,9 +8,9 @@ use super::summary;
 use super::verify::{self, Verification};
 use crate::arguments::server_list::{self, Server};
 use crate::arguments::target::TargetArgs;
-use crate::faults::injector::{rehearse, tell_who_goes_on};
+use crate::faults::injector::{check_injectable, report_restarted_servers};
 use crate::machine::cpu;
-use crate::measurement::prepare::Bench;
+use crate::measurement::prepare::TreeSetup;
 use anyhow::Result;
 use loadgen_driver::engine::pool::{ReconnectingSession, SessionPool};
 use loadgen_driver::engine::{Clock, ConnectOptions, Failure, Stop};
@@ -41,10 +41,10 @@ pub struct FailoverRun<'a> {
 impl<'a> FailoverRun<'a> {
     /// Checks the ensemble and makes the nodes.
     pub fn begin(args: &'a FailoverArgs, run: u32, seed: u64, stop: &'a Stop) -> Result<FailoverRun<'a>> {
-        let servers = server_list::number(&args.servers);
+        let servers = server_list::with_default_ids(&args.servers);
         let keys = KeySpace::new(&args.prefix, 1, 1)?;
         // A fault that cannot be injected is reported before anything is written.
-        let leader = rehearse(&servers, &args.faults, stop)?;
+        let leader = check_injectable(&servers, &args.faults, stop)?;
         let clock = Clock::start();
         let clients = args.clients * servers.len();
         let history = WriteHistory::new(&args.prefix, run, clients, args.value_size);
@@ -52,7 +52,7 @@ impl<'a> FailoverRun<'a> {
         let credentials = args.servers.credentials().clone();
         let target = TargetArgs::new(&addresses, credentials, args.session_timeout.max(timeout), timeout);
         let leader = &[servers[leader].address];
-        let bench = Bench { target: &target, servers: leader, keys: &keys, clock, quiet: args.output.quiet };
+        let bench = TreeSetup { target: &target, servers: leader, keys: &keys, clock, quiet: args.output.quiet };
         bench.prepare(&Stop::default(), |tree| {
             tree.make_prefix()?;
             tree.make(&[history.root().to_owned()])?;
@@ -102,7 +102,7 @@ impl<'a> FailoverRun<'a> {
         let _ = self.fleet.pool.close(loadgen_driver::engine::SECOND);
         let history = &self.fleet.pool.observations.history;
         let verification = self.verify(history, &mut failures);
-        tell_who_goes_on(&self.servers);
+        report_restarted_servers(&self.servers);
         // After a failure the nodes stay, for inspection.
         let fine = failures.is_empty() && verification.as_ref().is_some_and(|found| found.breaches.is_empty());
         if self.args.keep || !fine {
@@ -128,7 +128,7 @@ impl<'a> FailoverRun<'a> {
     /// Removes all writes and their parents, and the prefix if nothing else is under it.
     fn clear(&self, history: &WriteHistory) -> Result<(), Failure> {
         let (servers, quiet) = ([self.servers[0].address], self.args.output.quiet);
-        let bench = Bench { target: &self.target, servers: &servers, keys: &self.keys, clock: self.clock, quiet };
+        let bench = TreeSetup { target: &self.target, servers: &servers, keys: &self.keys, clock: self.clock, quiet };
         let writes: Vec<String> = history.writes().map(|(id, _)| history.path(id)).collect();
         // An interrupt that ended the load must not stop the cleanup.
         bench.prepare(&Stop::default(), |tree| {

@@ -3,9 +3,9 @@
 use super::args::FailoverArgs;
 use super::results::{ClientErrors, FailoverResults, RoundResults};
 use crate::arguments::server_list::names;
-use crate::results::phases::PARTS;
+use crate::results::phases::PHASE_NAMES;
 use crate::results::spread::Quantiles;
-use crate::results::summary::ending;
+use crate::results::summary::footer;
 use crate::units::{count, duration, duration_ms};
 use std::fmt::Write as _;
 
@@ -59,7 +59,7 @@ pub fn summary(args: &FailoverArgs, found: &FailoverResults) -> String {
     verification(&mut text, found);
     let late = duration_ms(found.late_ms);
     let _ = writeln!(text, "loadgen issued operations at most {late} late; it used {:.2} cores", found.own_cores);
-    text + &ending(found.status, &found.failures)
+    text + &footer(found.status, &found.failures)
 }
 
 fn row(text: &mut String, name: &str, cells: [String; 5]) {
@@ -93,7 +93,7 @@ fn phases(text: &mut String, found: &FailoverResults) {
         }
         return;
     }
-    for ((key, name), quantiles) in PARTS.iter().zip(&found.phases_ms.0) {
+    for ((key, name), quantiles) in PHASE_NAMES.iter().zip(&found.phases_ms.0) {
         let cells = quantiles.as_ref().map_or_else(|| [const { "-" }; 5].map(str::to_owned), self::quantiles);
         let indent = if *key == "whole" { "  " } else { "    " };
         row(text, &format!("{indent}{name}"), cells);

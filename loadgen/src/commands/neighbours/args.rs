@@ -5,7 +5,7 @@ use super::results::NeighboursResults;
 use crate::arguments::output::FileArgs;
 use crate::arguments::server_list::ServerList;
 use crate::arguments::values::{prefix, seconds};
-use crate::results::threshold::Limits;
+use crate::results::threshold::Thresholds;
 use crate::units::parse_duration;
 use anyhow::Result;
 use clap::{Args, ValueEnum};
@@ -84,7 +84,7 @@ pub struct NeighboursArgs {
     pub prefix: String,
     #[command(flatten)]
     #[serde(flatten)]
-    pub limits: Limits<NeighboursResults>,
+    pub limits: Thresholds<NeighboursResults>,
     #[command(flatten)]
     #[serde(skip)]
     pub files: FileArgs,

@@ -71,7 +71,7 @@ fn neighbours(args: &NeighboursArgs, stop: &Stop) -> Result<Exit> {
     let found = &document.result;
     document.publish(&args.files, &found.summary(&server_list::names(&args.servers)), started, &found.latencies())?;
     Ok(match args.limits.check(found.status, found) {
-        Exit::Fine if found.error_replies() > 0 && !args.limits.has("errors") => Exit::ErrorReplies,
+        Exit::Success if found.error_replies() > 0 && !args.limits.has("errors") => Exit::ErrorReplies,
         exit => exit,
     })
 }

@@ -4,7 +4,7 @@ use super::load::Load;
 use crate::measurement::error_codes::errors;
 use crate::results::metric::{Metric, Unit};
 use crate::results::status::Status;
-use crate::results::summary::ending;
+use crate::results::summary::footer;
 use crate::results::threshold::Metrics;
 use crate::units::{count, duration};
 use loadgen_driver::times::Times;
@@ -85,7 +85,7 @@ impl NeighboursResults {
             text.push('\n');
             self.rows.iter().for_each(|row| row.describe(&mut text));
         }
-        text + &ending(self.status, &self.failures)
+        text + &footer(self.status, &self.failures)
     }
 }
 

@@ -5,7 +5,7 @@ use crate::arguments::credentials::Credentials;
 use crate::arguments::output::OutputArgs;
 use crate::arguments::values::optional_seconds;
 use crate::results::measured::Measured;
-use crate::results::threshold::{Limits, Threshold};
+use crate::results::threshold::{Threshold, Thresholds};
 use crate::servers::metrics::Source;
 use crate::units::parse_duration;
 use clap::Args;
@@ -128,5 +128,5 @@ pub struct RunOptions {
     pub cleanup: bool,
     #[command(flatten)]
     #[serde(flatten)]
-    pub limits: Limits<Measured>,
+    pub limits: Thresholds<Measured>,
 }

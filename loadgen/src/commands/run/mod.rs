@@ -16,9 +16,9 @@ mod workload_settings;
 use crate::arguments::addresses::resolve;
 use crate::arguments::credentials::Variables;
 use crate::commands::command::Command;
-use crate::measurement::prepare::{Bench, Preparation};
+use crate::measurement::prepare::{Preparation, TreeSetup};
 use crate::measurement::progress::LiveLine;
-use crate::measurement::setup::{check_means, seed_from};
+use crate::measurement::setup::{check_resources, seed_from};
 use crate::results::document::Document;
 use crate::results::status::Exit;
 use crate::results::summary::conclude;
@@ -61,10 +61,10 @@ fn run(args: &RunArgs, stop: &Stop) -> Result<Exit> {
     let (quiet, seed) = (plan.output.quiet, plan.seed.unwrap_or_else(|| seed_from(started)));
     let keys = KeySpace::new(&plan.prefix, plan.keys, plan.keys_per_parent)?;
     let servers = resolve(&plan.target.servers)?;
-    check_means(if plan.run_options.generator.is_empty() { plan.connections } else { 0 }, &plan.output)?;
+    check_resources(if plan.run_options.generator.is_empty() { plan.connections } else { 0 }, &plan.output)?;
     let security = &plan.target.credentials.security;
     scrape_all(&plan.run_options.server_metrics, security)?;
-    let bench = Bench { target: &plan.target, servers: &servers, keys: &keys, clock: Clock::start(), quiet };
+    let bench = TreeSetup { target: &plan.target, servers: &servers, keys: &keys, clock: Clock::start(), quiet };
     let make = |tree: &mut Preparation<'_>| {
         if plan.mix.uses_keys() { tree.make_keys(&plan.value_size, Random::new(seed)) } else { tree.make_prefix() }
     };
@@ -90,8 +90,8 @@ fn run(args: &RunArgs, stop: &Stop) -> Result<Exit> {
     let document = Document::new("run", started, Settings { plan: &plan, seed }, taken.measured);
     let mut exit = conclude(&plan.title(), &plan.output, &plan.run_options.limits, &document, &taken.totals)?;
     let found_none = document.result.saturation.as_ref().is_some_and(|saturation| saturation.rate.is_none());
-    if found_none && matches!(exit, Exit::Fine | Exit::ErrorReplies) {
-        exit = Exit::PastThreshold;
+    if found_none && matches!(exit, Exit::Success | Exit::ErrorReplies) {
+        exit = Exit::ThresholdViolated;
     }
     if plan.run_options.cleanup {
         clean_up(&bench, exit);
@@ -107,7 +107,7 @@ fn run(args: &RunArgs, stop: &Stop) -> Result<Exit> {
 }
 
 /// Removes the nodes of the run. A failure is reported, but does not change the exit status.
-fn clean_up(bench: &Bench<'_>, exit: Exit) {
+fn clean_up(bench: &TreeSetup<'_>, exit: Exit) {
     if exit == Exit::Failed {
         eprintln!("loadgen: the znodes under {} were not deleted because the run failed", bench.keys.prefix());
         return;

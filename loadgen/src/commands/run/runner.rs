@@ -5,7 +5,7 @@ use super::plan::Plan;
 use super::worker_protocol::Assignment;
 use crate::arguments::addresses::spread;
 use crate::measurement::load::{LoadSpec, Outcome, Span};
-use crate::measurement::prepare::Bench;
+use crate::measurement::prepare::TreeSetup;
 use crate::measurement::progress::LiveLine;
 use crate::measurement::totals::Totals;
 use crate::results::measured::Measured;
@@ -18,7 +18,7 @@ use std::time::Duration;
 
 pub struct Run<'a> {
     pub plan: &'a Plan,
-    pub bench: &'a Bench<'a>,
+    pub bench: &'a TreeSetup<'a>,
     pub seed: u64,
     /// Distinguishes the nodes of this run from those of others.
     pub id: u32,

@@ -7,7 +7,7 @@ use crate::arguments::addresses::resolve;
 use crate::arguments::credentials::Variables;
 use crate::commands::command::Command;
 use crate::machine::cpu;
-use crate::measurement::prepare::Bench;
+use crate::measurement::prepare::TreeSetup;
 use crate::measurement::progress::LiveLine;
 use crate::measurement::setup::allow_open_files;
 use crate::results::status::Exit;
@@ -42,7 +42,7 @@ fn worker(stop: &Stop) -> Result<Exit> {
         send(&mut std::io::stdout(), &Report::Failed { error: format!("{error:#}"), in_flight })?;
         return Ok(Exit::Failed);
     }
-    Ok(Exit::Fine)
+    Ok(Exit::Success)
 }
 
 fn work(stop: &Stop) -> Result<()> {
@@ -61,7 +61,7 @@ fn work(stop: &Stop) -> Result<()> {
     allow_open_files(plan.connections.div_ceil(workers))?;
     let keys = KeySpace::new(&plan.prefix, plan.keys, plan.keys_per_parent)?;
     let servers = resolve(&plan.target.servers)?;
-    let bench = Bench { target: &plan.target, servers: &servers, keys: &keys, clock: Clock::start(), quiet: true };
+    let bench = TreeSetup { target: &plan.target, servers: &servers, keys: &keys, clock: Clock::start(), quiet: true };
     let (seed, live) = (plan.seed.unwrap_or_default(), LiveLine::new(true, None));
     let run = Run { plan: &plan, bench: &bench, seed, id, stop, live };
     let load_spec = run.load_spec(plan.rate, plan.warmup, plan.span());

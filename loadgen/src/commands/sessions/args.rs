@@ -5,7 +5,7 @@ use crate::arguments::output::OutputArgs;
 use crate::arguments::server_list::{ServerList, with_default_server};
 use crate::arguments::values::{positive_count, seconds};
 use crate::faults::args::FaultArgs;
-use crate::results::threshold::Limits;
+use crate::results::threshold::Thresholds;
 use crate::units::parse_duration;
 use clap::Args;
 use serde::Serialize;
@@ -72,7 +72,7 @@ pub struct SessionsArgs {
     pub faults: FaultArgs,
     #[command(flatten)]
     #[serde(flatten)]
-    pub limits: Limits<SessionsResults>,
+    pub limits: Thresholds<SessionsResults>,
     #[command(flatten)]
     #[serde(flatten)]
     pub output: OutputArgs,

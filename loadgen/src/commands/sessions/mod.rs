@@ -6,14 +6,14 @@ pub mod results;
 use crate::arguments::credentials::{DEFAULT_SERVER, Variables};
 use crate::arguments::server_list;
 use crate::commands::command::Command;
-use crate::faults::injector::{FaultInjector, tell_who_goes_on};
+use crate::faults::injector::{FaultInjector, report_restarted_servers};
 use crate::faults::task;
 use crate::machine::cpu::{self, Usage};
 use crate::measurement::progress::Progress;
-use crate::measurement::setup::check_means;
+use crate::measurement::setup::check_resources;
 use crate::results::document::Document;
 use crate::results::status::{Exit, Status};
-use crate::results::summary::ending;
+use crate::results::summary::footer;
 use crate::units::{bytes, count, duration};
 use anyhow::{Result, bail};
 use args::SessionsArgs;
@@ -35,7 +35,7 @@ impl Command for SessionsArgs {
     }
 
     fn check(&self) -> Result<(), String> {
-        self.faults.check_chosen(&self.servers)
+        self.faults.check_if_chosen(&self.servers)
     }
 
     fn run(&self, stop: &Stop) -> Result<Exit> {
@@ -46,8 +46,8 @@ impl Command for SessionsArgs {
 fn sessions(args: &SessionsArgs, stop: &Stop) -> Result<Exit> {
     let started = SystemTime::now();
     let sessions = usize::try_from(args.sessions)?;
-    check_means(sessions, &args.output)?;
-    let servers = server_list::number(&args.servers);
+    check_resources(sessions, &args.output)?;
+    let servers = server_list::with_default_ids(&args.servers);
     let clock = Clock::start();
     let injector = FaultInjector::new(&servers, &args.faults, clock, stop)?;
     let connect_options = ConnectOptions::new(
@@ -71,7 +71,7 @@ fn sessions(args: &SessionsArgs, stop: &Stop) -> Result<Exit> {
     conclude(args, &mut found, &pool, stop);
     // Errors of a session that is being closed do not matter.
     let _ = pool.close(SECOND);
-    tell_who_goes_on(&servers);
+    report_restarted_servers(&servers);
     let document = Document::new("sessions", started, args, found);
     let found = &document.result;
     let latencies = [("ping".to_owned(), &found.ping_us), ("back".to_owned(), &found.back_us)];
@@ -137,7 +137,7 @@ fn hold(pool: &mut SessionPool<IdleSession>, time: Nanos, stop: &Stop) -> Result
 fn storm(pool: &mut SessionPool<IdleSession>, injector: &FaultInjector, timeout: Nanos, stop: &Stop) -> Result<f64> {
     pool.clients.iter_mut().for_each(ReconnectingSession::unpin);
     let mut whole_since = pool.now();
-    let under_way = injector.begin(Random::new(1));
+    let under_way = injector.spawn(Random::new(1));
     while !under_way.is_finished() {
         let was_whole = pool.all(ReconnectingSession::is_connected);
         pool.pass(pool.now() + SECOND / 100)?;
@@ -145,7 +145,7 @@ fn storm(pool: &mut SessionPool<IdleSession>, injector: &FaultInjector, timeout:
             whole_since = pool.now();
         }
     }
-    let fault = task::outcome(under_way)?;
+    let fault = task::join(under_way)?;
     if !pool.all(ReconnectingSession::is_connected) {
         pool.connect_all(timeout, usize::MAX, stop, |_| {})?;
         whole_since = pool.now();
@@ -223,7 +223,7 @@ fn summary(args: &SessionsArgs, found: &SessionsResults) -> String {
         );
     }
     text += &format!("{} sessions expired\n", count(found.sessions_expired as f64));
-    text + &ending(found.status, &found.failures)
+    text + &footer(found.status, &found.failures)
 }
 
 fn percentiles_suffix(times: &Times) -> String {

@@ -3,7 +3,7 @@
 use super::script::Load;
 use crate::arguments::output::SummaryArgs;
 use crate::arguments::server_list::ServerList;
-use crate::arguments::values::{prefix, rate, seconds, within};
+use crate::arguments::values::{count_in_range, prefix, rate, seconds};
 use crate::faults::args::FaultArgs;
 use crate::units::parse_duration;
 use clap::Args;
@@ -68,13 +68,13 @@ pub struct VerifyArgs {
     #[serde(skip)]
     pub history: Option<PathBuf>,
     /// Number of clients, each with its own session. They are initially assigned to the servers round-robin.
-    #[arg(short, long, default_value_t = 12, value_parser = |text: &str| within(text, 1, 1_000), value_name = "N")]
+    #[arg(short, long, default_value_t = 12, value_parser = |text: &str| count_in_range(text, 1, 1_000), value_name = "N")]
     pub clients: usize,
     /// Operations that clients send.
     #[arg(long, value_enum, default_value_t = Load::Mixed)]
     pub load: Load,
     /// Maximum number of operations in flight per client. With the mixed load, a client at times sends that many at once.
-    #[arg(short, long, default_value_t = 4, value_parser = |text: &str| within(text, 1, 1_000), value_name = "N")]
+    #[arg(short, long, default_value_t = 4, value_parser = |text: &str| count_in_range(text, 1, 1_000), value_name = "N")]
     pub depth: usize,
     /// Total operations per second of all clients.
     #[arg(short, long, default_value = "1000", value_name = "PER_SECOND", value_parser = rate)]
@@ -84,7 +84,7 @@ pub struct VerifyArgs {
     #[serde(serialize_with = "seconds")]
     pub duration: Duration,
     /// Number of znodes that most operations use; fewer znodes cause more conflicts.
-    #[arg(short, long, default_value_t = 8, value_parser = |text: &str| within(text, 2, 10_000), value_name = "N")]
+    #[arg(short, long, default_value_t = 8, value_parser = |text: &str| count_in_range(text, 2, 10_000), value_name = "N")]
     pub keys: usize,
     /// Do not check the guarantee of `sync()`. A ZooKeeper leader responds to a sync immediately, although a follower
     /// may have acknowledged a write that the leader has not applied yet.

@@ -99,13 +99,13 @@ pub fn play(
             return Ok(());
         }
         if let Some(task) = under_way.take_if(|task| task.is_finished()) {
-            let fault = task::outcome(task);
+            let fault = task::join(task);
             // After a failed fault there are no others: the ensemble may be unhealthy.
             next_fault = if fault.is_ok() { pool.now() + pause() } else { Nanos::MAX };
             injected.push(fault);
         }
         if let Some(injector) = injector.filter(|_| !over && now >= next_fault && under_way.is_none()) {
-            under_way = Some(injector.begin(Random::of_party(seed, now)));
+            under_way = Some(injector.spawn(Random::of_party(seed, now)));
         }
         while pacer.next() <= now {
             pacer.take();

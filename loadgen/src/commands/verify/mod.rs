@@ -13,13 +13,13 @@ use crate::arguments::credentials::Variables;
 use crate::arguments::server_list::{self, Server};
 use crate::commands::command::Command;
 use crate::faults::args::Settings;
-use crate::faults::injector::{FaultInjector, tell_who_goes_on};
+use crate::faults::injector::{FaultInjector, report_restarted_servers};
 use crate::measurement::latency_log::LatencyLog;
 use crate::measurement::setup::seed_from;
 use crate::results::document::Document;
 use crate::results::guarantees::with_display_names;
 use crate::results::status::{Exit, Status};
-use crate::results::summary::ending;
+use crate::results::summary::footer;
 use crate::servers::role::HEALTH_CHECK_TIMEOUT;
 use crate::units::{count, duration};
 use anyhow::{Context, Result};
@@ -75,7 +75,7 @@ impl Command for VerifyArgs {
     }
 
     fn check(&self) -> Result<(), String> {
-        self.faults.check_chosen(&self.servers)
+        self.faults.check_if_chosen(&self.servers)
     }
 
     fn run(&self, stop: &Stop) -> Result<Exit> {
@@ -134,7 +134,7 @@ struct Run<'a> {
 impl<'a> Run<'a> {
     /// Checks the servers and makes the nodes.
     fn begin(args: &'a VerifyArgs, started: SystemTime, seed: u64, stop: &'a Stop) -> Result<Run<'a>> {
-        let servers = server_list::number(&args.servers);
+        let servers = server_list::with_default_ids(&args.servers);
         let clock = Clock::start();
         let injector = FaultInjector::new(&servers, &args.faults, clock, stop)?;
         let connect_options = ConnectOptions::new(
@@ -202,7 +202,7 @@ impl<'a> Run<'a> {
         } else if let Err(error) = self.clear(&entries) {
             eprintln!("loadgen: deleting znodes: {error:#}");
         }
-        tell_who_goes_on(&self.servers);
+        report_restarted_servers(&self.servers);
         Ok(found)
     }
 
@@ -281,7 +281,7 @@ fn summary(args: &VerifyArgs, found: &VerifyResults) -> String {
     let time = duration(found.check_seconds * 1e9);
     let _ = writeln!(text, "{lost} connections lost, {expired} sessions expired; checked in {time}");
     let failures: Vec<String> = found.failures.iter().map(|failure| with_display_names(failure)).collect();
-    text += &ending(found.status, &failures);
+    text += &footer(found.status, &failures);
     if report.counts.is_empty() && found.failures.is_empty() {
         text.push_str("No consistency violations found.\n");
     } else {

@@ -4,7 +4,7 @@ use super::results::WatchResults;
 use crate::arguments::output::OutputArgs;
 use crate::arguments::target::TargetArgs;
 use crate::arguments::values::{positive_count, prefix};
-use crate::results::threshold::Limits;
+use crate::results::threshold::Thresholds;
 use clap::Args;
 use serde::Serialize;
 
@@ -54,7 +54,7 @@ pub struct WatchArgs {
     pub prefix: String,
     #[command(flatten)]
     #[serde(flatten)]
-    pub limits: Limits<WatchResults>,
+    pub limits: Thresholds<WatchResults>,
     #[command(flatten)]
     #[serde(flatten)]
     pub output: OutputArgs,

@@ -8,12 +8,12 @@ use crate::arguments::addresses::resolve;
 use crate::arguments::credentials::Variables;
 use crate::commands::command::Command;
 use crate::machine::cpu;
-use crate::measurement::prepare::Bench;
+use crate::measurement::prepare::TreeSetup;
 use crate::measurement::progress::Progress;
-use crate::measurement::setup::{check_means, seed_from};
+use crate::measurement::setup::{check_resources, seed_from};
 use crate::results::document::Document;
 use crate::results::status::{Exit, Status};
-use crate::results::summary::ending;
+use crate::results::summary::footer;
 use crate::units::count;
 use anyhow::Result;
 use args::WatchArgs;
@@ -38,11 +38,11 @@ fn watch(args: &WatchArgs, stop: &Stop) -> Result<Exit> {
     let started = SystemTime::now();
     let servers = resolve(&args.target.servers)?;
     let watchers = usize::try_from(args.watchers)?;
-    check_means(watchers + 1, &args.output)?;
+    check_resources(watchers + 1, &args.output)?;
     let clock = Clock::start();
     let keys = KeySpace::new(&args.prefix, 1, 1)?;
     let node = format!("{}/watched-{:08x}", args.prefix, (seed_from(started) >> 8) as u32);
-    let bench = Bench { target: &args.target, servers: &servers, keys: &keys, clock, quiet: args.output.quiet };
+    let bench = TreeSetup { target: &args.target, servers: &servers, keys: &keys, clock, quiet: args.output.quiet };
     bench.prepare(stop, |tree| {
         tree.make_prefix()?;
         tree.make(std::slice::from_ref(&node))?;
@@ -122,5 +122,5 @@ fn summary(args: &WatchArgs, found: &WatchResults) -> String {
     if let Some(us) = found.server_cpu_us_per_event {
         text += &format!("; {us:.2} µs of server CPU time each");
     }
-    text + "\n" + &ending(found.status, &found.failures)
+    text + "\n" + &footer(found.status, &found.failures)
 }
