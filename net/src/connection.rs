@@ -1,11 +1,10 @@
 //! Connection of one client: its socket, framing state, unsent output and phase.
 
 use crate::framer::Framer;
-use crate::input::InputState;
 use crate::nonblocking;
-use crate::output::{KERNEL_UNSENT, OutputMemory, Unsent};
+use crate::output::{MAX_KERNEL_UNSENT_BYTES, OutputMemory, Unsent};
 use crate::readiness::Event;
-use crate::transport::Transport;
+use crate::tls::Session;
 use ringkeeper_protocol::ids::ConnId;
 use rustix::net::{Shutdown, shutdown};
 use socket2::SockRef;
@@ -19,10 +18,10 @@ use std::time::Duration;
 /// Phase of a connection; it only moves forward.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum Phase {
-    /// Frames are cut and handed to the service.
+    /// Input is split into frames, which go to the service.
     Open,
-    /// Input is ignored; the service still has to answer.
-    Deaf,
+    /// A four-letter word was received. Further input is ignored, but the service still has to respond.
+    InputClosed,
     /// The connection was closed; its unsent output is still being sent.
     Flushing,
     /// All output is sent and the sending side is shut. Input is discarded until the peer closes too: closing a socket
@@ -30,6 +29,30 @@ pub(crate) enum Phase {
     Lingering,
     /// Shut down or lost; the connection is about to be removed.
     Dead,
+}
+
+/// Transport of one connection.
+#[derive(Debug)]
+pub(crate) enum Transport {
+    Plain,
+    /// TLS or plain; the first byte will decide.
+    Undecided,
+    Tls(Box<Session>),
+}
+
+/// One connection's share of the executor's input memory, and its place in the queues for it.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct InputState {
+    pub(crate) reserved: usize,
+    pub(crate) read_ahead: usize,
+    /// Bytes received since the last check that found progress, and the checks since then.
+    pub(crate) progress: usize,
+    pub(crate) idle_checks: u32,
+    /// Waits for a reservation.
+    pub(crate) waiting: bool,
+    pub(crate) throttled: bool,
+    /// The peer has closed its side, so its waiting input is no sign of life.
+    pub(crate) ended: bool,
 }
 
 /// One accepted connection.
@@ -43,15 +66,15 @@ pub(crate) struct Connection {
     pub(crate) transport: RefCell<Transport>,
     /// Back-pressure: input has arrived that the service does not accept yet.
     pub(crate) held_back: Cell<bool>,
-    /// In the list of connections that were held back.
-    pub(crate) listed: Cell<bool>,
+    /// The connection has an entry in `PausedConnections`, which may outlast `held_back`.
+    pub(crate) is_in_paused_list: Cell<bool>,
     pub(crate) input: Cell<InputState>,
-    /// The last read took as much as it could.
+    /// The last read filled its buffer, so more input is likely.
     pub(crate) is_streaming: Cell<bool>,
-    /// Readiness that waits in the queue of bulk transfers.
+    /// The event that is pending while the connection is in the queue of bulk transfers.
     pub(crate) queued: Cell<Option<Event>>,
-    /// Still counted by `Admission`.
-    pub(crate) counted: Cell<bool>,
+    /// The connection counts towards the limits of the [`crate::ConnectionLimiter`].
+    pub(crate) is_counted: Cell<bool>,
     fd: OwnedFd,
     /// Bytes discarded since input is ignored.
     discarded: Cell<usize>,
@@ -69,11 +92,11 @@ impl Connection {
             framer: RefCell::default(),
             transport: RefCell::new(transport),
             held_back: Cell::new(false),
-            listed: Cell::new(false),
+            is_in_paused_list: Cell::new(false),
             input: Cell::default(),
             is_streaming: Cell::new(false),
             queued: Cell::new(None),
-            counted: Cell::new(true),
+            is_counted: Cell::new(true),
             fd,
             discarded: Cell::new(0),
             phase: Cell::new(Phase::Open),
@@ -89,13 +112,13 @@ impl Connection {
         self.phase.get()
     }
 
-    /// Moves on to `phase`; a connection that is further already stays there.
+    /// Advances to `phase`, unless the connection is in a later one.
     pub(crate) fn advance(&self, phase: Phase) {
         self.phase.set(self.phase.get().max(phase));
     }
 
     /// Returns true if there is a complete frame that the service did not take when it was offered.
-    pub(crate) fn has_whole_frame(&self) -> bool {
+    pub(crate) fn has_complete_frame(&self) -> bool {
         let framer = self.framer.borrow();
         self.phase() == Phase::Open && !framer.held().is_empty() && framer.missing() == 0
     }
@@ -110,7 +133,7 @@ impl Connection {
         matches!(&*self.transport.borrow(), Transport::Tls(_))
     }
 
-    pub(crate) fn change_input(&self, change: impl FnOnce(&mut InputState)) {
+    pub(crate) fn update_input(&self, change: impl FnOnce(&mut InputState)) {
         let mut state = self.input.get();
         change(&mut state);
         self.input.set(state);
@@ -118,7 +141,7 @@ impl Connection {
 
     /// Returns true if input waits to be handled, here or in the kernel.
     pub(crate) fn has_input(&self) -> bool {
-        self.has_whole_frame() || nonblocking::peek(self.fd()).is_some()
+        self.has_complete_frame() || nonblocking::peek(self.fd()).is_some()
     }
 
     /// Returns the number of bytes that wait for the peer to read.
@@ -131,7 +154,8 @@ impl Connection {
         self.unsent.borrow().as_ref().is_some_and(|unsent| !unsent.ready.is_empty())
     }
 
-    pub(crate) fn change_unsent<T>(&self, memory: &Rc<OutputMemory>, change: impl FnOnce(&mut Unsent) -> T) -> T {
+    /// Modifies the unsent output, whose state is allocated only while there is any.
+    pub(crate) fn update_unsent<T>(&self, memory: &Rc<OutputMemory>, change: impl FnOnce(&mut Unsent) -> T) -> T {
         let mut unsent = self.unsent.take().unwrap_or_else(|| Box::new(Unsent::new(memory)));
         let result = change(&mut unsent);
         self.unsent.replace((unsent.len() > 0).then_some(unsent));
@@ -142,7 +166,8 @@ impl Connection {
         self.unsent.take();
     }
 
-    /// Returns the number of calls in a row at which output was unsent, and the peer had received none of it.
+    /// Samples the progress of unsent output. Returns the number of consecutive checks at which the peer had received
+    /// none of it.
     pub(crate) fn check_output_progress(&self) -> u32 {
         self.unsent.borrow_mut().as_mut().map_or(0, |unsent| {
             // The kernel knows of progress long before it reports room for more output.
@@ -153,13 +178,13 @@ impl Connection {
         })
     }
 
-    /// Returns true if the last [`Connection::check_output_progress`] found none.
+    /// Returns true if the last [`Connection::check_output_progress`] found no progress.
     pub(crate) fn is_output_idle(&self) -> bool {
         self.unsent.borrow().as_ref().is_some_and(|unsent| unsent.is_idle())
     }
 
     /// Shuts both directions. The readiness set reports that, even if the peer leaves no room to write.
-    pub(crate) fn shut(&self) {
+    pub(crate) fn shutdown_both(&self) {
         self.advance(Phase::Dead);
         // It fails only if the peer has closed the connection already.
         let _ = shutdown(&self.fd, Shutdown::Both);
@@ -167,10 +192,10 @@ impl Connection {
 
     /// Limits the memory that the kernel uses for unsent output.
     pub(crate) fn limit_kernel_output(&self) -> io::Result<()> {
-        SockRef::from(&self.fd).set_tcp_notsent_lowat(KERNEL_UNSENT as u32)
+        SockRef::from(&self.fd).set_tcp_notsent_lowat(MAX_KERNEL_UNSENT_BYTES as u32)
     }
 
-    /// Has the kernel drop its unsent output when the socket is closed: the peer does not read.
+    /// Makes the kernel discard its unsent output when the socket is closed. This is for peers that do not read.
     pub(crate) fn reset_on_close(&self) {
         if let Err(error) = SockRef::from(&self.fd).set_linger(Some(Duration::ZERO)) {
             tracing::debug!(%error, peer = %self.peer, "cannot set SO_LINGER: the kernel keeps sending unsent output");
@@ -178,64 +203,9 @@ impl Connection {
     }
 
     /// Shuts the sending side, which tells the peer that no more output follows.
-    pub(crate) fn shut_sending(&self) {
+    pub(crate) fn shutdown_write(&self) {
         self.advance(Phase::Lingering);
         // It fails only if the peer has closed the connection already, and then it is not needed.
         let _ = shutdown(&self.fd, Shutdown::Write);
-    }
-}
-
-// Finds connections: by the token that the readiness set reports, and by the id that the service gave.
-
-/// The connections of one executor.
-#[derive(Default)]
-pub(crate) struct Table {
-    by_token: Vec<Option<Rc<Connection>>>,
-    free: Vec<usize>,
-    /// Connections by the slot of their id. A new connection may take a slot whose former one is still closing.
-    by_slot: Vec<Option<Rc<Connection>>>,
-}
-
-impl Table {
-    /// Adds the connection that `make` makes of its token.
-    pub(crate) fn insert(&mut self, make: impl FnOnce(u64) -> Connection) -> Rc<Connection> {
-        let place = self.free.pop().unwrap_or_else(|| {
-            self.by_token.push(None);
-            self.by_token.len() - 1
-        });
-        let conn = Rc::new(make(place as u64));
-        self.by_token[place] = Some(Rc::clone(&conn));
-        let slot = conn.id.slot as usize;
-        if self.by_slot.len() <= slot {
-            self.by_slot.resize_with(slot + 1, || None);
-        }
-        self.by_slot[slot] = Some(Rc::clone(&conn));
-        conn
-    }
-
-    /// Removes the connection, if it is in the table.
-    pub(crate) fn remove(&mut self, conn: &Rc<Connection>) {
-        let is_it = |entry: &Option<Rc<Connection>>| entry.as_ref().is_some_and(|c| Rc::ptr_eq(c, conn));
-        let place = conn.token as usize;
-        if is_it(&self.by_token[place]) {
-            self.by_token[place] = None;
-            self.free.push(place);
-        }
-        let entry = &mut self.by_slot[conn.id.slot as usize];
-        if is_it(entry) {
-            *entry = None;
-        }
-    }
-
-    pub(crate) fn by_token(&self, token: u64) -> Option<Rc<Connection>> {
-        self.by_token.get(usize::try_from(token).ok()?)?.clone()
-    }
-
-    pub(crate) fn by_id(&self, id: ConnId) -> Option<Rc<Connection>> {
-        self.by_slot.get(id.slot as usize)?.as_ref().filter(|conn| conn.id == id).cloned()
-    }
-
-    pub(crate) fn iter(&self) -> impl Iterator<Item = &Rc<Connection>> {
-        self.by_token.iter().flatten()
     }
 }

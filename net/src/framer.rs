@@ -1,4 +1,4 @@
-//! Cuts length-prefixed frames out of the bytes that a connection has received.
+//! Splits the bytes that a connection has received into length-prefixed frames.
 //!
 //! A frame is a big-endian `i32` payload length and the payload. Frames are handed out in place: those of a short read
 //! from the executor's buffer, all others from the connection's own [`ReceiveBuffer`], which the consumer can keep. A
@@ -7,8 +7,8 @@
 //! The first four bytes of a connection may be an operator's four-letter word instead of a length (ZooKeeper's
 //! `NIOServerCnxn.readLength`).
 //!
-//! ClickHouse's client can add bytes that no length counts: a few in its first frame, and behind each later one the trace
-//! that the request belongs to. The former are handed out with the frame, the latter are dropped.
+//! ClickHouse's client can send bytes that the length prefix does not cover: option bytes in its handshake, and a trace
+//! context after each request. The former are handed out with the frame, and the latter is dropped.
 
 use crate::receive_buffer::ReceiveBuffer;
 use ringkeeper_protocol::jute::clickhouse;
@@ -18,23 +18,24 @@ use std::os::fd::BorrowedFd;
 use thiserror::Error;
 
 /// Bytes of the length prefix.
-const PREFIX: usize = 4;
+const PREFIX_LEN: usize = 4;
 /// Length from which a read gets a buffer of its own. A shorter one has so few requests that each can be copied.
-const OWN_BUFFER_BYTES: usize = 512;
-/// Room behind a long frame. A read that does not fill it shows that the socket is empty, without another system call.
-const SLACK: usize = 16;
+const MIN_DIRECT_READ_BYTES: usize = 512;
+/// Spare capacity after a long frame. A read that does not fill it shows that the socket is empty, without another
+/// system call.
+const SLACK_BYTES: usize = 16;
 /// Bytes that a telnet client sends on interrupt: IAC IP IAC DM without its last byte.
-const TELNET_INTERRUPT: [u8; PREFIX] = [0xFF, 0xF4, 0xFF, 0xFD];
-/// Longest trace behind a request, in bytes.
-const TRACE_MAX: usize = 64 << 10;
-/// Lines of a trace.
+const TELNET_INTERRUPT: [u8; PREFIX_LEN] = [0xFF, 0xF4, 0xFF, 0xFD];
+/// Maximum length of the trace context after a request.
+const MAX_TRACE_BYTES: usize = 64 << 10;
+/// Number of text lines in a trace context.
 const TRACE_LINES: usize = 4;
 
 /// First bytes of HTTP requests; the last entry is that of HTTP/2.
-const HTTP: [&[u8; PREFIX]; 10] =
+const HTTP_PREFIXES: [&[u8; PREFIX_LEN]; 10] =
     [b"GET ", b"HEAD", b"POST", b"PUT ", b"DELE", b"OPTI", b"PATC", b"CONN", b"TRAC", b"PRI "];
 /// First bytes of both versions of the PROXY protocol, by which load balancers announce the client's address.
-const PROXY: [&[u8; PREFIX]; 2] = [b"PROX", b"\r\n\r\n"];
+const PROXY_PREFIXES: [&[u8; PREFIX_LEN]; 2] = [b"PROX", b"\r\n\r\n"];
 
 /// Frame limit and four-letter words of a port, for all its connections.
 #[derive(Clone, Debug)]
@@ -49,7 +50,7 @@ pub struct Rules {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Word {
     /// The four bytes, as sent.
-    pub name: [u8; PREFIX],
+    pub name: [u8; PREFIX_LEN],
     /// Number of argument bytes that follow the word.
     pub argument_bytes: usize,
 }
@@ -72,7 +73,7 @@ pub enum Fault {
     #[error("negative frame length {0}")]
     Negative(i32),
     /// A trace has no end within the length limit.
-    #[error("the trace context after a request is longer than {TRACE_MAX} bytes")]
+    #[error("the trace context after a request is longer than {MAX_TRACE_BYTES} bytes")]
     Trace,
     /// A user pressed ^C in telnet.
     #[error("telnet interrupt")]
@@ -100,16 +101,16 @@ pub enum ForeignProtocol {
     Proxy,
     /// Printable text, probably typed by a user.
     #[error("the client sent the text {:?}, which is not a four-letter command", String::from_utf8_lossy(.0))]
-    Text([u8; PREFIX]),
+    Text([u8; PREFIX_LEN]),
 }
 
 impl ForeignProtocol {
-    fn of(first: [u8; PREFIX]) -> Option<ForeignProtocol> {
+    fn detect(first: [u8; PREFIX_LEN]) -> Option<ForeignProtocol> {
         match first {
             // A handshake record of any version of TLS.
             [0x16, 3, ..] => Some(ForeignProtocol::Tls),
-            _ if HTTP.contains(&&first) => Some(ForeignProtocol::Http),
-            _ if PROXY.contains(&&first) => Some(ForeignProtocol::Proxy),
+            _ if HTTP_PREFIXES.contains(&&first) => Some(ForeignProtocol::Http),
+            _ if PROXY_PREFIXES.contains(&&first) => Some(ForeignProtocol::Proxy),
             _ if first.iter().all(|byte| matches!(byte, b' '..=b'~' | b'\r' | b'\n')) => {
                 Some(ForeignProtocol::Text(first))
             }
@@ -121,10 +122,10 @@ impl ForeignProtocol {
 /// Result of a pass over received bytes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Outcome {
-    /// Nothing special: go on reading.
+    /// More input may be read.
     More,
     /// The connection began with this word; [`Framer::held`] has its argument and all bytes behind it.
-    Word([u8; PREFIX]),
+    Word([u8; PREFIX_LEN]),
     /// The connection has to be closed.
     Fault(Fault),
 }
@@ -135,22 +136,22 @@ pub struct Framer {
     /// Bytes received and not handed out: at most one incomplete frame, unless the consumer stopped early.
     held: ReceiveBuffer,
     /// True if the last read was long enough for a buffer of its own. The next one probably is, too.
-    expects_much: bool,
+    expects_large_read: bool,
     /// The first four bytes have been checked for a word or a foreign protocol.
-    begun: bool,
-    /// A frame was handed out.
-    greeted: bool,
-    /// Traces follow the requests.
-    traced: bool,
+    is_protocol_checked: bool,
+    /// The first frame, which is the connect request, was handed out.
+    is_past_handshake: bool,
+    /// The client has announced a trace context after each request.
+    has_trace_contexts: bool,
     /// Bytes reserved for the frame that has begun to arrive; 0 again when it is handed out.
     reserved: usize,
 }
 
 impl Framer {
-    /// Starts to cut the frames out of `chunk`, which follows everything that was fed before.
+    /// Returns the frames that `chunk` completes. It continues the input that was fed before.
     pub fn feed<'a>(&'a mut self, rules: &'a Rules, chunk: &'a [u8]) -> Frames<'a> {
         if !chunk.is_empty() {
-            self.expects_much = chunk.len() >= OWN_BUFFER_BYTES;
+            self.expects_large_read = chunk.len() >= MIN_DIRECT_READ_BYTES;
             if self.receives_directly() {
                 self.held.reserve(chunk.len()).extend_from_slice(chunk);
                 return self.feed(rules, &[]);
@@ -161,14 +162,14 @@ impl Framer {
 
     /// Returns true if the next bytes would be copied by [`Framer::feed`], so that [`Framer::receive`] is faster.
     pub(crate) fn receives_directly(&self) -> bool {
-        self.expects_much || !self.held().is_empty()
+        self.expects_large_read || !self.held().is_empty()
     }
 
     /// Receives up to `wanted` bytes into the connection's own buffer. An empty chunk must be fed to get their frames.
     pub(crate) fn receive(&mut self, socket: BorrowedFd<'_>, wanted: usize) -> io::Result<Option<usize>> {
         let received = self.held.receive(socket, wanted);
         match received {
-            Ok(Some(bytes @ 1..)) => self.expects_much = bytes >= OWN_BUFFER_BYTES,
+            Ok(Some(bytes @ 1..)) => self.expects_large_read = bytes >= MIN_DIRECT_READ_BYTES,
             _ => self.shrink(),
         }
         received
@@ -182,43 +183,43 @@ impl Framer {
     /// Returns the number of bytes that are missing from the frame that has begun to arrive; 0 if none has. While the
     /// length prefix is incomplete, only its missing bytes count.
     pub fn missing(&self) -> usize {
-        let have = self.held();
-        let Some((prefix, payload)) = have.split_first_chunk::<PREFIX>() else {
-            return if have.is_empty() { 0 } else { PREFIX - have.len() };
+        let buffered = self.held();
+        let Some((prefix, payload)) = buffered.split_first_chunk::<PREFIX_LEN>() else {
+            return if buffered.is_empty() { 0 } else { PREFIX_LEN - buffered.len() };
         };
         let len = i32::from_be_bytes(*prefix).max(0) as usize;
-        // The bytes that no length counts are few, and arrive with the others.
-        let len = len + self.uncounted(len, payload).unwrap_or(0);
+        // If the handshake's version has not arrived yet, the frame is incomplete in any case.
+        let len = len + self.uncounted_len(len, payload).unwrap_or(0);
         match payload.get(len..) {
             None => len - payload.len(),
-            Some(behind) => usize::from(self.trace_len(behind).is_none()),
+            Some(trailer) => usize::from(self.trace_len(trailer).is_none()),
         }
     }
 
     /// Returns the length, with its prefix, of the frame that has begun to arrive; 0 if it has no valid length (yet).
-    pub(crate) fn begun_length(&self, rules: &Rules) -> usize {
+    pub(crate) fn partial_frame_len(&self, rules: &Rules) -> usize {
         match self.held().first_chunk() {
-            Some(prefix) if self.begun && u32::from_be_bytes(*prefix) <= rules.max_frame => {
+            Some(prefix) if self.is_protocol_checked && u32::from_be_bytes(*prefix) <= rules.max_frame => {
                 self.held().len() + self.missing()
             }
             _ => 0,
         }
     }
 
-    /// Returns the maximum length of the trace behind a frame.
+    /// Returns the maximum length of the trace context after a frame.
     pub(crate) fn trace_limit(&self) -> usize {
-        if self.traced { TRACE_MAX } else { 0 }
+        if self.has_trace_contexts { MAX_TRACE_BYTES } else { 0 }
     }
 
     /// Allocates `bytes` for the frame that has begun to arrive, so that it is not copied while it grows.
     pub(crate) fn reserve(&mut self, bytes: usize) {
         self.reserved = bytes;
-        self.held.reserve((bytes + SLACK).saturating_sub(self.held().len()));
+        self.held.reserve((bytes + SLACK_BYTES).saturating_sub(self.held().len()));
     }
 
     /// Returns the number of bytes that fit into the reservation.
-    pub(crate) fn room(&self) -> usize {
-        self.reserved.saturating_sub(self.held().len()) + SLACK
+    pub(crate) fn remaining_reservation(&self) -> usize {
+        self.reserved.saturating_sub(self.held().len()) + SLACK_BYTES
     }
 
     pub(crate) fn reserved(&self) -> usize {
@@ -229,21 +230,21 @@ impl Framer {
         self.held.allocated()
     }
 
-    /// Returns the bytes that a frame has beside those of its length; `None` if too few have arrived to tell. Only the first
-    /// one of a connection can have any.
-    fn uncounted(&self, len: usize, payload: &[u8]) -> Option<usize> {
-        if self.greeted || len < size_of::<i32>() {
+    /// Returns the number of bytes of a frame that its length prefix does not cover; `None` if too few have arrived to
+    /// know. Only the handshake can have any.
+    fn uncounted_len(&self, len: usize, payload: &[u8]) -> Option<usize> {
+        if self.is_past_handshake || len < size_of::<i32>() {
             return Some(0);
         }
         payload.first_chunk().map(|version| clickhouse::uncounted(i32::from_be_bytes(*version)))
     }
 
-    /// Returns the number of bytes that belong to the trace behind a frame; `None` if it is not complete.
-    fn trace_len(&self, behind: &[u8]) -> Option<usize> {
-        if !self.traced || !self.greeted {
+    /// Returns the number of bytes that belong to the trace context after a frame; `None` if it is not complete.
+    fn trace_len(&self, trailer: &[u8]) -> Option<usize> {
+        if !self.has_trace_contexts || !self.is_past_handshake {
             return Some(0);
         }
-        let (has_trace, lines) = behind.split_first()?;
+        let (has_trace, lines) = trailer.split_first()?;
         if *has_trace == 0 {
             return Some(1);
         }
@@ -276,19 +277,21 @@ impl Frames<'_> {
         if self.outcome != Outcome::More {
             return None;
         }
-        let (chunk, held) = (self.chunk, std::mem::take(&mut self.framer.held));
-        let cut = self.cut(if chunk.is_empty() { held.bytes() } else { chunk });
+        let chunk = self.chunk;
+        // The buffer is moved out while it is parsed, because parsing updates the framer.
+        let held = std::mem::take(&mut self.framer.held);
+        let extent = self.parse_next(if chunk.is_empty() { held.bytes() } else { chunk });
         self.framer.held = held;
-        let (len, payload_len) = cut?;
+        let Extent { len, payload_len } = extent?;
         let taken = if chunk.is_empty() {
             let taken = self.framer.held.take(len);
-            // No limit counts the traces that a kept frame would keep allocated.
-            if self.framer.traced { taken.unshared() } else { taken }
+            // A shared frame would keep its trace context allocated, which no memory limit accounts for.
+            if self.framer.has_trace_contexts { taken.unshared() } else { taken }
         } else {
             self.chunk = &chunk[len..];
             chunk[..len].into()
         };
-        Some(taken.slice(PREFIX..PREFIX + payload_len?))
+        Some(taken.slice(PREFIX_LEN..PREFIX_LEN + payload_len?))
     }
 
     /// Ends the pass: keeps the bytes that were not handed out, and returns the outcome.
@@ -301,36 +304,39 @@ impl Frames<'_> {
         self.outcome
     }
 
-    /// Returns the length of what `bytes` begin with, and that of its payload if it is a frame; `None` if it is incomplete.
-    fn cut(&mut self, bytes: &[u8]) -> Option<(usize, Option<usize>)> {
-        let Next::Frame(len) = self.next_length(bytes)? else { return Some((PREFIX, None)) };
-        let trace = self.trace_len(bytes.get(PREFIX + len..)?)?;
-        (self.framer.reserved, self.framer.greeted) = (0, true);
-        Some((PREFIX + len + trace, Some(len)))
+    /// Measures the item at the start of `bytes`; `None` if it is incomplete.
+    fn parse_next(&mut self, bytes: &[u8]) -> Option<Extent> {
+        let Prefix::Frame(len) = self.parse_prefix(bytes)? else {
+            return Some(Extent { len: PREFIX_LEN, payload_len: None });
+        };
+        let trace = self.trace_len(bytes.get(PREFIX_LEN + len..)?)?;
+        self.framer.reserved = 0;
+        self.framer.is_past_handshake = true;
+        Some(Extent { len: PREFIX_LEN + len + trace, payload_len: Some(len) })
     }
 
     /// As [`Framer::trace_len`]; a trace without an end is a fault.
-    fn trace_len(&mut self, behind: &[u8]) -> Option<usize> {
-        let len = self.framer.trace_len(behind);
-        if len.is_none() && behind.len() > TRACE_MAX {
+    fn trace_len(&mut self, trailer: &[u8]) -> Option<usize> {
+        let len = self.framer.trace_len(trailer);
+        if len.is_none() && trailer.len() > MAX_TRACE_BYTES {
             self.outcome = Outcome::Fault(Fault::Trace);
         }
         len
     }
 
     /// Parses the word or length at the front; `None` if there are too few bytes.
-    fn next_length(&mut self, bytes: &[u8]) -> Option<Next> {
-        let (prefix, rest) = bytes.split_first_chunk::<PREFIX>()?;
-        if !self.framer.begun {
+    fn parse_prefix(&mut self, bytes: &[u8]) -> Option<Prefix> {
+        let (prefix, rest) = bytes.split_first_chunk::<PREFIX_LEN>()?;
+        if !self.framer.is_protocol_checked {
             let word = self.rules.words.iter().find(|word| word.name == *prefix);
             self.outcome = match word {
                 Some(word) if rest.len() < word.argument_bytes => return None,
                 Some(word) => Outcome::Word(word.name),
                 None if *prefix == TELNET_INTERRUPT => Outcome::Fault(Fault::Interrupt),
-                None => ForeignProtocol::of(*prefix)
+                None => ForeignProtocol::detect(*prefix)
                     .map_or(Outcome::More, |foreign| Outcome::Fault(Fault::Foreign(foreign))),
             };
-            self.framer.begun = true;
+            self.framer.is_protocol_checked = true;
         }
         let len = i32::from_be_bytes(*prefix);
         if self.outcome == Outcome::More {
@@ -341,22 +347,30 @@ impl Frames<'_> {
                 }
                 Ok(len) => {
                     let len = len as usize;
-                    let uncounted = self.framer.uncounted(len, rest)?;
-                    if !self.framer.greeted
+                    let uncounted = self.framer.uncounted_len(len, rest)?;
+                    if !self.framer.is_past_handshake
                         && let Some(version) = rest.first_chunk()
                     {
-                        self.framer.traced = clickhouse::has_traces(i32::from_be_bytes(*version));
+                        self.framer.has_trace_contexts = clickhouse::has_traces(i32::from_be_bytes(*version));
                     }
-                    return Some(Next::Frame(len + uncounted));
+                    return Some(Prefix::Frame(len + uncounted));
                 }
             };
         }
-        Some(Next::End)
+        Some(Prefix::End)
     }
 }
 
+/// Size of the next item of the input.
+struct Extent {
+    /// Bytes to consume, including the prefix and any trace context.
+    len: usize,
+    /// `None` if the item is a four-letter word or an invalid prefix.
+    payload_len: Option<usize>,
+}
+
 /// Meaning of a prefix.
-enum Next {
+enum Prefix {
     /// The length of a payload.
     Frame(usize),
     /// End of the framing; the outcome has the reason.
@@ -454,7 +468,7 @@ mod tests {
             for chunk in bytes.chunks(step) {
                 client.write_all(chunk).unwrap();
                 assert_eq!(framer.receive(server.as_fd(), 40_000).unwrap(), Some(chunk.len()));
-                while !framer.held().is_empty() && (framer.missing() == 0 || !framer.begun) {
+                while !framer.held().is_empty() && (framer.missing() == 0 || !framer.is_protocol_checked) {
                     let mut frames = framer.feed(&rules, &[]);
                     for _ in 0..limit {
                         let Some(frame) = frames.next() else { break };
@@ -539,12 +553,12 @@ mod tests {
     #[test]
     fn clickhouse_bytes_outside_the_frame_length_are_handled() {
         let trace = b"\x01019\n42\nstate\n1\n";
-        for (version, extra, behind) in [(11, 1, &[][..]), (12, 2, &[0]), (12, 2, trace), (0, 0, &[])] {
-            let greeting = [&i32::to_be_bytes(version)[..], &[1; 40]].concat();
-            let mut bytes = [frame(&greeting), vec![2; extra]].concat();
+        for (version, extra, trailer) in [(11, 1, &[][..]), (12, 2, &[0]), (12, 2, trace), (0, 0, &[])] {
+            let handshake = [&i32::to_be_bytes(version)[..], &[1; 40]].concat();
+            let mut bytes = [frame(&handshake), vec![2; extra]].concat();
             let requests = [&b"first"[..], b"", b"third"];
-            requests.iter().for_each(|request| bytes.extend([&frame(request), behind].concat()));
-            let first = [greeting, vec![2; extra]].concat();
+            requests.iter().for_each(|request| bytes.extend([&frame(request), trailer].concat()));
+            let first = [handshake, vec![2; extra]].concat();
             let expected: Vec<&[u8]> = std::iter::once(&first[..]).chain(requests).collect();
             for step in 1..bytes.len() + 1 {
                 let (mut framer, mut got) = (Framer::default(), Vec::new());
@@ -563,9 +577,9 @@ mod tests {
 
     #[test]
     fn kept_frames_do_not_keep_their_trace_contexts() {
-        let greeting = [frame(&[&i32::to_be_bytes(12)[..], &[0; 40]].concat()), vec![0; 2]].concat();
+        let handshake = [frame(&[&i32::to_be_bytes(12)[..], &[0; 40]].concat()), vec![0; 2]].concat();
         let (mut framer, rules) = (Framer::default(), rules());
-        take(&mut framer, &greeting, 9);
+        take(&mut framer, &handshake, 9);
         let bytes = [&frame(b"a")[..], &[1; 30_000], b"\n\n\n\n"].concat();
         let mut frames = framer.feed(&rules, &bytes);
         let frame = frames.next().unwrap();
@@ -574,10 +588,10 @@ mod tests {
 
     #[test]
     fn unterminated_trace_context_is_an_error() {
-        let greeting = [frame(&[&i32::to_be_bytes(12)[..], &[0; 40]].concat()), vec![0; 2]].concat();
+        let handshake = [frame(&[&i32::to_be_bytes(12)[..], &[0; 40]].concat()), vec![0; 2]].concat();
         let mut framer = Framer::default();
-        take(&mut framer, &greeting, 9);
-        assert_eq!(take(&mut framer, &[&frame(b"a")[..], &[1; TRACE_MAX]].concat(), 9).1, Outcome::More);
+        take(&mut framer, &handshake, 9);
+        assert_eq!(take(&mut framer, &[&frame(b"a")[..], &[1; MAX_TRACE_BYTES]].concat(), 9).1, Outcome::More);
         assert_eq!(take(&mut framer, &[1; 9], 9).1, Outcome::Fault(Fault::Trace));
     }
 

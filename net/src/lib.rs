@@ -5,6 +5,24 @@
 //! This crate handles the kernel's sockets, and does not interpret frames. One task reads all connections of an
 //! executor and hands complete frames to a [`Service`]. The executor's iteration writes with [`Sockets::send`], with
 //! one system call for all output of a connection in an iteration.
+//!
+//! # Layers
+//!
+//! A module imports only those before it in this list, which `.ci/layers` checks.
+//!
+//! | Module | Job |
+//! |---|---|
+//! | `nonblocking`, `readiness`, `wake` | system calls: send and receive, epoll, wake-ups |
+//! | `tls` | TLS sessions, without I/O |
+//! | `accept` | listening sockets, connection limits, handover between executors |
+//! | `receive_buffer`, `framer` | buffers a client's input, and splits it into frames |
+//! | `output` | queues the output that a socket has not taken |
+//! | `connection` | the state of one client connection |
+//! | `sockets` | the state of [`Sockets`], and the calls of its owner |
+//! | `transport`, `sending` | methods of [`Sockets`] that receive and send |
+//! | `input`, `backpressure`, `stalls` | methods of [`Sockets`] that bound memory |
+//! | `events` | the event loop of [`Sockets`] |
+//! | `links` | connections between servers |
 
 mod accept;
 #[cfg(test)]
@@ -30,16 +48,15 @@ mod tls;
 mod transport;
 mod wake;
 
-pub use accept::Handover;
-pub use accept::ListenerProtocol;
-pub use accept::{ConnectionLimiter, ConnectionLimits};
-pub use accept::{DEFAULT_BACKLOG, ListenOptions, SocketOptions, listen, listen_on_first, raise_fd_limit};
+pub use accept::{
+    ConnectionLimiter, ConnectionLimits, DEFAULT_BACKLOG, Handover, ListenOptions, ListenerProtocol, SocketOptions,
+    listen, listen_on_first, raise_fd_limit,
+};
 pub use framer::{Fault, ForeignProtocol, Framer, Frames, Outcome, Rules, Word};
 pub use ringkeeper_certificates::{
     BadRevocationList, CrlValidity, HandshakeFailure, OcspRequest, OwnPath, RevocationList, Revocations, Trust,
     certificate_has_address, crypto_provider, verify_hosts,
 };
-pub use sockets::Service;
-pub use sockets::{Listening, MemoryLimits, SocketStats, Sockets, SocketsConfig};
+pub use sockets::{Listening, MemoryLimits, Service, SocketStats, Sockets, SocketsConfig};
 pub use tls::{TlsConfig, TlsEndpoint, begins_tls};
 pub use wake::Signal;

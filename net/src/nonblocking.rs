@@ -8,34 +8,36 @@ use std::os::fd::BorrowedFd;
 
 const SEND_FLAGS: SendFlags = SendFlags::DONTWAIT.union(SendFlags::NOSIGNAL);
 
-/// One `send`: the number of bytes that the kernel took, 0 if it has no room.
+/// Calls `send` once. Returns the number of bytes that the kernel took, which is 0 if its buffer is full.
 pub(crate) fn send(socket: BorrowedFd<'_>, bytes: &[u8]) -> io::Result<usize> {
-    Ok(attempt(|| Ok(rustix::net::send(socket, bytes, SEND_FLAGS)?))?.unwrap_or(0))
+    Ok(retry_interrupted(|| Ok(rustix::net::send(socket, bytes, SEND_FLAGS)?))?.unwrap_or(0))
 }
 
 /// Like [`send`], with one `sendmsg`.
 pub(crate) fn send_vectored(socket: BorrowedFd<'_>, slices: &[IoSlice<'_>]) -> io::Result<usize> {
     let flags = SEND_FLAGS.bits().cast_signed();
-    Ok(attempt(|| SockRef::from(&socket).send_vectored_with_flags(slices, flags))?.unwrap_or(0))
+    Ok(retry_interrupted(|| SockRef::from(&socket).send_vectored_with_flags(slices, flags))?.unwrap_or(0))
 }
 
-/// One `recv`: `None` if there is nothing, 0 at the end of the stream. The buffer's bytes may be uninitialised.
+/// Calls `recv` once. Returns `None` if it would block, and 0 at the end of the stream. The buffer may be
+/// uninitialised.
 pub(crate) fn receive<T>(socket: BorrowedFd<'_>, buffer: &mut [T]) -> io::Result<Option<usize>>
 where
     for<'a> &'a mut [T]: Buffer<u8>,
 {
-    attempt(|| Ok(rustix::net::recv(socket, &mut *buffer, RecvFlags::DONTWAIT)?.1))
+    retry_interrupted(|| Ok(rustix::net::recv(socket, &mut *buffer, RecvFlags::DONTWAIT)?.1))
 }
 
 /// Returns the next byte that the socket has received, without taking it.
 pub(crate) fn peek(socket: BorrowedFd<'_>) -> Option<u8> {
     let mut byte = [0];
-    let received = attempt(|| Ok(rustix::net::recv(socket, &mut byte, RecvFlags::PEEK | RecvFlags::DONTWAIT)?.1));
+    let received =
+        retry_interrupted(|| Ok(rustix::net::recv(socket, &mut byte, RecvFlags::PEEK | RecvFlags::DONTWAIT)?.1));
     matches!(received, Ok(Some(1))).then_some(byte[0])
 }
 
 /// Makes a system call, again if a signal interrupts it. Returns `None` if it would have to wait.
-fn attempt(mut call: impl FnMut() -> io::Result<usize>) -> io::Result<Option<usize>> {
+fn retry_interrupted(mut call: impl FnMut() -> io::Result<usize>) -> io::Result<Option<usize>> {
     loop {
         match call() {
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Ok(None),

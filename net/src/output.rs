@@ -12,23 +12,30 @@ use std::rc::{Rc, Weak};
 /// collected in chunks of this size.
 const CHUNK_BYTES: usize = 64 << 10;
 /// Longest body that is shared. Comparing it takes a few milliseconds.
-const SHARED_MAX: usize = 16 << 20;
+const MAX_SHARED_BYTES: usize = 16 << 20;
 /// Bytes of a frame before its body: the length and the longest form of a reply's header.
 const HEADER_BYTES: usize = 24;
 /// Bytes at each end of a body by which an equal one is looked up. A reply ends with its znode's stat.
 const SAMPLE_BYTES: usize = 128;
-/// Unsent bytes from which on the kernel accepts no more (`TCP_NOTSENT_LOWAT`). Without this limit it would copy
+/// Unsent bytes at which the kernel accepts no more (`TCP_NOTSENT_LOWAT`). Without this limit it would copy
 /// megabytes for each slow client, which count towards a container's memory.
-pub(crate) const KERNEL_UNSENT: usize = 32 << 10;
-/// Memory of a full socket in the kernel, which fills its last segment beyond [`KERNEL_UNSENT`].
-const FULL_SOCKET_BYTES: usize = KERNEL_UNSENT + (64 << 10);
+pub(crate) const MAX_KERNEL_UNSENT_BYTES: usize = 32 << 10;
+/// Memory of a full socket in the kernel, which fills its last segment beyond [`MAX_KERNEL_UNSENT_BYTES`].
+const FULL_SOCKET_BYTES: usize = MAX_KERNEL_UNSENT_BYTES + (64 << 10);
 
 /// Memory of the unsent output of all connections of an executor.
 #[derive(Debug, Default)]
 pub(crate) struct OutputMemory {
     bytes: Cell<usize>,
-    /// Queued bodies: the buffer of each, and where it starts.
-    bodies: RefCell<HashMap<BodyKey, (Weak<Buffer>, usize)>>,
+    /// Long bodies that at least one connection has queued.
+    bodies: RefCell<HashMap<BodyKey, QueuedBody>>,
+}
+
+/// Location of a body that other connections may share.
+#[derive(Debug)]
+struct QueuedBody {
+    buffer: Weak<Buffer>,
+    start: usize,
 }
 
 /// The length of a body, and a checksum of its ends.
@@ -46,13 +53,13 @@ impl OutputMemory {
 
     /// Removes the keys of bodies that all connections have sent.
     pub(crate) fn sweep(&self) {
-        self.bodies.borrow_mut().retain(|_, (buffer, _)| buffer.strong_count() > 0);
+        self.bodies.borrow_mut().retain(|_, body| body.buffer.strong_count() > 0);
     }
 
     /// Returns a queued body that equals this one.
     fn find(&self, body: &[u8]) -> Option<Chunk> {
         let bodies = self.bodies.borrow();
-        let (buffer, start) = bodies.get(&key_of(body))?;
+        let QueuedBody { buffer, start } = bodies.get(&key_of(body))?;
         Some(Chunk { buffer: buffer.upgrade()?, range: *start..start + body.len() }).filter(|it| it.bytes() == body)
     }
 }
@@ -127,9 +134,10 @@ pub(crate) struct Unsent {
     /// TLS only: bytes that follow `ready`. They are encrypted when the socket has room for them.
     pub(crate) unencrypted: Chunks,
     /// Bytes that the socket had taken, and those that the kernel still held, at the last check of progress.
-    checked: (usize, usize),
+    last_sample: (usize, usize),
     /// Checks in a row at which the peer had received nothing.
     idle_checks: u32,
+    /// Accounts for the kernel's send buffer, which is assumed to be full while output is queued here.
     _full_socket: Charge,
 }
 
@@ -138,7 +146,7 @@ impl Unsent {
         Unsent {
             ready: Chunks::new(memory),
             unencrypted: Chunks::new(memory),
-            checked: (0, 0),
+            last_sample: (0, 0),
             idle_checks: 0,
             _full_socket: Charge::new(memory, FULL_SOCKET_BYTES),
         }
@@ -148,11 +156,12 @@ impl Unsent {
         self.ready.len + self.unencrypted.len
     }
 
-    /// Returns the number of checks in a row at which the peer had received nothing. `in_kernel`: the bytes that it has
-    /// not acknowledged. Without any, the peer is waiting for this server.
+    /// Records a sample, and returns the number of consecutive checks at which the peer had received nothing.
+    /// `in_kernel` is the number of bytes that it has not acknowledged. If that is 0, the peer is waiting for this
+    /// server, and is not idle.
     pub(crate) fn check_progress(&mut self, in_kernel: usize) -> u32 {
         let now = (self.ready.consumed, in_kernel);
-        let is_idle = std::mem::replace(&mut self.checked, now) == now && in_kernel > 0;
+        let is_idle = std::mem::replace(&mut self.last_sample, now) == now && in_kernel > 0;
         self.idle_checks = if is_idle { self.idle_checks + 1 } else { 0 };
         self.idle_checks
     }
@@ -183,30 +192,33 @@ impl Chunks {
     /// Appends `frames[from..]`, sharing the long bodies that are queued already. May take the buffer itself.
     pub(crate) fn append_frames(&mut self, frames: &mut Vec<u8>, mut from: usize) {
         if frames.len() - from < CHUNK_BYTES {
-            return self.copy(&frames[from..]);
+            return self.append_copy(&frames[from..]);
         }
-        let (bodies, unsent) = (long_bodies(frames), from);
-        for body in bodies.iter().filter(|body| body.end > unsent) {
+        let bodies = long_bodies(frames);
+        let first_unsent = from;
+        for body in bodies.iter().filter(|body| body.end > first_unsent) {
             let Some(mut shared) = self.memory.find(&frames[body.clone()]) else { continue };
-            self.copy(&frames[from.min(body.start)..body.start]);
+            self.append_copy(&frames[from.min(body.start)..body.start]);
             shared.range.start += from.saturating_sub(body.start);
             self.push(shared);
             from = body.end;
         }
-        if from > unsent {
-            return self.copy(&frames[from..]);
+        if from > first_unsent {
+            return self.append_copy(&frames[from..]);
         }
+        // Nothing could be shared, so the buffer itself is queued, and its bodies are offered to other connections.
         frames.shrink_to_fit();
         let chunk = Chunk::new(&self.memory, std::mem::take(frames), from);
         let entry = |body: Range<usize>| {
-            (key_of(&chunk.buffer.bytes[body.clone()]), (Rc::downgrade(&chunk.buffer), body.start))
+            let queued = QueuedBody { buffer: Rc::downgrade(&chunk.buffer), start: body.start };
+            (key_of(&chunk.buffer.bytes[body]), queued)
         };
         self.memory.bodies.borrow_mut().extend(bodies.into_iter().map(entry));
         self.push(chunk);
     }
 
     /// Appends a copy of the bytes.
-    pub(crate) fn copy(&mut self, bytes: &[u8]) {
+    pub(crate) fn append_copy(&mut self, bytes: &[u8]) {
         if bytes.is_empty() || self.chunks.back_mut().is_some_and(|last| last.try_extend(bytes)) {
             self.len += bytes.len();
         } else {
@@ -227,7 +239,8 @@ impl Chunks {
 
     /// Removes `count` of the bytes that [`Chunks::front`] has returned.
     pub(crate) fn consume(&mut self, count: usize) {
-        (self.len, self.consumed) = (self.len - count, self.consumed.wrapping_add(count));
+        self.len -= count;
+        self.consumed = self.consumed.wrapping_add(count);
         self.chunks.pop_front_if(|first| {
             first.range.start += count;
             first.range.is_empty()
@@ -235,12 +248,16 @@ impl Chunks {
     }
 }
 
-/// Returns the bodies in an output that may be shared. The response to a four-letter word is text, and counts as one frame.
+/// Returns the bodies in an output that may be shared. The response to a four-letter word is text, and counts as one
+/// frame.
 fn long_bodies(output: &[u8]) -> Vec<Range<usize>> {
     let (mut bodies, mut start) = (Vec::new(), 0);
     while let Some(prefix) = output[start..].first_chunk::<4>() {
         let end = output.len().min(start + prefix.len() + u32::from_be_bytes(*prefix) as usize);
-        bodies.extend(Some(start + HEADER_BYTES..end).filter(|body| (CHUNK_BYTES..=SHARED_MAX).contains(&body.len())));
+        let body = start + HEADER_BYTES..end;
+        if (CHUNK_BYTES..=MAX_SHARED_BYTES).contains(&body.len()) {
+            bodies.push(body);
+        }
         start = end;
     }
     bodies
@@ -317,7 +334,7 @@ mod tests {
     #[test]
     fn any_byte_that_reaches_the_peer_is_progress() {
         let mut unsent = Unsent::new(&Rc::default());
-        unsent.ready.copy(b"reply");
+        unsent.ready.append_copy(b"reply");
         assert_eq!([9, 9, 9, 8, 8].map(|in_kernel| unsent.check_progress(in_kernel)), [0, 1, 2, 0, 1]);
         unsent.ready.consume(1);
         assert_eq!([8, 8, 0, 0].map(|in_kernel| unsent.check_progress(in_kernel)), [0, 1, 0, 0]);

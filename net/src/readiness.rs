@@ -13,14 +13,15 @@ use std::os::fd::BorrowedFd;
 use std::time::Duration;
 
 /// Maximum number of events per `epoll_wait`; the set stays ready while there are more.
-const EVENTS: usize = 256;
+const MAX_EVENTS: usize = 256;
 /// Lowest token of the level-triggered descriptors: listeners, wakers and timers. They stay ready until they are
 /// handled, but the runtime's wait ends only when something new arrives.
 const FIRST_LEVEL_TRIGGERED: u64 = u64::MAX - 16;
 /// Pause if waiting for the set fails, because the process is out of file descriptors.
-pub(crate) const RETRY_PAUSE: Duration = Duration::from_millis(1);
+pub(crate) const RETRY_DELAY: Duration = Duration::from_millis(1);
 
-const CONNECTION: EventFlags = EventFlags::IN.union(EventFlags::OUT).union(EventFlags::RDHUP).union(EventFlags::ET);
+const CONNECTION_FLAGS: EventFlags =
+    EventFlags::IN.union(EventFlags::OUT).union(EventFlags::RDHUP).union(EventFlags::ET);
 
 /// Readiness of one socket.
 #[derive(Clone, Copy, Debug)]
@@ -49,7 +50,7 @@ impl Readiness {
 
     /// Adds a connection to the set, edge-triggered. Closing its descriptor removes it.
     pub(crate) fn add_connection(&self, fd: BorrowedFd<'_>, token: u64) -> io::Result<()> {
-        Ok(epoll::add(&self.epoll, fd, EventData::new_u64(token), CONNECTION)?)
+        Ok(epoll::add(&self.epoll, fd, EventData::new_u64(token), CONNECTION_FLAGS)?)
     }
 
     /// Adds a listening socket to the set, level-triggered: events are reported as long as connections wait to be
@@ -63,16 +64,16 @@ impl Readiness {
         Ok(epoll::delete(&self.epoll, fd)?)
     }
 
-    /// Has the connection's present readiness reported as a new event.
+    /// Makes epoll report the connection's current readiness as a new event.
     pub(crate) fn rearm(&self, fd: BorrowedFd<'_>, token: u64) -> io::Result<()> {
-        Ok(epoll::modify(&self.epoll, fd, EventData::new_u64(token), CONNECTION)?)
+        Ok(epoll::modify(&self.epoll, fd, EventData::new_u64(token), CONNECTION_FLAGS)?)
     }
 
-    /// Calls `each` with every pending event, without waiting.
-    pub(crate) fn take(&self, mut each: impl FnMut(Event)) -> io::Result<()> {
-        let mut buffer = [MaybeUninit::<epoll::Event>::uninit(); EVENTS];
+    /// Calls `handle` with every pending event, without waiting.
+    pub(crate) fn take(&self, mut handle: impl FnMut(Event)) -> io::Result<()> {
+        let mut buffer = [MaybeUninit::<epoll::Event>::uninit(); MAX_EVENTS];
         let (events, _) = epoll::wait(&self.epoll, &mut buffer, Some(&Timespec { tv_sec: 0, tv_nsec: 0 }))?;
-        self.more.set(events.len() == EVENTS);
+        self.more.set(events.len() == MAX_EVENTS);
         for &epoll::Event { flags, data } in &*events {
             let token = data.u64();
             if token >= FIRST_LEVEL_TRIGGERED {
@@ -80,7 +81,7 @@ impl Readiness {
             }
             let ended = flags.intersects(EventFlags::RDHUP | EventFlags::HUP | EventFlags::ERR);
             let readable = ended || flags.contains(EventFlags::IN);
-            each(Event { token, readable, writable: flags.contains(EventFlags::OUT), ended });
+            handle(Event { token, readable, writable: flags.contains(EventFlags::OUT), ended });
         }
         Ok(())
     }
@@ -95,7 +96,7 @@ impl Readiness {
         if self.has_more() {
             ringkeeper_runtime::yield_now().await;
         } else if self.epoll.wait().await.is_err() {
-            ringkeeper_runtime::sleep(RETRY_PAUSE).await;
+            ringkeeper_runtime::sleep(RETRY_DELAY).await;
         }
     }
 }

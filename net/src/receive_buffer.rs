@@ -1,5 +1,6 @@
 //! Input of one connection that has not been handed out. The buffer is filled until it has a whole request. Then it is
-//! shared with the requests that are cut from it, so none of them is copied while it waits for its turn or its commit.
+//! shared with the requests that are cut from it, so none of them is copied while it waits to be processed or
+//! committed.
 
 use ringkeeper_protocol::frame::FrameBuf;
 use ringkeeper_protocol::shared_bytes::{Shareable, SharedBytes};
@@ -38,15 +39,15 @@ impl ReceiveBuffer {
         }
     }
 
-    /// Makes room for so many more bytes. The rest of a shared buffer is copied.
-    pub(crate) fn reserve(&mut self, more: usize) -> &mut FrameBuf {
+    /// Reserves capacity for `additional` bytes. The unread part of a shared buffer is first copied into a new one.
+    pub(crate) fn reserve(&mut self, additional: usize) -> &mut FrameBuf {
         if let ReceiveBuffer::Shared { .. } = self {
-            let mut own = FrameBuf::with_capacity(self.bytes().len() + more);
-            own.extend_from_slice(self.bytes());
-            *self = ReceiveBuffer::Filling(own);
+            let mut copy = FrameBuf::with_capacity(self.bytes().len() + additional);
+            copy.extend_from_slice(self.bytes());
+            *self = ReceiveBuffer::Filling(copy);
         }
         let ReceiveBuffer::Filling(buffer) = self else { unreachable!("it was just replaced") };
-        buffer.reserve_exact(more);
+        buffer.reserve_exact(additional);
         buffer
     }
 
@@ -58,7 +59,7 @@ impl ReceiveBuffer {
         let spare: &mut [MaybeUninit<u8>] =
             unsafe { std::slice::from_raw_parts_mut(buffer.as_mut_ptr().add(len).cast(), wanted) };
         let received = crate::nonblocking::receive(socket, spare)?;
-        // SAFETY: the kernel has filled so many bytes of the slice.
+        // SAFETY: the kernel has initialised the first `received` bytes of the slice.
         unsafe { buffer.set_len(len + received.unwrap_or(0).min(wanted)) };
         Ok(received)
     }
@@ -74,7 +75,8 @@ impl ReceiveBuffer {
         Shareable::from(&*buffer).slice(*start - len..*start)
     }
 
-    /// Frees memory that holds no input. A large rest of a shared buffer stays where it is.
+    /// Frees memory that holds no input. A shared buffer is kept while more than an eighth of it is unread, to avoid
+    /// the copy.
     pub(crate) fn shrink(&mut self) {
         if matches!(self, ReceiveBuffer::Filling(_)) || self.bytes().len() <= self.allocated() / 8 {
             self.reserve(0).shrink_to_fit();

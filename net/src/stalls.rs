@@ -1,5 +1,5 @@
-//! Closes connections whose peers have made no progress for seconds, while they hold memory that is needed. A peer that is
-//! only slow is never closed here.
+//! Closes connections whose peers have made no progress for seconds, while they hold memory that is needed. A peer that
+//! is only slow is never closed here.
 
 use crate::connection::{Connection, Phase};
 use crate::sockets::Sockets;
@@ -7,13 +7,13 @@ use ringkeeper_protocol::ids::ConnId;
 use std::time::{Duration, Instant};
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// Checks in a row without progress after which a peer has stalled. They are counted, not timed, so that a pause of this
-/// server is not held against its clients.
-const IDLE_CHECKS: u32 = 5;
+/// Checks in a row without progress after which a peer has stalled. They are counted, not timed, so that a pause of
+/// this server is not held against its clients.
+const MAX_IDLE_CHECKS: u32 = 5;
 
 impl Sockets {
-    /// Closes stalled connections; call it at every tick. `is_congested`: responses are waiting for the memory that unsent
-    /// output occupies. `is_closing`: the service will close this connection when the peer has read its output.
+    /// Closes stalled connections; call it at every tick. `is_congested`: responses are waiting for the memory that
+    /// unsent output occupies. `is_closing`: the service will close this connection when the peer has read its output.
     pub fn close_stalled(&self, now: Instant, is_congested: bool, is_closing: impl Fn(ConnId) -> bool) {
         if now.saturating_duration_since(self.stalls_checked.get()) < CHECK_INTERVAL {
             return;
@@ -21,17 +21,20 @@ impl Sockets {
         self.stalls_checked.set(now);
         self.output.sweep();
         for conn in self.table.borrow().iter().filter(|conn| conn.phase() != Phase::Dead) {
-            let cause = if conn.check_output_progress() >= IDLE_CHECKS {
-                self.cause_against_unread_output(conn, is_congested, is_closing(conn.id))
+            // Both checks record a sample, so neither may be skipped.
+            let is_output_stalled = conn.check_output_progress() >= MAX_IDLE_CHECKS;
+            let is_input_stalled = self.check_input_progress(conn) >= MAX_IDLE_CHECKS;
+            let cause = if is_output_stalled
+                && let Some(reason) = self.reason_to_close_stalled_reader(conn, is_congested, is_closing(conn.id))
+            {
+                reason
+            } else if is_input_stalled {
+                "client stalled in the middle of a request while others wait for memory (memory.limit.bytes)"
             } else {
-                None
+                continue;
             };
-            let cause = cause.or((self.check_input_progress(conn) >= IDLE_CHECKS).then_some(
-                "client stalled in the middle of a request while others wait for memory (memory.limit.bytes)",
-            ));
-            let Some(cause) = cause else { continue };
             tracing::warn!(peer = %conn.peer, unsent = conn.unsent(), "{cause}: closing");
-            self.count(|stats| stats.too_slow += 1);
+            self.update_stats(|stats| stats.too_slow += 1);
             conn.reset_on_close();
             conn.drop_unsent();
             self.kill(conn);
@@ -39,7 +42,7 @@ impl Sockets {
     }
 
     /// Returns the reason to close a connection whose peer has stopped reading; `None` if it does no harm.
-    fn cause_against_unread_output(
+    fn reason_to_close_stalled_reader(
         &self,
         conn: &Connection,
         is_congested: bool,

@@ -1,8 +1,8 @@
 //! TLS without I/O: encrypted bytes of the socket in, plain bytes out, and the reverse. Connections of clients and of
 //! other servers use the same sessions.
 //!
-//! All executors share the terms of new connections, which may be replaced at run time: new connections get the new
-//! certificate, existing ones keep what they have negotiated.
+//! All executors share the configuration of new connections, which may be replaced at run time: new connections get the
+//! new certificate, existing ones keep what they have negotiated.
 
 use ringkeeper_certificates::{rejection_advice, verify_server_names};
 use rustls::pki_types::{CertificateDer, ServerName};
@@ -16,24 +16,24 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use thiserror::Error;
 
-/// Room that plain output needs beyond the length of the received bytes: these may complete a record whose first part
-/// was held.
+/// Extra capacity that a plaintext buffer needs beyond the length of the received bytes, which may complete a record
+/// whose first part is buffered.
 pub(crate) const RECORD_BYTES: usize = 18 << 10;
 /// Content type of the record with which TLS begins. As the first byte of a length it would announce 369 MB or more,
 /// and no four-letter word begins with it.
-const HANDSHAKE: u8 = 0x16;
+const HANDSHAKE_CONTENT_TYPE: u8 = 0x16;
 /// Bytes that are encrypted at a time, so that a long reply needs no second buffer of its length.
-const SEAL_BYTES: usize = 64 << 10;
+const ENCRYPT_CHUNK_BYTES: usize = 64 << 10;
 
 /// Maximum number of handshake steps per pass over the events.
 const STEPS_PER_PASS: u32 = 4;
 
 /// Returns true if a connection that begins with this byte speaks TLS.
 pub fn begins_tls(first: u8) -> bool {
-    first == HANDSHAKE
+    first == HANDSHAKE_CONTENT_TYPE
 }
 
-/// Terms of new TLS connections.
+/// Configuration of new TLS connections.
 #[derive(Clone, Debug)]
 pub struct TlsConfig {
     /// Settings of accepted connections: certificate, key, trust, protocols, cipher suites.
@@ -42,7 +42,7 @@ pub struct TlsConfig {
     pub connect: Option<Arc<rustls::ClientConfig>>,
     /// A handshake that takes longer is ended.
     pub handshake_timeout: Duration,
-    /// Maximum number of handshakes under way; further connections are closed. 0 means no limit.
+    /// Maximum number of handshakes in progress; further connections are closed. 0 means no limit.
     pub max_handshakes: u32,
     /// The certificate of an accepted connection, if it has one, must name the other side: a client by the address that
     /// it connects from, a server by the host at which it is known.
@@ -51,13 +51,13 @@ pub struct TlsConfig {
     pub verify_connected: bool,
 }
 
-/// Makes TLS connections. Clones share everything.
+/// Creates TLS sessions. Clones share the configuration and the count of handshakes.
 #[derive(Clone)]
 pub struct TlsEndpoint(Arc<Shared>);
 
 struct Shared {
-    terms: Mutex<TlsConfig>,
-    under_way: AtomicU32,
+    config: Mutex<TlsConfig>,
+    in_progress: AtomicU32,
 }
 
 impl fmt::Debug for TlsEndpoint {
@@ -67,98 +67,97 @@ impl fmt::Debug for TlsEndpoint {
 }
 
 impl TlsEndpoint {
-    /// Creates an endpoint with these terms.
-    pub fn new(terms: TlsConfig) -> TlsEndpoint {
-        TlsEndpoint(Arc::new(Shared { terms: Mutex::new(terms), under_way: AtomicU32::new(0) }))
+    pub fn new(config: TlsConfig) -> TlsEndpoint {
+        TlsEndpoint(Arc::new(Shared { config: Mutex::new(config), in_progress: AtomicU32::new(0) }))
     }
 
-    /// Replaces the terms of connections that are made from now on.
-    pub fn replace(&self, terms: TlsConfig) {
-        *self.0.terms.lock().unwrap_or_else(PoisonError::into_inner) = terms;
+    /// Replaces the configuration of connections that are made from now on.
+    pub fn replace(&self, config: TlsConfig) {
+        *self.0.config.lock().unwrap_or_else(PoisonError::into_inner) = config;
     }
 
-    /// Returns the number of handshakes under way, over all executors.
+    /// Returns the number of handshakes in progress, over all executors.
     pub fn handshakes_in_progress(&self) -> u32 {
-        self.0.under_way.load(Ordering::Relaxed)
+        self.0.in_progress.load(Ordering::Relaxed)
     }
 
     /// Returns the time limit of a handshake.
     pub(crate) fn handshake_timeout(&self) -> Duration {
-        self.0.terms.lock().unwrap_or_else(PoisonError::into_inner).handshake_timeout
+        self.0.config.lock().unwrap_or_else(PoisonError::into_inner).handshake_timeout
     }
 
-    fn terms(&self) -> TlsConfig {
-        self.0.terms.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    fn config(&self) -> TlsConfig {
+        self.0.config.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Returns the settings and the time limit of handshakes for a thread that accepts connections by itself. Its
-    /// handshakes do not count as under way.
+    /// Returns the rustls configuration and the handshake timeout, for a thread that accepts connections by itself. Its
+    /// handshakes do not count towards the limit.
     pub fn server_config(&self) -> (Arc<rustls::ServerConfig>, Duration) {
-        let terms = self.terms();
-        (terms.accept, terms.handshake_timeout)
+        let config = self.config();
+        (config.accept, config.handshake_timeout)
     }
 
-    /// Returns the settings for a thread that connects to servers by itself, and whether it must check that a server's certificate is
-    /// for its host; `None` if there are no terms for that.
+    /// Returns the rustls configuration for a thread that connects by itself, and whether it must verify the server's
+    /// host name; `None` if the endpoint only accepts connections.
     pub fn client_config(&self) -> Option<(Arc<rustls::ClientConfig>, bool)> {
-        let terms = self.terms();
-        Some((terms.connect?, terms.verify_connected))
+        let config = self.config();
+        Some((config.connect?, config.verify_connected))
     }
 
     /// Begins the server's side of a new connection.
     pub(crate) fn accept(&self) -> Result<Session, TlsError> {
-        let terms = self.terms();
-        let place = HandshakePermit::begin(&self.0);
-        // Counted first: two executors must not both take the last place.
-        if terms.max_handshakes != 0 && self.handshakes_in_progress() > terms.max_handshakes {
-            return Err(TlsError::TooMany(terms.max_handshakes));
+        let config = self.config();
+        let permit = HandshakePermit::acquire(&self.0);
+        // The permit is taken before the check, so that two executors cannot both get the last one.
+        if config.max_handshakes != 0 && self.handshakes_in_progress() > config.max_handshakes {
+            return Err(TlsError::TooManyHandshakes(config.max_handshakes));
         }
-        let conn = ServerConnection::new(Arc::clone(&terms.accept))?.into();
-        Ok(Session::new(conn, place, terms))
+        let conn = ServerConnection::new(Arc::clone(&config.accept))?.into();
+        Ok(Session::new(conn, permit, config))
     }
 
     /// Begins the client's side of a new connection to the server of this name.
     ///
     /// # Panics
-    /// If there are no terms for that.
+    /// If [`TlsConfig::connect`] is `None`.
     pub(crate) fn connect(&self, name: ServerName<'static>) -> Result<Session, TlsError> {
-        let terms = self.terms();
-        let config = terms.connect.clone().expect("whoever connects was given terms for it");
-        let conn = ClientConnection::new(config, name)?.into();
-        Ok(Session::new(conn, HandshakePermit::begin(&self.0), terms))
+        let config = self.config();
+        let client_config = config.connect.clone().expect("peer TLS has a client config");
+        let conn = ClientConnection::new(client_config, name)?.into();
+        Ok(Session::new(conn, HandshakePermit::acquire(&self.0), config))
     }
 }
 
-/// A place among the handshakes under way, given back when it is dropped.
+/// Counts as one handshake in progress until it is dropped.
 struct HandshakePermit(Arc<Shared>);
 
 impl HandshakePermit {
-    fn begin(shared: &Arc<Shared>) -> HandshakePermit {
-        shared.under_way.fetch_add(1, Ordering::Relaxed);
+    fn acquire(shared: &Arc<Shared>) -> HandshakePermit {
+        shared.in_progress.fetch_add(1, Ordering::Relaxed);
         HandshakePermit(Arc::clone(shared))
     }
 }
 
 impl Drop for HandshakePermit {
     fn drop(&mut self) {
-        self.0.under_way.fetch_sub(1, Ordering::Relaxed);
+        self.0.in_progress.fetch_sub(1, Ordering::Relaxed);
     }
 }
 
-/// Reason why a connection gets no TLS.
+/// Reason why a TLS connection is rejected or fails.
 #[derive(Debug, Error)]
 pub(crate) enum TlsError {
-    /// Too many handshakes are under way.
+    /// Too many handshakes are in progress.
     #[error("{0} handshakes are already in progress (netty.server.outstandingHandshake.limit)")]
-    TooMany(u32),
-    /// The certificate that the client has shown is for other addresses.
+    TooManyHandshakes(u32),
+    /// The client's certificate is not for its IP address.
     #[error("the client's certificate does not match its source address (ssl.clientHostnameVerification)")]
-    Address,
+    AddressMismatch,
     #[error("{}", explain(.0))]
     Tls(#[from] rustls::Error),
 }
 
-/// Returns the text of an error, with advice if TLS does not say enough to an operator.
+/// Returns the text of an error, with a hint for the operator if the cause is a common misconfiguration.
 fn explain(error: &rustls::Error) -> String {
     use rustls::{AlertDescription, Error, InvalidMessage};
     let hint = match error {
@@ -188,7 +187,7 @@ fn explain(error: &rustls::Error) -> String {
 pub(crate) struct Session {
     conn: Connection,
     handshake: Option<HandshakePermit>,
-    terms: TlsConfig,
+    config: TlsConfig,
 }
 
 impl fmt::Debug for Session {
@@ -199,7 +198,7 @@ impl fmt::Debug for Session {
 
 /// Result of decrypting received bytes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct Opened {
+pub(crate) struct Plaintext {
     /// Number of plain bytes.
     pub(crate) bytes: usize,
     /// The other side will send no more.
@@ -224,10 +223,10 @@ impl HandshakeOutcome {
 }
 
 impl Session {
-    fn new(mut conn: Connection, place: HandshakePermit, terms: TlsConfig) -> Session {
+    fn new(mut conn: Connection, permit: HandshakePermit, config: TlsConfig) -> Session {
         // Unsent output is counted and limited where it waits for the socket.
         conn.set_buffer_limit(None);
-        Session { conn, handshake: Some(place), terms }
+        Session { conn, handshake: Some(permit), config }
     }
 
     /// Decrypts `wire`, the bytes received from the socket, into `plain`, which must have room for [`RECORD_BYTES`]
@@ -235,26 +234,26 @@ impl Session {
     ///
     /// # Errors
     /// [`TlsError`]: the connection must end.
-    pub(crate) fn open(&mut self, mut wire: &[u8], plain: &mut [u8]) -> Result<Opened, TlsError> {
-        assert!(plain.len() >= wire.len() + RECORD_BYTES, "there is room for what may come out");
-        let mut opened = Opened { bytes: 0, ended: false };
-        while !wire.is_empty() && !opened.ended {
+    pub(crate) fn open(&mut self, mut wire: &[u8], plain: &mut [u8]) -> Result<Plaintext, TlsError> {
+        assert!(plain.len() >= wire.len() + RECORD_BYTES, "the buffer can hold all decrypted bytes");
+        let mut plaintext = Plaintext { bytes: 0, ended: false };
+        while !wire.is_empty() && !plaintext.ended {
             // Reading from memory does not fail; the next line reports a record that is too long.
             let taken = self.conn.read_tls(&mut wire).unwrap_or(0);
             let state = self.conn.process_new_packets()?;
             let readable = state.plaintext_bytes_to_read();
-            opened.ended = state.peer_has_closed() || (taken == 0 && readable == 0);
-            let into = &mut plain[opened.bytes..opened.bytes + readable];
-            self.conn.reader().read_exact(into).expect("so many bytes are there to be read");
-            opened.bytes += readable;
+            plaintext.ended = state.peer_has_closed() || (taken == 0 && readable == 0);
+            let into = &mut plain[plaintext.bytes..plaintext.bytes + readable];
+            self.conn.reader().read_exact(into).expect("rustls has reported these bytes as readable");
+            plaintext.bytes += readable;
         }
-        Ok(opened)
+        Ok(plaintext)
     }
 
     /// Encrypts `plain`, and appends it to `wire`.
-    pub(crate) fn seal(&mut self, plain: &[u8], wire: &mut Vec<u8>) {
-        for part in plain.chunks(SEAL_BYTES) {
-            self.conn.writer().write_all(part).expect("a session without a limit takes everything");
+    pub(crate) fn encrypt(&mut self, plain: &[u8], wire: &mut Vec<u8>) {
+        for part in plain.chunks(ENCRYPT_CHUNK_BYTES) {
+            self.conn.writer().write_all(part).expect("the session has no buffer limit");
             self.take_output(wire);
         }
     }
@@ -263,7 +262,7 @@ impl Session {
     pub(crate) fn seal_slices(&mut self, plain: &[IoSlice<'_>]) {
         let len: usize = plain.iter().map(|slice| slice.len()).sum();
         let taken = self.conn.writer().write_vectored(plain);
-        assert_eq!(taken.ok(), Some(len), "a session without a limit takes everything");
+        assert_eq!(taken.ok(), Some(len), "the session has no buffer limit");
     }
 
     /// Returns true if there is encrypted output to send.
@@ -281,12 +280,12 @@ impl Session {
     pub(crate) fn take_output(&mut self, wire: &mut Vec<u8>) {
         while self.conn.wants_write() {
             let written: io::Result<usize> = self.conn.write_tls(wire);
-            written.expect("memory takes everything");
+            written.expect("writing to a Vec cannot fail");
         }
     }
 
     /// Appends the notice that no more output follows (`close_notify`) to `wire`.
-    pub(crate) fn say_goodbye(&mut self, wire: &mut Vec<u8>) {
+    pub(crate) fn send_close_notify(&mut self, wire: &mut Vec<u8>) {
         self.conn.send_close_notify();
         self.take_output(wire);
     }
@@ -298,7 +297,7 @@ impl Session {
 
     /// Returns the time limit of the handshake.
     pub(crate) fn handshake_timeout(&self) -> Duration {
-        self.terms.handshake_timeout
+        self.config.handshake_timeout
     }
 
     /// Returns the outcome of the handshake at the first call after it has completed, and releases its permit.
@@ -313,17 +312,17 @@ impl Session {
         })
     }
 
-    /// Checks that the other side's certificate is for one of these names, if the terms ask for that.
+    /// Checks that the other side's certificate is for one of these names, if host name verification is on.
     ///
     /// # Errors
     /// The names in the certificate, as text for the operator.
     pub(crate) fn verify_names(&self, names: &[ServerName<'_>]) -> Result<(), String> {
-        let must_be = match self.conn {
-            Connection::Client(_) => self.terms.verify_connected,
-            Connection::Server(_) => self.terms.verify_accepted,
+        let must_verify = match self.conn {
+            Connection::Client(_) => self.config.verify_connected,
+            Connection::Server(_) => self.config.verify_accepted,
         };
         match self.certificate() {
-            Some(certificate) if must_be => verify_server_names(certificate, names),
+            Some(certificate) if must_verify => verify_server_names(certificate, names),
             _ => Ok(()),
         }
     }
@@ -384,7 +383,7 @@ mod tests {
             Arc::new(roots)
         }
 
-        fn terms(&self) -> TlsConfig {
+        fn config(&self) -> TlsConfig {
             let provider = Arc::new(rustls::crypto::ring::default_provider());
             let verifier = WebPkiClientVerifier::builder_with_provider(self.roots(), Arc::clone(&provider));
             let (chain, key) = self.identity("localhost");
@@ -418,7 +417,7 @@ mod tests {
     }
 
     /// Returns the client's pending output.
-    fn said(client: &mut ClientConnection) -> Vec<u8> {
+    fn drain_output(client: &mut ClientConnection) -> Vec<u8> {
         let mut wire = Vec::new();
         while client.wants_write() {
             client.write_tls(&mut wire).unwrap();
@@ -429,16 +428,16 @@ mod tests {
     /// Passes the client's bytes to the server in pieces of `step`, and the answers back. Returns the bytes that the
     /// server has received.
     fn exchange(server: &mut Session, client: &mut ClientConnection, step: usize) -> Result<Vec<u8>, TlsError> {
-        let (mut heard, mut plain) = (Vec::new(), vec![0; step + RECORD_BYTES]);
+        let (mut received, mut plain) = (Vec::new(), vec![0; step + RECORD_BYTES]);
         loop {
-            let wire = said(client);
+            let wire = drain_output(client);
             if wire.is_empty() {
-                return Ok(heard);
+                return Ok(received);
             }
             let mut back = Vec::new();
-            for piece in wire.chunks(step) {
-                let opened = server.open(piece, &mut plain)?;
-                heard.extend_from_slice(&plain[..opened.bytes]);
+            for chunk in wire.chunks(step) {
+                let plaintext = server.open(chunk, &mut plain)?;
+                received.extend_from_slice(&plain[..plaintext.bytes]);
                 server.take_output(&mut back);
             }
             let mut back = &back[..];
@@ -449,25 +448,28 @@ mod tests {
         }
     }
 
-    const HERE: IpAddr = IpAddr::V4(std::net::Ipv4Addr::LOCALHOST);
+    const LOCALHOST: IpAddr = IpAddr::V4(std::net::Ipv4Addr::LOCALHOST);
 
     #[test]
     fn data_passes_at_any_chunk_size() {
         let pki = Pki::new();
-        let acceptor = TlsEndpoint::new(pki.terms());
+        let acceptor = TlsEndpoint::new(pki.config());
         for step in [1, 7, 1000, 100_000] {
             let (mut server, mut client) = (acceptor.accept().unwrap(), pki.client("somebody"));
-            assert!(server.take_completion(HERE).is_none());
+            assert!(server.take_completion(LOCALHOST).is_none());
             assert_eq!(exchange(&mut server, &mut client, step).unwrap(), b"");
-            let certificate = server.take_completion(HERE).unwrap().into_certificate();
-            assert!(certificate.is_some() && server.take_completion(HERE).is_none(), "told once");
+            let certificate = server.take_completion(LOCALHOST).unwrap().into_certificate();
+            assert!(
+                certificate.is_some() && server.take_completion(LOCALHOST).is_none(),
+                "the outcome is returned once"
+            );
 
             let sent: Vec<u8> = (0..40_000u32).map(|n| n as u8).collect();
             client.writer().write_all(&sent).unwrap();
             assert_eq!(exchange(&mut server, &mut client, step).unwrap(), sent, "pieces of {step}");
 
             let (mut wire, mut got) = (Vec::new(), Vec::new());
-            server.seal(&vec![7; 1 << 20], &mut wire);
+            server.encrypt(&vec![7; 1 << 20], &mut wire);
             let mut wire = &wire[..];
             while !wire.is_empty() {
                 client.read_tls(&mut wire).unwrap();
@@ -483,24 +485,24 @@ mod tests {
     #[test]
     fn close_notify_is_reported_after_the_preceding_data() {
         let pki = Pki::new();
-        let (mut server, mut client) = (TlsEndpoint::new(pki.terms()).accept().unwrap(), pki.client("somebody"));
+        let (mut server, mut client) = (TlsEndpoint::new(pki.config()).accept().unwrap(), pki.client("somebody"));
         exchange(&mut server, &mut client, 1000).unwrap();
         client.writer().write_all(b"last words").unwrap();
         client.send_close_notify();
         let mut plain = vec![0; 64 << 10];
-        let opened = server.open(&said(&mut client), &mut plain).unwrap();
-        assert_eq!((&plain[..opened.bytes], opened.ended), (&b"last words"[..], true));
+        let plaintext = server.open(&drain_output(&mut client), &mut plain).unwrap();
+        assert_eq!((&plain[..plaintext.bytes], plaintext.ended), (&b"last words"[..], true));
     }
 
     #[test]
     fn handshake_slots_are_released() {
         let pki = Pki::new();
-        let acceptor = TlsEndpoint::new(TlsConfig { max_handshakes: 1, ..pki.terms() });
+        let acceptor = TlsEndpoint::new(TlsConfig { max_handshakes: 1, ..pki.config() });
         let mut one = acceptor.accept().unwrap();
-        assert!(matches!(acceptor.accept(), Err(TlsError::TooMany(1))));
-        assert_eq!(acceptor.handshakes_in_progress(), 1, "whoever is refused takes no place");
+        assert!(matches!(acceptor.accept(), Err(TlsError::TooManyHandshakes(1))));
+        assert_eq!(acceptor.handshakes_in_progress(), 1, "a rejected connection holds no permit");
         exchange(&mut one, &mut pki.client("somebody"), 1000).unwrap();
-        assert!(one.take_completion(HERE).is_some());
+        assert!(one.take_completion(LOCALHOST).is_some());
         assert_eq!(acceptor.handshakes_in_progress(), 0);
         drop(acceptor.accept().unwrap());
         assert_eq!(acceptor.handshakes_in_progress(), 0, "a connection that is lost gives it back too");
@@ -509,15 +511,15 @@ mod tests {
     #[test]
     fn client_certificate_must_match_the_address_if_verified() {
         let pki = Pki::new();
-        let acceptor = TlsEndpoint::new(TlsConfig { verify_accepted: true, ..pki.terms() });
-        let verdict = |name| {
+        let acceptor = TlsEndpoint::new(TlsConfig { verify_accepted: true, ..pki.config() });
+        let outcome = |name| {
             let mut server = acceptor.accept().unwrap();
             exchange(&mut server, &mut pki.client(name), 1000).unwrap();
-            server.take_completion(HERE).unwrap()
+            server.take_completion(LOCALHOST).unwrap()
         };
-        assert!(matches!(verdict("127.0.0.1"), HandshakeOutcome::Accepted { .. }));
-        assert!(matches!(verdict("127.0.0.2"), HandshakeOutcome::AddressMismatch));
-        assert!(matches!(verdict("localhost"), HandshakeOutcome::AddressMismatch), "names are not looked up");
+        assert!(matches!(outcome("127.0.0.1"), HandshakeOutcome::Accepted { .. }));
+        assert!(matches!(outcome("127.0.0.2"), HandshakeOutcome::AddressMismatch));
+        assert!(matches!(outcome("localhost"), HandshakeOutcome::AddressMismatch), "names are not looked up");
     }
 
     #[test]
@@ -526,20 +528,20 @@ mod tests {
         let names = |names: &[&str]| -> Vec<ServerName<'static>> {
             names.iter().map(|name| ServerName::try_from((*name).to_owned()).unwrap()).collect()
         };
-        let judge = |all: &[&str]| verify_server_names(&chain[0], &names(all));
-        assert_eq!(judge(&["zk1.example.com", "zk2.example.com"]), Ok(()));
-        assert_eq!(judge(&["10.0.0.1", "zk1.example.com"]), Err("DnsName(\"zk2.example.com\")".to_owned()));
-        assert!(judge(&[]).is_err());
+        let verify = |all: &[&str]| verify_server_names(&chain[0], &names(all));
+        assert_eq!(verify(&["zk1.example.com", "zk2.example.com"]), Ok(()));
+        assert_eq!(verify(&["10.0.0.1", "zk1.example.com"]), Err("DnsName(\"zk2.example.com\")".to_owned()));
+        assert!(verify(&[]).is_err());
     }
 
     #[test]
     fn plaintext_and_untrusted_clients_are_rejected_with_a_reason() {
         let pki = Pki::new();
-        let acceptor = TlsEndpoint::new(pki.terms());
+        let acceptor = TlsEndpoint::new(pki.config());
         let mut plain = vec![0; 64 << 10];
         let connect = [0, 0, 0, 44, 0, 0, 0, 0, 0, 0];
-        let refused = acceptor.accept().unwrap().open(&connect, &mut plain).unwrap_err();
-        assert!(refused.to_string().contains("must connect to clientPort"), "{refused}");
+        let error = acceptor.accept().unwrap().open(&connect, &mut plain).unwrap_err();
+        assert!(error.to_string().contains("must connect to clientPort"), "{error}");
 
         // A client whose certificate is of another authority, and which trusts this server's certificate.
         let mut server = acceptor.accept().unwrap();
@@ -551,9 +553,9 @@ mod tests {
             .with_client_auth_cert(chain, key)
             .unwrap();
         let mut client = ClientConnection::new(Arc::new(config), ServerName::try_from("localhost").unwrap()).unwrap();
-        let refused = exchange(&mut server, &mut client, 1000).unwrap_err();
-        assert!(refused.to_string().contains("ssl.trustStore.location"), "{refused}");
-        assert!(server.take_completion(HERE).is_none());
+        let error = exchange(&mut server, &mut client, 1000).unwrap_err();
+        assert!(error.to_string().contains("ssl.trustStore.location"), "{error}");
+        assert!(server.take_completion(LOCALHOST).is_none());
         let mut alert = Vec::new();
         server.take_output(&mut alert);
         assert!(!alert.is_empty(), "the client is told");
@@ -562,17 +564,17 @@ mod tests {
     #[test]
     fn garbage_of_any_length_never_panics() {
         let pki = Pki::new();
-        let acceptor = TlsEndpoint::new(pki.terms());
+        let acceptor = TlsEndpoint::new(pki.config());
         let mut plain = vec![0; 64 << 10];
         let mut state = 1u64;
         for length in 0..600 {
             let mut server = acceptor.accept().unwrap();
-            let mut nonsense = vec![0x16, 3, 1, 0, 200];
-            nonsense.extend((0..length).map(|_| {
+            let mut garbage = vec![0x16, 3, 1, 0, 200];
+            garbage.extend((0..length).map(|_| {
                 state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
                 (state >> 56) as u8
             }));
-            let _ = server.open(&nonsense, &mut plain);
+            let _ = server.open(&garbage, &mut plain);
         }
     }
 }

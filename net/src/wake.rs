@@ -15,7 +15,6 @@ pub(crate) struct ThreadWaker {
 }
 
 impl ThreadWaker {
-    /// Creates a waker that has not been used.
     pub(crate) fn new() -> io::Result<ThreadWaker> {
         Ok(ThreadWaker { eventfd: eventfd(0, EventfdFlags::CLOEXEC | EventfdFlags::NONBLOCK)?.into() })
     }
@@ -31,6 +30,7 @@ impl ThreadWaker {
 
     /// Makes the descriptor unreadable until the next `wake`.
     pub(crate) fn reset(&self) {
+        // It fails only if the counter is 0 already.
         let _ = (&self.eventfd).read(&mut [0; 8]);
     }
 }
@@ -41,7 +41,8 @@ impl ThreadWaker {
 pub struct Signal {
     raised: Cell<bool>,
     waiter: RefCell<Option<Waker>>,
-    /// False while the waiter runs or waits for something else. Waking it then would cut short its yield to the runtime.
+    /// False while the waiter runs or waits for something else. Waking it then would cut short its yield to the
+    /// runtime.
     is_awaited: Cell<bool>,
 }
 
@@ -87,7 +88,8 @@ mod tests {
     use std::os::unix::net::UnixStream;
     use std::rc::Rc;
 
-    /// Runs the loop of an executor that always has work left, and returns its iterations until another task sees input.
+    /// Runs the loop of an executor that always has work left, and returns its iterations until another task sees
+    /// input.
     async fn iterations_until_input() -> usize {
         let (mut writer, reader) = UnixStream::pair().expect("sockets");
         let (due, seen) = (Rc::new(Signal::default()), Rc::new(Cell::new(false)));

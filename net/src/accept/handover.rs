@@ -1,0 +1,68 @@
+//! Passes sockets from the one executor that accepts connections to the executor that will own them.
+
+use super::listen::ListenerProtocol;
+use crate::wake::ThreadWaker;
+use crossbeam::queue::SegQueue;
+use std::io;
+use std::net::SocketAddr;
+use std::os::fd::{BorrowedFd, OwnedFd};
+use std::sync::Arc;
+
+/// An accepted socket that is within the connection limits.
+#[derive(Debug)]
+pub(crate) struct Admitted {
+    /// `None` for a connection from within this process.
+    pub(crate) peer: Option<SocketAddr>,
+    pub(crate) fd: OwnedFd,
+    pub(crate) protocol: ListenerProtocol,
+}
+
+/// Queue of accepted sockets for one executor, which has the waker in its readiness set. The executor that accepts
+/// connections fills the queue.
+#[derive(Debug)]
+pub struct Handover {
+    waiting: SegQueue<Admitted>,
+    /// Readable while sockets wait.
+    waker: ThreadWaker,
+}
+
+impl Handover {
+    pub(crate) fn new() -> io::Result<Arc<Handover>> {
+        Ok(Arc::new(Handover { waiting: SegQueue::new(), waker: ThreadWaker::new()? }))
+    }
+
+    pub(crate) fn fd(&self) -> BorrowedFd<'_> {
+        self.waker.fd()
+    }
+
+    /// Queues a socket, and wakes the executor.
+    pub(crate) fn push(&self, admitted: Admitted) {
+        self.waiting.push(admitted);
+        self.waker.wake();
+    }
+
+    /// Queues one end of a socket pair whose other end is in this process. It counts towards no limit.
+    pub fn push_internal(&self, fd: OwnedFd) {
+        self.push(Admitted { peer: None, fd, protocol: ListenerProtocol::Plain });
+    }
+
+    /// Resets the waker until the next socket is handed over.
+    pub(crate) fn reset_waker(&self) {
+        self.waker.reset();
+    }
+
+    pub(crate) fn wake(&self) {
+        self.waker.wake();
+    }
+
+    /// Wakes the executor again if it has left sockets in the queue.
+    pub(crate) fn wake_if_any(&self) {
+        if !self.waiting.is_empty() {
+            self.waker.wake();
+        }
+    }
+
+    pub(crate) fn take(&self) -> Option<Admitted> {
+        self.waiting.pop()
+    }
+}

@@ -1,0 +1,108 @@
+//! Listening sockets, socket options, and the limit on file descriptors.
+//!
+//! `SO_REUSEPORT` is not set, because a second server that is started by mistake would then share the port unnoticed.
+
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use socket2::{Domain, Protocol, SockRef, Socket, TcpKeepalive, Type};
+use std::io;
+use std::net::{SocketAddr, TcpListener};
+use std::os::fd::BorrowedFd;
+use std::time::Duration;
+
+/// Number of connections that may wait for `accept`; the kernel caps it at `net.core.somaxconn`.
+pub const DEFAULT_BACKLOG: i32 = 4096;
+
+/// Idle time before the kernel probes a peer, if keepalive is on.
+const KEEPALIVE_IDLE: Duration = Duration::from_secs(60);
+
+/// Options of accepted sockets.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct SocketOptions {
+    /// Enables TCP keepalive (`tcpKeepAlive`). Session timeouts do not depend on it.
+    pub keepalive: bool,
+}
+
+/// Protocol of a listening socket's connections.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum ListenerProtocol {
+    /// ZooKeeper's protocol without TLS.
+    Plain,
+    Tls,
+    /// TLS or plain; the first byte of a connection decides.
+    Either,
+}
+
+/// Options of a listening socket.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct ListenOptions {
+    pub backlog: i32,
+    /// Receive buffer of each connection, in bytes; `None`: the kernel tunes it. Connections must inherit it: one whose
+    /// buffer shrinks below the window that it has offered drops segments, and can stall for many seconds.
+    pub receive_buffer: Option<usize>,
+}
+
+impl Default for ListenOptions {
+    fn default() -> ListenOptions {
+        ListenOptions { backlog: DEFAULT_BACKLOG, receive_buffer: None }
+    }
+}
+
+/// Opens a listening socket on `addr`; port 0 takes a free port. An IPv6 wildcard address accepts IPv4 too.
+///
+/// # Errors
+/// The system call's error; `AddrInUse` if another process listens there.
+pub fn listen(addr: SocketAddr, backlog: i32) -> io::Result<TcpListener> {
+    listen_with(addr, ListenOptions { backlog, ..ListenOptions::default() })
+}
+
+fn listen_with(addr: SocketAddr, options: ListenOptions) -> io::Result<TcpListener> {
+    let socket = Socket::new(Domain::for_address(addr), Type::STREAM, Some(Protocol::TCP))?;
+    if let Some(bytes) = options.receive_buffer {
+        // The kernel doubles the value.
+        socket.set_recv_buffer_size(bytes / 2)?;
+    }
+    // A restarted server must not wait for its old connections' TIME_WAIT.
+    socket.set_reuse_address(true)?;
+    if addr.is_ipv6() {
+        socket.set_only_v6(false)?;
+    }
+    socket.bind(&addr.into())?;
+    socket.listen(options.backlog)?;
+    Ok(socket.into())
+}
+
+/// Opens a listening socket on the first of these addresses that works.
+///
+/// # Errors
+/// The error of the last address; `AddrNotAvailable` if there is none.
+pub fn listen_on_first(addresses: Vec<SocketAddr>, options: ListenOptions) -> io::Result<TcpListener> {
+    let mut last_error = io::Error::from(io::ErrorKind::AddrNotAvailable);
+    for address in addresses {
+        match listen_with(address, options) {
+            Ok(listener) => return Ok(listener),
+            Err(error) => last_error = error,
+        }
+    }
+    Err(last_error)
+}
+
+/// Sets the options of an accepted socket. Replies are assembled per iteration, so Nagle's algorithm could only delay
+/// them.
+pub fn prepare_accepted(fd: BorrowedFd<'_>, options: SocketOptions) -> io::Result<()> {
+    let socket = SockRef::from(&fd);
+    socket.set_tcp_nodelay(true)?;
+    if options.keepalive {
+        socket.set_tcp_keepalive(&TcpKeepalive::new().with_time(KEEPALIVE_IDLE))?;
+    }
+    Ok(())
+}
+
+/// Raises the soft limit on file descriptors to the hard one, because each connection needs a descriptor. Returns the
+/// effective limit.
+pub fn raise_fd_limit() -> io::Result<u64> {
+    let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
+    if current != maximum {
+        setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum })?;
+    }
+    Ok(maximum.unwrap_or(u64::MAX))
+}

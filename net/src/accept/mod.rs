@@ -1,0 +1,69 @@
+//! Accepts connections from a listening socket. The submodules open that socket, limit the number of connections, and
+//! pass them on to other executors.
+
+mod handover;
+mod limiter;
+mod listen;
+mod warnings;
+
+use limiter::LimitExceeded;
+use socket2::Socket;
+use std::io;
+use std::net::{SocketAddr, TcpListener};
+use std::os::fd::{AsFd, OwnedFd};
+use std::time::Duration;
+
+pub(crate) use handover::Admitted;
+pub use handover::Handover;
+pub use limiter::{ConnectionLimiter, ConnectionLimits};
+pub use listen::{
+    DEFAULT_BACKLOG, ListenOptions, ListenerProtocol, SocketOptions, listen, listen_on_first, prepare_accepted,
+    raise_fd_limit,
+};
+pub(crate) use warnings::Warnings;
+
+/// Pause after an `accept` that failed for lack of resources; other connections may end meanwhile.
+pub(crate) const EXHAUSTED_PAUSE: Duration = Duration::from_millis(50);
+/// Result of one attempt to accept.
+pub(crate) enum Accepted {
+    Connection(SocketAddr, OwnedFd),
+    /// No connection waits.
+    WouldBlock,
+    /// One connection failed before it was accepted.
+    Failed,
+    /// The process or the machine is out of file descriptors or memory.
+    Exhausted,
+}
+
+/// Takes one waiting connection from a non-blocking listener.
+pub(crate) fn accept(listener: &TcpListener, options: SocketOptions, warnings: &mut Warnings) -> Accepted {
+    match listener.accept() {
+        Ok((stream, peer)) => {
+            if let Err(error) = prepare_accepted(stream.as_fd(), options) {
+                tracing::debug!(%peer, %error, "cannot set socket options");
+            }
+            Accepted::Connection(peer, Socket::from(stream).into())
+        }
+        Err(error) if error.kind() == io::ErrorKind::WouldBlock => Accepted::WouldBlock,
+        Err(error) if is_out_of_resources(&error) => {
+            warnings.warn(|| tracing::warn!(%error, "cannot accept connections: raise the open file limit"));
+            Accepted::Exhausted
+        }
+        Err(error) => {
+            tracing::debug!(%error, "a connection was lost before it was accepted");
+            Accepted::Failed
+        }
+    }
+}
+
+/// Warns that a connection was closed because of a limit.
+pub(crate) fn log_limit_exceeded(warnings: &mut Warnings, peer: SocketAddr, limit: LimitExceeded) {
+    warnings.warn(|| match limit {
+        LimitExceeded::PerAddress => tracing::warn!(%peer, "too many connections from this address (maxClientCnxns)"),
+        LimitExceeded::Total => tracing::warn!(%peer, "too many connections (maxCnxns, or the open file limit)"),
+    });
+}
+
+fn is_out_of_resources(error: &io::Error) -> bool {
+    matches!(error.raw_os_error(), Some(libc::EMFILE | libc::ENFILE | libc::ENOBUFS | libc::ENOMEM))
+}
