@@ -1,6 +1,24 @@
-//! Warnings of `ringkeeper config` that `loadgen compare` tells from those about settings without effect.
+//! Warnings of `ringkeeper config` about risky settings. `loadgen compare` must distinguish them from warnings about
+//! settings that have no effect.
 
 use thiserror::Error;
+
+/// The texts of [`Risk`] in every release, without the numbers that vary.
+const PHRASES: [&str; 11] = [
+    // Since release 0.2.0.
+    "can lose acknowledged writes if the machine crashes",
+    "disables all ACL checks, so every client has full access",
+    "lets anyone who can reach the quorum port impersonate a server",
+    "slows down every fsync, to emulate a slow disk",
+    "has 2 voters, so it loses quorum when either of them is down",
+    "voters, and tolerates no more failures than",
+    // Release 0.1.0.
+    "lets a crash of the machine lose acknowledged writes",
+    "lets every client do everything",
+    "lets whoever reaches the port for other servers pretend to be one of them",
+    "has 2 voters, so it stops when either of them is down",
+    "voters, and bears the loss of no more servers than",
+];
 
 /// Consequence of a setting that takes effect, but is risky. Its text follows the name of the setting.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Error)]
@@ -22,14 +40,6 @@ pub enum Risk {
 impl Risk {
     /// Returns true if a warning states a risk, in the words of any release.
     pub fn is_any_in(warning: &str) -> bool {
-        const PARTS: [&str; 6] = [
-            " can lose acknowledged writes",
-            " disables all ACL checks",
-            " lets ",
-            " slows down every fsync",
-            " voters, so ",
-            " voters, and ",
-        ];
-        PARTS.iter().any(|part| warning.contains(part))
+        PHRASES.iter().any(|phrase| warning.contains(phrase))
     }
 }

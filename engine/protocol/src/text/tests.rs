@@ -123,4 +123,6 @@ fn every_risk_is_recognised_in_its_warning() {
     }
     assert_eq!(EvenVoters(4).to_string(), "has 4 voters, and tolerates no more failures than 3 voters would");
     assert!(!Risk::is_any_in("key=value has no effect on a standalone server"));
+    assert!(!Risk::is_any_in("oraclePath=x has no effect: an oracle is for two voters, and there are 3"));
+    assert!(Risk::is_any_in("skipACL=yes lets every client do everything"), "release 0.1.0");
 }
