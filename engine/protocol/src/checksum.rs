@@ -15,7 +15,7 @@ const ONE: u32 = 1 << 31;
 /// A shift by this number of bytes changes nothing: it is the order of x modulo the polynomial.
 const PERIOD: u32 = (1 << 31) - 1;
 
-/// For each byte of a length and each of its values: the factor that shifts a checksum by so many bytes.
+/// For each byte of a length and each of its values: the factor that shifts a checksum by that number of bytes.
 static SHIFTS: [[u32; 256]; 4] = {
     let (mut table, mut step, mut index) = ([[ONE; 256]; 4], ONE >> 8, 0);
     while index < 4 * 256 {
@@ -62,11 +62,11 @@ pub fn combine(first: u32, second: u32, second_len: u32) -> u32 {
 }
 
 /// Returns the checksum of the `len` bytes between `before` and `after`, given that of all three together.
-pub(crate) fn of_middle(whole: u32, before: &[u8], len: u32, after: &[u8]) -> u32 {
+pub(crate) fn derive_middle(whole: u32, before: &[u8], len: u32, after: &[u8]) -> u32 {
     shift(whole ^ crc32c(after), PERIOD - after.len() as u32) ^ shift(crc32c(before), len)
 }
 
-/// Returns what a checksum contributes to that of a longer string, which has so many more bytes.
+/// Returns what a checksum contributes to that of the same data followed by `bytes` more bytes.
 fn shift(crc: u32, bytes: u32) -> u32 {
     let digits = bytes.to_le_bytes().into_iter().zip(&SHIFTS).filter(|(digit, _)| *digit > 0);
     let factors = digits.map(|(digit, row)| row[usize::from(digit)]);
@@ -118,7 +118,7 @@ mod tests {
                 let mut bytes = rng.bytes(before + after + len.min(100_000));
                 bytes.resize(before + len + after, 7);
                 let (whole, end) = (super::crc32c(&bytes), before + len);
-                let derived = super::of_middle(whole, &bytes[..before], len as u32, &bytes[end..]);
+                let derived = super::derive_middle(whole, &bytes[..before], len as u32, &bytes[end..]);
                 assert_eq!(derived, crc32c::crc32c(&bytes[before..end]), "{before} + {len} + {after}");
             }
         }

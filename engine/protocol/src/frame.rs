@@ -18,7 +18,7 @@
 //!   40   8  wall_ms     the leader's wall clock
 //!   48   4  cxid        the client's request number
 //!   52   4  txn_type    ZooKeeper's opcode: a log can be listed without decoding bodies
-//!   56   8  tag         number of the request in the ensemble, see `Tag`; 0 if no client asked
+//!   56   8  tag         number of the request in the ensemble, see `Tag`; 0 without a client request
 //!   64  ..  body        see `txn`, then zeros up to a multiple of 16
 //! ```
 //!
@@ -31,7 +31,7 @@ use rkyv::util::AlignedVec;
 use std::sync::Arc;
 use thiserror::Error;
 
-/// Newest level of stored formats that this release reads. Commit dc3f096 and its predecessors have level 0.
+/// Newest level of stored formats that this release reads. Release 0.1.0 has level 0.
 pub const FORMAT_LEVEL: u32 = 1;
 
 /// Buffer that frames are built in and read from: 16-aligned.
@@ -82,7 +82,7 @@ pub struct Frame<'a> {
 }
 
 impl<'a> Frame<'a> {
-    /// Checks the frame at the start of `bytes`. Bytes behind it are ignored; `as_bytes().len()` tells where they
+    /// Checks the frame at the start of `bytes`. Bytes after it are ignored; `as_bytes().len()` tells where they
     /// start.
     pub fn parse(bytes: &'a [u8]) -> Result<Frame<'a>, FrameError> {
         if bytes.len() < HEADER_LEN {
@@ -104,7 +104,7 @@ impl<'a> Frame<'a> {
         if stored != computed {
             return Err(FrameError::Checksum { stored, computed });
         }
-        let (magic, kind) = (read_u16(bytes, 8), bytes[10]);
+        let (magic, kind) = (u16_at(bytes, 8), bytes[10]);
         if magic != MAGIC || kind != KIND_TXN {
             return Err(FrameError::Unknown { magic, kind });
         }
@@ -138,10 +138,10 @@ impl<'a> Frame<'a> {
     #[inline]
     pub fn checksum_of(&self, value: &[u8]) -> u32 {
         let checked = &self.bytes[CHECKED_FROM..];
-        let is_most = value.len() >= DERIVED_BYTES.max(checked.len() / 2);
-        match is_most.then(|| range_within(checked, value)).flatten() {
+        let is_worth_deriving = value.len() >= DERIVED_BYTES.max(checked.len() / 2);
+        match is_worth_deriving.then(|| range_within(checked, value)).flatten() {
             Some(Range { start, end }) => {
-                checksum::of_middle(u32_at(self.bytes, 4), &checked[..start], value.len() as u32, &checked[end..])
+                checksum::derive_middle(u32_at(self.bytes, 4), &checked[..start], value.len() as u32, &checked[end..])
             }
             None => checksum::crc32c(value),
         }
@@ -207,7 +207,7 @@ impl Fingerprint {
     }
 }
 
-/// Appends one frame to `out`; `write_body` appends the archived body behind the header that is reserved for it.
+/// Appends one frame to `out`; `write_body` appends the archived body after the header that is reserved for it.
 /// Returns the length of the frame.
 ///
 /// # Panics
@@ -255,8 +255,8 @@ impl FrameBatch {
     #[inline]
     pub fn new(bytes: FrameBuf) -> FrameBatch {
         assert!(!bytes.is_empty(), "a batch holds at least one frame");
-        let begin = Frame::trusted(&bytes);
-        let (first, prev) = (begin.zxid(), begin.prev_zxid());
+        let first_frame = Frame::trusted(&bytes);
+        let (first, prev) = (first_frame.zxid(), first_frame.prev_zxid());
         let (mut count, mut last, mut last_len) = (0, prev, 0);
         for frame in (Frames { rest: &bytes }) {
             assert_eq!(frame.prev_zxid(), last, "frames of a batch form a chain");
@@ -331,6 +331,7 @@ impl FrameBatch {
         Frame::trusted(&self.bytes[self.bytes.len() - self.last_len as usize..])
     }
 
+    /// Returns the zxid of the transaction before the batch.
     #[inline]
     pub fn prev(&self) -> Zxid {
         self.prev
@@ -339,18 +340,18 @@ impl FrameBatch {
     /// Returns the frames whose zxid is not above `to`; `None` if there is none.
     #[inline]
     pub fn through(&self, to: Zxid) -> Option<Arc<FrameBatch>> {
-        self.part(|zxid| zxid <= to)
+        self.filtered(|zxid| zxid <= to)
     }
 
     /// Returns the frames whose zxid is above `after`; `None` if there is none.
     #[inline]
     pub fn behind(&self, after: Zxid) -> Option<Arc<FrameBatch>> {
-        self.part(|zxid| zxid > after)
+        self.filtered(|zxid| zxid > after)
     }
 
-    fn part(&self, wanted: impl Fn(Zxid) -> bool) -> Option<Arc<FrameBatch>> {
+    fn filtered(&self, keep: impl Fn(Zxid) -> bool) -> Option<Arc<FrameBatch>> {
         let mut bytes = FrameBuf::new();
-        for frame in self.frames().filter(|frame| wanted(frame.zxid())) {
+        for frame in self.frames().filter(|frame| keep(frame.zxid())) {
             bytes.extend_from_slice(frame.as_bytes());
         }
         (!bytes.is_empty()).then(|| Arc::new(FrameBatch::new(bytes)))
@@ -411,7 +412,7 @@ pub fn range_within(whole: &[u8], part: &[u8]) -> Option<Range<usize>> {
 }
 
 #[inline]
-fn read_u16(b: &[u8], at: usize) -> u16 {
+fn u16_at(b: &[u8], at: usize) -> u16 {
     u16::from_le_bytes([b[at], b[at + 1]])
 }
 

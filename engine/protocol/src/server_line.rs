@@ -48,7 +48,7 @@ impl<'a> RawLine<'a> {
     /// Returns the host for clients as it is written, empty if there is none, and the port.
     pub fn client_address(self) -> Option<(&'a str, u16)> {
         let (host, number) = self.client?.rsplit_once(':').unwrap_or(("", self.client?));
-        Some((host.trim(), port(number)?))
+        Some((host.trim(), parse_port(number)?))
     }
 }
 
@@ -63,12 +63,12 @@ pub struct ServerLine<'a> {
     /// Addresses for other servers, in the order of the line. Elections go through the quorum port, so the election
     /// port is only checked and shown.
     pub peers: Vec<Peer<'a>>,
-    /// Client address behind the semicolon, perhaps without a host; the TLS address if there is no other. Only this one
+    /// Client address after the semicolon, perhaps without a host; the TLS address if there is no other. Only this one
     /// is replicated and shown, because released servers reject a second semicolon.
     pub client: Option<(Option<&'a str>, u16)>,
-    /// TLS address behind a second semicolon, as in ZooKeeper 3.10.
+    /// TLS address after a second semicolon, as in ZooKeeper 3.10.
     pub tls_client: Option<(Option<&'a str>, u16)>,
-    /// Configuration files may have the line, but ZooKeeper and `reconfig` refuse it: an IPv6 address has no brackets,
+    /// Configuration files may have the line, but ZooKeeper and `reconfig` reject it: an IPv6 address has no brackets,
     /// or the addresses have different roles.
     pub only_in_files: bool,
     /// True if one address says `participant` and another one `observer`.
@@ -81,21 +81,21 @@ impl<'a> ServerLine<'a> {
     pub fn parse(value: &'a str) -> Result<ServerLine<'a>, String> {
         let raw = RawLine::split(value);
         let client_part: Option<&str> = raw.client.filter(|part| !part.is_empty());
-        let client = client_part.map(client_address).transpose()?;
-        let tls_client = raw.tls_client.map(client_address).transpose()?;
+        let client = client_part.map(parse_client_address).transpose()?;
+        let tls_client = raw.tls_client.map(parse_client_address).transpose()?;
         let is_bare_ipv6 = |host: &str, text: &str| host.contains(':') && !text.starts_with('[');
         let client_host: &str = client.and_then(|(host, _)| host).unwrap_or_default();
-        let mut only_in_files: bool = is_bare_ipv6(client_host, client_part.unwrap_or_default());
+        let mut only_in_files = is_bare_ipv6(client_host, client_part.unwrap_or_default());
         let (mut peers, mut roles) = (Vec::new(), Vec::new());
         for text in raw.peers() {
-            let (peer, role) = quorum_address(text)?;
+            let (peer, role) = parse_quorum_address(text)?;
             only_in_files |= is_bare_ipv6(peer.0, text);
             peers.push(peer);
             roles.extend(role);
         }
         // A server is an observer if one of its addresses says so.
-        let votes: bool = !roles.contains(&false);
-        let has_mixed_roles: bool = !votes && roles.contains(&true);
+        let votes = !roles.contains(&Role::Observer);
+        let has_mixed_roles = !votes && roles.contains(&Role::Participant);
         Ok(ServerLine {
             votes,
             peers,
@@ -107,12 +107,18 @@ impl<'a> ServerLine<'a> {
     }
 }
 
-/// Parses `host:quorumPort:electionPort[:role]` into the address, and true if its role votes; `None`: no role.
-fn quorum_address(text: &str) -> Result<(Peer<'_>, Option<bool>), String> {
-    let has_role = text.rsplit(':').next().and_then(port).is_none();
-    let (host, rest) = host_and_rest(text, if has_role { 3 } else { 2 })?;
+#[derive(PartialEq)]
+enum Role {
+    Participant,
+    Observer,
+}
+
+/// Parses `host:quorumPort:electionPort[:role]`.
+fn parse_quorum_address(text: &str) -> Result<(Peer<'_>, Option<Role>), String> {
+    let has_role = text.rsplit(':').next().and_then(parse_port).is_none();
+    let (host, rest) = split_host(text, if has_role { 3 } else { 2 })?;
     let mut fields = rest.split(':');
-    let ports = (fields.next().and_then(port), fields.next().and_then(port));
+    let ports = (fields.next().and_then(parse_port), fields.next().and_then(parse_port));
     let (Some(quorum), Some(election)) = ports else {
         return Err("needs host:quorumPort:electionPort".to_owned());
     };
@@ -126,41 +132,41 @@ fn quorum_address(text: &str) -> Result<(Peer<'_>, Option<bool>), String> {
     if fields.next().is_some() {
         return Err("has more fields than host:quorumPort:electionPort:role".to_owned());
     }
-    let votes: Option<bool> = match role.map(str::to_ascii_lowercase).as_deref() {
+    let role = match role.map(str::to_ascii_lowercase).as_deref() {
         None => None,
-        Some("participant") => Some(true),
-        Some("observer") => Some(false),
+        Some("participant") => Some(Role::Participant),
+        Some("observer") => Some(Role::Observer),
         Some(_) => {
             let role: &str = role.unwrap_or_default();
             return Err(format!("has the role {role}, which is neither participant nor observer"));
         }
     };
-    Ok(((host, quorum, election), votes))
+    Ok(((host, quorum, election), role))
 }
 
-fn client_address(text: &str) -> Result<(Option<&str>, u16), String> {
-    if let Some(port) = port(text) {
+fn parse_client_address(text: &str) -> Result<(Option<&str>, u16), String> {
+    if let Some(port) = parse_port(text) {
         return Ok((None, port));
     }
-    let (host, rest) = host_and_rest(text, 1)?;
-    let port: u16 = port(rest).ok_or("needs [clientHost:]clientPort after the semicolon")?;
+    let (host, rest) = split_host(text, 1)?;
+    let port: u16 = parse_port(rest).ok_or("needs [clientHost:]clientPort after the semicolon")?;
     Ok((Some(host).filter(|host| !host.is_empty()), port))
 }
 
-/// Splits the text behind the host. An IPv6 address has brackets, or enough fields behind it to be unambiguous.
-fn host_and_rest(text: &str, fields: usize) -> Result<(&str, &str), String> {
+/// Splits the text after the host. An IPv6 address has brackets, or enough fields after it to be unambiguous.
+fn split_host(text: &str, fields: usize) -> Result<(&str, &str), String> {
     let bare_ipv6 = || {
         let (end, _) = text.rmatch_indices(':').nth(fields - 1)?;
         text[..end].parse::<Ipv6Addr>().is_ok().then(|| (&text[..end], &text[end + 1..]))
     };
-    let cut = match text.strip_prefix('[') {
+    let parts = match text.strip_prefix('[') {
         Some(inner) => inner.split_once("]:"),
         None => bare_ipv6().or_else(|| text.split_once(':')),
     };
-    cut.ok_or_else(|| "has no port after its host (an IPv6 address needs brackets)".to_owned())
+    parts.ok_or_else(|| "has no port after its host (an IPv6 address needs brackets)".to_owned())
 }
 
-fn port(text: &str) -> Option<u16> {
+fn parse_port(text: &str) -> Option<u16> {
     text.trim().parse().ok()
 }
 

@@ -1,4 +1,5 @@
-//! Bytes that several owners share, so that a request's body is not copied on its way from the client to the leader's frame.
+//! Bytes that several owners share, so that a request's body is not copied on its way from the client to the leader's
+//! frame.
 
 use crate::frame::{FrameBuf, range_within};
 use core::ops::{Deref, Range};
@@ -8,7 +9,8 @@ use rkyv::vec::{ArchivedVec, VecResolver};
 use rkyv::{Archive, Place, Serialize};
 use std::sync::Arc;
 
-/// A longer buffer is that of a long request. A short one that was received with it must not keep it allocated.
+/// A buffer above this size is shared only with slices of at least an eighth of it. Otherwise a small request could
+/// keep the memory of a large one allocated.
 const LONG_BUFFER_BYTES: usize = 128 << 10;
 
 /// A range of a shared buffer. It keeps the whole buffer allocated.
@@ -119,8 +121,8 @@ impl core::fmt::Debug for SharedBytes {
     }
 }
 
-/// A byte string in several parts, which a socket sends with one vectored write. Payloads with the same bytes are equal, however
-/// they are divided.
+/// A byte string in several parts, which a socket sends with one vectored write. Payloads with the same bytes are
+/// equal, however they are divided.
 #[derive(Clone, Default, Debug)]
 pub struct Payload {
     parts: Vec<SharedBytes>,
@@ -154,7 +156,7 @@ impl Payload {
         self.parts.is_empty()
     }
 
-    /// Returns the bytes in one piece. They are copied only if there are several parts.
+    /// Returns the bytes as one contiguous slice. They are copied only if there are several parts.
     #[inline]
     pub fn joined(&self) -> SharedBytes {
         if let [only] = &self.parts[..] {

@@ -3,7 +3,7 @@
 use crate::ids::ServerId;
 use core::fmt;
 
-/// A set of servers: one bit for each number that a server can have.
+/// A set of servers: one bit for each possible server ID.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub struct ServerSet([u64; 4]);
 
@@ -20,7 +20,7 @@ impl ServerSet {
         self.0[usize::from(id.0) / 64] |= 1 << (id.0 % 64);
     }
 
-    /// Returns the other servers of the set.
+    /// Returns the set without this server.
     #[inline]
     pub fn without(mut self, id: ServerId) -> ServerSet {
         self.0[usize::from(id.0) / 64] &= !(1 << (id.0 % 64));
@@ -30,7 +30,7 @@ impl ServerSet {
     /// Returns the servers that are in either set.
     #[inline]
     pub fn union(self, other: ServerSet) -> ServerSet {
-        ServerSet(core::array::from_fn(|at| self.0[at] | other.0[at]))
+        ServerSet(core::array::from_fn(|index| self.0[index] | other.0[index]))
     }
 
     #[inline]
@@ -53,10 +53,10 @@ impl ServerSet {
     pub fn iter(self) -> impl Iterator<Item = ServerId> {
         let mut words = self.0;
         core::iter::from_fn(move || {
-            let at = words.iter().position(|word| *word != 0)?;
-            let bit = words[at].trailing_zeros() as u8;
-            words[at] &= words[at] - 1;
-            Some(ServerId(at as u8 * 64 + bit))
+            let index = words.iter().position(|word| *word != 0)?;
+            let bit = words[index].trailing_zeros() as u8;
+            words[index] &= words[index] - 1;
+            Some(ServerId(index as u8 * 64 + bit))
         })
     }
 
@@ -87,14 +87,14 @@ impl FromIterator<ServerId> for ServerSet {
     }
 }
 
-/// Writes the numbers with spaces between them, as operators know them.
+/// Writes the server IDs, separated by spaces.
 impl fmt::Display for ServerSet {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if self.is_empty() {
             return f.write_str("none");
         }
-        for (at, id) in self.iter().enumerate() {
-            write!(f, "{}{}", if at == 0 { "" } else { " " }, id.0)?;
+        for (index, id) in self.iter().enumerate() {
+            write!(f, "{}{}", if index == 0 { "" } else { " " }, id.0)?;
         }
         Ok(())
     }
@@ -106,7 +106,7 @@ impl fmt::Debug for ServerSet {
     }
 }
 
-/// A voter set, with the weight that each has. Mostly all have the same.
+/// The voters of a configuration, with their groups and weights if it uses hierarchical quorums.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub struct VoterSet {
     voters: ServerSet,
@@ -123,24 +123,25 @@ impl VoterSet {
     pub const RULE_BYTES: usize = 2 * VoterSet::MAX_WEIGHTED;
 
     /// Creates a voter set with groups: a quorum has more than half of the weight in more than half of the groups that
-    /// have any. `of` returns the group and the weight of a voter. `None` if there are too many voters, weights that
-    /// have no common measure up to 255, or no weight at all.
-    pub fn weighted(voters: ServerSet, of: impl Fn(ServerId) -> (i64, u32)) -> Option<VoterSet> {
-        let each: Vec<(i64, u32)> = voters.iter().map(of).collect();
-        let measure = each.iter().fold(0, |measure, (_, weight)| greatest_common_divisor(measure, *weight));
-        if each.len() > VoterSet::MAX_WEIGHTED || measure == 0 {
+    /// have any. `share_of` returns the group and the weight of a voter. `None` if there are too many voters, if all
+    /// weights are 0, or if one exceeds 255 after division by their greatest common divisor.
+    pub fn weighted(voters: ServerSet, share_of: impl Fn(ServerId) -> (i64, u32)) -> Option<VoterSet> {
+        let shares: Vec<(i64, u32)> = voters.iter().map(share_of).collect();
+        let divisor = shares.iter().fold(0, |divisor, (_, weight)| greatest_common_divisor(divisor, *weight));
+        if shares.len() > VoterSet::MAX_WEIGHTED || divisor == 0 {
             return None;
         }
         let mut voter_set = VoterSet { voters, ..VoterSet::default() };
-        let mut numbers: Vec<i64> = Vec::new();
-        for (at, (group, weight)) in each.into_iter().enumerate() {
-            let number = numbers.iter().position(|known| *known == group).unwrap_or(numbers.len());
-            if number == numbers.len() {
-                numbers.push(group);
+        let mut group_ids: Vec<i64> = Vec::new();
+        for (index, (group, weight)) in shares.into_iter().enumerate() {
+            let number = group_ids.iter().position(|known| *known == group).unwrap_or(group_ids.len());
+            if number == group_ids.len() {
+                group_ids.push(group);
             }
-            (voter_set.groups[at], voter_set.weights[at]) = (number as u8, u8::try_from(weight / measure).ok()?);
+            voter_set.groups[index] = number as u8;
+            voter_set.weights[index] = u8::try_from(weight / divisor).ok()?;
         }
-        let is_majority = numbers.len() == 1 && voter_set.weights[..voters.len()].iter().all(|weight| *weight == 1);
+        let is_majority = group_ids.len() == 1 && voter_set.weights[..voters.len()].iter().all(|weight| *weight == 1);
         Some(if is_majority { VoterSet::from(voters) } else { voter_set })
     }
 
@@ -153,10 +154,9 @@ impl VoterSet {
     /// Returns the voters with their groups and weights; one group of equal voters if there are no groups.
     pub fn shares(&self) -> impl Iterator<Item = (ServerId, usize, u32)> {
         let (groups, weights, is_weighted) = (self.groups, self.weights, self.is_weighted());
-        self.voters
-            .iter()
-            .enumerate()
-            .map(move |(at, id)| if is_weighted { (id, groups[at].into(), weights[at].into()) } else { (id, 0, 1) })
+        self.voters.iter().enumerate().map(move |(index, id)| {
+            if is_weighted { (id, groups[index].into(), weights[index].into()) } else { (id, 0, 1) }
+        })
     }
 
     /// Returns true for a voter that counts. One without weight is never elected.
@@ -180,10 +180,10 @@ impl VoterSet {
         if bytes == [0; VoterSet::RULE_BYTES] {
             return Some(VoterSet::from(voters));
         }
-        let at = |id: ServerId| voters.iter().take_while(|voter| *voter != id).count();
+        let index = |id: ServerId| voters.iter().take_while(|voter| *voter != id).count();
         let (groups, weights) = bytes.split_at(VoterSet::MAX_WEIGHTED);
-        let of = |id| Some((i64::from(*groups.get(at(id))?), u32::from(*weights.get(at(id))?)));
-        let voter_set = VoterSet::weighted(voters, |id| of(id).unwrap_or_default())?;
+        let share_of = |id| Some((i64::from(*groups.get(index(id))?), u32::from(*weights.get(index(id))?)));
+        let voter_set = VoterSet::weighted(voters, |id| share_of(id).unwrap_or_default())?;
         (voter_set.rule_to_bytes() == bytes).then_some(voter_set)
     }
 }
@@ -215,14 +215,14 @@ impl core::ops::Deref for VoterSet {
     }
 }
 
-/// Writes the numbers; behind each its group and weight if there are groups.
+/// Writes the server IDs, each followed by its group and weight if there are groups.
 impl fmt::Display for VoterSet {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if !self.is_weighted() {
             return self.voters.fmt(f);
         }
-        for (at, (id, group, weight)) in self.shares().enumerate() {
-            write!(f, "{}{} (group {}, weight {weight})", if at == 0 { "" } else { " " }, id.0, group + 1)?;
+        for (index, (id, group, weight)) in self.shares().enumerate() {
+            write!(f, "{}{} (group {}, weight {weight})", if index == 0 { "" } else { " " }, id.0, group + 1)?;
         }
         Ok(())
     }
@@ -234,18 +234,18 @@ impl fmt::Debug for VoterSet {
     }
 }
 
-/// Voter sets that are active: a decision takes a quorum of each. Mostly one; while an ensemble changes from one
-/// to another, both. Empty in records that were written before voter sets were kept.
+/// The active voter sets. A decision needs a quorum of each. There is usually one, and more during a membership change.
+/// It is empty in records that were written before voter sets were stored.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Default)]
-pub struct VoterSets([VoterSet; VoterSets::MOST]);
+pub struct VoterSets([VoterSet; VoterSets::MAX_SETS]);
 
 impl VoterSets {
     /// Maximum number of active voter sets at the same time.
-    pub const MOST: usize = 3;
+    pub const MAX_SETS: usize = 3;
     /// Length of the voter sets in the epoch record, without groups and weights.
-    pub const BYTES: usize = VoterSets::MOST * ServerSet::BYTES;
+    pub const BYTES: usize = VoterSets::MAX_SETS * ServerSet::BYTES;
     /// Length of their groups and weights there.
-    pub const RULE_BYTES: usize = VoterSets::MOST * VoterSet::RULE_BYTES;
+    pub const RULE_BYTES: usize = VoterSets::MAX_SETS * VoterSet::RULE_BYTES;
 
     pub fn only(voter_set: impl Into<VoterSet>) -> VoterSets {
         VoterSets([voter_set.into(), VoterSet::default(), VoterSet::default()])
@@ -254,8 +254,8 @@ impl VoterSets {
     /// Returns these voter sets and one more; `None` if that would be too many.
     pub fn and(mut self, voter_set: impl Into<VoterSet>) -> Option<VoterSets> {
         let voter_set = voter_set.into();
-        let place = self.0.iter_mut().find(|known| known.is_empty() || **known == voter_set)?;
-        *place = voter_set;
+        let slot = self.0.iter_mut().find(|known| known.is_empty() || **known == voter_set)?;
+        *slot = voter_set;
         Some(self)
     }
 
@@ -279,7 +279,7 @@ impl VoterSets {
     pub fn without_groups(self) -> VoterSets {
         let plain = self.iter().map(|voter_set| VoterSet::from(*voter_set));
         plain.fold(VoterSets::default(), |voter_sets, voter_set| {
-            voter_sets.and(voter_set).expect("these are no more voter sets")
+            voter_sets.and(voter_set).expect("removing groups cannot add a voter set")
         })
     }
 
@@ -364,9 +364,9 @@ mod tests {
     #[test]
     fn groups_and_weights_are_normalized() {
         let weighed = |shares: &[(u8, i64, u32)]| {
-            let of =
+            let share_of =
                 |id: ServerId| shares.iter().find(|share| share.0 == id.0).map(|share| (share.1, share.2)).unwrap();
-            VoterSet::weighted(shares.iter().map(|share| ServerId(share.0)).collect(), of)
+            VoterSet::weighted(shares.iter().map(|share| ServerId(share.0)).collect(), share_of)
         };
         let voter_set = weighed(&[(2, 70, 300), (5, -1, 600), (9, 70, 0)]).unwrap();
         assert_eq!(

@@ -1,4 +1,4 @@
-//! Lists every setting that ZooKeeper servers from 3.4 to 3.10 read, with the places where ZooKeeper looks for it and the way it
+//! Lists every setting that ZooKeeper servers from 3.4 to 3.10 read, with where ZooKeeper looks for it and the way it
 //! reads the value.
 //!
 //! The names are from `QuorumPeerConfig` and from all code that reads a Java system property.
@@ -6,7 +6,7 @@
 use SettingLocation::{Any, Bare, File, Property};
 use ValueSyntax::{Decimal, Number, Switch, Text, True, Word};
 
-/// Place where ZooKeeper looks for a setting.
+/// Where ZooKeeper looks for a setting.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum SettingLocation {
     File,
@@ -25,7 +25,7 @@ pub enum ValueSyntax {
     Text,
     /// A decimal number.
     Decimal,
-    /// A number as `Integer.getInteger` reads it: decimal, hexadecimal behind `0x` or `#`, octal behind `0`.
+    /// A number as `Integer.getInteger` reads it: decimal, hexadecimal after `0x` or `#`, octal after `0`.
     Number,
     /// `true` or `false` in any case, and nothing else.
     Switch,
@@ -35,7 +35,7 @@ pub enum ValueSyntax {
     Word(&'static str),
 }
 
-/// The names by place and kind. `N` stands for a number or a name that the administrator chooses.
+/// The names by location and syntax. `N` stands for a number or a name that the administrator chooses.
 #[rustfmt::skip]
 static NAMES: &[(SettingLocation, ValueSyntax, &[&str])] = &[
     (File, Text, &[
@@ -129,9 +129,9 @@ static NAMES: &[(SettingLocation, ValueSyntax, &[&str])] = &[
 
 pub type Row = (SettingLocation, ValueSyntax);
 
-/// Returns the place and the kind of a setting; `None` if ZooKeeper does not know the name.
+/// Returns the location and the syntax of a setting; `None` if ZooKeeper does not know the name.
 pub fn find(name: &str) -> Option<Row> {
-    NAMES.iter().find(|(_, _, names)| names.contains(&name)).map(|(place, takes, _)| (*place, *takes))
+    NAMES.iter().find(|(_, _, names)| names.contains(&name)).map(|(location, syntax, _)| (*location, *syntax))
 }
 
 /// Returns all names.

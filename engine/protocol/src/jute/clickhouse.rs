@@ -1,8 +1,9 @@
-//! Bodies that only ClickHouse Keeper's dialect of the protocol has.
+//! ClickHouse Keeper's extensions of the protocol: its handshake, feature flags, and request and reply bodies.
 //!
-//! Its opcodes begin at 500. What a server understands, a client reads in the flags of [`FEATURE_FLAGS`].
+//! Its opcodes begin at 500. A client reads [`FEATURE_FLAGS`] to learn which of them a server supports.
 
-use super::multi::{self, Item, List, StrList};
+use super::list::{Item, List, StrList};
+use super::multi;
 use super::opcode::OpCode;
 use super::primitive::{ReadError, Reader, STAT_LEN, Writer};
 use super::request::{DecodeError, Request};
@@ -12,42 +13,42 @@ use std::borrow::Cow;
 /// Options of the connection in a client's handshake. Its version decides which of them it contains.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub struct Handshake {
-    /// Requests have numbers of 64 bits.
+    /// Xids have 64 bits.
     pub wide_xids: bool,
     /// A trace may follow each request.
     pub traces: bool,
-    /// Everything behind the handshake is compressed.
+    /// Everything after the handshake is compressed.
     pub compressed: bool,
 }
 
 /// Version of a handshake that asks for compression alone.
-const WITH_COMPRESSION: i32 = 10;
-/// Version of a handshake that a byte follows: compression.
-const WITH_WIDE_XIDS: i32 = 11;
-/// Version of a handshake that two bytes follow: numbers of 64 bits, compression.
-const WITH_TRACES: i32 = 12;
+const COMPRESSION_VERSION: i32 = 10;
+/// Protocol version that is followed by one flag, for compression.
+const WIDE_XIDS_VERSION: i32 = 11;
+/// Protocol version that is followed by two flags, for 64-bit xids and for compression.
+const TRACING_VERSION: i32 = 12;
 
-/// Returns the bytes behind the version of a handshake, which its length does not count.
+/// Returns the number of flag bytes after a handshake's version. The frame's length prefix does not cover them.
 pub const fn uncounted(version: i32) -> usize {
     match version {
-        WITH_WIDE_XIDS => 1,
-        WITH_TRACES => 2,
+        WIDE_XIDS_VERSION => 1,
+        TRACING_VERSION => 2,
         _ => 0,
     }
 }
 
 /// Returns true if a byte follows each request of a connection with this version, and a trace if that byte is not 0.
 pub const fn has_traces(version: i32) -> bool {
-    version == WITH_TRACES
+    version == TRACING_VERSION
 }
 
 impl Handshake {
-    /// Reads the bytes behind the version.
+    /// Reads the bytes after the version.
     pub fn read(version: i32, r: &mut Reader<'_>) -> Result<Handshake, ReadError> {
         Ok(match version {
-            WITH_COMPRESSION => Handshake { compressed: true, ..Handshake::default() },
-            WITH_WIDE_XIDS => Handshake { wide_xids: true, traces: false, compressed: r.bool()? },
-            WITH_TRACES => Handshake { wide_xids: r.bool()?, traces: true, compressed: r.bool()? },
+            COMPRESSION_VERSION => Handshake { compressed: true, ..Handshake::default() },
+            WIDE_XIDS_VERSION => Handshake { wide_xids: true, traces: false, compressed: r.bool()? },
+            TRACING_VERSION => Handshake { wide_xids: r.bool()?, traces: true, compressed: r.bool()? },
             _ => Handshake::default(),
         })
     }
@@ -68,7 +69,7 @@ pub const AVAILABILITY_ZONE: &str = "/keeper/availability_zone";
 /// The ensemble's members.
 pub const MEMBERS: &str = "/keeper/config";
 
-/// Nodes that each server makes up: they are not in the tree.
+/// Virtual znodes, which each server generates on request. They are not in the tree.
 pub const SERVED: [&str; 5] = [FEATURE_FLAGS, API_VERSION, MAX_REQUEST_SIZE, AVAILABILITY_ZONE, MEMBERS];
 
 /// Extension of ZooKeeper's protocol, by the number of its flag.
@@ -80,7 +81,7 @@ pub enum Feature {
     CheckNotExists = 2,
     CreateIfNotExists = 3,
     RemoveRecursive = 4,
-    /// Watches asked for inside a multiRead count.
+    /// The watch flags inside a multiRead take effect.
     MultiWatches = 5,
     CheckStat = 6,
     PersistentWatches = 7,
@@ -90,7 +91,7 @@ pub enum Feature {
     ListRecursive = 11,
     CreateTtl = 12,
     CreateContainer = 13,
-    /// The longest request is told.
+    /// The server publishes its request size limit in [`MAX_REQUEST_SIZE`].
     MaxRequestSize = 14,
 }
 
@@ -161,13 +162,13 @@ impl Features {
         &self.0
     }
 
-    const fn place(feature: Feature) -> (usize, u8) {
+    const fn byte_and_mask(feature: Feature) -> (usize, u8) {
         let number = feature as usize;
         (number / 8, 0x80 >> (number % 8))
     }
 
     pub const fn has(self, feature: Feature) -> bool {
-        let (byte, bit) = Features::place(feature);
+        let (byte, bit) = Features::byte_and_mask(feature);
         self.0[byte] & bit != 0
     }
 }
@@ -175,25 +176,25 @@ impl Features {
 impl FromIterator<Feature> for Features {
     fn from_iter<I: IntoIterator<Item = Feature>>(features: I) -> Features {
         features.into_iter().fold(Features::default(), |mut all, feature| {
-            let (byte, bit) = Features::place(feature);
+            let (byte, bit) = Features::byte_and_mask(feature);
             all.0[byte] |= bit;
             all
         })
     }
 }
 
-/// Request for the children of a node, with what else is to be told of them.
+/// Request for the children of a znode, optionally with their stats and data.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ListChildren<'a> {
     pub path: Cow<'a, str>,
     pub watch: bool,
     /// 0 all, 1 persistent, 2 ephemeral; not checked.
     pub filter: u8,
-    /// Stats and data wanted; `None` for a `FilteredList`, which has no place for them.
+    /// The fields to return for each child; `None` for a `FilteredList`, which returns only names.
     pub with: Option<ListFields>,
 }
 
-/// Parts that a `ListWithStatsAndData` lists for each child, beside its name.
+/// Parts that a `ListWithStatsAndData` lists for each child, in addition to its name.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub struct ListFields {
     pub stats: bool,
@@ -264,21 +265,21 @@ impl<'a> CheckStat<'a> {
 
     /// Returns true if a node with this stat fulfils the condition.
     pub fn holds_for(&self, stat: &Stat) -> bool {
-        let long = |wanted: i64, is: i64| wanted == -1 || wanted == is;
-        let int = |wanted: i32, is: i32| wanted == -1 || wanted == is;
-        let wanted = &self.stat;
+        let long = |expected: i64, actual: i64| expected == -1 || expected == actual;
+        let int = |expected: i32, actual: i32| expected == -1 || expected == actual;
+        let expected = &self.stat;
         int(self.version, stat.version)
-            && long(wanted.czxid, stat.czxid)
-            && long(wanted.mzxid, stat.mzxid)
-            && long(wanted.ctime, stat.ctime)
-            && long(wanted.mtime, stat.mtime)
-            && int(wanted.version, stat.version)
-            && int(wanted.cversion, stat.cversion)
-            && int(wanted.aversion, stat.aversion)
-            && long(wanted.ephemeral_owner, stat.ephemeral_owner)
-            && int(wanted.data_length, stat.data_length)
-            && int(wanted.num_children, stat.num_children)
-            && long(wanted.pzxid, stat.pzxid)
+            && long(expected.czxid, stat.czxid)
+            && long(expected.mzxid, stat.mzxid)
+            && long(expected.ctime, stat.ctime)
+            && long(expected.mtime, stat.mtime)
+            && int(expected.version, stat.version)
+            && int(expected.cversion, stat.cversion)
+            && int(expected.aversion, stat.aversion)
+            && long(expected.ephemeral_owner, stat.ephemeral_owner)
+            && int(expected.data_length, stat.data_length)
+            && int(expected.num_children, stat.num_children)
+            && long(expected.pzxid, stat.pzxid)
     }
 }
 
@@ -335,10 +336,10 @@ impl<'a> Item<'a> for Option<&'a [u8]> {
 pub struct Part<'a>(pub Request<'a>);
 
 impl<'a> Item<'a> for Part<'a> {
-    const MIN_LEN: usize = 9 + 5;
+    const MIN_LEN: usize = multi::HEADER_LEN + 5;
 
     fn read(r: &mut Reader<'a>) -> Result<Self, ReadError> {
-        let (number, ..) = multi::read_header(r)?;
+        let number = multi::read_header(r)?.op;
         let op = OpCode::from_wire(number).filter(|op| {
             matches!(
                 op,
@@ -405,7 +406,7 @@ mod tests {
             num_children: 10,
             pzxid: 11,
         };
-        let holds = |version, wanted| CheckStat { path: "/a".into(), version, stat: wanted }.holds_for(&stat);
+        let holds = |version, expected| CheckStat { path: "/a".into(), version, stat: expected }.holds_for(&stat);
         assert!(holds(-1, any) && holds(5, any) && holds(5, stat) && !holds(4, any));
         for differs in [
             Stat { czxid: 0, ..any },

@@ -7,23 +7,23 @@ use std::borrow::Cow;
 /// First payload of a client.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ConnectRequest<'a> {
-    /// 0, or that of a [`Handshake`] of ClickHouse's client; others are taken for 0.
+    /// 0, or the version of a [`Handshake`] of ClickHouse's client. Any other value is treated as 0.
     pub protocol_version: i32,
     /// Newest zxid that the client has seen. A server that is behind it must not serve the client.
     pub last_zxid_seen: i64,
     /// Session timeout that the client asks for, milliseconds.
     pub timeout_ms: i32,
-    /// Session to continue; 0 asks for a new one.
+    /// Session to resume; 0 asks for a new one.
     pub session_id: i64,
     /// Password of that session: 16 bytes when it is one that a server made.
     pub passwd: Option<&'a [u8]>,
     /// True if the client accepts a read-only server. `None`: the client left the byte out, and expects none in the
-    /// answer.
+    /// response.
     pub read_only: Option<bool>,
 }
 
 impl<'a> ConnectRequest<'a> {
-    /// Returns what the client asks for beside a session.
+    /// Returns the options of ClickHouse's client in a connect request.
     pub fn handshake(payload: &[u8]) -> Result<Handshake, ReadError> {
         let mut r = Reader::new(payload);
         Handshake::read(r.i32()?, &mut r)
@@ -61,7 +61,7 @@ impl<'a> ConnectRequest<'a> {
 pub struct ConnectResponse<'a> {
     /// 0, or the client's if that is the version of a [`Handshake`] that the server accepts.
     pub protocol_version: i32,
-    /// Session timeout granted, milliseconds; 0 if the session to continue is gone.
+    /// Session timeout granted, milliseconds; 0 if the session to resume has expired.
     pub timeout_ms: i32,
     /// The session; 0 if it is gone.
     pub session_id: i64,
@@ -72,7 +72,7 @@ pub struct ConnectResponse<'a> {
 }
 
 impl<'a> ConnectResponse<'a> {
-    /// Returns the answer to a client whose session is gone, or whose password is wrong.
+    /// Returns the response to a client whose session is gone, or whose password is wrong.
     pub const fn expired(read_only: Option<bool>) -> ConnectResponse<'static> {
         ConnectResponse { protocol_version: 0, timeout_ms: 0, session_id: 0, passwd: &[0; 16], read_only }
     }
@@ -129,7 +129,7 @@ impl RequestHeader {
 pub struct ReplyHeader {
     /// The request's number, or one of the constants below.
     pub xid: i32,
-    /// A write's own zxid, else the last one applied on the server; see the constants of the cases that differ.
+    /// The zxid of a write, or else usually the last one that the server has applied.
     pub zxid: i64,
     /// 0 or an error code. A body follows only on 0, with few exceptions.
     pub err: i32,

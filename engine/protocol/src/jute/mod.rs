@@ -2,36 +2,42 @@
 //!
 //! A connection carries frames: a big-endian `i32` payload length, then the payload. The first payload each way is the
 //! connect exchange (`connect.rs`); after that a client sends a [`RequestHeader`] and a body that its opcode names
-//! ([`Request`]), and a server answers with a [`ReplyHeader`] and a body ([`Response`]).
+//! ([`Request`]), and a server responds with a [`ReplyHeader`] and a body ([`Response`]).
 //!
 //! Decoding borrows from the receive buffer and allocates only to replace invalid UTF-8. A [`List`] of a decoded
 //! request stays encoded, checked once, and is read again when it is iterated: no count that a client sends can make
 //! the server allocate. Encoding appends to one `Vec<u8>` per connection.
 //!
-//! This module knows layouts only. The server judges whether flags, modes and watch types make sense.
+//! This module knows layouts only. The server validates flags, modes and watch types.
 
 #[doc(hidden)]
 pub mod arbitrary;
 pub mod clickhouse;
 mod connect;
+mod framing;
 mod internal;
+mod list;
 mod multi;
 mod opcode;
 mod operator;
 mod primitive;
+mod refusal;
 mod reply;
 mod request;
+mod response;
+mod utf8;
 
 pub use connect::{AuthPacket, ConnectRequest, ConnectResponse, ReplyHeader, RequestHeader, WatcherEvent};
+pub use framing::{PREFIX_LEN, append_connect_request, append_payload, append_request, first_payload};
 pub use internal::{ACT_FOR, END_SERVICE, RESTORE, append_act_for_request, append_end_request, append_restore_request};
-pub use multi::{AclItem, AclList, ClientInfo, Item, List, MultiOp, MultiRead, MultiResult, OPEN_ACL, StrList};
+pub use list::{AclItem, AclList, ClientInfo, Item, List, OPEN_ACL, StrList};
+pub use multi::{MultiOp, MultiRead, MultiResult};
 pub use opcode::OpCode;
 pub use primitive::{ReadError, Reader, STAT_LEN, Writer};
-pub use reply::{
-    PREFIX_LEN, Part as ReplyPart, Refusal, ReplyFrame, Response, Vector, append_connect_request,
-    append_connect_response, append_notification, append_payload, append_request, first_payload,
-};
+pub use refusal::Refusal;
+pub use reply::{Part as ReplyPart, ReplyFrame, Vector, append_connect_response, append_notification};
 pub use request::{Create, DecodeError, Reconfig, Request, SetData, SetWatches};
+pub use response::Response;
 
 #[cfg(test)]
 mod tests;

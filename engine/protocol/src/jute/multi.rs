@@ -1,4 +1,5 @@
-//! Requests and replies of several operations: no count, but a header before each, and a last one that says "done".
+//! The operations and results of `multi` and `multiRead`. Their lists have no count: each item has a header, and a
+//! header with the `done` flag ends the list.
 //!
 //! ```text
 //! multi   := { header{type, done 0, err} body }  header{-1, done 1, -1}
@@ -8,29 +9,29 @@
 //! Source: `MultiOperationRecord`, `MultiResponse`.
 
 use super::clickhouse::CheckStat;
+use super::list::{Item, List, StrList};
 use super::opcode::OpCode;
 use super::primitive::{ReadError, Reader, Writer};
 use super::request::{Create, SetData};
 use crate::ids::Stat;
-use core::fmt;
 use std::borrow::Cow;
 
 pub(super) const HEADER_LEN: usize = 9;
 
-/// Reads operations or results up to the header that says "done", whatever its type. A missing path is reported only if
-/// nothing worse is wrong: ZooKeeper notices it when all operations are decoded.
+/// Reads operations or results up to the closing header. A null path is reported only if there is no other error,
+/// because ZooKeeper checks paths after it has decoded all operations.
 pub(super) fn read<'a, T: Item<'a>>(r: &mut Reader<'a>) -> Result<List<'a, T>, ReadError> {
     let start = r.rest();
-    let (mut count, mut pathless) = (0, false);
+    let (mut count, mut has_null_path) = (0, false);
     loop {
         let mut ahead = *r;
-        if read_header(&mut ahead)?.1 {
+        if read_header(&mut ahead)?.done {
             let items = &start[..start.len() - r.rest().len()];
             *r = ahead;
-            return if pathless { Err(ReadError::Null) } else { Ok(List::checked(count, items)) };
+            return if has_null_path { Err(ReadError::Null) } else { Ok(List::checked(count, items)) };
         }
         match T::skip(r) {
-            Err(ReadError::Null) => pathless = true,
+            Err(ReadError::Null) => has_null_path = true,
             other => other?,
         }
         count += 1;
@@ -50,10 +51,18 @@ pub(super) fn write_end(w: &mut Writer<'_>) {
     w.i32(-1);
 }
 
-/// Returns the type, true if this is the closing header, and the error, which has a meaning only in replies.
+/// The header before each operation or result.
+pub(super) struct Header {
+    pub(super) op: i32,
+    /// Marks the end of the list.
+    done: bool,
+    /// The result's error code. It has no meaning in requests.
+    error: i32,
+}
+
 #[inline]
-pub(super) fn read_header(r: &mut Reader<'_>) -> Result<(i32, bool, i32), ReadError> {
-    Ok((r.i32()?, r.bool()?, r.i32()?))
+pub(super) fn read_header(r: &mut Reader<'_>) -> Result<Header, ReadError> {
+    Ok(Header { op: r.i32()?, done: r.bool()?, error: r.i32()? })
 }
 
 #[inline]
@@ -63,8 +72,8 @@ pub(super) fn write_header(w: &mut Writer<'_>, op: OpCode, err: i32) {
     w.i32(err);
 }
 
-/// One operation of a multi. Others are malformed: ZooKeeper answers -5 to the whole. `version`: version that the node
-/// must have; -1 for any.
+/// One operation of a multi. Others are malformed: ZooKeeper fails the whole request with `MarshallingError`.
+/// `version`: version that the node must have; -1 for any.
 #[derive(Clone, PartialEq, Debug)]
 pub enum MultiOp<'a> {
     /// Any kind of create. ZooKeeper derives the kind from the flags here, not from the opcode.
@@ -81,7 +90,7 @@ pub enum MultiOp<'a> {
         path: Cow<'a, str>,
         version: i32,
     },
-    // As requests of their own.
+    // ClickHouse Keeper's operations, which mean the same as the requests of these names.
     CheckNotExists {
         path: Cow<'a, str>,
         version: i32,
@@ -118,7 +127,7 @@ impl<'a> Item<'a> for MultiOp<'a> {
     const MIN_LEN: usize = HEADER_LEN + 8;
 
     fn read(r: &mut Reader<'a>) -> Result<Self, ReadError> {
-        let (op, ..) = read_header(r)?;
+        let Header { op, .. } = read_header(r)?;
         Ok(match OpCode::from_wire(op) {
             Some(
                 op @ (OpCode::Create
@@ -171,8 +180,8 @@ impl<'a> Item<'a> for MultiOp<'a> {
     }
 }
 
-/// One operation of a multiRead. Others are malformed: ZooKeeper answers -5 to the whole. `watch` is on the wire but
-/// has no effect.
+/// One operation of a multiRead. Others are malformed: ZooKeeper fails the whole request with `MarshallingError`.
+/// `watch` is on the wire but has no effect.
 #[derive(Clone, PartialEq, Debug)]
 pub enum MultiRead<'a> {
     GetData { path: Cow<'a, str>, watch: bool },
@@ -183,7 +192,7 @@ impl<'a> Item<'a> for MultiRead<'a> {
     const MIN_LEN: usize = HEADER_LEN + 5;
 
     fn read(r: &mut Reader<'a>) -> Result<Self, ReadError> {
-        let (op, ..) = read_header(r)?;
+        let Header { op, .. } = read_header(r)?;
         Ok(match OpCode::from_wire(op) {
             Some(op @ (OpCode::GetData | OpCode::GetChildren)) => {
                 let (path, watch) = (r.string()?, r.bool()?);
@@ -214,25 +223,25 @@ impl<'a> Item<'a> for MultiRead<'a> {
 /// [`MultiResult::Error`].
 #[derive(Clone, PartialEq, Debug)]
 pub enum MultiResult<'a> {
-    /// Answer to a create with opcode 1: kazoo and the go client know no other.
+    /// Result of a create with opcode 1: kazoo and the go client know no other.
     Created { path: Cow<'a, str> },
-    /// Answer to a create with any other opcode.
+    /// Result of a create with any other opcode.
     Created2 { path: Cow<'a, str>, stat: Stat },
-    /// Answer to a delete.
+    /// Result of a delete.
     Deleted,
-    /// Answer to a setData.
+    /// Result of a setData.
     SetData(Stat),
-    /// Answer to a check.
+    /// Result of a check.
     Checked,
-    /// Answer to a getChildren.
+    /// Result of a getChildren.
     Children(StrList<'a>),
-    /// Answer to a getData.
+    /// Result of a getData.
     Data { data: Option<&'a [u8]>, stat: Stat },
-    /// Answer to a `CreateIfNotExists`: the path, whether the node existed or not.
+    /// Result of a `CreateIfNotExists`: the path, whether the node existed or not.
     CreatedIfNotExists { path: Cow<'a, str> },
-    /// Answer to another of ClickHouse Keeper's requests. It has no body.
+    /// Result of another of ClickHouse Keeper's requests. It has no body.
     Done(OpCode),
-    /// An error code. In a failed multi 0 before the operation that failed, -2 after it.
+    /// An error code. In a failed multi, the operations before the failing one have 0, and those after it -2.
     Error(i32),
 }
 
@@ -258,7 +267,7 @@ impl<'a> Item<'a> for MultiResult<'a> {
     const MIN_LEN: usize = HEADER_LEN;
 
     fn read(r: &mut Reader<'a>) -> Result<Self, ReadError> {
-        let (op, _, error) = read_header(r)?;
+        let Header { op, error, .. } = read_header(r)?;
         // A failed read has a body in ZooKeeper's form, and none in ClickHouse Keeper's.
         if op != OpCode::Error.wire() && error != 0 {
             return Ok(MultiResult::Error(error));
@@ -297,237 +306,5 @@ impl<'a> Item<'a> for MultiResult<'a> {
             }
             MultiResult::Error(code) => w.i32(*code),
         }
-    }
-}
-
-// Vectors are borrowed, from the wire or from a slice of the caller.
-
-pub trait Item<'a>: Clone + PartialEq + fmt::Debug {
-    /// Fewest bytes that an element can take on the wire.
-    const MIN_LEN: usize;
-
-    fn read(reader: &mut Reader<'a>) -> Result<Self, ReadError>;
-
-    /// Passes over one element, refusing what [`Item::read`] would refuse.
-    #[inline]
-    fn skip(reader: &mut Reader<'a>) -> Result<(), ReadError> {
-        Self::read(reader).map(drop)
-    }
-
-    fn write(&self, writer: &mut Writer<'_>);
-}
-
-/// A vector, borrowed. One that was decoded is still encoded: it has been checked, and is decoded element by element
-/// when it is iterated.
-pub struct List<'a, T> {
-    len: usize,
-    /// The caller's elements; empty if the list was decoded.
-    items: &'a [T],
-    /// Elements of a decoded list, whole and checked.
-    wire: Reader<'a>,
-}
-
-pub type StrList<'a> = List<'a, Cow<'a, str>>;
-pub type AclList<'a> = List<'a, AclItem<'a>>;
-
-/// The ACL that grants every permission to every client.
-pub const OPEN_ACL: AclList<'static> =
-    List::new(&[AclItem { perms: 31, scheme: Some(Cow::Borrowed("world")), id: Some(Cow::Borrowed("anyone")) }]);
-
-impl<'a, T> List<'a, T> {
-    pub const fn new(items: &'a [T]) -> List<'a, T> {
-        List { len: items.len(), items, wire: Reader::new(&[]) }
-    }
-
-    pub const fn len(&self) -> usize {
-        self.len
-    }
-
-    pub const fn is_empty(&self) -> bool {
-        self.len == 0
-    }
-
-    /// Returns the list of the `count` elements in `bytes`, which must have passed [`Item::skip`].
-    pub(super) const fn checked(count: usize, bytes: &'a [u8]) -> List<'a, T> {
-        List { len: count, items: &[], wire: Reader::new(bytes) }
-    }
-}
-
-impl<'a, T: Item<'a>> List<'a, T> {
-    pub fn iter(&self) -> Iter<'a, T> {
-        Iter { rest: *self }
-    }
-
-    /// Reads count and elements; `None` is a null vector.
-    pub fn read(reader: &mut Reader<'a>) -> Result<Option<List<'a, T>>, ReadError> {
-        let Some(count) = reader.count(T::MIN_LEN)? else {
-            return Ok(None);
-        };
-        let start = reader.rest();
-        for _ in 0..count {
-            T::skip(reader)?;
-        }
-        Ok(Some(List::checked(count, &start[..start.len() - reader.rest().len()])))
-    }
-
-    /// Reads a vector that may not be null.
-    pub fn read_required(reader: &mut Reader<'a>) -> Result<List<'a, T>, ReadError> {
-        List::read(reader)?.ok_or(ReadError::Null)
-    }
-
-    /// Appends count and elements.
-    pub fn write(&self, writer: &mut Writer<'_>) {
-        writer.len(self.len());
-        self.iter().for_each(|item| item.write(writer));
-    }
-
-    /// Appends a vector that may be null.
-    pub fn write_nullable(list: Option<&List<'a, T>>, writer: &mut Writer<'_>) {
-        match list {
-            None => writer.i32(-1),
-            Some(list) => list.write(writer),
-        }
-    }
-}
-
-impl<T> Clone for List<'_, T> {
-    fn clone(&self) -> Self {
-        *self
-    }
-}
-
-impl<T> Copy for List<'_, T> {}
-
-impl<'a, T: Item<'a>> PartialEq for List<'a, T> {
-    fn eq(&self, other: &Self) -> bool {
-        self.len() == other.len() && self.iter().eq(other.iter())
-    }
-}
-
-impl<'a, T: Item<'a>> fmt::Debug for List<'a, T> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_list().entries(self.iter()).finish()
-    }
-}
-
-impl<'a, T: Item<'a>> IntoIterator for List<'a, T> {
-    type Item = T;
-    type IntoIter = Iter<'a, T>;
-
-    fn into_iter(self) -> Iter<'a, T> {
-        self.iter()
-    }
-}
-
-pub struct Iter<'a, T> {
-    rest: List<'a, T>,
-}
-
-impl<'a, T: Item<'a>> Iterator for Iter<'a, T> {
-    type Item = T;
-
-    fn next(&mut self) -> Option<T> {
-        let List { len, items, wire } = &mut self.rest;
-        *len = len.checked_sub(1)?;
-        if let Some((first, rest)) = items.split_first() {
-            *items = rest;
-            return Some(first.clone());
-        }
-        Some(T::read(wire).expect("the elements of a list were checked when it was decoded"))
-    }
-
-    fn size_hint(&self) -> (usize, Option<usize>) {
-        (self.rest.len, Some(self.rest.len))
-    }
-}
-
-impl<'a, T: Item<'a>> ExactSizeIterator for Iter<'a, T> {}
-
-/// Strings of a vector are never null: ZooKeeper fails on a null one, and answers -5.
-impl<'a> Item<'a> for Cow<'a, str> {
-    const MIN_LEN: usize = 4;
-
-    #[inline]
-    fn read(reader: &mut Reader<'a>) -> Result<Self, ReadError> {
-        reader.required_string()
-    }
-
-    #[inline]
-    fn skip(reader: &mut Reader<'a>) -> Result<(), ReadError> {
-        if reader.skip_buffer()? { Ok(()) } else { Err(ReadError::Null) }
-    }
-
-    #[inline]
-    fn write(&self, writer: &mut Writer<'_>) {
-        writer.string(self);
-    }
-}
-
-/// One entry of an ACL. The server refuses a null scheme or id (`InvalidACL`).
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct AclItem<'a> {
-    /// Permission bits: read 1, write 2, create 4, delete 8, admin 16. Not checked.
-    pub perms: i32,
-    pub scheme: Option<Cow<'a, str>>,
-    pub id: Option<Cow<'a, str>>,
-}
-
-impl<'a> AclItem<'a> {
-    #[inline]
-    pub const fn new(perms: i32, scheme: &'a str, id: &'a str) -> AclItem<'a> {
-        AclItem { perms, scheme: Some(Cow::Borrowed(scheme)), id: Some(Cow::Borrowed(id)) }
-    }
-}
-
-impl<'a> Item<'a> for AclItem<'a> {
-    const MIN_LEN: usize = 12;
-
-    #[inline]
-    fn read(reader: &mut Reader<'a>) -> Result<Self, ReadError> {
-        Ok(AclItem { perms: reader.i32()?, scheme: reader.string()?, id: reader.string()? })
-    }
-
-    #[inline]
-    fn skip(reader: &mut Reader<'a>) -> Result<(), ReadError> {
-        reader.i32()?;
-        reader.skip_buffer()?;
-        reader.skip_buffer()?;
-        Ok(())
-    }
-
-    #[inline]
-    fn write(&self, writer: &mut Writer<'_>) {
-        writer.i32(self.perms);
-        writer.nullable_string(self.scheme.as_deref());
-        writer.nullable_string(self.id.as_deref());
-    }
-}
-
-/// One identity of a connection, as `whoAmI` shows it.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct ClientInfo<'a> {
-    pub scheme: Cow<'a, str>,
-    /// User, or another text that the scheme shows, such as an address.
-    pub user: Cow<'a, str>,
-}
-
-impl<'a> Item<'a> for ClientInfo<'a> {
-    const MIN_LEN: usize = 8;
-
-    #[inline]
-    fn read(reader: &mut Reader<'a>) -> Result<Self, ReadError> {
-        Ok(ClientInfo { scheme: reader.required_string()?, user: reader.required_string()? })
-    }
-
-    #[inline]
-    fn skip(reader: &mut Reader<'a>) -> Result<(), ReadError> {
-        <Cow<'a, str>>::skip(reader)?;
-        <Cow<'a, str>>::skip(reader)
-    }
-
-    #[inline]
-    fn write(&self, writer: &mut Writer<'_>) {
-        writer.string(&self.scheme);
-        writer.string(&self.user);
     }
 }

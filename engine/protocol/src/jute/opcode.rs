@@ -1,4 +1,4 @@
-//! Opcodes.
+//! The opcodes of ZooKeeper and ClickHouse Keeper.
 
 use ringkeeper_base::numbered;
 
@@ -26,7 +26,7 @@ numbered! {
         CheckWatches = 17,
         RemoveWatches = 18,
         CreateContainer = 19,
-        /// The server's own; refused from a client.
+        /// Internal to the server, and rejected if a client sends it.
         DeleteContainer = 20,
         CreateTtl = 21,
         MultiRead = 22,
@@ -38,7 +38,7 @@ numbered! {
         SetWatches2 = 105,
         AddWatch = 106,
         WhoAmI = 107,
-        /// The server's own; refused from a client.
+        /// Internal to the server, and rejected if a client sends it.
         CreateSession = -10,
         CloseSession = -11,
         /// Marks a failed transaction, and a failed operation in the reply of a multi. Never sent by a client.
@@ -56,7 +56,7 @@ numbered! {
 }
 
 impl OpCode {
-    /// Returns true if the request, once granted, becomes a transaction that changes nodes.
+    /// Returns true if the request, if it succeeds, becomes a transaction that changes nodes.
     pub const fn is_write(self) -> bool {
         use OpCode::{
             Create, Create2, CreateContainer, CreateIfNotExists, CreateTtl, Delete, Multi, Reconfig, RemoveRecursive,

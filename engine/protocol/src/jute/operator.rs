@@ -1,6 +1,6 @@
-//! Requests of operators that ZooKeeper does not have: to move the leadership to a named server, to send clients to other
-//! servers, and to finalize an upgrade. Each is a `reconfig` that removes a server like `leader=3`: ZooKeeper, and releases that do not know the request, refuse
-//! that text and change nothing.
+//! Operator requests that ZooKeeper does not have: transfer the leadership, move clients to other servers, and finalize
+//! an upgrade. Each is encoded as a `reconfig` whose list of leaving servers is a text such as `leader=3`. ZooKeeper
+//! and older releases reject that text, and change nothing.
 
 use super::Reconfig;
 use crate::frame::FORMAT_LEVEL;
@@ -8,36 +8,36 @@ use crate::ids::{ServerId, Zxid};
 use core::str::FromStr;
 
 /// Text before the number of the next leader, among the servers to remove.
-const NEXT: &str = "leader=";
+const LEADER_PREFIX: &str = "leader=";
 /// Text before the number of clients.
-const CLIENTS: &str = "clients=";
+const CLIENTS_PREFIX: &str = "clients=";
 /// Text before the format level.
-const FINALIZE: &str = "finalize=";
+const FINALIZE_PREFIX: &str = "finalize=";
 
 impl Reconfig<'_> {
     /// Creates the request to finalize the upgrade to the leader's release.
     pub fn to_finalize() -> Reconfig<'static> {
-        let leaving = Some(format!("{FINALIZE}{FORMAT_LEVEL}").into());
+        let leaving = Some(format!("{FINALIZE_PREFIX}{FORMAT_LEVEL}").into());
         Reconfig { joining: None, leaving, new_members: None, config_id: -1 }
     }
 
     /// Returns true if this is the request to finalize the upgrade to this release.
     pub fn finalizes(&self) -> bool {
-        self.number_behind(FINALIZE) == Some(FORMAT_LEVEL)
+        self.parse_argument(FINALIZE_PREFIX) == Some(FORMAT_LEVEL)
     }
 
-    /// Creates the request that `server` leads. It concerns only the leader of the epoch that the transaction `seen` belongs to: the
-    /// next leader gets the request once more, and must not hand over again.
+    /// Creates the request to transfer the leadership to `server`. It applies only in the epoch of `seen`, because it
+    /// is resubmitted to the next leader, which must not transfer again.
     pub fn to_lead(server: ServerId, seen: Zxid) -> Reconfig<'static> {
-        let leaving = Some(format!("{NEXT}{}", server.0).into());
+        let leaving = Some(format!("{LEADER_PREFIX}{}", server.0).into());
         Reconfig { joining: None, leaving, new_members: None, config_id: seen.wire() }
     }
 
-    /// Creates the request that so many clients leave the server that gets it.
+    /// Creates the request to move this number of clients away from the server that receives it.
     pub fn to_rebalance(clients: u16) -> Reconfig<'static> {
         Reconfig {
             joining: None,
-            leaving: Some(format!("{CLIENTS}{clients}").into()),
+            leaving: Some(format!("{CLIENTS_PREFIX}{clients}").into()),
             new_members: None,
             config_id: -1,
         }
@@ -45,18 +45,20 @@ impl Reconfig<'_> {
 
     /// Returns the server that is to lead; `None` for other requests.
     pub fn next_leader(&self) -> Option<ServerId> {
-        self.number_behind(NEXT).map(ServerId)
+        self.parse_argument(LEADER_PREFIX).map(ServerId)
     }
 
     /// Returns the number of clients that are to leave; `None` for other requests.
     pub fn clients_to_move(&self) -> Option<u16> {
-        self.number_behind(CLIENTS)
+        self.parse_argument(CLIENTS_PREFIX)
     }
 
-    fn number_behind<N: FromStr>(&self, prefix: &str) -> Option<N> {
+    fn parse_argument<N: FromStr>(&self, prefix: &str) -> Option<N> {
         let Reconfig { joining, leaving, new_members, .. } = self;
-        let alone = joining.as_deref().unwrap_or_default().is_empty() && new_members.is_none();
-        leaving.as_deref().filter(|_| alone)?.strip_prefix(prefix)?.parse().ok()
+        if !joining.as_deref().unwrap_or_default().is_empty() || new_members.is_some() {
+            return None;
+        }
+        leaving.as_deref()?.strip_prefix(prefix)?.parse().ok()
     }
 }
 

@@ -11,13 +11,14 @@
 //!
 //! Source: `BinaryInputArchive`, `BinaryOutputArchive`.
 
+use super::utf8;
 use crate::ids::Stat;
 use std::borrow::Cow;
 use thiserror::Error;
 
 pub const STAT_LEN: usize = 68;
 
-/// Error in the encoding of a record. A server answers -5 (`MarshallingError`).
+/// Error in the encoding of a record. A server responds with -5 (`MarshallingError`).
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Error)]
 pub enum ReadError {
     #[error("record is truncated")]
@@ -31,7 +32,7 @@ pub enum ReadError {
     BadOp(i32),
 }
 
-/// Reads primitive types from the front of a byte slice. Bytes behind a complete record are ignored.
+/// Reads primitive types from the front of a byte slice. Bytes after a complete record are ignored.
 #[derive(Clone, Copy, Debug)]
 pub struct Reader<'a> {
     rest: &'a [u8],
@@ -97,7 +98,7 @@ impl<'a> Reader<'a> {
     /// string's bytes).
     #[inline]
     pub fn string(&mut self) -> Result<Option<Cow<'a, str>>, ReadError> {
-        Ok(self.buffer()?.map(decode))
+        Ok(self.buffer()?.map(utf8::decode))
     }
 
     #[inline]
@@ -105,14 +106,14 @@ impl<'a> Reader<'a> {
         self.string()?.ok_or(ReadError::Null)
     }
 
-    /// Passes over a string or buffer; returns false if it is null.
+    /// Skips a string or buffer; returns false if it is null.
     #[inline]
     pub fn skip_buffer(&mut self) -> Result<bool, ReadError> {
         Ok(self.buffer()?.is_some())
     }
 
     /// Reads the count of a vector whose elements take at least `min_len` bytes each; `None` is null. A count for which
-    /// the remaining bytes cannot suffice is refused here, before memory is allocated for it.
+    /// the remaining bytes cannot suffice is rejected here, before memory is allocated for it.
     #[inline]
     pub fn count(&mut self, min_len: usize) -> Result<Option<usize>, ReadError> {
         let count = self.i32()?;
@@ -162,7 +163,7 @@ impl<'o> Writer<'o> {
         self.out.reserve(bytes);
     }
 
-    /// Returns the bytes in the vector, those before this writer included.
+    /// Returns the length of the vector, including what it held before this writer was created.
     #[inline]
     pub const fn position(&self) -> usize {
         self.out.len()
@@ -268,94 +269,5 @@ impl<'o> Writer<'o> {
     #[inline]
     pub fn patch_i32(&mut self, position: usize, value: i32) {
         self.out[position..position + 4].copy_from_slice(&value.to_be_bytes());
-    }
-}
-
-// Text from the wire.
-
-/// Decodes bytes that should be UTF-8. Invalid ones become U+FFFD, as many as in Java: one per longest beginning of a
-/// character, and one, not three, per surrogate (the Java client sends a character above U+FFFF as two of them).
-/// ZooKeeper echoes such text (sync) and compares it (ACLs), so the number matters.
-///
-/// Source: `new String(bytes, UTF_8)` of OpenJDK 17, compared on all strings of up to 4 out of 25 telling bytes.
-#[inline]
-pub(super) fn decode(bytes: &[u8]) -> Cow<'_, str> {
-    // For a string as short as a path, this is several times faster than the general check.
-    if bytes.is_ascii() {
-        // SAFETY: ASCII is valid UTF-8.
-        return Cow::Borrowed(unsafe { core::str::from_utf8_unchecked(bytes) });
-    }
-    match core::str::from_utf8(bytes) {
-        Ok(text) => Cow::Borrowed(text),
-        Err(_) => Cow::Owned(replace_invalid(bytes)),
-    }
-}
-
-#[cold]
-fn replace_invalid(bytes: &[u8]) -> String {
-    let mut text = String::with_capacity(bytes.len());
-    let mut rest = bytes;
-    loop {
-        match core::str::from_utf8(rest) {
-            Ok(valid) => {
-                text.push_str(valid);
-                return text;
-            }
-            Err(error) => {
-                let (valid, invalid) = rest.split_at(error.valid_up_to());
-                text.push_str(&String::from_utf8_lossy(valid));
-                text.push(char::REPLACEMENT_CHARACTER);
-                let len = surrogate_len(invalid).or(error.error_len()).unwrap_or(invalid.len());
-                rest = &invalid[len..];
-            }
-        }
-    }
-}
-
-/// Returns the length of the surrogate at the start of `bytes`, which may lack its third byte.
-#[inline]
-fn surrogate_len(bytes: &[u8]) -> Option<usize> {
-    match bytes {
-        [0xED, 0xA0..=0xBF, 0x80..=0xBF, ..] => Some(3),
-        [0xED, 0xA0..=0xBF, ..] => Some(2),
-        _ => None,
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::decode;
-    use std::borrow::Cow;
-
-    #[test]
-    fn valid_text_is_borrowed() {
-        for text in ["", "/a", "/näme", "/\u{10ffff}", "\0"] {
-            assert!(matches!(decode(text.as_bytes()), Cow::Borrowed(t) if t == text), "{text:?}");
-        }
-    }
-
-    #[test]
-    fn invalid_text_is_replaced_as_java_does() {
-        let cases: &[(&[u8], usize)] = &[
-            (b"\x80", 1),
-            (b"\xff\xff", 2),
-            (b"\xc0\x80", 2),
-            (b"\xe0\x80\x80", 3),
-            (b"\xe1\x80", 1),
-            (b"\xed\xa0", 1),
-            (b"\xed\xa0\xbd", 1),
-            (b"\xed\xa0\xbd\xed\xb8\x80", 2),
-            (b"\xed\xa0\xed", 2),
-            (b"\xed\x80", 1),
-            (b"\xf0\x9f\x98", 1),
-            (b"\xf4\x90\x80\x80", 4),
-            (b"\xf5\x80", 2),
-        ];
-        for (bytes, marks) in cases {
-            let framed = [b"/a", *bytes, b"b"].concat();
-            assert_eq!(decode(&framed), format!("/a{}b", "\u{fffd}".repeat(*marks)), "{bytes:x?}");
-        }
-        assert_eq!(decode(b"/\xed\xa0\xbd"), "/\u{fffd}", "at the end");
-        assert_eq!(decode(b"/\xed\xa0"), "/\u{fffd}", "cut short at the end");
     }
 }

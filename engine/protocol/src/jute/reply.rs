@@ -1,17 +1,18 @@
-//! Appends replies and notifications to a server's output, and requests to a client's.
+//! Appends replies and notifications to a server's output.
 
-use super::clickhouse::Listing;
-use super::connect::{ConnectRequest, ConnectResponse, ReplyHeader, RequestHeader, WatcherEvent};
-use super::multi::{self, AclList, ClientInfo, Item, List, MultiResult, StrList};
+use super::connect::{ConnectResponse, ReplyHeader, WatcherEvent};
+use super::framing::{PREFIX_LEN, append_payload};
+use super::list::Item;
+use super::multi::{self, MultiResult};
 use super::opcode::OpCode;
-use super::primitive::{ReadError, Reader, Writer};
-use super::request::{DecodeError, Request};
+use super::primitive::{STAT_LEN, Writer};
+use super::response::Response;
 use crate::error_code::ErrorCode;
 use crate::ids::Stat;
 use std::borrow::Cow;
 
 /// Size of most results of a multi: a header, and a stat or a path.
-const MULTI_RESULT: usize = 9 + 68;
+const TYPICAL_RESULT_BYTES: usize = multi::HEADER_LEN + STAT_LEN;
 
 /// One reply under construction at the end of a connection's output. Dropped unfinished, it leaves no trace.
 ///
@@ -30,9 +31,10 @@ pub struct ReplyFrame<'o> {
     finished: bool,
 }
 
-/// Place of a part in a reply.
+/// The position of one result in the reply to ClickHouse Keeper's multiRead.
 #[derive(Debug)]
 pub struct Part {
+    /// Offset of the result's body in the reply.
     body: usize,
 }
 
@@ -72,7 +74,7 @@ impl<'o> ReplyFrame<'o> {
         &self.writer.written()[self.start..][range]
     }
 
-    /// Removes everything behind the first `len` bytes of the reply.
+    /// Removes everything after the first `len` bytes of the reply.
     #[inline]
     pub fn truncate(&mut self, len: usize) {
         self.writer.truncate(self.start + len);
@@ -102,7 +104,7 @@ impl<'o> ReplyFrame<'o> {
         self.writer.patch_i32(self.start + vector.at, vector.len as i32);
     }
 
-    /// Returns the bytes of the reply so far, with the length before it.
+    /// Returns the length of the reply so far, including its length prefix.
     #[allow(clippy::len_without_is_empty, reason = "a reply is never empty")]
     #[inline]
     pub fn len(&self) -> usize {
@@ -131,12 +133,12 @@ impl<'o> ReplyFrame<'o> {
         self.writer.stat(stat);
     }
 
-    /// Appends a vector of strings (children) of not yet known number.
+    /// Appends a vector of strings (children) whose length is not known in advance.
     pub fn strings<'s>(&mut self, strings: impl IntoIterator<Item = &'s str>) {
         self.vector(strings.into_iter().map(Cow::Borrowed));
     }
 
-    /// Appends a vector (an ACL, identities) of not yet known number.
+    /// Appends a vector (an ACL, identities) whose length is not known in advance.
     pub fn vector<'s, T: Item<'s>>(&mut self, items: impl IntoIterator<Item = T>) {
         let mut vector = self.begin_vector();
         for item in items {
@@ -148,7 +150,7 @@ impl<'o> ReplyFrame<'o> {
     /// Makes room for the results of a multi of `count` operations.
     #[inline]
     pub fn reserve_results(&mut self, count: usize) {
-        self.writer.reserve(count * MULTI_RESULT);
+        self.writer.reserve(count * TYPICAL_RESULT_BYTES);
     }
 
     /// Appends one result of a multi; after the last one comes [`ReplyFrame::multi_end`].
@@ -157,7 +159,7 @@ impl<'o> ReplyFrame<'o> {
         result.write(&mut self.writer);
     }
 
-    /// Begins a part of the dialect's multiRead; its body follows.
+    /// Begins a part of ClickHouse Keeper's multiRead; its body follows.
     #[inline]
     pub fn begin_part(&mut self, op: OpCode) -> Part {
         multi::write_header(&mut self.writer, op, 0);
@@ -241,243 +243,4 @@ pub fn append_notification(out: &mut Vec<u8>, zxid: i64, kind: i32, path: &str) 
 #[inline]
 pub fn append_connect_response(out: &mut Vec<u8>, response: &ConnectResponse<'_>) {
     append_payload(out, |w| response.encode(w));
-}
-
-// ZooKeeper's answers to requests that cannot be decoded.
-
-/// Answer to a request that cannot be decoded.
-///
-/// Source: observed on ZooKeeper 3.9.4.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Refusal {
-    /// Error of the reply; `None` if there is no reply.
-    pub error: Option<ErrorCode>,
-    /// True if the reply carries the closing header of a multiRead although it is an error.
-    pub multi_end: bool,
-    pub close: bool,
-}
-
-impl DecodeError {
-    /// Returns the answer to a request of opcode `op` that failed to decode with this error. The reply to an opcode
-    /// that is not implemented carries zxid -1.
-    pub fn refusal(self, op: i32) -> Refusal {
-        let op = OpCode::from_wire(op);
-        let DecodeError::Malformed(error) = self else {
-            return Refusal { error: Some(ErrorCode::Unimplemented), multi_end: false, close: true };
-        };
-        if matches!(op, Some(OpCode::Auth | OpCode::Sasl)) {
-            return Refusal { error: None, multi_end: false, close: true };
-        }
-        let code = match (op, error) {
-            (Some(OpCode::SetData | OpCode::SetAcl), ReadError::Null) => ErrorCode::BadArguments,
-            (Some(OpCode::RemoveWatches), ReadError::Null) => ErrorCode::NoWatcher,
-            _ => ErrorCode::MarshallingError,
-        };
-        let multi_end = matches!((op, error), (Some(OpCode::MultiRead), ReadError::Null | ReadError::BadOp(_)));
-        Refusal { error: Some(code), multi_end, close: false }
-    }
-}
-
-// Bodies of replies.
-
-/// Body of a reply.
-#[derive(Clone, PartialEq, Debug)]
-pub enum Response<'a> {
-    /// delete, ping, closeSession, auth, setWatches, setWatches2, removeWatches, checkWatches; ClickHouse Keeper's checks and
-    /// removals.
-    Empty,
-    /// create, createIfNotExists: the final path; sync: the request's path, null included.
-    Path(Option<Cow<'a, str>>),
-    /// create2, createContainer, createTTL: the final path.
-    Created { path: Cow<'a, str>, stat: Stat },
-    /// exists, setData, setACL.
-    Stat(Stat),
-    /// getData; reconfig, with the text of the new configuration.
-    Data { data: Option<&'a [u8]>, stat: Stat },
-    /// getACL.
-    Acl { acl: AclList<'a>, stat: Stat },
-    /// getChildren: names; getEphemerals, listRecursive: paths.
-    Strings(StrList<'a>),
-    /// getChildren2, filteredList: names.
-    Children2 { children: StrList<'a>, stat: Stat },
-    /// listWithStatsAndData.
-    Listing(Listing<'a>),
-    /// multi, multiRead.
-    Multi(List<'a, MultiResult<'a>>),
-    /// getAllChildrenNumber: all descendants.
-    Count(i32),
-    /// addWatch: an error code, always 0.
-    AddWatch(i32),
-    /// whoAmI.
-    WhoAmI(List<'a, ClientInfo<'a>>),
-    /// sasl.
-    Token(Option<&'a [u8]>),
-}
-
-impl<'a> Response<'a> {
-    /// Reads the body of a successful reply to a request of this opcode.
-    pub fn decode(op: OpCode, body: &'a [u8]) -> Result<Response<'a>, ReadError> {
-        let r = &mut Reader::new(body);
-        Ok(match op {
-            OpCode::Delete
-            | OpCode::Ping
-            | OpCode::CloseSession
-            | OpCode::Auth
-            | OpCode::SetWatches
-            | OpCode::SetWatches2
-            | OpCode::RemoveWatches
-            | OpCode::CheckWatches
-            | OpCode::CheckNotExists
-            | OpCode::CheckStat
-            | OpCode::RemoveRecursive
-            | OpCode::TryRemove => Response::Empty,
-            OpCode::Create | OpCode::Sync | OpCode::CreateIfNotExists => Response::Path(r.string()?),
-            OpCode::Create2 | OpCode::CreateContainer | OpCode::CreateTtl => {
-                Response::Created { path: r.required_string()?, stat: r.stat()? }
-            }
-            OpCode::Exists | OpCode::SetData | OpCode::SetAcl => Response::Stat(r.stat()?),
-            OpCode::GetData | OpCode::Reconfig => Response::Data { data: r.buffer()?, stat: r.stat()? },
-            OpCode::GetAcl => Response::Acl { acl: List::read_required(r)?, stat: r.stat()? },
-            OpCode::GetChildren | OpCode::GetEphemerals | OpCode::ListRecursive => {
-                Response::Strings(List::read_required(r)?)
-            }
-            OpCode::GetChildren2 | OpCode::FilteredList => {
-                Response::Children2 { children: List::read_required(r)?, stat: r.stat()? }
-            }
-            OpCode::ListWithStatsAndData => Response::Listing(Listing::read(r)?),
-            OpCode::Multi | OpCode::MultiRead => Response::Multi(multi::read(r)?),
-            OpCode::GetAllChildrenNumber => Response::Count(r.i32()?),
-            OpCode::AddWatch => Response::AddWatch(r.i32()?),
-            OpCode::WhoAmI => Response::WhoAmI(List::read_required(r)?),
-            OpCode::Sasl => Response::Token(r.buffer()?),
-            OpCode::Notification | OpCode::Check | OpCode::DeleteContainer | OpCode::CreateSession | OpCode::Error => {
-                return Err(ReadError::BadOp(op.wire()));
-            }
-        })
-    }
-
-    pub fn encode(&self, w: &mut Writer<'_>) {
-        match self {
-            Response::Empty => {}
-            Response::Path(path) => w.nullable_string(path.as_deref()),
-            Response::Created { path, stat } => {
-                w.string(path);
-                w.stat(stat);
-            }
-            Response::Stat(stat) => w.stat(stat),
-            Response::Data { data, stat } => {
-                w.buffer(*data);
-                w.stat(stat);
-            }
-            Response::Acl { acl, stat } => {
-                acl.write(w);
-                w.stat(stat);
-            }
-            Response::Strings(strings) => strings.write(w),
-            Response::Children2 { children, stat } => {
-                children.write(w);
-                w.stat(stat);
-            }
-            Response::Listing(listing) => listing.write(w),
-            Response::Multi(results) => multi::write(results, w),
-            Response::Count(number) | Response::AddWatch(number) => w.i32(*number),
-            Response::WhoAmI(infos) => infos.write(w),
-            Response::Token(token) => w.buffer(*token),
-        }
-    }
-}
-
-// Payloads on the byte stream: an `i32` length before each.
-
-pub const PREFIX_LEN: usize = 4;
-
-/// Appends the payload that `write` makes, with its length before it.
-pub fn append_payload(out: &mut Vec<u8>, write: impl FnOnce(&mut Writer<'_>)) {
-    let start = out.len();
-    let mut w = Writer::new(out);
-    w.i32(0);
-    write(&mut w);
-    let len = i32::try_from(w.position() - start - PREFIX_LEN).expect("a payload is below 2 GiB");
-    w.patch_i32(start, len);
-}
-
-/// Returns the first payload of received bytes, or `None` if it is not complete yet; it takes [`PREFIX_LEN`] bytes more
-/// than its own. The length is checked as soon as it has arrived.
-///
-/// # Errors
-/// [`ReadError::BadLength`] if the payload's length is negative or above `max`: the connection is to be closed.
-#[inline]
-pub fn first_payload(bytes: &[u8], max: usize) -> Result<Option<&[u8]>, ReadError> {
-    let Some((prefix, rest)) = bytes.split_first_chunk::<PREFIX_LEN>() else {
-        return Ok(None);
-    };
-    let len = i32::from_be_bytes(*prefix);
-    match usize::try_from(len) {
-        Ok(len) if len <= max => Ok(rest.get(..len)),
-        _ => Err(ReadError::BadLength(len)),
-    }
-}
-
-// Requests that a client appends to its output.
-
-#[inline]
-pub fn append_connect_request(out: &mut Vec<u8>, request: &ConnectRequest<'_>) {
-    append_payload(out, |w| request.encode(w));
-}
-
-#[inline]
-pub fn append_request(out: &mut Vec<u8>, xid: i32, request: &Request<'_>) {
-    append_payload(out, |w| {
-        RequestHeader { xid, op: request.op().wire() }.encode(w);
-        request.encode(w);
-    });
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::jute::Request;
-
-    fn refusal(op: OpCode, body: &[u8]) -> Refusal {
-        Request::decode(op.wire(), body).expect_err("the body is malformed").refusal(op.wire())
-    }
-
-    fn stays_open(code: ErrorCode, multi_end: bool) -> Refusal {
-        Refusal { error: Some(code), multi_end, close: false }
-    }
-
-    #[test]
-    fn null_paths_get_an_error_and_keep_the_connection() {
-        let body = [0xFF; 64];
-        assert_eq!(refusal(OpCode::GetData, &body), stays_open(ErrorCode::MarshallingError, false));
-        assert_eq!(refusal(OpCode::SetData, &body), stays_open(ErrorCode::BadArguments, false));
-        assert_eq!(refusal(OpCode::SetAcl, &body), stays_open(ErrorCode::BadArguments, false));
-        assert_eq!(refusal(OpCode::RemoveWatches, &body), stays_open(ErrorCode::NoWatcher, false));
-        assert_eq!(refusal(OpCode::CheckWatches, &body), stays_open(ErrorCode::MarshallingError, false));
-    }
-
-    #[test]
-    fn malformed_multis_get_a_marshalling_error() {
-        let delete_of_null = [0, 0, 0, 2, 0, 0, 0, 0, 0, 0xFF, 0xFF, 0xFF, 0xFF, 0, 0, 0, 0];
-        let end = [0xFF, 0xFF, 0xFF, 0xFF, 1, 0xFF, 0xFF, 0xFF, 0xFF];
-        let whole = [&delete_of_null[..], &end].concat();
-        assert_eq!(refusal(OpCode::Multi, &whole), stays_open(ErrorCode::MarshallingError, false));
-        assert_eq!(refusal(OpCode::Multi, &delete_of_null), stays_open(ErrorCode::MarshallingError, false));
-        assert_eq!(refusal(OpCode::MultiRead, &delete_of_null), stays_open(ErrorCode::MarshallingError, true));
-        assert_eq!(refusal(OpCode::Multi, &[0; 9]), stays_open(ErrorCode::MarshallingError, false));
-        assert_eq!(refusal(OpCode::MultiRead, &[0; 8]), stays_open(ErrorCode::MarshallingError, false));
-    }
-
-    #[test]
-    fn malformed_auth_and_unknown_opcodes_close_the_connection() {
-        let silent = Refusal { error: None, multi_end: false, close: true };
-        assert_eq!(refusal(OpCode::Auth, &[0; 7]), silent);
-        assert_eq!(refusal(OpCode::Sasl, &[]), silent);
-        for op in [0, 10, 13, 20, 23, 99, 108, -1, -2, -10, i32::MAX, i32::MIN] {
-            let error = Request::decode(op, &[0; 64]).expect_err("no client may send it");
-            assert_eq!(error, DecodeError::Unimplemented(op));
-            let expected = Refusal { error: Some(ErrorCode::Unimplemented), multi_end: false, close: true };
-            assert_eq!(error.refusal(op), expected);
-        }
-    }
 }

@@ -2,13 +2,14 @@
 
 use super::clickhouse::{self, CheckStat, ListChildren, Part};
 use super::connect::AuthPacket;
-use super::multi::{self, AclList, List, MultiOp, MultiRead, StrList};
+use super::list::{AclList, List, StrList};
+use super::multi::{self, MultiOp, MultiRead};
 use super::opcode::OpCode;
 use super::primitive::{ReadError, Reader, Writer};
 use std::borrow::Cow;
 use thiserror::Error;
 
-/// Reason that a request cannot be served. (One below 8 bytes has no opcode: its connection is closed.)
+/// Reason why the body of a request cannot be decoded.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Error)]
 pub enum DecodeError {
     /// The body does not fit the opcode: -5, the connection stays open.
@@ -21,8 +22,8 @@ pub enum DecodeError {
 
 /// A request that a client may send, by ZooKeeper's names.
 ///
-/// A path is required except where it is an `Option`: ZooKeeper answers a null path like an undecodable body. Null data
-/// differs from empty data; the server refuses a null ACL (`InvalidACL`).
+/// A path is required except where it is an `Option`: ZooKeeper treats a null path like an undecodable body. Null data
+/// differs from empty data; the server rejects a null ACL (`InvalidACL`).
 ///
 /// | Field | |
 /// |---|---|
@@ -97,7 +98,8 @@ pub enum Request<'a> {
     Sasl {
         token: Option<&'a [u8]>,
     },
-    /// A multiRead in ClickHouse Keeper's form. [`Request::decode`] does not return it: the session decides on the form.
+    /// A multiRead in ClickHouse Keeper's form. [`Request::decode`] does not return it: the session decides on the
+    /// form.
     MultiReadOfParts(List<'a, Part<'a>>),
     /// `FilteredList` or `ListWithStatsAndData`.
     ListChildren(ListChildren<'a>),
@@ -247,7 +249,7 @@ impl<'a> SetWatches<'a> {
     }
 }
 
-/// A change of the ensemble's members, in the text form of `zoo.cfg`'s server lines.
+/// A change of the ensemble's members, in the text form of `zoo.cfg`'s `server.N` entries.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Reconfig<'a> {
     /// Servers to add or change.
@@ -261,14 +263,14 @@ pub struct Reconfig<'a> {
 }
 
 impl<'a> Request<'a> {
-    /// Reads the body of a request of this opcode. Bytes behind the last field are ignored.
+    /// Reads the body of a request of this opcode. Bytes after the last field are ignored.
     #[inline]
     pub fn decode(op: i32, body: &'a [u8]) -> Result<Request<'a>, DecodeError> {
         let op = OpCode::from_wire(op).ok_or(DecodeError::Unimplemented(op))?;
         Request::read(op, &mut Reader::new(body))
     }
 
-    /// Reads the body of a request, and leaves the bytes behind it.
+    /// Reads the body of a request, and leaves the bytes after it.
     pub(super) fn read(op: OpCode, r: &mut Reader<'a>) -> Result<Request<'a>, DecodeError> {
         Ok(match op {
             OpCode::Create

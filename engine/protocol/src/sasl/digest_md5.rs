@@ -1,5 +1,5 @@
 //! DIGEST-MD5: both sides know a password, and neither sends it. Against eavesdroppers a weak password is protected no
-//! better than by MD5, and the traffic that follows is neither encrypted nor authenticated. That takes TLS.
+//! better than by MD5, and the traffic that follows is neither encrypted nor authenticated. Use TLS for that.
 //!
 //! Source: RFC 2831, as Java's server implements it: one realm, `auth` alone, one authentication for each exchange.
 
@@ -13,7 +13,7 @@ const REALM: &str = "zk-sasl-md5";
 const SERVICE: &str = "zookeeper/zk-sasl-md5";
 const PEER_SERVICE: &str = "zookeeper-quorum/zk-quorum-sasl-md5";
 /// Longest response, as in Java.
-const RESPONSE_MAX: usize = 4096;
+const MAX_RESPONSE_BYTES: usize = 4096;
 
 /// Passwords by user.
 #[derive(Clone, Default)]
@@ -33,57 +33,58 @@ impl Debug for DigestMd5 {
 
 impl Mechanism for DigestMd5 {
     fn begin(&self, nonce: String) -> Box<dyn Exchange> {
-        Box::new(Conversation { passwords: self.clone(), nonce, next: Next::Challenge })
+        Box::new(ServerExchange { passwords: self.clone(), nonce, state: State::Initial })
     }
 
     fn accepts(&self, user: &str, password: &str) -> bool {
-        !user.is_empty() && self.0.get(user).is_some_and(|own| constant_time_eq(own.as_bytes(), password.as_bytes()))
+        !user.is_empty()
+            && self.0.get(user).is_some_and(|stored| constant_time_eq(stored.as_bytes(), password.as_bytes()))
     }
 }
 
 #[derive(Debug)]
-struct Conversation {
+struct ServerExchange {
     passwords: DigestMd5,
     nonce: String,
-    next: Next,
+    state: State,
 }
 
 #[derive(Clone, Copy, Debug)]
-enum Next {
-    Challenge,
-    Response,
+enum State {
+    Initial,
+    AwaitingResponse,
     /// A nonce is good for one attempt.
-    Nothing,
+    Finished,
 }
 
-impl Exchange for Conversation {
+impl Exchange for ServerExchange {
     fn step(&mut self, token: &[u8]) -> Result<Answer, String> {
-        match std::mem::replace(&mut self.next, Next::Nothing) {
+        match std::mem::replace(&mut self.state, State::Finished) {
             // The first token is ignored: the server begins.
-            Next::Challenge => {
-                self.next = Next::Response;
+            State::Initial => {
+                self.state = State::AwaitingResponse;
                 let challenge = format!("realm=\"{REALM}\",nonce=\"{}\",charset=utf-8,algorithm=md5-sess", self.nonce);
                 Ok(Answer { token: Some(challenge.into()), principal: None })
             }
-            Next::Response => self.respond(token),
-            Next::Nothing => Err("the SASL exchange is already complete".into()),
+            State::AwaitingResponse => self.verify_response(token),
+            State::Finished => Err("the SASL exchange is already complete".into()),
         }
     }
 }
 
-impl Conversation {
-    fn respond(&self, token: &[u8]) -> Result<Answer, String> {
-        let response = Response::parse(token)?;
+impl ServerExchange {
+    fn verify_response(&self, token: &[u8]) -> Result<Answer, String> {
+        let response = Directives::parse(token)?;
         response.check(&self.nonce)?;
         let user = response.text("username")?;
         // An unknown user takes as long as a wrong password, and gets the same error.
-        let password = self.passwords.0.get(&user).filter(|_| !user.is_empty());
+        let password = if user.is_empty() { None } else { self.passwords.0.get(&user) };
         let proofs = response.proofs(&user, password.map_or("", String::as_str))?;
-        let is_right = constant_time_eq(proofs.of_client.as_bytes(), response.required("response")?);
-        if !is_right || password.is_none() {
+        let is_valid = constant_time_eq(proofs.client.as_bytes(), response.required("response")?);
+        if !is_valid || password.is_none() {
             return Err(format!("wrong password, or no such user: {user:?}"));
         }
-        Ok(Answer { token: Some(format!("rspauth={}", proofs.of_server).into()), principal: Some(user) })
+        Ok(Answer { token: Some(format!("rspauth={}", proofs.server).into()), principal: Some(user) })
     }
 }
 
@@ -93,7 +94,7 @@ pub struct DigestMd5Login {
     password: String,
     nonce: String,
     service: &'static str,
-    begun: bool,
+    is_started: bool,
     /// Proof that the server must send at the end.
     expected: Option<String>,
 }
@@ -102,7 +103,7 @@ impl DigestMd5Login {
     /// `nonce` must be unpredictable.
     pub fn new(user: &str, password: &str, nonce: String) -> DigestMd5Login {
         let (user, password) = (user.to_owned(), password.to_owned());
-        DigestMd5Login { user, password, nonce, service: SERVICE, begun: false, expected: None }
+        DigestMd5Login { user, password, nonce, service: SERVICE, is_started: false, expected: None }
     }
 
     /// Logs in as a server of an ensemble, and not as a client.
@@ -119,40 +120,40 @@ impl Debug for DigestMd5Login {
 
 impl Initiator for DigestMd5Login {
     fn answer(&mut self, token: &[u8]) -> Result<Vec<u8>, String> {
-        if !std::mem::replace(&mut self.begun, true) {
+        if !std::mem::replace(&mut self.is_started, true) {
             // The server sends the first challenge.
             return Ok(Vec::new());
         }
-        let challenge = Response::parse(token)?;
+        let challenge = Directives::parse(token)?;
         let (nonce, realm) = (challenge.required("nonce")?, challenge.get("realm").unwrap_or_default());
-        let said = [
+        let quoted = [
             ("username", self.user.as_bytes()),
             ("realm", realm),
             ("nonce", nonce),
             ("cnonce", self.nonce.as_bytes()),
             ("digest-uri", self.service.as_bytes()),
         ];
-        let plain = [("charset", "utf-8"), ("nc", "00000001"), ("qop", "auth")];
-        let directives = said.iter().map(|(name, value)| ((*name).to_owned(), value.to_vec()));
+        let unquoted = [("charset", "utf-8"), ("nc", "00000001"), ("qop", "auth")];
+        let directives = quoted.iter().map(|(name, value)| ((*name).to_owned(), value.to_vec()));
         let directives =
-            directives.chain(plain.iter().map(|(name, value)| ((*name).to_owned(), value.as_bytes().to_vec())));
-        let proofs = Response(directives.collect()).proofs(&self.user, &self.password)?;
-        let mut answer = Vec::new();
-        for (name, value) in said {
-            answer.extend_from_slice(name.as_bytes());
-            answer.extend_from_slice(b"=\"");
+            directives.chain(unquoted.iter().map(|(name, value)| ((*name).to_owned(), value.as_bytes().to_vec())));
+        let proofs = Directives(directives.collect()).proofs(&self.user, &self.password)?;
+        let mut response = Vec::new();
+        for (name, value) in quoted {
+            response.extend_from_slice(name.as_bytes());
+            response.extend_from_slice(b"=\"");
             for byte in value {
                 if matches!(byte, b'"' | b'\\') {
-                    answer.push(b'\\');
+                    response.push(b'\\');
                 }
-                answer.push(*byte);
+                response.push(*byte);
             }
-            answer.extend_from_slice(b"\",");
+            response.extend_from_slice(b"\",");
         }
-        let rest = plain.map(|(name, value)| format!("{name}={value},")).concat();
-        answer.extend_from_slice(format!("{rest}response={}", proofs.of_client).as_bytes());
-        self.expected = Some(proofs.of_server);
-        Ok(answer)
+        let rest = unquoted.map(|(name, value)| format!("{name}={value},")).concat();
+        response.extend_from_slice(format!("{rest}response={}", proofs.client).as_bytes());
+        self.expected = Some(proofs.server);
+        Ok(response)
     }
 
     fn has_said_all(&self) -> bool {
@@ -160,7 +161,7 @@ impl Initiator for DigestMd5Login {
     }
 
     fn finish(&mut self, token: &[u8]) -> Result<(), String> {
-        let last = Response::parse(token)?;
+        let last = Directives::parse(token)?;
         match &self.expected {
             Some(expected) if constant_time_eq(expected.as_bytes(), last.required("rspauth")?) => Ok(()),
             _ => Err("the server did not prove that it knows the password".to_owned()),
@@ -169,30 +170,30 @@ impl Initiator for DigestMd5Login {
 }
 
 /// Directives of a client's response, or of a server's challenge.
-struct Response(BTreeMap<String, Vec<u8>>);
+struct Directives(BTreeMap<String, Vec<u8>>);
 
 /// Proof of each side that it knows the password.
 struct Proofs {
-    of_client: String,
-    of_server: String,
+    client: String,
+    server: String,
 }
 
-impl Response {
-    fn parse(token: &[u8]) -> Result<Response, String> {
-        if token.len() > RESPONSE_MAX {
-            return Err(format!("the response has {} bytes, more than {RESPONSE_MAX}", token.len()));
+impl Directives {
+    fn parse(token: &[u8]) -> Result<Directives, String> {
+        if token.len() > MAX_RESPONSE_BYTES {
+            return Err(format!("the response has {} bytes, more than {MAX_RESPONSE_BYTES}", token.len()));
         }
         let mut directives = BTreeMap::new();
         let mut rest = skip_separators(token);
         while !rest.is_empty() {
-            let (name, value, behind) =
-                directive(rest).ok_or("the response is not a valid list of DIGEST-MD5 directives")?;
+            let (name, value, remainder) =
+                parse_directive(rest).ok_or("the response is not a valid list of DIGEST-MD5 directives")?;
             if directives.insert(name.to_ascii_lowercase(), value).is_some() {
                 return Err(format!("the response has a duplicate directive {name:?}"));
             }
-            rest = skip_separators(behind);
+            rest = skip_separators(remainder);
         }
-        Ok(Response(directives))
+        Ok(Directives(directives))
     }
 
     fn get(&self, name: &str) -> Option<&[u8]> {
@@ -214,52 +215,56 @@ impl Response {
 
     /// Returns an error if the response does not answer this challenge.
     fn check(&self, nonce: &str) -> Result<(), String> {
-        let is =
+        let equals =
             |name: &str, value: &str| self.get(name).is_some_and(|given| given.eq_ignore_ascii_case(value.as_bytes()));
-        let is_or_none = |name: &str, value: &str| self.get(name).is_none() || is(name, value);
+        let equals_if_present = |name: &str, value: &str| self.get(name).is_none() || equals(name, value);
         let checks = [
-            ("charset", is_or_none("charset", "utf-8")),
+            ("charset", equals_if_present("charset", "utf-8")),
             ("realm", self.get("realm") == Some(REALM.as_bytes())),
             ("nonce", self.get("nonce") == Some(nonce.as_bytes())),
-            ("nc", is("nc", "00000001")),
-            ("qop", is_or_none("qop", "auth")),
-            ("digest-uri", is("digest-uri", SERVICE)),
+            ("nc", equals("nc", "00000001")),
+            ("qop", equals_if_present("qop", "auth")),
+            ("digest-uri", equals("digest-uri", SERVICE)),
         ];
-        match checks.into_iter().find(|(_, right)| !right) {
+        match checks.into_iter().find(|(_, valid)| !valid) {
             Some((name, _)) => Err(format!("the response has an unexpected value for {name}")),
             None => Ok(()),
         }
     }
 
+    /// Computes `response` and `rspauth` (RFC 2831, sections 2.1.2.1 and 2.1.3).
     fn proofs(&self, user: &str, password: &str) -> Result<Proofs, String> {
         let (nonce, cnonce) = (self.required("nonce")?, self.required("cnonce")?);
         let realm = self.text("realm")?;
-        let secret = Md5::digest([&encoded(user)[..], &encoded(&realm), &encoded(password)].join(&b':'));
-        let mut session = [&secret[..], nonce, cnonce].join(&b':');
+        let secret =
+            Md5::digest([&encode_for_hash(user)[..], &encode_for_hash(&realm), &encode_for_hash(password)].join(&b':'));
+        let mut a1 = [&secret[..], nonce, cnonce].join(&b':');
         if let Some(authzid) = self.get("authzid").filter(|id| !id.is_empty()) {
-            session.push(b':');
-            session.extend_from_slice(authzid);
+            a1.push(b':');
+            a1.extend_from_slice(authzid);
         }
-        let session = hex(&session);
+        let a1_hash = md5_hex(&a1);
         let uri = self.required("digest-uri")?;
         let proof = |method: &[u8]| {
-            let what = hex(&[method, uri].join(&b':'));
-            hex(&[session.as_bytes(), nonce, self.get("nc").unwrap_or_default(), cnonce, b"auth", what.as_bytes()]
-                .join(&b':'))
+            let a2_hash = md5_hex(&[method, uri].join(&b':'));
+            md5_hex(
+                &[a1_hash.as_bytes(), nonce, self.get("nc").unwrap_or_default(), cnonce, b"auth", a2_hash.as_bytes()]
+                    .join(&b':'),
+            )
         };
-        Ok(Proofs { of_client: proof(b"AUTHENTICATE"), of_server: proof(b"") })
+        Ok(Proofs { client: proof(b"AUTHENTICATE"), server: proof(b"") })
     }
 }
 
 /// Text is hashed as ISO 8859-1 if that has all of its characters, and as UTF-8 otherwise.
-fn encoded(text: &str) -> Vec<u8> {
+fn encode_for_hash(text: &str) -> Vec<u8> {
     text.chars().map(|c| u8::try_from(c).ok()).collect::<Option<_>>().unwrap_or_else(|| text.into())
 }
 
 /// Returns the MD5 hash in hexadecimal digits.
-fn hex(bytes: &[u8]) -> String {
+fn md5_hex(bytes: &[u8]) -> String {
     Md5::digest(bytes).iter().fold(String::with_capacity(32), |mut digits, byte| {
-        write!(digits, "{byte:02x}").expect("a string takes everything");
+        write!(digits, "{byte:02x}").expect("writing to a String cannot fail");
         digits
     })
 }
@@ -269,8 +274,8 @@ fn skip_separators(rest: &[u8]) -> &[u8] {
     &rest[end.unwrap_or(rest.len())..]
 }
 
-/// Returns name and value of the first directive, and the rest behind it.
-fn directive(rest: &[u8]) -> Option<(&str, Vec<u8>, &[u8])> {
+/// Returns name and value of the first directive, and the bytes after it.
+fn parse_directive(rest: &[u8]) -> Option<(&str, Vec<u8>, &[u8])> {
     let equals = rest.iter().position(|byte| *byte == b'=')?;
     let name = std::str::from_utf8(&rest[..equals]).ok()?.trim();
     let value = rest[equals + 1..].trim_ascii_start();
@@ -317,20 +322,20 @@ mod tests {
         )
     }
 
-    const OF_APP: &str = "19c9414349831bea2f256e08549ad351";
+    const APP_PROOF: &str = "19c9414349831bea2f256e08549ad351";
 
     /// Another program computed the proofs, from the RFC's formulas.
     #[test]
     fn correct_password_authenticates_and_gets_rspauth() {
         let cases = [
-            ("app", OF_APP, "850a13b88751a306003d052eb6392e70"),
+            ("app", APP_PROOF, "850a13b88751a306003d052eb6392e70"),
             ("jürgen", "0de9955c9c660c9f5ad4712a0a7cbb1e", "7c74e8d94f263d32d609314467a21dc5"),
             ("アプリ", "8d73b0c6fdfcff56bef0142928a9e7a2", "768ed15e9b88f9a8d49737cb2d24c316"),
         ];
-        for (user, proof, of_server) in cases {
+        for (user, proof, server) in cases {
             let answer = challenged().step(response(user, proof).as_bytes()).unwrap();
             assert_eq!(answer.principal.as_deref(), Some(user));
-            assert_eq!(answer.token.unwrap(), format!("rspauth={of_server}").into_bytes());
+            assert_eq!(answer.token.unwrap(), format!("rspauth={server}").into_bytes());
         }
         // A client can ask for another identity, but keeps its own.
         let other = response("app", "cb79ea34dcb498d6b4d145270942431a") + ",authzid=\"other\"";
@@ -358,11 +363,11 @@ mod tests {
 
     #[test]
     fn wrong_credentials_and_malformed_responses_are_rejected() {
-        let right = response("app", OF_APP);
+        let valid = response("app", APP_PROOF);
         let wrong = |changed: String| challenged().step(changed.as_bytes()).unwrap_err();
-        assert_eq!(wrong(response("app", &OF_APP.replace('1', "2"))), "wrong password, or no such user: \"app\"");
-        assert_eq!(wrong(response("nobody", OF_APP)), "wrong password, or no such user: \"nobody\"");
-        assert!(wrong(response("", OF_APP)).contains("no such user"));
+        assert_eq!(wrong(response("app", &APP_PROOF.replace('1', "2"))), "wrong password, or no such user: \"app\"");
+        assert_eq!(wrong(response("nobody", APP_PROOF)), "wrong password, or no such user: \"nobody\"");
+        assert!(wrong(response("", APP_PROOF)).contains("no such user"));
         for (from, to, name) in [
             ("N0nce", "Other", "nonce"),
             ("realm=\"zk-sasl-md5\"", "realm=\"other\"", "realm"),
@@ -372,11 +377,11 @@ mod tests {
             ("zookeeper/zk-sasl-md5", "imap/zk-sasl-md5", "digest-uri"),
             ("utf-8", "utf-7", "charset"),
         ] {
-            assert_eq!(wrong(right.replace(from, to)), format!("the response has an unexpected value for {name}"));
+            assert_eq!(wrong(valid.replace(from, to)), format!("the response has an unexpected value for {name}"));
         }
-        assert_eq!(wrong(right.clone() + ",nonce=\"N0nce\""), "the response has a duplicate directive \"nonce\"");
-        assert_eq!(wrong(right.replace("cnonce=\"c\",", "")), "the response has no cnonce");
-        assert_eq!(wrong(right.replace(&format!(",response={OF_APP}"), "")), "the response has no response");
+        assert_eq!(wrong(valid.clone() + ",nonce=\"N0nce\""), "the response has a duplicate directive \"nonce\"");
+        assert_eq!(wrong(valid.replace("cnonce=\"c\",", "")), "the response has no cnonce");
+        assert_eq!(wrong(valid.replace(&format!(",response={APP_PROOF}"), "")), "the response has no response");
         for text in ["", "username", "username=\"app", "=x", "\u{0}"] {
             assert!(challenged().step(text.as_bytes()).is_err(), "{text:?}");
         }
@@ -385,23 +390,23 @@ mod tests {
 
     #[test]
     fn exchange_allows_only_one_attempt() {
-        let right = response("app", OF_APP);
+        let valid = response("app", APP_PROOF);
         let mut exchange = challenged();
-        exchange.step(right.as_bytes()).unwrap();
+        exchange.step(valid.as_bytes()).unwrap();
         assert_eq!(
-            exchange.step(right.as_bytes()),
+            exchange.step(valid.as_bytes()),
             Err("the SASL exchange is already complete".into()),
             "a response counts once"
         );
         let mut exchange = challenged();
         exchange.step(b"username=\"app\"").unwrap_err();
         assert_eq!(
-            exchange.step(right.as_bytes()),
+            exchange.step(valid.as_bytes()),
             Err("the SASL exchange is already complete".into()),
             "there is no second guess"
         );
         let mut exchange = users().begin("N0nce".to_owned());
-        assert_eq!(exchange.step(right.as_bytes()).unwrap().principal, None, "a response comes after the challenge");
+        assert_eq!(exchange.step(valid.as_bytes()).unwrap().principal, None, "a response comes after the challenge");
         assert!(exchange.step(b"").is_err());
     }
 

@@ -1,4 +1,4 @@
-//! SASL mechanisms, for both ends of an exchange. Tokens come with a client's requests, or before a link between servers.
+//! SASL mechanisms, for both ends of an exchange. They authenticate clients, and links between servers.
 
 pub mod digest_md5;
 pub mod scram;
@@ -17,9 +17,9 @@ pub trait Mechanism: Debug + Send + Sync {
     }
 }
 
-/// Tokens that go back and forth until the client has proved its identity, or failed.
+/// The server's side of one authentication, which lasts until the client has proved its identity or failed.
 pub trait Exchange: Debug + Send {
-    /// Takes the client's next token.
+    /// Evaluates the client's next token.
     ///
     /// # Errors
     /// The client has not proved its identity, and cannot any more in this exchange. The text is for the log: it
@@ -32,15 +32,16 @@ pub trait Exchange: Debug + Send {
     }
 }
 
-/// The other end of an [`Exchange`]: a client, or server, that proves its identity.
+/// The other end of an [`Exchange`]: a client, or server, that proves its identity. `ringkeeper-client` exports this
+/// trait, so its method names are part of a released API.
 pub trait Initiator: Debug + Send {
-    /// Answers the other side's token. The first one is empty: the initiator begins.
+    /// Returns the response to a challenge. The first challenge is empty, because the initiator begins.
     ///
     /// # Errors
     /// The other side has not proved its identity, or the initiator lacks credentials.
     fn answer(&mut self, token: &[u8]) -> Result<Vec<u8>, String>;
 
-    /// Returns true if no answer is left to send: the next token is the other side's last one.
+    /// Returns true once the last response was produced. The next token then goes to [`Initiator::finish`].
     fn has_said_all(&self) -> bool;
 
     /// Checks the last token, by which the other side accepts the proof and proves its own identity.
@@ -55,9 +56,10 @@ pub fn constant_time_eq(expected: &[u8], given: &[u8]) -> bool {
     expected.len() == given.len() && expected.iter().zip(given).fold(0, |all, (a, b)| all | (a ^ b)) == 0
 }
 
-/// Server's answer to a token.
+/// The result of one step of an [`Exchange`].
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Answer {
+    /// The token to send to the client, if any.
     pub token: Option<Vec<u8>>,
     /// Principal of the client, once it has proved its identity.
     pub principal: Option<String>,

@@ -1,5 +1,5 @@
-//! SCRAM-SHA-256: both sides prove that they know a password, and neither can be made to reveal it. Servers log in to
-//! each other by it.
+//! SCRAM-SHA-256: both sides prove that they know a password, and neither can be made to reveal it. Servers use it to
+//! authenticate each other.
 //!
 //! Source: RFC 5802, RFC 7677. Names and passwords are taken byte for byte.
 
@@ -12,13 +12,12 @@ use std::collections::BTreeMap;
 use std::fmt::{Debug, Formatter};
 use std::sync::Arc;
 
-/// Rounds of hashing for a password: the RFC's minimum.
-const ROUNDS: u32 = 4096;
-const MAX_ROUNDS: u32 = 1_000_000;
-/// Header without channel binding, and without a login on behalf of another user; and its repetition in the last
-/// message.
-const HEADER: &str = "n,,";
-const HEADER_AGAIN: &str = "biws";
+/// PBKDF2 iterations for a password, which is the RFC's minimum.
+const ITERATIONS: u32 = 4096;
+const MAX_ITERATIONS: u32 = 1_000_000;
+/// The header for no channel binding and no authorization identity. The client's final message repeats it in Base64.
+const GS2_HEADER: &str = "n,,";
+const GS2_HEADER_BASE64: &str = "biws";
 
 type Hash = [u8; 32];
 
@@ -35,8 +34,8 @@ struct Users {
 
 struct Keys {
     salt: Vec<u8>,
-    stored: Hash,
-    of_server: Hash,
+    stored_key: Hash,
+    server_key: Hash,
 }
 
 impl Scram {
@@ -58,34 +57,34 @@ impl Debug for Scram {
 
 impl Keys {
     fn new(password: &str, salt: Vec<u8>) -> Keys {
-        let salted = salted(password, &salt, ROUNDS);
-        Keys { salt, stored: hash(&client_key(&salted)), of_server: server_key(&salted) }
+        let salted = salted_password(password, &salt, ITERATIONS);
+        Keys { salt, stored_key: sha256(&client_key(&salted)), server_key: server_key(&salted) }
     }
 }
 
 fn salt(secret: &Hash, user: &str) -> Vec<u8> {
-    sum(secret, user.as_bytes())[..16].to_vec()
+    hmac_sha256(secret, user.as_bytes())[..16].to_vec()
 }
 
-fn salted(password: &str, salt: &[u8], rounds: u32) -> Hash {
+fn salted_password(password: &str, salt: &[u8], iterations: u32) -> Hash {
     let mut salted = Hash::default();
-    pbkdf2::pbkdf2_hmac::<Sha256>(password.as_bytes(), salt, rounds, &mut salted);
+    pbkdf2::pbkdf2_hmac::<Sha256>(password.as_bytes(), salt, iterations, &mut salted);
     salted
 }
 
 fn client_key(salted: &Hash) -> Hash {
-    sum(salted, b"Client Key")
+    hmac_sha256(salted, b"Client Key")
 }
 
 fn server_key(salted: &Hash) -> Hash {
-    sum(salted, b"Server Key")
+    hmac_sha256(salted, b"Server Key")
 }
 
-fn hash(bytes: &[u8]) -> Hash {
+fn sha256(bytes: &[u8]) -> Hash {
     Sha256::digest(bytes).into()
 }
 
-fn sum(key: &[u8], text: &[u8]) -> Hash {
+fn hmac_sha256(key: &[u8], text: &[u8]) -> Hash {
     let mac = Hmac::<Sha256>::new_from_slice(key).expect("a key of any length will do");
     mac.chain_update(text).finalize().into_bytes().into()
 }
@@ -95,7 +94,7 @@ fn xor(a: &Hash, b: &Hash) -> Hash {
 }
 
 /// Returns the fields of a message, `a=...,b=...`, which must come in this order.
-fn fields<'a, const N: usize>(token: &'a [u8], names: [&str; N]) -> Result<[&'a str; N], String> {
+fn parse_fields<'a, const N: usize>(token: &'a [u8], names: [&str; N]) -> Result<[&'a str; N], String> {
     let text = std::str::from_utf8(token).map_err(|_| "a SCRAM message is not valid UTF-8")?;
     let mut parts = text.split(',');
     let mut fields = [""; N];
@@ -109,74 +108,77 @@ fn fields<'a, const N: usize>(token: &'a [u8], names: [&str; N]) -> Result<[&'a 
 
 impl Mechanism for Scram {
     fn begin(&self, nonce: String) -> Box<dyn Exchange> {
-        Box::new(Conversation { users: Arc::clone(&self.0), nonce, next: Next::First })
+        Box::new(ServerExchange { users: Arc::clone(&self.0), nonce, state: State::AwaitingClientFirst })
     }
 }
 
-struct Conversation {
+struct ServerExchange {
     users: Arc<Users>,
     nonce: String,
-    next: Next,
+    state: State,
 }
 
-enum Next {
-    First,
-    /// The challenge was sent. `said`: messages of both sides so far.
-    Last {
+enum State {
+    AwaitingClientFirst,
+    /// The challenge was sent. `auth_message` has the messages of both sides so far, which the proofs sign.
+    AwaitingClientFinal {
         user: String,
         nonce: String,
-        said: String,
+        auth_message: String,
     },
-    Nothing,
+    Finished,
 }
 
-impl Debug for Conversation {
+impl Debug for ServerExchange {
     fn fmt(&self, f: &mut Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Conversation").finish_non_exhaustive()
     }
 }
 
-impl Exchange for Conversation {
+impl Exchange for ServerExchange {
     fn step(&mut self, token: &[u8]) -> Result<Answer, String> {
-        match std::mem::replace(&mut self.next, Next::Nothing) {
-            Next::First => self.challenge(token),
-            Next::Last { user, nonce, said } => self.judge(token, user, &nonce, &said),
-            Next::Nothing => Err("the SASL exchange is already complete".to_owned()),
+        match std::mem::replace(&mut self.state, State::Finished) {
+            State::AwaitingClientFirst => self.challenge(token),
+            State::AwaitingClientFinal { user, nonce, auth_message } => {
+                self.verify_proof(token, user, &nonce, &auth_message)
+            }
+            State::Finished => Err("the SASL exchange is already complete".to_owned()),
         }
     }
 }
 
-impl Conversation {
+impl ServerExchange {
     fn challenge(&mut self, token: &[u8]) -> Result<Answer, String> {
-        let bare = token.strip_prefix(HEADER.as_bytes()).ok_or("the first SCRAM message has an unsupported header")?;
-        let [name, theirs] = fields(bare, ["n", "r"])?;
+        let bare =
+            token.strip_prefix(GS2_HEADER.as_bytes()).ok_or("the first SCRAM message has an unsupported header")?;
+        let [name, peer_nonce] = parse_fields(bare, ["n", "r"])?;
         let user = name.replace("=2C", ",").replace("=3D", "=");
-        let nonce = format!("{theirs}{}", self.nonce);
+        let nonce = format!("{peer_nonce}{}", self.nonce);
         let salt = match self.users.keys.get(&user) {
             Some(keys) => BASE64.encode(&keys.salt),
             None => BASE64.encode(salt(&self.users.secret, &user)),
         };
-        let challenge = format!("r={nonce},s={salt},i={ROUNDS}");
-        let said = format!("{},{challenge}", String::from_utf8_lossy(bare));
-        self.next = Next::Last { user, nonce, said };
+        let challenge = format!("r={nonce},s={salt},i={ITERATIONS}");
+        let auth_message = format!("{},{challenge}", String::from_utf8_lossy(bare));
+        self.state = State::AwaitingClientFinal { user, nonce, auth_message };
         Ok(Answer { token: Some(challenge.into()), principal: None })
     }
 
-    fn judge(&self, token: &[u8], user: String, nonce: &str, said: &str) -> Result<Answer, String> {
-        let [binding, given, proof] = fields(token, ["c", "r", "p"])?;
-        if binding != HEADER_AGAIN || given != nonce {
+    fn verify_proof(&self, token: &[u8], user: String, nonce: &str, auth_message: &str) -> Result<Answer, String> {
+        let [binding, echoed_nonce, proof] = parse_fields(token, ["c", "r", "p"])?;
+        if binding != GS2_HEADER_BASE64 || echoed_nonce != nonce {
             return Err("the final SCRAM message belongs to another exchange".to_owned());
         }
-        let said = format!("{said},c={binding},r={given}");
+        let auth_message = format!("{auth_message},c={binding},r={echoed_nonce}");
         let proof = BASE64.decode(proof).ok().and_then(|proof| Hash::try_from(proof).ok());
         let keys = self.users.keys.get(&user);
-        let is_right = |keys: &&Keys| {
-            let key = proof.map(|proof| xor(&proof, &sum(&keys.stored, said.as_bytes())));
-            key.is_some_and(|key| constant_time_eq(&hash(&key), &keys.stored))
+        let is_valid = |keys: &&Keys| {
+            let key = proof.map(|proof| xor(&proof, &hmac_sha256(&keys.stored_key, auth_message.as_bytes())));
+            key.is_some_and(|key| constant_time_eq(&sha256(&key), &keys.stored_key))
         };
-        let keys = keys.filter(is_right).ok_or_else(|| format!("wrong password, or no such user: {user:?}"))?;
-        let shown = BASE64.encode(sum(&keys.of_server, said.as_bytes()));
-        Ok(Answer { token: Some(format!("v={shown}").into()), principal: Some(user) })
+        let keys = keys.filter(is_valid).ok_or_else(|| format!("wrong password, or no such user: {user:?}"))?;
+        let server_signature = BASE64.encode(hmac_sha256(&keys.server_key, auth_message.as_bytes()));
+        Ok(Answer { token: Some(format!("v={server_signature}").into()), principal: Some(user) })
     }
 }
 
@@ -187,16 +189,16 @@ pub struct ScramLogin {
     nonce: String,
     /// Proof that the other side must send at the end.
     expected: Option<String>,
-    begun: bool,
+    is_started: bool,
 }
 
 impl ScramLogin {
     /// `nonce` must be unpredictable.
     pub fn new(user: &str, password: &str, nonce: String) -> ScramLogin {
-        ScramLogin { user: user.to_owned(), password: password.to_owned(), nonce, expected: None, begun: false }
+        ScramLogin { user: user.to_owned(), password: password.to_owned(), nonce, expected: None, is_started: false }
     }
 
-    fn first(&self) -> String {
+    fn client_first_bare(&self) -> String {
         format!("n={},r={}", self.user.replace('=', "=3D").replace(',', "=2C"), self.nonce)
     }
 }
@@ -209,27 +211,28 @@ impl Debug for ScramLogin {
 
 impl Initiator for ScramLogin {
     fn answer(&mut self, token: &[u8]) -> Result<Vec<u8>, String> {
-        if !std::mem::replace(&mut self.begun, true) {
-            return Ok(format!("{HEADER}{}", self.first()).into());
+        if !std::mem::replace(&mut self.is_started, true) {
+            return Ok(format!("{GS2_HEADER}{}", self.client_first_bare()).into());
         }
         if self.expected.is_some() {
             return Err("unexpected challenge after the end of the SCRAM exchange".to_owned());
         }
-        let [nonce, salt, rounds] = fields(token, ["r", "s", "i"])?;
+        let [nonce, salt, iterations] = parse_fields(token, ["r", "s", "i"])?;
         let salt = BASE64.decode(salt).map_err(|_| "the salt is not valid Base64")?;
-        // Fewer rounds would reveal more of the password, and far more would only cost time.
-        let rounds = rounds.parse().ok().filter(|rounds| (ROUNDS..=MAX_ROUNDS).contains(rounds));
-        let rounds = rounds.ok_or("the SCRAM iteration count is out of range")?;
+        // Fewer iterations would make the password easier to guess from the proof, and far more would waste CPU time.
+        let iterations =
+            iterations.parse().ok().filter(|iterations| (ITERATIONS..=MAX_ITERATIONS).contains(iterations));
+        let iterations = iterations.ok_or("the SCRAM iteration count is out of range")?;
         if !nonce.starts_with(&self.nonce) || nonce.len() == self.nonce.len() {
             return Err("the challenge belongs to another exchange".to_owned());
         }
-        let salted = salted(&self.password, &salt, rounds);
+        let salted = salted_password(&self.password, &salt, iterations);
         let key = client_key(&salted);
-        let last = format!("c={HEADER_AGAIN},r={nonce}");
-        let said = format!("{},{},{last}", self.first(), String::from_utf8_lossy(token));
-        let proof = xor(&key, &sum(&hash(&key), said.as_bytes()));
-        self.expected = Some(BASE64.encode(sum(&server_key(&salted), said.as_bytes())));
-        Ok(format!("{last},p={}", BASE64.encode(proof)).into())
+        let client_final = format!("c={GS2_HEADER_BASE64},r={nonce}");
+        let auth_message = format!("{},{},{client_final}", self.client_first_bare(), String::from_utf8_lossy(token));
+        let proof = xor(&key, &hmac_sha256(&sha256(&key), auth_message.as_bytes()));
+        self.expected = Some(BASE64.encode(hmac_sha256(&server_key(&salted), auth_message.as_bytes())));
+        Ok(format!("{client_final},p={}", BASE64.encode(proof)).into())
     }
 
     fn has_said_all(&self) -> bool {
@@ -237,9 +240,9 @@ impl Initiator for ScramLogin {
     }
 
     fn finish(&mut self, token: &[u8]) -> Result<(), String> {
-        let [shown] = fields(token, ["v"])?;
+        let [server_signature] = parse_fields(token, ["v"])?;
         match &self.expected {
-            Some(expected) if constant_time_eq(expected.as_bytes(), shown.as_bytes()) => Ok(()),
+            Some(expected) if constant_time_eq(expected.as_bytes(), server_signature.as_bytes()) => Ok(()),
             _ => Err("the peer did not prove that it knows the password".to_owned()),
         }
     }
@@ -277,18 +280,18 @@ mod tests {
         let nonce = "rOprNGfwEbeRWgbNEkqO";
         let mut client = ScramLogin::new("user", "pencil", nonce.to_owned());
         assert_eq!(client.answer(b"").unwrap(), format!("n,,n=user,r={nonce}").into_bytes());
-        let theirs = "%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0";
-        let challenge = format!("r={nonce}{theirs},s=W22ZaJ0SNY7soEsUEjb6gQ==,i=4096");
-        let last = format!("c=biws,r={nonce}{theirs},p=dHzbZapWIk4jUhN+Ute9ytag9zjfMHgsqmmiz7AndVQ=");
-        assert_eq!(client.answer(challenge.as_bytes()).unwrap(), last.clone().into_bytes());
+        let peer_nonce = "%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0";
+        let challenge = format!("r={nonce}{peer_nonce},s=W22ZaJ0SNY7soEsUEjb6gQ==,i=4096");
+        let client_final = format!("c=biws,r={nonce}{peer_nonce},p=dHzbZapWIk4jUhN+Ute9ytag9zjfMHgsqmmiz7AndVQ=");
+        assert_eq!(client.answer(challenge.as_bytes()).unwrap(), client_final.clone().into_bytes());
         assert_eq!(client.finish(b"v=6rriTRBi23WpRR/wtup+mMhUZUn/dB5nLTJRsjl95G4="), Ok(()));
 
         let keys = Keys::new("pencil", BASE64.decode("W22ZaJ0SNY7soEsUEjb6gQ==").unwrap());
         let users = Users { keys: [("user".to_owned(), keys)].into(), secret: [0; 32] };
-        let mut server = Scram(Arc::new(users)).begin(theirs.to_owned());
+        let mut server = Scram(Arc::new(users)).begin(peer_nonce.to_owned());
         let first = server.step(format!("n,,n=user,r={nonce}").as_bytes()).unwrap();
         assert_eq!(first.token.unwrap(), challenge.into_bytes());
-        assert_eq!(server.step(last.as_bytes()).unwrap().principal.as_deref(), Some("user"));
+        assert_eq!(server.step(client_final.as_bytes()).unwrap().principal.as_deref(), Some("user"));
     }
 
     #[test]
@@ -297,23 +300,23 @@ mod tests {
         let mut client = ScramLogin::new("zk", "secret", "client".to_owned());
         let mut first = users().begin("one".to_owned());
         let challenge = first.step(&client.answer(b"").unwrap()).unwrap().token.unwrap();
-        let last = client.answer(&challenge).unwrap();
+        let client_final = client.answer(&challenge).unwrap();
         let mut second = users().begin("two".to_owned());
         second.step(b"n,,n=zk,r=client").unwrap();
-        assert!(second.step(&last).unwrap_err().contains("another exchange"), "a replayed answer");
+        assert!(second.step(&client_final).unwrap_err().contains("another exchange"), "a replayed answer");
         assert!(
             client.finish(b"v=AAAA").is_err() && client.finish(b"").is_err(),
             "somebody else in the server's place"
         );
         let mut client = ScramLogin::new("zk", "secret", "client".to_owned());
         client.answer(b"").unwrap();
-        for wrong in
+        for invalid in
             ["", "r=client,s=AAAA,i=4096", "r=other1,s=AAAA,i=4096", "r=client1,s=AAAA,i=1", "r=client1,s=?,i=4096"]
         {
-            assert!(client.answer(wrong.as_bytes()).is_err(), "{wrong}");
+            assert!(client.answer(invalid.as_bytes()).is_err(), "{invalid}");
         }
-        for wrong in ["", "y,,n=zk,r=x", "n,,r=x", "n,,n=zk", "\u{0}"] {
-            assert!(users().begin("one".to_owned()).step(wrong.as_bytes()).is_err(), "{wrong:?}");
+        for invalid in ["", "y,,n=zk,r=x", "n,,r=x", "n,,n=zk", "\u{0}"] {
+            assert!(users().begin("one".to_owned()).step(invalid.as_bytes()).is_err(), "{invalid:?}");
         }
     }
 }

@@ -5,7 +5,7 @@ use thiserror::Error;
 /// The part of an error message by which tools recognise it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Error)]
 pub enum ErrorPhrase {
-    /// ZooKeeper's words.
+    /// The command does not exist. ZooKeeper uses the same phrase.
     #[error("Unknown command")]
     UnknownCommand,
     /// The host name or the origin of a request is not allowed.

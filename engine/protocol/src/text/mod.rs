@@ -21,5 +21,5 @@ pub use risk::Risk;
 pub const NOT_SERVING: &str = "not currently serving requests";
 /// ZooKeeper's response to a four-letter word that is not allowed, after the word.
 pub const NOT_WHITELISTED: &str = "is not executed because it is not in the whitelist";
-/// Part of the version, and of names of metrics, by which tools tell this server from ZooKeeper.
+/// Part of the version, and of names of metrics, by which tools distinguish this server from ZooKeeper.
 pub const PRODUCT: &str = "ringkeeper";

@@ -4,9 +4,9 @@ use core::fmt;
 
 /// Flag that begins a new ensemble with a server's data.
 pub const LEAVE_FLAG: &str = "--leave";
-/// Advice of a member that only misses other voters.
+/// Advice of a member whose only problem is that other voters are unreachable.
 pub const NO_QUORUM: &str = "no quorum: a majority of the voters must be running and able to reach each other";
-/// Advice of an empty server that only misses other voters.
+/// Advice of an empty server whose only problem is that other voters are unreachable.
 pub const NEEDS_ALL_VOTERS: &str = "bootstrapping a new ensemble requires all of its voters: start the others";
 
 /// Beginning of the reason of a server that has a leader, and does not keep up with it.
@@ -18,7 +18,7 @@ pub const AWAITS_DISK: &str = "waiting for a slow disk on";
 pub const CHOOSE_A_SIDE: &str = "keep the directories of all servers, since each may have the only copy of acknowledged \
     writes, and see docs/guides/backup-and-recovery.md#servers-have-diverged";
 
-const MOVED: &str = "this server's data last ran at another address, so it may be a copy: ";
+const MOVED_PREFIX: &str = "this server's data last ran at another address, so it may be a copy: ";
 
 /// Reason why a server does not serve. Its text is a short phrase, a colon and details.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -88,7 +88,7 @@ impl<'a> Cause<'a> {
             Some(Cause::Election { reachable, unreachable: Some(unreachable).filter(|list| *list != "none"), advice })
         };
         // Release 0.1.0 has other words around these names of settings and commands.
-        match text.strip_prefix(MOVED) {
+        match text.strip_prefix(MOVED_PREFIX) {
             Some(advice) => Cause::Moved(advice),
             None if text.contains("leaderServes=no") => Cause::LeaderOnly,
             None if text.contains("(takeover.from)") => Cause::Copying,
@@ -97,7 +97,7 @@ impl<'a> Cause<'a> {
         }
     }
 
-    /// Returns the advice of an election, unless the server only misses other voters.
+    /// Returns the advice of an election, unless the only problem is that other voters are unreachable.
     pub fn special_advice(self) -> Option<&'a str> {
         let Cause::Election { advice, .. } = self else { return None };
         Some(advice).filter(|advice| ![NO_QUORUM, NEEDS_ALL_VOTERS].contains(advice))
@@ -117,14 +117,14 @@ impl<'a> Cause<'a> {
         self.mentions(AWAITS_DISK)
     }
 
-    /// Returns true if the advice has a command that gives up the other servers.
+    /// Returns true if the advice has a command that leaves the ensemble.
     pub fn suggests_leaving(self) -> bool {
         self.mentions(&format!("{LEAVE_FLAG} "))
     }
 
-    fn mentions(self, words: &str) -> bool {
+    fn mentions(self, phrase: &str) -> bool {
         match self {
-            Cause::Moved(text) | Cause::Election { advice: text, .. } | Cause::Other(text) => text.contains(words),
+            Cause::Moved(text) | Cause::Election { advice: text, .. } | Cause::Other(text) => text.contains(phrase),
             Cause::LeaderOnly | Cause::Copying | Cause::HandedBack => false,
         }
     }
@@ -139,7 +139,7 @@ impl fmt::Display for Cause<'_> {
                  takeover"
             }
             Cause::HandedBack => "this data was handed back to a ZooKeeper ensemble (takeover back): stop this server",
-            Cause::Moved(advice) => return write!(f, "{MOVED}{advice}"),
+            Cause::Moved(advice) => return write!(f, "{MOVED_PREFIX}{advice}"),
             Cause::Election { reachable, unreachable, advice } => {
                 let unreachable = unreachable.unwrap_or("none");
                 return write!(f, "reachable voters: {reachable}; unreachable: {unreachable}; {advice}");

@@ -4,7 +4,7 @@ use core::fmt;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Notice<'a> {
-    /// A problem of a server that serves, with its remedy.
+    /// A problem of a server that serves, with how to fix it.
     Warning(&'a str),
     /// Something that needs attention, but leaves the server healthy.
     Note(&'a str),
