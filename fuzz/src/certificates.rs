@@ -1,10 +1,11 @@
-//! A certificate chain from a peer that has not authenticated, through `net/src/tls/normalize.rs` and path validation.
+//! A certificate chain from a peer that has not authenticated, through `net/certificates/src/normalize.rs` and path
+//! validation.
 //!
-//! The options select the role and the trusted root. Each step is a certificate, the leaf first. A mutated signature would
-//! end most inputs early, so a step may be only the signed part, and its action selects the key that signs it.
+//! The options select the role and the trusted root. Each step is a certificate, the leaf first. A mutated signature
+//! would end most inputs early, so a step may be only the signed part, and its action selects the key that signs it.
 //!
-//! Besides a panic, these are failures: a chain is accepted although the root's key has signed nothing in it, or a leaf is
-//! accepted for a host that the root's name constraints exclude.
+//! Besides a panic, these are failures: a chain is accepted although the root's key has signed nothing in it, or a leaf
+//! is accepted for a host that the root's name constraints exclude.
 
 use crate::pki::{self, Cert, Key, Role, dns, oid, seq};
 use crate::script;

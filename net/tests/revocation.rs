@@ -74,7 +74,10 @@ fn downloaded_crls_are_kept_per_signer_and_scope() {
 fn indirect_and_partial_crls_are_not_read() {
     let root = Cert::ca("root").self_signed();
     for scope in [&[0x84, 1, 0xff][..], &[0x83, 2, 6, 0x40]] {
-        assert_eq!(RevocationList::read(&root.scoped_crl(CURRENT, &[], scope)).err(), Some(BadRevocationList::Part));
+        assert_eq!(
+            RevocationList::read(&root.scoped_crl(CURRENT, &[], scope)).err(),
+            Some(BadRevocationList::Unsupported)
+        );
     }
     assert_eq!(RevocationList::read(b"0 no list").err(), Some(BadRevocationList::Syntax));
 }

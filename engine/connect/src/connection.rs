@@ -1,5 +1,5 @@
-//! Decides how a command connects. In falling precedence: flags, ZooKeeper's client properties, environment variables,
-//! and a server's configuration file. A file is read only when its content is needed.
+//! Decides how a command connects. The sources, highest precedence first, are flags, ZooKeeper's client properties,
+//! environment variables, and a server's configuration file. A file is read only when its content is needed.
 
 use crate::arguments::{ConnectionArgs, CredentialArgs};
 use crate::login::{HostName, SaslLogin};
@@ -26,7 +26,7 @@ pub struct Sources<'a> {
     pub positional: Option<&'a Servers>,
     /// The file of `--client-configuration`.
     pub properties_file: Option<&'a Path>,
-    /// True to do what ZooKeeper's shell would.
+    /// True if the command runs as `zkCli.sh`, and follows the defaults of ZooKeeper's shell.
     pub is_zkcli: bool,
 }
 
@@ -41,10 +41,11 @@ pub enum AdminAuth {
     },
 }
 
+/// The connection options of a command, merged from all sources. It opens no connection itself.
 pub struct Connection {
     flags: CredentialArgs,
     variables: BTreeMap<&'static str, OsString>,
-    /// In falling precedence.
+    /// The servers of each source, highest precedence first.
     servers: Vec<Servers>,
     properties: ClientProperties,
     is_zkcli: bool,
@@ -54,7 +55,9 @@ impl Connection {
     pub fn new(arguments: &ConnectionArgs, sources: Sources<'_>) -> Result<Connection, String> {
         let mut connection = Connection::without_servers(&arguments.credentials, sources)?;
         connection.servers = arguments.server.iter().chain(sources.positional).cloned().collect();
-        if let Some(value) = connection.variables.get(SERVERS).filter(|_| connection.servers.is_empty()) {
+        if connection.servers.is_empty()
+            && let Some(value) = connection.variables.get(SERVERS)
+        {
             let text = value.to_string_lossy();
             connection.servers.push(Servers::parse(&text).map_err(|error| format!("{SERVERS}={text}: {error}"))?);
         }
@@ -64,11 +67,12 @@ impl Connection {
     /// For a command that names its servers in another way, such as by URL.
     pub fn without_servers(flags: &CredentialArgs, sources: Sources<'_>) -> Result<Connection, String> {
         let Sources { ignores_variables, properties_file, is_zkcli, .. } = sources;
-        let names = VARIABLES.into_iter().filter(|_| !ignores_variables);
-        let variables = names.filter_map(|name| Some((name, std::env::var_os(name).filter(|text| !text.is_empty())?)));
+        let variables = VARIABLES
+            .into_iter()
+            .filter_map(|name| Some((name, std::env::var_os(name).filter(|text| !text.is_empty())?)));
         Ok(Connection {
             flags: flags.clone(),
-            variables: variables.collect(),
+            variables: if ignores_variables { BTreeMap::new() } else { variables.collect() },
             servers: Vec::new(),
             properties: ClientProperties::read(&settings_environment(), properties_file, is_zkcli)?,
             is_zkcli,
@@ -99,12 +103,12 @@ impl Connection {
 
     /// Returns the TLS configuration for client ports; `None` for plaintext.
     pub fn tls(&self) -> Result<Option<Arc<ClientConfig>>, String> {
-        load(self.client_port_files()?)
+        load_tls(self.client_port_files()?)
     }
 
     /// Returns the TLS configuration for admin servers; `None` for HTTP.
     pub fn admin_tls(&self) -> Result<Option<Arc<ClientConfig>>, String> {
-        load(self.tls_files(|view| view.admin_stores.as_ref())?)
+        load_tls(self.tls_files(|view| view.admin_stores.as_ref())?)
     }
 
     /// Returns true if TLS is asked for on the command line, and not only by a variable.
@@ -115,73 +119,79 @@ impl Connection {
     /// Returns the flags, completed by the variables that have an effect on client ports.
     pub fn effective_credentials(&self) -> Result<CredentialArgs, String> {
         let uses_tls = self.client_port_files()?.is_some();
-        let identity = self.identity()?.filter(|_| uses_tls);
-        Ok(CredentialArgs {
-            tls_ca: self.flags.tls_ca.clone().or_else(|| self.path(TLS_CA)).filter(|_| uses_tls),
-            tls_cert: identity.as_ref().map(|store| store.path.clone()),
-            tls_key: identity.and_then(|store| store.key_path),
-            login: self.flags.login.clone().or_else(|| self.path(LOGIN)),
-            auth: self.auth(),
-        })
+        let key_store = self.client_key_store()?;
+        let login = self.flags.login.clone().or_else(|| self.variable_path(LOGIN));
+        let mut credentials = CredentialArgs { login, auth: self.auth(), ..CredentialArgs::default() };
+        if uses_tls {
+            credentials.tls_ca = self.flags.tls_ca.clone().or_else(|| self.variable_path(TLS_CA));
+            credentials.tls_cert = key_store.as_ref().map(|store| store.path.clone());
+            credentials.tls_key = key_store.and_then(|store| store.key_path);
+        }
+        Ok(credentials)
     }
 
     fn client_port_files(&self) -> Result<Option<ClientTls>, String> {
         self.tls_files(|view| view.client_stores.as_ref())
     }
 
+    /// Returns the TLS files for one kind of port, whose stores `port` selects from the server's configuration. `None`
+    /// means plaintext.
     fn tls_files(&self, port: fn(&ClientView) -> Option<&PortStores>) -> Result<Option<ClientTls>, String> {
         if !self.has_tls_flag()
-            && let Some(files) = ClientTls::of_properties(|name| self.properties.get(name))?
+            && let Some(files) = ClientTls::from_properties(|name| self.properties.get(name))?
         {
             return Ok(Some(files));
         }
         let view = self.config_file().map(|(_, view)| view);
         let stores = view.and_then(port);
-        // The variable may be meant for another ensemble, and the file shows that this one has no TLS.
+        // `RINGKEEPER_TLS_CA` may be meant for another ensemble, so it is ignored if the file configures no TLS.
         let may_use_tls = self.has_tls_flag() || view.is_none() || stores.is_some();
-        let ca = self.store("--tls-ca", &self.flags.tls_ca, TLS_CA).filter(|_| may_use_tls);
+        let ca = self.resolve_store("--tls-ca", &self.flags.tls_ca, TLS_CA);
         let has_identity_flag = self.flags.tls_cert.is_some() || self.flags.tls_key.is_some();
         let trust_stores = match (ca, stores) {
-            (Some(ca), _) => vec![ca],
+            (Some(ca), _) if may_use_tls => vec![ca],
             (None, Some(stores)) if stores.is_tls_only || has_identity_flag => stores.trust_stores.clone(),
             _ if has_identity_flag => return Err(format!("a client certificate requires --tls-ca FILE ({TLS_CA})")),
             _ => return Ok(None),
         };
-        let own = stores.filter(|stores| stores.needs_client_certificate).map(|stores| stores.key_store.clone());
+        let server_key_store =
+            stores.filter(|stores| stores.needs_client_certificate).map(|stores| stores.key_store.clone());
         let local_server = stores.map(|stores| stores.key_store.clone());
-        Ok(Some(ClientTls { trust_stores, key_store: self.identity()?.or(own), local_server }))
+        Ok(Some(ClientTls { trust_stores, key_store: self.client_key_store()?.or(server_key_store), local_server }))
     }
 
-    fn identity(&self) -> Result<Option<Store>, String> {
-        // The variable's key belongs to the variable's certificate.
+    fn client_key_store(&self) -> Result<Option<Store>, String> {
+        // `--tls-cert` overrides `RINGKEEPER_TLS_CERT`, and so also the key in `RINGKEEPER_TLS_KEY` that belongs to it.
         let is_overridden = self.flags.tls_cert.is_some() && self.variables.contains_key(TLS_CERT);
-        let key_path = self.flags.tls_key.clone().or_else(|| self.path(TLS_KEY).filter(|_| !is_overridden));
-        match self.store("--tls-cert", &self.flags.tls_cert, TLS_CERT) {
+        let variable_key = if is_overridden { None } else { self.variable_path(TLS_KEY) };
+        let key_path = self.flags.tls_key.clone().or(variable_key);
+        match self.resolve_store("--tls-cert", &self.flags.tls_cert, TLS_CERT) {
             None if self.flags.tls_key.is_some() => Err(format!("--tls-key requires --tls-cert FILE ({TLS_CERT})")),
             store => Ok(store.map(|store| Store { key_path, ..store })),
         }
     }
 
-    fn store(&self, flag: &str, given: &Option<PathBuf>, variable: &str) -> Option<Store> {
-        let path = given.clone().or_else(|| self.path(variable))?;
+    /// Returns the store that a flag names, or else its variable.
+    fn resolve_store(&self, flag: &str, given: &Option<PathBuf>, variable: &str) -> Option<Store> {
+        let path = given.clone().or_else(|| self.variable_path(variable))?;
         let setting = if given.is_some() {
             format!("{flag} {}", path.display())
         } else {
             format!("{variable}={}", path.display())
         };
-        // No flag takes a password. Java's flags may have it, for this very file.
-        let in_properties = |which| store_in_properties(|name| self.properties.get(name), which);
+        // No flag takes a password, but the client properties may have one for the same file.
+        let in_properties = |store_name| store_in_properties(|name| self.properties.get(name), store_name);
         let known = ["trustStore", "keyStore"].into_iter().filter_map(in_properties).find(|store| store.path == path);
         Some(Store { setting, path, key_path: None, password: known.map_or(Password::None, |store| store.password) })
     }
 
-    fn path(&self, variable: &str) -> Option<PathBuf> {
+    fn variable_path(&self, variable: &str) -> Option<PathBuf> {
         self.variables.get(variable).map(PathBuf::from)
     }
 
     /// Returns the SASL credentials of `--login` or its variable. Call it before the process has a second thread.
     pub fn login(&self) -> Result<Option<SaslLogin>, String> {
-        self.flags.login.clone().or_else(|| self.path(LOGIN)).map(|file| self.read_login(&file)).transpose()
+        self.flags.login.clone().or_else(|| self.variable_path(LOGIN)).map(|file| self.read_login(&file)).transpose()
     }
 
     /// As [`Connection::login`], or else the JAAS file in `CLIENT_JVMFLAGS`. Like ZooKeeper's shell, `zkCli.sh` warns
@@ -206,15 +216,15 @@ impl Connection {
         warnings.extend(self.properties.kerberos_file().and_then(|file| kerberos::use_configuration(file).err()));
         warnings.iter().for_each(|warning| eprintln!("warning: {warning}"));
         let is_canonical = self.is_zkcli && self.properties.canonicalizes_host();
-        let first = if is_canonical { HostName::Canonical } else { HostName::Given };
-        Ok(SaslLogin { credentials, first, resolved: BTreeMap::new() })
+        let preferred_name = if is_canonical { HostName::Canonical } else { HostName::Given };
+        Ok(SaslLogin { credentials, preferred_name, resolved: BTreeMap::new() })
     }
 
     fn auth(&self) -> Option<Secret> {
         self.flags.auth.clone().or_else(|| self.variables.get(AUTH).map(|value| value.to_string_lossy().into()))
     }
 
-    /// Returns the scheme and credential to add to a session. It has the identities `ip` and `x509` anyway.
+    /// Returns the scheme and credential to add to a session. `ip` and `x509` need no request, so they yield `None`.
     pub fn session_auth(&self) -> Result<Option<(String, Secret)>, String> {
         let Some(auth) = self.auth().filter(|auth| !["ip", "x509"].contains(&auth.expose())) else { return Ok(None) };
         let source = if self.flags.auth.is_some() { "--auth" } else { AUTH };
@@ -242,6 +252,6 @@ impl Connection {
     }
 }
 
-fn load(files: Option<ClientTls>) -> Result<Option<Arc<ClientConfig>>, String> {
+fn load_tls(files: Option<ClientTls>) -> Result<Option<Arc<ClientConfig>>, String> {
     files.map(|files| files.load()).transpose().map_err(|error| error.to_string())
 }

@@ -1,4 +1,4 @@
-//! The login of a tool at a server.
+//! SASL authentication of a tool, with a password or with Kerberos.
 
 use ringkeeper_client::Login;
 use ringkeeper_config::OwnCredentials;
@@ -23,7 +23,7 @@ pub(crate) enum HostName {
 #[derive(Clone, Debug)]
 pub struct SaslLogin {
     pub(crate) credentials: OwnCredentials,
-    pub(crate) first: HostName,
+    pub(crate) preferred_name: HostName,
     /// Kerberos names of servers, by host.
     pub(crate) resolved: BTreeMap<String, Vec<Name>>,
 }
@@ -33,7 +33,7 @@ impl SaslLogin {
     #[must_use]
     pub fn with_resolved<'a>(mut self, hosts: impl Iterator<Item = &'a str>) -> SaslLogin {
         if let OwnCredentials::Kerberos { service, .. } = &self.credentials {
-            self.resolved.extend(hosts.map(|host| (host.to_owned(), server_names(service, host, self.first))));
+            self.resolved.extend(hosts.map(|host| (host.to_owned(), server_names(service, host, self.preferred_name))));
         }
         self
     }
@@ -45,7 +45,11 @@ impl SaslLogin {
                 Box::new(DigestMd5Login::new(user, password.expose(), nonce()))
             }
             OwnCredentials::Kerberos { client, service } => {
-                let names = self.resolved.get(host).cloned().unwrap_or_else(|| server_names(service, host, self.first));
+                let names = self
+                    .resolved
+                    .get(host)
+                    .cloned()
+                    .unwrap_or_else(|| server_names(service, host, self.preferred_name));
                 Box::new(TicketLogin::new(client, names))
             }
         }
@@ -54,17 +58,23 @@ impl SaslLogin {
 
 impl From<SaslLogin> for Login {
     fn from(login: SaslLogin) -> Login {
-        Login::new(move |host| Ok(Box::new(Reporting(login.begin(host)))))
+        Login::new(move |host| Ok(Box::new(ErrorPrinter(login.begin(host)))))
     }
 }
 
-fn server_names(service: &str, host: &str, first: HostName) -> Vec<Name> {
-    let with = |host: &str| service.replace("_HOST", &host.to_lowercase());
-    let mut names = vec![Name::Principal(with(host))];
-    let canonical = with(service.contains("_HOST").then(|| canonical_name(host)).flatten().as_deref().unwrap_or(host));
+/// Returns the Kerberos names that the server may have, in the order in which to try them.
+fn server_names(service: &str, host: &str, preferred_name: HostName) -> Vec<Name> {
+    let principal_for = |host: &str| service.replace("_HOST", &host.to_lowercase());
+    let mut names = vec![Name::Principal(principal_for(host))];
+    let canonical_host = if service.contains("_HOST") { canonical_name(host) } else { None };
+    let canonical = principal_for(canonical_host.as_deref().unwrap_or(host));
     // Like Java's client, this leaves the realm to `domain_realm` in `krb5.conf`.
     if let Some((user, host)) = canonical.split('@').next().and_then(|name| name.split_once('/')) {
-        names.insert(usize::from(first == HostName::Given), Name::Service(format!("{user}@{host}")));
+        let name = Name::Service(format!("{user}@{host}"));
+        match preferred_name {
+            HostName::Canonical => names.insert(0, name),
+            HostName::Given => names.push(name),
+        }
     }
     names
 }
@@ -86,14 +96,17 @@ fn canonical_name(host: &str) -> Option<String> {
             libc::NI_NAMEREQD,
         )
     };
-    CStr::from_bytes_until_nul(&name).ok().filter(|_| status == 0)?.to_str().ok().map(str::to_owned)
+    if status != 0 {
+        return None;
+    }
+    CStr::from_bytes_until_nul(&name).ok()?.to_str().ok().map(str::to_owned)
 }
 
 /// Prints the reason for a failure on this side: the client library only returns `AuthFailed`.
 #[derive(Debug)]
-struct Reporting(Box<dyn Initiator>);
+struct ErrorPrinter(Box<dyn Initiator>);
 
-impl Initiator for Reporting {
+impl Initiator for ErrorPrinter {
     fn answer(&mut self, token: &[u8]) -> Result<Vec<u8>, String> {
         self.0.answer(token).inspect_err(|error| eprintln!("error: {error}"))
     }

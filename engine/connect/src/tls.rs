@@ -1,4 +1,4 @@
-//! The TLS files of a command.
+//! Builds a command's TLS configuration from its trust stores and key store.
 
 use ringkeeper_certificates::{Trust, crypto_provider};
 use ringkeeper_config::{Password, Store};
@@ -22,21 +22,21 @@ impl ClientTls {
     /// Reads the properties of ZooKeeper's client. Returns `None` if they do not ask for TLS.
     ///
     /// # Errors
-    /// The mistake in them.
-    pub(crate) fn of_properties<'a>(property: impl Fn(&str) -> Option<&'a str>) -> Result<Option<ClientTls>, String> {
+    /// The trust store is missing, or host name verification is disabled.
+    pub(crate) fn from_properties<'a>(property: impl Fn(&str) -> Option<&'a str>) -> Result<Option<ClientTls>, String> {
         let get = |name: &str| property(&format!("zookeeper.{name}"));
-        let is = |name: &str, value: &str| get(name).is_some_and(|given| given.eq_ignore_ascii_case(value));
-        if !is("client.secure", "true") {
+        let has_value = |name: &str, value: &str| get(name).is_some_and(|given| given.eq_ignore_ascii_case(value));
+        if !has_value("client.secure", "true") {
             return Ok(None);
         }
-        if is("ssl.hostnameVerification", "false") {
+        if has_value("ssl.hostnameVerification", "false") {
             return Err(
             "zookeeper.ssl.hostnameVerification=false is not supported: anyone with a certificate from the same CA \
              could impersonate the server; issue the server a certificate for the host name that clients connect to"
                 .to_owned(),
         );
         }
-        let store = |which| store_in_properties(&property, which);
+        let store = |store_name| store_in_properties(&property, store_name);
         let trust_store = store("trustStore")
             .ok_or("TLS needs zookeeper.ssl.trustStore.location, with the CA certificates that verify the servers")?;
         Ok(Some(ClientTls { trust_stores: vec![trust_store], key_store: store("keyStore"), local_server: None }))
@@ -54,9 +54,9 @@ impl ClientTls {
         for store in &self.trust_stores {
             trusted.extend(StoreReader(store).certificates()?);
         }
-        let trust = Trust::new(trusted, &provider).map_err(|why| {
+        let trust = Trust::new(trusted, &provider).map_err(|error| {
             let names: Vec<&str> = self.trust_stores.iter().map(|store| &*store.setting).collect();
-            format!("{} cannot be used: {why}; provide valid CA certificates", names.join(" or "))
+            format!("{} cannot be used: {error}; provide valid CA certificates", names.join(" or "))
         })?;
         let builder = ClientConfig::builder_with_provider(Arc::clone(&provider))
             .with_safe_default_protocol_versions()?
@@ -73,15 +73,15 @@ impl ClientTls {
 }
 
 /// Returns the `trustStore` or the `keyStore` in the properties of ZooKeeper's client.
-pub(crate) fn store_in_properties<'a>(property: impl Fn(&str) -> Option<&'a str>, which: &str) -> Option<Store> {
-    let get = |name: &str| property(&format!("zookeeper.ssl.{which}.{name}"));
+pub(crate) fn store_in_properties<'a>(property: impl Fn(&str) -> Option<&'a str>, store_name: &str) -> Option<Store> {
+    let get = |name: &str| property(&format!("zookeeper.ssl.{store_name}.{name}"));
     let location = get("location")?;
     let password = match (get("passwordPath"), get("password")) {
         (Some(path), _) => Password::In(path.into()),
         (None, Some(password)) => Password::Is(password.into()),
         (None, None) => Password::None,
     };
-    let setting = format!("zookeeper.ssl.{which}.location={location}");
+    let setting = format!("zookeeper.ssl.{store_name}.location={location}");
     Some(Store { path: location.into(), key_path: None, password, setting })
 }
 
@@ -90,7 +90,7 @@ mod tests {
     use super::*;
 
     fn read(text: &str) -> Result<Option<ClientTls>, String> {
-        ClientTls::of_properties(|name| text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix('=')))
+        ClientTls::from_properties(|name| text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix('=')))
     }
 
     #[test]

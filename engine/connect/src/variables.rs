@@ -9,7 +9,7 @@ pub(crate) const AUTH: &str = "RINGKEEPER_AUTH";
 
 pub const VARIABLES: [&str; 6] = [SERVERS, TLS_CA, TLS_CERT, TLS_KEY, LOGIN, AUTH];
 
-/// Returns the environment variables that can be a server's settings: those that are text, except [`VARIABLES`].
+/// Returns the environment variables that can be a server's settings: those that are valid UTF-8, except [`VARIABLES`].
 pub fn settings_environment() -> Vec<(String, String)> {
     let all = std::env::vars_os().filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()));
     all.filter(|(name, _)| !VARIABLES.contains(&name.as_str())).collect()

@@ -1,8 +1,8 @@
-//! The chain of certificates that other parties see. It begins with the certificate of the key; the file may have any
-//! order.
+//! Builds the certificate chain that is presented to peers. It begins with the certificate of the private key, whatever
+//! the order in the file.
 
 use crate::certificate::certificate_info;
-use crate::store::{Identity, KINDS, StoreReader};
+use crate::store::{Identity, SUPPORTED_KEYS_HINT, StoreReader};
 use ringkeeper_config::UnusablePath;
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::CertificateDer;
@@ -17,33 +17,38 @@ impl StoreReader<'_> {
     pub fn certified(&self, provider: &CryptoProvider) -> Result<CertifiedKey, UnusablePath> {
         let Identity { certificates, key } = self.identity()?;
         let key = provider.key_provider.load_private_key(key);
-        let key = key.map_err(|why| self.unusable_key(format!("contains a key that cannot be used: {why}"), KINDS))?;
+        let key = key.map_err(|error| {
+            self.key_error(format!("contains a key that cannot be used: {error}"), SUPPORTED_KEYS_HINT)
+        })?;
         let Some(first) = certificate_info(&certificates[0]) else {
-            return Err(self.unusable("does not begin with a valid certificate", "recreate the file"));
+            return Err(self.store_error("does not begin with a valid certificate", "recreate the file"));
         };
-        chain(&certificates, &key).map(|chain| CertifiedKey::new(chain, key)).ok_or_else(|| {
-            let wrong = "has a private key that does not match its first certificate";
-            let wrong = format!("{wrong} ({}) or any other certificate in the file", first.subject);
-            let remedy = if self.0.key_path.is_some() {
+        build_chain(&certificates, &key).map(|chain| CertifiedKey::new(chain, key)).ok_or_else(|| {
+            let problem = "has a private key that does not match its first certificate";
+            let problem = format!("{problem} ({}) or any other certificate in the file", first.subject);
+            let hint = if self.0.key_path.is_some() {
                 "set keyPath or --tls-key to the certificate's private key"
             } else {
                 "put the certificate, its private key and any intermediate CA certificates in the file"
             };
-            self.unusable_key(wrong, remedy)
+            self.key_error(problem, hint)
         })
     }
 }
 
 /// Returns the certificate of this key, and every certificate of the store that is an issuer of one before it. A CA may
 /// have several, such as a root and its cross-certificate. Roots come last: OpenSSL stops at the first one it meets.
-fn chain(certificates: &[CertificateDer<'static>], key: &Arc<dyn SigningKey>) -> Option<Vec<CertificateDer<'static>>> {
+fn build_chain(
+    certificates: &[CertificateDer<'static>],
+    key: &Arc<dyn SigningKey>,
+) -> Option<Vec<CertificateDer<'static>>> {
     let public = key.public_key()?;
     let mut rest: Vec<_> = certificates
         .iter()
         .filter_map(|der| parse_x509_certificate(der).ok().map(|(_, certificate)| (der, certificate)))
         .collect();
-    let own = rest.iter().position(|(_, certificate)| certificate.public_key().raw == &*public)?;
-    let mut chain = vec![rest.remove(own)];
+    let leaf = rest.iter().position(|(_, certificate)| certificate.public_key().raw == &*public)?;
+    let mut chain = vec![rest.remove(leaf)];
     let mut next = 0;
     while let Some((_, last)) = chain.get(next) {
         let issuer = (!is_root(last)).then(|| last.issuer().as_raw().to_vec());
@@ -61,13 +66,14 @@ fn chain(certificates: &[CertificateDer<'static>], key: &Arc<dyn SigningKey>) ->
 /// Returns true if the certificate names itself as its issuer, and no other key. One that links a CA's new key to its
 /// old key has the same name twice, but differs in the key identifiers.
 fn is_root(certificate: &X509Certificate<'_>) -> bool {
-    let (mut own, mut signer) = (None, None);
+    let (mut subject_key_id, mut issuer_key_id) = (None, None);
     for extension in certificate.extensions() {
         match extension.parsed_extension() {
-            ParsedExtension::SubjectKeyIdentifier(id) => own = Some(id),
-            ParsedExtension::AuthorityKeyIdentifier(id) => signer = id.key_identifier.as_ref(),
+            ParsedExtension::SubjectKeyIdentifier(id) => subject_key_id = Some(id),
+            ParsedExtension::AuthorityKeyIdentifier(id) => issuer_key_id = id.key_identifier.as_ref(),
             _ => {}
         }
     }
-    certificate.issuer().as_raw() == certificate.subject().as_raw() && signer.is_none_or(|signer| own == Some(signer))
+    certificate.issuer().as_raw() == certificate.subject().as_raw()
+        && issuer_key_id.is_none_or(|issuer_key_id| subject_key_id == Some(issuer_key_id))
 }

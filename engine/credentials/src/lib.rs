@@ -6,6 +6,8 @@
 
 pub mod certificate;
 mod chain;
+mod jks;
 pub mod kerberos;
+mod pem;
 pub mod random;
 pub mod store;

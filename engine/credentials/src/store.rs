@@ -1,7 +1,8 @@
-//! Reads files with keys and certificates: PEM, PKCS12 and Java's JKS. The content decides on the format, not the file's name
-//! or the configuration: `keytool` has written PKCS12 under the name `.jks` since Java 9.
+//! Reads files with keys and certificates: PEM, PKCS12 and Java's JKS. The content decides on the format, not the
+//! file's name or the configuration: `keytool` has written PKCS12 under the name `.jks` since Java 9.
 
-use super::certificate::{self, BadJks, Jks, Key, Pem};
+use super::jks::{self, Jks, JksError};
+use super::pem::{Key, Pem};
 use p12_keystore::Pkcs12Archive;
 use pkcs8::{EncryptedPrivateKeyInfoRef, SecretDocument};
 use ringkeeper_config::{CONVERT, Password, Store, UnusablePath};
@@ -12,9 +13,9 @@ use std::{fs, io};
 /// First byte of ASN.1, and so of PKCS12.
 const SEQUENCE: u8 = 0x30;
 /// First bytes of JCEKS, another format of Java.
-const JCEKS: [u8; 4] = [0xCE; 4];
+const JCEKS_MAGIC: [u8; 4] = [0xCE; 4];
 /// Size limit of a file.
-const MAX_BYTES: u64 = 16 << 20;
+const MAX_FILE_BYTES: u64 = 16 << 20;
 
 /// A key, and the certificates in the same file, in any order.
 pub(super) struct Identity {
@@ -26,17 +27,17 @@ pub(super) struct Identity {
 pub struct StoreReader<'a>(pub &'a Store);
 
 impl StoreReader<'_> {
-    pub(super) fn unusable(&self, wrong: impl Into<String>, remedy: &str) -> UnusablePath {
-        UnusablePath::file(&self.0.setting, wrong, remedy)
+    pub(super) fn store_error(&self, problem: impl Into<String>, hint: &str) -> UnusablePath {
+        UnusablePath::file(&self.0.setting, problem, hint)
     }
 
     /// Describes a problem with the private key, and names its file if that is not the store.
-    pub(super) fn unusable_key(&self, wrong: impl Into<String>, remedy: &str) -> UnusablePath {
+    pub(super) fn key_error(&self, problem: impl Into<String>, hint: &str) -> UnusablePath {
         match &self.0.key_path {
             Some(path) => {
-                UnusablePath::file(&format!("{} with keyPath={}", self.0.setting, path.display()), wrong, remedy)
+                UnusablePath::file(&format!("{} with keyPath={}", self.0.setting, path.display()), problem, hint)
             }
-            None => self.unusable(wrong, remedy),
+            None => self.store_error(problem, hint),
         }
     }
 
@@ -46,77 +47,78 @@ impl StoreReader<'_> {
             Contents::Pem(pem) => self.pem_identity(&pem)?,
             Contents::Pkcs12(mut archive) => {
                 archive.keys.sort_by(|one, other| one.friendly_name.cmp(&other.friendly_name));
-                let certificates = archive.certs.iter().map(|bag| der(&bag.cert)).collect();
+                let certificates = archive.certs.iter().map(|bag| to_der(&bag.cert)).collect();
                 self.first_key(archive.keys.iter().map(|bag| bag.key.as_der().to_vec()), certificates)?
             }
             Contents::Jks(Jks { keys, chains, .. }) => self.first_key(keys.into_iter(), chains)?,
         };
         if identity.certificates.is_empty() {
-            let remedy = "put the certificate before its key: cat cert.pem key.pem > FILE";
-            return Err(self.unusable("contains no certificate", remedy));
+            let hint = "put the certificate before its key: cat cert.pem key.pem > FILE";
+            return Err(self.store_error("contains no certificate", hint));
         }
         Ok(identity)
     }
 
+    /// Returns the trusted certificates of a trust store.
     pub fn certificates(&self) -> Result<Vec<CertificateDer<'static>>, UnusablePath> {
         let all = match self.read()? {
             Contents::Pem(pem) => self.pem_certificates(&pem)?,
             Contents::Pkcs12(archive) => {
-                // OpenSSL marks no certificate as trusted.
-                let is_marked = archive.certs.iter().any(|bag| bag.trusted) || !archive.keys.is_empty();
-                archive.certs.iter().filter(|bag| bag.trusted || !is_marked).map(|bag| der(&bag.cert)).collect()
+                // OpenSSL marks no certificate as trusted, so all are trusted in a store that has neither marks nor
+                // keys.
+                let only_marked = archive.certs.iter().any(|bag| bag.trusted) || !archive.keys.is_empty();
+                archive.certs.iter().filter(|bag| bag.trusted || !only_marked).map(|bag| to_der(&bag.cert)).collect()
             }
             Contents::Jks(jks) => jks.trusted,
         };
         match all.is_empty() {
-            true => Err(self.unusable("contains no certificates", "add the certificates of the trusted CAs")),
+            true => Err(self.store_error("contains no certificates", "add the certificates of the trusted CAs")),
             false => Ok(all),
         }
     }
 
     fn read(&self) -> Result<Contents, UnusablePath> {
-        let bytes = read_bounded(&self.0.path, MAX_BYTES).map_err(|error| {
-            let remedy = match error.kind() {
+        let bytes = read_bounded(&self.0.path, MAX_FILE_BYTES).map_err(|error| {
+            let hint = match error.kind() {
                 io::ErrorKind::PermissionDenied => {
                     "make it readable by the user that the server or the command runs as"
                 }
                 _ => "correct the path",
             };
-            self.unusable(format!("cannot be read: {error}"), remedy)
+            self.store_error(format!("cannot be read: {error}"), hint)
         })?;
         match bytes.first() {
-            _ if bytes.starts_with(&certificate::MAGIC) => self.jks(&bytes).map(Contents::Jks),
-            _ if bytes.starts_with(&JCEKS) => {
-                let remedy = format!("{CONVERT} -srcstoretype JCEKS");
-                Err(self.unusable("is in a format that only Java reads (JCEKS)", &remedy))
+            _ if bytes.starts_with(&jks::MAGIC) => self.parse_jks(&bytes).map(Contents::Jks),
+            _ if bytes.starts_with(&JCEKS_MAGIC) => {
+                let hint = format!("{CONVERT} -srcstoretype JCEKS");
+                Err(self.store_error("is in a format that only Java reads (JCEKS)", &hint))
             }
-            Some(&SEQUENCE) => self.pkcs12(&bytes).map(Contents::Pkcs12),
+            Some(&SEQUENCE) => self.parse_pkcs12(&bytes).map(Contents::Pkcs12),
             _ => Pem::read(&bytes).map(Contents::Pem).ok_or_else(|| {
-                self.unusable("is neither PEM nor PKCS12 nor JKS", "provide a file in one of these formats")
+                self.store_error("is neither PEM nor PKCS12 nor JKS", "provide a file in one of these formats")
             }),
         }
     }
 
-    fn jks(&self, bytes: &[u8]) -> Result<Jks, UnusablePath> {
+    fn parse_jks(&self, bytes: &[u8]) -> Result<Jks, UnusablePath> {
         let password = self.password()?;
-        Jks::read(bytes, password.as_deref()).map_err(|why| {
-            let remedy = match why {
-                BadJks::Password => "correct its password",
-                BadJks::KeyPassword => {
+        Jks::read(bytes, password.as_deref()).map_err(|error| {
+            let hint = match error {
+                JksError::Password => "correct its password",
+                JksError::KeyPassword => {
                     "set the key password to the store password: keytool -keypasswd -alias ALIAS -keystore FILE"
                 }
-                BadJks::Damaged => "recreate the file",
+                JksError::Corrupt => "recreate the file",
             };
-            self.unusable(format!("cannot be opened as JKS: {why}"), remedy)
+            self.store_error(format!("cannot be opened as JKS: {error}"), hint)
         })
     }
 
-    fn pkcs12(&self, bytes: &[u8]) -> Result<Pkcs12Archive, UnusablePath> {
+    fn parse_pkcs12(&self, bytes: &[u8]) -> Result<Pkcs12Archive, UnusablePath> {
         let password = self.password()?.unwrap_or_default();
-        Pkcs12Archive::from_pkcs12(bytes, &password).map_err(|why| {
-            let remedy =
-                "correct its password; if it is right, convert it: openssl pkcs12 -in FILE -out FILE.pem -nodes";
-            self.unusable(format!("cannot be opened as PKCS12: {why}"), remedy)
+        Pkcs12Archive::from_pkcs12(bytes, &password).map_err(|error| {
+            let hint = "correct its password; if it is right, convert it: openssl pkcs12 -in FILE -out FILE.pem -nodes";
+            self.store_error(format!("cannot be opened as PKCS12: {error}"), hint)
         })
     }
 
@@ -126,10 +128,10 @@ impl StoreReader<'_> {
             Password::Is(password) => Ok(Some(password.expose().to_owned())),
             Password::In(path) => {
                 // Editors end the last line, and some begin the file with a byte order mark.
-                let bare = |text: String| text.trim_start_matches('\u{feff}').trim_end_matches(['\r', '\n']).to_owned();
-                fs::read_to_string(path).map(|text| Some(bare(text))).map_err(|error| {
-                    let wrong = format!("has its password in {}, which cannot be read: {error}", path.display());
-                    self.unusable(wrong, "correct the path, or make the file readable by the server")
+                let trim = |text: String| text.trim_start_matches('\u{feff}').trim_end_matches(['\r', '\n']).to_owned();
+                fs::read_to_string(path).map(|text| Some(trim(text))).map_err(|error| {
+                    let problem = format!("has its password in {}, which cannot be read: {error}", path.display());
+                    self.store_error(problem, "correct the path, or make the file readable by the server")
                 })
             }
         }
@@ -142,37 +144,40 @@ impl StoreReader<'_> {
     ) -> Result<Identity, UnusablePath> {
         let Some(key) = keys.next() else {
             let needs = if matches!(self.0.password, Password::None) { ", and set its password" } else { "" };
-            let remedy = format!("add the private key and certificate{needs}");
-            return Err(self.unusable("contains no private key", &remedy));
+            let hint = format!("add the private key and certificate{needs}");
+            return Err(self.store_error("contains no private key", &hint));
         };
         let key = PrivateKeyDer::try_from(key);
-        let key = key.map_err(|why| self.unusable(format!("contains a key of an unsupported type: {why}"), KINDS))?;
+        let key = key.map_err(|error| {
+            self.store_error(format!("contains a key of an unsupported type: {error}"), SUPPORTED_KEYS_HINT)
+        })?;
         Ok(Identity { certificates, key })
     }
 
     fn pem_certificates(&self, pem: &Pem) -> Result<Vec<CertificateDer<'static>>, UnusablePath> {
-        pem.certificates().map_err(|why| self.unusable(format!("is not valid PEM: {why}"), "recreate the file"))
+        pem.certificates().map_err(|error| self.store_error(format!("is not valid PEM: {error}"), "recreate the file"))
     }
 
     fn pem_identity(&self, pem: &Pem) -> Result<Identity, UnusablePath> {
         let certificates = self.pem_certificates(pem)?;
-        let separate = self.0.key_path.as_deref().map(|path| self.key_file(path)).transpose()?;
+        let separate = self.0.key_path.as_deref().map(|path| self.read_key_file(path)).transpose()?;
         let pem = separate.as_ref().unwrap_or(pem);
-        let key =
-            pem.key().map_err(|why| self.unusable_key(format!("contains no readable private key: {why}"), KINDS))?;
+        let key = pem.key().map_err(|error| {
+            self.key_error(format!("contains no readable private key: {error}"), SUPPORTED_KEYS_HINT)
+        })?;
         let key = match key {
             Some(Key::Plain(key)) => key,
-            Some(Key::Encrypted(block)) => self.decrypted(block)?,
-            Some(Key::Old) => {
-                let remedy = "convert the key to PKCS8: openssl pkcs8 -topk8 -v2 aes-256-cbc -in KEY -out KEY.new";
-                return Err(self.unusable_key("contains a key encrypted in OpenSSL's legacy PEM format", remedy));
+            Some(Key::Encrypted(block)) => self.decrypt_key(block)?,
+            Some(Key::LegacyEncrypted) => {
+                let hint = "convert the key to PKCS8: openssl pkcs8 -topk8 -v2 aes-256-cbc -in KEY -out KEY.new";
+                return Err(self.key_error("contains a key encrypted in OpenSSL's legacy PEM format", hint));
             }
             None if certificates.is_empty() => {
-                let remedy = "provide a file with a certificate and its private key";
-                return Err(self.unusable("contains no certificate", remedy));
+                let hint = "provide a file with a certificate and its private key";
+                return Err(self.store_error("contains no certificate", hint));
             }
             None => {
-                return Err(self.unusable(
+                return Err(self.store_error(
                     "contains no private key",
                     "name its file (keyPath, or --tls-key), or add it: cat cert.pem key.pem > FILE",
                 ));
@@ -182,40 +187,42 @@ impl StoreReader<'_> {
     }
 
     /// Reads the separate file with the private key.
-    fn key_file(&self, path: &Path) -> Result<Pem, UnusablePath> {
-        let unusable = |wrong: &str, remedy| {
-            self.unusable(format!("has its private key in {}, which {wrong}", path.display()), remedy)
+    fn read_key_file(&self, path: &Path) -> Result<Pem, UnusablePath> {
+        let store_error = |problem: &str, hint| {
+            self.store_error(format!("has its private key in {}, which {problem}", path.display()), hint)
         };
-        let bytes = read_bounded(path, MAX_BYTES).map_err(|error| {
-            unusable(&format!("cannot be read: {error}"), "correct its path, or make the file readable")
+        let bytes = read_bounded(path, MAX_FILE_BYTES).map_err(|error| {
+            store_error(&format!("cannot be read: {error}"), "correct its path, or make the file readable")
         })?;
         let pem = Pem::read(&bytes).filter(|pem| !matches!(pem.key(), Ok(None)));
-        pem.ok_or_else(|| unusable("contains no private key in PEM format", "correct its path"))
+        pem.ok_or_else(|| store_error("contains no private key in PEM format", "correct its path"))
     }
 
-    fn decrypted(&self, block: &str) -> Result<PrivateKeyDer<'static>, UnusablePath> {
+    fn decrypt_key(&self, block: &str) -> Result<PrivateKeyDer<'static>, UnusablePath> {
         let password = self.password()?;
-        let refused = |why: String| match &password {
-            None => self.unusable_key(
+        let decryption_error = |error: String| match &password {
+            None => self.key_error(
                 "contains an encrypted key, but no password is configured",
                 "set passwordPath=FILE or password, with the same prefix as the store's location setting",
             ),
-            Some(_) => self.unusable_key(
-                format!("contains an encrypted key that cannot be decrypted: {why}"),
+            Some(_) => self.key_error(
+                format!("contains an encrypted key that cannot be decrypted: {error}"),
                 "correct the password; if it is right, re-encrypt the key: openssl pkcs8 -topk8 -v2 aes-256-cbc",
             ),
         };
-        let (_, document) = SecretDocument::from_pem(block).map_err(|why| refused(why.to_string()))?;
-        let encrypted =
-            EncryptedPrivateKeyInfoRef::try_from(document.as_bytes()).map_err(|why| refused(why.to_string()))?;
+        let (_, document) = SecretDocument::from_pem(block).map_err(|error| decryption_error(error.to_string()))?;
+        let encrypted = EncryptedPrivateKeyInfoRef::try_from(document.as_bytes())
+            .map_err(|error| decryption_error(error.to_string()))?;
         // An empty password is a password, too.
-        let key = encrypted.decrypt(password.as_deref().unwrap_or_default()).map_err(|why| refused(why.to_string()))?;
-        PrivateKeyDer::try_from(key.as_bytes().to_vec()).map_err(|why| refused(why.to_owned()))
+        let key = encrypted
+            .decrypt(password.as_deref().unwrap_or_default())
+            .map_err(|error| decryption_error(error.to_string()))?;
+        PrivateKeyDer::try_from(key.as_bytes().to_vec()).map_err(|error| decryption_error(error.to_owned()))
     }
 }
 
 /// Kinds of keys that the server can use.
-pub(super) const KINDS: &str = "use an RSA (2048 to 4096 bits), ECDSA (P-256, P-384, P-521) or Ed25519 key in \
+pub(super) const SUPPORTED_KEYS_HINT: &str = "use an RSA (2048 to 4096 bits), ECDSA (P-256, P-384, P-521) or Ed25519 key in \
      PKCS8, PKCS1 or SEC1 format; keys of type RSASSA-PSS are not supported";
 
 enum Contents {
@@ -224,10 +231,11 @@ enum Contents {
     Jks(Jks),
 }
 
-fn der(certificate: &p12_keystore::Certificate) -> CertificateDer<'static> {
+fn to_der(certificate: &p12_keystore::Certificate) -> CertificateDer<'static> {
     CertificateDer::from(certificate.as_der().to_vec())
 }
 
+/// Reads a file, unless it is larger than `max_bytes`.
 pub fn read_bounded(path: &Path, max_bytes: u64) -> io::Result<Vec<u8>> {
     if fs::metadata(path)?.len() > max_bytes {
         return Err(io::Error::other("the file is too large"));
@@ -247,29 +255,29 @@ mod tests {
     const TRUSTED: &[u8] = include_bytes!("fixtures/trust.jks");
 
     /// A directory with one file.
-    struct Bench {
+    struct Fixture {
         dir: tempfile::TempDir,
         store: Store,
     }
 
-    impl Bench {
-        fn new(bytes: &[u8], password: Password) -> Bench {
+    impl Fixture {
+        fn new(bytes: &[u8], password: Password) -> Fixture {
             let dir = tempfile::tempdir().unwrap();
             let path = dir.path().join("store.jks");
             fs::write(&path, bytes).unwrap();
-            Bench { store: Store { path, key_path: None, password, setting: "store".to_owned() }, dir }
+            Fixture { store: Store { path, key_path: None, password, setting: "store".to_owned() }, dir }
         }
 
         /// Returns the subject of the certificate that belongs to the key.
         fn owner(&self) -> Result<String, String> {
             let certified = StoreReader(&self.store)
                 .certified(&ringkeeper_certificates::crypto_provider())
-                .map_err(|why| why.to_string())?;
+                .map_err(|error| error.to_string())?;
             Ok(certificate_info(&certified.cert[0]).unwrap().subject)
         }
 
         fn trusted(&self) -> Result<Vec<String>, String> {
-            let all = StoreReader(&self.store).certificates().map_err(|why| why.to_string())?;
+            let all = StoreReader(&self.store).certificates().map_err(|error| error.to_string())?;
             Ok(all.iter().map(|der| certificate_info(der).unwrap().subject).collect())
         }
     }
@@ -281,15 +289,15 @@ mod tests {
     #[test]
     fn jks_and_pkcs12_stores_are_read_regardless_of_file_name() {
         for (bytes, owner) in [(JKS, "CN=jks"), (PKCS12, "CN=pkcs12")] {
-            assert_eq!(Bench::new(bytes, is("changeit")).owner().as_deref(), Ok(owner));
-            let wrong = Bench::new(bytes, is("wrong")).owner().unwrap_err();
-            assert!(wrong.contains("correct its password") && !wrong.contains("wrong;"), "{wrong}");
+            assert_eq!(Fixture::new(bytes, is("changeit")).owner().as_deref(), Ok(owner));
+            let problem = Fixture::new(bytes, is("wrong")).owner().unwrap_err();
+            assert!(problem.contains("correct its password") && !problem.contains("wrong;"), "{problem}");
         }
         for password in [is("changeit"), Password::None] {
-            assert_eq!(Bench::new(TRUSTED, password).trusted(), Ok(vec!["CN=jks".to_owned()]));
+            assert_eq!(Fixture::new(TRUSTED, password).trusted(), Ok(vec!["CN=jks".to_owned()]));
         }
-        assert!(Bench::new(JKS, Password::None).owner().unwrap_err().contains("set its password"));
-        assert!(Bench::new(JKS, is("changeit")).trusted().unwrap_err().contains("contains no certificates"));
+        assert!(Fixture::new(JKS, Password::None).owner().unwrap_err().contains("set its password"));
+        assert!(Fixture::new(JKS, is("changeit")).trusted().unwrap_err().contains("contains no certificates"));
     }
 
     #[test]
@@ -297,7 +305,7 @@ mod tests {
         for at in 0..JKS.len() {
             let mut damaged = JKS.to_vec();
             damaged[at] ^= 0x41;
-            assert!(Bench::new(&damaged, is("changeit")).owner().is_err(), "byte {at}");
+            assert!(Fixture::new(&damaged, is("changeit")).owner().is_err(), "byte {at}");
             // Without a password the damage may go unnoticed, but must cause no panic.
             let _ = Jks::read(&damaged, None);
             let _ = Jks::read(&JKS[..at], None);
@@ -306,11 +314,11 @@ mod tests {
 
     #[test]
     fn passwords_in_files_may_come_from_any_editor() {
-        let bench = Bench::new(JKS, Password::None);
-        let path = bench.dir.path().join("password");
+        let fixture = Fixture::new(JKS, Password::None);
+        let path = fixture.dir.path().join("password");
         for text in ["changeit", "changeit\n", "changeit\r\n", "\u{feff}changeit\r\n"] {
             fs::write(&path, text).unwrap();
-            let store = Store { password: Password::In(path.clone()), ..bench.store.clone() };
+            let store = Store { password: Password::In(path.clone()), ..fixture.store.clone() };
             assert!(StoreReader(&store).identity().is_ok(), "{text:?}");
         }
     }
@@ -326,14 +334,13 @@ mod tests {
     #[test]
     fn an_error_in_a_separate_key_names_its_file() {
         let ((own, _), (_, other_key)) = (pem("own"), pem("other"));
-        let mut bench = Bench::new(own.as_bytes(), Password::None);
-        let path = bench.dir.path().join("separate.key");
-        bench.store.key_path = Some(path.clone());
-        for (key, remedy) in [(other_key.as_str(), "set keyPath"), (include_str!("fixtures/des3.pem"), "passwordPath")]
-        {
+        let mut fixture = Fixture::new(own.as_bytes(), Password::None);
+        let path = fixture.dir.path().join("separate.key");
+        fixture.store.key_path = Some(path.clone());
+        for (key, hint) in [(other_key.as_str(), "set keyPath"), (include_str!("fixtures/des3.pem"), "passwordPath")] {
             fs::write(&path, key).unwrap();
-            let error = bench.owner().unwrap_err();
-            assert!(error.contains("separate.key") && error.contains(remedy), "{error}");
+            let error = fixture.owner().unwrap_err();
+            assert!(error.contains("separate.key") && error.contains(hint), "{error}");
         }
     }
 
@@ -355,7 +362,7 @@ mod tests {
             ("another certificate first", format!("{other}{key}{own}").into()),
         ];
         for (what, bytes) in files {
-            let owner = Bench::new(&bytes, Password::None).owner();
+            let owner = Fixture::new(&bytes, Password::None).owner();
             assert!(owner.as_ref().is_ok_and(|owner| owner.contains("CN=own")), "{what}: {owner:?}");
         }
     }
@@ -364,7 +371,7 @@ mod tests {
     #[test]
     fn keys_are_opened_however_openssl_has_encrypted_them() {
         let (own, _) = pem("own");
-        let with = |key: &str, password| Bench::new(format!("{own}{key}").as_bytes(), password).owner().unwrap_err();
+        let with = |key: &str, password| Fixture::new(format!("{own}{key}").as_bytes(), password).owner().unwrap_err();
         for key in [include_str!("fixtures/des3.pem"), include_str!("fixtures/sha1.pem")] {
             // The key is decrypted, and found to belong to another certificate.
             let other = with(key, is("secret"));

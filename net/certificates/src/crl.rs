@@ -25,9 +25,9 @@ pub struct RevocationList {
 pub enum BadRevocationList {
     #[error("not a valid certificate revocation list (CRL)")]
     Syntax,
-    /// The list has only the changes since another one, or only some reasons, or covers several authorities.
+    /// The list has only the changes since another one, or only some reasons, or covers several CAs.
     #[error("delta, partial and indirect CRLs are not supported")]
-    Part,
+    Unsupported,
 }
 
 impl RevocationList {
@@ -55,12 +55,14 @@ impl Crl {
     pub(super) fn read(der: &[u8]) -> Result<Crl, BadRevocationList> {
         let (_, list) = CertificateRevocationList::from_der(der).map_err(|_| BadRevocationList::Syntax)?;
         let mut scope = Scope::default();
-        let limiting = [OID_X509_EXT_DELTA_CRL_INDICATOR, OID_X509_EXT_ISSUER_DISTRIBUTION_POINT];
+        let scope_extensions = [OID_X509_EXT_DELTA_CRL_INDICATOR, OID_X509_EXT_ISSUER_DISTRIBUTION_POINT];
         for extension in list.extensions() {
             match extension.parsed_extension() {
                 ParsedExtension::IssuingDistributionPoint(point) => scope = Scope::read(point)?,
                 ParsedExtension::AuthorityKeyIdentifier(_) => {}
-                _ if extension.critical || limiting.contains(&extension.oid) => return Err(BadRevocationList::Part),
+                _ if extension.critical || scope_extensions.contains(&extension.oid) => {
+                    return Err(BadRevocationList::Unsupported);
+                }
                 _ => {}
             }
         }
@@ -71,7 +73,10 @@ impl Crl {
             this_update: seconds(list.last_update()),
             next_update: list.next_update().map(seconds),
             number: list.crl_number().cloned(),
-            serials: list.iter_revoked_certificates().map(|entry| trimmed(entry.raw_serial()).into()).collect(),
+            serials: list
+                .iter_revoked_certificates()
+                .map(|entry| trim_leading_zeros(entry.raw_serial()).into())
+                .collect(),
         })
     }
 
@@ -83,7 +88,7 @@ impl Crl {
     }
 
     /// Returns the key by which lists of one issuer and scope are ordered, oldest first.
-    pub(super) fn edition(&self) -> (u64, Option<&BigUint>) {
+    pub(super) fn recency(&self) -> (u64, Option<&BigUint>) {
         (self.this_update, self.number.as_ref())
     }
 
@@ -96,55 +101,55 @@ impl Crl {
     }
 
     pub(super) fn revokes(&self, certificate: &X509<'_>) -> bool {
-        self.serials.contains(trimmed(certificate.serial()))
+        self.serials.contains(trim_leading_zeros(certificate.serial()))
     }
 
-    pub(super) fn entries(&self) -> usize {
+    pub(super) fn entry_count(&self) -> usize {
         self.serials.len()
     }
 }
 
 /// Returns a serial number without leading zeros.
-fn trimmed(serial: &[u8]) -> &[u8] {
+fn trim_leading_zeros(serial: &[u8]) -> &[u8] {
     &serial[serial.iter().take_while(|byte| **byte == 0).count()..]
 }
 
 /// The certificates of its issuer that a list covers: all, unless it has an issuing distribution point.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 pub(super) struct Scope {
-    /// Only those of CAs, or only the others.
+    /// `Some(true)` covers only CA certificates, `Some(false)` only end-entity certificates, and `None` both.
     only_cas: Option<bool>,
-    /// Only those that name one of these distribution points, or none at all; empty: all.
+    /// The distribution points that the list is for. If there are none, it is for all.
     points: Vec<String>,
 }
 
 impl Scope {
     fn read(point: &IssuingDistributionPoint<'_>) -> Result<Scope, BadRevocationList> {
         if point.indirect_crl || point.only_contains_attribute_certs || point.only_some_reasons.is_some() {
-            return Err(BadRevocationList::Part);
+            return Err(BadRevocationList::Unsupported);
         }
         let only_cas = match (point.only_contains_ca_certs, point.only_contains_user_certs) {
             (true, true) => return Err(BadRevocationList::Syntax),
             (false, false) => None,
             (only_cas, _) => Some(only_cas),
         };
-        Ok(Scope { only_cas, points: point.distribution_point.iter().flat_map(names).collect() })
+        Ok(Scope { only_cas, points: point.distribution_point.iter().flat_map(point_names).collect() })
     }
 
     /// A certificate that names no distribution point is covered: step-ca puts one into its only CRL, but by default
     /// not into certificates.
     pub(super) fn covers(&self, certificate: &X509<'_>) -> bool {
-        let named: Vec<String> = certificate.distribution_points().into_iter().flat_map(names).collect();
+        let named: Vec<String> = certificate.distribution_points().into_iter().flat_map(point_names).collect();
         let is_at_point =
-            self.points.is_empty() || named.is_empty() || named.iter().any(|one| self.points.contains(one));
+            self.points.is_empty() || named.is_empty() || named.iter().any(|name| self.points.contains(name));
         is_at_point && self.only_cas.is_none_or(|only_cas| only_cas == certificate.fields.is_ca())
     }
 }
 
 /// Returns the names of a distribution point, of any form, as text that can be compared.
-fn names(point: &DistributionPointName<'_>) -> Vec<String> {
+fn point_names(point: &DistributionPointName<'_>) -> Vec<String> {
     match point {
-        DistributionPointName::FullName(names) => names.iter().map(ToString::to_string).collect(),
+        DistributionPointName::FullName(point_names) => point_names.iter().map(ToString::to_string).collect(),
         DistributionPointName::NameRelativeToCRLIssuer(name) => vec![format!("{name:?}")],
     }
 }

@@ -22,15 +22,15 @@ pub(super) struct CrlStore(Mutex<State>);
 
 #[derive(Default)]
 struct State {
-    configured: Vec<Arc<Configured>>,
-    downloaded: BTreeMap<(Issuer, Scope), Downloaded>,
+    configured: Vec<Arc<ConfiguredCrl>>,
+    downloaded: BTreeMap<(Issuer, Scope), DownloadedCrl>,
     /// CAs of the trust store and of the server's own chain.
     configured_issuers: BTreeSet<Issuer>,
     /// CAs on validated paths whose lists were missing, most recent last.
     seen_issuers: VecDeque<Issuer>,
 }
 
-struct Configured {
+struct ConfiguredCrl {
     der: Vec<u8>,
     crl: Arc<Crl>,
     /// Whether each key has signed the list. Lists may be long, so each key is tried once.
@@ -38,10 +38,19 @@ struct Configured {
 }
 
 #[derive(Clone)]
-struct Downloaded {
+struct DownloadedCrl {
     crl: Arc<Crl>,
     /// Time of its last use, in seconds since 1970.
-    used: u64,
+    last_used: u64,
+}
+
+/// A list that [`CrlStore::in_use`] considers.
+struct Candidate {
+    /// `None` if the list has not been verified yet.
+    signer_key: Option<Vec<u8>>,
+    crl: Arc<Crl>,
+    /// Its CA is known to be in use, so the list matters even after it has expired.
+    is_needed: bool,
 }
 
 impl CrlStore {
@@ -55,7 +64,7 @@ impl CrlStore {
     }
 
     pub(super) fn add_configured(&self, list: RevocationList) {
-        let list = Configured { der: list.der, crl: Arc::new(list.content), signers: Mutex::default() };
+        let list = ConfiguredCrl { der: list.der, crl: Arc::new(list.content), signers: Mutex::default() };
         self.state().configured.push(Arc::new(list));
     }
 
@@ -90,18 +99,18 @@ impl CrlStore {
         if crl.is_postdated(now) {
             return Err("the CRL is dated in the future; check the clocks".to_owned());
         }
-        if crl.entries() > MAX_ENTRIES {
+        if crl.entry_count() > MAX_ENTRIES {
             return Err(format!("the CRL has more than {MAX_ENTRIES} entries"));
         }
         let (is_expired, next_update) = (crl.is_expired(now), crl.next_update);
-        let removed = self.state().insert((signer, crl.scope.clone()), Downloaded { crl, used: now });
+        let removed = self.state().insert((signer, crl.scope.clone()), DownloadedCrl { crl, last_used: now });
         // Freed outside the lock, for which handshakes wait.
         drop(removed);
         if is_expired { Err("the CRL has expired".to_owned()) } else { Ok(next_update) }
     }
 
-    /// Takes over what `previous` has downloaded, but not the lists of its file.
-    pub(super) fn take_over(&self, previous: &CrlStore) {
+    /// Copies what `previous` has downloaded, so that a reload loses nothing. Its configured lists are not copied.
+    pub(super) fn inherit_downloads(&self, previous: &CrlStore) {
         let (downloaded, seen) = {
             let previous = previous.state();
             (previous.downloaded.clone(), previous.seen_issuers.clone())
@@ -112,14 +121,14 @@ impl CrlStore {
     }
 
     /// Returns true if a CA of this name is known that may sign CRLs.
-    pub(super) fn knows(&self, name: &[u8]) -> bool {
+    pub(super) fn has_issuer(&self, name: &[u8]) -> bool {
         !self.state().issuers_named(name).is_empty()
     }
 
     /// Verifies the configured lists of the known CAs, and returns a warning for each list that does not count.
     pub(super) fn verify_configured(&self, now: u64, algorithms: &WebPkiSupportedAlgorithms) -> Vec<String> {
         let lists = self.state().configured.clone();
-        let problem = |list: &Configured| {
+        let problem = |list: &ConfiguredCrl| {
             let issuers = self.state().issuers_named(&list.crl.issuer);
             let signers = issuers.iter().filter(|issuer| list.is_signed_by(&issuer.key, algorithms)).count();
             if signers == 0 && !issuers.is_empty() {
@@ -136,29 +145,34 @@ impl CrlStore {
     pub(super) fn in_use(&self, now: u64) -> Vec<Arc<Crl>> {
         let state = self.state();
         let mut lists = Vec::new();
-        for ((issuer, _), Downloaded { crl, used }) in &state.downloaded {
-            let is_needed = state.configured_issuers.contains(issuer) || crl.is_expired(*used);
-            lists.push((Some(issuer.key.clone()), Arc::clone(crl), is_needed));
+        for ((issuer, _), DownloadedCrl { crl, last_used }) in &state.downloaded {
+            let is_needed = state.configured_issuers.contains(issuer) || crl.is_expired(*last_used);
+            lists.push(Candidate { signer_key: Some(issuer.key.clone()), crl: Arc::clone(crl), is_needed });
         }
         let configured = state.configured.clone();
         drop(state);
         for list in configured {
             let signers = list.signers.lock().unwrap_or_else(PoisonError::into_inner);
+            let crl = Arc::clone(&list.crl);
             match signers.iter().find(|(_, has_signed)| **has_signed) {
-                Some((key, _)) => lists.push((Some(key.clone()), Arc::clone(&list.crl), true)),
+                Some((key, _)) => lists.push(Candidate { signer_key: Some(key.clone()), crl, is_needed: true }),
                 // It may belong to an intermediate CA that no peer has presented since the last reload.
-                None if signers.is_empty() => lists.push((None, Arc::clone(&list.crl), false)),
+                None if signers.is_empty() => lists.push(Candidate { signer_key: None, crl, is_needed: false }),
                 None => {}
             }
         }
-        lists.retain(|(_, crl, is_needed)| !crl.is_postdated(now) && (*is_needed || !crl.is_expired(now)));
-        lists.sort_by(|(_, a, _), (_, b, _)| (a.edition(), a.next_update).cmp(&(b.edition(), b.next_update)));
-        let newest: BTreeMap<_, _> = lists.iter().map(|(key, crl, _)| ((key, &crl.issuer, &crl.scope), crl)).collect();
+        lists.retain(|Candidate { crl, is_needed, .. }| !crl.is_postdated(now) && (*is_needed || !crl.is_expired(now)));
+        lists.sort_by(|a, b| (a.crl.recency(), a.crl.next_update).cmp(&(b.crl.recency(), b.crl.next_update)));
+        // In the map, a later list replaces an earlier one of the same CA and scope.
+        let newest: BTreeMap<_, _> = lists
+            .iter()
+            .map(|Candidate { signer_key, crl, .. }| ((signer_key, &crl.issuer, &crl.scope), crl))
+            .collect();
         newest.into_values().cloned().collect()
     }
 
     /// Returns the configured lists that this CA has signed.
-    fn configured_of(&self, issuer: &Issuer, algorithms: &WebPkiSupportedAlgorithms) -> Vec<Arc<Crl>> {
+    fn configured_signed_by(&self, issuer: &Issuer, algorithms: &WebPkiSupportedAlgorithms) -> Vec<Arc<Crl>> {
         let named: Vec<_> =
             self.state().configured.iter().filter(|list| list.crl.issuer == issuer.name).cloned().collect();
         let signed = named.iter().filter(|list| issuer.signs_crls && list.is_signed_by(&issuer.key, algorithms));
@@ -173,17 +187,17 @@ impl CrlStore {
         now: u64,
         algorithms: &WebPkiSupportedAlgorithms,
     ) -> Vec<Arc<Crl>> {
-        let mut lists = self.configured_of(issuer, algorithms);
+        let mut lists = self.configured_signed_by(issuer, algorithms);
         let mut state = self.state();
         let from_issuer = state.downloaded.range_mut((issuer.clone(), Scope::default())..);
         for (_, list) in from_issuer.take_while(|((signer, _), _)| signer == issuer) {
-            list.used = now;
+            list.last_used = now;
             lists.push(Arc::clone(&list.crl));
         }
         drop(state);
         lists.retain(|list| !list.is_postdated(now) && list.scope.covers(certificate));
         let is_superseded =
-            |list: &Crl| lists.iter().any(|other| other.scope == list.scope && other.edition() > list.edition());
+            |list: &Crl| lists.iter().any(|other| other.scope == list.scope && other.recency() > list.recency());
         lists.iter().filter(|list| !is_superseded(list)).cloned().collect()
     }
 }
@@ -197,13 +211,13 @@ impl State {
     }
 
     /// Stores a verified list unless a newer one is there. Returns the lists that are no longer needed.
-    fn insert(&mut self, key: (Issuer, Scope), list: Downloaded) -> Vec<Downloaded> {
-        if self.downloaded.get(&key).is_some_and(|known| known.crl.edition() > list.crl.edition()) {
+    fn insert(&mut self, key: (Issuer, Scope), list: DownloadedCrl) -> Vec<DownloadedCrl> {
+        if self.downloaded.get(&key).is_some_and(|known| known.crl.recency() > list.crl.recency()) {
             return vec![list];
         }
         let mut removed = Vec::from_iter(self.downloaded.remove(&key));
-        while self.downloaded.len() >= MAX_DOWNLOADED || self.entries() + list.crl.entries() > MAX_ENTRIES {
-            let Some((oldest, _)) = self.downloaded.iter().min_by_key(|(_, other)| other.used) else { break };
+        while self.downloaded.len() >= MAX_DOWNLOADED || self.entry_count() + list.crl.entry_count() > MAX_ENTRIES {
+            let Some((oldest, _)) = self.downloaded.iter().min_by_key(|(_, other)| other.last_used) else { break };
             let oldest = oldest.clone();
             removed.extend(self.downloaded.remove(&oldest));
         }
@@ -211,12 +225,12 @@ impl State {
         removed
     }
 
-    fn entries(&self) -> usize {
-        self.downloaded.values().map(|list| list.crl.entries()).sum()
+    fn entry_count(&self) -> usize {
+        self.downloaded.values().map(|list| list.crl.entry_count()).sum()
     }
 }
 
-impl Configured {
+impl ConfiguredCrl {
     fn is_signed_by(&self, key: &[u8], algorithms: &WebPkiSupportedAlgorithms) -> bool {
         let mut signers = self.signers.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(known) = signers.get(key) {

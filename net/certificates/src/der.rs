@@ -28,7 +28,7 @@ impl<'a> Element<'a> {
     /// Returns the content of a bit string of whole bytes.
     pub(super) fn bits(&self) -> Option<&'a [u8]> {
         // The first byte counts the unused bits.
-        self.content.strip_prefix(&[0]).filter(|_| self.tag == BIT_STRING)
+        if self.tag == BIT_STRING { self.content.strip_prefix(&[0]) } else { None }
     }
 }
 

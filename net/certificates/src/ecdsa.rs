@@ -1,13 +1,13 @@
-//! ECDSA where `ring` has none: on the curve P-521, with SHA-512 on the smaller ones, and for private keys without their public
-//! half, which is how Java stores them.
+//! The ECDSA variants that `ring` lacks: the curve P-521, SHA-512 on the smaller curves, and private keys that are
+//! stored without their public key, as Java does.
 //!
 //! Another provider for all of TLS (`aws-lc-rs`) has the curve, too. It would replace the cryptography of every
 //! connection, and bring a second C library to build and to ship, for keys that few users have. These are small crates
 //! in Rust, and only connections with such keys use them.
 
 use p256::pkcs8::EncodePrivateKey;
+use rustls::crypto::KeyProvider;
 use rustls::crypto::ring::sign::any_supported_type;
-use rustls::crypto::{CryptoProvider, KeyProvider, WebPkiSupportedAlgorithms, ring};
 use rustls::pki_types::{
     AlgorithmIdentifier, InvalidSignature, PrivateKeyDer, PrivatePkcs8KeyDer, SignatureVerificationAlgorithm,
     SubjectPublicKeyInfoDer, alg_id,
@@ -15,22 +15,22 @@ use rustls::pki_types::{
 use rustls::sign::{Signer, SigningKey, public_key_to_spki};
 use rustls::{Error, SignatureAlgorithm, SignatureScheme};
 use sha2::{Digest, Sha256, Sha384, Sha512};
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
 
-/// Checks that a signature over a message was made with the private half of a key.
-type Check = fn(&[u8], &[u8], &[u8]) -> Result<(), InvalidSignature>;
+/// Verifies a signature. The arguments are the public key, the message and the signature.
+type VerifyFn = fn(&[u8], &[u8], &[u8]) -> Result<(), InvalidSignature>;
 
 /// Signatures over one hash, by keys on one curve.
 #[derive(Debug)]
 struct Ecdsa {
     curve: AlgorithmIdentifier,
     signature: AlgorithmIdentifier,
-    check: Check,
+    verify: VerifyFn,
 }
 
 impl SignatureVerificationAlgorithm for Ecdsa {
     fn verify_signature(&self, key: &[u8], message: &[u8], signature: &[u8]) -> Result<(), InvalidSignature> {
-        (self.check)(key, message, signature)
+        (self.verify)(key, message, signature)
     }
 
     fn public_key_alg_id(&self) -> AlgorithmIdentifier {
@@ -42,7 +42,7 @@ impl SignatureVerificationAlgorithm for Ecdsa {
     }
 }
 
-macro_rules! check {
+macro_rules! verify {
     ($curve:ident, $hash:ty) => {
         |key, message, signature| {
             use $curve::ecdsa::signature::hazmat::PrehashVerifier;
@@ -55,19 +55,20 @@ macro_rules! check {
 }
 
 static P256_SHA512: Ecdsa =
-    Ecdsa { curve: alg_id::ECDSA_P256, signature: alg_id::ECDSA_SHA512, check: check!(p256, Sha512) };
+    Ecdsa { curve: alg_id::ECDSA_P256, signature: alg_id::ECDSA_SHA512, verify: verify!(p256, Sha512) };
 static P384_SHA512: Ecdsa =
-    Ecdsa { curve: alg_id::ECDSA_P384, signature: alg_id::ECDSA_SHA512, check: check!(p384, Sha512) };
+    Ecdsa { curve: alg_id::ECDSA_P384, signature: alg_id::ECDSA_SHA512, verify: verify!(p384, Sha512) };
 static P521_SHA256: Ecdsa =
-    Ecdsa { curve: alg_id::ECDSA_P521, signature: alg_id::ECDSA_SHA256, check: check!(p521, Sha256) };
+    Ecdsa { curve: alg_id::ECDSA_P521, signature: alg_id::ECDSA_SHA256, verify: verify!(p521, Sha256) };
 static P521_SHA384: Ecdsa =
-    Ecdsa { curve: alg_id::ECDSA_P521, signature: alg_id::ECDSA_SHA384, check: check!(p521, Sha384) };
+    Ecdsa { curve: alg_id::ECDSA_P521, signature: alg_id::ECDSA_SHA384, verify: verify!(p521, Sha384) };
 static P521_SHA512: Ecdsa =
-    Ecdsa { curve: alg_id::ECDSA_P521, signature: alg_id::ECDSA_SHA512, check: check!(p521, Sha512) };
+    Ecdsa { curve: alg_id::ECDSA_P521, signature: alg_id::ECDSA_SHA512, verify: verify!(p521, Sha512) };
 
 type Algorithms = &'static [&'static dyn SignatureVerificationAlgorithm];
 
-pub(super) static ALL: Algorithms = &[&P256_SHA512, &P384_SHA512, &P521_SHA256, &P521_SHA384, &P521_SHA512];
+pub(super) static EXTRA_ALGORITHMS: Algorithms =
+    &[&P256_SHA512, &P384_SHA512, &P521_SHA256, &P521_SHA384, &P521_SHA512];
 
 static WITH_SHA256: Algorithms = &[&P521_SHA256];
 static WITH_SHA384: Algorithms = &[&P521_SHA384];
@@ -75,7 +76,7 @@ static WITH_SHA512: Algorithms = &[&P521_SHA512, &P384_SHA512, &P256_SHA512];
 
 /// Returns the algorithms that a signature scheme of TLS may stand for. Version 1.3 takes the first one; in version 1.2
 /// a scheme names the hash alone.
-pub(super) fn of_scheme(scheme: SignatureScheme) -> Algorithms {
+pub(super) fn extra_algorithms_for(scheme: SignatureScheme) -> Algorithms {
     match scheme {
         SignatureScheme::ECDSA_NISTP256_SHA256 => WITH_SHA256,
         SignatureScheme::ECDSA_NISTP384_SHA384 => WITH_SHA384,
@@ -84,21 +85,21 @@ pub(super) fn of_scheme(scheme: SignatureScheme) -> Algorithms {
     }
 }
 
-/// Reads private keys: those of `ring`, and the others.
+/// Loads private keys with `ring`, and falls back to this module for those that it rejects.
 #[derive(Debug)]
-pub(super) struct Keys;
+pub(super) struct KeyLoader;
 
-impl KeyProvider for Keys {
+impl KeyProvider for KeyLoader {
     fn load_private_key(&self, key: PrivateKeyDer<'static>) -> Result<Arc<dyn SigningKey>, Error> {
-        any_supported_type(&key).or_else(|why| match whole(key.secret_der()) {
-            Some(whole) => any_supported_type(&PrivateKeyDer::from(whole)),
-            None => P521Key::read(key.secret_der()).map(|key| Arc::new(key) as _).ok_or(why),
+        any_supported_type(&key).or_else(|error| match with_public_key(key.secret_der()) {
+            Some(pair) => any_supported_type(&PrivateKeyDer::from(pair)),
+            None => P521Key::read(key.secret_der()).map(|key| Arc::new(key) as _).ok_or(error),
         })
     }
 }
 
-/// Returns a key on P-256 or P-384 with its public half, which `ring` requires.
-fn whole(der: &[u8]) -> Option<PrivatePkcs8KeyDer<'static>> {
+/// Re-encodes a P-256 or P-384 private key together with its public key, which `ring` requires.
+fn with_public_key(der: &[u8]) -> Option<PrivatePkcs8KeyDer<'static>> {
     let p256 = || p256::SecretKey::from_der(der).ok()?.to_pkcs8_der().ok();
     let p384 = || p384::SecretKey::from_der(der).ok()?.to_pkcs8_der().ok();
     p256().or_else(p384).map(|document| document.as_bytes().to_vec().into())
@@ -152,7 +153,7 @@ impl Signer for P521Signer {
     fn sign(&self, message: &[u8]) -> Result<Vec<u8>, Error> {
         use p521::ecdsa::DerSignature;
         use p521::ecdsa::signature::Signer;
-        let signature: DerSignature = self.0.try_sign(message).map_err(|why| Error::General(why.to_string()))?;
+        let signature: DerSignature = self.0.try_sign(message).map_err(|error| Error::General(error.to_string()))?;
         Ok(signature.as_bytes().to_vec())
     }
 
@@ -160,25 +161,3 @@ impl Signer for P521Signer {
         SignatureScheme::ECDSA_NISTP521_SHA512
     }
 }
-
-// Cryptography of all TLS connections, in the server and in the tools.
-
-type Algorithm = &'static dyn SignatureVerificationAlgorithm;
-
-/// Returns the algorithms and keys of `ring`, and those that users of ZooKeeper have beyond them.
-pub fn crypto_provider() -> CryptoProvider {
-    CryptoProvider { signature_verification_algorithms: *ALGORITHMS, key_provider: &Keys, ..ring::default_provider() }
-}
-
-/// Made once, so that it may stay for as long as the process runs.
-static ALGORITHMS: LazyLock<WebPkiSupportedAlgorithms> = LazyLock::new(|| {
-    let WebPkiSupportedAlgorithms { all, mapping } = ring::default_provider().signature_verification_algorithms;
-    let all: Vec<Algorithm> = all.iter().chain(ALL).copied().collect();
-    let more = |known: &[Algorithm], scheme| -> &'static [Algorithm] {
-        Vec::leak(known.iter().chain(of_scheme(scheme)).copied().collect())
-    };
-    let mut mapping: Vec<_> = mapping.iter().map(|(scheme, known)| (*scheme, more(known, *scheme))).collect();
-    let new = SignatureScheme::ECDSA_NISTP521_SHA512;
-    mapping.push((new, more(&[], new)));
-    WebPkiSupportedAlgorithms { all: Vec::leak(all), mapping: Vec::leak(mapping) }
-});

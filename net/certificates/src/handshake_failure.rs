@@ -3,6 +3,7 @@
 use rustls::{AlertDescription, CertificateError, Error};
 use std::io;
 
+/// The likely cause of a failed handshake, as the client sees it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum HandshakeFailure {
     UntrustedServer,
@@ -18,15 +19,19 @@ pub enum HandshakeFailure {
 impl HandshakeFailure {
     /// Returns `None` if TLS is not among the causes of the error.
     pub fn of(error: &io::Error) -> Option<HandshakeFailure> {
-        use CertificateError as Bad;
         let mut cause: &(dyn std::error::Error + 'static) = error.get_ref()?;
         while !cause.is::<Error>() {
             cause = cause.source()?;
         }
         Some(match cause.downcast_ref()? {
-            Error::InvalidCertificate(Bad::NotValidForName | Bad::NotValidForNameContext { .. }) => Self::WrongHostName,
             Error::InvalidCertificate(
-                Bad::Expired | Bad::ExpiredContext { .. } | Bad::NotValidYet | Bad::NotValidYetContext { .. },
+                CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. },
+            ) => Self::WrongHostName,
+            Error::InvalidCertificate(
+                CertificateError::Expired
+                | CertificateError::ExpiredContext { .. }
+                | CertificateError::NotValidYet
+                | CertificateError::NotValidYetContext { .. },
             ) => Self::ServerCertificateExpired,
             Error::InvalidCertificate(_) => Self::UntrustedServer,
             Error::AlertReceived(AlertDescription::CertificateRequired) => Self::MissingClientCertificate,

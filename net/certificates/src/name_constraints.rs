@@ -25,33 +25,40 @@ pub(super) struct NameConstraints {
 /// A name or the base of a subtree, in a form in which equal names have equal bytes.
 enum Name {
     /// Relative distinguished names, each a sorted list of attribute types and values.
-    Directory(Vec<Vec<(Vec<u8>, Vec<u8>)>>),
+    Directory(Vec<Vec<Attribute>>),
     Email(String),
+}
+
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Attribute {
+    oid: Vec<u8>,
+    value: Vec<u8>,
 }
 
 impl NameConstraints {
     /// Splits the content of a `nameConstraints` extension into the constraints that are checked here, and the content
     /// of an extension with all others. Returns `None` if it is malformed.
     pub(super) fn split(content: &[u8]) -> Option<(NameConstraints, Vec<u8>)> {
-        let (mut own, mut others) = (NameConstraints::default(), Vec::new());
+        let mut constraints = NameConstraints::default();
+        let mut for_builder = Vec::new();
         for subtrees in der::split(content, 2)? {
             let list = match subtrees.tag {
-                PERMITTED => &mut own.permitted,
-                EXCLUDED => &mut own.excluded,
+                PERMITTED => &mut constraints.permitted,
+                EXCLUDED => &mut constraints.excluded,
                 _ => return None,
             };
             let mut kept = Vec::new();
             for subtree in der::split(subtrees.content, usize::MAX)? {
                 match der::split(subtree.content, 3)?[..] {
                     [base @ Element { tag: EMAIL | DIRECTORY_NAME, .. }] => {
-                        list.push(Name::of(&GeneralName::from_der(base.raw).ok()?.1)?);
+                        list.push(Name::from_general_name(&GeneralName::from_der(base.raw).ok()?.1)?);
                     }
                     _ => kept.push(subtree.raw),
                 }
             }
-            others.extend(der::encode(subtrees.tag, &kept));
+            for_builder.extend(der::encode(subtrees.tag, &kept));
         }
-        Some((own, others))
+        Some((constraints, for_builder))
     }
 
     /// Checks the names of a certificate that is below this CA in a path.
@@ -80,7 +87,7 @@ fn names_of(certificate: &X509<'_>) -> Option<Vec<Name>> {
     if alternative.iter().any(|name| matches!(name, GeneralName::Invalid(..))) {
         return None;
     }
-    let mut names: Vec<Name> = alternative.iter().filter_map(Name::of).collect();
+    let mut names: Vec<Name> = alternative.iter().filter_map(Name::from_general_name).collect();
     if subject.iter().next().is_some() {
         names.push(Name::directory(subject));
     }
@@ -91,7 +98,7 @@ fn names_of(certificate: &X509<'_>) -> Option<Vec<Name>> {
 }
 
 impl Name {
-    fn of(name: &GeneralName<'_>) -> Option<Name> {
+    fn from_general_name(name: &GeneralName<'_>) -> Option<Name> {
         match name {
             GeneralName::DirectoryName(name) => Some(Name::directory(name)),
             GeneralName::RFC822Name(address) => Some(Name::Email((*address).to_owned())),
@@ -101,7 +108,10 @@ impl Name {
 
     fn directory(name: &X509Name<'_>) -> Name {
         let components = name.iter().map(|component| {
-            let attributes = component.iter().map(|one| (one.attr_type().as_bytes().to_vec(), canonical(one)));
+            let attributes = component.iter().map(|attribute| Attribute {
+                oid: attribute.attr_type().as_bytes().to_vec(),
+                value: canonical_value(attribute),
+            });
             let mut attributes: Vec<_> = attributes.collect();
             attributes.sort();
             attributes
@@ -116,7 +126,9 @@ impl Name {
             (Name::Email(address), Name::Email(base)) => {
                 let Some((user, host)) = address.rsplit_once('@') else { return Some(false) };
                 Some(match base.rsplit_once('@') {
-                    Some((only, at)) => (only.is_empty() || only == user) && host.eq_ignore_ascii_case(at),
+                    Some((base_user, base_host)) => {
+                        (base_user.is_empty() || base_user == user) && host.eq_ignore_ascii_case(base_host)
+                    }
                     None if base.starts_with('.') => host.to_ascii_lowercase().ends_with(&base.to_ascii_lowercase()),
                     None => host.eq_ignore_ascii_case(base),
                 })
@@ -127,8 +139,9 @@ impl Name {
 }
 
 /// Returns an attribute's value so that its string type, ASCII case and insignificant spaces make no difference.
-fn canonical(attribute: &AttributeTypeAndValue<'_>) -> Vec<u8> {
+fn canonical_value(attribute: &AttributeTypeAndValue<'_>) -> Vec<u8> {
     let value = attribute.attr_value();
+    // Bytes per character; 0 stands for UTF-8.
     let width = match value.tag() {
         Tag::BmpString => 2,
         Tag::UniversalString => 4,

@@ -1,7 +1,7 @@
 //! Matches the names in certificates with hosts.
 //!
 //! Between servers there are two checks. The handshake checks that a trusted CA has issued the certificate. The
-//! names are checked when the other side has said which server it is: the certificate must be for one of that server's
+//! names are checked when the peer has sent its server ID: the certificate must be for one of that server's
 //! hosts. So both sides are checked alike, and a server may have several hosts.
 
 use super::der;
@@ -47,7 +47,7 @@ struct PresentedNames {
     hosts: Vec<String>,
     addresses: Vec<IpAddr>,
     /// The common name, which counts where there are no alternative ones.
-    common: Option<String>,
+    common_name: Option<String>,
 }
 
 impl PresentedNames {
@@ -56,23 +56,28 @@ impl PresentedNames {
         for name in x509.alternative_names() {
             match name {
                 GeneralName::DNSName(host) => hosts.push((*host).to_owned()),
-                GeneralName::IPAddress(bytes) => addresses.extend(address(bytes)),
+                GeneralName::IPAddress(bytes) => addresses.extend(parse_address(bytes)),
                 _ => {}
             }
         }
-        PresentedNames { hosts, addresses, common: x509.common_name() }
+        PresentedNames { hosts, addresses, common_name: x509.common_name() }
     }
 
     fn includes(&self, name: &ServerName<'_>) -> bool {
-        let common = self.common.as_deref();
+        let common_name = self.common_name.as_deref();
         match name {
-            ServerName::DnsName(host) if self.hosts.is_empty() => common.is_some_and(|c| stands_for(c, host.as_ref())),
-            ServerName::DnsName(host) => self.hosts.iter().any(|own| stands_for(own, host.as_ref())),
+            ServerName::DnsName(host) if self.hosts.is_empty() => {
+                common_name.is_some_and(|c| matches_host(c, host.as_ref()))
+            }
+            ServerName::DnsName(host) => self.hosts.iter().any(|presented| matches_host(presented, host.as_ref())),
             ServerName::IpAddress(address) => {
                 let address = IpAddr::from(*address).to_canonical();
-                let is_bare = self.hosts.is_empty() && self.addresses.is_empty();
-                let common = common.filter(|_| is_bare).and_then(|common| common.parse().ok());
-                self.addresses.iter().copied().chain(common).any(|own| own.to_canonical() == address)
+                let is_match = |presented: IpAddr| presented.to_canonical() == address;
+                if self.hosts.is_empty() && self.addresses.is_empty() {
+                    common_name.and_then(|name| name.parse().ok()).is_some_and(is_match)
+                } else {
+                    self.addresses.iter().copied().any(is_match)
+                }
             }
             _ => false,
         }
@@ -84,15 +89,15 @@ impl fmt::Display for PresentedNames {
         let hosts = self.hosts.iter().map(|host| format!("DnsName({host:?})"));
         let addresses = self.addresses.iter().map(|address| format!("IpAddress({address})"));
         let all: Vec<String> = hosts.chain(addresses).collect();
-        match &self.common {
+        match &self.common_name {
             _ if !all.is_empty() => f.write_str(&all.join(", ")),
-            Some(common) => write!(f, "CommonName({common:?})"),
+            Some(common_name) => write!(f, "CommonName({common_name:?})"),
             None => f.write_str("no name"),
         }
     }
 }
 
-fn address(bytes: &[u8]) -> Option<IpAddr> {
+fn parse_address(bytes: &[u8]) -> Option<IpAddr> {
     match bytes.len() {
         4 => <[u8; 4]>::try_from(bytes).ok().map(IpAddr::from),
         _ => <[u8; 16]>::try_from(bytes).ok().map(IpAddr::from),
@@ -101,16 +106,16 @@ fn address(bytes: &[u8]) -> Option<IpAddr> {
 
 /// Returns true if a name in a certificate matches this host. The name may have one asterisk, which stands for a part
 /// without dots.
-fn stands_for(name: &str, host: &str) -> bool {
-    let plain = |name: &str| name.strip_suffix('.').unwrap_or(name).to_ascii_lowercase();
-    let (name, host) = (plain(name), plain(host));
+fn matches_host(name: &str, host: &str) -> bool {
+    let normalize = |name: &str| name.strip_suffix('.').unwrap_or(name).to_ascii_lowercase();
+    let (name, host) = (normalize(name), normalize(host));
     match name.split_once('*') {
         None => name == host,
         // An asterisk alone would match every host.
-        Some((before, after)) if before.is_empty() && after.is_empty() => false,
-        Some((before, after)) => {
-            let between = host.strip_prefix(before).and_then(|rest| rest.strip_suffix(after));
-            between.is_some_and(|between| !between.is_empty() && !between.contains('.'))
+        Some((prefix, suffix)) if prefix.is_empty() && suffix.is_empty() => false,
+        Some((prefix, suffix)) => {
+            let wildcard = host.strip_prefix(prefix).and_then(|rest| rest.strip_suffix(suffix));
+            wildcard.is_some_and(|wildcard| !wildcard.is_empty() && !wildcard.contains('.'))
         }
     }
 }
@@ -123,19 +128,19 @@ fn stands_for(name: &str, host: &str) -> bool {
 pub(super) fn implied_names(x509: &X509<'_>, may_be_host: bool) -> Vec<u8> {
     const DNS_NAME: u8 = 0x82;
     const IP_ADDRESS: u8 = 0x87;
-    let PresentedNames { hosts, addresses, common } = PresentedNames::of(x509);
-    let common = common.filter(|_| hosts.is_empty()).unwrap_or_default();
-    let common_address = common.parse::<IpAddr>().ok();
+    let PresentedNames { hosts, addresses, common_name } = PresentedNames::of(x509);
+    let common_name = if hosts.is_empty() { common_name.unwrap_or_default() } else { String::new() };
+    let common_address = common_name.parse::<IpAddr>().ok();
 
     let mapped = addresses.iter().copied().filter(|address| address.to_canonical() != *address);
-    let implied = mapped.chain(common_address.filter(|_| addresses.is_empty()));
+    let implied = mapped.chain(if addresses.is_empty() { common_address } else { None });
     let encoded = implied.flat_map(|address| match address.to_canonical() {
         IpAddr::V4(address) => der::encode(IP_ADDRESS, &[&address.octets()]),
         IpAddr::V6(address) => der::encode(IP_ADDRESS, &[&address.octets()]),
     });
     let mut names: Vec<u8> = encoded.collect();
 
-    let host = common.strip_suffix('.').unwrap_or(&common);
+    let host = common_name.strip_suffix('.').unwrap_or(&common_name);
     let is_host = !host.is_empty() && host.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.*".contains(&byte));
     if is_host && common_address.is_none() && (may_be_host || host.contains('.')) {
         names.extend(der::encode(DNS_NAME, &[host.as_bytes()]));

@@ -50,8 +50,8 @@ impl<'a> Normalized<'a> {
             None => &[],
         };
         // The implied names come first: behind a truncated name they would be read as its content.
-        let names = extension(&OID_X509_EXT_SUBJECT_ALT_NAME, &encode(SEQUENCE, &[implied_names, stated]));
-        let copy = copy(&original, 0, &[&names, &unchanged(&original, &OID_X509_EXT_EXTENDED_KEY_USAGE)])?;
+        let names = encode_extension(&OID_X509_EXT_SUBJECT_ALT_NAME, &encode(SEQUENCE, &[implied_names, stated]));
+        let copy = encode_copy(&original, 0, &[&names, &copy_extension(&original, &OID_X509_EXT_EXTENDED_KEY_USAGE)])?;
         Some(Normalized { original, copy, constraints: NameConstraints::default() })
     }
 
@@ -65,9 +65,10 @@ impl<'a> Normalized<'a> {
             }
             None => Default::default(),
         };
-        let for_builder = extension(&OID_X509_EXT_NAME_CONSTRAINTS, &encode(SEQUENCE, &[&for_builder]));
+        let for_builder = encode_extension(&OID_X509_EXT_NAME_CONSTRAINTS, &encode(SEQUENCE, &[&for_builder]));
         let others = [OID_X509_EXT_BASIC_CONSTRAINTS, OID_X509_EXT_EXTENDED_KEY_USAGE, OID_X509_EXT_SUBJECT_ALT_NAME];
-        let copy = copy(&original, index, &[&for_builder, &others.map(|id| unchanged(&original, &id)).concat()])?;
+        let copy =
+            encode_copy(&original, index, &[&for_builder, &others.map(|id| copy_extension(&original, &id)).concat()])?;
         Some(Normalized { original, copy, constraints })
     }
 }
@@ -77,13 +78,14 @@ pub(super) fn anchor(original: &TrustAnchor<'_>) -> Option<(TrustAnchor<'static>
     let (constraints, for_builder) = NameConstraints::split(original.name_constraints.as_deref().unwrap_or(&[]))?;
     let copy = TrustAnchor {
         subject: original.subject.to_vec().into(),
-        subject_public_key_info: wrap(&encode(SEQUENCE, &[&original.subject_public_key_info])).into(),
+        subject_public_key_info: wrap_key(&encode(SEQUENCE, &[&original.subject_public_key_info])).into(),
         name_constraints: Some(for_builder.into()),
     };
     Some((copy, constraints))
 }
 
-fn copy(original: &X509<'_>, index: u8, extensions: &[&[u8]]) -> Option<CertificateDer<'static>> {
+/// Encodes the copy of a certificate, with these extensions. Returns `None` if the original is malformed.
+fn encode_copy(original: &X509<'_>, index: u8, extensions: &[&[u8]]) -> Option<CertificateDer<'static>> {
     let fields = der::split(original.signed.message.content, 10)?;
     let fields = if fields.first()?.tag == VERSION { &fields[1..] } else { &fields[..] };
     let [serial, algorithm, issuer, validity, subject, key, ..] = fields else { return None };
@@ -94,8 +96,9 @@ fn copy(original: &X509<'_>, index: u8, extensions: &[&[u8]]) -> Option<Certific
     if !has_valid_version || algorithm.content != original.signed.algorithm {
         return None;
     }
-    let (version, algorithm) = (encode(VERSION, &[&[INTEGER, 1, 2]]), encode(SEQUENCE, &[PLACEHOLDER]));
-    let key = encode(SEQUENCE, &[&wrap(key.raw)]);
+    let version = encode(VERSION, &[&[INTEGER, 1, 2]]);
+    let algorithm = encode(SEQUENCE, &[PLACEHOLDER]);
+    let key = encode(SEQUENCE, &[&wrap_key(key.raw)]);
     let extensions = encode(EXTENSIONS, &[&encode(SEQUENCE, extensions)]);
     let message =
         encode(SEQUENCE, &[&version, serial.raw, &algorithm, issuer.raw, validity.raw, subject.raw, &key, &extensions]);
@@ -103,17 +106,17 @@ fn copy(original: &X509<'_>, index: u8, extensions: &[&[u8]]) -> Option<Certific
 }
 
 /// Returns the content of a `SubjectPublicKeyInfo` whose key is this whole `SubjectPublicKeyInfo`.
-fn wrap(key: &[u8]) -> Vec<u8> {
+fn wrap_key(key: &[u8]) -> Vec<u8> {
     [encode(SEQUENCE, &[PLACEHOLDER]), encode(BIT_STRING, &[&[0], key])].concat()
 }
 
-fn extension(id: &Oid<'_>, value: &[u8]) -> Vec<u8> {
+fn encode_extension(id: &Oid<'_>, value: &[u8]) -> Vec<u8> {
     encode(SEQUENCE, &[&encode(OID, &[id.as_bytes()]), &encode(OCTET_STRING, &[value])])
 }
 
 /// Returns this extension of the original in DER, or no bytes if it has none.
-fn unchanged(original: &X509<'_>, id: &Oid<'_>) -> Vec<u8> {
-    original.extension(id).map(|found| extension(id, found.value)).unwrap_or_default()
+fn copy_extension(original: &X509<'_>, id: &Oid<'_>) -> Vec<u8> {
+    original.extension(id).map(|found| encode_extension(id, found.value)).unwrap_or_default()
 }
 
 /// The only signature algorithm that the builder is given.

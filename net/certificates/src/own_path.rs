@@ -1,7 +1,7 @@
 //! Finds the certificates of a server's own chain that its peers need. A key store may have more: roots,
 //! cross-certificates, and earlier certificates of a CA.
 //!
-//! `path.rs` cannot tell: it needs a time at which the whole path is valid, and the peers' trust anchors.
+//! `path.rs` cannot be used for this: it needs a time at which the whole path is valid, and the peers' trust anchors.
 
 use super::x509::{Issuer, X509};
 use rustls::crypto::{CryptoProvider, WebPkiSupportedAlgorithms};
@@ -32,7 +32,7 @@ impl OwnPath {
         if store.contains(&chain[0]) {
             return OwnPath::leaf_of(chain);
         }
-        let anchors = parse(store).filter(|one| one.x509.may_be_anchor()).collect();
+        let anchors = parse(store).filter(|certificate| certificate.x509.may_be_anchor()).collect();
         let search = Search { sent: parse(chain).collect(), stored: Vec::new(), anchors };
         let path = search.run(&provider.signature_verification_algorithms).filter(|path| path.anchor.is_some());
         path.unwrap_or_else(|| OwnPath::for_clients(chain, store, provider))
@@ -45,7 +45,8 @@ impl OwnPath {
         store: &[CertificateDer<'_>],
         provider: &CryptoProvider,
     ) -> OwnPath {
-        let anchors = parse(chain).chain(parse(store)).filter(|one| one.x509.is_self_issued()).collect();
+        let anchors =
+            parse(chain).chain(parse(store)).filter(|certificate| certificate.x509.is_self_issued()).collect();
         let search = Search { sent: parse(chain).collect(), stored: parse(store).collect(), anchors };
         search.run(&provider.signature_verification_algorithms).unwrap_or_else(|| OwnPath::leaf_of(chain))
     }
@@ -73,29 +74,33 @@ struct Search<'a> {
 }
 
 impl Search<'_> {
+    /// Searches breadth-first. Prefers a path that reaches an anchor, then the latest expiry, then the shortest path.
     fn run(&self, algorithms: &WebPkiSupportedAlgorithms) -> Option<OwnPath> {
-        let (mut open, mut complete) = (VecDeque::from([vec![self.sent.first()?]]), Vec::new());
+        let mut partial = VecDeque::from([vec![self.sent.first()?]]);
+        let mut complete = Vec::new();
         for _ in 0..MAX_PATHS {
-            let Some(path) = open.pop_front() else { break };
+            let Some(path) = partial.pop_front() else { break };
             let last = &path[path.len() - 1].x509;
             let is_issuer = |ca: &&Certificate<'_>| {
                 ca.x509.subject() == last.issuer() && last.signed.verify(ca.x509.public_key_info(), algorithms).is_ok()
             };
-            let is_new = |ca: &&Certificate<'_>| path.iter().all(|one| one.der != ca.der);
+            let is_new = |ca: &&Certificate<'_>| path.iter().all(|certificate| certificate.der != ca.der);
             let mut issuers: Vec<_> = self.sent.iter().filter(is_new).filter(is_issuer).collect();
             if issuers.is_empty() {
                 issuers.extend(self.stored.iter().filter(is_new).filter(is_issuer));
             }
             match self.anchors.iter().find(is_issuer) {
-                None if !issuers.is_empty() => open.extend(issuers.into_iter().map(|ca| [&path[..], &[ca]].concat())),
+                None if !issuers.is_empty() => {
+                    partial.extend(issuers.into_iter().map(|ca| [&path[..], &[ca]].concat()))
+                }
                 anchor => complete.push((path, anchor)),
             }
         }
         let (path, anchor) = complete.into_iter().max_by_key(|(path, anchor)| {
-            let ends = path.iter().map(|one| one.x509.fields.validity().not_after.timestamp()).min();
-            (anchor.is_some(), ends, Reverse(path.len()))
+            let expiry = path.iter().map(|certificate| certificate.x509.fields.validity().not_after.timestamp()).min();
+            (anchor.is_some(), expiry, Reverse(path.len()))
         })?;
-        let certificates = path.iter().map(|one| one.der.to_vec().into()).collect();
+        let certificates = path.iter().map(|certificate| certificate.der.to_vec().into()).collect();
         Some(OwnPath { certificates, anchor: anchor.map(|anchor| anchor.x509.to_issuer()) })
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! `rustls-webpki` searches the paths, with backtracking. It checks signatures, validity periods, basic constraints,
 //! extended key usage, and name constraints on hosts. It hands each path that passes to `check_path` for the remaining
-//! rules, revocation among them, and goes on searching if that fails. So one path has to satisfy all rules, and the
+//! rules, revocation among them, and continues the search if that fails. So one path has to satisfy all rules, and the
 //! rules are the same for every kind of certificate (see `normalize.rs`).
 
 use super::der::{SEQUENCE, encode};
@@ -89,7 +89,8 @@ impl PathValidator {
         for original in intermediates.take(MAX_INTERMEDIATES).filter_map(|der| X509::read(der)) {
             chain.extend(Normalized::intermediate(original, chain.len() as u8));
         }
-        let copies: Vec<CertificateDer<'_>> = chain.iter().map(|one| CertificateDer::from(&one.copy[..])).collect();
+        let copies: Vec<CertificateDer<'_>> =
+            chain.iter().map(|certificate| CertificateDer::from(&certificate.copy[..])).collect();
         let signatures =
             OriginalSignatures { chain: &chain, algorithms: &self.algorithms, unsupported: OnceLock::new() };
 
@@ -98,10 +99,12 @@ impl PathValidator {
         let callback = |path: &VerifiedPath<'_>| {
             let anchor = self.copies.iter().position(|copy| std::ptr::eq(copy, path.anchor()));
             let anchor = &self.anchors[anchor.expect("the builder returns one of the anchors that it was given")];
-            let originals = path
-                .intermediate_certificates()
-                .rev()
-                .map(|used| chain.iter().find(|one| one.copy == used.der()).expect("the builder uses only the copies"));
+            let originals = path.intermediate_certificates().rev().map(|used| {
+                chain
+                    .iter()
+                    .find(|certificate| certificate.copy == used.der())
+                    .expect("the builder uses only the copies")
+            });
             let path: Vec<&Normalized<'_>> = originals.chain([&chain[0]]).collect();
             self.check_path(anchor, &path, now).map_err(|error| {
                 rejected.get_or_init(|| error);
@@ -128,9 +131,9 @@ impl PathValidator {
 
     /// Checks the rules that the builder leaves out. `path` leads from the certificate below the anchor to the leaf.
     fn check_path(&self, anchor: &Anchor, path: &[&Normalized<'_>], now: UnixTime) -> Result<(), CertificateError> {
-        let originals: Vec<&X509<'_>> = path.iter().map(|one| &one.original).collect();
-        for (at, certificate) in originals.iter().enumerate() {
-            let is_leaf = at + 1 == path.len();
+        let originals: Vec<&X509<'_>> = path.iter().map(|certificate| &certificate.original).collect();
+        for (index, certificate) in originals.iter().enumerate() {
+            let is_leaf = index + 1 == path.len();
             certificate.check_extensions()?;
             // Every supported key exchange has the peer sign with its key.
             if is_leaf && !certificate.allows(KeyUsage::digital_signature) {
@@ -141,7 +144,7 @@ impl PathValidator {
             }
             if is_leaf || !certificate.is_self_issued() {
                 anchor.constraints.check(certificate)?;
-                path[..at].iter().try_for_each(|above| above.constraints.check(certificate))?;
+                path[..index].iter().try_for_each(|above| above.constraints.check(certificate))?;
             }
         }
         policies::check(&originals)?;

@@ -4,7 +4,7 @@ use rustls::{CertificateError, OtherError};
 use std::sync::Arc;
 use thiserror::Error;
 
-/// A reason for which rustls has no error. It prints the variant; [`Rejection::advice`] explains it.
+/// A reason for which rustls has no error. rustls prints the variant's name, and [`Rejection::advice`] explains it.
 #[derive(Clone, PartialEq, Eq, Debug, Error)]
 #[error("{}", self.advice())]
 pub(super) enum Rejection {
@@ -43,10 +43,10 @@ impl From<Rejection> for CertificateError {
     }
 }
 
-/// Returns advice for a certificate that is refused for its own properties, and not for its issuer.
-pub fn rejection_advice(bad: &CertificateError) -> Option<&'static str> {
+/// Returns advice for a certificate that is rejected for its own properties, and not for its issuer.
+pub fn rejection_advice(error: &CertificateError) -> Option<&'static str> {
     use rustls::CertificateError as Bad;
-    match bad {
+    match error {
         Bad::Expired | Bad::ExpiredContext { .. } | Bad::NotValidYet | Bad::NotValidYetContext { .. } => Some(
             "renew its certificate, or the intermediate CA certificate in its chain that has this date, or correct the \
              clocks",

@@ -8,7 +8,7 @@
 
 use super::crl::RevocationList;
 use super::crl_store::CrlStore;
-use super::ocsp::{OcspRequest, Status};
+use super::ocsp::{OcspRequest, OcspStatus};
 use super::own_path::OwnPath;
 use super::rejection::Rejection;
 use super::x509::{Issuer, X509};
@@ -19,22 +19,21 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-/// Maximum number of places that are remembered until their lists are fetched.
-const MAX_WANTED: usize = 64;
+/// Maximum number of CRL URLs that wait to be downloaded.
+const MAX_MISSING_CRL_URLS: usize = 64;
 
-/// Maximum number of single certificates that responders are asked about; the one that was not shown for longest makes
-/// room.
-const MAX_ASKED_ABOUT: usize = 4096;
-/// Time after which a certificate that was not shown again is no longer asked about, in seconds.
-const LATELY: u64 = 7 * 86_400;
+/// Maximum number of certificates whose OCSP status is tracked. The least recently seen one is evicted.
+const MAX_TRACKED_CERTIFICATES: usize = 4096;
+/// A certificate's OCSP status is refreshed for this long after a peer last presented it.
+const TRACKING_PERIOD_SECS: u64 = 7 * 86_400;
 
-/// All revocation lists, by authority, and the answers of responders about single certificates.
+/// The known CRLs and OCSP responses.
 #[derive(Default)]
 pub struct Revocations {
     lists: CrlStore,
-    wanted: Mutex<BTreeSet<String>>,
-    /// Responders are asked, if certificates name them.
-    with_responders: bool,
+    missing_crl_urls: Mutex<BTreeSet<String>>,
+    /// OCSP is used for the certificates that name a responder.
+    ocsp_enabled: bool,
     tracked: Mutex<BTreeMap<Vec<u8>, TrackedCertificate>>,
 }
 
@@ -49,14 +48,14 @@ pub struct CrlValidity {
     pub is_on_path: bool,
 }
 
-/// A certificate that a responder is, or was, asked about.
+/// A certificate whose OCSP status is kept up to date.
 #[derive(Clone)]
 struct TrackedCertificate {
     ocsp_request: OcspRequest,
-    /// `None` until a responder has answered.
-    status: Option<Status>,
-    /// Time at which the certificate was last shown, in seconds since 1970.
-    shown: u64,
+    /// `None` until the first valid response.
+    status: Option<OcspStatus>,
+    /// Time at which a peer last presented the certificate, in seconds since 1970.
+    last_seen: u64,
 }
 
 impl fmt::Debug for Revocations {
@@ -66,62 +65,64 @@ impl fmt::Debug for Revocations {
 }
 
 impl Revocations {
-    /// Creates an empty set. `with_responders`: responders are asked about single certificates that name one (OCSP).
-    pub fn new(with_responders: bool) -> Revocations {
-        Revocations { with_responders, ..Revocations::default() }
+    pub fn new(ocsp_enabled: bool) -> Revocations {
+        Revocations { ocsp_enabled, ..Revocations::default() }
     }
 
     fn tracked(&self) -> MutexGuard<'_, BTreeMap<Vec<u8>, TrackedCertificate>> {
         self.tracked.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Returns the OCSP requests that have no answer, or one that ends in less than `soon` seconds, about certificates that
-    /// were shown lately.
-    pub fn ocsp_requests(&self, now: u64, soon: u64) -> Vec<OcspRequest> {
-        let is_due = |one: &&TrackedCertificate| {
-            one.status.is_none_or(|status| status.until <= now + soon) && now.saturating_sub(one.shown) < LATELY
+    /// Returns the requests to send: those for recently seen certificates whose status is unknown, or expires within
+    /// `margin_secs`.
+    pub fn ocsp_requests(&self, now: u64, margin_secs: u64) -> Vec<OcspRequest> {
+        let is_due = |entry: &&TrackedCertificate| {
+            entry.status.is_none_or(|status| status.valid_until <= now + margin_secs)
+                && now.saturating_sub(entry.last_seen) < TRACKING_PERIOD_SECS
         };
-        self.tracked().values().filter(is_due).map(|one| one.ocsp_request.clone()).collect()
+        self.tracked().values().filter(is_due).map(|entry| entry.ocsp_request.clone()).collect()
     }
 
-    /// Takes the answer of a responder.
+    /// Verifies a responder's response, and stores the status in it.
     ///
     /// # Errors
-    /// The reason why the answer cannot be used.
+    /// The reason why the response cannot be used.
     pub fn add_ocsp_response(
         &self,
         ocsp_request: &OcspRequest,
-        answer: &[u8],
+        response: &[u8],
         now: u64,
         provider: &CryptoProvider,
     ) -> Result<(), String> {
-        let status = ocsp_request.judge(answer, now, &provider.signature_verification_algorithms)?;
-        if let Some(one) = self.tracked().get_mut(&ocsp_request.name()) {
+        let status = ocsp_request.verify_response(response, now, &provider.signature_verification_algorithms)?;
+        if let Some(entry) = self.tracked().get_mut(&ocsp_request.cache_key()) {
             // Requests have no nonce, so an earlier response can be replayed.
-            if one.status.is_some_and(|known| known.supersedes(&status)) {
+            if entry.status.is_some_and(|known| known.supersedes(&status)) {
                 return Err("the OCSP response is older than the previous one".to_owned());
             }
-            one.status = Some(status);
+            entry.status = Some(status);
         }
         Ok(())
     }
 
-    /// Returns true if the certificate is revoked; `None` without a valid answer of its responder.
-    fn status(&self, x509: &X509<'_>, issuer: &Issuer, now: u64) -> Option<bool> {
-        if !self.with_responders {
+    /// Returns the certificate's current OCSP status, if it is known, and tracks the certificate from now on.
+    fn ocsp_status(&self, x509: &X509<'_>, issuer: &Issuer, now: u64) -> Option<OcspStatus> {
+        if !self.ocsp_enabled {
             return None;
         }
-        let ocsp_request = OcspRequest::about(x509, &issuer.key)?;
-        let name = ocsp_request.name();
+        let ocsp_request = OcspRequest::for_certificate(x509, &issuer.key)?;
+        let cache_key = ocsp_request.cache_key();
         let mut all = self.tracked();
-        if all.len() >= MAX_ASKED_ABOUT && !all.contains_key(&name) {
-            let oldest = all.iter().min_by_key(|(_, one)| one.shown).map(|(name, _)| name.clone());
-            oldest.and_then(|name| all.remove(&name));
+        if all.len() >= MAX_TRACKED_CERTIFICATES && !all.contains_key(&cache_key) {
+            let oldest = all.iter().min_by_key(|(_, entry)| entry.last_seen).map(|(cache_key, _)| cache_key.clone());
+            if let Some(oldest) = oldest {
+                all.remove(&oldest);
+            }
         }
-        let one = all.entry(name).or_insert(TrackedCertificate { ocsp_request, status: None, shown: now });
-        one.shown = now;
+        let entry = all.entry(cache_key).or_insert(TrackedCertificate { ocsp_request, status: None, last_seen: now });
+        entry.last_seen = now;
         // A revocation holds until a newer response lifts it.
-        one.status.filter(|status| status.is_revoked || status.until > now).map(|status| status.is_revoked)
+        entry.status.filter(|status| status.is_revoked || status.valid_until > now)
     }
 
     /// Adds a list of the configured file. It counts only for a CA whose key has signed it.
@@ -129,8 +130,8 @@ impl Revocations {
         self.lists.add_configured(list);
     }
 
-    /// Verifies a list in DER that was downloaded from one of the URLs of [`Revocations::take_missing_crl_urls`], and stores it.
-    /// Returns its `nextUpdate`.
+    /// Verifies a list in DER that was downloaded from one of the URLs of [`Revocations::take_missing_crl_urls`], and
+    /// stores it. Returns its `nextUpdate`.
     ///
     /// # Errors
     /// The reason why the list is not a current one of a known CA.
@@ -144,18 +145,21 @@ impl Revocations {
         self.lists.verify_configured(now, &provider.signature_verification_algorithms)
     }
 
-    /// Returns the validity of each list that is in use and has an end.
+    /// Returns the validity of each list that is in use and has a `nextUpdate`.
     pub fn validities(&self, path: &OwnPath, now: u64, provider: &CryptoProvider) -> Vec<CrlValidity> {
-        let (mut issuer, mut on_path) = (path.anchor.clone(), Vec::new());
+        let mut issuer = path.anchor.clone();
+        let mut on_path = Vec::new();
         for x509 in path.certificates.iter().rev().filter_map(|der| X509::read(der)) {
-            let has_responder = self.with_responders && x509.responder().is_some();
-            if let Some(issuer) = issuer.replace(x509.to_issuer()).filter(|_| !has_responder) {
+            let has_responder = self.ocsp_enabled && x509.ocsp_url().is_some();
+            if let Some(issuer) = issuer.replace(x509.to_issuer())
+                && !has_responder
+            {
                 let lists = self.lists.covering(&x509, &issuer, now, &provider.signature_verification_algorithms);
                 on_path.extend(lists.into_iter().max_by_key(|list| list.next_update.unwrap_or(u64::MAX)));
             }
         }
         let mut others = self.lists.in_use(now);
-        others.retain(|list| !on_path.iter().any(|own| Arc::ptr_eq(own, list)));
+        others.retain(|list| !on_path.iter().any(|known| Arc::ptr_eq(known, list)));
         let all = on_path.iter().map(|list| (list, true)).chain(others.iter().map(|list| (list, false)));
         let validities = all.filter_map(|(list, is_on_path)| {
             let (issuer, this_update) = (list.issuer.clone(), list.this_update);
@@ -169,13 +173,14 @@ impl Revocations {
         self.lists.add_configured_issuer(issuer);
     }
 
-    /// Takes over the downloaded lists and the OCSP responses of `others`. The lists of its file are not taken over.
-    pub fn take_over(&self, others: &Revocations) {
-        if self.with_responders {
-            let tracked = others.tracked().clone();
+    /// Copies the downloaded CRLs and the OCSP responses of `previous`, at a reload. Its configured CRLs are not
+    /// copied.
+    pub fn take_over(&self, previous: &Revocations) {
+        if self.ocsp_enabled {
+            let tracked = previous.tracked().clone();
             self.tracked().extend(tracked);
         }
-        self.lists.take_over(&others.lists);
+        self.lists.inherit_downloads(&previous.lists);
     }
 
     /// Returns true if there are no lists.
@@ -185,25 +190,25 @@ impl Revocations {
 
     /// Removes and returns the URLs of lists that are missing or have expired.
     pub fn take_missing_crl_urls(&self) -> BTreeSet<String> {
-        std::mem::take(&mut *self.wanted.lock().unwrap_or_else(PoisonError::into_inner))
+        std::mem::take(&mut *self.missing_crl_urls.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
-    /// Notes that the list for this certificate of the server's own chain will be needed, if its issuer is known and
-    /// the list can so be verified. A CA is known from the trust store, or from an earlier call with its certificate.
+    /// Requests the CRL for a certificate of the server's own chain, provided that its issuer is known so that the CRL
+    /// can be verified. A CA is known from the trust store, or from an earlier call with its certificate.
     pub fn request_crl_for(&self, certificate: &[u8]) {
         let Some(x509) = X509::read(certificate) else { return };
         if x509.fields.is_ca() {
             self.lists.add_configured_issuer(x509.to_issuer());
         }
-        if self.lists.knows(x509.issuer()) {
-            self.want(&x509);
+        if self.lists.has_issuer(x509.issuer()) {
+            self.request_crl(&x509);
         }
     }
 
-    fn want(&self, x509: &X509<'_>) {
-        let mut wanted = self.wanted.lock().unwrap_or_else(PoisonError::into_inner);
-        let room = MAX_WANTED.saturating_sub(wanted.len());
-        wanted.extend(x509.crl_urls().into_iter().take(room));
+    fn request_crl(&self, x509: &X509<'_>) {
+        let mut missing_crl_urls = self.missing_crl_urls.lock().unwrap_or_else(PoisonError::into_inner);
+        let capacity = MAX_MISSING_CRL_URLS.saturating_sub(missing_crl_urls.len());
+        missing_crl_urls.extend(x509.crl_urls().into_iter().take(capacity));
     }
 
     /// Checks a validated path, given from the certificate below the trust anchor down to the leaf.
@@ -214,7 +219,8 @@ impl Revocations {
         now: UnixTime,
         algorithms: &WebPkiSupportedAlgorithms,
     ) -> Result<(), CertificateError> {
-        let (mut issuer, mut result) = (anchor.clone(), Ok(()));
+        let mut issuer = anchor.clone();
+        let mut result = Ok(());
         for certificate in path {
             match self.check(certificate, &issuer, now.as_secs(), algorithms) {
                 // The URLs in the certificates below a revoked CA cannot be trusted.
@@ -234,23 +240,24 @@ impl Revocations {
         now: u64,
         algorithms: &WebPkiSupportedAlgorithms,
     ) -> Result<(), CertificateError> {
-        let (by_ocsp, lists) = (self.status(x509, issuer, now), self.lists.covering(x509, issuer, now, algorithms));
+        let ocsp = self.ocsp_status(x509, issuer, now);
+        let lists = self.lists.covering(x509, issuer, now, algorithms);
         // A revoked certificate stays revoked, even if the list has expired.
-        if by_ocsp == Some(true) || lists.iter().any(|list| list.revokes(x509)) {
+        if ocsp.is_some_and(|status| status.is_revoked) || lists.iter().any(|list| list.revokes(x509)) {
             return Err(CertificateError::Revoked);
         }
-        if by_ocsp == Some(false) || lists.iter().any(|list| !list.is_expired(now)) {
+        if ocsp.is_some() || lists.iter().any(|list| !list.is_expired(now)) {
             return Ok(());
         }
         if !issuer.signs_crls {
-            let awaits_response = self.with_responders && x509.responder().is_some();
+            let awaits_response = self.ocsp_enabled && x509.ocsp_url().is_some();
             return Err(match awaits_response {
                 true => CertificateError::UnknownRevocationStatus,
                 false => Rejection::IssuerCannotSignCrls.into(),
             });
         }
         self.lists.add_seen_issuer(issuer);
-        self.want(x509);
+        self.request_crl(x509);
         Err(match lists.is_empty() {
             true => CertificateError::UnknownRevocationStatus,
             false => CertificateError::ExpiredRevocationList,

@@ -1,7 +1,7 @@
 //! Verifies the signatures of certificates, CRLs and OCSP responses.
 //!
-//! The TLS provider's algorithms do the work, except for RSA-PSS (RFC 4055). Of that `ring` supports only salts of the
-//! digest's length and keys of type RSA, while OpenSSL 3.0 signs with the longest salt.
+//! The TLS provider's algorithms do the work, except for RSA-PSS (RFC 4055). For that, `ring` supports only salts of
+//! the digest's length and keys of type RSA, while OpenSSL 3.0 signs with the longest salt.
 
 use super::der::{self, Element};
 use rsa::{BoxedUint, Pss};
@@ -23,9 +23,9 @@ const MGF1: Oid<'static> = oid!(1.2.840.113549.1.1.8);
 /// The TLS signature schemes `rsa_pss_pss_*`, for keys of type RSASSA-PSS. rustls has no names for them, and offers
 /// them only in TLS 1.3.
 pub(super) const PSS_KEY_SCHEMES: [(SignatureScheme, PssParameters); 3] = [
-    (SignatureScheme::Unknown(0x0809), PssParameters { hash: Hash::Sha256, salt: 32 }),
-    (SignatureScheme::Unknown(0x080a), PssParameters { hash: Hash::Sha384, salt: 48 }),
-    (SignatureScheme::Unknown(0x080b), PssParameters { hash: Hash::Sha512, salt: 64 }),
+    (SignatureScheme::Unknown(0x0809), PssParameters { hash: Hash::Sha256, salt_len: 32 }),
+    (SignatureScheme::Unknown(0x080a), PssParameters { hash: Hash::Sha384, salt_len: 48 }),
+    (SignatureScheme::Unknown(0x080b), PssParameters { hash: Hash::Sha512, salt_len: 64 }),
 ];
 
 /// Reason why a signature is not accepted.
@@ -62,14 +62,15 @@ impl<'a> Signed<'a> {
             return Err(SignatureError::Unsupported);
         }
         let (message, signature) = (self.message.raw, self.signature);
-        let is_valid = match identifier(self.algorithm) {
+        let is_valid = match split_algorithm_id(self.algorithm) {
             Some((id, parameters)) if id == OID_PKCS1_RSASSAPSS => {
                 let parameters = PssParameters::read(parameters).ok_or(SignatureError::Unsupported)?;
                 key.has_signed_with_pss(parameters, message, signature)
             }
             _ => {
                 let mut all = algorithms.all.iter();
-                let algorithm = all.find(|one| one.signature_alg_id().as_ref() == self.algorithm && key.is_for(**one));
+                let algorithm =
+                    all.find(|known| known.signature_alg_id().as_ref() == self.algorithm && key.is_for(**known));
                 key.has_signed(*algorithm.ok_or(SignatureError::Unsupported)?, message, signature)
             }
         };
@@ -78,7 +79,7 @@ impl<'a> Signed<'a> {
 }
 
 /// Splits the content of an `AlgorithmIdentifier` into the identifier and the DER of its parameters.
-fn identifier(content: &[u8]) -> Option<(Oid<'_>, &[u8])> {
+fn split_algorithm_id(content: &[u8]) -> Option<(Oid<'_>, &[u8])> {
     Oid::from_der(content).ok().map(|(parameters, id)| (id, parameters))
 }
 
@@ -102,7 +103,7 @@ impl<'a> PublicKey<'a> {
 
     /// Returns true if the key's type is RSASSA-PSS, which allows no other padding.
     pub(super) fn is_pss_only(&self) -> bool {
-        identifier(self.algorithm).is_some_and(|(id, _)| id == OID_PKCS1_RSASSAPSS)
+        split_algorithm_id(self.algorithm).is_some_and(|(id, _)| id == OID_PKCS1_RSASSAPSS)
     }
 
     fn is_for(&self, algorithm: &dyn SignatureVerificationAlgorithm) -> bool {
@@ -120,26 +121,35 @@ impl<'a> PublicKey<'a> {
     }
 
     /// As [`PublicKey::has_signed`], for RSA-PSS.
-    pub(super) fn has_signed_with_pss(&self, used: PssParameters, message: &[u8], signature: &[u8]) -> bool {
+    pub(super) fn has_signed_with_pss(&self, parameters: PssParameters, message: &[u8], signature: &[u8]) -> bool {
         // A key of type RSASSA-PSS may prescribe the digest and a minimum length of the salt.
-        let is_allowed = match identifier(self.algorithm) {
-            Some((_, limits)) if self.is_pss_only() && !limits.is_empty() => {
-                PssParameters::read(limits).is_some_and(|limits| limits.hash == used.hash && limits.salt <= used.salt)
-            }
+        let is_allowed = match split_algorithm_id(self.algorithm) {
+            Some((_, limits)) if self.is_pss_only() && !limits.is_empty() => PssParameters::read(limits)
+                .is_some_and(|limits| limits.hash == parameters.hash && limits.salt_len <= parameters.salt_len),
             _ => true,
         };
-        let Some(key) = self.rsa_key().filter(|_| is_allowed && used.salt < signature.len()) else { return false };
-        let verified = match used.hash {
-            Hash::Sha256 => key.verify(Pss::<Sha256>::new_with_salt(used.salt), &Sha256::digest(message), signature),
-            Hash::Sha384 => key.verify(Pss::<Sha384>::new_with_salt(used.salt), &Sha384::digest(message), signature),
-            Hash::Sha512 => key.verify(Pss::<Sha512>::new_with_salt(used.salt), &Sha512::digest(message), signature),
+        if !is_allowed || parameters.salt_len >= signature.len() {
+            return false;
+        }
+        let Some(key) = self.rsa_key() else { return false };
+        let verified = match parameters.hash {
+            Hash::Sha256 => {
+                key.verify(Pss::<Sha256>::new_with_salt(parameters.salt_len), &Sha256::digest(message), signature)
+            }
+            Hash::Sha384 => {
+                key.verify(Pss::<Sha384>::new_with_salt(parameters.salt_len), &Sha384::digest(message), signature)
+            }
+            Hash::Sha512 => {
+                key.verify(Pss::<Sha512>::new_with_salt(parameters.salt_len), &Sha512::digest(message), signature)
+            }
         };
         verified.is_ok()
     }
 
     /// Returns the modulus and the exponent, if this is an RSA key of either type.
     fn rsa_numbers(&self) -> Option<[&'a [u8]; 2]> {
-        identifier(self.algorithm).filter(|(id, _)| *id == OID_PKCS1_RSAENCRYPTION || *id == OID_PKCS1_RSASSAPSS)?;
+        split_algorithm_id(self.algorithm)
+            .filter(|(id, _)| *id == OID_PKCS1_RSAENCRYPTION || *id == OID_PKCS1_RSASSAPSS)?;
         let [modulus, exponent] = der::split(Element::first(self.bits)?.content, 2)?[..] else { return None };
         Some([modulus, exponent].map(|number| number.content.strip_prefix(&[0]).unwrap_or(number.content)))
     }
@@ -168,7 +178,7 @@ enum Hash {
 pub(super) struct PssParameters {
     hash: Hash,
     /// Length of the salt in bytes.
-    salt: usize,
+    salt_len: usize,
 }
 
 impl PssParameters {
@@ -182,7 +192,7 @@ impl PssParameters {
             (OID_NIST_HASH_SHA512, Hash::Sha512),
         ];
         let (_, hash) = hashes.into_iter().find(|(known, _)| known == id)?;
-        let is_regular = mask.mgf == MGF1 && mask.hash == *id && parameters.trailer_field() == 1;
-        is_regular.then_some(PssParameters { hash, salt: parameters.salt_length() as usize })
+        let is_supported = mask.mgf == MGF1 && mask.hash == *id && parameters.trailer_field() == 1;
+        is_supported.then_some(PssParameters { hash, salt_len: parameters.salt_length() as usize })
     }
 }

@@ -1,14 +1,15 @@
-//! Trust stores. They mean the same as for Java's trust manager, because ZooKeeper's users have made theirs for that.
+//! Trust stores, and the rustls verifiers that use them. They behave like Java's trust manager, for which ZooKeeper's
+//! users have built their stores.
 //!
-//! - A certificate that is itself in the store is trusted, be it self-signed, of an authority or of version 1. The
-//!   other side has to prove in the handshake that it has the key. (Java does not even check when the certificate ends;
+//! - A certificate that is itself in the store is trusted, be it self-signed, a CA's, or of version 1. The
+//!   other side has to prove in the handshake that it has the key. (Java does not even check the certificate's expiry;
 //!   here it has to be valid.)
-//! - Certificates that an authority in the store has issued are trusted, too. Those that were issued with any other
+//! - Certificates that a CA in the store has issued are trusted, too. Those that were issued with any other
 //!   certificate in the store are not: its owner could otherwise take any name.
 //!
 //! `path.rs` validates every certificate that is not itself in the store.
 //!
-//! Source: `sun.security.validator` of OpenJDK 17, and its answers for certificates as in the tests.
+//! Source: `sun.security.validator` of OpenJDK 17, and its results for the certificates of the tests.
 
 use super::names::verify_server_names;
 use super::path::{PathValidator, Role};
@@ -54,12 +55,12 @@ impl Trust {
     /// Creates a trust store of these certificates.
     ///
     /// # Errors
-    /// One of them is no certificate.
+    /// One of them is not a valid certificate.
     pub fn new(certificates: Vec<CertificateDer<'static>>, provider: &CryptoProvider) -> Result<Arc<Trust>, Error> {
         Trust::with_revocations(certificates, provider, None)
     }
 
-    /// As [`Trust::new`], and certificates that these authorities have issued must not be revoked.
+    /// As [`Trust::new`], and certificates that these CAs have issued must not be revoked.
     ///
     /// # Errors
     /// As [`Trust::new`].
@@ -95,24 +96,25 @@ impl Trust {
         self: &Arc<Trust>,
         pinned: Option<CertificateDer<'static>>,
     ) -> Arc<dyn ServerCertVerifier> {
-        Arc::new(Servers { trust: Arc::clone(self), by_name: true, pinned })
+        Arc::new(ServerVerifier { trust: Arc::clone(self), verifies_name: true, pinned })
     }
 
     /// Returns the verifier for servers to which this process connects, without a check of their names. Only for
     /// links between servers, which check these when they know which server it is.
     pub fn peer_verifier(self: &Arc<Trust>) -> Arc<dyn ServerCertVerifier> {
-        Arc::new(Servers { trust: Arc::clone(self), by_name: false, pinned: None })
+        Arc::new(ServerVerifier { trust: Arc::clone(self), verifies_name: false, pinned: None })
     }
 
-    /// Returns the verifier for accepted connections. `must`: they must show a certificate; otherwise they may.
-    pub fn client_verifier(self: &Arc<Trust>, must: bool) -> Arc<dyn ClientCertVerifier> {
-        Arc::new(Clients { trust: Arc::clone(self), must, role: Role::Client })
+    /// Returns the verifier for accepted connections. Unless `is_mandatory`, a client may connect without a
+    /// certificate.
+    pub fn client_verifier(self: &Arc<Trust>, is_mandatory: bool) -> Arc<dyn ClientCertVerifier> {
+        Arc::new(ClientVerifier { trust: Arc::clone(self), is_mandatory, role: Role::Client })
     }
 
-    /// As [`Trust::client_verifier`], for a port on which certificates are never matched with host names. A CA's constraints
-    /// on DNS names then do not apply to a common name such as `alice`.
-    pub fn application_verifier(self: &Arc<Trust>, must: bool) -> Arc<dyn ClientCertVerifier> {
-        Arc::new(Clients { trust: Arc::clone(self), must, role: Role::Application })
+    /// As [`Trust::client_verifier`], for a port on which certificates are never matched with host names. A CA's
+    /// constraints on DNS names then do not apply to a common name such as `alice`.
+    pub fn application_verifier(self: &Arc<Trust>, is_mandatory: bool) -> Arc<dyn ClientCertVerifier> {
+        Arc::new(ClientVerifier { trust: Arc::clone(self), is_mandatory, role: Role::Application })
     }
 
     /// Checks that a certificate is trusted in this role.
@@ -123,7 +125,7 @@ impl Trust {
         now: UnixTime,
         role: Role,
     ) -> Result<(), CertificateError> {
-        let is_in_store = |der: &[u8]| self.certificates.iter().any(|own| **own == *der);
+        let is_in_store = |der: &[u8]| self.certificates.iter().any(|trusted| **trusted == *der);
         let x509 = X509::read(certificate).ok_or(CertificateError::BadEncoding)?;
         if is_in_store(certificate) {
             x509.check_extensions()?;
@@ -162,25 +164,25 @@ impl Trust {
 }
 
 #[derive(Debug)]
-struct Servers {
+struct ServerVerifier {
     trust: Arc<Trust>,
-    by_name: bool,
+    verifies_name: bool,
     pinned: Option<CertificateDer<'static>>,
 }
 
-impl ServerCertVerifier for Servers {
+impl ServerCertVerifier for ServerVerifier {
     fn verify_server_cert(
         &self,
         certificate: &CertificateDer<'_>,
-        between: &[CertificateDer<'_>],
+        intermediates: &[CertificateDer<'_>],
         name: &ServerName<'_>,
         _ocsp: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        self.trust.verify(certificate, between, now, Role::Server)?;
-        if self.by_name && self.pinned.as_ref() != Some(certificate) {
-            verify_server_names(certificate, std::slice::from_ref(name)).map_err(|is_for| {
-                CertificateError::NotValidForNameContext { expected: name.to_owned(), presented: vec![is_for] }
+        self.trust.verify(certificate, intermediates, now, Role::Server)?;
+        if self.verifies_name && self.pinned.as_ref() != Some(certificate) {
+            verify_server_names(certificate, std::slice::from_ref(name)).map_err(|presented| {
+                CertificateError::NotValidForNameContext { expected: name.to_owned(), presented: vec![presented] }
             })?;
         }
         Ok(ServerCertVerified::assertion())
@@ -210,15 +212,15 @@ impl ServerCertVerifier for Servers {
 }
 
 #[derive(Debug)]
-struct Clients {
+struct ClientVerifier {
     trust: Arc<Trust>,
-    must: bool,
+    is_mandatory: bool,
     role: Role,
 }
 
-impl ClientCertVerifier for Clients {
+impl ClientCertVerifier for ClientVerifier {
     fn client_auth_mandatory(&self) -> bool {
-        self.must
+        self.is_mandatory
     }
 
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
@@ -228,10 +230,10 @@ impl ClientCertVerifier for Clients {
     fn verify_client_cert(
         &self,
         certificate: &CertificateDer<'_>,
-        between: &[CertificateDer<'_>],
+        intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        self.trust.verify(certificate, between, now, self.role)?;
+        self.trust.verify(certificate, intermediates, now, self.role)?;
         Ok(ClientCertVerified::assertion())
     }
 

@@ -17,7 +17,7 @@ const MAX_URLS: usize = 8;
 const MAX_URL_BYTES: usize = 1024;
 
 /// The extensions that path validation processes. Only these may be critical.
-const PROCESSED: [Oid<'static>; 10] = [
+const PROCESSED_EXTENSIONS: [Oid<'static>; 10] = [
     oids::OID_X509_EXT_BASIC_CONSTRAINTS,
     oids::OID_X509_EXT_KEY_USAGE,
     oids::OID_X509_EXT_EXTENDED_KEY_USAGE,
@@ -48,7 +48,7 @@ pub(super) struct Issuer {
 }
 
 impl<'a> X509<'a> {
-    /// Parses a certificate in DER; `None` if it is none.
+    /// Parses a certificate in DER; `None` if it is malformed.
     pub(super) fn read(der: &'a [u8]) -> Option<X509<'a>> {
         let (_, fields) = X509Certificate::from_der(der).ok()?;
         Some(X509 { fields, signed: Signed::read(der).filter(|signed| signed.attachment.is_none())? })
@@ -85,12 +85,12 @@ impl<'a> X509<'a> {
     }
 
     /// Returns the HTTP URL of the CA's OCSP responder, if the certificate names one.
-    pub(super) fn responder(&self) -> Option<String> {
+    pub(super) fn ocsp_url(&self) -> Option<String> {
         let access = self.extension(&oids::OID_PKIX_AUTHORITY_INFO_ACCESS)?.parsed_extension();
         let ParsedExtension::AuthorityInfoAccess(access) = access else { return None };
         let mut responders =
-            access.accessdescs.iter().filter(|one| one.access_method == oids::OID_PKIX_ACCESS_DESCRIPTOR_OCSP);
-        responders.find_map(|one| http_url(&one.access_location))
+            access.accessdescs.iter().filter(|entry| entry.access_method == oids::OID_PKIX_ACCESS_DESCRIPTOR_OCSP);
+        responders.find_map(|entry| http_url(&entry.access_location))
     }
 
     /// Returns the names of its CRL distribution points.
@@ -151,7 +151,7 @@ impl<'a> X509<'a> {
             if !seen.insert(extension.oid.as_bytes()) {
                 return Err(CertificateError::BadEncoding);
             }
-            if extension.critical && !PROCESSED.contains(&extension.oid) {
+            if extension.critical && !PROCESSED_EXTENSIONS.contains(&extension.oid) {
                 return Err(Rejection::CriticalExtension(extension.oid.to_id_string()).into());
             }
         }
@@ -162,12 +162,12 @@ impl<'a> X509<'a> {
     pub(super) fn check_time(&self, now: UnixTime) -> Result<(), CertificateError> {
         let unix = |seconds: i64| UnixTime::since_unix_epoch(Duration::from_secs(u64::try_from(seconds).unwrap_or(0)));
         let validity = self.fields.validity();
-        let (begins, ends) = (unix(validity.not_before.timestamp()), unix(validity.not_after.timestamp()));
-        if now < begins {
-            return Err(CertificateError::NotValidYetContext { time: now, not_before: begins });
+        let (not_before, not_after) = (unix(validity.not_before.timestamp()), unix(validity.not_after.timestamp()));
+        if now < not_before {
+            return Err(CertificateError::NotValidYetContext { time: now, not_before });
         }
-        if now > ends {
-            return Err(CertificateError::ExpiredContext { time: now, not_after: ends });
+        if now > not_after {
+            return Err(CertificateError::ExpiredContext { time: now, not_after });
         }
         Ok(())
     }

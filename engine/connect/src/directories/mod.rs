@@ -23,7 +23,7 @@ pub fn command_inputs(
     flags: Vec<(String, String, String)>,
 ) -> Result<Inputs, String> {
     let mut inputs = Inputs { file, env: settings_environment(), flags };
-    match image::choose(&inputs)? {
+    match image::apply_entry_point(&inputs)? {
         Some(chosen) => inputs = chosen,
         None => systemd::apply(&mut inputs),
     }
@@ -35,12 +35,12 @@ pub fn is_variable(name: &str) -> bool {
     SETTINGS.iter().any(|(_, variable)| *variable == name)
 }
 
-fn directory(inputs: &Inputs, key: &Key) -> Option<PathBuf> {
+fn resolve_directory(inputs: &Inputs, key: &Key) -> Option<PathBuf> {
     // Other settings do not matter here, and may be wrong.
     Settings::resolve(inputs, &mut Problems::default()).text(key).map(PathBuf::from)
 }
 
-fn file(inputs: &Inputs) -> Option<&Path> {
+fn config_path(inputs: &Inputs) -> Option<&Path> {
     inputs.file.as_ref().map(|(path, _)| path.as_path())
 }
 

@@ -19,9 +19,9 @@ impl Kerberos {
     ///
     /// # Errors
     /// The library or the key is missing.
-    pub fn open(principal: &str, key_table: &Path) -> Result<Kerberos, String> {
-        let key = Credential::acquire(Some(principal), &Store::ServerKey(key_table)).map_err(|error| {
-            let (file, user) = (key_table.display(), rustix::process::geteuid().as_raw());
+    pub fn open(principal: &str, keytab: &Path) -> Result<Kerberos, String> {
+        let key = Credential::acquire(Some(principal), &Store::ServerKey(keytab)).map_err(|error| {
+            let (file, user) = (keytab.display(), rustix::process::geteuid().as_raw());
             format!(
                 "no key for {principal} in keytab {file}: {error}; the server's user (ID {user}) must be able to read \
                  that file, and `klist -k` must list the principal"
@@ -33,57 +33,62 @@ impl Kerberos {
 
 impl Mechanism for Kerberos {
     fn begin(&self, _nonce: String) -> Box<dyn Exchange> {
-        Box::new(Conversation { key: Arc::clone(&self.key), context: Context::new(&self.key), next: Next::Ticket })
+        Box::new(ServerExchange {
+            key: Arc::clone(&self.key),
+            context: Context::new(&self.key),
+            state: State::AwaitingTicket,
+        })
     }
 }
 
 /// One client's login.
 #[derive(Debug)]
-struct Conversation {
+struct ServerExchange {
     key: Arc<Credential>,
     context: Context,
-    next: Next,
+    state: State,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
-enum Next {
-    Ticket,
+enum State {
+    AwaitingTicket,
     /// The client has the mechanism's last token, and must send an empty one.
-    Nothing {
+    AwaitingEmptyToken {
         client: String,
     },
     /// The client must agree to have no security layer. Only the client can wrap that message.
-    Layer {
+    AwaitingLayerChoice {
         client: String,
     },
-    Over,
+    Finished,
 }
 
-impl Exchange for Conversation {
+impl Exchange for ServerExchange {
     fn step(&mut self, token: &[u8]) -> Result<Answer, String> {
-        match std::mem::replace(&mut self.next, Next::Over) {
-            Next::Ticket => {
+        match std::mem::replace(&mut self.state, State::Finished) {
+            State::AwaitingTicket => {
                 let (reply, client) = self.context.accept(&self.key, token)?;
                 if client.is_some() {
                     replay_cache::check(token)?;
                 }
                 match client {
-                    None => self.next = Next::Ticket,
-                    Some(client) if reply.is_empty() => return self.offer(client),
-                    Some(client) => self.next = Next::Nothing { client },
+                    None => self.state = State::AwaitingTicket,
+                    Some(client) if reply.is_empty() => return self.offer_no_security_layer(client),
+                    Some(client) => self.state = State::AwaitingEmptyToken { client },
                 }
                 Ok(Answer { token: Some(reply), principal: None })
             }
-            Next::Nothing { client } if token.is_empty() => self.offer(client),
-            Next::Nothing { .. } => Err("expected an empty token".to_owned()),
-            Next::Layer { client } => {
+            State::AwaitingEmptyToken { client } if token.is_empty() => self.offer_no_security_layer(client),
+            State::AwaitingEmptyToken { .. } => Err("expected an empty token".to_owned()),
+            State::AwaitingLayerChoice { client } => {
                 let chosen = self.context.unwrap_message(token)?;
                 match chosen.first() {
+                    // The first byte is a bit mask of layers, in which 1 means none (RFC 4752, section 3.3).
                     Some(1) => Ok(Answer { token: None, principal: Some(client) }),
                     _ => Err("the client requested a SASL security layer, which is not supported".to_owned()),
                 }
             }
-            Next::Over => Err("unexpected token: the SASL exchange is already finished".to_owned()),
+            State::Finished => Err("unexpected token: the SASL exchange is already finished".to_owned()),
         }
     }
 
@@ -92,10 +97,10 @@ impl Exchange for Conversation {
     }
 }
 
-impl Conversation {
-    fn offer(&mut self, client: String) -> Result<Answer, String> {
+impl ServerExchange {
+    fn offer_no_security_layer(&mut self, client: String) -> Result<Answer, String> {
         let wrapped = self.context.wrap_no_layer()?;
-        self.next = Next::Layer { client };
+        self.state = State::AwaitingLayerChoice { client };
         Ok(Answer { token: Some(wrapped), principal: None })
     }
 }

@@ -7,7 +7,7 @@ type Task = Box<dyn FnOnce() + Send>;
 
 static TASKS: LazyLock<Sender<Task>> = LazyLock::new(|| {
     let (sender, tasks) = channel::<Task>();
-    // Without the thread, its end of the channel is gone.
+    // If the thread cannot be started, the receiver is dropped, and `run` falls back to the calling thread.
     let _ = ringkeeper_runtime::spawn_thread("kerberos", move || tasks.into_iter().for_each(|task| task()));
     sender
 });

@@ -1,4 +1,5 @@
-//! Safe calls of MIT Kerberos's GSS-API. The library is loaded on first use, so that the program also starts without it.
+//! Safe calls of MIT Kerberos's GSS-API. The library is loaded on first use, so that the program also starts without
+//! it.
 
 use super::blocking;
 use libloading::Library;
@@ -11,7 +12,7 @@ use std::sync::LazyLock;
 const LIBRARY: &str = "libgssapi_krb5.so.2";
 
 /// Message of RFC 4752 for "no security layer", with a maximum message size of 0.
-const NO_LAYER: [u8; 4] = [1, 0, 0, 0];
+const NO_SECURITY_LAYER: [u8; 4] = [1, 0, 0, 0];
 
 // Required parts of `gssapi/gssapi.h` and `gssapi_ext.h`.
 
@@ -66,13 +67,13 @@ type Handle = *mut c_void;
 const INITIATE: c_int = 1;
 const ACCEPT: c_int = 2;
 /// `GSS_C_MUTUAL_FLAG` and `GSS_C_INTEG_FLAG`. Messages can only be wrapped with the latter.
-const MUTUAL: u32 = 2 | 32;
+const CONTEXT_FLAGS: u32 = 2 | 32;
 /// `GSS_S_CONTINUE_NEEDED`
-const CONTINUE: u32 = 1;
+const CONTINUE_NEEDED: u32 = 1;
 /// Bits of a status that report an error.
-const ERROR: u32 = 0xffff_0000;
+const ERROR_MASK: u32 = 0xffff_0000;
 /// `GSS_C_GSS_CODE`, `GSS_C_MECH_CODE`
-const CODES: [c_int; 2] = [1, 2];
+const STATUS_TYPES: [c_int; 2] = [1, 2];
 /// `GSS_KRB5_NT_PRINCIPAL_NAME`
 const PRINCIPAL_NAME: &[u8] = b"\x2a\x86\x48\x86\xf7\x12\x01\x02\x02\x01";
 /// `GSS_C_NT_HOSTBASED_SERVICE`
@@ -128,25 +129,31 @@ fn library() -> Result<&'static Gss, String> {
 }
 
 impl Gss {
-    /// Returns the status of a call, or the error that it reports. `call` gets a place for the mechanism's own status.
+    /// Returns the status of a call, or the error that it reports. `call` gets the pointer for the minor status.
     fn check(&self, call: impl FnOnce(*mut u32) -> u32) -> Result<u32, String> {
         let mut minor = 0;
         let major = call(&mut minor);
-        if major & ERROR == 0 { Ok(major) } else { Err(self.explain([major, minor])) }
+        if major & ERROR_MASK == 0 { Ok(major) } else { Err(self.status_text([major, minor])) }
     }
 
-    fn explain(&self, status: [u32; 2]) -> String {
+    fn status_text(&self, status: [u32; 2]) -> String {
         let text = |(code, kind): (u32, c_int)| {
             let (mut minor, mut more, mut text) = (0, 0, Buffer::EMPTY);
-            // SAFETY: all places are valid for the call; a null mechanism is the usual one.
+            // SAFETY: all pointers are valid for the call; a null mechanism selects the default.
             unsafe { (self.gss_display_status)(&mut minor, code, kind, null(), &mut more, &mut text) };
-            String::from_utf8_lossy(&self.take(text)).into_owned()
+            String::from_utf8_lossy(&self.take_buffer(text)).into_owned()
         };
-        status.into_iter().zip(CODES).skip(usize::from(status[0] == FAILURE)).map(text).collect::<Vec<_>>().join(": ")
+        status
+            .into_iter()
+            .zip(STATUS_TYPES)
+            .skip(usize::from(status[0] == FAILURE))
+            .map(text)
+            .collect::<Vec<_>>()
+            .join(": ")
     }
 
     /// Copies and releases a buffer that the library has allocated.
-    fn take(&self, mut buffer: Buffer) -> Vec<u8> {
+    fn take_buffer(&self, mut buffer: Buffer) -> Vec<u8> {
         if buffer.value.is_null() {
             return Vec::new();
         }
@@ -177,45 +184,60 @@ impl std::fmt::Display for Name {
 }
 
 /// The library's form of a name; null for none.
-struct NameHandle(&'static Gss, Handle);
+struct NameHandle {
+    gss: &'static Gss,
+    handle: Handle,
+}
 
 impl NameHandle {
-    fn of(gss: &'static Gss, name: &Name) -> Result<NameHandle, String> {
+    fn null(gss: &'static Gss) -> NameHandle {
+        NameHandle { gss, handle: null_mut() }
+    }
+
+    fn import(gss: &'static Gss, name: &Name) -> Result<NameHandle, String> {
         let (text, kind) = match name {
             Name::Principal(text) => (text, PRINCIPAL_NAME),
             Name::Service(text) => (text, SERVICE_NAME),
         };
-        let (mut name, text) = (NameHandle(gss, null_mut()), Buffer::of(text.as_bytes()));
-        // SAFETY: all places are valid for the call.
-        gss.check(|minor| unsafe { (gss.gss_import_name)(minor, &text, &Oid::of(kind), &mut name.1) })?;
+        let mut name = NameHandle::null(gss);
+        let text = Buffer::of(text.as_bytes());
+        // SAFETY: all pointers are valid for the call.
+        gss.check(|minor| unsafe { (gss.gss_import_name)(minor, &text, &Oid::of(kind), &mut name.handle) })?;
         Ok(name)
     }
 
     fn text(&self) -> Result<String, String> {
         let mut text = Buffer::EMPTY;
-        // SAFETY: all places are valid for the call, and the library has made the name.
-        self.0.check(|minor| unsafe { (self.0.gss_display_name)(minor, self.1, &mut text, null_mut()) })?;
-        String::from_utf8(self.0.take(text)).map_err(|_| "the principal name is not valid UTF-8".to_owned())
+        // SAFETY: all pointers are valid for the call, and the library has made the name.
+        self.gss.check(|minor| unsafe { (self.gss.gss_display_name)(minor, self.handle, &mut text, null_mut()) })?;
+        String::from_utf8(self.gss.take_buffer(text)).map_err(|_| "the principal name is not valid UTF-8".to_owned())
     }
 }
 
 impl Drop for NameHandle {
     fn drop(&mut self) {
         // SAFETY: it is null or the library's own, and no other reference is left.
-        unsafe { (self.0.gss_release_name)(&mut 0, &mut self.1) };
+        unsafe { (self.gss.gss_release_name)(&mut 0, &mut self.handle) };
     }
 }
 
 /// Returns the realm of a principal: the default realm, if it names none.
 pub(super) fn realm_of(principal: &str) -> Result<String, String> {
     let gss = library()?;
-    let (name, mut whole) = (NameHandle::of(gss, &Name::Principal(principal.to_owned()))?, NameHandle(gss, null_mut()));
-    // SAFETY: all places are valid for the call, and the library has made the name.
-    gss.check(|minor| unsafe { (gss.gss_canonicalize_name)(minor, name.1, &Oid::of(KERBEROS), &mut whole.1) })?;
-    whole.text()?.rsplit_once('@').map(|(_, realm)| realm.to_owned()).ok_or_else(|| format!("{principal} has no realm"))
+    let name = NameHandle::import(gss, &Name::Principal(principal.to_owned()))?;
+    let mut canonical = NameHandle::null(gss);
+    // SAFETY: all pointers are valid for the call, and the library has made the name.
+    gss.check(|minor| unsafe {
+        (gss.gss_canonicalize_name)(minor, name.handle, &Oid::of(KERBEROS), &mut canonical.handle)
+    })?;
+    canonical
+        .text()?
+        .rsplit_once('@')
+        .map(|(_, realm)| realm.to_owned())
+        .ok_or_else(|| format!("{principal} has no realm"))
 }
 
-/// Place of a credential.
+/// Source of a credential.
 pub(super) enum Store<'a> {
     /// A keytab whose key decrypts the tickets of clients.
     ServerKey(&'a Path),
@@ -258,26 +280,39 @@ impl Credential {
         let values = values.map_err(|error| error.to_string())?;
         let pair = |((key, _), value): (&(&CStr, _), &CString)| KeyValue { key: key.as_ptr(), value: value.as_ptr() };
         let elements: Vec<KeyValue> = entries.iter().zip(&values).map(pair).collect();
-        let given = KeyValues { count: elements.len() as u32, elements: elements.as_ptr() };
-        let given = if elements.is_empty() { null() } else { &raw const given };
-        let name = principal.map(|name| NameHandle::of(gss, &Name::Principal(name.to_owned()))).transpose()?;
-        let name_handle = name.as_ref().map_or(null_mut(), |name| name.1);
+        let cred_store = KeyValues { count: elements.len() as u32, elements: elements.as_ptr() };
+        let cred_store = if elements.is_empty() { null() } else { &raw const cred_store };
+        let name = principal.map(|name| NameHandle::import(gss, &Name::Principal(name.to_owned()))).transpose()?;
+        let name_handle = name.as_ref().map_or(null_mut(), |name| name.handle);
         let kerberos = Oid::of(KERBEROS);
         let mechanisms = OidSet { count: 1, elements: &kerberos };
-        let (mut credential, mut seconds_left) = (Credential { gss, handle: null_mut() }, u32::MAX);
-        // To compute it for a keytab, the library would ask the KDC.
+        let mut credential = Credential { gss, handle: null_mut() };
+        let mut seconds_left = u32::MAX;
+        // The lifetime is requested only for a ticket cache. For a keytab, the library would contact the KDC.
         let lifetime = if matches!(store, Store::Tickets(_)) { &raw mut seconds_left } else { null_mut() };
-        // SAFETY: all places are valid for the call, or null where that omits one. Zero seconds are the longest time.
+        // SAFETY: all pointers are valid for the call, or null where that omits one. A lifetime of 0 requests the
+        // default.
         gss.check(|minor| unsafe {
             let handle = &mut credential.handle;
-            (gss.gss_acquire_cred_from)(minor, name_handle, 0, &mechanisms, usage, given, handle, null_mut(), lifetime)
+            (gss.gss_acquire_cred_from)(
+                minor,
+                name_handle,
+                0,
+                &mechanisms,
+                usage,
+                cred_store,
+                handle,
+                null_mut(),
+                lifetime,
+            )
         })?;
         if seconds_left == 0 { Err("the ticket has expired".to_owned()) } else { Ok(credential) }
     }
 }
 
 impl Drop for Credential {
-    /// The last user may be an event loop, and the library reads `krb5.conf` for this.
+    /// Releases the credential on the Kerberos thread: the library reads `krb5.conf` for this, and the last owner may
+    /// be an event loop.
     fn drop(&mut self) {
         let (gss, address) = (self.gss, self.handle.expose_provenance());
         if address != 0 {
@@ -307,8 +342,9 @@ impl Context {
     /// Takes a client's token. Returns the reply, and the client's principal once its ticket is accepted.
     pub(super) fn accept(&mut self, key: &Credential, token: &[u8]) -> Result<(Vec<u8>, Option<String>), String> {
         let gss = self.gss;
-        let (mut client, mut reply) = (NameHandle(gss, null_mut()), Buffer::EMPTY);
-        // SAFETY: all places are valid for the call; the context is null at first, and the library's own after that.
+        let mut client = NameHandle::null(gss);
+        let mut reply = Buffer::EMPTY;
+        // SAFETY: all pointers are valid for the call; the context is null at first, and the library's own after that.
         let status = gss.check(|minor| unsafe {
             (gss.gss_accept_sec_context)(
                 minor,
@@ -316,7 +352,7 @@ impl Context {
                 key.handle,
                 &Buffer::of(token),
                 null(),
-                &mut client.1,
+                &mut client.handle,
                 null_mut(),
                 &mut reply,
                 null_mut(),
@@ -324,28 +360,29 @@ impl Context {
                 null_mut(),
             )
         });
-        let reply = gss.take(reply);
-        Ok((reply, (status? != CONTINUE).then(|| client.text()).transpose()?))
+        let reply = gss.take_buffer(reply);
+        Ok((reply, (status? != CONTINUE_NEEDED).then(|| client.text()).transpose()?))
     }
 
     /// Takes a server's token, which is empty at first. Returns the next token, and true if it is the last one.
     pub(super) fn initiate(
         &mut self,
-        own: &Credential,
+        credential: &Credential,
         server: &Name,
         token: &[u8],
     ) -> Result<(Vec<u8>, bool), String> {
         let gss = self.gss;
-        let (server, mut reply) = (NameHandle::of(gss, server)?, Buffer::EMPTY);
-        // SAFETY: all places are valid for the call; the context is null at first, and the library's own after that.
+        let server = NameHandle::import(gss, server)?;
+        let mut reply = Buffer::EMPTY;
+        // SAFETY: all pointers are valid for the call; the context is null at first, and the library's own after that.
         let status = gss.check(|minor| unsafe {
             (gss.gss_init_sec_context)(
                 minor,
-                own.handle,
+                credential.handle,
                 &mut self.handle,
-                server.1,
+                server.handle,
                 null(),
-                MUTUAL,
+                CONTEXT_FLAGS,
                 0,
                 null(),
                 &Buffer::of(token),
@@ -355,27 +392,27 @@ impl Context {
                 null_mut(),
             )
         });
-        let reply = gss.take(reply);
-        Ok((reply, status? != CONTINUE))
+        let reply = gss.take_buffer(reply);
+        Ok((reply, status? != CONTINUE_NEEDED))
     }
 
     pub(super) fn unwrap_message(&mut self, token: &[u8]) -> Result<Vec<u8>, String> {
         let mut text = Buffer::EMPTY;
-        // SAFETY: all places are valid for the call; the library rejects a context that is not established.
+        // SAFETY: all pointers are valid for the call; the library rejects a context that is not established.
         self.gss.check(|minor| unsafe {
             (self.gss.gss_unwrap)(minor, self.handle, &Buffer::of(token), &mut text, null_mut(), null_mut())
         })?;
-        Ok(self.gss.take(text))
+        Ok(self.gss.take_buffer(text))
     }
 
     /// Returns the wrapped message that there is no security layer.
     pub(super) fn wrap_no_layer(&mut self) -> Result<Vec<u8>, String> {
         let mut wrapped = Buffer::EMPTY;
-        // SAFETY: all places are valid for the call; the library rejects a context that is not established.
+        // SAFETY: all pointers are valid for the call; the library rejects a context that is not established.
         self.gss.check(|minor| unsafe {
-            (self.gss.gss_wrap)(minor, self.handle, 0, 0, &Buffer::of(&NO_LAYER), null_mut(), &mut wrapped)
+            (self.gss.gss_wrap)(minor, self.handle, 0, 0, &Buffer::of(&NO_SECURITY_LAYER), null_mut(), &mut wrapped)
         })?;
-        Ok(self.gss.take(wrapped))
+        Ok(self.gss.take_buffer(wrapped))
     }
 }
 

@@ -9,28 +9,28 @@ use std::path::Path;
 ///
 /// # Errors
 /// The error of Kerberos.
-pub fn check_credentials(own: &OwnCredentials) -> Result<(), String> {
-    let OwnCredentials::Kerberos { client, .. } = own else { return Ok(()) };
-    credential_of(client, Store::ClientKey).map(drop)
+pub fn check_credentials(credentials: &OwnCredentials) -> Result<(), String> {
+    let OwnCredentials::Kerberos { client, .. } = credentials else { return Ok(()) };
+    acquire_credential(client, Store::ClientKey).map(drop)
 }
 
 /// Checks that there is a key or a ticket, without contacting the KDC.
 ///
 /// # Errors
 /// The error of Kerberos.
-pub fn check_credentials_offline(own: &OwnCredentials) -> Result<(), String> {
-    let OwnCredentials::Kerberos { client, .. } = own else { return Ok(()) };
+pub fn check_credentials_offline(credentials: &OwnCredentials) -> Result<(), String> {
+    let OwnCredentials::Kerberos { client, .. } = credentials else { return Ok(()) };
     // The library only looks up a server's key, but requests a ticket as soon as it opens a client's.
-    credential_of(client, Store::ServerKey).map(drop)
+    acquire_credential(client, Store::ServerKey).map(drop)
 }
 
 /// Reads the first credential that is usable.
 ///
 /// # Errors
 /// The library's error for each source.
-fn credential_of<'a>(client: &'a KerberosClient, keytab: fn(&'a Path) -> Store<'a>) -> Result<Credential, String> {
+fn acquire_credential<'a>(client: &'a KerberosClient, keytab: fn(&'a Path) -> Store<'a>) -> Result<Credential, String> {
     let principal = client.principal.as_deref();
-    let key = client.key_table.as_deref().filter(|_| principal.is_some());
+    let key = if principal.is_some() { client.key_table.as_deref() } else { None };
     let key = key.map(|path| (format!("keytab {}", path.display()), keytab(path)));
     let tickets = client.ticket_cache.as_ref().map(|cache| match cache {
         TicketCache::Default => ("ticket cache (run kinit)".to_owned(), Store::Tickets(None)),
@@ -46,17 +46,19 @@ fn credential_of<'a>(client: &'a KerberosClient, keytab: fn(&'a Path) -> Store<'
     Err(format!("cannot get a Kerberos ticket for {}: {}", principal.unwrap_or("this user"), errors.join("; ")))
 }
 
+/// The client's side of one GSSAPI exchange.
 #[derive(Debug)]
 pub struct TicketLogin {
     client: KerberosClient,
     /// Names that the server may have. The first one that the KDC knows is used.
     server_names: Vec<Name>,
-    begun: Option<Begun>,
+    negotiation: Option<Negotiation>,
     next: Step,
 }
 
+/// The state of an exchange whose first token was sent.
 #[derive(Debug)]
-struct Begun {
+struct Negotiation {
     credential: Credential,
     context: Context,
     server: Name,
@@ -65,27 +67,28 @@ struct Begun {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Step {
     Ticket,
-    Layer,
+    SecurityLayer,
     Done,
 }
 
 impl TicketLogin {
     pub fn new(client: &KerberosClient, server_names: Vec<Name>) -> TicketLogin {
-        TicketLogin { client: client.clone(), server_names, begun: None, next: Step::Ticket }
+        TicketLogin { client: client.clone(), server_names, negotiation: None, next: Step::Ticket }
     }
 
     /// Gets a ticket. Returns the first token, and true if it is also the last one.
     fn begin(&mut self) -> Result<(Vec<u8>, bool), String> {
-        let (credential, mut errors) = (credential_of(&self.client, Store::ClientKey)?, Vec::new());
-        let own = self.client.principal.as_ref().map(|own| format!(" as {own}")).unwrap_or_default();
+        let credential = acquire_credential(&self.client, Store::ClientKey)?;
+        let mut errors = Vec::new();
+        let as_client = self.client.principal.as_ref().map(|name| format!(" as {name}")).unwrap_or_default();
         for server in &self.server_names {
             let mut context = Context::new(&credential);
             match context.initiate(&credential, server, &[]) {
                 Ok(first) => {
-                    self.begun = Some(Begun { credential, context, server: server.clone() });
+                    self.negotiation = Some(Negotiation { credential, context, server: server.clone() });
                     return Ok(first);
                 }
-                Err(error) => errors.push(format!("cannot get a Kerberos ticket for {server}{own}: {error}")),
+                Err(error) => errors.push(format!("cannot get a Kerberos ticket for {server}{as_client}: {error}")),
             }
         }
         errors.dedup();
@@ -95,22 +98,22 @@ impl TicketLogin {
 
 impl Initiator for TicketLogin {
     fn answer(&mut self, token: &[u8]) -> Result<Vec<u8>, String> {
-        let (reply, is_complete) = match (self.next, &mut self.begun) {
+        let (reply, is_complete) = match (self.next, &mut self.negotiation) {
             (Step::Ticket, None) => self.begin()?,
-            (Step::Ticket, Some(Begun { credential, context, server })) => context
+            (Step::Ticket, Some(Negotiation { credential, context, server })) => context
                 .initiate(credential, server, token)
                 .map_err(|error| format!("the server did not prove that it is {server}: {error}"))?,
-            (Step::Layer, Some(Begun { context, .. })) => {
+            (Step::SecurityLayer, Some(Negotiation { context, .. })) => {
                 // The offer does not matter: no security layer is ever used.
                 context.unwrap_message(token)?;
-                let answer = context.wrap_no_layer()?;
+                let response = context.wrap_no_layer()?;
                 self.next = Step::Done;
-                return Ok(answer);
+                return Ok(response);
             }
             _ => return Err("unexpected token: the SASL exchange is already finished".to_owned()),
         };
         if is_complete {
-            self.next = Step::Layer;
+            self.next = Step::SecurityLayer;
         }
         Ok(reply)
     }
@@ -120,7 +123,7 @@ impl Initiator for TicketLogin {
     }
 
     fn finish(&mut self, _token: &[u8]) -> Result<(), String> {
-        // The other server has proved with its ticket that it has the key.
+        // The server has already proved its identity, by mutual authentication in the ticket step.
         if self.next == Step::Done {
             Ok(())
         } else {

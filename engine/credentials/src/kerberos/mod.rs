@@ -13,8 +13,8 @@ pub use gss::Name;
 pub use initiator::{TicketLogin, check_credentials, check_credentials_offline};
 use std::path::Path;
 
-/// Makes the library read this file instead of `krb5.conf`. It takes the path only from the environment, so this must be
-/// called before the process has a second thread.
+/// Makes the library read this file instead of `krb5.conf`. It takes the path only from the environment, so this must
+/// be called before the process has a second thread.
 ///
 /// # Errors
 /// The file is not used.

@@ -1,27 +1,29 @@
 //! Rejects a Kerberos token that this process has accepted before.
 //!
-//! The library's own replay cache is a file in `/var/tmp`, which may be read-only, and whose lock would block an event loop. A
-//! cache is needed all the same: without mutual authentication, a recorded exchange is valid to its end.
+//! The library's own replay cache is a file in `/var/tmp`, which may be read-only, and whose lock would block an event
+//! loop. A cache is needed all the same: without mutual authentication, a recorded exchange is valid to its end.
 
 use parking_lot::Mutex;
 use sha2::{Digest, Sha256};
 use std::collections::BTreeSet;
 
-/// At least so many of the newest logins are remembered. A token is valid for five minutes, so that covers 200 logins per second.
-const REMEMBERED: usize = 1 << 16;
+/// Number of the newest logins that are always remembered. A token is valid for five minutes, so this covers 200 logins
+/// per second.
+const GENERATION_SIZE: usize = 1 << 16;
 
 /// One cache for all keys and ports, which also outlasts a reload.
-static ACCEPTED: Mutex<Recent> = Mutex::new(Recent { newer: BTreeSet::new(), older: BTreeSet::new() });
+static ACCEPTED: Mutex<ReplayCache> = Mutex::new(ReplayCache { newer: BTreeSet::new(), older: BTreeSet::new() });
 
-struct Recent {
+/// Hashes of authenticators in two generations. The older one is dropped when the newer one is full.
+struct ReplayCache {
     newer: BTreeSet<[u8; 16]>,
     older: BTreeSet<[u8; 16]>,
 }
 
-impl Recent {
+impl ReplayCache {
     /// Returns false if these bytes were inserted before.
     fn insert(&mut self, bytes: &[u8]) -> bool {
-        if self.newer.len() >= REMEMBERED {
+        if self.newer.len() >= GENERATION_SIZE {
             self.older = std::mem::take(&mut self.newer);
         }
         let hash = *Sha256::digest(bytes).first_chunk().expect("a hash has 32 bytes");
@@ -32,7 +34,7 @@ impl Recent {
 /// Remembers the first token of a login, which the library has accepted.
 ///
 /// # Errors
-/// It is a replay, or cannot be told from one.
+/// The token is a replay, or is malformed and so cannot be checked.
 pub(super) fn check(token: &[u8]) -> Result<(), String> {
     let authenticator = authenticator(token).ok_or("the token is not a Kerberos AP-REQ message")?;
     let is_new = ACCEPTED.lock().insert(authenticator);
@@ -44,16 +46,16 @@ pub(super) fn check(token: &[u8]) -> Result<(), String> {
 /// Source: RFC 4121, section 4.1; RFC 4120, section 5.5.1.
 fn authenticator(token: &[u8]) -> Option<&[u8]> {
     const SEQUENCE: u8 = 0x30;
-    let (_, _mechanism, rest) = element(find(token, 0x60)?)?;
+    let (_, _mechanism, rest) = split_element(find_element(token, 0x60)?)?;
     let request = rest.strip_prefix(&[1, 0])?;
     // AP-REQ, its field `authenticator`, and the field `cipher` of that.
-    [0x6e, SEQUENCE, 0xa4, SEQUENCE, 0xa2, 0x04].into_iter().try_fold(request, find)
+    [0x6e, SEQUENCE, 0xa4, SEQUENCE, 0xa2, 0x04].into_iter().try_fold(request, find_element)
 }
 
 /// Returns the contents of the first DER element with this tag.
-fn find(mut bytes: &[u8], wanted: u8) -> Option<&[u8]> {
+fn find_element(mut bytes: &[u8], wanted: u8) -> Option<&[u8]> {
     loop {
-        let (tag, contents, rest) = element(bytes)?;
+        let (tag, contents, rest) = split_element(bytes)?;
         if tag == wanted {
             return Some(contents);
         }
@@ -62,7 +64,7 @@ fn find(mut bytes: &[u8], wanted: u8) -> Option<&[u8]> {
 }
 
 /// Splits off a DER element: its tag, its contents, and the bytes after it.
-fn element(bytes: &[u8]) -> Option<(u8, &[u8], &[u8])> {
+fn split_element(bytes: &[u8]) -> Option<(u8, &[u8], &[u8])> {
     let (&[tag, first], rest) = bytes.split_first_chunk().filter(|([tag, _], _)| tag & 0x1f != 0x1f)?;
     let (length, rest) = match first {
         0..=0x7f => (usize::from(first), rest),
@@ -102,9 +104,9 @@ mod tests {
 
     #[test]
     fn the_cache_is_bounded_and_keeps_the_newest_logins() {
-        let mut recent = Recent { newer: BTreeSet::new(), older: BTreeSet::new() };
-        assert!((0..=2 * REMEMBERED).all(|login| recent.insert(&login.to_le_bytes())));
-        assert!(!recent.insert(&REMEMBERED.to_le_bytes()));
-        assert!(recent.insert(&0_usize.to_le_bytes()));
+        let mut cache = ReplayCache { newer: BTreeSet::new(), older: BTreeSet::new() };
+        assert!((0..=2 * GENERATION_SIZE).all(|login| cache.insert(&login.to_le_bytes())));
+        assert!(!cache.insert(&GENERATION_SIZE.to_le_bytes()));
+        assert!(cache.insert(&0_usize.to_le_bytes()));
     }
 }
