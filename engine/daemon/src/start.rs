@@ -13,7 +13,7 @@ use crate::storage::StorageSettings;
 use crate::takeover::Takeover;
 use crate::takeover::ports::{Port, SharedPorts};
 use crate::takeover::record::Record;
-use crate::tls::{CertificateNames, Renewals};
+use crate::tls::{CertificateNames, TlsReloader};
 use crate::{directory, lock_file, logging, reports};
 use ringkeeper_config::four_letter::Word;
 use ringkeeper_config::key_type::{Key, parse_ensemble_id};
@@ -79,7 +79,7 @@ pub fn run(config: Config, controls: RuntimeControls) -> Result<(), ServerFailed
     let descriptors = raise_fd_limit().map_err(start("raising the open file limit"))?;
     let Some(config) = directory::until_there(config, &controls.reload)? else { return Ok(()) };
     directory::examine_access(&config)?;
-    let tls = Renewals::begin(&config)?;
+    let tls = TlsReloader::begin(&config)?;
     let sasl = sasl::of(&config)?;
     if let Some(warning) = sasl.as_ref().and_then(|sasl| sasl::realm_warning(&config, &sasl.names)) {
         warn!("{warning}");

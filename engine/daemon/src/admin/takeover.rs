@@ -5,8 +5,8 @@ use super::http::{Body, Method, Response, Status, Upload};
 use super::{answer, snapshot};
 use crate::own_session::{OwnSession, OwnSessionError};
 use crate::takeover::Takeover;
-use crate::takeover::receipt::{MOST_BYTES, Receipt};
-use crate::takeover::record::{Record, Standing};
+use crate::takeover::receipt::{MAX_RECEIPT_BYTES, Receipt};
+use crate::takeover::record::{DecisionState, Record};
 use ringkeeper_status::Needs;
 use serde_json::{Value, json};
 
@@ -55,7 +55,7 @@ fn facts(context: &AdminContext) -> Result<Value, Refusal> {
         None => match Record::read(&context.status.data.dir) {
             Some(record) => {
                 let (voters, progress) = Default::default();
-                json!({"state": "none", "decision": Standing { server: server.consensus.server_id, voters, progress, record }})
+                json!({"state": "none", "decision": DecisionState { server: server.consensus.server_id, voters, progress, record }})
             }
             None => json!({"state": "none"}),
         },
@@ -73,7 +73,7 @@ fn take(upload: &mut Upload<'_>, context: &AdminContext) -> Result<Value, Refusa
     let Some(length) = upload.length else {
         return Err(Refusal::new(Status::LENGTH_REQUIRED, "the Content-Length header is required to upload a receipt"));
     };
-    if length > MOST_BYTES {
+    if length > MAX_RECEIPT_BYTES {
         let why = format!(
             "this server is missing {length} bytes of the transaction log: wait for the copy to catch up, then run the \
              fence command again"

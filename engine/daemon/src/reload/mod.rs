@@ -171,7 +171,7 @@ impl Live {
 
 /// One executor's view of the shared state: the version that it has applied.
 #[derive(Debug)]
-pub(crate) struct Follower {
+pub(crate) struct LiveView {
     live: Arc<Live>,
     version: Cell<u64>,
     /// Copy of `version` for the operator's thread; the largest number before the executor has clients.
@@ -181,17 +181,17 @@ pub(crate) struct Follower {
     oracle: Cell<u8>,
 }
 
-impl Follower {
+impl LiveView {
     /// Creates the view of an executor that was started with the current settings.
-    pub(crate) fn new(live: Arc<Live>) -> Follower {
+    pub(crate) fn new(live: Arc<Live>) -> LiveView {
         let taken_over = Arc::new(AtomicU64::new(u64::MAX));
         live.taken_over.lock().push(Arc::downgrade(&taken_over));
         let (version, short, leader_lacks_clickhouse) = (Cell::new(0), Cell::new(false), Cell::new(false));
-        Follower { version, taken_over, short, leader_lacks_clickhouse, oracle: Cell::new(0), live }
+        LiveView { version, taken_over, short, leader_lacks_clickhouse, oracle: Cell::new(0), live }
     }
 
     /// Passes the current settings to `take_over` if they have changed since the last call.
-    pub(crate) fn take_over_changes(&self, take_over: impl FnOnce(&Current)) {
+    pub(crate) fn apply_changes(&self, take_over: impl FnOnce(&Current)) {
         let version = self.live.version.load(Ordering::Acquire);
         if self.version.replace(version) != version {
             take_over(&self.live.current());
@@ -244,7 +244,7 @@ pub(crate) struct LimitWarnings {
 
 impl LimitWarnings {
     /// Logs the actions of limits since the last lines, if those are old enough. Called at every tick.
-    pub(crate) fn tell(&self, now: Instant, counts: LimitCounts) {
+    pub(crate) fn log(&self, now: Instant, counts: LimitCounts) {
         self.due(now, counts).iter().for_each(|line| warn!("{line}"));
     }
 
@@ -341,10 +341,10 @@ mod tests {
             Current::of(&Config::load(&Inputs { file, ..Inputs::default() }, 1).unwrap().0)
         };
         let live = Arc::new(Live::new(load("")));
-        let (one, two) = (Follower::new(Arc::clone(&live)), Follower::new(Arc::clone(&live)));
-        let taken_over = |executor: &Follower| {
+        let (one, two) = (LiveView::new(Arc::clone(&live)), LiveView::new(Arc::clone(&live)));
+        let taken_over = |executor: &LiveView| {
             let mut connections = None;
-            executor.take_over_changes(|current| connections = current.limits.connections);
+            executor.apply_changes(|current| connections = current.limits.connections);
             connections
         };
         assert!(taken_over(&one).is_none() && one.memory_changed(&one.measure_memory()).is_none());

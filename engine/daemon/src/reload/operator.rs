@@ -5,7 +5,7 @@ use super::allocator::{Allocator, TrimSchedule};
 use super::{Current, Live, outcome};
 use crate::logging;
 use crate::sasl::Users;
-use crate::tls::Renewals;
+use crate::tls::TlsReloader;
 use ringkeeper_config::key_type::Group;
 use ringkeeper_config::{Change, changes};
 use ringkeeper_config::{Config, Limits, Problems};
@@ -42,7 +42,7 @@ pub(crate) struct Operator {
     pub(crate) descriptors: u32,
     pub(crate) reload: Reload,
     pub(crate) logging: logging::Handle,
-    pub(crate) tls: Renewals,
+    pub(crate) tls: TlsReloader,
     pub(crate) users: Users,
     pub(crate) admission: Option<ringkeeper_net::links::Admission>,
     /// File that permits this server to go on without the other one of two voters.

@@ -16,7 +16,7 @@ pub(crate) struct LoginFailures {
 
 impl LoginFailures {
     /// Logs failed logins. Called at every tick, with the failures since the last one.
-    pub(crate) fn tell(&mut self, now: Instant, failures: Vec<AuthFailure>) {
+    pub(crate) fn log(&mut self, now: Instant, failures: Vec<AuthFailure>) {
         let (untold, told) = self.due(now, failures);
         if untold > 0 {
             warn!("suppressed {untold} more messages about clients that failed authentication or would be rejected");

@@ -33,7 +33,7 @@ const RECORD: &str = "fence.json";
 /// A process on this machine answers at once.
 const ANSWERS_WITHIN: Duration = Duration::from_secs(2);
 /// A process that was told to end may take a moment.
-pub const ENDS_WITHIN: Duration = Duration::from_secs(5);
+pub const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 const PAUSE: Duration = Duration::from_millis(10);
 
 /// A server of the old ensemble, by its configuration.
@@ -53,7 +53,8 @@ pub struct Fence {
     /// Ringkeeper ensemble that the fence is for.
     pub ensemble: String,
     /// Admin servers that may have its receipt.
-    pub told: BTreeSet<String>,
+    #[serde(rename = "told")]
+    pub recipients: BTreeSet<String>,
     /// The directories of the new servers that vote on it; `None` in a fence of release 0.1.
     #[serde(default)]
     pub disks: Option<Disks>,
@@ -67,8 +68,8 @@ pub struct Fence {
 
 impl Fence {
     pub fn new(id: FenceId, ensemble: String) -> Fence {
-        let (name, told, disks) = (format!("{id:016x}"), BTreeSet::new(), Some(Disks::new()));
-        Fence { name, ensemble, told, disks, is_undoing: false, after: None }
+        let (name, recipients, disks) = (format!("{id:016x}"), BTreeSet::new(), Some(Disks::new()));
+        Fence { name, ensemble, recipients, disks, is_undoing: false, after: None }
     }
 
     pub fn id(&self) -> FenceId {
@@ -108,7 +109,7 @@ impl OldServer {
     ///
     /// # Errors
     /// It does not end.
-    pub fn wait_until_ended(&self) -> anyhow::Result<bool> {
+    pub fn wait_until_stopped(&self) -> anyhow::Result<bool> {
         let (begun, own) = (Instant::now(), &self.config.members.servers[&self.id()].addresses);
         let mut is_proven = !own.is_empty();
         for Origin { host, election, .. } in own {
@@ -120,7 +121,7 @@ impl OldServer {
                         break error;
                     }
                     anyhow::ensure!(
-                        begun.elapsed() < ENDS_WITHIN,
+                        begun.elapsed() < STOP_TIMEOUT,
                         "server {} still accepts connections at {}: stop it, then retry",
                         self.id(),
                         address(host, *election)
@@ -150,7 +151,7 @@ impl OldServer {
     }
 
     /// Makes the fence, or adds to it. Each step is durable before the next. Repeated, it changes nothing.
-    pub fn make(&self, fence: &Fence) -> anyhow::Result<()> {
+    pub fn write_fence(&self, fence: &Fence) -> anyhow::Result<()> {
         let (epoch, kept, block) = (self.folder.join(EPOCH), self.folder.join(KEPT), self.folder.join(BLOCK));
         let text = fs::read_to_string(&epoch).with_context(|| epoch.display().to_string())?;
         if text.trim().parse::<u32>().is_ok() {

@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Longest receipt with the end of a log. A copy that is further behind is not ready for a takeover.
-pub const MOST_BYTES: u64 = 256 << 20;
+pub const MAX_RECEIPT_BYTES: u64 = 256 << 20;
 
 /// Epochs, last transaction and voters of a fenced ZooKeeper server.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]

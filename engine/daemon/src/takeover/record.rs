@@ -66,7 +66,7 @@ pub enum Mark {
 
 /// The field `decision` of the admin command `takeover`.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Standing {
+pub struct DecisionState {
     pub server: u8,
     /// Voters of the new ensemble.
     pub voters: BTreeSet<u8>,
@@ -74,7 +74,7 @@ pub struct Standing {
     pub record: Record,
 }
 
-/// The part of a [`Standing`] that is not stored.
+/// The part of a [`DecisionState`] that is not stored.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Progress {
     pub held: Fences,
@@ -82,7 +82,7 @@ pub struct Progress {
     pub marks: Vec<Mark>,
 }
 
-impl Standing {
+impl DecisionState {
     /// Returns `None` for an observer.
     pub fn reply(&self) -> Option<Reply> {
         self.voters.contains(&self.server).then(|| Reply {
@@ -151,8 +151,8 @@ mod tests {
         record.votes.accept(2, &Proposal::Complete([1, u64::MAX - 1].into()));
         record.write(dir.path()).unwrap();
         assert_eq!(Record::read(dir.path()).as_ref(), Some(&record));
-        let standing = Standing { server: 1, voters: [1].into(), progress: Progress::default(), record };
-        let sent: Standing = serde_json::from_value(serde_json::json!(standing)).unwrap();
+        let standing = DecisionState { server: 1, voters: [1].into(), progress: Progress::default(), record };
+        let sent: DecisionState = serde_json::from_value(serde_json::json!(standing)).unwrap();
         assert_eq!(sent.reply(), standing.reply());
         std::fs::write(dir.path().join(FILE), "{").unwrap();
         assert_eq!(Record::read(dir.path()), None);

@@ -3,7 +3,7 @@
 use super::log_end::is_epoch_start;
 use super::members::{OldMembers, is_same};
 use super::receipt::{Incomplete, Receipt};
-use super::record::{Progress, Record, Standing, Vote, is_successor};
+use super::record::{DecisionState, Progress, Record, Vote, is_successor};
 use super::{RECEIPT, Shared, Takeover};
 use anyhow::Context as _;
 use ringkeeper_config::Origin;
@@ -58,7 +58,7 @@ impl Takeover {
         let (held, marks) = (shared.receipts.held(), shared.marks.iter().copied().collect());
         let progress = Progress { held, ready: shared.ready.clone(), marks };
         let (server, voters) = (self.server, self.voters.clone());
-        let decision = shared.record.clone().map(|record| Standing { server, voters, progress, record });
+        let decision = shared.record.clone().map(|record| DecisionState { server, voters, progress, record });
         if self.over.load(Ordering::Relaxed) {
             return json!({"state": state, "ensemble": self.ensemble, "decision": decision});
         }

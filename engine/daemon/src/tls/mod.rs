@@ -86,7 +86,7 @@ impl fmt::Display for ServedCertificate {
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
 /// All TLS of a server. The operator's thread owns it.
-pub struct Renewals {
+pub struct TlsReloader {
     clients: Option<Renewal>,
     peers: Option<Renewal>,
     admin: Option<Renewal>,
@@ -96,14 +96,14 @@ pub struct Renewals {
     reminders: Reminders,
 }
 
-impl Renewals {
-    pub fn begin(config: &Config) -> Result<Renewals, UnusablePath> {
+impl TlsReloader {
+    pub fn begin(config: &Config) -> Result<TlsReloader, UnusablePath> {
         let begin = |tls: Option<&Tls>| tls.cloned().map(Renewal::begin).transpose();
         let (clients, peers) = (begin(config.tls.as_ref())?, begin(config.peer_tls())?);
         let metrics = begin(config.admin.secure_metrics.as_ref().map(|(_, tls)| tls))?;
         let admin = begin(config.admin.tls.as_ref())?;
         let dials_with_tls = config.ensemble.as_ref().and_then(|it| it.tls.as_ref()).is_some_and(|tls| tls.dial);
-        Ok(Renewals { clients, peers, admin, metrics, dials_with_tls, reminders: Reminders::default() })
+        Ok(TlsReloader { clients, peers, admin, metrics, dials_with_tls, reminders: Reminders::default() })
     }
 
     pub(crate) fn for_clients(&self) -> Option<TlsEndpoint> {

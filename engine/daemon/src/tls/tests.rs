@@ -411,7 +411,7 @@ fn certificate_reload_is_all_or_nothing() {
     let bench = Bench::new();
     certify(&bench, 2040);
     let config = configured(&bench, "secureClientPort=2281\nsslQuorum=true");
-    let mut renewals = Renewals::begin(&config).unwrap();
+    let mut renewals = TlsReloader::begin(&config).unwrap();
     certify(&bench, 2050);
     bench.file("quorum.pem", "nonsense");
     let wrong = renewals.renew(&config).unwrap_err().to_string();
@@ -427,7 +427,8 @@ fn enabling_or_disabling_tls_needs_a_restart() {
     let bench = Bench::new();
     certify(&bench, 2040);
     let with = |lines: &str| configured(&bench, lines);
-    let waiting = |running: &str, read: &str| Renewals::begin(&with(running)).unwrap().waiting_for_restart(&with(read));
+    let waiting =
+        |running: &str, read: &str| TlsReloader::begin(&with(running)).unwrap().waiting_for_restart(&with(read));
     let (clients, servers) = ("secureClientPort=2281", "sslQuorum=true");
     assert_eq!(waiting(clients, ""), [Group::Tls]);
     assert_eq!(waiting("", clients), [Group::Tls]);

@@ -14,7 +14,7 @@ use super::link_executor::ReplicaLinks;
 use super::queries::Executors;
 use super::race::race;
 use crate::membership_files::MembershipFiles;
-use crate::reload::Follower;
+use crate::reload::LiveView;
 use crate::sasl::blocking;
 use iterations::{Heaviest, Iterations, Phase};
 use ringkeeper_core::frontend::Frontend;
@@ -47,7 +47,7 @@ pub(super) struct Worker {
     /// Raised when input has arrived: an iteration is due.
     due: Rc<Signal>,
     context: Arc<ServerContext>,
-    live: Follower,
+    live: LiveView,
     iterations: RefCell<Iterations>,
     /// True if another executor or a status query has woken this one.
     is_woken: Cell<bool>,
@@ -111,7 +111,7 @@ impl Worker {
             executors,
             clock,
             due,
-            live: Follower::new(Arc::clone(&context.live)),
+            live: LiveView::new(Arc::clone(&context.live)),
             context,
             iterations: RefCell::default(),
             is_woken: Cell::new(false),

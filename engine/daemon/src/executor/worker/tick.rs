@@ -35,7 +35,7 @@ impl Worker {
         let now = std::time::Instant::now();
         if let (Some(clients), Some(frontend)) = (self.role.clients(), event_loop.frontend()) {
             let sockets = clients.sockets();
-            self.live.take_over_changes(|current| frontend.set_sasl(current.sasl.clone()));
+            self.live.apply_changes(|current| frontend.set_sasl(current.sasl.clone()));
             self.apply_limits(frontend, sockets, &memory);
             if let Some(short) = memory_short {
                 frontend.set_memory_short(short);
@@ -43,8 +43,8 @@ impl Worker {
             if let Some(knows) = self.live.leader_knows_clickhouse_changed() {
                 frontend.set_leader_knows_clickhouse(knows);
             }
-            clients.warnings.tell(now, frontend.limit_counts());
-            clients.login_failures.borrow_mut().tell(now, frontend.take_auth_failures());
+            clients.warnings.log(now, frontend.limit_counts());
+            clients.login_failures.borrow_mut().log(now, frontend.take_auth_failures());
             for client in frontend.take_mismatched() {
                 error!(%client, "internal error: a response did not match the client's request; closed the \
                                           connection. Please report this bug");

@@ -54,9 +54,9 @@ pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
     let server = OldServer::open(&arguments.file)?;
     let (id, force) = (server.id(), arguments.force);
     let fence = server.fence()?.with_context(|| format!("server {id} is not fenced: there is nothing to roll back"))?;
-    server.wait_until_ended()?;
+    server.wait_until_stopped()?;
     let Arguments { credentials, to, .. } = arguments;
-    let addresses = if to.is_empty() { credentials.addresses(&fence.told) } else { credentials.addresses(to) };
+    let addresses = if to.is_empty() { credentials.addresses(&fence.recipients) } else { credentials.addresses(to) };
     let mut survey = Survey::take(addresses?)?;
     let decided = decision(&fence, &survey, force)?;
     survey.check_release()?;

@@ -11,7 +11,7 @@ use ringkeeper_daemon::takeover::dial::Dialler;
 use ringkeeper_daemon::takeover::follow::ORPHAN_TIMEOUT_MS;
 use ringkeeper_daemon::takeover::members::OldMembers;
 use ringkeeper_daemon::takeover::old_ensemble::OldEnsemble;
-use ringkeeper_daemon::tls::Renewals;
+use ringkeeper_daemon::tls::TlsReloader;
 use ringkeeper_zookeeper_files::{into_tree, nodes};
 use ringkeeper_zookeeper_observer::{Joined, Learner, Start, State, Vote};
 use std::collections::BTreeMap;
@@ -51,7 +51,7 @@ pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
             anyhow::ensure!(!config.takeover.is_empty(), "{}: takeover.from is not set", file.display());
             crate::cli::configure_kerberos(&config).iter().for_each(|warning| println!("{:<10} {warning}", "warning"));
             max_buffer = config.clients.max_frame as usize;
-            let tls = Renewals::begin(&config)?.for_peers();
+            let tls = TlsReloader::begin(&config)?.for_peers();
             OldEnsemble::new(config.takeover.clone(), OBSERVER, Dialler::new(&config, tls))
         }
         None => {

@@ -4,10 +4,10 @@ use super::list;
 use super::survey::{NewServer, Survey};
 use anyhow::Context as _;
 use ringkeeper_config::origin::origin;
-use ringkeeper_daemon::takeover::fence::{ENDS_WITHIN, OldServer};
+use ringkeeper_daemon::takeover::fence::{OldServer, STOP_TIMEOUT};
 use ringkeeper_daemon::takeover::log_end::{HistoryMatch, LogEnd};
 use ringkeeper_daemon::takeover::members::{OldMembers, is_same};
-use ringkeeper_daemon::takeover::receipt::MOST_BYTES;
+use ringkeeper_daemon::takeover::receipt::MAX_RECEIPT_BYTES;
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
@@ -76,19 +76,20 @@ pub(super) fn log_end(server: &OldServer, survey: &Survey) -> anyhow::Result<Log
         _ => {}
     }
     let fits = |copy: &NewServer| {
-        copy.has_copy() && log.from(copy.last()).map(|payload| payload.len() as u64 + 4).sum::<u64>() < MOST_BYTES
+        copy.has_copy()
+            && log.from(copy.last()).map(|payload| payload.len() as u64 + 4).sum::<u64>() < MAX_RECEIPT_BYTES
     };
     anyhow::ensure!(
         survey.decided().is_some() || survey.is_majority(fits),
         "the copies are more than {} MiB behind: let them catch up with ZooKeeper first",
-        MOST_BYTES >> 20
+        MAX_RECEIPT_BYTES >> 20
     );
     Ok(log)
 }
 
 /// Waits until the server has stopped. If its own address does not show that, the new servers look for it in `takeover.from`.
 pub(super) fn wait_until_stopped(server: &OldServer, survey: &mut Survey) -> anyhow::Result<()> {
-    if server.wait_until_ended()? {
+    if server.wait_until_stopped()? {
         return Ok(());
     }
     let others = server.config.members.servers.iter().filter(|(id, _)| **id != server.id());
@@ -103,7 +104,7 @@ pub(super) fn wait_until_stopped(server: &OldServer, survey: &mut Survey) -> any
         let Some(at) = probes.into_iter().flatten().filter_map(|at| at.as_str()).find(may_be_own) else {
             return Ok(());
         };
-        anyhow::ensure!(begun.elapsed() < ENDS_WITHIN, "ZooKeeper is still running at {at}: stop it, then retry");
+        anyhow::ensure!(begun.elapsed() < STOP_TIMEOUT, "ZooKeeper is still running at {at}: stop it, then retry");
         std::thread::sleep(PAUSE);
     }
 }

@@ -76,7 +76,7 @@ pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
     }
     let ensemble = checks::new_servers(&survey)?;
     if let Some(fence) = before.as_ref().filter(|fence| fence.ensemble != ensemble) {
-        let told: Vec<&str> = fence.told.iter().map(String::as_str).collect();
+        let told: Vec<&str> = fence.recipients.iter().map(String::as_str).collect();
         let (id, told) = (server.id(), told.join(" "));
         anyhow::bail!("server {id} is already fenced for another ensemble, at {told}: undo that fence first");
     }
@@ -93,14 +93,14 @@ pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
     let mut fence = match before {
         Some(fence) if !fence.is_undoing => fence,
         Some(mut fence) => match undo::revoke(&server, &mut fence, &mut survey, false)? {
-            true => Fence { told: fence.told, ..Fence::new(random(), ensemble) },
+            true => Fence { recipients: fence.recipients, ..Fence::new(random(), ensemble) },
             false => fence,
         },
         None => Fence { after: survey.decided().map(ensemble_id), ..Fence::new(random(), ensemble) },
     };
-    fence.told.extend(arguments.to.iter().cloned());
+    fence.recipients.extend(arguments.to.iter().cloned());
     survey.record_disks(&mut fence);
-    server.make(&fence)?;
+    server.write_fence(&fence)?;
     checks::wait_until_stopped(&server, &mut survey).context("ZooKeeper was started again")?;
     if server.last_written()? != written {
         log = checks::log_end(&server, &survey)?;
@@ -200,7 +200,7 @@ impl Cutover<'_> {
         let mut fence = self.fence.clone();
         self.survey.record_disks(&mut fence);
         if fence != self.fence {
-            self.server.make(&fence)?;
+            self.server.write_fence(&fence)?;
         }
         let disks = fence.disks.clone().unwrap_or_default();
         self.fence = fence;

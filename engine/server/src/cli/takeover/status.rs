@@ -184,11 +184,11 @@ fn before_the_cutover(survey: &Survey) -> String {
 mod tests {
     use super::*;
     use crate::cli::admin_client::Address;
-    use ringkeeper_daemon::takeover::record::{Progress, Record, Standing, ensemble_id};
+    use ringkeeper_daemon::takeover::record::{DecisionState, Progress, Record, ensemble_id};
 
     fn copying(server: u8) -> Value {
         let decision =
-            Standing { server, voters: [1, 2, 3].into(), progress: Progress::default(), record: Record::new() };
+            DecisionState { server, voters: [1, 2, 3].into(), progress: Progress::default(), record: Record::new() };
         json!({
             "state": "copying", "leader": "zk3:2888:3888", "last_zxid": "0x700000005", "proposed_zxid": "0x700000005",
             "digests_agree": 7, "voters": [1, 2, 3], "missing": [], "fenced": [], "following_seconds": 60,

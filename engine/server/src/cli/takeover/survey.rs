@@ -6,7 +6,7 @@ use crate::cli::offline::is_io_error;
 use ringkeeper_core::takeover::{Ballot, Blocked, Fences, Goal, Proposal, Reply, Round};
 use ringkeeper_core::text::ErrorPhrase;
 use ringkeeper_daemon::takeover::fence::Fence;
-use ringkeeper_daemon::takeover::record::{Standing, Vote, is_successor};
+use ringkeeper_daemon::takeover::record::{DecisionState, Vote, is_successor};
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::sync::mpsc::channel;
@@ -25,7 +25,7 @@ pub(super) struct NewServer {
     pub(super) address: Address,
     pub(super) facts: Value,
     /// `None` unless it is or was a copy, and runs this release.
-    pub(super) standing: Option<Standing>,
+    pub(super) standing: Option<DecisionState>,
 }
 
 impl NewServer {
@@ -142,12 +142,12 @@ impl Survey {
         post_all(requests.collect(), Some(GRACE).filter(|_| !self.waits_for_all))
     }
 
-    pub(super) fn standings(&self) -> impl Iterator<Item = &Standing> {
+    pub(super) fn standings(&self) -> impl Iterator<Item = &DecisionState> {
         self.servers.iter().filter_map(|server| server.standing.as_ref())
     }
 
     pub(super) fn replies(&self) -> Vec<Reply> {
-        self.standings().filter_map(Standing::reply).collect()
+        self.standings().filter_map(DecisionState::reply).collect()
     }
 
     /// Returns the number of voters of the new ensemble, as far as it is known.
@@ -199,7 +199,7 @@ impl Survey {
         self.vote(&Vote::Learn(fences.clone()), |standing| standing.record.votes.decided.is_none()).map(drop)
     }
 
-    fn vote(&self, vote: &Vote, is_asked: impl Fn(&Standing) -> bool) -> anyhow::Result<Vec<Reply>> {
+    fn vote(&self, vote: &Vote, is_asked: impl Fn(&DecisionState) -> bool) -> anyhow::Result<Vec<Reply>> {
         let body = serde_json::to_vec(vote)?;
         let answers = self.post(|server| {
             let standing = server.standing.as_ref().filter(|standing| is_asked(standing))?;

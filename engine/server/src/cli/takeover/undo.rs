@@ -22,8 +22,8 @@ pub(super) fn run(
         println!("undone     server {} is not fenced", server.id());
         return Ok(ExitCode::SUCCESS);
     };
-    fence.told.extend(to.iter().cloned());
-    let mut survey = Survey::take(credentials.addresses(&fence.told)?)?;
+    fence.recipients.extend(to.iter().cloned());
+    let mut survey = Survey::take(credentials.addresses(&fence.recipients)?)?;
     if force {
         survey.wait_for_all()?;
     }
@@ -49,7 +49,7 @@ pub(super) fn revoke(server: &OldServer, fence: &mut Fence, survey: &mut Survey,
         survey.record_disks(fence);
         let only = force.then(|| survey.replies().iter().map(|reply| reply.server).collect());
         let goal = Goal::Undo { fence: fence.id(), disks: fence.disks.clone().unwrap_or_default(), only };
-        match survey.decide(goal, || server.make(&Fence { is_undoing: true, ..fence.clone() }))? {
+        match survey.decide(goal, || server.write_fence(&Fence { is_undoing: true, ..fence.clone() }))? {
             Ok(_) => return Ok(true),
             Err(Blocked::Committed) => return Ok(false),
             Err(_) => pause(),
