@@ -1,4 +1,4 @@
-//! Builds the rules that say which peers are servers from the configuration.
+//! Builds the admission rules for peer links from the configuration.
 
 use ringkeeper_config::{Config, keys, server_names};
 use ringkeeper_net::links::AdmissionRules;

@@ -44,7 +44,7 @@ pub enum ServerFailed {
         key: &'static str,
         source: io::Error,
     },
-    /// Another part of the start failed.
+    /// Another step of the startup failed.
     #[error("cannot start: {what}: {source}")]
     Start { what: &'static str, source: io::Error },
     /// The stored state cannot be loaded.
@@ -53,7 +53,7 @@ pub enum ServerFailed {
     /// The stored state is damaged.
     #[error("{error}; {advice}")]
     Damaged { error: OpenError, advice: &'static str },
-    /// The server would leave its ensemble without having been told to.
+    /// The server would leave its ensemble without `--leave`.
     #[error(
         "the data belongs to an ensemble of several servers, but the configuration names no other voter: restore its server.N entries. \
          To continue without the others, and never rejoin them with this data, start once with --leave {ensemble:016x}"
@@ -121,7 +121,7 @@ fn storage_failed(error: &OpenError) -> String {
 pub struct UringUnavailable {
     /// Reason why there is no io_uring.
     pub(crate) cause: Unavailable,
-    /// Setting that asks for it, with its place and value.
+    /// Setting that asks for it, with its source and value.
     pub(crate) setting: String,
     /// True for the setting `runtime`, false for the log's driver.
     pub(crate) is_runtime: bool,

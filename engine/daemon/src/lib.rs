@@ -3,7 +3,7 @@
 //! | layer | modules |
 //! |---|---|
 //! | startup | `start` connects everything below |
-//! | features | `admin` (with the console), `reports`, `takeover`, `monitoring`, `own_session` |
+//! | features | `admin` (with the console), `reports`, `takeover`, `monitoring`, `internal_session` |
 //! | event loop | `executor`, which calls the features only through the traits in `executor/hooks.rs` |
 //! | services | `audit`, `directory`, `logging`, `membership_files`, `reload`, `sasl`, `storage`, `tls` |
 //!
@@ -34,11 +34,11 @@ mod available;
 pub mod directory;
 pub mod error;
 pub mod executor;
+mod internal_session;
 mod lock_file;
 pub mod logging;
 mod membership_files;
 mod monitoring;
-mod own_session;
 mod read_policy;
 mod reload;
 mod reports;

@@ -1,5 +1,5 @@
-//! The thread that tells a backup of the data directory whether the server is current. It has a thread of its own
-//! because a write to a stalled disk blocks.
+//! Writes heartbeats to the lock file, from which a backup of the data directory learns whether the server is current.
+//! A dedicated thread does this, because a write to a stalled disk blocks.
 
 use crate::executor::{AdminCommand, Executors, ServerContext};
 use parking_lot::Mutex;
@@ -16,7 +16,7 @@ const SHORT_INTERVAL: Duration = Duration::from_millis(200);
 /// Until the first heartbeat, a backup cannot recognize a crash.
 const START_POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// Longest wait for the executors.
-const TIMEOUT: Duration = Duration::from_secs(5);
+const QUERY_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(crate) struct LockFile {
     data_dir: PathBuf,
@@ -52,12 +52,14 @@ pub(crate) fn start(status: Arc<ServerContext>, executors: Executors, defers_fsy
         loop {
             let at = SystemTime::now();
             let is_requested = is_snapshot_requested(&file);
-            let is_new_request = !std::mem::replace(&mut was_requested, is_requested) && is_requested;
+            let is_new_request = is_requested && !was_requested;
+            was_requested = is_requested;
             if is_new_request {
                 warn!("a backup has found corruption in the transaction log: taking a snapshot; check the disk");
             }
-            let server =
-                executors.query(Needs::default(), is_new_request.then_some(AdminCommand::TakeSnapshot)).wait(TIMEOUT);
+            let server = executors
+                .query(Needs::default(), is_new_request.then_some(AdminCommand::TakeSnapshot))
+                .wait(QUERY_TIMEOUT);
             // After a pause, the server takes a moment to learn what it has missed.
             let was_paused = std::mem::replace(&mut previous, Instant::now()).elapsed() > 2 * INTERVAL;
             let serving = server.as_ref().is_some_and(|server| server.serving);

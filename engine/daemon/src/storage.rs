@@ -1,6 +1,6 @@
 //! Storage settings, and recovery of the stored state.
 
-use crate::directory::{Owner, Places};
+use crate::directory::{Owner, StorageDirs};
 use ringkeeper_config::key_type::parse_purge_interval;
 use ringkeeper_config::{Config, keys};
 use ringkeeper_host::clock::Clock;
@@ -16,13 +16,13 @@ use std::time::Instant;
 /// Directories, log and snapshot settings of a server.
 #[derive(Clone, Debug)]
 pub(crate) struct StorageSettings {
-    places: Places,
+    storage_dirs: StorageDirs,
     driver: DriverKind,
     log: LogConfig,
     snapshot: SnapshotConfig,
     /// Identity to record in the directories; `None` for a standalone server.
     owner: Option<Owner>,
-    /// The data of this server founds its ensemble.
+    /// The ensemble is bootstrapped from this server's data.
     bootstrap: bool,
 }
 
@@ -31,7 +31,7 @@ impl StorageSettings {
     pub(crate) fn of(config: &Config) -> StorageSettings {
         let (log, snapshots) = (&config.log, &config.snapshots);
         StorageSettings {
-            places: Places::of(config),
+            storage_dirs: StorageDirs::of(config),
             driver: log.driver,
             log: LogConfig {
                 durability: log.durability,
@@ -63,9 +63,9 @@ impl StorageSettings {
     }
 
     /// Records the owner in the directories, once this process has locked them.
-    fn own(&self) -> Result<(), OpenError> {
+    fn record_owner(&self) -> Result<(), OpenError> {
         let Some(owner) = &self.owner else { return Ok(()) };
-        for dir in [&self.places.data, &self.places.log] {
+        for dir in [&self.storage_dirs.data, &self.storage_dirs.log] {
             let what = || format!("writing the owner file in {}", dir.display());
             owner.record(dir).map_err(|source| OpenError::Io { what: what(), source })?;
         }
@@ -74,7 +74,7 @@ impl StorageSettings {
 
     /// Returns advice for an operator whose data is damaged.
     pub(crate) fn advice(&self) -> &'static str {
-        match self.places.on_corruption {
+        match self.storage_dirs.on_corruption {
             OnCorruption::Alone => {
                 "this server is standalone, so no other server has the lost data: keep its directories, and restore \
                  a backup into new ones; `ringkeeper restore DATA_DIR NEW_DIR` recovers their last intact state. If \
@@ -97,17 +97,19 @@ impl StorageSettings {
 /// Loads the newest snapshot and the log after it, and prepares the log for new writes. Blocks the executor: the server
 /// accepts no clients before this is done.
 pub(crate) async fn recover(settings: StorageSettings, clock: Clock) -> Result<(Recovered, Log), OpenError> {
-    let began = Instant::now();
-    let places = &settings.places;
-    let data = FsDisk::open(&places.data)?;
-    let log_disk = if places.together() { Arc::clone(&data) } else { FsDisk::open(&places.log)? };
+    let started = Instant::now();
+    let storage_dirs = &settings.storage_dirs;
+    let data = FsDisk::open(&storage_dirs.data)?;
+    let log_disk =
+        if storage_dirs.is_single_directory() { Arc::clone(&data) } else { FsDisk::open(&storage_dirs.log)? };
     let dirs = Dirs { log: Arc::clone(&log_disk) as _, data };
-    places.take(&dirs)?;
-    settings.own()?;
-    let recover = if places.on_corruption == OnCorruption::Alone { recover_or_discard } else { recover_for_ensemble };
-    let (recovery, state) = recover(&dirs, &settings.log, &settings.snapshot, places.on_corruption)?;
+    storage_dirs.claim(&dirs)?;
+    settings.record_owner()?;
+    let recover =
+        if storage_dirs.on_corruption == OnCorruption::Alone { recover_or_discard } else { recover_for_ensemble };
+    let (recovery, state) = recover(&dirs, &settings.log, &settings.snapshot, storage_dirs.on_corruption)?;
     let log = Log::go_live(recovery, &log_disk, settings.driver, clock.now()).await?;
-    report(&state, began);
+    log_summary(&state, started);
     if settings.bootstrap && state.epochs.shared {
         warn!(
             "ensemble.bootstrap has no effect while any other server has data: this server already belongs to its \
@@ -117,7 +119,7 @@ pub(crate) async fn recover(settings: StorageSettings, clock: Clock) -> Result<(
     Ok((state, log))
 }
 
-fn report(state: &Recovered, began: Instant) {
+fn log_summary(state: &Recovered, started: Instant) {
     let summary = &state.summary;
     for damaged in &summary.damaged_snapshots {
         error!("snapshot not usable: {damaged}");
@@ -131,7 +133,7 @@ fn report(state: &Recovered, began: Instant) {
         );
     }
     let snapshot = summary.snapshot.map_or("none".to_owned(), |zxid| zxid.to_string());
-    let (ms, nodes) = (began.elapsed().as_millis() as u64, state.tree.node_count());
+    let (ms, nodes) = (started.elapsed().as_millis() as u64, state.tree.node_count());
     let (replayed, committed) = (summary.frames, summary.committed);
     info!(snapshot, replayed, %committed, last_zxid = %summary.last, nodes, ms, "state recovered");
 }

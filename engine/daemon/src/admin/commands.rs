@@ -1,9 +1,9 @@
 //! The admin commands. Names, fields and errors are ZooKeeper's (`Commands.java`).
 
-use super::answer::{CommandInput, Fields, response};
-use super::context::{Call, Refusal};
+use super::command_io::{CommandInput, Fields, response};
+use super::context::{Call, Rejection};
 use super::http::{Method, Pool, Response, Status, Upload};
-use super::{json, restore, snapshot, takeover};
+use super::{json, restore, snapshot, takeover, transactions};
 use crate::executor::{AdminCommand, Lane};
 use crate::logging;
 use crate::monitoring::visibility::Viewer;
@@ -12,11 +12,12 @@ use ringkeeper_status::{Needs, Reset};
 use serde_json::{Value, json};
 
 struct Command {
-    /// All names of the command; answers show the first one.
+    /// All names of the command; responses show the first one.
     names: &'static [&'static str],
     /// The command also works while the server does not serve clients.
-    always: bool,
+    always_available: bool,
     needs: Needs,
+    /// The executors run this before they report their status.
     before: Option<AdminCommand>,
     fields: fn(&CommandInput<'_>) -> Fields,
 }
@@ -38,12 +39,12 @@ const PATHS: Needs = Needs { paths: true, ..METRICS };
 const DIRECTORIES: Needs = Needs { directories: true, ..NOTHING };
 
 const fn command(names: &'static [&'static str], needs: Needs, fields: fn(&CommandInput<'_>) -> Fields) -> Command {
-    Command { names, always: false, needs, before: None, fields }
+    Command { names, always_available: false, needs, before: None, fields }
 }
 
 impl Command {
-    const fn always(mut self) -> Command {
-        self.always = true;
+    const fn always_available(mut self) -> Command {
+        self.always_available = true;
         self
     }
 
@@ -68,31 +69,31 @@ static COMMANDS: &[Command] = &[
     command(&["hash"], NOTHING, json::hash),
     command(&["dirs"], DIRECTORIES, json::dirs),
     command(&["dump"], Needs { sessions: true, ..NOTHING }, json::dump),
-    command(&["environment", "env", "envi"], NOTHING, json::environment).always(),
-    command(&["get_trace_mask", "gtmk"], NOTHING, json::trace_mask).always(),
+    command(&["environment", "env", "envi"], NOTHING, json::environment).always_available(),
+    command(&["get_trace_mask", "gtmk"], NOTHING, json::trace_mask).always_available(),
     command(&["hot_paths"], PATHS, json::hot_paths),
     command(&["initial_configuration", "icfg"], NOTHING, json::initial_configuration),
     command(&["is_read_only", "isro"], NOTHING, json::is_read_only),
     command(&["last_snapshot", "lsnp"], NOTHING, json::last_snapshot),
     command(&["leader", "lead"], NOTHING, json::leader),
-    command(&["monitor", "mntr"], METRICS, json::monitor).always(),
+    command(&["monitor", "mntr"], METRICS, json::monitor).always_available(),
     command(&["observer_connection_stat_reset", "orst"], NOTHING, json::nothing),
     command(&["observers", "obsr"], NOTHING, json::observers),
     command(&["ruok"], NOTHING, json::nothing),
     command(&["server_stats", "srvr"], Needs { directories: true, metrics: true, ..NOTHING }, json::server_stats),
-    command(&["set_trace_mask", "stmk"], NOTHING, json::set_trace_mask).always(),
+    command(&["set_trace_mask", "stmk"], NOTHING, json::set_trace_mask).always_available(),
     command(&["slow_requests"], PATHS, json::slow_requests),
     command(&["stats", "stat"], Needs { directories: true, metrics: true, connections: true, ..NOTHING }, json::stats),
     command(&["stat_reset", "srst"], NOTHING, json::nothing).after(AdminCommand::Reset(Reset::Server)),
-    command(&["system_properties", "sysp"], NOTHING, json::system_properties).always(),
+    command(&["system_properties", "sysp"], NOTHING, json::system_properties).always_available(),
     command(&["voting_view"], NOTHING, json::voting_view),
     command(&["watches", "wchc"], WATCHES, json::watches),
     command(&["watches_by_path", "wchp"], WATCHES, json::watches_by_path),
     command(&["watch_summary", "wchs"], Needs { watch_counts: true, ..NOTHING }, json::watch_summary),
-    command(&["zabstate"], NOTHING, json::zab_state).always(),
+    command(&["zabstate"], NOTHING, json::zab_state).always_available(),
 ];
 
-/// Returns the names that answers show, in alphabetical order.
+/// Returns the primary name of each command, in alphabetical order.
 fn names() -> Vec<&'static str> {
     let mut names: Vec<&str> = COMMANDS
         .iter()
@@ -104,7 +105,7 @@ fn names() -> Vec<&'static str> {
 }
 
 /// Returns the page with links to all commands, which begin with `base`.
-pub(super) fn list(base: &str) -> Response {
+pub(super) fn index_page(base: &str) -> Response {
     Response::html(names().into_iter().map(|name| format!("<a href=\"{base}/{name}\">{name}</a>\n<br/>\n")).collect())
 }
 
@@ -122,20 +123,20 @@ pub(super) fn pool(name: &str) -> Pool {
     }
 }
 
-pub(super) fn answer(name: &str, call: Call<'_>, upload: &mut Upload<'_>) -> Response {
-    let (shown, answered) = match name {
-        _ if SNAPSHOT.contains(&name) => (SNAPSHOT[0], snapshot::answer(SNAPSHOT[0], call, upload)),
-        _ if RESTORE.contains(&name) => (RESTORE[0], restore::answer(RESTORE[0], call, upload)),
-        TAKEOVER => (name, takeover::answer(name, call, upload)),
+pub(super) fn handle(name: &str, call: Call<'_>, upload: &mut Upload<'_>) -> Response {
+    let (primary_name, result) = match name {
+        _ if SNAPSHOT.contains(&name) => (SNAPSHOT[0], snapshot::handle(SNAPSHOT[0], call, upload)),
+        _ if RESTORE.contains(&name) => (RESTORE[0], restore::handle(RESTORE[0], call, upload)),
+        TAKEOVER => (name, takeover::handle(name, call, upload)),
         _ if call.request.method == Method::POST => return Response::method_not_allowed("GET, HEAD"),
-        TRANSACTIONS => (name, snapshot::transactions(call, upload)),
+        TRANSACTIONS => (name, transactions::handle(call, upload)),
         LOG => (name, log(call)),
-        _ => return answer_from_table(name, call),
+        _ => return handle_table_command(name, call),
     };
-    answered.unwrap_or_else(|refusal| refusal.response(shown, call.caller))
+    result.unwrap_or_else(|rejection| rejection.response(primary_name, call.caller))
 }
 
-fn answer_from_table(name: &str, call: Call<'_>) -> Response {
+fn handle_table_command(name: &str, call: Call<'_>) -> Response {
     let Some(command) = COMMANDS.iter().find(|command| command.names.contains(&name)) else {
         return response(name, Status::OK, Some(format!("{}: {name}", ErrorPhrase::UnknownCommand)), Value::Null);
     };
@@ -144,37 +145,39 @@ fn answer_from_table(name: &str, call: Call<'_>) -> Response {
         return response(command.names[0], Status::FORBIDDEN, Some(error), Value::Null);
     }
     let lane = Lane::of(command.needs, command.before).filter(|lane| lane.is_listing());
-    match lane.map(|lane| call.context.enter(lane)).transpose() {
-        Ok(permit) => run(command, name, call).holding(permit),
-        Err(why) => response(command.names[0], Status::SERVICE_UNAVAILABLE, Some(why.to_string()), Value::Null),
+    match lane.map(|lane| call.context.acquire_lane(lane)).transpose() {
+        Ok(permit) => run(command, name, call).with_permit(permit),
+        Err(reason) => response(command.names[0], Status::SERVICE_UNAVAILABLE, Some(reason.to_string()), Value::Null),
     }
 }
 
 /// Runs a command of the table, which was requested by this name.
 fn run(command: &Command, name: &str, call: Call<'_>) -> Response {
-    let shown = command.names[0];
+    let primary_name = command.names[0];
     let Needs { watches, sessions, metrics, paths, .. } = command.needs;
     let viewer = if watches || sessions || metrics || paths { call.viewer() } else { Ok(Viewer::Nothing) };
     let server = match viewer.and_then(|viewer| call.context.query_for(&viewer, command.needs, command.before)) {
         Ok(server) => server,
-        Err(why) => return response(shown, Status::SERVICE_UNAVAILABLE, Some(why.to_string()), Value::Null),
+        Err(reason) => {
+            return response(primary_name, Status::SERVICE_UNAVAILABLE, Some(reason.to_string()), Value::Null);
+        }
     };
-    if !server.serves_reads && !command.always {
+    if !server.serves_reads && !command.always_available {
         let error = format!("This ZooKeeper instance is {NOT_SERVING}");
         let reason = Some(&server.consensus.why_no_leader).filter(|why_no_leader| !why_no_leader.is_empty());
         return response(name, Status::OK, Some(error), reason.map_or(Value::Null, |reason| json!({"reason": reason})));
     }
     match (command.fields)(&CommandInput { server: &server, status: &call.context.status, request: call.request }) {
-        Ok(fields) => response(shown, Status::OK, None, fields),
-        Err(error) => response(shown, Status::OK, Some(error), Value::Null),
+        Ok(fields) => response(primary_name, Status::OK, None, fields),
+        Err(error) => response(primary_name, Status::OK, Some(error), Value::Null),
     }
 }
 
 /// Returns the newest lines of the server's log. They may contain any path, so the caller needs access to all data.
-fn log(call: Call<'_>) -> Result<Response, Refusal> {
+fn log(call: Call<'_>) -> Result<Response, Rejection> {
     // A server that is starting or stuck cannot give the ACL of the root. The super user still gets the log, which is
     // needed most then.
-    call.check(&call.context.query_root_acl().unwrap_or_default())?;
+    call.authorize(&call.context.query_root_acl().unwrap_or_default())?;
     Ok(response(LOG, Status::OK, None, json!({"lines": logging::recent()})))
 }
 

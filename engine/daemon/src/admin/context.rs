@@ -1,27 +1,28 @@
-//! Asks the executors for facts, and decides which callers may read or replace all data.
+//! What all admin handlers work with: the shared [`AdminContext`], the [`Call`] that they handle, and the [`Rejection`]
+//! that they return on failure.
 
-use super::answer;
+use super::authorization::{Caller, Denied, check_full_access};
+use super::command_io;
 use super::console::Console;
 use super::http::{Request, Response, Status};
+use super::rate_limit::RateLimit;
 use crate::executor::{AdminCommand, Executors, Lane, ServerContext};
-use crate::monitoring::visibility::{Viewer, is_granted};
+use crate::monitoring::visibility::{Viewer, has_full_access};
 use crate::reports::Reports;
 use crate::takeover::Takeover;
 use parking_lot::{Mutex, MutexGuard};
 use ringkeeper_config::secret::Secret;
 use ringkeeper_config::{Admin, Config};
-use ringkeeper_core::acl::{AclRef, DigestAlgorithm, Id, host_address};
+use ringkeeper_core::acl::{DigestAlgorithm, Id, host_address};
 use ringkeeper_status::{Needs, ServerStatus};
 use serde_json::Value;
-use std::collections::VecDeque;
-use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use thiserror::Error;
 use tokio::sync::OwnedSemaphorePermit;
 
 /// Executors that take longer to answer are reported as stuck.
-const TIMEOUT: Duration = Duration::from_secs(5);
+const QUERY_TIMEOUT: Duration = Duration::from_secs(5);
 /// Longest wait for earlier listings of the same kind.
 const LANE_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -29,8 +30,8 @@ const LANE_TIMEOUT: Duration = Duration::from_secs(30);
 pub(crate) enum StatusError {
     #[error("the server is starting: loading data from disk{}", .0.map(|progress| format!(" ({progress})")).unwrap_or_default())]
     Starting(Option<ringkeeper_core::progress::Progress>),
-    #[error("an executor has not responded for {} s", TIMEOUT.as_secs())]
-    Silent,
+    #[error("an executor has not responded for {} s", QUERY_TIMEOUT.as_secs())]
+    Unresponsive,
     #[error("earlier listings of this kind have not finished within {} s: try again", LANE_TIMEOUT.as_secs())]
     Busy,
     #[error("{}", ringkeeper_status::four_letter::TOO_LARGE)]
@@ -47,8 +48,8 @@ pub(crate) struct AdminContext {
     super_digest: Option<Secret>,
     /// `None` if the scheme `digest` is disabled.
     pub(super) digest: Option<DigestAlgorithm>,
-    pub(crate) snapshots: Rate,
-    pub(crate) restores: Rate,
+    pub(crate) snapshots: RateLimit,
+    pub(crate) restores: RateLimit,
     /// Held during a restore: one runs at a time.
     pub(crate) restoring: Mutex<()>,
     /// Held while the log is read for a caller: one read at a time.
@@ -72,15 +73,16 @@ impl AdminContext {
             settings: config.admin.clone(),
             super_digest: config.access.super_digest.clone(),
             digest: config.access.digest,
-            snapshots: Rate::new(config.admin.interval),
-            restores: Rate::new(config.admin.interval).twice(),
+            snapshots: RateLimit::new(config.admin.interval),
+            restores: RateLimit::new(config.admin.interval).with_one_retry(),
             restoring: Mutex::new(()),
             sending: Mutex::new(()),
             console: Console::default(),
         }
     }
 
-    /// Collects facts from all executors, after they have run the command. They contain only paths that anyone may see.
+    /// Collects the status from all executors, after they have run the command. It contains only paths that anyone may
+    /// see.
     pub(crate) fn query(&self, needs: Needs, before: Option<AdminCommand>) -> Result<ServerStatus, StatusError> {
         self.query_for(&Viewer::anonymous(&self.status), needs, before)
     }
@@ -100,12 +102,15 @@ impl AdminContext {
         if !self.status.progress.is_started() {
             return Err(StatusError::Starting(self.status.progress.loading()));
         }
-        let facts = self.status.collect(viewer, &self.executors, needs, before, TIMEOUT).ok_or(StatusError::Silent)?;
-        if facts.listings.is_too_large { Err(StatusError::TooLarge) } else { Ok(facts) }
+        let status = self
+            .status
+            .collect(viewer, &self.executors, needs, before, QUERY_TIMEOUT)
+            .ok_or(StatusError::Unresponsive)?;
+        if status.listings.is_too_large { Err(StatusError::TooLarge) } else { Ok(status) }
     }
 
     /// Waits until earlier listings of the same kind have finished.
-    pub(super) fn enter(&self, lane: Lane) -> Result<OwnedSemaphorePermit, StatusError> {
+    pub(super) fn acquire_lane(&self, lane: Lane) -> Result<OwnedSemaphorePermit, StatusError> {
         self.executors.enter_within(lane, LANE_TIMEOUT).ok_or(StatusError::Busy)
     }
 
@@ -114,11 +119,12 @@ impl AdminContext {
         Some(self.digest?.identities(credential.as_bytes(), self.super_digest.as_ref().map(Secret::expose)))
     }
 
-    /// Refuses a request that comes too soon. `most` names the permitted number of operations.
-    pub(super) fn too_often(&self, most: &str) -> Refusal {
+    /// Returns the rejection for an exceeded rate limit. `allowed` names the limit, such as "one snapshot".
+    pub(super) fn rate_limit_exceeded(&self, allowed: &str) -> Rejection {
         let seconds = self.settings.interval.as_secs_f64();
-        let why = format!("rate limit exceeded: at most {most} every {seconds} s (admin.rateLimiterIntervalInMS)");
-        Refusal::new(Status::TOO_MANY_REQUESTS, why)
+        let reason =
+            format!("rate limit exceeded: at most {allowed} every {seconds} s (admin.rateLimiterIntervalInMS)");
+        Rejection::new(Status::TOO_MANY_REQUESTS, reason)
     }
 }
 
@@ -131,28 +137,38 @@ pub(super) struct Call<'a> {
 }
 
 impl Call<'_> {
-    /// Checks that the server is serving clients and that the caller may access all data. `idle` is the error for a
-    /// server that is not serving.
-    pub(super) fn admit(self, idle: &str) -> Result<(), Refusal> {
+    /// Checks that the server is serving clients and that the caller may access all data. `not_serving` is the error
+    /// for a server that is not serving.
+    pub(super) fn admit(self, not_serving: &str) -> Result<(), Rejection> {
         let server = self.context.query_root_acl()?;
         if !server.serving {
-            return Err(Refusal::new(Status::SERVICE_UNAVAILABLE, idle));
+            return Err(Rejection::new(Status::SERVICE_UNAVAILABLE, not_serving));
         }
-        Ok(self.check(&server)?)
+        Ok(self.authorize(&server)?)
     }
 
-    pub(super) fn check(self, server: &ServerStatus) -> Result<(), Denied> {
+    pub(super) fn authorize(self, server: &ServerStatus) -> Result<(), Denied> {
         if let Some(who) = self.sasl_identities() {
-            return if is_granted(&server.tree.root_acl, &who) { Ok(()) } else { Err(Denied::NotGranted) };
+            return if has_full_access(&server.tree.root_acl, &who) { Ok(()) } else { Err(Denied::NotGranted) };
         }
-        let (super_digest, digest) = (self.context.super_digest.as_ref().map(Secret::expose), self.context.digest);
-        check(self.request.authorization.as_deref(), self.caller, &server.tree.root_acl, super_digest, digest)
+        let super_digest = self.context.super_digest.as_ref().map(Secret::expose);
+        let digest = self.context.digest;
+        check_full_access(
+            self.request.authorization.as_deref(),
+            self.caller,
+            &server.tree.root_acl,
+            super_digest,
+            digest,
+        )
     }
 
     /// Returns the identities that `Authorization: sasl user:password` proves; `None` without such a header.
     fn sasl_identities(self) -> Option<Vec<Id>> {
         let (scheme, credential) = self.request.authorization.as_deref()?.split_once(' ')?;
-        let (user, password) = credential.trim().split_once(':').filter(|_| scheme.eq_ignore_ascii_case("sasl"))?;
+        if !scheme.eq_ignore_ascii_case("sasl") {
+            return None;
+        }
+        let (user, password) = credential.trim().split_once(':')?;
         Some(self.context.status.live.current().sasl.as_ref()?.log_in(user, password).unwrap_or_default())
     }
 
@@ -177,198 +193,44 @@ impl Call<'_> {
 
 /// Error response to the console or to a command that reads or replaces all data, with a message for the user.
 #[derive(Debug)]
-pub(super) struct Refusal {
+pub(super) struct Rejection {
     pub(super) status: Status,
-    pub(super) why: String,
+    pub(super) reason: String,
     pub(super) header: Option<(&'static str, String)>,
 }
 
-impl Refusal {
-    pub(super) fn new(status: Status, why: impl ToString) -> Refusal {
-        Refusal { status, why: why.to_string(), header: None }
+impl Rejection {
+    pub(super) fn new(status: Status, reason: impl ToString) -> Rejection {
+        Rejection { status, reason: reason.to_string(), header: None }
     }
 
-    /// Logs the refusal and returns it as the answer to this command.
+    /// Logs the rejection, and converts it to the response of the command `name`.
     pub(super) fn response(self, name: &str, caller: &Caller) -> Response {
-        warn!(peer = %caller.addr, error = self.why, "admin command {name} failed");
+        warn!(peer = %caller.addr, error = self.reason, "admin command {name} failed");
         let headers = self.header.into_iter().collect();
-        Response { headers, ..answer::response(name, self.status, Some(self.why), Value::Null) }
+        Response { headers, ..command_io::response(name, self.status, Some(self.reason), Value::Null) }
     }
 }
 
-impl From<StatusError> for Refusal {
-    fn from(why: StatusError) -> Refusal {
-        Refusal::new(Status::SERVICE_UNAVAILABLE, why)
+impl From<StatusError> for Rejection {
+    fn from(reason: StatusError) -> Rejection {
+        Rejection::new(Status::SERVICE_UNAVAILABLE, reason)
     }
 }
 
-impl From<Denied> for Refusal {
-    fn from(denied: Denied) -> Refusal {
+impl From<Denied> for Rejection {
+    fn from(denied: Denied) -> Rejection {
         match denied {
-            Denied::Unknown => {
+            Denied::Unauthenticated => {
                 let header = Some(("WWW-Authenticate", "digest".to_owned()));
-                Refusal { header, ..Refusal::new(Status::UNAUTHORIZED, denied) }
+                Rejection { header, ..Rejection::new(Status::UNAUTHORIZED, denied) }
             }
-            Denied::NotGranted => Refusal::new(Status::FORBIDDEN, denied),
+            Denied::NotGranted => Rejection::new(Status::FORBIDDEN, denied),
         }
     }
 }
 
-/// Takes the lock; refuses the request with the text `busy` if another request holds it.
-pub(super) fn alone<'a>(door: &'a Mutex<()>, busy: &str) -> Result<MutexGuard<'a, ()>, Refusal> {
-    door.try_lock().ok_or_else(|| Refusal::new(Status::CONFLICT, busy))
-}
-
-// Access to all data: the header `Authorization: <scheme> <credential>` is checked against the ACL of the root.
-//
-// ZooKeeper accepts every caller if that list grants all permissions to everyone, as on a new server. Then any client that
-// reaches the port gets all data. Here the list must name the caller, unless it is the super user.
-
-#[derive(Debug, Clone)]
-pub(super) struct Caller {
-    pub(super) addr: SocketAddr,
-    /// Identities from the caller's certificate; empty without one.
-    pub(super) identities: Vec<Id>,
-    /// The connection uses TLS.
-    pub(super) secure: bool,
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
-pub(super) enum Denied {
-    #[error(
-        "authentication required: set the Authorization header to `digest <user>:<password>`, `sasl \
-         <user>:<password>`, `ip`, or `x509` (with a client certificate)"
-    )]
-    Unknown,
-    #[error(
-        "permission denied: the caller must be the super user, or the ACL of / must grant it all permissions (cdrwa) \
-         explicitly, not through world:anyone"
-    )]
-    NotGranted,
-}
-
-/// Checks that the caller may access all data.
-fn check(
-    authorization: Option<&str>,
-    caller: &Caller,
-    root: &AclRef,
-    super_digest: Option<&str>,
-    digest: Option<DigestAlgorithm>,
-) -> Result<(), Denied> {
-    let authorization = authorization.ok_or(Denied::Unknown)?;
-    let (scheme, credential) = authorization.split_once(' ').unwrap_or((authorization, ""));
-    let credential = credential.trim();
-    let who = match &*scheme.to_ascii_lowercase() {
-        "digest" if !credential.is_empty() => {
-            digest.ok_or(Denied::Unknown)?.identities(credential.as_bytes(), super_digest)
-        }
-        "ip" => vec![Id::new("ip", &caller.addr.ip().to_canonical().to_string())],
-        "x509" if !caller.identities.is_empty() => caller.identities.clone(),
-        _ => return Err(Denied::Unknown),
-    };
-    if is_granted(root, &who) { Ok(()) } else { Err(Denied::NotGranted) }
-}
-
-// Rate limit of expensive operations.
-
-/// Allows `most` operations within each interval.
-pub(crate) struct Rate {
-    interval: Duration,
-    most: usize,
-    /// Times of the last operations, oldest first.
-    last: Mutex<VecDeque<Instant>>,
-}
-
-impl Rate {
-    pub(super) fn new(interval: Duration) -> Rate {
-        Rate { interval, most: 1, last: Mutex::default() }
-    }
-
-    /// Allows a second operation within the interval, so that a mistake can be corrected at once.
-    pub(super) fn twice(self) -> Rate {
-        Rate { most: 2, ..self }
-    }
-
-    /// Counts an operation and returns true, or returns false if the limit is reached.
-    pub(super) fn take(&self, now: Instant) -> bool {
-        let mut last = self.last.lock();
-        last.retain(|at| now.duration_since(*at) < self.interval);
-        let free = last.len() < self.most;
-        if free {
-            last.push_back(now);
-        }
-        free
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use ringkeeper_core::acl::Acl;
-    use ringkeeper_core::acl::DigestAlgorithm;
-
-    const SHA1: Option<DigestAlgorithm> = Some(DigestAlgorithm::Sha1);
-
-    /// Returns a caller on this machine.
-    fn caller(identities: Vec<Id>) -> Caller {
-        Caller { addr: ([127, 0, 0, 1], 7).into(), identities, secure: false }
-    }
-
-    fn acl(entries: &[(i32, &str, &str)]) -> AclRef {
-        Some(entries.iter().map(|(perms, scheme, id)| Acl::new(*perms, scheme, id)).collect())
-    }
-
-    #[test]
-    fn root_acl_must_grant_the_callers_identity() {
-        let anna = DigestAlgorithm::Sha1.id(b"anna:secret");
-        let check =
-            |header: Option<&str>, root: &AclRef| check(header, &caller(Vec::new()), root, Some("super:x"), SHA1);
-        let named = acl(&[(31, "digest", &anna), (31, "world", "anyone")]);
-        assert_eq!(check(Some("digest anna:secret"), &named), Ok(()));
-        assert_eq!(check(Some("Digest anna:secret"), &named), Ok(()));
-        assert_eq!(check(Some("digest anna:wrong"), &named), Err(Denied::NotGranted));
-        assert_eq!(check(Some("digest anna:secret"), &None), Err(Denied::NotGranted), "the open list names nobody");
-        assert_eq!(check(Some("digest anna:secret"), &acl(&[(15, "digest", &anna)])), Err(Denied::NotGranted));
-        let in_two = acl(&[(15, "digest", &anna), (16, "ip", "127.0.0.1")]);
-        assert_eq!(check(Some("digest anna:secret"), &in_two), Err(Denied::NotGranted), "one identity at a time");
-        assert_eq!(check(Some("ip"), &acl(&[(31, "ip", "127.0.0.0/8")])), Ok(()));
-        for header in [None, Some(""), Some("digest"), Some("digest "), Some("basic YTpi"), Some("x509 cn")] {
-            assert_eq!(check(header, &named), Err(Denied::Unknown), "{header:?}");
-        }
-    }
-
-    #[test]
-    fn super_user_is_authorized() {
-        let digest = DigestAlgorithm::Sha1.id(b"super:admin");
-        assert_eq!(check(Some("digest super:admin"), &caller(Vec::new()), &None, Some(&digest), SHA1), Ok(()));
-        assert_eq!(check(Some("digest super:admin"), &caller(Vec::new()), &None, None, SHA1), Err(Denied::NotGranted));
-        assert_eq!(
-            check(Some("digest super:admin"), &caller(Vec::new()), &None, Some(&digest), None),
-            Err(Denied::Unknown)
-        );
-    }
-
-    #[test]
-    fn x509_scheme_authorizes_by_client_certificate() {
-        let check = |header, id: Id, root: &AclRef| check(Some(header), &caller(vec![id]), root, None, SHA1);
-        let (me, root) = (Id::new("x509", "CN=me"), acl(&[(31, "x509", "CN=me")]));
-        assert_eq!(check("x509", me.clone(), &root), Ok(()));
-        assert_eq!(check("x509", Id::new("x509", "CN=you"), &root), Err(Denied::NotGranted));
-        assert_eq!(check("x509", Id::new("super", "CN=admin"), &None), Ok(()));
-        assert_eq!(check("ip", me, &root), Err(Denied::NotGranted), "one identity at a time");
-    }
-
-    #[test]
-    fn rate_limit_admits_again_after_the_interval() {
-        let rate = Rate::new(Duration::from_secs(10));
-        let start = Instant::now();
-        assert!(rate.take(start));
-        assert!(!rate.take(start + Duration::from_secs(9)));
-        assert!(rate.take(start + Duration::from_secs(10)));
-        let twice = Rate::new(Duration::from_secs(10)).twice();
-        assert_eq!(
-            [0, 1, 2, 10, 10].map(|at| twice.take(start + Duration::from_secs(at))),
-            [true, true, false, true, false]
-        );
-    }
+/// Takes the lock; rejects the request with the text `busy` if another request holds it.
+pub(super) fn lock_or_reject<'a>(lock: &'a Mutex<()>, busy: &str) -> Result<MutexGuard<'a, ()>, Rejection> {
+    lock.try_lock().ok_or_else(|| Rejection::new(Status::CONFLICT, busy))
 }

@@ -1,6 +1,6 @@
 //! `/metrics`, and the health checks for systems that start, stop and replace servers.
 
-use super::answer::response;
+use super::command_io::response;
 use super::context::{AdminContext, Call, StatusError};
 use super::http::{Response, Status};
 use super::routes::Site;
@@ -23,17 +23,17 @@ pub(super) fn metrics(site: Site, call: Call<'_>) -> Response {
             let text = prometheus::text(&families);
             Response::new(Status::OK, prometheus::CONTENT_TYPE, text.into_bytes())
         }
-        Err(why) => Response::text(Status::SERVICE_UNAVAILABLE, format!("metrics unavailable: {why}\n")),
+        Err(reason) => Response::text(Status::SERVICE_UNAVAILABLE, format!("metrics unavailable: {reason}\n")),
     }
 }
 
-/// Reports whether the process is alive: its executors answer, or it is still starting. A server without a quorum is alive, too,
-/// because a restart would not help it.
+/// Reports whether the process is alive: its executors answer, or it is still starting. A server without a quorum is
+/// alive, too, because a restart would not help it.
 pub(super) fn live(context: &AdminContext) -> Response {
     match context.query(Needs::default(), None) {
         Ok(_) => Response::text(Status::OK, "live\n"),
         Err(starting @ StatusError::Starting(_)) => Response::text(Status::OK, format!("live: {starting}\n")),
-        Err(silent) => Response::text(Status::SERVICE_UNAVAILABLE, format!("not live: {silent}\n")),
+        Err(error) => Response::text(Status::SERVICE_UNAVAILABLE, format!("not live: {error}\n")),
     }
 }
 
@@ -41,22 +41,22 @@ pub(super) fn live(context: &AdminContext) -> Response {
 pub(super) fn ready(context: &AdminContext) -> Response {
     match context.query(Needs::default(), None) {
         Ok(server) => readiness(&server),
-        Err(why) => Response::text(Status::SERVICE_UNAVAILABLE, format!("not ready: {why}\n")),
+        Err(reason) => Response::text(Status::SERVICE_UNAVAILABLE, format!("not ready: {reason}\n")),
     }
 }
 
-/// Reports the same in the form of ClickHouse Keeper, for whoever comes from there.
-pub(super) fn ready_as_in_clickhouse(context: &AdminContext) -> Response {
+/// Reports readiness in the format of ClickHouse Keeper's `/ready`.
+pub(super) fn clickhouse_ready(context: &AdminContext) -> Response {
     let server = context.query(Needs::default(), None).unwrap_or_default();
-    // A server that is still starting has no facts.
-    let has_clickhouse_form = context.status.live.current().settings.is_on(&keys::CLICKHOUSE_COMPATIBILITY);
+    // The status of a server that is still starting has no settings, so they are read from the live state.
+    let is_compatible = context.status.live.current().settings.is_on(&keys::CLICKHOUSE_COMPATIBILITY);
     // A server that is not a member yet serves clients, but Keeper's scripts add it only while it is not ready.
-    let is_ready = server.serving && (!has_clickhouse_form || server.is_member(ServerId(server.consensus.server_id)));
+    let is_ready = server.serving && (!is_compatible || server.is_member(ServerId(server.consensus.server_id)));
     let (role, failure) =
-        if has_clickhouse_form { (server.clickhouse_role(), "fail") } else { (server.mode.name(), "not ready") };
-    let (code, word) = if is_ready { (Status::OK, "ok") } else { (Status::SERVICE_UNAVAILABLE, failure) };
+        if is_compatible { (server.clickhouse_role(), "fail") } else { (server.mode.name(), "not ready") };
+    let (code, status) = if is_ready { (Status::OK, "ok") } else { (Status::SERVICE_UNAVAILABLE, failure) };
     let details = json!({ "role": role, "hasLeader": server.serving });
-    let body = json!({ "status": word, "details": details }).to_string();
+    let body = json!({ "status": status, "details": details }).to_string();
     Response::new(code, "application/json", body.into_bytes())
 }
 
@@ -73,14 +73,14 @@ fn readiness(server: &ServerStatus) -> Response {
     if server.serving {
         return Response::text(Status::OK, format!("ready: {}\n", server.mode.name()));
     }
-    let why = match server.consensus.why_no_leader.as_str() {
+    let reason = match server.consensus.why_no_leader.as_str() {
         "" => "no leader; the first epoch has not been written to disk yet".to_owned(),
         how if server.consensus.has_diverged => format!("diverged; {how}"),
-        why if server.consensus.is_catching_up => format!("catching up; {why}"),
-        why if matches!(server.consensus.role, Some(RoleChange::Following { .. })) => why.to_owned(),
-        why => format!("no leader; {why}"),
+        reason if server.consensus.is_catching_up => format!("catching up; {reason}"),
+        reason if matches!(server.consensus.role, Some(RoleChange::Following { .. })) => reason.to_owned(),
+        reason => format!("no leader; {reason}"),
     };
-    Response::text(Status::SERVICE_UNAVAILABLE, format!("not ready: {why}\n"))
+    Response::text(Status::SERVICE_UNAVAILABLE, format!("not ready: {reason}\n"))
 }
 
 #[cfg(test)]

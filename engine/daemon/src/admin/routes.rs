@@ -1,8 +1,8 @@
-//! Routes requests by their path, and says for each route what is checked before its handler runs.
+//! Routes requests by their path, and defines for each route what is checked before its handler runs.
 
 use super::context::{AdminContext, Call};
 use super::http::{Method, Pool, Request, Response, Status, Upload};
-use super::{answer, commands, console, health};
+use super::{command_io, commands, console, health};
 use ringkeeper_config::Admin;
 use serde_json::Value;
 
@@ -39,8 +39,9 @@ pub(super) struct BodyLimit {
 
 impl Route {
     pub(super) fn of(site: Site, path: &str, settings: &Admin) -> Route {
-        let in_console = path.strip_prefix(console::ROOT).filter(|_| settings.console);
-        let in_console = in_console.filter(|below| below.is_empty() || below.starts_with('/'));
+        let in_console = path
+            .strip_prefix(console::ROOT)
+            .filter(|below| settings.console && (below.is_empty() || below.starts_with('/')));
         match (path.trim_end_matches('/'), in_console) {
             (path, _) if site == Site::Ruok => match path.strip_prefix(&settings.command_url) {
                 Some("/ruok") => Route::Ruok,
@@ -82,7 +83,9 @@ impl Route {
     }
 
     /// Returns the limit of a body that is read before the handler runs; `None` if there is none. It does not block.
-    /// Errors: the response to a caller who may not send this request.
+    ///
+    /// # Errors
+    /// The response to a caller who may not send this request.
     pub(super) fn body_limit(&self, request: &Request, context: &AdminContext) -> Result<Option<BodyLimit>, Response> {
         match self {
             Route::Console(path) => console::body_limit(path, request, context),
@@ -91,21 +94,21 @@ impl Route {
     }
 
     /// Returns an error in the format of the route.
-    pub(super) fn reject(&self, status: Status, why: impl ToString) -> Response {
+    pub(super) fn reject(&self, status: Status, reason: impl ToString) -> Response {
         match self {
-            Route::Console(_) => console::reject(status, why),
-            Route::Command(name) => answer::response(name, status, Some(why.to_string()), Value::Null),
-            _ => Response::text(status, why.to_string() + "\n"),
+            Route::Console(_) => console::reject(status, reason),
+            Route::Command(name) => command_io::response(name, status, Some(reason.to_string()), Value::Null),
+            _ => Response::text(status, reason.to_string() + "\n"),
         }
     }
 
-    /// Runs the handler. `body` was read as [`Route::body_limit`] said; commands read theirs from `upload`.
-    pub(super) fn answer(&self, call: Call<'_>, body: &[u8], upload: &mut Upload<'_>) -> Response {
+    /// Runs the handler. `body` was read within [`Route::body_limit`]; commands read theirs from `upload`.
+    pub(super) fn handle(&self, call: Call<'_>, body: &[u8], upload: &mut Upload<'_>) -> Response {
         let Call { request, context, .. } = call;
         let url = context.settings.command_url.as_str();
         match self {
-            Route::Command(name) => commands::answer(name, call, upload),
-            Route::Console(path) => console::answer(path, call, body),
+            Route::Command(name) => commands::handle(name, call, upload),
+            Route::Console(path) => console::handle(path, call, body),
             Route::NotFound(Site::Metrics) => {
                 self.reject(Status::NOT_FOUND, "not found: this port serves only /metrics")
             }
@@ -121,13 +124,13 @@ impl Route {
             Route::Metrics(site) => health::metrics(*site, call),
             Route::Live => health::live(context),
             Route::Ready => health::ready(context),
-            Route::ClickHouseReady => health::ready_as_in_clickhouse(context),
+            Route::ClickHouseReady => health::clickhouse_ready(context),
             Route::Ruok => health::ruok(context),
             Route::Home => home(request, &context.settings),
             // Browsers get relative links, which also work under a proxy's prefix. Programs get ZooKeeper's.
-            Route::CommandList if !request.accepts_html => commands::list(url),
-            Route::CommandList if request.path.ends_with('/') => commands::list("."),
-            Route::CommandList => commands::list(url.rsplit('/').next().unwrap_or_default()),
+            Route::CommandList if !request.accepts_html => commands::index_page(url),
+            Route::CommandList if request.path.ends_with('/') => commands::index_page("."),
+            Route::CommandList => commands::index_page(url.rsplit('/').next().unwrap_or_default()),
         }
     }
 }

@@ -1,4 +1,5 @@
-//! The file of the audit log and its rotation: `audit.log`, then the full ones, `audit.log.1`, `audit.log.2`, newest first.
+//! The file of the audit log and its rotation: `audit.log`, then the full ones, `audit.log.1`, `audit.log.2`, newest
+//! first.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
@@ -10,32 +11,32 @@ pub(super) struct AuditFile {
     /// Size in bytes at which the file is rotated.
     max_bytes: u64,
     /// Number of rotated files that are kept.
-    kept: u32,
+    max_rotated: u32,
     file: File,
     bytes: u64,
 }
 
 impl AuditFile {
-    pub(super) fn open(path: &Path, max_bytes: u64, kept: u32) -> io::Result<AuditFile> {
-        let file = append(path)?;
+    pub(super) fn open(path: &Path, max_bytes: u64, max_rotated: u32) -> io::Result<AuditFile> {
+        let file = open_for_append(path)?;
         let bytes = file.metadata()?.len();
-        Ok(AuditFile { path: path.to_owned(), max_bytes, kept, file, bytes })
+        Ok(AuditFile { path: path.to_owned(), max_bytes, max_rotated, file, bytes })
     }
 
     /// Writes whole lines, and rotates the file between them when it is full.
     pub(super) fn write(&mut self, lines: &str) -> io::Result<()> {
         if self.was_moved()? {
-            *self = AuditFile::open(&self.path, self.max_bytes, self.kept)?;
+            *self = AuditFile::open(&self.path, self.max_bytes, self.max_rotated)?;
         }
         let mut rest = lines;
         while !rest.is_empty() {
-            let room = usize::try_from(self.max_bytes.saturating_sub(self.bytes)).unwrap_or(usize::MAX);
-            let fits = match rest.len() <= room {
+            let free_bytes = usize::try_from(self.max_bytes.saturating_sub(self.bytes)).unwrap_or(usize::MAX);
+            let fits = match rest.len() <= free_bytes {
                 true => rest.len(),
-                false => rest.as_bytes()[..room].iter().rposition(|byte| *byte == b'\n').map_or(0, |end| end + 1),
+                false => rest.as_bytes()[..free_bytes].iter().rposition(|byte| *byte == b'\n').map_or(0, |end| end + 1),
             };
             if fits == 0 && self.bytes > 0 {
-                self.put_aside()?;
+                self.rotate()?;
                 continue;
             }
             // A line that is longer than the limit gets a file of its own.
@@ -49,37 +50,38 @@ impl AuditFile {
 
     /// Returns true if another program, such as logrotate, has renamed or removed the file.
     fn was_moved(&self) -> io::Result<bool> {
-        let own = self.file.metadata()?;
+        let opened = self.file.metadata()?;
         Ok(match fs::metadata(&self.path) {
-            Ok(there) => (there.dev(), there.ino()) != (own.dev(), own.ino()),
+            Ok(at_path) => (at_path.dev(), at_path.ino()) != (opened.dev(), opened.ino()),
             Err(error) if error.kind() == io::ErrorKind::NotFound => true,
             Err(error) => return Err(error),
         })
     }
 
-    fn put_aside(&mut self) -> io::Result<()> {
+    fn rotate(&mut self) -> io::Result<()> {
         let numbered = |number: u32| {
             let mut name = self.path.clone().into_os_string();
             name.push(format!(".{number}"));
             PathBuf::from(name)
         };
-        for number in (1..self.kept).rev() {
+        for number in (1..self.max_rotated).rev() {
             match fs::rename(numbered(number), numbered(number + 1)) {
                 Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
                 _ => {}
             }
         }
-        match self.kept {
+        match self.max_rotated {
             0 => fs::remove_file(&self.path)?,
             _ => fs::rename(&self.path, numbered(1))?,
         }
-        (self.file, self.bytes) = (append(&self.path)?, 0);
+        self.file = open_for_append(&self.path)?;
+        self.bytes = 0;
         Ok(())
     }
 }
 
 /// Opens a file that only the server's own user and group can read.
-fn append(path: &Path) -> io::Result<File> {
+fn open_for_append(path: &Path) -> io::Result<File> {
     OpenOptions::new().create(true).append(true).mode(0o640).open(path)
 }
 

@@ -7,7 +7,7 @@ use ringkeeper_core::frontend::{AuditOutcome, AuditRecord};
 use std::time::Instant;
 
 /// Maximum bytes of the path and of the ACL of a failed request, and of the user names in any record.
-const FIELD_BYTES: usize = 1 << 10;
+const MAX_FIELD_BYTES: usize = 1 << 10;
 /// Failed requests that are recorded at once, and per second after that.
 const BURST: u32 = 1_000;
 const PER_SECOND: u32 = 100;
@@ -31,8 +31,8 @@ impl FailureLimit {
                 return true;
             }
             for text in [&mut record.path, &mut record.acl].into_iter().flatten() {
-                if text.len() > FIELD_BYTES {
-                    *text = format!("{}{TRUNCATED}", &text[..text.floor_char_boundary(FIELD_BYTES)]).into();
+                if text.len() > MAX_FIELD_BYTES {
+                    *text = format!("{}{TRUNCATED}", &text[..text.floor_char_boundary(MAX_FIELD_BYTES)]).into();
                 }
             }
             self.0.lock().admit(Instant::now())
@@ -54,7 +54,7 @@ impl FailureLimit {
 /// displace a verified identity.
 pub(super) fn users(record: &AuditRecord) -> Option<String> {
     let (who, _) = record.client.as_ref()?;
-    if who.iter().map(|id| id.id.len()).sum::<usize>() <= FIELD_BYTES {
+    if who.iter().map(|id| id.id.len()).sum::<usize>() <= MAX_FIELD_BYTES {
         return record.users();
     }
     let is_digest = |id: &&Id| &*id.scheme == "digest";
@@ -62,7 +62,7 @@ pub(super) fn users(record: &AuditRecord) -> Option<String> {
     let mut users = String::new();
     for name in ids.map(user_name).filter(|name| !name.is_empty()) {
         users.push_str(if users.is_empty() { "" } else { "," });
-        let kept = name.floor_char_boundary(FIELD_BYTES.saturating_sub(users.len()));
+        let kept = name.floor_char_boundary(MAX_FIELD_BYTES.saturating_sub(users.len()));
         users.push_str(&name[..kept]);
         if kept < name.len() {
             return Some(users + TRUNCATED);
@@ -73,18 +73,19 @@ pub(super) fn users(record: &AuditRecord) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::of_server;
+    use super::super::server_record;
     use super::*;
 
     #[test]
     fn failures_are_limited_and_changes_are_not() {
-        let record = |outcome| AuditRecord { path: Some("ü".repeat(1_000).into()), ..of_server("create", outcome) };
+        let record =
+            |outcome| AuditRecord { path: Some("ü".repeat(1_000).into()), ..server_record("create", outcome) };
         let outcomes = [AuditOutcome::Failure, AuditOutcome::Success, AuditOutcome::Invoked];
         let mut records: Vec<_> = (0..10_000).flat_map(|_| outcomes.map(record)).collect();
         FailureLimit::default().apply(&mut records);
         let (failures, changes): (Vec<_>, Vec<_>) = records.iter().partition(|one| one.outcome == outcomes[0]);
         assert!((BURST as usize..10_000).contains(&failures.len()));
-        assert!(failures.iter().all(|one| one.path.as_ref().unwrap().len() == FIELD_BYTES + TRUNCATED.len()));
+        assert!(failures.iter().all(|one| one.path.as_ref().unwrap().len() == MAX_FIELD_BYTES + TRUNCATED.len()));
         assert!(changes.len() == 20_000 && changes.iter().all(|one| **one == record(one.outcome)));
     }
 
@@ -92,7 +93,7 @@ mod tests {
     fn made_up_users_do_not_displace_a_verified_one() {
         let who = [Id::new("digest", &format!("{}:hash", "u".repeat(100_000))), Id::new("sasl", "app")];
         let client = Some((who.into(), ([10, 0, 0, 7], 1).into()));
-        let users = users(&AuditRecord { client, ..of_server("create", AuditOutcome::Success) }).unwrap();
-        assert!(users.starts_with("app,uuu") && users.len() == FIELD_BYTES + TRUNCATED.len(), "{users}");
+        let users = users(&AuditRecord { client, ..server_record("create", AuditOutcome::Success) }).unwrap();
+        assert!(users.starts_with("app,uuu") && users.len() == MAX_FIELD_BYTES + TRUNCATED.len(), "{users}");
     }
 }

@@ -10,13 +10,13 @@ use serde_json::{Map, Value};
 use std::borrow::Cow;
 use std::fmt::Write;
 
-pub(super) struct Form {
+pub(super) struct LineFormat {
     pub(super) json: bool,
     /// User that the server runs as, for records of its own operations.
     pub(super) user: String,
 }
 
-impl Form {
+impl LineFormat {
     /// Formats the time for the lines.
     pub(super) fn time(&self, now: WallMs) -> String {
         let now = Timestamp::from_millisecond(now.0).unwrap_or(Timestamp::MAX);
@@ -37,8 +37,8 @@ impl Form {
         }
         let level = if record.outcome == AuditOutcome::Failure { "ERROR" } else { "INFO" };
         let _ = write!(out, "{time} {level} audit.Slf4jAuditLogger: ");
-        for (place, (name, value)) in fields.enumerate() {
-            let _ = write!(out, "{}{name}=", if place == 0 { "" } else { "\t" });
+        for (index, (name, value)) in fields.enumerate() {
+            let _ = write!(out, "{}{name}=", if index == 0 { "" } else { "\t" });
             // A value must not contain the separators of fields and lines.
             out.extend(value.split(['\t', '\n', '\r']));
         }
@@ -80,8 +80,8 @@ mod tests {
         };
         let written = |json| {
             let mut line = String::new();
-            let form = Form { json, user: "zk".to_owned() };
-            form.write(&mut line, &form.time(WallMs(1_795_257_686_007)), &record);
+            let format = LineFormat { json, user: "zk".to_owned() };
+            format.write(&mut line, &format.time(WallMs(1_795_257_686_007)), &record);
             line
         };
         let (time, fields) = (written(false)[..23].to_owned(), written(false)[23..].to_owned());

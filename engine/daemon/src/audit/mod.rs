@@ -1,4 +1,5 @@
-//! The audit log: records each change with its user, address and result. Executors hand the records to a thread that writes them.
+//! The audit log: records each change with its user, address and result. Executors hand the records to a thread that
+//! writes them.
 
 mod file;
 mod limits;
@@ -8,7 +9,7 @@ mod space;
 use crate::logging::REPORT_INTERVAL;
 use file::AuditFile;
 use limits::FailureLimit;
-use line::Form;
+use line::LineFormat;
 use parking_lot::Mutex;
 use ringkeeper_config::Audit;
 use ringkeeper_core::frontend::{AuditOutcome, AuditRecord};
@@ -25,21 +26,22 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 /// Maximum number of records that wait for a slow disk, some tens of megabytes. Further ones are lost and counted.
-const WAITING: usize = 200_000;
-/// Waiting records may take this fraction of the memory that is left, and at least [`MIN_WAITING_BYTES`]: a path or an ACL
-/// can have a megabyte.
+const MAX_WAITING_RECORDS: usize = 200_000;
+/// Waiting records may take this fraction of the memory that is left, and at least [`MIN_WAITING_BYTES`]: a path or an
+/// ACL can have a megabyte.
 const HEADROOM_FRACTION: usize = 16;
 const MIN_WAITING_BYTES: usize = 4 << 20;
-/// Records that arrive within this time are written together, because a wakeup and a write for each would cost more than the
-/// record itself. A change is still in the file soon after its reply, and stays there if the server crashes.
-const TOGETHER: Duration = Duration::from_millis(2);
-const LONG_WRITE: usize = 1 << 20;
+/// Records that arrive within this time are written together, because a wakeup and a write for each would cost more
+/// than the record itself. A change is still in the file soon after its reply, and stays there if the server crashes.
+const BATCH_DELAY: Duration = Duration::from_millis(2);
+/// Buffered lines are written as soon as they exceed this size.
+const FLUSH_BYTES: usize = 1 << 20;
 /// Records that are kept for the console.
-const KEPT: usize = 200;
+const RECENT_RECORDS: usize = 200;
 /// Bytes of a path that are kept for the console.
-const KEPT_PATH_BYTES: usize = 4 << 10;
+const RECENT_PATH_BYTES: usize = 4 << 10;
 /// Minimum time between messages about lost records.
-const COMPLAINTS: Duration = Duration::from_secs(10);
+const LOSS_REPORT_INTERVAL: Duration = Duration::from_secs(10);
 
 type Batch = (WallMs, Vec<AuditRecord>);
 
@@ -59,20 +61,20 @@ struct Shared {
     lost: AtomicU64,
     failures: FailureLimit,
     /// The last records, oldest first.
-    last: Mutex<VecDeque<(WallMs, AuditRecord)>>,
+    recent: Mutex<VecDeque<(WallMs, AuditRecord)>>,
 }
 
 impl Shared {
-    fn keep(&self, now: WallMs, records: Vec<AuditRecord>) {
-        let mut last = self.last.lock();
-        let shortened = |path: Box<str>| match path.len() > KEPT_PATH_BYTES {
-            true => format!("{}…", &path[..path.floor_char_boundary(KEPT_PATH_BYTES)]).into(),
+    fn add_recent(&self, now: WallMs, records: Vec<AuditRecord>) {
+        let mut recent = self.recent.lock();
+        let shortened = |path: Box<str>| match path.len() > RECENT_PATH_BYTES {
+            true => format!("{}…", &path[..path.floor_char_boundary(RECENT_PATH_BYTES)]).into(),
             false => path,
         };
         let shown = |record: AuditRecord| AuditRecord { path: record.path.map(shortened), acl: None, ..record };
-        last.extend(records.into_iter().map(|record| (now, shown(record))));
-        let surplus = last.len().saturating_sub(KEPT);
-        last.drain(..surplus);
+        recent.extend(records.into_iter().map(|record| (now, shown(record))));
+        let surplus = recent.len().saturating_sub(RECENT_RECORDS);
+        recent.drain(..surplus);
     }
 }
 
@@ -92,12 +94,13 @@ impl AuditLog {
             }
             None => Sink::Log,
         };
-        let (shared, form) = (Arc::<Shared>::default(), Form { json: config.json, user: user.to_owned() });
-        let (send, receive) = channel();
-        let writer = Writer { sink, form, shared: Arc::clone(&shared), complained: None, error: None };
-        let thread = std::thread::Builder::new().name("audit".to_owned()).spawn(move || writer.run(&receive))?;
-        let log = AuditLog { shared, writer: Mutex::new(Some((send, thread))) };
-        log.write(now, vec![of_server("serverStart", AuditOutcome::Success)]);
+        let shared = Arc::<Shared>::default();
+        let format = LineFormat { json: config.json, user: user.to_owned() };
+        let (sender, receiver) = channel();
+        let writer = Writer { sink, format, shared: Arc::clone(&shared), loss_reported_at: None, error: None };
+        let thread = std::thread::Builder::new().name("audit".to_owned()).spawn(move || writer.run(&receiver))?;
+        let log = AuditLog { shared, writer: Mutex::new(Some((sender, thread))) };
+        log.write(now, vec![server_record("serverStart", AuditOutcome::Success)]);
         Ok(log)
     }
 
@@ -115,21 +118,21 @@ impl AuditLog {
         let limit = (self.shared.headroom.load(Ordering::Relaxed) / HEADROOM_FRACTION).max(MIN_WAITING_BYTES);
         let waiting = self.shared.waiting.fetch_add(count, Ordering::Relaxed);
         let waiting_bytes = self.shared.waiting_bytes.fetch_add(bytes, Ordering::Relaxed);
-        if waiting > WAITING || waiting_bytes > limit {
+        if waiting > MAX_WAITING_RECORDS || waiting_bytes > limit {
             self.shared.waiting.fetch_sub(count, Ordering::Relaxed);
             self.shared.waiting_bytes.fetch_sub(bytes, Ordering::Relaxed);
             self.shared.lost.fetch_add(count as u64, Ordering::Relaxed);
             return;
         }
-        if let Some((send, _)) = &*self.writer.lock() {
+        if let Some((sender, _)) = &*self.writer.lock() {
             // The thread receives until this sender is dropped.
-            let _ = send.send((now, records));
+            let _ = sender.send((now, records));
         }
     }
 
     /// Returns the last records as JSON, oldest first.
-    pub(crate) fn last(&self) -> Vec<Value> {
-        let last = self.shared.last.lock();
+    pub(crate) fn recent(&self) -> Vec<Value> {
+        let recent = self.shared.recent.lock();
         let fields = |(at, record): &(WallMs, AuditRecord)| {
             json!({
                 "at": at.0,
@@ -140,15 +143,15 @@ impl AuditLog {
                 "result": record.outcome.name(),
             })
         };
-        last.iter().map(fields).collect()
+        recent.iter().map(fields).collect()
     }
 
     /// Records that the server stops, and waits until all records are written.
     pub(crate) fn close(&self, now: WallMs) {
-        self.write(now, vec![of_server("serverStop", AuditOutcome::Invoked)]);
+        self.write(now, vec![server_record("serverStop", AuditOutcome::Invoked)]);
         let writer = self.writer.lock().take();
-        if let Some((send, thread)) = writer {
-            drop(send);
+        if let Some((sender, thread)) = writer {
+            drop(sender);
             let _ = thread.join();
         }
     }
@@ -160,16 +163,17 @@ fn bytes_of(records: &[AuditRecord]) -> usize {
 }
 
 /// Makes a record of an operation of the server itself.
-fn of_server(operation: &'static str, outcome: AuditOutcome) -> AuditRecord {
+fn server_record(operation: &'static str, outcome: AuditOutcome) -> AuditRecord {
     let session = SessionId::NONE;
     AuditRecord { session, client: None, operation, path: None, node_type: None, acl: None, outcome }
 }
 
 struct Writer {
     sink: Sink,
-    form: Form,
+    format: LineFormat,
     shared: Arc<Shared>,
-    complained: Option<Instant>,
+    /// Time of the last message about lost records.
+    loss_reported_at: Option<Instant>,
     /// The last error since then.
     error: Option<io::Error>,
 }
@@ -181,7 +185,7 @@ impl Writer {
             let first = match batches.recv_timeout(REPORT_INTERVAL) {
                 Ok(first) => first,
                 Err(RecvTimeoutError::Timeout) => {
-                    self.complain();
+                    self.report_losses();
                     continue;
                 }
                 // The last report is due at once.
@@ -189,28 +193,29 @@ impl Writer {
                     return self.shared.failures.report(Instant::now() + REPORT_INTERVAL);
                 }
             };
-            std::thread::sleep(TOGETHER);
+            std::thread::sleep(BATCH_DELAY);
             let (mut lines, mut count) = (String::new(), 0);
             for (now, mut records) in std::iter::once(first).chain(batches.try_iter()) {
-                let time = self.form.time(now);
+                let time = self.format.time(now);
                 for record in &records {
-                    self.form.write(&mut lines, &time, record);
+                    self.format.write(&mut lines, &time, record);
                     count += 1;
-                    // Each line repeats the client's identities, so the lines of one multi can be far longer than it is.
-                    if lines.len() > LONG_WRITE {
-                        self.put(&mut lines, &mut count);
+                    // Each line repeats the client's identities, so the lines of one multi can be far longer than it
+                    // is.
+                    if lines.len() > FLUSH_BYTES {
+                        self.flush(&mut lines, &mut count);
                     }
                 }
                 self.shared.waiting_bytes.fetch_sub(bytes_of(&records), Ordering::Relaxed);
-                self.shared.keep(now, records.split_off(records.len().saturating_sub(KEPT)));
+                self.shared.add_recent(now, records.split_off(records.len().saturating_sub(RECENT_RECORDS)));
             }
-            self.put(&mut lines, &mut count);
-            self.complain();
+            self.flush(&mut lines, &mut count);
+            self.report_losses();
         }
     }
 
     /// Writes the lines of `count` records, and clears both.
-    fn put(&mut self, lines: &mut String, count: &mut usize) {
+    fn flush(&mut self, lines: &mut String, count: &mut usize) {
         let result = match &mut self.sink {
             Sink::Log => io::stderr().lock().write_all(lines.as_bytes()),
             Sink::File(file, space) => space.check(lines.len()).and_then(|()| file.write(lines)),
@@ -218,22 +223,22 @@ impl Writer {
         if let Err(error) = result {
             self.shared.lost.fetch_add(*count as u64, Ordering::Relaxed);
             self.error = Some(error);
-            self.complain();
+            self.report_losses();
         }
         self.shared.waiting.fetch_sub(std::mem::take(count), Ordering::Relaxed);
         lines.clear();
     }
 
     /// Logs how many records were lost, if any were, and the reason.
-    fn complain(&mut self) {
-        if self.complained.is_some_and(|last| last.elapsed() < COMPLAINTS) {
+    fn report_losses(&mut self) {
+        if self.loss_reported_at.is_some_and(|at| at.elapsed() < LOSS_REPORT_INTERVAL) {
             return;
         }
         let lost = self.shared.lost.swap(0, Ordering::Relaxed);
         if lost > 0 {
-            self.complained = Some(Instant::now());
-            let why = self.error.take().map_or_else(|| "the disk is too slow".to_owned(), |error| error.to_string());
-            error!(lost, "audit log records were dropped: {why}");
+            self.loss_reported_at = Some(Instant::now());
+            let reason = self.error.take().map_or_else(|| "the disk is too slow".to_owned(), |error| error.to_string());
+            error!(lost, "audit log records were dropped: {reason}");
         }
     }
 }
@@ -246,11 +251,12 @@ mod tests {
     fn long_records_wait_only_within_the_memory_that_is_left() {
         // Without a writer, every record waits.
         let log = AuditLog { shared: Arc::default(), writer: Mutex::new(None) };
-        let long = AuditRecord { path: Some("x".repeat(1 << 20).into()), ..of_server("delete", AuditOutcome::Success) };
+        let long =
+            AuditRecord { path: Some("x".repeat(1 << 20).into()), ..server_record("delete", AuditOutcome::Success) };
         log.set_headroom(160 << 20);
         (0..30).for_each(|_| log.write(WallMs(0), vec![long.clone()]));
         assert_eq!((log.shared.waiting.load(Ordering::Relaxed), log.shared.lost.load(Ordering::Relaxed)), (10, 20));
-        log.shared.keep(WallMs(0), vec![long]);
-        assert!(log.last()[0]["path"].as_str().unwrap().len() < 2 * KEPT_PATH_BYTES);
+        log.shared.add_recent(WallMs(0), vec![long]);
+        assert!(log.recent()[0]["path"].as_str().unwrap().len() < 2 * RECENT_PATH_BYTES);
     }
 }

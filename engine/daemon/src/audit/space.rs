@@ -28,7 +28,8 @@ impl SpaceCheck {
         if self.estimate.as_ref().is_some_and(allows) {
             return Ok(());
         }
-        // No record is dropped by an old estimate: a snapshot may have begun to use its space since.
+        // A cached estimate must not cause records to be dropped: a snapshot may since have used the space reserved for
+        // it.
         self.estimate.insert((Instant::now(), Reserve::minimum(&self.server, &self.dir))).1.check(bytes as u64)
     }
 }

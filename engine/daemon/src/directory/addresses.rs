@@ -1,5 +1,5 @@
-//! The record of the server entries with which a data directory last ran. It shows that the directory was copied or moved, and has
-//! the own entry of a server that was removed from its ensemble.
+//! The record of the server entries with which a data directory last ran. It shows that the directory was copied or
+//! moved, and has the own entry of a server that was removed from its ensemble.
 
 use super::record::{self, FORMAT};
 use ringkeeper_config::Ensemble;
@@ -12,11 +12,11 @@ use std::fs;
 use std::net::{SocketAddr, ToSocketAddrs as _};
 use std::path::{Path, PathBuf};
 
-/// The server entries of this start, and the place of their record.
+/// The server entries of this start, and the directory in which they are recorded.
 #[derive(Clone, Debug)]
 pub(crate) struct Addresses {
     dir: PathBuf,
-    own: ServerId,
+    own_id: ServerId,
     configured: Membership,
 }
 
@@ -24,21 +24,22 @@ impl Addresses {
     /// Returns `None` if the entries are of a form that no ensemble could replicate.
     pub(crate) fn new(dir: &Path, ensemble: &Ensemble) -> Option<Addresses> {
         let (configured, _) = Membership::read(&ensemble.zookeeper_text())?;
-        Some(Addresses { dir: dir.to_owned(), own: ServerId(ensemble.id), configured })
+        Some(Addresses { dir: dir.to_owned(), own_id: ServerId(ensemble.id), configured })
     }
 
-    /// Tells the replica which addresses have changed since its data last ran. May resolve host names.
+    /// Reports to the replica which addresses have changed since its data last ran. May resolve host names.
     pub(crate) fn check(&self, replica: &mut Replica) {
         replica.check_addresses(&self.configured, recorded(&self.dir).as_ref(), |entries| {
-            let own = self.configured.get(self.own).filter(|own| !own.is_wildcard()).map(resolve).unwrap_or_default();
-            entries.former(self.own).flat_map(resolve).any(|former| own.contains(&former))
+            let own =
+                self.configured.get(self.own_id).filter(|own| !own.is_wildcard()).map(resolve).unwrap_or_default();
+            entries.former(self.own_id).flat_map(resolve).any(|former| own.contains(&former))
         });
     }
 
     /// Returns true if the entries differ from the recorded ones as those of a copy would.
     pub(crate) fn have_changed(&self) -> bool {
         let recorded = recorded(&self.dir);
-        Entries { own: self.own, configured: &self.configured, recorded: recorded.as_ref(), replicated: None }
+        Entries { own: self.own_id, configured: &self.configured, recorded: recorded.as_ref(), replicated: None }
             .has_moved()
     }
 

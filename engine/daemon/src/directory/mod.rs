@@ -1,10 +1,18 @@
-//! Examines the data directories before anything in them is changed: whether the server can use them, and whose data they hold.
+//! Examines the data directories before anything in them is changed: whether the server can use them, and whose data
+//! they hold.
 
 pub(crate) mod addresses;
-mod places;
+mod contents;
+mod identity;
+mod mismatch_message;
+mod mounts;
+mod owner;
+mod pairing;
 mod record;
+mod storage_dirs;
+mod wait;
 
-use places::Contents;
+use contents::Contents;
 use ringkeeper_config::exit::Status;
 use ringkeeper_config::{Config, UnusablePath, keys};
 use ringkeeper_offline::unfinished;
@@ -12,12 +20,13 @@ use rustix::fs::Access;
 use std::path::Path;
 use std::{fs, io};
 
-pub use places::Mount;
-pub(crate) use places::{Places, until_there};
-pub use record::Owner;
+pub use mounts::Mount;
+pub use owner::Owner;
+pub(crate) use storage_dirs::StorageDirs;
+pub(crate) use wait::wait_until_usable;
 
 /// Subdirectory in which ZooKeeper keeps its snapshots and its log.
-const ZOOKEEPER: &str = "version-2";
+const ZOOKEEPER_DIR: &str = "version-2";
 
 /// Directory that the server needs.
 struct RequiredDirectory<'a> {
@@ -26,78 +35,94 @@ struct RequiredDirectory<'a> {
 }
 
 impl RequiredDirectory<'_> {
-    fn unusable(&self, (status, wrong, remedy): Diagnosis) -> UnusablePath {
-        UnusablePath { setting: self.setting.clone(), reason: wrong, remedy, status }
+    fn unusable(&self, Diagnosis { status, reason, remedy }: Diagnosis) -> UnusablePath {
+        UnusablePath { setting: self.setting.clone(), reason, remedy, status }
     }
 
-    fn failed(&self, error: &io::Error) -> UnusablePath {
-        self.unusable(failed(error))
+    fn io_error(&self, error: &io::Error) -> UnusablePath {
+        self.unusable(diagnose_io_error(error))
     }
 }
 
-/// Exit status, description of the problem, and remedy.
-type Diagnosis = (Status, String, String);
+/// What is wrong with a directory, how to fix it, and the exit status for it.
+#[derive(Debug, PartialEq, Eq)]
+struct Diagnosis {
+    status: Status,
+    reason: String,
+    remedy: String,
+}
+
+impl Diagnosis {
+    fn new(status: Status, reason: String, remedy: String) -> Diagnosis {
+        Diagnosis { status, reason, remedy }
+    }
+}
 
 /// Diagnosis of a directory that the system cannot read or write.
-fn failed(error: &io::Error) -> Diagnosis {
-    (Status::Directory, format!("cannot be used: {error}"), remedy(error).to_owned())
+fn diagnose_io_error(error: &io::Error) -> Diagnosis {
+    Diagnosis::new(Status::Directory, format!("cannot be used: {error}"), remedy(error).to_owned())
 }
 
 /// Reason why the server cannot use its directories.
 struct DirectoryError {
     unusable: UnusablePath,
     /// True if mounting a disk can solve it.
-    may_pass: bool,
+    is_transient: bool,
 }
 
 impl From<UnusablePath> for DirectoryError {
     fn from(unusable: UnusablePath) -> DirectoryError {
-        DirectoryError { unusable, may_pass: false }
+        DirectoryError { unusable, is_transient: false }
     }
 }
 
 /// Checks that the directories are free for this server, and belong together. Changes nothing.
 pub fn examine(config: &Config) -> Result<(), UnusablePath> {
-    look(config).map_err(|failure| failure.unusable)
+    check_directories(config).map_err(|failure| failure.unusable)
 }
 
-fn look(config: &Config) -> Result<(), DirectoryError> {
-    let (claim, places) = (Owner::of(config), Places::of(config));
+fn check_directories(config: &Config) -> Result<(), DirectoryError> {
+    let (claim, dirs) = (Owner::of(config), StorageDirs::of(config));
     let mut all = Vec::new();
-    for needed in needed(config) {
-        match fs::metadata(needed.path) {
+    for required in required_directories(config) {
+        match fs::metadata(required.path) {
             Ok(metadata) if !metadata.is_dir() => {
-                return Err(needed.failed(&io::Error::from(io::ErrorKind::NotADirectory)).into());
+                return Err(required.io_error(&io::Error::from(io::ErrorKind::NotADirectory)).into());
             }
             Ok(_) => {}
-            Err(error) if error.kind() == io::ErrorKind::NotFound => may_be_made(config, &needed)?,
-            Err(error) => return Err(needed.failed(&error).into()),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => check_autocreate(config, &required)?,
+            Err(error) => return Err(required.io_error(&error).into()),
         }
-        if *needed.path == places.data && unfinished::is_unfinished(needed.path) {
-            let diagnosis = (Status::Damaged, unfinished::REASON.to_owned(), unfinished::REMEDY.to_owned());
-            return Err(needed.unusable(diagnosis).into());
+        if *required.path == dirs.data && unfinished::is_unfinished(required.path) {
+            let diagnosis =
+                Diagnosis::new(Status::Damaged, unfinished::REASON.to_owned(), unfinished::REMEDY.to_owned());
+            return Err(required.unusable(diagnosis).into());
         }
-        let contents = Contents::of(needed.path).map_err(|diagnosis| needed.unusable(diagnosis))?;
-        check_contents(&contents, claim.as_ref()).map_err(|diagnosis| needed.unusable(diagnosis))?;
+        let contents = Contents::of(required.path).map_err(|diagnosis| required.unusable(diagnosis))?;
+        check_contents(&contents, claim.as_ref()).map_err(|diagnosis| required.unusable(diagnosis))?;
         all.push(contents);
     }
-    let log = all.get(1).filter(|_| !places.together());
-    match places.compare(&all[0], log) {
+    let log = all.get(1).filter(|_| !dirs.is_single_directory());
+    match dirs.compare(&all[0], log) {
         Ok(_) => Ok(()),
-        Err(apart) => Err(DirectoryError { may_pass: apart.may_pass(), unusable: record::on(&apart, config, &places) }),
+        Err(mismatch) => Err(DirectoryError {
+            is_transient: mismatch.is_transient(),
+            unusable: mismatch_message::describe(&mismatch, config, &dirs),
+        }),
     }
 }
 
 /// Checks that the directories can be written, or made if they are missing. Changes nothing.
 pub fn examine_access(config: &Config) -> Result<(), UnusablePath> {
-    for needed in needed(config) {
-        let there = needed.path.ancestors().map(|path| if path.as_os_str().is_empty() { Path::new(".") } else { path });
-        let nearest = there.into_iter().find(|path| path.exists()).unwrap_or(Path::new("/"));
-        if nearest != needed.path && !nearest.is_dir() {
-            return Err(needed.failed(&io::Error::from(io::ErrorKind::NotADirectory)));
+    for required in required_directories(config) {
+        let ancestors =
+            required.path.ancestors().map(|path| if path.as_os_str().is_empty() { Path::new(".") } else { path });
+        let nearest = ancestors.into_iter().find(|path| path.exists()).unwrap_or(Path::new("/"));
+        if nearest != required.path && !nearest.is_dir() {
+            return Err(required.io_error(&io::Error::from(io::ErrorKind::NotADirectory)));
         }
         let access = Access::READ_OK | Access::WRITE_OK | Access::EXEC_OK;
-        rustix::fs::access(nearest, access).map_err(|error| needed.failed(&error.into()))?;
+        rustix::fs::access(nearest, access).map_err(|error| required.io_error(&error.into()))?;
     }
     Ok(())
 }
@@ -120,7 +145,7 @@ pub fn remedy(error: &io::Error) -> &'static str {
     }
 }
 
-fn needed(config: &Config) -> Vec<RequiredDirectory<'_>> {
+fn required_directories(config: &Config) -> Vec<RequiredDirectory<'_>> {
     let mut all = vec![RequiredDirectory { path: &config.data.dir, setting: config.settings.named(&keys::DATA_DIR) }];
     if config.data.log_dir != config.data.dir {
         all.push(RequiredDirectory { path: &config.data.log_dir, setting: config.settings.named(&keys::DATA_LOG_DIR) });
@@ -128,25 +153,25 @@ fn needed(config: &Config) -> Vec<RequiredDirectory<'_>> {
     all
 }
 
-fn may_be_made(config: &Config, needed: &RequiredDirectory<'_>) -> Result<(), UnusablePath> {
+fn check_autocreate(config: &Config, required: &RequiredDirectory<'_>) -> Result<(), UnusablePath> {
     if config.data.create {
         return Ok(());
     }
     let remedy = "create it, or correct the path: with datadir.autocreate=false the server does not create directories"
         .to_owned();
-    Err(needed.unusable((Status::Directory, "does not exist".to_owned(), remedy)))
+    Err(required.unusable(Diagnosis::new(Status::Directory, "does not exist".to_owned(), remedy)))
 }
 
-/// Checks that the directory is this server's, or has no owner. `claim` is this server's place in its ensemble. A stand-alone
+/// Checks that the directory is this server's, or has no owner. `claim` is this server's ID and ensemble. A standalone
 /// server has none, and accepts any owner.
 fn check_contents(contents: &Contents, claim: Option<&Owner>) -> Result<(), Diagnosis> {
-    if contents.zookeeper && !contents.ringkeeper() {
+    if contents.has_zookeeper_files && !contents.has_ringkeeper_files() {
         let remedy = "use an empty directory to start without data, or convert this one with `ringkeeper import`";
-        let wrong = format!("holds the data of a ZooKeeper server ({ZOOKEEPER}/)");
-        return Err((Status::Foreign, wrong, remedy.to_owned()));
+        let reason = format!("holds the data of a ZooKeeper server ({ZOOKEEPER_DIR}/)");
+        return Err(Diagnosis::new(Status::Foreign, reason, remedy.to_owned()));
     }
     match (&contents.owner, claim) {
-        (Some(record), Some(claim)) => record::check_owner(record, claim),
+        (Some(record), Some(claim)) => owner::check_owner(record, claim),
         _ => Ok(()),
     }
 }
@@ -188,7 +213,7 @@ mod tests {
     #[test]
     fn directory_with_only_zookeeper_data_is_rejected() {
         let top = tempfile::tempdir().unwrap();
-        let below = top.path().join(ZOOKEEPER);
+        let below = top.path().join(ZOOKEEPER_DIR);
         fs::create_dir(&below).unwrap();
         assert_eq!(examine(&load(top.path(), "")), Ok(()), "nothing in it yet");
         fs::write(below.join("snapshot.0"), "").unwrap();

@@ -16,8 +16,8 @@ use tracing_subscriber::Layer;
 use tracing_subscriber::layer::Context;
 
 /// Maximum bytes of a field, and of the message.
-const FIELD_BYTES: usize = 1 << 10;
-const MESSAGE_BYTES: usize = 4 << 10;
+const MAX_FIELD_BYTES: usize = 1 << 10;
+const MAX_MESSAGE_BYTES: usize = 4 << 10;
 /// Ends a value that was too long.
 pub(crate) const TRUNCATED: &str = "...[truncated]";
 
@@ -28,7 +28,7 @@ const PER_SECOND: u32 = 1;
 
 /// Modules without a rate limit. The log of slow requests has its own. Only the operator triggers the other statements,
 /// which write one entry per setting, thread or file.
-const UNLIMITED: [&str; 7] = [
+const UNLIMITED_TARGETS: [&str; 7] = [
     "ringkeeper::cli",
     "ringkeeper::executor::placement",
     "ringkeeper::executor::state_report",
@@ -45,7 +45,7 @@ pub(super) struct Statements(Mutex<HashMap<Identifier, (&'static Metadata<'stati
 impl Statements {
     fn admit(&self, statement: &'static Metadata<'static>) -> bool {
         // An operator who enables `debug` or `trace` wants every entry.
-        if *statement.level() > Level::INFO || UNLIMITED.contains(&statement.target()) {
+        if *statement.level() > Level::INFO || UNLIMITED_TARGETS.contains(&statement.target()) {
             return true;
         }
         let mut all = self.0.lock();
@@ -111,7 +111,7 @@ impl BoundedFields {
 
 impl Visit for BoundedFields {
     fn record_debug(&mut self, field: &Field, value: &dyn fmt::Debug) {
-        let limit = if field.name() == "message" { MESSAGE_BYTES } else { FIELD_BYTES };
+        let limit = if field.name() == "message" { MAX_MESSAGE_BYTES } else { MAX_FIELD_BYTES };
         let mut line = BoundedLine { text: String::new(), limit };
         if write!(line, "{value:?}").is_err() {
             line.text.push_str(TRUNCATED);
@@ -121,7 +121,7 @@ impl Visit for BoundedFields {
 
     /// The output layers quote and escape strings themselves.
     fn record_str(&mut self, field: &Field, value: &str) {
-        let kept = &value[..value.floor_char_boundary(FIELD_BYTES)];
+        let kept = &value[..value.floor_char_boundary(MAX_FIELD_BYTES)];
         self.set(field, format!("{kept}{}", if kept.len() < value.len() { TRUNCATED } else { "" }));
     }
 

@@ -1,5 +1,5 @@
-//! The server's log: lines on standard error, as text or JSON, with a level that can change at run time. The newest lines also
-//! stay in memory, for the admin command `log`.
+//! The server's log: lines on standard error, as text or JSON, with a level that can change at run time. The newest
+//! lines also stay in memory, for the admin command `log`.
 
 mod limits;
 mod output;

@@ -9,14 +9,14 @@ use std::io::{self, Write};
 use std::time::Duration;
 
 /// Maximum number of bytes that wait to be written.
-const WAITING_BYTES: usize = 1 << 20;
+const MAX_WAITING_BYTES: usize = 1 << 20;
 /// Time for which the end of the process waits for standard error.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The process has a single standard error.
 static STDERR: Output = Output::new();
 
-/// Starts the thread, and returns the writer that feeds it. Each call of that must get a whole line.
+/// Starts the thread, and returns the writer that feeds it. Each write must be a whole line.
 pub(super) fn start() -> io::Result<impl Write + Copy> {
     std::thread::Builder::new().name("server-log".to_owned()).spawn(|| {
         loop {
@@ -49,7 +49,7 @@ struct State {
 
 impl Output {
     const fn new() -> Output {
-        let state = State { waiting: Lines::new(WAITING_BYTES), dropped: 0, is_writing: false };
+        let state = State { waiting: Lines::new(MAX_WAITING_BYTES), dropped: 0, is_writing: false };
         Output { state: Mutex::new(state), changed: Condvar::new() }
     }
 
@@ -66,7 +66,7 @@ impl Output {
             }
         };
         state.is_writing = true;
-        let dropped = if state.waiting.bytes <= WAITING_BYTES / 2 { std::mem::take(&mut state.dropped) } else { 0 };
+        let dropped = if state.waiting.bytes <= MAX_WAITING_BYTES / 2 { std::mem::take(&mut state.dropped) } else { 0 };
         drop(state);
         // There is no other place to report an error, such as a full disk.
         let _ = to.write_all(line.as_bytes());
@@ -99,7 +99,7 @@ mod tests {
 
     #[test]
     fn a_blocked_output_keeps_the_newest_lines_and_counts_the_others() {
-        let (output, count) = (Output::new(), WAITING_BYTES / 4);
+        let (output, count) = (Output::new(), MAX_WAITING_BYTES / 4);
         (0..count).for_each(|number| (&output).write_all(format!("{number:07}\n").as_bytes()).unwrap());
         output.flush_within(Duration::ZERO);
         let mut written = Vec::new();

@@ -5,20 +5,20 @@ use ringkeeper_core::ids::{ServerId, Zxid};
 use ringkeeper_core::membership::{Member, Membership};
 
 /// Members in the configuration at the start.
-pub(super) struct Configured {
+pub(super) struct ConfiguredMembers {
     own: ServerId,
     members: Membership,
     /// Version in the name of their file; `None` if the operator wrote the list.
     version: Option<Zxid>,
-    /// Place of the first server line.
+    /// Where the first `server.N` entry is configured.
     source: Source,
     tls_port: Option<u16>,
 }
 
-impl Configured {
+impl ConfiguredMembers {
     /// Returns `None` if the configuration has lines that no ensemble could agree on.
-    pub(super) fn new(settings: &Settings, ensemble: &Ensemble) -> Option<Configured> {
-        Some(Configured {
+    pub(super) fn new(settings: &Settings, ensemble: &Ensemble) -> Option<ConfiguredMembers> {
+        Some(ConfiguredMembers {
             own: ServerId(ensemble.id),
             members: Membership::read(&ensemble.zookeeper_text())?.0,
             tls_port: settings.tls_entry_port(),
@@ -34,9 +34,9 @@ impl Configured {
             None => members.clone(),
         };
         // The server was off or had no leader while the members changed, and writes them now.
-        let is_older = self.version.is_some_and(|own| own < version);
+        let is_older = self.version.is_some_and(|written| written < version);
         let is_member = members.members().any(|(id, _)| id == self.own);
-        // A server that is no member has its own line beside those of the members.
+        // A server that is not a member has its own entry in addition to those of the members.
         let configured = || self.members.members().filter(|(id, _)| is_member || *id != self.own);
         // A file may leave out TLS ports, so that released servers can read it.
         let own_client = members.get(self.own).and_then(|own| own.client.as_ref());
@@ -53,8 +53,8 @@ impl Configured {
              membership takes precedence, except for a new address that the server concerned has, too. Configured: {}. Actual: \
              {}. To change the membership, use `ringkeeper cli reconfig -add ENTRIES -remove IDS`",
             self.source,
-            shown(configured()),
-            shown(members.members()),
+            format_members(configured()),
+            format_members(members.members()),
         ))
     }
 }
@@ -65,6 +65,6 @@ pub(super) fn written_version(settings: &Settings) -> Option<Zxid> {
     u64::from_str_radix(version, 16).ok().map(Zxid)
 }
 
-fn shown<'a>(members: impl Iterator<Item = (ServerId, &'a Member)>) -> String {
+fn format_members<'a>(members: impl Iterator<Item = (ServerId, &'a Member)>) -> String {
     members.map(|(id, member)| format!("server.{}={member}", id.0)).collect::<Vec<_>>().join(", ")
 }

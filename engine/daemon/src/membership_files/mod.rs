@@ -1,15 +1,16 @@
-//! Writes the members of the ensemble to files when they change, as ZooKeeper does. The replicated data decides who is a member; the
-//! files are copies for operators, for the addresses that the next start needs, and for a return to ZooKeeper.
+//! Writes the members of the ensemble to files when they change, as ZooKeeper does. The replicated data decides who is
+//! a member; the files are copies for operators, for the addresses that the next start needs, and for a return to
+//! ZooKeeper.
 //!
-//! `zoo.cfg.dynamic.VERSION` gets the server lines, and `zoo.cfg` the name of that file. If `zoo.cfg` must not be changed, the
-//! members go to a file in the data directory, which is never read.
+//! `zoo.cfg.dynamic.VERSION` gets the `server.N` entries, and `zoo.cfg` the name of that file. If `zoo.cfg` must not be
+//! changed, the members go to a file in the data directory, which is never read.
 
 mod contradiction;
 mod static_file;
 mod steps;
 mod writer;
 
-use contradiction::Configured;
+use contradiction::ConfiguredMembers;
 use ringkeeper_config::{Ensemble, Settings};
 use ringkeeper_core::ids::Zxid;
 use ringkeeper_core::membership::Membership;
@@ -21,12 +22,12 @@ use std::time::Duration;
 use std::{io, thread};
 use writer::Writer;
 
-/// Time for a start to find a leader before the members are compared without one.
-const TIMEOUT: Duration = Duration::from_secs(10);
+/// How long a starting server waits for a leader before it compares the members without one.
+const LEADER_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Members that a server has applied.
 #[derive(Debug)]
-struct Applied {
+struct AppliedMembers {
     members: Arc<Membership>,
     version: Zxid,
     /// The server has a leader. Without one its newest transactions may not be applied yet.
@@ -36,42 +37,49 @@ struct Applied {
 /// Passes changed members to the thread that writes the files.
 #[derive(Debug)]
 pub(crate) struct MembershipFiles {
-    changes: Sender<Applied>,
+    changes: Sender<AppliedMembers>,
     /// Version that was passed last, and whether there was a leader.
-    passed: Cell<(Zxid, bool)>,
+    last_sent: Cell<(Zxid, bool)>,
 }
 
 impl MembershipFiles {
     /// Starts the thread. It ends with the process: an interrupted write is completed by the next start.
     pub(crate) fn start(settings: &Settings, ensemble: &Ensemble) -> io::Result<MembershipFiles> {
-        let configured: Option<Configured> = Configured::new(settings, ensemble);
+        let configured: Option<ConfiguredMembers> = ConfiguredMembers::new(settings, ensemble);
         let writer: Option<Writer> = ensemble.reconfig.enabled.then(|| Writer::new(settings, ensemble)).transpose()?;
         let (changes, changed) = channel();
-        thread::Builder::new().name("members".to_owned()).spawn(move || follow(&changed, configured, writer))?;
-        Ok(MembershipFiles { changes, passed: Cell::new((Zxid(0), false)) })
+        thread::Builder::new()
+            .name("members".to_owned())
+            .spawn(move || process_changes(&changed, configured, writer))?;
+        Ok(MembershipFiles { changes, last_sent: Cell::new((Zxid(0), false)) })
     }
 
     /// Passes the members on if they are new. Called at every tick.
     pub(crate) fn update(&self, current: &CurrentMembership, has_leader: impl FnOnce() -> bool) {
-        let (version, had_leader) = self.passed.get();
+        let (version, had_leader) = self.last_sent.get();
         if version == current.version && had_leader {
             return;
         }
         let has_leader = has_leader();
-        if self.passed.replace((current.version, has_leader)) != (current.version, has_leader) {
+        if self.last_sent.replace((current.version, has_leader)) != (current.version, has_leader) {
             let members = Arc::clone(&current.members);
             // The thread ends only with the process.
-            let _ = self.changes.send(Applied { members, version: current.version, has_leader });
+            let _ = self.changes.send(AppliedMembers { members, version: current.version, has_leader });
         }
     }
 }
 
-/// Compares the first members with the configured ones, and writes each change. Of several changes only the last is written.
-fn follow(changes: &Receiver<Applied>, mut configured: Option<Configured>, mut writer: Option<Writer>) {
+/// Compares the first members with the configured ones, and writes each change. Of several changes only the last is
+/// written.
+fn process_changes(
+    changes: &Receiver<AppliedMembers>,
+    mut configured: Option<ConfiguredMembers>,
+    mut writer: Option<Writer>,
+) {
     while let Ok(first) = changes.recv() {
-        let mut last: Applied = changes.try_iter().last().unwrap_or(first);
+        let mut last: AppliedMembers = changes.try_iter().last().unwrap_or(first);
         while configured.is_some() && !last.has_leader {
-            match changes.recv_timeout(TIMEOUT) {
+            match changes.recv_timeout(LEADER_TIMEOUT) {
                 Ok(next) => last = next,
                 Err(RecvTimeoutError::Timeout) => break,
                 Err(RecvTimeoutError::Disconnected) => return,
@@ -82,7 +90,9 @@ fn follow(changes: &Receiver<Applied>, mut configured: Option<Configured>, mut w
         {
             warn!("{warning}");
         }
-        if let Some(writer) = writer.as_mut().filter(|_| last.has_leader) {
+        if last.has_leader
+            && let Some(writer) = &mut writer
+        {
             writer.write(&last.members, last.version);
         }
     }

@@ -1,45 +1,48 @@
-//! Replaces the server lines in a configuration file by the name of the file that has them now. Every other byte stays.
+//! Edits `zoo.cfg`: replaces its `server.N` entries with `dynamicConfigFile`, and appends missing settings. Every other
+//! byte stays as it is.
 
 use ringkeeper_config::keys;
 use ringkeeper_config::properties::{self, Entry};
 
-/// Returns the content of a configuration file whose `dynamicConfigFile` is `members`; equal to `bytes` if the file already is like
-/// this. The client address is removed if the server's own line in `members` has one: the two could contradict each other.
+/// Returns the content of a configuration file whose `dynamicConfigFile` is `members`; equal to `bytes` if the file
+/// already is like this. The client address is removed if the server's own line in `members` has one: the two could
+/// contradict each other.
 ///
 /// `None` if the file cannot be parsed, or has no members that could be replaced.
-pub(super) fn pointing_to(bytes: &[u8], members: &str, has_client_address: bool) -> Option<Vec<u8>> {
+pub(super) fn with_dynamic_file(bytes: &[u8], members: &str, has_client_address: bool) -> Option<Vec<u8>> {
     let decoded = properties::decode(bytes).ok()?;
     let text: &str = &decoded.text;
     let entries: Vec<Entry> = properties::parse(text).ok()?;
-    let is_any = |entry: &Entry, names: &[&str]| keys::find(&entry.key).is_some_and(|key| names.contains(&key.name));
-    let lists = [keys::SERVER.name, keys::GROUP.name, keys::WEIGHT.name, keys::DYNAMIC_CONFIG_FILE.name];
-    let clients = [keys::CLIENT_PORT.name, keys::CLIENT_PORT_ADDRESS.name];
-    let is_pointer = |entry: &&Entry| is_any(entry, &[keys::DYNAMIC_CONFIG_FILE.name]) && entry.value == members;
+    let has_key = |entry: &Entry, names: &[&str]| keys::find(&entry.key).is_some_and(|key| names.contains(&key.name));
+    let member_keys = [keys::SERVER.name, keys::GROUP.name, keys::WEIGHT.name, keys::DYNAMIC_CONFIG_FILE.name];
+    let client_keys = [keys::CLIENT_PORT.name, keys::CLIENT_PORT_ADDRESS.name];
+    let is_pointer = |entry: &&Entry| has_key(entry, &[keys::DYNAMIC_CONFIG_FILE.name]) && entry.value == members;
     // The new line takes the place of the first one that it replaces, below the comments about it.
-    let place: &Entry = entries.iter().find(is_pointer).or(entries.iter().find(|entry| is_any(entry, &lists)))?;
+    let anchor: &Entry =
+        entries.iter().find(is_pointer).or(entries.iter().find(|entry| has_key(entry, &member_keys)))?;
 
     let mut new = String::with_capacity(text.len());
     let mut copied = 0;
     for entry in &entries {
-        let is_place = entry.range == place.range;
-        let is_removed = is_any(entry, &lists) || has_client_address && is_any(entry, &clients);
+        let is_anchor = entry.range == anchor.range;
+        let is_removed = has_key(entry, &member_keys) || has_client_address && has_key(entry, &client_keys);
         if !is_removed {
             continue;
         }
         new.push_str(&text[copied..entry.range.start]);
         copied = entry.range.end;
         let lines: &str = &text[entry.range.clone()];
-        if is_place && is_pointer(&entry) {
+        if is_anchor && is_pointer(&entry) {
             new.push_str(lines);
-        } else if is_place {
+        } else if is_anchor {
             let line_end: &str = &lines[lines.trim_end_matches(['\r', '\n']).len()..];
             new.push_str(&format!("{}={}{line_end}", keys::DYNAMIC_CONFIG_FILE.name, escaped(members)));
         }
     }
     new.push_str(&text[copied..]);
 
-    let mark = bytes.len() - decoded.encoding.encode(text).len();
-    Some([&bytes[..mark], &decoded.encoding.encode(&new)].concat())
+    let bom_len = bytes.len() - decoded.encoding.encode(text).len();
+    Some([&bytes[..bom_len], &decoded.encoding.encode(&new)].concat())
 }
 
 /// Appends those of the settings that the file does not have; `None` if it cannot be parsed.
@@ -52,7 +55,7 @@ pub(super) fn with_defaults(mut bytes: Vec<u8>, settings: &[(&str, String)]) -> 
     Some(bytes)
 }
 
-/// Writes a value so that ZooKeeper reads the same, whose files are in Latin-1.
+/// Escapes a value for a Java properties file, which ZooKeeper reads as Latin-1.
 pub(super) fn escaped(value: &str) -> String {
     let mut escaped = String::with_capacity(value.len());
     for c in value.chars() {
@@ -72,10 +75,10 @@ mod tests {
     const NAME: &str = "/c/zoo.cfg.dynamic.a";
 
     fn check(before: &[u8], has_client_address: bool, after: &[u8]) {
-        let new = pointing_to(before, NAME, has_client_address).unwrap();
+        let new = with_dynamic_file(before, NAME, has_client_address).unwrap();
         assert_eq!(String::from_utf8_lossy(&new), String::from_utf8_lossy(after));
         assert_eq!(new, after);
-        assert_eq!(pointing_to(&new, NAME, has_client_address).unwrap(), new, "a second time changes nothing");
+        assert_eq!(with_dynamic_file(&new, NAME, has_client_address).unwrap(), new, "a second time changes nothing");
     }
 
     #[test]
@@ -159,7 +162,7 @@ mod tests {
         for number in 0..parts.len().pow(4) {
             let lines = (0..4).map(|at| parts[number / parts.len().pow(at) % parts.len()]);
             let text = lines.collect::<Vec<_>>().join(["\n", "\r\n", "\r"][number % 3]);
-            let Some(new) = pointing_to(text.as_bytes(), NAME, false) else { continue };
+            let Some(new) = with_dynamic_file(text.as_bytes(), NAME, false) else { continue };
             let new = String::from_utf8(new).unwrap();
             assert_eq!(settings(&new), settings(&text), "{text:?} became {new:?}");
             let pointers =
@@ -173,14 +176,14 @@ mod tests {
     #[test]
     fn files_without_members_are_left_alone() {
         for text in [&b"tickTime=5\n"[..], b"", b"server.1=\\u12", b"\0server.1=a:1:2"] {
-            assert_eq!(pointing_to(text, NAME, true), None);
+            assert_eq!(with_dynamic_file(text, NAME, true), None);
         }
     }
 
     #[test]
     fn every_path_is_read_back() {
         for path in ["/a b/ä/😀", "/a\\b", "/tab\there", "/a=b:c#d!"] {
-            let file = pointing_to(b"server.1=a:1:2", path, false).unwrap();
+            let file = with_dynamic_file(b"server.1=a:1:2", path, false).unwrap();
             assert!(file.is_ascii());
             let entries = properties::parse(std::str::from_utf8(&file).unwrap()).unwrap();
             assert_eq!(entries[0].value, path);

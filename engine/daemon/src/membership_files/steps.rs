@@ -12,28 +12,28 @@ use std::path::{Path, PathBuf};
 /// One change of the file system, or a check before the next one.
 #[derive(Debug)]
 pub(super) enum Step {
-    /// Writes a temporary file, and makes it durable. It gets the owner and the mode of `like`.
-    Write { temporary: PathBuf, bytes: Vec<u8>, like: Option<PathBuf> },
-    /// Puts the temporary file in its place, durably.
-    Place { temporary: PathBuf, path: PathBuf },
+    /// Writes a temporary file, and makes it durable. It gets the owner and the mode of `template`.
+    Write { temporary: PathBuf, bytes: Vec<u8>, template: Option<PathBuf> },
+    /// Renames the temporary file to `path`, durably.
+    Rename { temporary: PathBuf, path: PathBuf },
     /// Fails if the server could not start with this configuration, or would have other members.
     Check { inputs: Box<Inputs>, members: Membership },
 }
 
 impl Step {
     /// Returns the steps that give the file this content.
-    pub(super) fn replace(path: &Path, bytes: Vec<u8>, like: Option<&Path>, temporary: &Path) -> [Step; 2] {
+    pub(super) fn replace(path: &Path, bytes: Vec<u8>, template: Option<&Path>, temporary: &Path) -> [Step; 2] {
         let temporary = temporary.to_owned();
         [
-            Step::Write { temporary: temporary.clone(), bytes, like: like.map(Path::to_owned) },
-            Step::Place { temporary, path: path.to_owned() },
+            Step::Write { temporary: temporary.clone(), bytes, template: template.map(Path::to_owned) },
+            Step::Rename { temporary, path: path.to_owned() },
         ]
     }
 
     fn run(&self) -> io::Result<()> {
         match self {
-            Step::Write { temporary, bytes, like } => write(temporary, bytes, like.as_deref()),
-            Step::Place { temporary, path } => {
+            Step::Write { temporary, bytes, template } => write(temporary, bytes, template.as_deref()),
+            Step::Rename { temporary, path } => {
                 fs::rename(temporary, path)?;
                 File::open(path.parent().unwrap_or(path))?.sync_all()
             }
@@ -46,56 +46,57 @@ impl Step {
 pub(super) fn run(steps: &[Step]) -> io::Result<()> {
     steps.iter().try_for_each(|step| {
         let result = step.run();
-        if let (Err(_), Step::Write { temporary, .. } | Step::Place { temporary, .. }) = (&result, step) {
-            // The next write removes it otherwise.
+        if let (Err(_), Step::Write { temporary, .. } | Step::Rename { temporary, .. }) = (&result, step) {
+            // If this fails, the next write removes the file.
             let _ = fs::remove_file(temporary);
         }
         result
     })
 }
 
-fn write(path: &Path, bytes: &[u8], like: Option<&Path>) -> io::Result<()> {
+fn write(path: &Path, bytes: &[u8], template: Option<&Path>) -> io::Result<()> {
     // A crash may have left the file behind.
     match fs::remove_file(path) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
         _ => {}
     }
-    let mode = if like.is_some() { 0o600 } else { 0o644 };
+    let mode = if template.is_some() { 0o600 } else { 0o644 };
     let mut file = OpenOptions::new().write(true).create_new(true).mode(mode).open(path)?;
-    if let Some(like) = like {
-        let (like, own) = (fs::metadata(like)?, file.metadata()?);
-        if (like.uid(), like.gid()) != (own.uid(), own.gid()) {
-            fchown(&file, Some(Uid::from_raw(like.uid())), Some(Gid::from_raw(like.gid())))?;
+    if let Some(template) = template {
+        let (template, own) = (fs::metadata(template)?, file.metadata()?);
+        if (template.uid(), template.gid()) != (own.uid(), own.gid()) {
+            fchown(&file, Some(Uid::from_raw(template.uid())), Some(Gid::from_raw(template.gid())))?;
         }
-        file.set_permissions(like.permissions())?;
+        file.set_permissions(template.permissions())?;
     }
     file.write_all(bytes)?;
     file.sync_all()
 }
 
 fn check(inputs: &Inputs, members: &Membership) -> io::Result<()> {
-    let refused = |why: String| io::Error::other(format!("the server could not start with the new content: {why}"));
+    let invalid =
+        |reason: String| io::Error::other(format!("the server could not start with the new content: {reason}"));
     let (config, _) = Config::load(inputs, 1)
-        .map_err(|problems| refused(problems.errors.first().map_or_else(String::new, ToString::to_string)))?;
+        .map_err(|problems| invalid(problems.errors.first().map_or_else(String::new, ToString::to_string)))?;
     let read =
         config.ensemble.and_then(|ensemble| Some((ensemble.id, Membership::read(&ensemble.zookeeper_text())?.0)));
     // A removed server has its own entry in addition.
     let is_listed = |own: u8, id: ServerId| id.0 != own || members.get(id).is_some();
     match read {
         Some((own, read)) if read.members().filter(|(id, _)| is_listed(own, *id)).eq(members.members()) => Ok(()),
-        _ => Err(refused("other settings override the member list".to_owned())),
+        _ => Err(invalid("other settings override the member list".to_owned())),
     }
 }
 
-/// Returns the reason why a configuration file must not be replaced, as far as it can be known before.
-pub(super) fn obstacle(path: &Path) -> Option<&'static str> {
+/// Returns the reason why a configuration file must not be replaced, as far as it can be known in advance.
+pub(super) fn read_only_reason(path: &Path) -> Option<&'static str> {
     let directory = path.parent().unwrap_or(path);
     let metadata = fs::symlink_metadata(path).ok()?;
     let is_mounted = || {
         let found = statx(CWD, path, AtFlags::SYMLINK_NOFOLLOW, StatxFlags::empty());
         found.is_ok_and(|found| found.stx_attributes.contains(StatxAttributes::MOUNT_ROOT))
     };
-    // The system lets root write everywhere, but a mode without any right to write is meant.
+    // Root may write any file, but a read-only mode shows that the operator wants it unchanged.
     let is_writable = |path: &Path, needed: Access| {
         access(path, needed).is_ok() && fs::metadata(path).is_ok_and(|metadata| !metadata.permissions().readonly())
     };

@@ -12,17 +12,17 @@ const NEW: &str = "server.1=a:2888:3888:participant;0.0.0.0:2181\nserver.2=b:288
                    server.10=c:2888:3888:observer;0.0.0.0:2181";
 
 /// Directories of server 1, with a configuration file that has CRLF and Latin-1.
-struct Place {
+struct Rename {
     dir: TempDir,
     config: PathBuf,
 }
 
-impl Place {
-    fn new() -> Place {
+impl Rename {
+    fn new() -> Rename {
         let dir = tempfile::tempdir().unwrap();
         fs::create_dir_all(dir.path().join("conf")).unwrap();
         fs::create_dir_all(dir.path().join("data")).unwrap();
-        let place = Place { config: dir.path().join("conf/zoo.cfg"), dir };
+        let place = Rename { config: dir.path().join("conf/zoo.cfg"), dir };
         fs::write(&place.config, place.text(&format!("{}\r\n", OLD.replace('\n', "\r\n")))).unwrap();
         place
     }
@@ -76,7 +76,7 @@ fn ids(config: &Config) -> Vec<u8> {
 
 #[test]
 fn changed_members_are_written_to_the_dynamic_config_file() {
-    let place = Place::new();
+    let place = Rename::new();
     let before = place.read("conf/zoo.cfg");
     place.writer().write(&members(NEW), Zxid(0x1_0000_0003));
     assert_eq!(place.names("conf"), ["zoo.cfg", "zoo.cfg.bak", "zoo.cfg.dynamic.100000003"]);
@@ -99,11 +99,11 @@ fn changed_members_are_written_to_the_dynamic_config_file() {
 #[test]
 fn the_server_starts_after_a_crash_at_any_step() {
     let version = Zxid(7);
-    let count = { Place::new().writer().steps(&Place::new().config, &members(NEW), version).unwrap().len() };
+    let count = { Rename::new().writer().steps(&Rename::new().config, &members(NEW), version).unwrap().len() };
     assert_eq!(count, 7);
     for done in 0..=count {
         for is_torn in [false, true] {
-            let place = Place::new();
+            let place = Rename::new();
             let steps = place.writer().steps(&place.config, &members(NEW), version).unwrap();
             run(&steps[..done]).unwrap();
             if let (true, Some(Step::Write { temporary, .. })) = (is_torn, steps.get(done)) {
@@ -120,7 +120,7 @@ fn the_server_starts_after_a_crash_at_any_step() {
 
 #[test]
 fn written_files_have_the_mode_of_the_config_file() {
-    let place = Place::new();
+    let place = Rename::new();
     fs::set_permissions(&place.config, fs::Permissions::from_mode(0o640)).unwrap();
     place.writer().write(&members(NEW), Zxid(7));
     for name in place.names("conf") {
@@ -130,7 +130,7 @@ fn written_files_have_the_mode_of_the_config_file() {
 }
 
 /// Checks that the members are in the data directory, and that everything beside the configuration is as before.
-fn check_untouched(place: &Place, writer: &mut Writer, name: &str) {
+fn check_untouched(place: &Rename, writer: &mut Writer, name: &str) {
     let (names, before) = (place.names("conf"), place.read("conf/zoo.cfg"));
     writer.write(&members(NEW), Zxid(7));
     assert_eq!((place.names("conf"), place.read("conf/zoo.cfg")), (names, before));
@@ -140,18 +140,18 @@ fn check_untouched(place: &Place, writer: &mut Writer, name: &str) {
 
 #[test]
 fn read_only_or_symlinked_config_file_is_not_rewritten() {
-    let place = Place::new();
+    let place = Rename::new();
     fs::set_permissions(&place.config, fs::Permissions::from_mode(0o444)).unwrap();
     check_untouched(&place, &mut place.writer(), "zoo.cfg.dynamic.7");
 
-    let place = Place::new();
+    let place = Rename::new();
     let dir = place.dir.path().join("conf");
     fs::set_permissions(&dir, fs::Permissions::from_mode(0o555)).unwrap();
     check_untouched(&place, &mut place.writer(), "zoo.cfg.dynamic.7");
     fs::set_permissions(&dir, fs::Permissions::from_mode(0o755)).unwrap();
 
     // As in a ConfigMap.
-    let place = Place::new();
+    let place = Rename::new();
     fs::rename(&place.config, place.config.with_file_name("..data")).unwrap();
     symlink("..data", &place.config).unwrap();
     check_untouched(&place, &mut place.writer(), "zoo.cfg.dynamic.7");
@@ -160,10 +160,10 @@ fn read_only_or_symlinked_config_file_is_not_rewritten() {
 
 #[test]
 fn a_server_with_members_in_flags_writes_to_its_data_directory() {
-    let place = Place::new();
+    let place = Rename::new();
     let (config, _) = place.load_with(&[("server.2", "b:2888:3888;2181")]).unwrap();
     check_untouched(&place, &mut writer(&config), "zoo.cfg.dynamic.7");
-    let place = Place::new();
+    let place = Rename::new();
     let data = place.dir.path().join("data");
     let flags = [
         ("dataDir", data.to_str().unwrap()),
@@ -179,7 +179,7 @@ fn a_server_with_members_in_flags_writes_to_its_data_directory() {
 
 #[test]
 fn config_that_would_be_invalid_is_not_written() {
-    let place = Place::new();
+    let place = Rename::new();
     let (config, _) = place.load_with(&[("clientPort", "2181")]).unwrap();
     let other_port = NEW.replacen("2181", "2182", 1);
     let before = place.read("conf/zoo.cfg");
@@ -191,7 +191,7 @@ fn config_that_would_be_invalid_is_not_written() {
 
 #[test]
 fn a_server_that_is_no_member_keeps_its_files() {
-    let place = Place::new();
+    let place = Rename::new();
     let before = place.read("conf/zoo.cfg");
     place.writer().write(&members("server.2=b:1:2\nserver.3=c:1:2"), Zxid(7));
     assert_eq!((place.names("conf"), place.names("data").len()), (vec!["zoo.cfg".to_owned()], 0));
@@ -200,7 +200,7 @@ fn a_server_that_is_no_member_keeps_its_files() {
 
 #[test]
 fn a_removed_server_writes_the_members_without_itself_and_starts_with_them() {
-    let place = Place::new();
+    let place = Rename::new();
     let config = place.load();
     Addresses::new(&place.dir.path().join("data"), config.ensemble.as_ref().unwrap()).unwrap().record();
     let mut writer = writer(&config);
@@ -212,9 +212,9 @@ fn a_removed_server_writes_the_members_without_itself_and_starts_with_them() {
 
 #[test]
 fn configured_members_are_compared_with_those_of_the_ensemble() {
-    let place = Place::new();
+    let place = Rename::new();
     let told = |config: &Config, text: &str, version| {
-        let configured = Configured::new(&config.settings, config.ensemble.as_ref().unwrap()).unwrap();
+        let configured = ConfiguredMembers::new(&config.settings, config.ensemble.as_ref().unwrap()).unwrap();
         configured.contradiction(&members(text), Zxid(version))
     };
     let config = place.load();
@@ -237,21 +237,21 @@ fn configured_members_are_compared_with_those_of_the_ensemble() {
 
 #[test]
 fn only_the_last_of_several_changes_is_written() {
-    let place = Place::new();
+    let place = Rename::new();
     let (changes, changed) = channel();
     for (text, version) in [(OLD, 7), (OLD, 8), (NEW, 9)] {
         let members = Arc::new(members(text));
-        changes.send(Applied { members, version: Zxid(version), has_leader: true }).unwrap();
+        changes.send(AppliedMembers { members, version: Zxid(version), has_leader: true }).unwrap();
     }
     drop(changes);
-    follow(&changed, None, Some(place.writer()));
+    process_changes(&changed, None, Some(place.writer()));
     assert_eq!(place.names("conf"), ["zoo.cfg", "zoo.cfg.bak", "zoo.cfg.dynamic.9"]);
 }
 
 #[test]
 fn each_membership_is_forwarded_once_and_again_when_there_is_a_leader() {
     let (changes, changed) = channel();
-    let files = MembershipFiles { changes, passed: Cell::new((Zxid(0), false)) };
+    let files = MembershipFiles { changes, last_sent: Cell::new((Zxid(0), false)) };
     let current = |version| CurrentMembership { members: Arc::new(members(OLD)), version: Zxid(version) };
     for (version, has_leader) in [(7, false), (7, false), (7, true), (7, false), (8, true), (8, true)] {
         files.update(&current(version), || has_leader);
@@ -273,7 +273,7 @@ fn the_next_start_opens_no_plaintext_port_that_is_closed_and_keeps_the_tls_addre
         ("", ";;2281", ";;2281", None, "*:2281"),
         ("", ";2181;[::1]:2281", ";2181;[::1]:2281", Some(2181), "[::1]:2281"),
     ] {
-        let place = Place::new();
+        let place = Rename::new();
         let entries = |client: &str| format!("server.1=a:1:2{client}\nserver.2=b:1:2;2281\n");
         let lines = format!("ssl.keyStore.location=/k\nssl.clientAuth=none\n{settings}\n{}", entries(own));
         fs::write(&place.config, place.text(&lines)).unwrap();

@@ -1,8 +1,9 @@
-//! Decides which files get the members of the ensemble.
+//! Writes the ensemble's membership next to the configuration file or, if that cannot be updated, to the data
+//! directory.
 
 use super::contradiction::written_version;
-use super::static_file::{escaped, pointing_to, with_defaults};
-use super::steps::{Step, obstacle, run};
+use super::static_file::{escaped, with_defaults, with_dynamic_file};
+use super::steps::{Step, read_only_reason, run};
 use ringkeeper_config::{Ensemble, Inputs, Settings, Source, dynamic_file_path, keys};
 use ringkeeper_core::ids::{ServerId, Zxid};
 use ringkeeper_core::membership::{Member, Membership, QuorumAddress};
@@ -14,8 +15,8 @@ use std::{fs, io};
 pub(super) struct Writer {
     own: ServerId,
     inputs: Inputs,
-    /// Configuration file that names the file with the members. `None` if there is no file, or if flags or variables have members:
-    /// these would be mixed with those in the files.
+    /// Configuration file that names the file with the members. `None` if there is no file, or if flags or variables
+    /// have members: these would be mixed with those in the files.
     config: Option<PathBuf>,
     /// Directory for the members if the configuration file stays as it is.
     data_dir: PathBuf,
@@ -27,7 +28,7 @@ pub(super) struct Writer {
     tls_settings: Vec<(&'static str, String)>,
     /// True once this server has been a member. Until then, its files are those with which the operator made it join.
     was_member: bool,
-    /// True once the log has said why the configuration file stays as it is.
+    /// True once the reason for not updating the configuration file has been logged.
     has_explained: bool,
 }
 
@@ -40,14 +41,15 @@ impl Writer {
         let data_dir: &str = settings.text(&keys::DATA_DIR).unwrap_or_default();
         let own = Membership::read(&ensemble.me().zookeeper_line())
             .and_then(|(own, _)| own.get(ServerId(ensemble.id)).cloned());
-        let of_entry = [&keys::SECURE_CLIENT_PORT, &keys::SECURE_CLIENT_PORT_ADDRESS].into_iter().filter_map(|key| {
-            let derived = settings.given(key).filter(|given| matches!(given.source, Source::Derived(_)))?;
-            Some((key.name, derived.value.clone()))
-        });
+        let derived_settings =
+            [&keys::SECURE_CLIENT_PORT, &keys::SECURE_CLIENT_PORT_ADDRESS].into_iter().filter_map(|key| {
+                let derived = settings.given(key).filter(|given| matches!(given.source, Source::Derived(_)))?;
+                Some((key.name, derived.value.clone()))
+            });
         Ok(Writer {
             is_tls_only: settings.is_tls_only(),
             tls_port: settings.tls_entry_port(),
-            tls_settings: of_entry.collect(),
+            tls_settings: derived_settings.collect(),
             wildcard: own.filter(|own| own.is_wildcard()).map(|own| own.peers),
             was_member: written_version(settings).is_some(),
             own: ServerId(ensemble.id),
@@ -58,8 +60,8 @@ impl Writer {
         })
     }
 
-    /// Writes the members to a new file, and its name to the configuration file. A removed server's file has no entry for
-    /// it, which operators' scripts rely on.
+    /// Writes the members to a new file, and its name to the configuration file. A removed server's file has no entry
+    /// for it, which operators' scripts rely on.
     pub(super) fn write(&mut self, members: &Membership, version: Zxid) {
         self.was_member |= members.get(self.own).is_some();
         if !self.was_member {
@@ -70,18 +72,20 @@ impl Writer {
             None => members.clone(),
         };
         if let Some(config) = self.config.clone() {
-            let (shown, copies) = (config.display(), self.data_dir.display());
+            let (config_path, fallback_dir) = (config.display(), self.data_dir.display());
             let is_first: bool = !self.has_explained;
-            match obstacle(&config) {
+            match read_only_reason(&config) {
                 None => match self.rewrite(&config, members, version) {
                     Ok(()) => return,
                     Err(error) if is_first => {
-                        warn!("cannot update {shown}: {error}; membership changes are written to {copies}");
+                        warn!("cannot update {config_path}: {error}; membership changes are written to {fallback_dir}");
                     }
                     Err(_) => {}
                 },
-                Some(why) if is_first => {
-                    info!("{shown} {why}, so it is not updated; membership changes are written to {copies}");
+                Some(reason) if is_first => {
+                    info!(
+                        "{config_path} {reason}, so it is not updated; membership changes are written to {fallback_dir}"
+                    );
                 }
                 Some(_) => {}
             }
@@ -104,9 +108,9 @@ impl Writer {
         Ok(())
     }
 
-    /// Returns the file for the next start, and its members. This server's entry has only a plaintext port that is open:
-    /// another one would open at that start, and a released server does not start with its TLS port there. Such a file
-    /// has its own name, because a released server would put the port back into the usual one.
+    /// Returns the file for the next start, and its members. This server's entry has only a plaintext port that is
+    /// open: another one would open at that start, and a released server does not start with its TLS port there. Such a
+    /// file has its own name, because a released server would put the port back into the usual one.
     fn dynamic_file(&self, config: &Path, members: &Membership, version: Zxid) -> (PathBuf, Membership) {
         let omits_port =
             |own: &&Member| own.client.as_ref().is_some_and(|at| self.is_tls_only || Some(at.port) == self.tls_port);
@@ -123,7 +127,7 @@ impl Writer {
         let name: &str = path.to_str().ok_or_else(|| io::Error::other("its path is not valid UTF-8"))?;
         let has_client_address = members.members().any(|(id, member)| id == self.own && member.client.is_some());
         let before: Vec<u8> = fs::read(config)?;
-        let after: Vec<u8> = pointing_to(&before, name, has_client_address)
+        let after: Vec<u8> = with_dynamic_file(&before, name, has_client_address)
             .and_then(|after| with_defaults(after, &self.tls_settings))
             .ok_or_else(|| io::Error::other("it no longer contains server.N entries or dynamicConfigFile"))?;
 
@@ -144,7 +148,13 @@ impl Writer {
     }
 
     /// Returns the steps to a file with these members; none if it is there.
-    fn steps_for_members(&self, path: &Path, members: &Membership, version: Zxid, like: Option<&Path>) -> Vec<Step> {
+    fn steps_for_members(
+        &self,
+        path: &Path,
+        members: &Membership,
+        version: Zxid,
+        template: Option<&Path>,
+    ) -> Vec<Step> {
         let text: String = members.text(version);
         // ZooKeeper refuses the file if it has the version, which is the last line.
         let lines: Vec<String> = text.lines().filter(|line| !line.starts_with("version=")).map(escaped).collect();
@@ -152,7 +162,7 @@ impl Writer {
         if fs::read(path).is_ok_and(|before| before == bytes) {
             return Vec::new();
         }
-        Step::replace(path, bytes, like, &self.temporary(path)).into()
+        Step::replace(path, bytes, template, &self.temporary(path)).into()
     }
 
     /// Returns the name of the temporary file for `path`. Servers on one machine may share a directory.

@@ -1,7 +1,7 @@
 //! Moves the leadership for the four-letter words rqld and ydld, as `ringkeeper members lead` does for a client.
 
 use crate::executor::Progress;
-use crate::own_session::{OwnSession, OwnSessionError};
+use crate::internal_session::{InternalSession, InternalSessionError};
 use ringkeeper_core::error_code::ErrorCode;
 use ringkeeper_core::ids::{ServerId, Zxid};
 use ringkeeper_core::jute::{Reconfig, Request};
@@ -12,13 +12,12 @@ use std::time::{Duration, Instant};
 /// Log filters name this target, so it does not follow the path of the module.
 const LOG_TARGET: &str = "ringkeeper::admin::leadership";
 
-/// Time for new attempts while leaders change, and the pause between two.
-const TIMEOUT: Duration = Duration::from_secs(10);
-const PAUSE: Duration = Duration::from_millis(50);
+/// How long a transfer is retried while the leader keeps changing.
+const RETRY_TIMEOUT: Duration = Duration::from_secs(10);
+const RETRY_DELAY: Duration = Duration::from_millis(50);
 
-/// Asks the leader to hand over to one of these servers: the first one that can lead. The word is answered at once, and the log tells
-/// the outcome.
-pub(crate) fn move_to(servers: Vec<ServerId>, progress: &Arc<Progress>) {
+/// Transfers the leadership to the first of these servers that can lead. Returns at once, and logs the outcome.
+pub(crate) fn transfer(servers: Vec<ServerId>, progress: &Arc<Progress>) {
     let progress = Arc::clone(progress);
     let work = move || match try_each(&servers, &progress) {
         Ok(Some(server)) => {
@@ -33,19 +32,20 @@ pub(crate) fn move_to(servers: Vec<ServerId>, progress: &Arc<Progress>) {
     }
 }
 
-fn try_each(servers: &[ServerId], progress: &Progress) -> Result<Option<ServerId>, OwnSessionError> {
-    let deadline = Instant::now() + TIMEOUT;
+fn try_each(servers: &[ServerId], progress: &Progress) -> Result<Option<ServerId>, InternalSessionError> {
+    let deadline = Instant::now() + RETRY_TIMEOUT;
     for server in servers {
         loop {
             match hand_over(*server, progress) {
                 Ok(()) => return Ok(Some(*server)),
                 // There was a change of leaders meanwhile.
-                Err(OwnSessionError::Refused { code: Some(ErrorCode::BadVersion), .. } | OwnSessionError::Lost(_))
-                    if Instant::now() < deadline =>
-                {
-                    thread::sleep(PAUSE);
+                Err(
+                    InternalSessionError::Rejected { code: Some(ErrorCode::BadVersion), .. }
+                    | InternalSessionError::Lost(_),
+                ) if Instant::now() < deadline => {
+                    thread::sleep(RETRY_DELAY);
                 }
-                Err(OwnSessionError::Refused { what, code }) => {
+                Err(InternalSessionError::Rejected { what, code }) => {
                     tracing::info!(target: LOG_TARGET, ?code, "{what} was rejected");
                     break;
                 }
@@ -56,8 +56,8 @@ fn try_each(servers: &[ServerId], progress: &Progress) -> Result<Option<ServerId
     Ok(None)
 }
 
-fn hand_over(to: ServerId, progress: &Progress) -> Result<(), OwnSessionError> {
-    let mut session = OwnSession::open(progress)?;
+fn hand_over(to: ServerId, progress: &Progress) -> Result<(), InternalSessionError> {
+    let mut session = InternalSession::open(progress)?;
     session.send(&Request::Sync { path: Some("/".into()) })?;
     // The request is for the leader of this epoch.
     let seen = Zxid(session.reply(|| "sync()".to_owned())?.zxid.cast_unsigned());

@@ -16,8 +16,8 @@ use std::hash::{BuildHasher, RandomState};
 use std::time::Duration;
 
 impl ServerContext {
-    /// Runs the command, and collects the facts that are needed and that the viewer may see. Blocks, so no executor may
-    /// call it. Returns `None` if an executor does not answer within the timeout.
+    /// Runs the command, and collects the parts of the status that are needed and that the viewer may see. Blocks, so
+    /// no executor may call it. Returns `None` if an executor does not answer within the timeout.
     pub(crate) fn collect(
         &self,
         viewer: &Viewer,
@@ -30,36 +30,36 @@ impl ServerContext {
         if command == Some(AdminCommand::Reset(Reset::Connections)) {
             reader("reset of connection statistics").reset_connections()?;
         }
-        let mut facts = executors.query(needs, command).wait(timeout)?;
+        let mut status = executors.query(needs, command).wait(timeout)?;
         let mut allowance = ByteBudget::of(self.live.memory());
         if needs.connections {
             reader("connection listing")
-                .connections(listed_connection, |some| facts.listings.connections.extend(some))?;
+                .connections(listed_connection, |batch| status.listings.connections.extend(batch))?;
         }
         if needs.watches {
-            facts.listings.watches = reader("watch listing").watches(viewer, &mut allowance)?;
+            status.listings.watches = reader("watch listing").watches(viewer, &mut allowance)?;
         }
         if needs.watch_counts {
-            facts.listings.watch_counts = Some(reader("watch summary").watch_counts()?);
+            status.listings.watch_counts = Some(reader("watch summary").watch_counts()?);
         }
         if needs.sessions {
-            reader("dump").dump(viewer, &mut facts, &mut allowance)?;
+            reader("dump").dump(viewer, &mut status, &mut allowance)?;
         }
         if needs.metrics {
             reader("quota listing").list(
                 String::new(),
                 |_, tree, from, budget| tree.list_quotas(&from, budget),
-                |some| {
-                    some.into_iter().for_each(|(name, quota)| facts.tree.quotas.entry(name).or_default().add(&quota))
+                |batch| {
+                    batch.into_iter().for_each(|(name, quota)| status.tree.quotas.entry(name).or_default().add(&quota))
                 },
             )?;
-            viewer.restrict_quotas(reader("ACL check of quotas"), &mut facts)?;
+            viewer.restrict_quotas(reader("ACL check of quotas"), &mut status)?;
         }
         if needs.paths {
-            viewer.restrict_requests(reader("ACL check of paths"), &mut facts)?;
+            viewer.restrict_requests(reader("ACL check of paths"), &mut status)?;
         }
-        facts.listings.is_too_large = allowance.is_exceeded();
-        Some(self.add_process_status(facts, needs))
+        status.listings.is_too_large = allowance.is_exceeded();
+        Some(self.add_process_status(status, needs))
     }
 }
 
@@ -78,8 +78,8 @@ impl ByteBudget {
         ByteBudget(Some(usize::try_from(headroom / Self::HEADROOM_FRACTION).unwrap_or(usize::MAX).max(Self::MIN_BYTES)))
     }
 
-    /// Counts a path that is shown in so many lines. Returns false if it does not fit.
-    fn take(&mut self, path: &str, lines: usize) -> bool {
+    /// Counts a path that is shown in `lines` lines. Returns false if it does not fit.
+    fn try_charge(&mut self, path: &str, lines: usize) -> bool {
         self.0 = self.0.and_then(|left| left.checked_sub((path.len() + Self::LINE_BYTES) * lines));
         !self.is_exceeded()
     }
@@ -104,38 +104,38 @@ impl Reader<'_> {
     pub(crate) fn connections<T: Send + 'static>(
         self,
         convert: impl Fn(&mut View<'_>, &ConnInfo) -> Option<T> + Clone + Send + 'static,
-        mut take: impl FnMut(Vec<T>),
+        mut on_batch: impl FnMut(Vec<T>),
     ) -> Option<()> {
         let slice = move |view: &mut View<'_>, from, budget: &mut Budget| {
             let Slice { entries, next } = frontend(view).list_connections(from, budget);
             Slice { entries: entries.iter().filter_map(|info| convert(view, info)).collect(), next }
         };
-        self.executors.with_clients().try_for_each(|executor| self.list_at(executor, 0, slice.clone(), &mut take))
+        self.executors.with_clients().try_for_each(|executor| self.list_at(executor, 0, slice.clone(), &mut on_batch))
     }
 
     /// Lists the sessions of the ensemble in the order of ids.
-    pub(crate) fn sessions(self, take: impl FnMut(Vec<ListedSession>)) -> Option<()> {
-        self.list(SessionId(i64::MIN), |_, tree, from, budget| tree.list_sessions(from, budget), take)
+    pub(crate) fn sessions(self, on_batch: impl FnMut(Vec<ListedSession>)) -> Option<()> {
+        self.list(SessionId(i64::MIN), |_, tree, from, budget| tree.list_sessions(from, budget), on_batch)
     }
 
-    /// Returns the password of a global session, or of one of this server's own; `Some(None)` if there is no such session.
-    pub(crate) fn session_password(self, session: SessionId) -> Option<Option<[u8; 16]>> {
+    /// Returns the password of a global or local session, or zeros if there is no such session.
+    pub(crate) fn session_password(self, session: SessionId) -> Option<[u8; 16]> {
         self.read_at(REPLICA, move |view, _| {
             let replica = view.event_loop.replica().expect("it is on this executor");
-            replica.io.replica.session_password(&replica.tree(), session)
+            replica.io.replica.session_password(&replica.tree(), session).unwrap_or_default()
         })
     }
 
-    /// Returns paths that a session watches, sorted. They are a sample if there are more than `most`, or if they are too
-    /// long for one read.
-    pub(crate) fn watches_of(self, session: SessionId, most: usize) -> Option<Vec<String>> {
+    /// Returns paths that a session watches, sorted. They are a sample if there are more than `limit`, or if they are
+    /// too long for one read.
+    pub(crate) fn watches_of(self, session: SessionId, limit: usize) -> Option<Vec<String>> {
         let mut conns: Vec<ConnId> = Vec::new();
-        self.connections(move |_, info| (info.session == session).then_some(info.id), |some| conns.extend(some))?;
+        self.connections(move |_, info| (info.session == session).then_some(info.id), |batch| conns.extend(batch))?;
         let mut paths = Vec::new();
         for conn in conns {
             let executor = self.executors.with_clients().start + usize::from(conn.frontend);
             let watched = self.read_at(executor, move |view, budget| {
-                let watched = frontend(view).watched_by(conn).take(most);
+                let watched = frontend(view).watched_by(conn).take(limit);
                 Slice::take(watched, budget, drop, |path| (Some(path.to_owned()), work::bytes(path.len())))
             })?;
             paths.extend(watched.entries);
@@ -151,18 +151,18 @@ impl Reader<'_> {
         })
     }
 
-    /// Lists the watched paths of all executors, each with at most `most` sessions.
-    fn watched_paths(self, most: usize, mut take: impl FnMut(Vec<(String, Vec<SessionId>)>)) -> Option<()> {
+    /// Lists the watched paths of all executors, each with at most `limit` sessions.
+    fn watched_paths(self, limit: usize, mut on_batch: impl FnMut(Vec<(String, Vec<SessionId>)>)) -> Option<()> {
         let slice =
-            move |view: &mut View<'_>, from, budget: &mut Budget| frontend(view).list_watches(from, most, budget);
-        let list = |executor| self.list_at(executor, WatchCursor::default(), slice, &mut take);
+            move |view: &mut View<'_>, from, budget: &mut Budget| frontend(view).list_watches(from, limit, budget);
+        let list = |executor| self.list_at(executor, WatchCursor::default(), slice, &mut on_batch);
         self.executors.with_clients().try_for_each(list)
     }
 
     fn watches(self, viewer: &Viewer, allowance: &mut ByteBudget) -> Option<Watches> {
         let mut all = Vec::new();
-        self.watched_paths(usize::MAX, |some| {
-            all.extend(some.into_iter().filter(|(path, sessions)| allowance.take(path, sessions.len())));
+        self.watched_paths(usize::MAX, |batch| {
+            all.extend(batch.into_iter().filter(|(path, sessions)| allowance.try_charge(path, sessions.len())));
         })?;
         if allowance.is_exceeded() {
             return Some(Watches::default());
@@ -177,9 +177,9 @@ impl Reader<'_> {
         let (mut sessions, mut watches) = (HashSet::new(), 0);
         self.connections(
             |view, info| Some((info.session, frontend(view).watched_count(info.id))).filter(|(_, count)| *count > 0),
-            |some| {
-                watches += some.iter().map(|(_, count)| count).sum::<usize>();
-                sessions.extend(some.into_iter().map(|(session, _)| session));
+            |batch| {
+                watches += batch.iter().map(|(_, count)| count).sum::<usize>();
+                sessions.extend(batch.into_iter().map(|(session, _)| session));
             },
         )?;
         let mut counts = self.read_each(|frontend, _| frontend.watched_paths())?;
@@ -190,7 +190,7 @@ impl Reader<'_> {
             // A path that is watched on several executors counts once.
             _ => {
                 let (hasher, mut hashes) = (RandomState::new(), HashSet::new());
-                self.watched_paths(1, |some| hashes.extend(some.iter().map(|(path, _)| hasher.hash_one(path))))?;
+                self.watched_paths(1, |batch| hashes.extend(batch.iter().map(|(path, _)| hasher.hash_one(path))))?;
                 hashes.len()
             }
         };
@@ -198,16 +198,16 @@ impl Reader<'_> {
     }
 
     /// Adds the sessions with their deadlines, ephemeral znodes and connections.
-    fn dump(self, viewer: &Viewer, facts: &mut ServerStatus, allowance: &mut ByteBudget) -> Option<()> {
-        self.deadlines(facts)?;
-        let timeouts = &mut facts.listings.session_timeouts;
-        self.sessions(|some| timeouts.extend(some.iter().map(|session| (session.id, session.timeout_ms))))?;
+    fn dump(self, viewer: &Viewer, status: &mut ServerStatus, allowance: &mut ByteBudget) -> Option<()> {
+        self.deadlines(status)?;
+        let timeouts = &mut status.listings.session_timeouts;
+        self.sessions(|batch| timeouts.extend(batch.iter().map(|session| (session.id, session.timeout_ms))))?;
 
         let mut ephemerals = Vec::new();
         self.list(
             EphemeralCursor::ALL,
             |_, tree, from, budget| tree.list_ephemerals(from, budget),
-            |some| ephemerals.extend(some.into_iter().filter(|ephemeral| allowance.take(&ephemeral.path, 1))),
+            |batch| ephemerals.extend(batch.into_iter().filter(|ephemeral| allowance.try_charge(&ephemeral.path, 1))),
         )?;
         if allowance.is_exceeded() {
             return Some(());
@@ -216,9 +216,9 @@ impl Reader<'_> {
             .filter(self, ephemerals, |viewer, tree, znode, budget| viewer.sees_znode(tree, &znode.path, budget))?;
         ephemerals.sort_unstable();
         for ephemeral in ephemerals {
-            match facts.listings.ephemerals.last_mut() {
+            match status.listings.ephemerals.last_mut() {
                 Some((owner, paths)) if *owner == ephemeral.owner => paths.push(ephemeral.path),
-                _ => facts.listings.ephemerals.push((ephemeral.owner, vec![ephemeral.path])),
+                _ => status.listings.ephemerals.push((ephemeral.owner, vec![ephemeral.path])),
             }
         }
 
@@ -228,15 +228,15 @@ impl Reader<'_> {
                 SessionId::NONE => frontend(view).sessionless_timeout(),
                 _ => Duration::from_millis(u64::try_from(info.timeout_ms).unwrap_or(0)),
             };
-            let heard = info.established.max(info.last_response);
-            Some((view.clocks.wall_at(heard.plus(timeout)), (info.peer, info.session)))
+            let last_active = info.established.max(info.last_response);
+            Some((view.clocks.wall_at(last_active.plus(timeout)), (info.peer, info.session)))
         };
-        self.connections(deadline, |some| connections.extend(some))?;
-        facts.listings.connection_deadlines = Deadlines::by_second(connections);
+        self.connections(deadline, |batch| connections.extend(batch))?;
+        status.listings.connection_deadlines = Deadlines::by_second(connections);
         Some(())
     }
 
-    fn deadlines(self, facts: &mut ServerStatus) -> Option<()> {
+    fn deadlines(self, status: &mut ServerStatus) -> Option<()> {
         // A session that is listed again replaces its earlier deadline.
         let mut sessions: BTreeMap<SessionId, ListedDeadline> = BTreeMap::new();
         self.list_at(
@@ -245,7 +245,7 @@ impl Reader<'_> {
             |view, from, budget| {
                 view.event_loop.replica().expect("it is on this executor").io.replica.list_deadlines(from, budget)
             },
-            |some| sessions.extend(some.into_iter().map(|deadline| (deadline.session, deadline))),
+            |batch| sessions.extend(batch.into_iter().map(|deadline| (deadline.session, deadline))),
         )?;
         let clocks = self.read_at(REPLICA, |view, _| view.clocks)?;
         let grouped = |local: bool| {
@@ -255,8 +255,8 @@ impl Reader<'_> {
             }
             Deadlines::of(buckets, clocks)
         };
-        facts.listings.sessions = grouped(false);
-        facts.listings.local_sessions = facts.listings.local_sessions.is_some().then(|| grouped(true));
+        status.listings.sessions = grouped(false);
+        status.listings.local_sessions = status.listings.local_sessions.is_some().then(|| grouped(true));
         Some(())
     }
 }

@@ -25,6 +25,6 @@ impl Monitoring for Monitor {
     }
 
     fn transfer_leadership(&self, successors: Vec<ServerId>, progress: &Arc<Progress>) {
-        leadership::move_to(successors, progress);
+        leadership::transfer(successors, progress);
     }
 }

@@ -39,7 +39,8 @@ pub(crate) fn lacks_authentication(status: &ServerContext, who: &[Id]) -> bool {
     !required.is_empty() && !required.iter().any(|scheme| who.iter().any(|id| *id.scheme == **scheme))
 }
 
-/// What one caller may see.
+/// What one caller may see. The methods that take a [`Reader`] block on an executor, and return `None` if it does not
+/// respond.
 #[derive(Debug, Clone)]
 pub(crate) enum Viewer {
     Nothing,
@@ -50,11 +51,11 @@ pub(crate) enum Viewer {
 
 /// How a check treats an ancestor that does not exist.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Missing {
+enum MissingAncestor {
     /// It may have been a protected znode that was deleted after the request.
-    Closed,
+    Hidden,
     /// Clients watch paths before they are created, and no ACL protects those.
-    Open,
+    Visible,
 }
 
 impl Viewer {
@@ -63,7 +64,8 @@ impl Viewer {
         let ReadPolicy { skip_acl, .. } = &status.read_policy;
         let is_admitted = !lacks_authentication(status, &who) && !lacks_certificate(status, &who);
         // Every caller has an address, so it does not replace required authentication.
-        let is_admin = |id: &Id| (is_admitted || &*id.scheme != "ip") && is_granted(root, std::slice::from_ref(id));
+        let is_admin =
+            |id: &Id| (is_admitted || &*id.scheme != "ip") && has_full_access(root, std::slice::from_ref(id));
         if who.iter().any(is_admin) {
             Viewer::Everything
         } else if !is_admitted {
@@ -97,7 +99,7 @@ impl Viewer {
 
     /// Returns the path if the viewer may list all of its ancestors. Otherwise returns the first ancestor that it may
     /// not list, with a slash at the end, which no znode's path has.
-    fn known_part<'p>(&self, tree: &Tree, path: &'p str, missing: Missing, budget: &mut Budget) -> &'p str {
+    fn visible_prefix<'p>(&self, tree: &Tree, path: &'p str, missing: MissingAncestor, budget: &mut Budget) -> &'p str {
         if self.sees_everything() {
             return path;
         }
@@ -110,7 +112,7 @@ impl Viewer {
         for (level, (at, _)) in slashes.enumerate() {
             known = &path[..=at];
             if level == MAX_LEVELS
-                || !self.may_read(tree, &path[..at.max(1)], budget).unwrap_or(missing == Missing::Open)
+                || !self.may_read(tree, &path[..at.max(1)], budget).unwrap_or(missing == MissingAncestor::Visible)
             {
                 return known;
             }
@@ -120,30 +122,29 @@ impl Viewer {
 
     /// Returns true if the viewer may find a znode and read its stat.
     pub(crate) fn sees_znode(&self, tree: &Tree, path: &str, budget: &mut Budget) -> bool {
-        self.known_part(tree, path, Missing::Closed, budget) == path && self.may_read(tree, path, budget) == Some(true)
+        self.visible_prefix(tree, path, MissingAncestor::Hidden, budget) == path
+            && self.may_read(tree, path, budget) == Some(true)
     }
 
     /// Returns true if the viewer may know a watched path.
     pub(crate) fn sees_watch(&self, tree: &Tree, path: &str, budget: &mut Budget) -> bool {
-        !matches!(self, Viewer::Nothing) && self.known_part(tree, path, Missing::Open, budget) == path
+        !matches!(self, Viewer::Nothing) && self.visible_prefix(tree, path, MissingAncestor::Visible, budget) == path
     }
 
     /// Returns an error message without the paths in it, unless the viewer sees everything. A path can contain any
     /// character, so the message ends at the first one.
-    pub(crate) fn message(&self, text: &str) -> String {
+    pub(crate) fn redact(&self, text: &str) -> String {
         match [" /", "\"/"].iter().filter_map(|start| text.find(start)).min() {
             Some(at) if !self.sees_everything() => format!("{} (authenticate to see the rest)", text[..at].trim_end()),
             _ => text.to_owned(),
         }
     }
 
-    // The methods below block on an executor, and return `None` if it does not respond.
-
     /// Returns the part of each requested path that the viewer may know.
-    pub(crate) fn known_parts(&self, reader: Reader<'_>, paths: Vec<String>) -> Option<BTreeMap<String, String>> {
+    pub(crate) fn visible_prefixes(&self, reader: Reader<'_>, paths: Vec<String>) -> Option<BTreeMap<String, String>> {
         let viewer = self.clone();
         let parts = reader.filter_map(paths, move |_, tree, path, budget| {
-            let known = viewer.known_part(tree, &path, Missing::Closed, budget).to_owned();
+            let known = viewer.visible_prefix(tree, &path, MissingAncestor::Hidden, budget).to_owned();
             Some((path, known))
         })?;
         Some(parts.into_iter().collect())
@@ -165,51 +166,52 @@ impl Viewer {
     }
 
     /// Shortens the paths of hot and slow requests to what the viewer may know.
-    pub(crate) fn restrict_requests(&self, reader: Reader<'_>, facts: &mut ServerStatus) -> Option<()> {
-        let paths = facts.clients.hot.paths().chain(facts.clients.slow.iter().filter_map(|slow| slow.path.as_deref()));
-        let known = self.known_parts(reader, paths.map(str::to_owned).collect())?;
-        facts.clients.hot = std::mem::take(&mut facts.clients.hot).renamed(|path| known[path].clone());
-        for path in facts.clients.slow.iter_mut().filter_map(|slow| slow.path.as_mut()) {
+    pub(crate) fn restrict_requests(&self, reader: Reader<'_>, status: &mut ServerStatus) -> Option<()> {
+        let paths =
+            status.clients.hot.paths().chain(status.clients.slow.iter().filter_map(|slow| slow.path.as_deref()));
+        let known = self.visible_prefixes(reader, paths.map(str::to_owned).collect())?;
+        status.clients.hot = std::mem::take(&mut status.clients.hot).renamed(|path| known[path].clone());
+        for path in status.clients.slow.iter_mut().filter_map(|slow| slow.path.as_mut()) {
             *path = known[&**path].as_str().into();
         }
         Some(())
     }
 
     /// Removes the quota metrics of each top-level znode for which the viewer may not read all quota znodes.
-    pub(crate) fn restrict_quotas(&self, reader: Reader<'_>, facts: &mut ServerStatus) -> Option<()> {
-        let exceeded = &mut facts.measures.frontend.quota_exceeded;
-        if self.sees_everything() || facts.tree.quotas.is_empty() && exceeded.is_empty() {
+    pub(crate) fn restrict_quotas(&self, reader: Reader<'_>, status: &mut ServerStatus) -> Option<()> {
+        let exceeded = &mut status.measures.frontend.quota_exceeded;
+        if self.sees_everything() || status.tree.quotas.is_empty() && exceeded.is_empty() {
             return Some(());
         }
-        let (viewer, mut closed) = (self.clone(), BTreeSet::new());
+        let (viewer, mut hidden) = (self.clone(), BTreeSet::new());
         reader.list(
             vec![(QUOTAS.to_owned(), ChildCursor::default())],
-            move |_, tree, left, budget| viewer.unreadable(tree, left, budget),
-            |paths| closed.extend(paths.iter().map(|path| path.split('/').nth(3).map(str::to_owned))),
+            move |_, tree, pending, budget| viewer.unreadable(tree, pending, budget),
+            |paths| hidden.extend(paths.iter().map(|path| path.split('/').nth(3).map(str::to_owned))),
         )?;
-        let is_shown = |name: &str| !closed.contains(&None) && !closed.contains(&Some(name.to_owned()));
-        facts.tree.quotas.retain(|name, _| is_shown(name));
+        let is_shown = |name: &str| !hidden.contains(&None) && !hidden.contains(&Some(name.to_owned()));
+        status.tree.quotas.retain(|name, _| is_shown(name));
         // Once a quota is removed, no ACL says who may know its name.
-        exceeded.retain(|name, _| facts.tree.quotas.contains_key(&**name));
+        exceeded.retain(|name, _| status.tree.quotas.contains_key(&**name));
         Some(())
     }
 
     /// Walks subtrees within the budget, and lists the znodes that the viewer may not read.
-    fn unreadable(&self, tree: &Tree, mut left: Subtrees, budget: &mut Budget) -> Slice<String, Subtrees> {
+    fn unreadable(&self, tree: &Tree, mut pending: Subtrees, budget: &mut Budget) -> Slice<String, Subtrees> {
         let mut entries = Vec::new();
         while !budget.is_exhausted()
-            && let Some((path, from)) = left.pop()
+            && let Some((path, from)) = pending.pop()
         {
             if self.may_read(tree, &path, budget) == Some(false) {
                 entries.push(path);
             } else if let Some(node) = tree.get(&path) {
                 let children = node.list_children(&path, &from, budget);
-                left.extend(children.next.map(|next| (path.clone(), next)));
+                pending.extend(children.next.map(|next| (path.clone(), next)));
                 let paths = children.entries.into_iter().map(|child| format!("{path}/{}", child.name));
-                left.extend(paths.map(|path| (path, ChildCursor::default())));
+                pending.extend(paths.map(|path| (path, ChildCursor::default())));
             }
         }
-        Slice { entries, next: (!left.is_empty()).then_some(left) }
+        Slice { entries, next: (!pending.is_empty()).then_some(pending) }
     }
 }
 
@@ -217,7 +219,7 @@ impl Viewer {
 type Subtrees = Vec<(String, ChildCursor)>;
 
 /// Returns true for the super user, and if entries for the caller (not `world`) grant all five permissions.
-pub(crate) fn is_granted(root: &AclRef, who: &[Id]) -> bool {
+pub(crate) fn has_full_access(root: &AclRef, who: &[Id]) -> bool {
     let is_super = who.iter().any(|id| &*id.scheme == "super");
     let named: Vec<Acl> =
         root.iter().flat_map(|acl| acl.iter()).filter(|entry| &*entry.scheme != "world").cloned().collect();
@@ -239,8 +241,8 @@ mod tests {
         let mut add =
             |parent, name, acl| builder.node(parent, &NodeState { name, acl, ..NodeState::default() }).unwrap();
         let root = add(0, "", everybody);
-        let closed = add(root, "closed", owner);
-        let customer = add(closed, "customer", everybody);
+        let hidden = add(root, "closed", owner);
+        let customer = add(hidden, "customer", everybody);
         add(customer, "order", everybody);
         let open = add(root, "open", everybody);
         add(open, "node", everybody);
@@ -267,7 +269,8 @@ mod tests {
             (&deep, &levels, &levels),
             (&long, "/open/", "/open/"),
         ] {
-            let known = viewers().map(|viewer| viewer.known_part(&tree, path, Missing::Closed, &mut Budget::default()));
+            let known = viewers()
+                .map(|viewer| viewer.visible_prefix(&tree, path, MissingAncestor::Hidden, &mut Budget::default()));
             assert_eq!(known, ["/", anonymous, owner, path]);
         }
     }
@@ -289,8 +292,8 @@ mod tests {
     fn message_is_truncated_before_a_path_for_anonymous_viewers() {
         let [_, anonymous, _, admin] = viewers();
         for text in ["following zk1: znode /closed/a b: bad", "following zk1: znode \"/closed/a\" is bad"] {
-            assert_eq!(anonymous.message(text), "following zk1: znode (authenticate to see the rest)");
-            assert_eq!(admin.message(text), text);
+            assert_eq!(anonymous.redact(text), "following zk1: znode (authenticate to see the rest)");
+            assert_eq!(admin.redact(text), text);
         }
     }
 }

@@ -13,46 +13,49 @@ const KEPT_BLOCK_FRACTION: u64 = 64;
 const TRIM_INTERVAL: Duration = Duration::from_secs(5);
 /// The process is idle if it uses less than this fraction of a core.
 const IDLE_FRACTION: u32 = 10;
-/// Growth that is worth a trim: so many bytes, and this fraction of the memory in use.
+/// Growth that is worth a trim: at least this many bytes, and this fraction of the memory in use.
 const MIN_GROWTH: u64 = 16 << 20;
 const GROWTH_FRACTION: u64 = 16;
 
-/// Decides when unused memory is returned. That locks the allocator, and busy executors would soon need the pages again. So
-/// it waits until the server is idle after a burst, unless memory pressure is near.
+/// Decides when unused memory is returned. That locks the allocator, and busy executors would soon need the pages
+/// again. So it waits until the server is idle after a burst, unless memory pressure is near.
 ///
-/// Freeing memory does not lower the measurement, so nothing shows when a burst has ended. The trim is therefore repeated,
-/// after pauses that double.
+/// Freeing memory does not lower the measurement, so nothing shows when a burst has ended. The trim is therefore
+/// repeated, after pauses that double.
 #[derive(Default)]
 pub(super) struct TrimSchedule {
     /// Time of the last decision, and the CPU time of the process then.
-    decided: Option<(Instant, Duration)>,
+    last_decision: Option<(Instant, Duration)>,
     /// Least memory in use since the last burst.
     baseline: Option<u64>,
     /// Earliest time of the next trim, and the pause after it.
     next: Option<(Instant, Duration)>,
-    /// Least memory that the tree had freed since its last shrinking was noticed.
+    /// Lowest amount of memory freed by the tree since deletes last scheduled a trim.
     freed: u64,
 }
 
 impl TrimSchedule {
     /// Notes how far the tree is below its largest size. Many deletes are worth a trim, as a burst is.
-    pub(super) fn note_freed(&mut self, now: Instant, freed: u64) {
+    pub(super) fn record_freed(&mut self, now: Instant, freed: u64) {
         self.freed = self.freed.min(freed);
         if freed - self.freed >= MIN_GROWTH {
-            (self.freed, self.next) = (freed, Some((now, TRIM_INTERVAL)));
+            self.freed = freed;
+            self.next = Some((now, TRIM_INTERVAL));
         }
     }
 
-    pub(super) fn is_due(&mut self, now: Instant, cpu: Duration, used: u64, is_pressure_near: bool) -> bool {
+    /// Records a measurement, and returns true if the caller should trim now. `cpu` is the CPU time of the process.
+    pub(super) fn poll(&mut self, now: Instant, cpu: Duration, used: u64, is_pressure_near: bool) -> bool {
         let baseline = self.baseline.insert(self.baseline.map_or(used, |baseline| baseline.min(used)));
         if used - *baseline >= MIN_GROWTH.max(used / GROWTH_FRACTION) {
-            (*baseline, self.next) = (used, Some((now, TRIM_INTERVAL)));
+            *baseline = used;
+            self.next = Some((now, TRIM_INTERVAL));
         }
-        let (since, cpu_before) = *self.decided.get_or_insert((now, cpu));
+        let (since, cpu_before) = *self.last_decision.get_or_insert((now, cpu));
         if now - since < TRIM_INTERVAL {
             return false;
         }
-        self.decided = Some((now, cpu));
+        self.last_decision = Some((now, cpu));
         let is_idle = cpu.saturating_sub(cpu_before) < (now - since) / IDLE_FRACTION;
         match self.next {
             Some((due, pause)) if is_idle && due <= now => {
@@ -114,7 +117,7 @@ mod tests {
         move |seconds, is_busy, used_mib, is_pressure_near| {
             now += Duration::from_secs(seconds);
             cpu += Duration::from_secs(seconds) * u32::from(is_busy);
-            schedule.is_due(now, cpu, used_mib << 20, is_pressure_near)
+            schedule.poll(now, cpu, used_mib << 20, is_pressure_near)
         }
     }
 

@@ -1,5 +1,5 @@
-//! Measures the memory of this process against its limit. Executors measure at every tick: at full speed, clients could add
-//! hundreds of megabytes between two checks of the operator's thread.
+//! Measures the memory of this process against its limit. Executors measure at every tick: at full speed, clients could
+//! add hundreds of megabytes between two checks of the operator's thread.
 
 use parking_lot::Mutex;
 use ringkeeper_core::memory::MemoryBound;
@@ -12,6 +12,7 @@ use std::os::unix::fs::FileExt;
 pub(crate) struct Measurement {
     pub(crate) bound: MemoryBound,
     pub(crate) used: u64,
+    /// The server is under memory pressure.
     pub(crate) short: bool,
     /// See [`Tree::freed_memory`](ringkeeper_core::tree::Tree::freed_memory).
     pub(super) freed: u64,
@@ -61,8 +62,8 @@ impl MemoryMeter {
         let mut text = [0; 160];
         let length = self.statm.as_ref()?.read_at(&mut text, 0).ok()?;
         let mut pages = str::from_utf8(&text[..length]).ok()?.split(' ').skip(1).map(str::parse::<u64>);
-        let (resident, of_files) = (pages.next()?.ok()?, pages.next()?.ok()?);
-        Some(resident.saturating_sub(of_files) * rustix::param::page_size() as u64)
+        let (resident, file_backed) = (pages.next()?.ok()?, pages.next()?.ok()?);
+        Some(resident.saturating_sub(file_backed) * rustix::param::page_size() as u64)
     }
 
     /// Records that `used` bytes are in use, and logs it if memory pressure begins or ends.

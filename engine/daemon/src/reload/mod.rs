@@ -1,11 +1,13 @@
-//! Settings and facts that can change while the server runs. The operator's thread writes them; executors check for changes at
-//! every tick, which costs one comparison.
+//! Settings and state that can change while the server runs. The operator's thread writes them; executors check for
+//! changes at every tick, which costs one comparison.
 
 mod allocator;
+mod limit_warnings;
 mod memory;
 mod operator;
 mod outcome;
 
+pub(crate) use limit_warnings::{LimitWarnings, limit_lines};
 pub(crate) use memory::Measurement;
 pub(crate) use operator::{Operator, Reload, connection_limits};
 pub(crate) use outcome::STATUS_AT_START;
@@ -15,7 +17,6 @@ use memory::MemoryMeter;
 use parking_lot::Mutex;
 use ringkeeper_config::four_letter::Whitelist;
 use ringkeeper_config::{Config, Limits, Settings};
-use ringkeeper_core::frontend::{ClientAhead, LimitCounts};
 use ringkeeper_core::ids::WallMs;
 use ringkeeper_core::sasl::Sasl;
 use ringkeeper_status::{AdminMeasures, Loaded, MemoryUse};
@@ -24,6 +25,12 @@ use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU8, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 use std::thread;
 use std::time::{Duration, Instant};
+
+/// No oracle file is configured.
+const ORACLE_ABSENT: u8 = 0;
+/// The oracle does not permit this server to continue without the other voter.
+const ORACLE_DENIES: u8 = 1;
+const ORACLE_PERMITS: u8 = 2;
 
 /// Effective settings at one time.
 #[derive(Debug, Clone)]
@@ -53,11 +60,11 @@ pub(crate) struct Live {
     version: AtomicU64,
     current: Mutex<Arc<Current>>,
     /// Version that each executor with clients has applied.
-    taken_over: Mutex<Vec<Weak<AtomicU64>>>,
+    applied_version: Mutex<Vec<Weak<AtomicU64>>>,
     memory: MemoryMeter,
     /// The leader belongs to an older release, and does not know ClickHouse Keeper's dialect.
     leader_lacks_clickhouse: AtomicBool,
-    /// 0 without an oracle, 1 if it does not permit this server to go on alone, 2 if it does.
+    /// [`ORACLE_ABSENT`], [`ORACLE_DENIES`] or [`ORACLE_PERMITS`].
     oracle: AtomicU8,
     expiries: Mutex<Arc<Expiries>>,
     is_rejected_by_peers: AtomicBool,
@@ -73,10 +80,10 @@ impl Live {
         Live {
             version: AtomicU64::new(0),
             current: Mutex::new(Arc::new(current)),
-            taken_over: Mutex::default(),
+            applied_version: Mutex::default(),
             memory: MemoryMeter::new(),
             leader_lacks_clickhouse: AtomicBool::new(false),
-            oracle: AtomicU8::new(0),
+            oracle: AtomicU8::new(ORACLE_ABSENT),
             expiries: Mutex::default(),
             is_rejected_by_peers: AtomicBool::new(false),
             has_reload_failed: AtomicBool::new(false),
@@ -90,24 +97,24 @@ impl Live {
         Arc::clone(&self.current.lock())
     }
 
-    /// Puts new settings into force. Executors apply them at their next tick.
-    fn change(&self, current: Current) {
+    /// Publishes new settings. Executors apply them at their next tick.
+    fn publish(&self, current: Current) {
         *self.current.lock() = Arc::new(current);
         self.version.fetch_add(1, Ordering::Release);
     }
 
-    /// Waits until all executors have applied the last change: the log may report it only when no client is treated as before.
+    /// Waits until all executors have applied the last change, so that it is not logged before it is effective.
     /// Stops waiting for a delayed executor after `timeout`.
-    fn wait_until_taken_over(&self, timeout: Duration) {
+    fn wait_until_applied(&self, timeout: Duration) {
         let (start, version) = (Instant::now(), self.version.load(Ordering::Acquire));
-        while !self.is_taken_over(version) && start.elapsed() < timeout {
+        while !self.is_applied(version) && start.elapsed() < timeout {
             thread::sleep(Duration::from_millis(1));
         }
     }
 
-    fn is_taken_over(&self, version: u64) -> bool {
-        let executors = self.taken_over.lock();
-        executors.iter().filter_map(Weak::upgrade).all(|taken| taken.load(Ordering::Acquire) >= version)
+    fn is_applied(&self, version: u64) -> bool {
+        let executors = self.applied_version.lock();
+        executors.iter().filter_map(Weak::upgrade).all(|applied| applied.load(Ordering::Acquire) >= version)
     }
 
     pub(crate) fn memory(&self) -> MemoryUse {
@@ -165,7 +172,7 @@ impl Live {
     }
 
     fn set_oracle(&self, permits: bool) {
-        self.oracle.store(1 + u8::from(permits), Ordering::Relaxed);
+        self.oracle.store(if permits { ORACLE_PERMITS } else { ORACLE_DENIES }, Ordering::Relaxed);
     }
 }
 
@@ -174,8 +181,8 @@ impl Live {
 pub(crate) struct LiveView {
     live: Arc<Live>,
     version: Cell<u64>,
-    /// Copy of `version` for the operator's thread; the largest number before the executor has clients.
-    taken_over: Arc<AtomicU64>,
+    /// Copy of `version` for the operator's thread; `u64::MAX` until the executor has clients.
+    applied_version: Arc<AtomicU64>,
     short: Cell<bool>,
     leader_lacks_clickhouse: Cell<bool>,
     oracle: Cell<u8>,
@@ -184,25 +191,27 @@ pub(crate) struct LiveView {
 impl LiveView {
     /// Creates the view of an executor that was started with the current settings.
     pub(crate) fn new(live: Arc<Live>) -> LiveView {
-        let taken_over = Arc::new(AtomicU64::new(u64::MAX));
-        live.taken_over.lock().push(Arc::downgrade(&taken_over));
-        let (version, short, leader_lacks_clickhouse) = (Cell::new(0), Cell::new(false), Cell::new(false));
-        LiveView { version, taken_over, short, leader_lacks_clickhouse, oracle: Cell::new(0), live }
+        let applied_version = Arc::new(AtomicU64::new(u64::MAX));
+        live.applied_version.lock().push(Arc::downgrade(&applied_version));
+        let version = Cell::new(0);
+        let short = Cell::new(false);
+        let leader_lacks_clickhouse = Cell::new(false);
+        LiveView { version, applied_version, short, leader_lacks_clickhouse, oracle: Cell::new(ORACLE_ABSENT), live }
     }
 
-    /// Passes the current settings to `take_over` if they have changed since the last call.
-    pub(crate) fn apply_changes(&self, take_over: impl FnOnce(&Current)) {
+    /// Passes the current settings to `apply` if they have changed since the last call.
+    pub(crate) fn apply_changes(&self, apply: impl FnOnce(&Current)) {
         let version = self.live.version.load(Ordering::Acquire);
         if self.version.replace(version) != version {
-            take_over(&self.live.current());
+            apply(&self.live.current());
         }
-        self.taken_over.store(version, Ordering::Release);
+        self.applied_version.store(version, Ordering::Release);
     }
 
-    /// Returns whether the oracle permits this server to go on alone, if that has changed since the last call.
+    /// Returns whether the oracle permits this server to continue alone, if that has changed since the last call.
     pub(crate) fn oracle_changed(&self) -> Option<bool> {
         let oracle = self.live.oracle.load(Ordering::Relaxed);
-        (self.oracle.replace(oracle) != oracle).then_some(oracle == 2)
+        (self.oracle.replace(oracle) != oracle).then_some(oracle == ORACLE_PERMITS)
     }
 
     /// Notes whether the leader knows ClickHouse Keeper's dialect.
@@ -230,108 +239,10 @@ impl LiveView {
     }
 }
 
-// Log lines about limits. Each limit gets one line for all its actions in an interval.
-
-/// Shortest time between two rounds of lines.
-const INTERVAL: Duration = Duration::from_secs(10);
-
-/// Counts that one executor has already logged.
-#[derive(Debug, Default)]
-pub(crate) struct LimitWarnings {
-    said: Cell<LimitCounts>,
-    last: Cell<Option<Instant>>,
-}
-
-impl LimitWarnings {
-    /// Logs the actions of limits since the last lines, if those are old enough. Called at every tick.
-    pub(crate) fn log(&self, now: Instant, counts: LimitCounts) {
-        self.due(now, counts).iter().for_each(|line| warn!("{line}"));
-    }
-
-    fn due(&self, now: Instant, counts: LimitCounts) -> Vec<String> {
-        if counts == self.said.get() || self.last.get().is_some_and(|last| now.duration_since(last) < INTERVAL) {
-            return Vec::new();
-        }
-        self.last.set(Some(now));
-        let before = self.said.replace(counts);
-        limit_lines(&before, &counts)
-    }
-}
-
-/// Returns a line for each counter that has risen between two counts.
-pub(crate) fn limit_lines(before: &LimitCounts, now: &LimitCounts) -> Vec<String> {
-    let said = |count: fn(&LimitCounts) -> u64, what: &str| match count(now) - count(before) {
-        0 => None,
-        times => Some(format!("{times} {what}")),
-    };
-    [
-        said(
-            |c| c.connects_throttled,
-            "connections closed: session handshakes exceeded the rate limit (connection_throttle_tokens)",
-        ),
-        said(|c| c.sessions_refused, "connections closed: the ensemble has reached its session limit (sessions.max)"),
-        said(
-            |c| c.sessions_refused_for_memory,
-            "connections closed: new sessions are rejected under memory pressure (memory.refuse.percent)",
-        ),
-        said(
-            |c| c.sessionless_expired,
-            "connections closed: they did not request a session within nio.sessionlessCnxnTimeout",
-        ),
-        said(
-            |c| c.large_requests_rejected,
-            "connections closed: their large requests would have exceeded largeRequestMaxBytes",
-        ),
-        said(
-            |c| c.watches_refused,
-            "requests rejected: they would have set more watches than watches.max, connection.watches.max or \
-             memory.limit.bytes allows",
-        ),
-        said(
-            |c| c.writes_refused_for_memory,
-            "writes rejected: they would have added data while this server or the leader is under memory pressure \
-             (memory.refuse.percent), or were multis with too many operations for the remaining memory",
-        ),
-        said(
-            |c| c.replies_refused,
-            "reads rejected with error -1: their responses would have exceeded 32 times connection.unsent.bytes, or \
-             were too large for the remaining memory (memory.limit.bytes)",
-        ),
-        said(
-            |c| c.slow_readers_closed,
-            "connections closed: their undelivered watch events or responses exceeded connection.unsent.bytes, or used too \
-             much memory (memory.limit.bytes)",
-        ),
-        said(
-            |c| c.writes_too_long,
-            "writes rejected with error -5: they are within jute.maxbuffer, but exceed the maximum transaction size of \
-             32 MiB",
-        ),
-    ]
-    .into_iter()
-    .chain([ahead(before, now)])
-    .flatten()
-    .collect()
-}
-
-/// Reports clients that have seen later transactions than this server. That is harmless while it catches up, and otherwise a
-/// sign of lost data.
-fn ahead(before: &LimitCounts, now: &LimitCounts) -> Option<String> {
-    let times = now.clients_ahead - before.clients_ahead;
-    let ClientAhead { peer, seen, applied } = now.last_ahead.filter(|_| times > 0)?;
-    Some(format!(
-        "{times} connections closed: their clients have seen newer data than this server has; the last client ({peer}) \
-         has seen zxid {seen}, but {applied} is the latest here; such clients came from a server that is ahead of this \
-         one, and will reconnect to an up-to-date server; if all servers reject them, the data has been rolled back: \
-         check whether a data directory was replaced or restored from a backup"
-    ))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use ringkeeper_config::Inputs;
-    use ringkeeper_core::ids::Zxid;
     use ringkeeper_core::memory::MemoryBound;
 
     #[test]
@@ -342,56 +253,27 @@ mod tests {
         };
         let live = Arc::new(Live::new(load("")));
         let (one, two) = (LiveView::new(Arc::clone(&live)), LiveView::new(Arc::clone(&live)));
-        let taken_over = |executor: &LiveView| {
+        let applied_version = |executor: &LiveView| {
             let mut connections = None;
             executor.apply_changes(|current| connections = current.limits.connections);
             connections
         };
-        assert!(taken_over(&one).is_none() && one.memory_changed(&one.measure_memory()).is_none());
-        live.change(load("maxCnxns=7"));
-        assert!(!live.is_taken_over(1), "the first has clients and goes on as before");
+        assert!(applied_version(&one).is_none() && one.memory_changed(&one.measure_memory()).is_none());
+        live.publish(load("maxCnxns=7"));
+        assert!(!live.is_applied(1), "the first has clients and goes on as before");
         live.memory.set_bound(MemoryBound { limit: 10, percent: 90 });
         for executor in [&one, &two] {
-            assert_eq!(taken_over(executor), Some(7));
+            assert_eq!(applied_version(executor), Some(7));
             assert_eq!(executor.memory_changed(&executor.measure_memory()), Some(true));
-            assert!(taken_over(executor).is_none() && executor.memory_changed(&executor.measure_memory()).is_none());
-            assert!(live.is_taken_over(1), "the second had no clients before");
+            assert!(
+                applied_version(executor).is_none() && executor.memory_changed(&executor.measure_memory()).is_none()
+            );
+            assert!(live.is_applied(1), "the second had no clients before");
         }
-        live.change(load(""));
+        live.publish(load(""));
         drop(one);
-        taken_over(&two);
-        assert!(live.is_taken_over(2), "an executor that has ended is not waited for");
+        applied_version(&two);
+        assert!(live.is_applied(2), "an executor that has ended is not waited for");
         assert!(matches!(live.memory(), MemoryUse { limit: 10, short: true, .. }));
-    }
-
-    #[test]
-    fn each_limit_that_was_hit_gets_a_log_line() {
-        let before = LimitCounts { watches_refused: 5, ..LimitCounts::default() };
-        let now = LimitCounts { watches_refused: 7, sessions_refused: 1, ..LimitCounts::default() };
-        let told = limit_lines(&before, &now);
-        assert_eq!(told.len(), 2, "{told:?}");
-        assert!(told[0].starts_with("1 connections closed: the ensemble has"), "{told:?}");
-        assert!(told[1].starts_with("2 requests rejected"), "{told:?}");
-    }
-
-    #[test]
-    fn client_ahead_warning_has_its_address_and_zxids() {
-        let last = ClientAhead { peer: "10.0.0.7:4711".parse().unwrap(), seen: Zxid(0x2_0000_0009), applied: Zxid(7) };
-        let now = LimitCounts { clients_ahead: 3, last_ahead: Some(last), ..LimitCounts::default() };
-        let told = limit_lines(&LimitCounts::default(), &now);
-        let names = ["3 connections", "10.0.0.7:4711", "0x200000009", "0x7 "];
-        assert!(told.len() == 1 && names.iter().all(|name| told[0].contains(name)), "{told:?}");
-        assert!(limit_lines(&now, &now).is_empty());
-    }
-
-    #[test]
-    fn limit_warnings_are_rate_limited_and_accumulated() {
-        let (warnings, start) = (LimitWarnings::default(), Instant::now());
-        let counts = |n| LimitCounts { watches_refused: n, ..LimitCounts::default() };
-        let due = |after, n| warnings.due(start + after, counts(n)).first().map(|line| line[..1].to_owned());
-        assert_eq!(due(Duration::ZERO, 1).as_deref(), Some("1"));
-        assert_eq!(due(Duration::from_secs(1), 2), None);
-        assert_eq!(due(INTERVAL, 4).as_deref(), Some("3"), "all that were not told of");
-        assert_eq!(due(INTERVAL * 3, 4), None, "nothing new");
     }
 }

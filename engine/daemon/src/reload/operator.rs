@@ -1,10 +1,10 @@
-//! Runs the operator's thread: on SIGHUP it reads the configuration and the files of TLS again, and it regularly checks the
-//! memory in use.
+//! The operator's thread. It reloads the configuration, TLS files and SASL credentials on SIGHUP, and regularly checks
+//! memory usage, certificates and the oracle file.
 
 use super::allocator::{Allocator, TrimSchedule};
 use super::{Current, Live, outcome};
 use crate::logging;
-use crate::sasl::Users;
+use crate::sasl::SaslReloader;
 use crate::tls::TlsReloader;
 use ringkeeper_config::key_type::Group;
 use ringkeeper_config::{Change, changes};
@@ -24,14 +24,14 @@ use std::time::{Duration, Instant};
 use std::{fs, io, thread};
 
 /// Pause between two checks.
-const PAUSE: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// Interval at which the memory limit is read again. The limit of a cgroup can change, but rarely does.
-const LIMIT_EVERY: Duration = Duration::from_secs(30);
+const LIMIT_REFRESH_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Time for the executors to apply a change before the log says that it is active.
-const TIMEOUT: Duration = Duration::from_secs(2);
+const APPLY_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Reads the configuration again. The errors of a refused configuration go to the log.
+/// Reads the configuration again. The errors of an invalid configuration go to the log.
 pub(crate) type Reload = Box<dyn Fn() -> Result<(Config, Problems), Vec<String>> + Send>;
 
 /// State of the operator's thread.
@@ -43,26 +43,26 @@ pub(crate) struct Operator {
     pub(crate) reload: Reload,
     pub(crate) logging: logging::Handle,
     pub(crate) tls: TlsReloader,
-    pub(crate) users: Users,
+    pub(crate) users: SaslReloader,
     pub(crate) admission: Option<ringkeeper_net::links::Admission>,
-    /// File that permits this server to go on without the other one of two voters.
+    /// File that permits this server to continue without the other one of two voters.
     pub(crate) oracle: Option<PathBuf>,
 }
 
 impl Operator {
     /// Starts the thread. From now on SIGHUP does not end the process.
     pub(crate) fn start(mut self) -> io::Result<()> {
-        let asked = Arc::new(AtomicBool::new(false));
-        flag::register(SIGHUP, Arc::clone(&asked))?;
+        let reload_requested = Arc::new(AtomicBool::new(false));
+        flag::register(SIGHUP, Arc::clone(&reload_requested))?;
         let mut watch = MemoryWatch::default();
         // The limit must be known before the first client is served.
-        watch.look(&self.live, Instant::now());
+        watch.poll(&self.live, Instant::now());
         self.check_expiries();
         thread::Builder::new().name("operator".to_owned()).spawn(move || {
             let mut reloads = 0;
             loop {
-                if asked.swap(false, Ordering::Relaxed) {
-                    let succeeded = self.read_again();
+                if reload_requested.swap(false, Ordering::Relaxed) {
+                    let succeeded = self.reload_config();
                     // `status` must show the new files as soon as `systemctl reload` returns.
                     self.check_expiries();
                     self.live.has_reload_failed.store(!succeeded, Ordering::Relaxed);
@@ -70,13 +70,13 @@ impl Operator {
                     outcome::report(reloads, succeeded);
                 }
                 self.logging.report_suppressed(Instant::now());
-                self.tls.look(Instant::now());
+                self.tls.poll(Instant::now());
                 self.check_expiries();
                 if let Some(file) = &self.oracle {
-                    self.live.set_oracle(permits(file));
+                    self.live.set_oracle(oracle_permits(file));
                 }
-                watch.look(&self.live, Instant::now());
-                thread::sleep(PAUSE);
+                watch.poll(&self.live, Instant::now());
+                thread::sleep(POLL_INTERVAL);
             }
         })?;
         Ok(())
@@ -88,33 +88,33 @@ impl Operator {
     }
 
     /// Returns false if anything was unusable. A setting that needs a restart is no failure.
-    fn read_again(&mut self) -> bool {
+    fn reload_config(&mut self) -> bool {
         info!("SIGHUP: reloading the configuration");
         let (config, problems) = match (self.reload)() {
             Ok(loaded) => loaded,
-            Err(said) => {
-                said.iter().for_each(|line| error!("{line}"));
+            Err(errors) => {
+                errors.iter().for_each(|line| error!("{line}"));
                 error!("reload failed; keeping the current configuration");
                 return false;
             }
         };
-        // The files of TLS come first: if one is unusable, nothing of the configuration changes.
+        // The TLS files come first: if one is unusable, nothing of the configuration changes.
         if let Err(unusable) = self.tls.renew(&config) {
             error!("{unusable}");
             error!("reload failed; keeping the current configuration and TLS certificates");
             return false;
         }
         problems.warnings.iter().for_each(|warning| warn!("{warning}"));
-        let servers = self.users.renew_servers(&config).inspect_err(|why| {
-            error!("cannot reload the server-to-server SASL credentials; keeping the previous ones: {why}");
+        let servers = self.users.reload_servers(&config).inspect_err(|reason| {
+            error!("cannot reload the server-to-server SASL credentials; keeping the previous ones: {reason}");
         });
-        let clients = self.users.renew_clients(&config).inspect_err(|why| {
-            error!("cannot reload the client SASL credentials; keeping the previous ones: {why}");
+        let clients = self.users.reload_clients(&config).inspect_err(|reason| {
+            error!("cannot reload the client SASL credentials; keeping the previous ones: {reason}");
         });
         let mut succeeded = servers.is_ok() && clients.is_ok();
         if let Ok(Some(sasl)) = clients {
-            self.live.change(Current { sasl: Some(sasl), ..(*self.live.current()).clone() });
-            self.live.wait_until_taken_over(TIMEOUT);
+            self.live.publish(Current { sasl: Some(sasl), ..(*self.live.current()).clone() });
+            self.live.wait_until_applied(APPLY_TIMEOUT);
             info!("reloaded the SASL credentials for clients");
         }
         let running = self.live.current();
@@ -132,14 +132,14 @@ impl Operator {
                 error!("cannot apply logging.level, keeping the previous value: {error}");
                 succeeded = false;
             }
-            self.take_over(&running, config, &waiting);
-            self.live.wait_until_taken_over(TIMEOUT);
+            self.apply(&running, config, &waiting);
+            self.live.wait_until_applied(APPLY_TIMEOUT);
         }
-        tell(&changes);
+        log_changes(&changes);
         succeeded
     }
 
-    fn take_over(&self, running: &Current, config: Config, waiting: &[Group]) {
+    fn apply(&self, running: &Current, config: Config, waiting: &[Group]) {
         self.limiter.set_limits(connection_limits(&config.limits, self.descriptors));
         if !waiting.contains(&Group::PeerTls)
             && let Some((admission, rules)) = self.admission.as_ref().zip(crate::admission::rules(&config))
@@ -147,12 +147,12 @@ impl Operator {
             admission.replace(rules);
         }
         let settings = Arc::new(running.settings.with_live_changes(&config.settings, waiting));
-        self.live.change(Current { settings, limits: config.limits, words: config.words, ..running.clone() });
+        self.live.publish(Current { settings, limits: config.limits, words: config.words, ..running.clone() });
     }
 }
 
 /// Logs each difference.
-fn tell(changes: &[Change]) {
+fn log_changes(changes: &[Change]) {
     for change in changes {
         let (name, before, after) = (&change.name, &change.before, &change.after);
         match change.live {
@@ -176,33 +176,33 @@ pub(crate) fn connection_limits(limits: &Limits, descriptors: u32) -> Connection
 #[derive(Default)]
 struct MemoryWatch {
     /// Time of the last reading, and the memory of the machine or its cgroup.
-    found: Option<(Instant, u64)>,
+    system_limit: Option<(Instant, u64)>,
     allocator: Allocator,
     trims: TrimSchedule,
 }
 
 impl MemoryWatch {
     /// Updates the limit, and measures the memory in use.
-    fn look(&mut self, live: &Live, now: Instant) {
+    fn poll(&mut self, live: &Live, now: Instant) {
         let configured = live.current().limits.memory;
         let limit = configured.bytes.unwrap_or_else(|| self.limit(now));
         live.memory.set_bound(MemoryBound { limit, percent: configured.percent });
         self.allocator.set_limit(limit);
         let memory = live.memory.measure();
-        self.trims.note_freed(now, memory.freed);
-        if self.trims.is_due(now, process_time(), memory.used, memory.bound.is_near(memory.used)) {
+        self.trims.record_freed(now, memory.freed);
+        if self.trims.poll(now, process_time(), memory.used, memory.bound.is_near(memory.used)) {
             AllCores.release_free_memory();
         }
     }
 
     fn limit(&mut self, now: Instant) -> u64 {
-        self.found.take_if(|(read, _)| now - *read >= LIMIT_EVERY);
-        self.found.get_or_insert_with(|| (now, memory_limit().unwrap_or(0))).1
+        self.system_limit.take_if(|(read, _)| now - *read >= LIMIT_REFRESH_INTERVAL);
+        self.system_limit.get_or_insert_with(|| (now, memory_limit().unwrap_or(0))).1
     }
 }
 
 /// Returns true if the oracle's file begins with 1. As in ZooKeeper, a file that cannot be read permits nothing.
-fn permits(file: &Path) -> bool {
+fn oracle_permits(file: &Path) -> bool {
     fs::read(file).is_ok_and(|text| text.first() == Some(&b'1'))
 }
 

@@ -10,7 +10,7 @@ use std::net::IpAddr;
 use std::time::{Duration, Instant};
 
 /// Number of ranked addresses, which bounds the cardinality of the metric.
-const RANKED: usize = 10;
+const MAX_RANKED: usize = 10;
 /// Period that the load is averaged over.
 const PERIOD: Duration = Duration::from_secs(10);
 
@@ -35,7 +35,7 @@ impl Ranking {
         for (executor, usages) in executors.iter().enumerate() {
             // The server's own connections have the unspecified address.
             for AddressUsage { address, connections: open, work } in
-                usages.iter().filter(|of| !of.address.is_unspecified())
+                usages.iter().filter(|usage| !usage.address.is_unspecified())
             {
                 // A lower total is that of an address that was forgotten and has come back.
                 let earlier = before.get(&(executor, *address)).filter(|earlier| *earlier <= work);
@@ -55,7 +55,7 @@ impl Ranking {
         let mut sums: Vec<(IpAddr, Work)> = sums.into_iter().collect();
         sums.sort_unstable_by_key(|(address, work)| (std::cmp::Reverse(*work), *address));
         let nanos = now.duration_since(self.intervals[0].0).as_nanos().max(1) as f64;
-        let ranked = sums.into_iter().take(RANKED).map(|(address, work)| ClientLoad {
+        let ranked = sums.into_iter().take(MAX_RANKED).map(|(address, work)| ClientLoad {
             address,
             connections: connections.get(&address).copied().unwrap_or(0),
             load: (work as f64 / nanos * 1e6).round() / 1e6,
@@ -103,6 +103,6 @@ mod tests {
         let own = AddressUsage { address: std::net::Ipv6Addr::UNSPECIFIED.into(), ..usage(0, 900 * MS) };
         let usages = (1..=200).map(|host| usage(host, Work::from(host) * MS)).chain([own]).collect();
         let ranked = Ranking::new(start).sample(start + Duration::from_secs(1), &[usages]);
-        assert_eq!((ranked.len(), ranked[0], ranked[9]), (RANKED, load(200, 1, 0.2), load(191, 1, 0.191)));
+        assert_eq!((ranked.len(), ranked[0], ranked[9]), (MAX_RANKED, load(200, 1, 0.2), load(191, 1, 0.191)));
     }
 }

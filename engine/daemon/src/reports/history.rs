@@ -4,7 +4,7 @@ use super::{Load, Report};
 use std::collections::{BTreeMap, VecDeque};
 
 /// Number of points that are kept: those of an hour.
-const KEPT: usize = 360;
+const MAX_POINTS: usize = 360;
 
 /// All servers at one time.
 #[derive(Debug, Clone, PartialEq, Default)]
@@ -28,7 +28,7 @@ impl Point {
     }
 }
 
-/// Points with numbers that rise by one.
+/// The most recent points, numbered consecutively.
 #[derive(Debug, Default)]
 pub(super) struct History {
     /// Number of the first point.
@@ -38,7 +38,7 @@ pub(super) struct History {
 
 impl History {
     pub(super) fn add(&mut self, point: Point) {
-        if self.points.len() == KEPT {
+        if self.points.len() == MAX_POINTS {
             self.points.pop_front();
             self.first += 1;
         }

@@ -1,6 +1,6 @@
-//! Reports that each server makes of itself every two seconds, and sends to the others: so the console of any server shows the
-//! whole ensemble, also while there is no leader. The same samples move the window of the quantiles, and reveal sequence numbers
-//! that run out.
+//! Status reports and queries between servers. Each server sends the others a report every two seconds, so that any
+//! console can show the whole ensemble, even without a leader. The same samples advance the window of the quantile
+//! metrics, and reveal sequence numbers that are running out.
 
 mod clients;
 mod history;
@@ -10,7 +10,7 @@ mod sequences;
 mod sessions;
 
 pub(crate) use history::Point;
-pub(crate) use peer_queries::{MOST, PeerResponse, QueryKind, answer};
+pub(crate) use peer_queries::{MAX_ENTRIES, PeerResponse, QueryKind, run_query};
 #[cfg(test)]
 pub(crate) use report::Lag;
 pub(crate) use report::{Load, Report};
@@ -35,6 +35,7 @@ use sequences::SequenceWarnings;
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::io;
+use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{Sender, channel};
 use std::sync::{Arc, OnceLock};
@@ -42,17 +43,17 @@ use std::thread::{self, Thread};
 use std::time::{Duration, Instant};
 
 /// Time between two reports.
-const INTERVAL: Duration = Duration::from_secs(2);
+const REPORT_INTERVAL: Duration = Duration::from_secs(2);
 /// Number of reports between two points of the history.
 const REPORTS_PER_POINT: u32 = 5;
 /// Time after which a report is old: its server may be gone.
-pub(crate) const OLD: Duration = Duration::from_secs(7);
+pub(crate) const STALE_AFTER: Duration = Duration::from_secs(7);
 /// Timeout for the answers of the executors.
-const TIMEOUT: Duration = Duration::from_secs(5);
+const EXECUTOR_TIMEOUT: Duration = Duration::from_secs(5);
 /// Timeout for the answers of other servers.
-const ANSWER_TIME: Duration = Duration::from_secs(2);
-/// Queries that wait at most; further ones are not answered.
-const QUESTIONS: usize = 32;
+const PEER_TIMEOUT: Duration = Duration::from_secs(2);
+/// Maximum number of queued queries; further ones are dropped.
+const MAX_QUEUED_QUERIES: usize = 32;
 
 /// Longest JSON of a report, query or answer that is read.
 const MAX_BYTES: usize = 256 << 10;
@@ -61,8 +62,8 @@ const MAX_BYTES: usize = 256 << 10;
 #[derive(Debug, Default)]
 pub(crate) struct Reports {
     /// Number of this server's reports so far. It spares executors the lock while there is none to send.
-    made: AtomicU64,
-    known: Mutex<ReportCache>,
+    published: AtomicU64,
+    cache: Mutex<ReportCache>,
     /// This server's busiest client addresses.
     busiest_clients: Mutex<Vec<ClientLoad>>,
     /// Queries and answers to be sent, with the server that they are for.
@@ -70,8 +71,9 @@ pub(crate) struct Reports {
     /// Queries of other servers.
     incoming: SegQueue<(ServerId, PeerQuery)>,
     /// The thread that answers them.
-    answering: OnceLock<Thread>,
-    asked: AtomicU64,
+    responder: OnceLock<Thread>,
+    /// Number of the next query that this server sends.
+    next_query: AtomicU64,
     /// Threads that wait for answers, by the number of their query.
     waiting: Mutex<HashMap<u64, Sender<(u8, PeerResponse)>>>,
 }
@@ -94,10 +96,10 @@ impl ReportCache {
             .links
             .iter()
             .filter(|(_, link)| matches!(link, LinkState::Up(version) if *version >= REPORTS_SINCE_VERSION));
-        let is_silent = |server: &u8| self.reports.get(server).is_some_and(|(at, _)| at.elapsed() >= OLD);
+        let is_stale = |server: &u8| self.reports.get(server).is_some_and(|(at, _)| at.elapsed() >= STALE_AFTER);
         linked
             .map(|(server, _)| *server)
-            .filter(|server| !self.unresponsive.contains(server) && !is_silent(server))
+            .filter(|server| !self.unresponsive.contains(server) && !is_stale(server))
             .collect()
     }
 }
@@ -105,14 +107,14 @@ impl ReportCache {
 impl Reports {
     fn publish(&self, report: Report, now: Instant) {
         let message = encode(ConsoleMessage::Report, &report).into();
-        let known = &mut *self.known.lock();
-        known.message = message;
-        known.reports.insert(report.server, (now, report));
-        self.made.fetch_add(1, Ordering::Release);
+        let cache = &mut *self.cache.lock();
+        cache.message = message;
+        cache.reports.insert(report.server, (now, report));
+        self.published.fetch_add(1, Ordering::Release);
     }
 
     fn rank_clients(&self, ranking: &mut Ranking, executors: &Executors) {
-        let usage = executors.reader("client ranking", TIMEOUT).read_each(|frontend, budget| {
+        let usage = executors.reader("client ranking", EXECUTOR_TIMEOUT).read_each(|frontend, budget| {
             let usage = frontend.usage();
             budget.charge(usage.iter().map(|address| 1 + address.connections as Work).sum::<Work>() * work::NODE);
             usage
@@ -123,86 +125,90 @@ impl Reports {
         }
     }
 
-    /// Asks all other servers. Returns the answers that come in time, by server, and false if some are missing.
-    pub(crate) fn query_peers(&self, wanted: QueryKind, executors: &Executors) -> (Vec<(u8, PeerResponse)>, bool) {
-        let number = self.asked.fetch_add(1, Ordering::Relaxed);
+    /// Queries all other servers. Returns the responses that arrive in time, by server ID, and true if none is missing.
+    pub(crate) fn query_peers(&self, kind: QueryKind, executors: &Executors) -> (Vec<(u8, PeerResponse)>, bool) {
+        let number = self.next_query.fetch_add(1, Ordering::Relaxed);
         let (links, others) = {
-            let known = self.known.lock();
-            (known.links.len(), known.responsive())
+            let cache = self.cache.lock();
+            (cache.links.len(), cache.responsive())
         };
         if others.is_empty() {
             return (Vec::new(), links == 0);
         }
-        let (tell, told) = channel();
-        self.waiting.lock().insert(number, tell);
-        let query = encode(ConsoleMessage::Query, &PeerQuery::new(number, wanted));
+        let (sender, receiver) = channel();
+        self.waiting.lock().insert(number, sender);
+        let query = encode(ConsoleMessage::Query, &PeerQuery::new(number, kind));
         others.iter().for_each(|server| self.outgoing.push((ServerId(*server), query.clone())));
         executors.wake(REPLICA);
-        let deadline = Instant::now() + ANSWER_TIME;
-        let mut answers = Vec::new();
-        while answers.len() < others.len()
-            && let Ok(answer) = told.recv_timeout(deadline.saturating_duration_since(Instant::now()))
+        let deadline = Instant::now() + PEER_TIMEOUT;
+        let mut responses = Vec::new();
+        while responses.len() < others.len()
+            && let Ok(response) = receiver.recv_timeout(deadline.saturating_duration_since(Instant::now()))
         {
-            answers.push(answer);
+            responses.push(response);
         }
         self.waiting.lock().remove(&number);
-        let missing = others.into_iter().filter(|server| answers.iter().all(|(from, _)| from != server));
-        self.known.lock().unresponsive.extend(missing);
-        let are_all = answers.len() == links;
-        (answers, are_all)
+        let missing = others.into_iter().filter(|server| responses.iter().all(|(from, _)| from != server));
+        self.cache.lock().unresponsive.extend(missing);
+        let is_complete = responses.len() == links;
+        (responses, is_complete)
     }
 
     /// Returns the state of the link to a server; `None` if there should be none.
     pub(crate) fn link(&self, server: u8) -> Option<LinkState> {
-        self.known.lock().links.get(&server).copied()
+        self.cache.lock().links.get(&server).copied()
     }
 
     /// Returns the last report of each server, with its age.
     pub(crate) fn last(&self) -> BTreeMap<u8, (Duration, Report)> {
-        let known = self.known.lock();
-        known.reports.iter().map(|(server, (at, report))| (*server, (at.elapsed(), report.clone()))).collect()
+        let cache = self.cache.lock();
+        cache.reports.iter().map(|(server, (at, report))| (*server, (at.elapsed(), report.clone()))).collect()
     }
 
     /// Returns the number of the first point after the first `seen`, and all points from there.
     pub(crate) fn history(&self, seen: u64) -> (u64, Vec<Point>) {
-        self.known.lock().history.since(seen)
+        self.cache.lock().history.since(seen)
     }
 
     /// Adds a point to the history, from the reports that are not old.
-    fn end_point(&self, now: Instant) {
+    fn add_history_point(&self, now: Instant) {
         let wall = clock::wall().0.unsigned_abs();
-        let known = &mut *self.known.lock();
-        let current = known.reports.values().filter(|(at, _)| now.duration_since(*at) < OLD);
+        let cache = &mut *self.cache.lock();
+        let current = cache.reports.values().filter(|(at, _)| now.duration_since(*at) < STALE_AFTER);
         let point = Point::of(wall, current.map(|(_, report)| report));
-        known.history.add(point);
+        cache.history.add(point);
     }
 }
 
 impl PeerReports for Reports {
     fn set_links(&self, links: BTreeMap<u8, LinkState>) {
-        self.known.lock().links = links;
+        self.cache.lock().links = links;
     }
 
     fn receive(&self, from: ServerId, kind: ConsoleMessage, json: &[u8]) {
-        let taken = match kind {
+        let parsed = match kind {
             _ if json.len() > MAX_BYTES => return,
             ConsoleMessage::Report => serde_json::from_slice(json).map(|report| {
-                self.known.lock().reports.insert(from.0, (Instant::now(), Report { server: from.0, ..report }));
+                self.cache.lock().reports.insert(from.0, (Instant::now(), Report { server: from.0, ..report }));
             }),
             ConsoleMessage::Query => serde_json::from_slice(json).map(|query| {
-                if self.incoming.len() < QUESTIONS {
+                if self.incoming.len() < MAX_QUEUED_QUERIES {
                     self.incoming.push((from, query));
-                    self.answering.get().into_iter().for_each(Thread::unpark);
+                    if let Some(thread) = self.responder.get() {
+                        thread.unpark();
+                    }
                 }
             }),
-            ConsoleMessage::Response => serde_json::from_slice(json).map(|answer: PeerResponse| {
+            ConsoleMessage::Response => serde_json::from_slice(json).map(|response: PeerResponse| {
                 let waiting = self.waiting.lock();
-                // The thread may have given up waiting.
-                waiting.get(&answer.number).into_iter().for_each(|asker| drop(asker.send((from.0, answer.clone()))));
+                // The thread may have timed out.
+                if let Some(sender) = waiting.get(&response.number) {
+                    let _ = sender.send((from.0, response));
+                }
             }),
         };
-        self.known.lock().unresponsive.remove(&from.0);
-        if let Err(error) = taken {
+        self.cache.lock().unresponsive.remove(&from.0);
+        if let Err(error) = parsed {
             debug!(peer = from.0, %error, "cannot parse a peer's status report");
         }
     }
@@ -212,13 +218,20 @@ impl PeerReports for Reports {
     }
 
     fn to_send(&self, sent: u64) -> Option<(u64, Arc<[u8]>)> {
-        let made = self.made.load(Ordering::Acquire);
-        (made != sent).then(|| (made, Arc::clone(&self.known.lock().message)))
+        let published = self.published.load(Ordering::Acquire);
+        (published != sent).then(|| (published, Arc::clone(&self.cache.lock().message)))
     }
 
     fn busiest_clients(&self) -> Vec<ClientLoad> {
         self.busiest_clients.lock().clone()
     }
+}
+
+/// Returns the usage of the file system of `dir`, without the blocks reserved for root; zero if it is unknown.
+fn disk_usage(dir: &Path) -> Usage {
+    let Ok(space) = statvfs(dir) else { return Usage::default() };
+    let used_blocks = space.f_blocks - space.f_bfree;
+    Usage { used: used_blocks * space.f_frsize, limit: (used_blocks + space.f_bavail) * space.f_frsize }
 }
 
 fn encode(kind: ConsoleMessage, content: &impl Serialize) -> Vec<u8> {
@@ -229,42 +242,41 @@ fn encode(kind: ConsoleMessage, content: &impl Serialize) -> Vec<u8> {
 pub(crate) fn start(reports: Arc<Reports>, status: Arc<ServerContext>, executors: Executors) -> io::Result<()> {
     let needs = Needs { metrics: true, ..Needs::default() };
     thread::Builder::new().name("reports".to_owned()).spawn(move || {
-        reports.answering.get_or_init(thread::current);
-        let (mut reporter, mut made, mut next) = (Reporter::default(), 0u32, Instant::now() + INTERVAL);
-        let (mut ranking, mut sequences) = (Ranking::new(Instant::now()), SequenceWarnings::default());
+        reports.responder.get_or_init(thread::current);
+        let mut reporter = Reporter::default();
+        let mut published = 0u32;
+        let mut next = Instant::now() + REPORT_INTERVAL;
+        let mut ranking = Ranking::new(Instant::now());
+        let mut sequences = SequenceWarnings::default();
         loop {
             // Waiting for an executor also parks this thread, and may have consumed the wake-up of a query.
             if reports.incoming.is_empty() {
                 thread::park_timeout(next.saturating_duration_since(Instant::now()));
             }
             while let Some((from, query)) = reports.incoming.pop() {
-                if let Some(answer) = peer_queries::answer(&status, &executors, &query.wanted()) {
-                    let answer = PeerResponse { number: query.number, ..answer };
-                    reports.outgoing.push((from, encode(ConsoleMessage::Response, &answer)));
+                if let Some(response) = peer_queries::run_query(&status, &executors, &query.kind()) {
+                    let response = PeerResponse { number: query.number, ..response };
+                    reports.outgoing.push((from, encode(ConsoleMessage::Response, &response)));
                     executors.wake(REPLICA);
                 }
             }
             if Instant::now() < next {
                 continue;
             }
-            next = Instant::now() + INTERVAL;
+            next = Instant::now() + REPORT_INTERVAL;
             if !status.progress.is_started() {
                 continue;
             }
             reports.rank_clients(&mut ranking, &executors);
-            let Some(server) = executors.query(needs, None).wait(TIMEOUT) else { continue };
+            let Some(server) = executors.query(needs, None).wait(EXECUTOR_TIMEOUT) else { continue };
             status.quantile_window.lock().observe(&server);
             sequences.warn(Instant::now(), &server.tree.highest_sequences);
-            let space = statvfs(&status.data.log_dir).ok();
-            let disk = space.map_or(Usage::default(), |space| Usage {
-                used: (space.f_blocks - space.f_bfree) * space.f_frsize,
-                limit: (space.f_blocks - space.f_bfree + space.f_bavail) * space.f_frsize,
-            });
+            let disk = disk_usage(&status.data.log_dir);
             let now = Instant::now();
             reports.publish(reporter.report(&status, &server, disk, now), now);
-            made += 1;
-            if made.is_multiple_of(REPORTS_PER_POINT) {
-                reports.end_point(now);
+            published += 1;
+            if published.is_multiple_of(REPORTS_PER_POINT) {
+                reports.add_history_point(now);
             }
         }
     })?;
@@ -297,18 +309,18 @@ mod tests {
             assert!(message.len() % 2 == 1 && deliver(&other, ServerId(1), &message));
             assert_eq!(other.last()[&1].1.role, role);
         }
-        let (made, _) = one.to_send(0).unwrap();
-        assert_eq!(one.to_send(made), None);
+        let (published, _) = one.to_send(0).unwrap();
+        assert_eq!(one.to_send(published), None);
     }
 
     #[test]
     fn unknown_fields_in_a_report_of_a_later_release_are_ignored() {
-        let known = Reports::default();
+        let cache = Reports::default();
         let later = br#"report:1{"role":"observer","server":7,"mood":{"good":[true]}}"#;
         assert_eq!(later.len() % 2, 1);
-        assert!(deliver(&known, ServerId(2), later));
+        assert!(deliver(&cache, ServerId(2), later));
         assert_eq!(
-            known.last().into_values().map(|(_, report)| (report.server, report.role)).collect::<Vec<_>>(),
+            cache.last().into_values().map(|(_, report)| (report.server, report.role)).collect::<Vec<_>>(),
             [(2, "observer".to_owned())]
         );
     }
@@ -329,10 +341,10 @@ mod tests {
         };
         assert!(to == ServerId(2) && deliver(&other, ServerId(1), &query));
         let (from, query) = other.incoming.pop().unwrap();
-        assert_eq!((from, query.wanted()), (ServerId(1), QueryKind::WatchersOf("/a".to_owned())));
-        let answer = PeerResponse { number: query.number, names: vec!["0x1".to_owned()], ..PeerResponse::default() };
-        assert!(deliver(&one, ServerId(2), &encode(ConsoleMessage::Response, &answer)));
-        assert_eq!(asking.join().unwrap(), (vec![(2, answer)], false), "the third server cannot be asked");
+        assert_eq!((from, query.kind()), (ServerId(1), QueryKind::WatchersOf("/a".to_owned())));
+        let response = PeerResponse { number: query.number, names: vec!["0x1".to_owned()], ..PeerResponse::default() };
+        assert!(deliver(&one, ServerId(2), &encode(ConsoleMessage::Response, &response)));
+        assert_eq!(asking.join().unwrap(), (vec![(2, response)], false), "the third server cannot be asked");
     }
 
     #[test]
@@ -343,14 +355,14 @@ mod tests {
             || (one.query_peers(QueryKind::WatchersOf("/a".to_owned()), &executors).1, one.next_outgoing().is_some());
         assert_eq!([query(), query()], [(false, true), (false, false)]);
         deliver(&one, ServerId(2), &encode(ConsoleMessage::Report, &report(2)));
-        assert_eq!(one.known.lock().responsive(), [2]);
+        assert_eq!(one.cache.lock().responsive(), [2]);
     }
 
     #[test]
     fn other_messages_are_not_taken_for_reports() {
-        let known = Reports::default();
-        assert!(!deliver(&known, ServerId(2), b"report:1{}") && !deliver(&known, ServerId(2), &[0; 17]));
-        assert!(deliver(&known, ServerId(2), b"report:1}"), "a report, but it says nothing");
-        assert!(known.last().is_empty());
+        let cache = Reports::default();
+        assert!(!deliver(&cache, ServerId(2), b"report:1{}") && !deliver(&cache, ServerId(2), &[0; 17]));
+        assert!(deliver(&cache, ServerId(2), b"report:1}"), "a report, but it says nothing");
+        assert!(cache.last().is_empty());
     }
 }

@@ -1,4 +1,4 @@
-//! Queries that one server's console asks the others: about the connections that they have, and the watches.
+//! Queries that one server's console sends to the others, about their sessions, watches and requests.
 
 use super::sessions::{self, Connected, SessionOrder, SessionQuery};
 use crate::executor::{Executors, ServerContext};
@@ -12,39 +12,41 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::time::Duration;
 
-/// Number of sessions or names in an answer at most, and the bytes of the names.
-pub(crate) const MOST: usize = 200;
-const NAME_BYTES: usize = 32 << 10;
+/// Maximum number of entries in each list of a response.
+pub(crate) const MAX_ENTRIES: usize = 200;
+/// Maximum total size of the entries of one list.
+const MAX_LIST_BYTES: usize = 32 << 10;
 /// Timeout for the answers of the executors.
-pub(super) const TIMEOUT: Duration = Duration::from_secs(2);
+pub(super) const EXECUTOR_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Serialize, Deserialize, Debug, Clone, PartialEq)]
 pub(crate) struct PeerQuery {
     pub(super) number: u64,
-    wanted: QueryKind,
-    /// Refines [`QueryKind::Connected`]. Earlier releases ignore an unknown field, but would not answer an unknown variant.
+    #[serde(rename = "wanted")]
+    kind: QueryKind,
+    /// Refines [`QueryKind::Connected`]. Earlier releases ignore an unknown field, but drop an unknown variant.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     sessions: Option<SessionQuery>,
 }
 
 impl PeerQuery {
-    pub(super) fn new(number: u64, wanted: QueryKind) -> PeerQuery {
-        match wanted {
+    pub(super) fn new(number: u64, kind: QueryKind) -> PeerQuery {
+        match kind {
             QueryKind::Sessions(query) => {
-                PeerQuery { number, wanted: QueryKind::Connected(query.text.clone()), sessions: Some(query) }
+                PeerQuery { number, kind: QueryKind::Connected(query.text.clone()), sessions: Some(query) }
             }
-            wanted => PeerQuery { number, wanted, sessions: None },
+            kind => PeerQuery { number, kind, sessions: None },
         }
     }
 
-    pub(super) fn wanted(&self) -> QueryKind {
-        self.sessions.clone().map_or_else(|| self.wanted.clone(), QueryKind::Sessions)
+    pub(super) fn kind(&self) -> QueryKind {
+        self.sessions.clone().map_or_else(|| self.kind.clone(), QueryKind::Sessions)
     }
 }
 
 #[derive(Serialize, Deserialize, Debug, Clone, PartialEq)]
 pub(crate) enum QueryKind {
-    /// Connected sessions whose number or address contains this text.
+    /// Connected sessions whose ID or address contains this text.
     Connected(String),
     /// The first connected sessions in an order. [`PeerQuery::new`] gives it a form that all releases understand.
     #[serde(skip)]
@@ -53,11 +55,12 @@ pub(crate) enum QueryKind {
     WatchesOf(String),
     /// Sessions that watch this path.
     WatchersOf(String),
-    /// Busy clients and paths, slow requests, refusals and the last changes; with all names if the asker filters them.
+    /// Busy clients and paths, slow requests, rejections and recent changes. With `sees_all`, paths are complete, and
+    /// the querying server must filter them for its user.
     Requests { sees_all: bool },
 }
 
-/// Answer of one server. A kind of query fills some of the fields.
+/// The response of one server. Each kind of query fills only some of the fields.
 #[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Default)]
 #[serde(default)]
 pub(crate) struct PeerResponse {
@@ -72,7 +75,7 @@ pub(crate) struct PeerResponse {
     pub(crate) busiest: Vec<Connected>,
     /// Addresses that have used most server time recently.
     pub(crate) clients: Vec<ClientLoad>,
-    /// Paths, numbers of sessions, or lines about refusals.
+    /// Paths, session IDs, or messages about rejections.
     pub(crate) names: Vec<String>,
     /// Fields of the busiest paths, and of slow requests, as the admin commands have them.
     pub(crate) hot: Vec<Value>,
@@ -82,8 +85,8 @@ pub(crate) struct PeerResponse {
 }
 
 /// Answers a query for this server; `None` if an executor does not answer.
-pub(crate) fn answer(status: &ServerContext, executors: &Executors, wanted: &QueryKind) -> Option<PeerResponse> {
-    match wanted {
+pub(crate) fn run_query(status: &ServerContext, executors: &Executors, kind: &QueryKind) -> Option<PeerResponse> {
+    match kind {
         QueryKind::Sessions(query) => sessions::connected(executors, query),
         QueryKind::Connected(text) => {
             let by_id = SessionQuery { text: text.clone(), ..SessionQuery::default() };
@@ -92,20 +95,27 @@ pub(crate) fn answer(status: &ServerContext, executors: &Executors, wanted: &Que
             Some(PeerResponse { busiest, ..sessions::connected(executors, &by_id)? })
         }
         QueryKind::WatchesOf(session) => {
-            let paths = executors.reader("console: session", TIMEOUT).watches_of(SessionId::parse(session)?, MOST)?;
-            Some(PeerResponse { names: limited(paths, String::len), ..PeerResponse::default() })
+            let paths = executors
+                .reader("console: session", EXECUTOR_TIMEOUT)
+                .watches_of(SessionId::parse(session)?, MAX_ENTRIES)?;
+            Some(PeerResponse { names: truncate_list(paths, String::len), ..PeerResponse::default() })
         }
         QueryKind::WatchersOf(path) => {
             let path = path.clone();
-            let reader = executors.reader("console: znode", TIMEOUT);
-            let watchers = reader.read_each(move |frontend, _| frontend.some_watchers(&path, MOST))?;
-            let names = limited(watchers.into_iter().flatten().map(|session| session.to_string()), String::len);
+            let reader = executors.reader("console: znode", EXECUTOR_TIMEOUT);
+            let watchers = reader.read_each(move |frontend, _| frontend.some_watchers(&path, MAX_ENTRIES))?;
+            let names = truncate_list(watchers.into_iter().flatten().map(|session| session.to_string()), String::len);
             Some(PeerResponse { names, ..PeerResponse::default() })
         }
         QueryKind::Requests { sees_all } => {
             let viewer = if *sees_all { Viewer::Everything } else { Viewer::anonymous(status) };
-            let server =
-                status.collect(&viewer, executors, Needs { paths: true, ..Needs::default() }, None, TIMEOUT)?;
+            let server = status.collect(
+                &viewer,
+                executors,
+                Needs { paths: true, ..Needs::default() },
+                None,
+                EXECUTOR_TIMEOUT,
+            )?;
             let refused = Some(server.measures.sockets.refused).filter(|refused| *refused > 0);
             let refused = refused.map(|n| format!("{n} connections closed: maxClientCnxns or maxCnxns reached"));
             let others = limit_lines(&LimitCounts::default(), &server.measures.limits);
@@ -114,23 +124,23 @@ pub(crate) fn answer(status: &ServerContext, executors: &Executors, wanted: &Que
             Some(PeerResponse {
                 names: refused.into_iter().chain(others).collect(),
                 clients: server.clients.busiest_clients.clone(),
-                hot: limited(json::hot(&server), json_length),
-                slow: limited(json::slow(&server), json_length),
-                changes: audit.map(|audit| limited(audit.last().into_iter().rev(), json_length)),
+                hot: truncate_list(json::hot(&server), json_length),
+                slow: truncate_list(json::slow(&server), json_length),
+                changes: audit.map(|audit| truncate_list(audit.recent().into_iter().rev(), json_length)),
                 ..PeerResponse::default()
             })
         }
     }
 }
 
-/// Returns the first of the entries, as many as an answer has room for. `length` returns the bytes of one.
-fn limited<T>(entries: impl IntoIterator<Item = T>, length: impl Fn(&T) -> usize) -> Vec<T> {
+/// Returns the first of the entries, as many as fit in a response. `length` returns the bytes of one.
+fn truncate_list<T>(entries: impl IntoIterator<Item = T>, length: impl Fn(&T) -> usize) -> Vec<T> {
     let mut bytes = 0;
     let fits = |entry: &T| {
         bytes += length(entry);
-        bytes <= NAME_BYTES
+        bytes <= MAX_LIST_BYTES
     };
-    entries.into_iter().take(MOST).take_while(fits).collect()
+    entries.into_iter().take(MAX_ENTRIES).take_while(fits).collect()
 }
 
 #[cfg(test)]
@@ -162,11 +172,11 @@ mod tests {
             user: None,
         };
         let named = Connected { user: Some("\0".repeat(sessions::USER_BYTES)), ..session.clone() };
-        let answer = PeerResponse { sessions: vec![named; MOST], ..PeerResponse::default() };
+        let answer = PeerResponse { sessions: vec![named; MAX_ENTRIES], ..PeerResponse::default() };
         assert!(serde_json::to_vec(&answer).unwrap().len() < crate::reports::MAX_BYTES);
         let answer = PeerResponse {
-            sessions: vec![session.clone(); MOST],
-            busiest: vec![session; MOST],
+            sessions: vec![session.clone(); MAX_ENTRIES],
+            busiest: vec![session; MAX_ENTRIES],
             ..PeerResponse::default()
         };
         assert!(serde_json::to_vec(&answer).unwrap().len() < crate::reports::MAX_BYTES);
@@ -185,14 +195,14 @@ mod tests {
         let query = SessionQuery { text: "10.0".to_owned(), order: SessionOrder::Watches, ..SessionQuery::default() };
         let sent = serde_json::to_string(&PeerQuery::new(1, QueryKind::Sessions(query.clone()))).unwrap();
         assert_eq!(serde_json::from_str::<Earlier>(&sent).unwrap().wanted, EarlierWanted::Connected("10.0".to_owned()));
-        assert_eq!(serde_json::from_str::<PeerQuery>(&sent).unwrap().wanted(), QueryKind::Sessions(query));
+        assert_eq!(serde_json::from_str::<PeerQuery>(&sent).unwrap().kind(), QueryKind::Sessions(query));
         let received: PeerQuery = serde_json::from_str(r#"{"number":1,"wanted":{"Connected":"a"}}"#).unwrap();
-        assert_eq!(received.wanted(), QueryKind::Connected("a".to_owned()));
+        assert_eq!(received.kind(), QueryKind::Connected("a".to_owned()));
     }
 
     #[test]
     fn response_is_limited_in_entries_and_bytes() {
-        assert_eq!(limited((0..500).map(|n| n.to_string()), String::len).len(), MOST);
-        assert_eq!(limited((0..500).map(|_| "a".repeat(10_000)), String::len).len(), 3);
+        assert_eq!(truncate_list((0..500).map(|n| n.to_string()), String::len).len(), MAX_ENTRIES);
+        assert_eq!(truncate_list((0..500).map(|_| "a".repeat(10_000)), String::len).len(), 3);
     }
 }

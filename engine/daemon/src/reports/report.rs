@@ -57,7 +57,7 @@ pub(crate) struct Report {
     /// Space on the disk of the log.
     pub(crate) disk: Usage,
     pub(crate) disk_full: bool,
-    /// Lag of the servers that follow this one, by number.
+    /// Lag of the servers that follow this one, by ID.
     pub(crate) followers: BTreeMap<u8, Lag>,
     pub(crate) load: Load,
 }
@@ -103,7 +103,7 @@ struct CounterSample {
 #[derive(Default)]
 pub(super) struct Reporter {
     /// Counters of the last [`PERIOD`], oldest first.
-    counted: VecDeque<CounterSample>,
+    samples: VecDeque<CounterSample>,
 }
 
 impl Reporter {
@@ -167,11 +167,11 @@ impl Reporter {
     }
 
     fn load(&mut self, now: CounterSample) -> Load {
-        while self.counted.len() > 1 && now.at.duration_since(self.counted[1].at) >= PERIOD {
-            self.counted.pop_front();
+        while self.samples.len() > 1 && now.at.duration_since(self.samples[1].at) >= PERIOD {
+            self.samples.pop_front();
         }
-        let load = self.counted.front().map(|then| Load::between(then, &now)).unwrap_or_default();
-        self.counted.push_back(now);
+        let load = self.samples.front().map(|earlier| Load::between(earlier, &now)).unwrap_or_default();
+        self.samples.push_back(now);
         load
     }
 }
@@ -185,18 +185,19 @@ fn millis(nanos: f64) -> f32 {
 }
 
 impl Load {
-    fn between(then: &CounterSample, now: &CounterSample) -> Load {
-        let seconds = now.at.duration_since(then.at).as_secs_f64().max(1e-3);
-        let (reads, writes) = (now.reads.since(&then.reads), now.writes.since(&then.writes));
-        let per_second = |seen: &Histogram| ((seen.count() as f64 / seconds) * 10.0).round() as f32 / 10.0;
-        let quantile = |seen: &Histogram, part| millis(seen.quantile(part) as f64);
+    fn between(earlier: &CounterSample, now: &CounterSample) -> Load {
+        let seconds = now.at.duration_since(earlier.at).as_secs_f64().max(1e-3);
+        let reads = now.reads.since(&earlier.reads);
+        let writes = now.writes.since(&earlier.writes);
+        let per_second = |histogram: &Histogram| ((histogram.count() as f64 / seconds) * 10.0).round() as f32 / 10.0;
+        let quantile = |histogram: &Histogram, part| millis(histogram.quantile(part) as f64);
         Load {
             reads_per_second: per_second(&reads),
             writes_per_second: per_second(&writes),
             read_p99: quantile(&reads, 0.99),
             write_p50: quantile(&writes, 0.5),
             write_p99: quantile(&writes, 0.99),
-            stages: std::array::from_fn(|at| millis(now.stages[at].since(&then.stages[at]).mean())),
+            stages: std::array::from_fn(|at| millis(now.stages[at].since(&earlier.stages[at]).mean())),
         }
     }
 }
@@ -205,25 +206,25 @@ impl Load {
 mod tests {
     use super::*;
 
-    fn counted(at: Instant, writes: u64) -> CounterSample {
-        let mut seen = Histogram::default();
-        seen.record_many(2_000_000, writes);
-        let stages = std::array::from_fn(|at| if at == 2 { seen.clone() } else { Histogram::default() });
-        CounterSample { at, reads: Histogram::default(), writes: seen, stages }
+    fn samples(at: Instant, writes: u64) -> CounterSample {
+        let mut histogram = Histogram::default();
+        histogram.record_many(2_000_000, writes);
+        let stages = std::array::from_fn(|at| if at == 2 { histogram.clone() } else { Histogram::default() });
+        CounterSample { at, reads: Histogram::default(), writes: histogram, stages }
     }
 
     #[test]
     fn the_load_is_that_of_the_last_ten_seconds() {
         let (mut reporter, start) = (Reporter::default(), Instant::now());
         let after = |seconds| start + Duration::from_secs(seconds);
-        assert_eq!(reporter.load(counted(start, 1_000)), Load::default(), "one count is no rate");
-        let load = reporter.load(counted(after(5), 1_500));
+        assert_eq!(reporter.load(samples(start, 1_000)), Load::default(), "one count is no rate");
+        let load = reporter.load(samples(after(5), 1_500));
         assert_eq!((load.writes_per_second, load.reads_per_second), (100.0, 0.0));
         assert!(load.write_p99 >= 2.0 && load.write_p99 < 2.5, "{load:?}");
         assert_eq!(load.stages, [0.0, 0.0, 2.0, 0.0, 0.0, 0.0]);
         for second in [10, 15, 20] {
             assert_eq!(
-                reporter.load(counted(after(second), 1_500)).writes_per_second,
+                reporter.load(samples(after(second), 1_500)).writes_per_second,
                 if second == 10 { 50.0 } else { 0.0 }
             );
         }

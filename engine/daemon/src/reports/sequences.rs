@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-const LIMIT: u32 = i32::MAX.cast_unsigned();
+const MAX_SEQUENCE: u32 = i32::MAX.cast_unsigned();
 /// At 10,000 creates per second, the other half lasts for 30 hours.
 const WARN_FROM_PERCENT: u64 = 50;
 /// A warning is repeated with each further percent, and after this time.
-const REPEAT: Duration = Duration::from_secs(24 * 3600);
+const REPEAT_INTERVAL: Duration = Duration::from_secs(24 * 3600);
 
 /// Time and percentage of the last warning, by path.
 #[derive(Default)]
@@ -15,19 +15,20 @@ pub(super) struct SequenceWarnings(BTreeMap<String, (Instant, u64)>);
 
 impl SequenceWarnings {
     pub(super) fn warn(&mut self, now: Instant, highest: &[(String, u32)]) {
-        for (path, used) in highest.iter().filter(|(path, used)| self.is_due(now, path, *used)) {
+        for (path, used) in highest.iter().filter(|(path, used)| self.admit_warning(now, path, *used)) {
             warn!(
                 path,
-                remaining = LIMIT.saturating_sub(*used),
+                remaining = MAX_SEQUENCE.saturating_sub(*used),
                 "this znode is running out of sequence numbers for its children; without any, locks and queues below \
                  it break. Stop its clients, and delete and recreate it"
             );
         }
     }
 
-    fn is_due(&mut self, now: Instant, path: &str, used: u32) -> bool {
-        self.0.retain(|_, (at, _)| now.duration_since(*at) < REPEAT);
-        let percent = 100 * u64::from(used) / u64::from(LIMIT);
+    /// Returns true if a warning about this path is due, and then records it as logged.
+    fn admit_warning(&mut self, now: Instant, path: &str, used: u32) -> bool {
+        self.0.retain(|_, (at, _)| now.duration_since(*at) < REPEAT_INTERVAL);
+        let percent = 100 * u64::from(used) / u64::from(MAX_SEQUENCE);
         let is_due = percent >= WARN_FROM_PERCENT && self.0.get(path).is_none_or(|(_, warned)| *warned != percent);
         if is_due {
             self.0.insert(path.to_owned(), (now, percent));
@@ -43,7 +44,17 @@ mod tests {
     #[test]
     fn warnings_begin_at_half_and_repeat_with_progress_and_daily() {
         let (mut warnings, now, half) = (SequenceWarnings::default(), Instant::now(), 1 << 30);
-        let steps = [(now, half - 1), (now, half), (now, half + 1), (now, LIMIT), (now, LIMIT), (now + REPEAT, LIMIT)];
-        assert_eq!(steps.map(|(at, used)| warnings.is_due(at, "/lock", used)), [false, true, false, true, false, true]);
+        let steps = [
+            (now, half - 1),
+            (now, half),
+            (now, half + 1),
+            (now, MAX_SEQUENCE),
+            (now, MAX_SEQUENCE),
+            (now + REPEAT_INTERVAL, MAX_SEQUENCE),
+        ];
+        assert_eq!(
+            steps.map(|(at, used)| warnings.admit_warning(at, "/lock", used)),
+            [false, true, false, true, false, true]
+        );
     }
 }

@@ -1,6 +1,6 @@
 //! A server's connected sessions for the console: filtered, sorted, and cut to the first ones.
 
-use super::peer_queries::{MOST, PeerResponse, TIMEOUT};
+use super::peer_queries::{EXECUTOR_TIMEOUT, MAX_ENTRIES, PeerResponse};
 use crate::executor::Executors;
 use ringkeeper_core::acl::{Id, user_name};
 use ringkeeper_core::tree::ListedSession;
@@ -70,15 +70,15 @@ pub(crate) struct SessionQuery {
 }
 
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
-enum Key {
+enum SortKey {
     Number(i128),
     Address(SocketAddr),
     Text(String),
 }
 
 impl SessionQuery {
-    /// Sorts the rows and keeps the first [`MOST`]. Rows without a value come last; ties are in the order of IDs.
-    /// `parts` returns a row's session and, if it is connected, its server and connection.
+    /// Sorts the rows and keeps the first [`MAX_ENTRIES`]. Rows without a value come last; ties are in the order of
+    /// IDs. `parts` returns a row's session and, if it is connected, its server and connection.
     pub(crate) fn keep_first<T>(
         &self,
         rows: &mut Vec<T>,
@@ -91,14 +91,14 @@ impl SessionQuery {
             let (ascending, descending) = if self.descending { (None, key) } else { (key, None) };
             (is_missing, ascending, Reverse(descending), session.id)
         });
-        rows.truncate(MOST);
+        rows.truncate(MAX_ENTRIES);
     }
 
-    fn key(&self, session: ListedSession, connection: Option<(u8, &Connected)>) -> Option<Key> {
+    fn key(&self, session: ListedSession, connection: Option<(u8, &Connected)>) -> Option<SortKey> {
         let (server, connection) = connection.unzip();
-        Some(Key::Number(match self.order {
-            SessionOrder::Address => return connection?.address.parse().ok().map(Key::Address),
-            SessionOrder::User => return connection?.user.clone().map(Key::Text),
+        Some(SortKey::Number(match self.order {
+            SessionOrder::Address => return connection?.address.parse().ok().map(SortKey::Address),
+            SessionOrder::User => return connection?.user.clone().map(SortKey::Text),
             SessionOrder::Id => session.id.0.into(),
             SessionOrder::Timeout => session.timeout_ms.into(),
             SessionOrder::Ephemerals => session.ephemerals as i128,
@@ -132,11 +132,13 @@ pub(crate) fn user_names(who: &[Id]) -> Option<String> {
 
 /// Answers a query for this server; `None` if an executor does not answer.
 pub(super) fn connected(executors: &Executors, query: &SessionQuery) -> Option<PeerResponse> {
-    let reader = executors.reader("console: sessions", TIMEOUT);
+    let reader = executors.reader("console: sessions", EXECUTOR_TIMEOUT);
     let mut ephemerals = HashMap::new();
     if query.order == SessionOrder::Ephemerals {
-        reader.sessions(|some| {
-            ephemerals.extend(some.iter().filter(|of| of.ephemerals > 0).map(|of| (of.id, of.ephemerals)));
+        reader.sessions(|batch| {
+            ephemerals.extend(
+                batch.iter().filter(|session| session.ephemerals > 0).map(|session| (session.id, session.ephemerals)),
+            );
         })?;
     }
     let (mut connected, mut found, mut first) = (0, 0, Vec::new());
@@ -144,11 +146,12 @@ pub(super) fn connected(executors: &Executors, query: &SessionQuery) -> Option<P
     reader.connections(
         move |view, info| {
             let frontend = view.event_loop.frontend()?;
-            let (watches, who) = (frontend.watched_count(info.id), frontend.identities(info.id).filter(|_| with_users));
+            let watches = frontend.watched_count(info.id);
+            let who = frontend.identities(info.id).filter(|_| with_users);
             Some((crate::monitoring::listed_connection(view, info)?, info.work, watches, who))
         },
-        |some| {
-            for (connection, work, watches, who) in some {
+        |batch| {
+            for (connection, work, watches, who) in batch {
                 let Some(session) = &connection.session else { continue };
                 let row = Connected {
                     id: session.id.to_string(),

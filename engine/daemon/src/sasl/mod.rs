@@ -1,4 +1,4 @@
-//! Creates the SASL mechanisms of frontends and links from the configuration.
+//! Creates the SASL mechanisms for clients and peer links from the configuration, and reloads their credentials.
 
 mod failures;
 mod peers;
@@ -20,8 +20,8 @@ use std::sync::Arc;
 /// Returns the SASL settings for clients; `None` if none are configured.
 ///
 /// # Errors
-/// They are configured, and cannot work.
-pub(crate) fn of(config: &Config) -> Result<Option<Arc<Sasl>>, ServerFailed> {
+/// SASL is configured, but its credentials are unusable.
+pub(crate) fn for_clients(config: &Config) -> Result<Option<Arc<Sasl>>, ServerFailed> {
     if let Some(failure) = &config.access.sasl_failure {
         return Err(failure.clone().into());
     }
@@ -41,9 +41,9 @@ pub(crate) fn of(config: &Config) -> Result<Option<Arc<Sasl>>, ServerFailed> {
 /// Opens all credentials as a start does. Returns a warning, if there is one.
 ///
 /// # Errors
-/// That of the start.
+/// The error with which the startup would fail.
 pub fn check(config: &Config) -> Result<Option<String>, ServerFailed> {
-    let clients = of(config)?;
+    let clients = for_clients(config)?;
     config.ensemble.as_ref().and_then(|ensemble| ensemble.sasl.as_ref()).map(PeerLogin::new).transpose()?;
     Ok(clients.and_then(|sasl| realm_warning(config, &sasl.names)))
 }
@@ -59,22 +59,23 @@ pub(crate) fn realm_warning(config: &Config, names: &NameRules) -> Option<String
     ))
 }
 
-/// Begins the login of this server at a server of a ZooKeeper ensemble.
-pub(crate) fn at_zookeeper(own: &OwnCredentials, host: &str) -> Box<dyn Initiator> {
+/// Returns the initiator with which this server authenticates to a ZooKeeper server.
+pub(crate) fn zookeeper_initiator(own: &OwnCredentials, host: &str) -> Box<dyn Initiator> {
     match own {
         OwnCredentials::Password { user, password } => {
             Box::new(DigestMd5Login::new(user, password.expose(), nonce()).between_servers())
         }
-        OwnCredentials::Kerberos { client, service } => at_peer(client, service, host),
+        OwnCredentials::Kerberos { client, service } => kerberos_initiator(client, service, host),
     }
 }
 
-/// Begins a Kerberos login at another server. Its name is taken as configured: DNS must not choose whom to trust.
-fn at_peer(client: &KerberosClient, service: &str, host: &str) -> Box<dyn Initiator> {
+/// Returns a Kerberos initiator for another server. The host name is used as configured, because DNS must not decide
+/// whom to trust.
+fn kerberos_initiator(client: &KerberosClient, service: &str, host: &str) -> Box<dyn Initiator> {
     Box::new(TicketLogin::new(client, vec![Name::Principal(service.replace("_HOST", &host.to_lowercase()))]))
 }
 
-/// Rules without a default realm get that of the server's principal.
+/// Opens the mechanism. If `names` has no default realm, it gets that of the server's principal.
 fn mechanism(logins: &Logins, names: &mut NameRules) -> Result<Box<dyn Mechanism>, String> {
     Ok(match logins {
         Logins::Passwords(users) => Box::new(DigestMd5::new(users.expose())),
@@ -88,21 +89,21 @@ fn mechanism(logins: &Logins, names: &mut NameRules) -> Result<Box<dyn Mechanism
 
 /// Active credentials of clients and servers. Their file is read again on SIGHUP. If the new ones are unusable, the
 /// old ones stay active, so that a typing error cannot lock all users out.
-pub(crate) struct Users {
+pub(crate) struct SaslReloader {
     clients: Option<(Logins, Arc<Sasl>)>,
     servers: Option<(PeerSasl, Arc<PeerLogin>)>,
 }
 
-impl Users {
-    pub fn new(config: &Config, clients: Option<Arc<Sasl>>, servers: Option<Arc<PeerLogin>>) -> Users {
+impl SaslReloader {
+    pub fn new(config: &Config, clients: Option<Arc<Sasl>>, servers: Option<Arc<PeerLogin>>) -> SaslReloader {
         let peer_sasl = config.ensemble.as_ref().and_then(|ensemble| ensemble.sasl.clone());
-        Users {
+        SaslReloader {
             clients: config.access.sasl.as_ref().map(|sasl| sasl.logins.clone()).zip(clients),
             servers: peer_sasl.zip(servers),
         }
     }
 
-    pub(crate) fn renew_servers(&mut self, config: &Config) -> Result<(), String> {
+    pub(crate) fn reload_servers(&mut self, config: &Config) -> Result<(), String> {
         if let Some((running, login)) = &mut self.servers
             && let Some(sasl) = config.ensemble.as_ref().and_then(|ensemble| ensemble.sasl.as_ref())
             && (&sasl.servers, &sasl.own) != (&running.servers, &running.own)
@@ -115,7 +116,7 @@ impl Users {
     }
 
     /// Returns the new SASL settings for clients if they have changed.
-    pub(crate) fn renew_clients(&mut self, config: &Config) -> Result<Option<Arc<Sasl>>, String> {
+    pub(crate) fn reload_clients(&mut self, config: &Config) -> Result<Option<Arc<Sasl>>, String> {
         if let Some(failure) = &config.access.sasl_failure {
             return Err(failure.to_string());
         }
@@ -130,7 +131,8 @@ impl Users {
         let (super_users, any_user) = (super_users.clone(), any_user.clone());
         let (allow_failed, secret) = (*allow_failed, *secret);
         let sasl = Arc::new(Sasl { mechanism, names, super_users, any_user, allow_failed, secret });
-        (*running, *before) = (logins.clone(), Arc::clone(&sasl));
+        *running = logins.clone();
+        *before = Arc::clone(&sasl);
         Ok(Some(sasl))
     }
 }

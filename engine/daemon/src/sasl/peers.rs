@@ -1,7 +1,7 @@
 //! SASL between servers.
 
 use super::kerberos::Kerberos;
-use super::{at_peer, check_credentials_offline, nonce, random};
+use super::{check_credentials_offline, kerberos_initiator, nonce, random};
 use crate::error::ServerFailed;
 use parking_lot::Mutex;
 use ringkeeper_config::{Logins, OwnCredentials, PeerSasl};
@@ -12,18 +12,18 @@ use ringkeeper_net::links::LinkLogin;
 use std::io;
 use std::sync::Arc;
 
-/// Login of servers at each other, in both directions.
+/// Authentication between servers, for both incoming and outgoing links.
 #[derive(Debug)]
-pub(crate) struct PeerLogin(Mutex<Arc<Inner>>);
+pub(crate) struct PeerLogin(Mutex<Arc<Credentials>>);
 
 #[derive(Debug)]
-struct Inner {
+struct Credentials {
     mechanism: Box<dyn Mechanism>,
     own: OwnCredentials,
 }
 
-impl Inner {
-    fn new(config: &PeerSasl) -> Result<Arc<Inner>, String> {
+impl Credentials {
+    fn new(config: &PeerSasl) -> Result<Arc<Credentials>, String> {
         let mut own = config.own.clone();
         let mechanism: Box<dyn Mechanism> = match &config.servers {
             Logins::Passwords(users) => Box::new(Scram::new(users.expose(), random())),
@@ -41,7 +41,7 @@ impl Inner {
         if config.dial {
             check_credentials_offline(&own)?;
         }
-        Ok(Arc::new(Inner { mechanism, own }))
+        Ok(Arc::new(Credentials { mechanism, own }))
     }
 }
 
@@ -50,16 +50,16 @@ impl PeerLogin {
     /// The key of this server is not available.
     pub(crate) fn new(config: &PeerSasl) -> Result<Arc<PeerLogin>, ServerFailed> {
         let failed = |error| ServerFailed::Start { what: "server-to-server SASL", source: io::Error::other(error) };
-        Ok(Arc::new(PeerLogin(Mutex::new(Inner::new(config).map_err(failed)?))))
+        Ok(Arc::new(PeerLogin(Mutex::new(Credentials::new(config).map_err(failed)?))))
     }
 
-    /// Puts new logins into force. Existing links stay.
+    /// Replaces the credentials. Existing links stay open.
     pub(crate) fn renew(&self, config: &PeerSasl) -> Result<(), String> {
-        *self.0.lock() = Inner::new(config)?;
+        *self.0.lock() = Credentials::new(config)?;
         Ok(())
     }
 
-    fn current(&self) -> Arc<Inner> {
+    fn current(&self) -> Arc<Credentials> {
         Arc::clone(&self.0.lock())
     }
 }
@@ -72,7 +72,7 @@ impl LinkLogin for PeerLogin {
     fn admits(&self, principal: &str, hosts: &[String]) -> Result<(), String> {
         match &self.current().own {
             OwnCredentials::Password { .. } => Ok(()),
-            own => may_be_server(principal, own.principal().unwrap_or_default(), hosts),
+            own => check_server_principal(principal, own.principal().unwrap_or_default(), hosts),
         }
     }
 
@@ -85,26 +85,27 @@ impl LinkLogin for PeerLogin {
         Ok(match &self.current().own {
             OwnCredentials::Password { user, password } => Box::new(ScramLogin::new(user, password.expose(), nonce())),
             OwnCredentials::Kerberos { client, service } => {
-                at_peer(client, service, hosts.first().map_or("", |host| host))
+                kerberos_initiator(client, service, hosts.first().map_or("", |host| host))
             }
         })
     }
 }
 
-/// Checks that a principal belongs to a server: any user of a realm can get a ticket for a server. The principal must have this
-/// server's name and realm, and one of the peer's hosts. If this server's principal has no host, all servers
-/// share one principal, and only that is accepted. (ZooKeeper checks the host alone, and accepts every principal without one.)
-fn may_be_server(principal: &str, own: &str, hosts: &[String]) -> Result<(), String> {
+/// Checks that a principal belongs to a server: any user of a realm can get a ticket for a server. The principal must
+/// have this server's name and realm, and one of the peer's hosts. If this server's principal has no host, all servers
+/// share one principal, and only that is accepted. (ZooKeeper checks the host alone, and accepts every principal
+/// without one.)
+fn check_server_principal(principal: &str, own: &str, hosts: &[String]) -> Result<(), String> {
     let (Some(theirs), Some(ours)) = (Principal::parse(principal), Principal::parse(own)) else {
         return Err("which is not a valid Kerberos principal".to_owned());
     };
-    let is_of_us = theirs.first == ours.first && theirs.realm == ours.realm;
-    let is_there = match (theirs.host, ours.host) {
+    let service_matches = theirs.first == ours.first && theirs.realm == ours.realm;
+    let host_matches = match (theirs.host, ours.host) {
         (None, None) => true,
         (Some(host), Some(_)) => hosts.iter().any(|known| known.eq_ignore_ascii_case(host)),
         _ => false,
     };
-    match (is_of_us, is_there) {
+    match (service_matches, host_matches) {
         (true, true) => Ok(()),
         (false, _) => Err(format!("but a peer must have the same service name and realm as this server ({own})")),
         (true, false) if theirs.host.is_some() != ours.host.is_some() => {
@@ -127,7 +128,7 @@ mod tests {
             "learner/ZK2.example.com@EXAMPLE.COM",
             "learner/10.0.0.2@EXAMPLE.COM",
         ] {
-            assert_eq!(may_be_server(good, own, &hosts), Ok(()), "{good}");
+            assert_eq!(check_server_principal(good, own, &hosts), Ok(()), "{good}");
         }
         for bad in [
             "learner/zk3.example.com@EXAMPLE.COM",
@@ -137,9 +138,9 @@ mod tests {
             "alice@EXAMPLE.COM",
             "a@b@c",
         ] {
-            assert!(may_be_server(bad, own, &hosts).is_err(), "{bad}");
+            assert!(check_server_principal(bad, own, &hosts).is_err(), "{bad}");
         }
-        assert_eq!(may_be_server("learner@EXAMPLE.COM", "learner@EXAMPLE.COM", &hosts), Ok(()));
-        assert!(may_be_server("alice@EXAMPLE.COM", "learner@EXAMPLE.COM", &hosts).is_err());
+        assert_eq!(check_server_principal("learner@EXAMPLE.COM", "learner@EXAMPLE.COM", &hosts), Ok(()));
+        assert!(check_server_principal("alice@EXAMPLE.COM", "learner@EXAMPLE.COM", &hosts).is_err());
     }
 }

@@ -1,7 +1,7 @@
 //! Makes a copy ready when every ZooKeeper voter is fenced, and lets it take over when a majority has decided that.
 
 use super::Takeover;
-use super::follow::batch;
+use super::follow::encode_batch;
 use super::receipt::Continuation;
 use crate::executor::Executors;
 use ringkeeper_core::ids::Zxid;
@@ -10,13 +10,13 @@ use ringkeeper_node::REPLICA;
 use std::time::{Duration, Instant};
 
 /// Interval between checks for running ZooKeeper servers. A server that has missed an undo learns of it that way.
-const PROBE_EVERY: Duration = Duration::from_secs(5);
+const PROBE_INTERVAL: Duration = Duration::from_secs(5);
 
 impl Takeover {
     /// Takes the next step towards the takeover. Returns false if there is a ZooKeeper ensemble to follow instead.
-    pub(super) fn complete(&self, executors: &Executors) -> bool {
+    pub(super) fn try_complete(&self, executors: &Executors) -> bool {
         let is_fenced = self.shared.lock().is_fenced();
-        if !is_fenced || !self.is_zookeeper_gone() {
+        if !is_fenced || !self.confirm_zookeeper_stopped() {
             return false;
         }
         let mut guard = self.shared.lock();
@@ -30,24 +30,30 @@ impl Takeover {
             return true;
         };
         let differs_since = shared.report.and_then(|report| report.differs_since);
-        match batch(&missing, Zxid(last.cast_unsigned()), &shared.early) {
-            Err(error) => shared.obstacle = Some(format!("{error:#}")),
-            Ok(Some(_)) if shared.store_failure.is_some() => shared.obstacle.clone_from(&shared.store_failure),
+        match encode_batch(&missing, Zxid(last.cast_unsigned()), &shared.initial_sessions) {
+            Err(error) => shared.blocker = Some(format!("{error:#}")),
+            Ok(Some(_)) if shared.store_failure.is_some() => shared.blocker.clone_from(&shared.store_failure),
             Ok(Some((step, digests))) => {
                 info!(transactions = missing.len(), "all ZooKeeper voters are fenced: completing the copy");
                 shared.inputs.push(Input::Copy(step, digests));
                 shared.unapplied.push_back((completion.last, 0));
             }
-            Ok(None) if differs_since.is_some() || digest.zip(shared.digest).is_some_and(|(one, own)| one != own) => {
+            Ok(None)
+                if differs_since.is_some()
+                    || digest.zip(shared.digest).is_some_and(|(logged, copied)| logged != copied) =>
+            {
                 let since = differs_since.unwrap_or(completion.last);
-                shared.obstacle = Some(format!("the copy differs from ZooKeeper's data since {since}"));
+                shared.blocker = Some(format!("the copy differs from ZooKeeper's data since {since}"));
             }
             Ok(None) if votes.decided.as_ref() == Some(&fences) => {
                 info!(last = %completion.last, "a majority has decided to take over");
                 shared.is_completing = true;
                 shared.inputs.push(Input::CompleteCopy(completion));
             }
-            Ok(None) => (shared.ready, shared.obstacle) = (Some(fences), None),
+            Ok(None) => {
+                shared.ready = Some(fences);
+                shared.blocker = None;
+            }
         }
         if !shared.inputs.is_empty() {
             executors.wake(REPLICA);
@@ -55,15 +61,15 @@ impl Takeover {
         true
     }
 
-    /// Returns true if no server of `takeover.from` runs. Otherwise the receipts are discarded: a server that ran after it was
-    /// fenced may have acknowledged writes that its receipt lacks.
-    fn is_zookeeper_gone(&self) -> bool {
+    /// Returns true if no server of `takeover.from` runs. Otherwise the receipts are discarded: a server that ran after
+    /// it was fenced may have acknowledged writes that its receipt lacks.
+    fn confirm_zookeeper_stopped(&self) -> bool {
         let mut shared = self.shared.lock();
         let is_decided = shared.votes().decided.is_some();
-        if shared.probed.is_some_and(|probed| is_decided || probed.elapsed() < PROBE_EVERY) {
+        if shared.probed_at.is_some_and(|probed_at| is_decided || probed_at.elapsed() < PROBE_INTERVAL) {
             return true;
         }
-        shared.probed = Some(Instant::now());
+        shared.probed_at = Some(Instant::now());
         drop(shared);
         let running = self.running();
         if running.is_empty() {
@@ -71,10 +77,12 @@ impl Takeover {
             self.shared.lock().store_failure = None;
             return true;
         }
-        let obstacle = format!("ZooKeeper is running at {}: stop it", running.join(", "));
-        warn!("not taking over: {obstacle}");
+        let blocker = format!("ZooKeeper is running at {}: stop it", running.join(", "));
+        warn!("not taking over: {blocker}");
         let mut shared = self.shared.lock();
-        (shared.obstacle, shared.ready, shared.probed) = (Some(obstacle), None, None);
+        shared.blocker = Some(blocker);
+        shared.ready = None;
+        shared.probed_at = None;
         shared.found_running = Some(Instant::now());
         shared.receipts.clear();
         self.remove_receipts();

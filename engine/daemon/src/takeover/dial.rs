@@ -1,5 +1,5 @@
-//! Connections to servers of the old ensemble. They get the TLS and the login that this server uses at the servers of its own
-//! ensemble: both ensembles have the same settings for that.
+//! Connections to the ZooKeeper servers. They use this server's TLS and SASL settings for peers, which both ensembles
+//! must have in common.
 
 use crate::sasl;
 use ringkeeper_config::{Config, Origin, OwnCredentials};
@@ -12,10 +12,9 @@ use std::io::{self, Read, Write};
 use std::net::{TcpStream, ToSocketAddrs as _};
 use std::time::Duration;
 
-/// Time limit for connecting.
-const CONNECTS_WITHIN: Duration = Duration::from_secs(2);
-/// Time in which a server must read what it is sent.
-const READS_WITHIN: Duration = Duration::from_secs(20);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+/// Timeout for each read and write.
+const IO_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A connection, with TLS or without.
 pub trait Stream: Read + Write + Send {}
@@ -33,24 +32,25 @@ impl Dialler {
     /// `tls` is for connections to other servers, if there is any.
     pub fn new(config: &Config, tls: Option<TlsEndpoint>) -> Dialler {
         let ensemble = config.ensemble.as_ref();
-        let tls = tls.filter(|_| ensemble.and_then(|own| own.tls.as_ref()).is_some_and(|tls| tls.dial));
-        let login = ensemble.and_then(|own| own.sasl.as_ref()).filter(|sasl| sasl.dial).map(|sasl| sasl.own.clone());
+        let dials_with_tls = ensemble.and_then(|ensemble| ensemble.tls.as_ref()).is_some_and(|tls| tls.dial);
+        let tls = if dials_with_tls { tls } else { None };
+        let login =
+            ensemble.and_then(|ensemble| ensemble.sasl.as_ref()).filter(|sasl| sasl.dial).map(|sasl| sasl.own.clone());
         Dialler { tls, login }
     }
 
-    /// Connections without TLS and login.
+    /// Returns a dialler that uses neither TLS nor SASL.
     pub fn plain() -> Dialler {
         Dialler { tls: None, login: None }
     }
 
-    /// Returns a login at a server, if it wants one.
+    /// Returns the SASL initiator for this host; `None` if SASL is not configured.
     pub fn login(&self, host: &str) -> Option<Box<dyn Initiator>> {
-        self.login.as_ref().map(|own| sasl::at_zookeeper(own, host))
+        self.login.as_ref().map(|credentials| sasl::zookeeper_initiator(credentials, host))
     }
 
-    /// Connects to the port at which a leader takes learners, and logs in. The second connection is the same one, for its timeouts
-    /// and its end.
-    pub fn leader(&self, leader: &Origin) -> io::Result<(Box<dyn Stream>, TcpStream)> {
+    /// Connects to the leader's quorum port, and authenticates. Returns the same as [`Dialler::connect`].
+    pub fn connect_to_leader(&self, leader: &Origin) -> io::Result<(Box<dyn Stream>, TcpStream)> {
         let (mut stream, socket) = self.connect(&leader.host, leader.quorum)?;
         if let Some(mut login) = self.login(&leader.host) {
             log_in(&mut stream, &mut *login)?;
@@ -58,12 +58,13 @@ impl Dialler {
         Ok((stream, socket))
     }
 
+    /// Returns the stream, and a handle to its socket for setting timeouts and shutting it down.
     pub fn connect(&self, host: &str, port: u16) -> io::Result<(Box<dyn Stream>, TcpStream)> {
         let socket = connect(host, port)?;
-        socket.set_read_timeout(Some(READS_WITHIN))?;
-        let shared = socket.try_clone()?;
+        socket.set_read_timeout(Some(IO_TIMEOUT))?;
+        let handle = socket.try_clone()?;
         let Some((config, is_verified)) = self.tls.as_ref().and_then(TlsEndpoint::client_config) else {
-            return Ok((Box::new(socket), shared));
+            return Ok((Box::new(socket), handle));
         };
         let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
         let mut stream = StreamOwned::new(ClientConnection::new(config, name).map_err(io::Error::other)?, socket);
@@ -71,12 +72,12 @@ impl Dialler {
             stream.conn.complete_io(&mut stream.sock)?;
         }
         let certificate = stream.conn.peer_certificates().and_then(<[_]>::first);
-        if let Some(certificate) = certificate.filter(|_| is_verified) {
-            let wrong =
+        if is_verified && let Some(certificate) = certificate {
+            let name_mismatch =
                 |names| io::Error::other(format!("its certificate is for {names} (ssl.quorum.hostnameVerification)"));
-            verify_hosts(certificate, &[host.to_owned()]).map_err(wrong)?;
+            verify_hosts(certificate, &[host.to_owned()]).map_err(name_mismatch)?;
         }
-        Ok((Box::new(stream), shared))
+        Ok((Box::new(stream), handle))
     }
 }
 
@@ -84,10 +85,10 @@ impl Dialler {
 pub fn connect(host: &str, port: u16) -> io::Result<TcpStream> {
     let mut failure = io::Error::other("the host name resolves to no address");
     for address in (host, port).to_socket_addrs()? {
-        match TcpStream::connect_timeout(&address, CONNECTS_WITHIN) {
+        match TcpStream::connect_timeout(&address, CONNECT_TIMEOUT) {
             Ok(stream) => {
                 stream.set_nodelay(true)?;
-                stream.set_write_timeout(Some(READS_WITHIN))?;
+                stream.set_write_timeout(Some(IO_TIMEOUT))?;
                 return Ok(stream);
             }
             Err(error) => failure = error,

@@ -1,10 +1,10 @@
-//! Fence of a ZooKeeper server: its directories become unusable for it, so that it cannot start, nor follow or lead if it runs after
-//! all. Its data stays as it is.
+//! Fences a ZooKeeper server: changes its epoch files so that it can neither start nor, if it is still running, follow
+//! or lead. Its data is not modified.
 //!
 //! ```text
 //! version-2/currentEpoch.before-takeover   copy of currentEpoch
-//! version-2/currentEpoch                   words, with which no version starts, and which its log repeats
-//! version-2/currentEpoch.tmp/fence.json    a directory where ZooKeeper writes the next epoch before it leads or follows
+//! version-2/currentEpoch                   text that ZooKeeper cannot parse, and quotes in its error
+//! version-2/currentEpoch.tmp/fence.json    a directory where ZooKeeper writes the next epoch to lead or follow
 //! ```
 
 use super::members::is_wildcard;
@@ -25,26 +25,26 @@ use std::os::unix::fs::{MetadataExt as _, chown};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant, SystemTime};
 
-pub(super) const EPOCH: &str = "currentEpoch";
-pub(super) const VERSION: &str = "version-2";
-const KEPT: &str = "currentEpoch.before-takeover";
-const BLOCK: &str = "currentEpoch.tmp";
-const RECORD: &str = "fence.json";
-/// A process on this machine answers at once.
-const ANSWERS_WITHIN: Duration = Duration::from_secs(2);
-/// A process that was told to end may take a moment.
+pub(super) const EPOCH_FILE: &str = "currentEpoch";
+pub(super) const VERSION_DIR: &str = "version-2";
+const EPOCH_BACKUP_FILE: &str = "currentEpoch.before-takeover";
+const BLOCKING_DIR: &str = "currentEpoch.tmp";
+const RECORD_FILE: &str = "fence.json";
+/// The server is on this machine, so it accepts a connection at once.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long to wait for a ZooKeeper process that is shutting down.
 pub const STOP_TIMEOUT: Duration = Duration::from_secs(5);
-const PAUSE: Duration = Duration::from_millis(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
-/// A server of the old ensemble, by its configuration.
+/// A ZooKeeper server on this machine, with its configuration and directories.
 pub struct OldServer {
     pub config: ZooCfg,
-    pub(super) folder: PathBuf,
-    /// Keeps other commands from these directories.
+    pub(super) version_dir: PathBuf,
+    /// Excludes other takeover commands from these directories.
     _lock: File,
 }
 
-/// A fence, as its record has it.
+/// The contents of `fence.json`.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Fence {
     /// Its ID, in hexadecimal.
@@ -68,7 +68,9 @@ pub struct Fence {
 
 impl Fence {
     pub fn new(id: FenceId, ensemble: String) -> Fence {
-        let (name, recipients, disks) = (format!("{id:016x}"), BTreeSet::new(), Some(Disks::new()));
+        let name = format!("{id:016x}");
+        let recipients = BTreeSet::new();
+        let disks = Some(Disks::new());
         Fence { name, ensemble, recipients, disks, is_undoing: false, after: None }
     }
 
@@ -85,50 +87,51 @@ impl OldServer {
         let own = config.members.servers.get(&id);
         let own = own.with_context(|| format!("server {id} is not a member of its ensemble: just stop it"))?;
         anyhow::ensure!(own.votes, "server {id} is an observer: only voters are fenced; just stop it");
-        let folder = config.data.join(VERSION);
+        let version_dir = config.data.join(VERSION_DIR);
         anyhow::ensure!(
-            folder.join(EPOCH).exists(),
-            "{} has no {EPOCH} file: it is not a ZooKeeper data directory",
-            folder.display()
+            version_dir.join(EPOCH_FILE).exists(),
+            "{} has no {EPOCH_FILE} file: it is not a ZooKeeper data directory",
+            version_dir.display()
         );
         let lock = File::open(&config.data).with_context(|| config.data.display().to_string())?;
         if let Err(fs::TryLockError::WouldBlock) = lock.try_lock() {
             eprintln!("waiting for another takeover command on this server");
             lock.lock()?;
         }
-        Ok(OldServer { config, folder, _lock: lock })
+        Ok(OldServer { config, version_dir, _lock: lock })
     }
 
     pub fn id(&self) -> i64 {
         self.config.id
     }
 
-    /// Waits until the server has ended. Only a refused connection proves that: an idle server has no file open, a paused one still
-    /// accepts, and silence may be that of a packet filter. Returns false if its address proves nothing on this machine, like
-    /// `0.0.0.0` or the name of a stopped container.
+    /// Waits until the server has stopped. Only a refused connection proves that: an idle server has no file open, a
+    /// paused one still accepts, and a timeout may be caused by a packet filter. Returns false if its address proves
+    /// nothing on this machine, like `0.0.0.0` or the name of a stopped container.
     ///
     /// # Errors
-    /// It does not end.
+    /// The server still accepts connections after [`STOP_TIMEOUT`].
     pub fn wait_until_stopped(&self) -> anyhow::Result<bool> {
-        let (begun, own) = (Instant::now(), &self.config.members.servers[&self.id()].addresses);
+        let started = Instant::now();
+        let own = &self.config.members.servers[&self.id()].addresses;
         let mut is_proven = !own.is_empty();
         for Origin { host, election, .. } in own {
             let resolved: Vec<_> = (host.as_str(), *election).to_socket_addrs().into_iter().flatten().collect();
             is_proven &= !resolved.is_empty() && !is_wildcard(host);
             for at in resolved {
-                let refusal = loop {
-                    if let Err(error) = TcpStream::connect_timeout(&at, ANSWERS_WITHIN) {
+                let connect_error = loop {
+                    if let Err(error) = TcpStream::connect_timeout(&at, CONNECT_TIMEOUT) {
                         break error;
                     }
                     anyhow::ensure!(
-                        begun.elapsed() < STOP_TIMEOUT,
+                        started.elapsed() < STOP_TIMEOUT,
                         "server {} still accepts connections at {}: stop it, then retry",
                         self.id(),
                         address(host, *election)
                     );
-                    std::thread::sleep(PAUSE);
+                    std::thread::sleep(POLL_INTERVAL);
                 };
-                is_proven &= refusal.kind() == io::ErrorKind::ConnectionRefused;
+                is_proven &= connect_error.kind() == io::ErrorKind::ConnectionRefused;
             }
         }
         Ok(is_proven)
@@ -136,7 +139,7 @@ impl OldServer {
 
     /// Returns the fence, if there is one.
     pub fn fence(&self) -> anyhow::Result<Option<Fence>> {
-        let path = self.folder.join(BLOCK).join(RECORD);
+        let path = self.version_dir.join(BLOCKING_DIR).join(RECORD_FILE);
         match fs::read(&path) {
             Ok(text) => Ok(Some(serde_json::from_slice(&text).with_context(|| path.display().to_string())?)),
             Err(error) if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory) => Ok(None),
@@ -146,65 +149,72 @@ impl OldServer {
 
     /// Returns an error unless this user can make a fence.
     pub fn check_writable(&self) -> anyhow::Result<()> {
-        let writable = access(&self.folder, Access::WRITE_OK);
-        writable.with_context(|| format!("cannot write to {}: run this as ZooKeeper's user", self.folder.display()))
+        let writable = access(&self.version_dir, Access::WRITE_OK);
+        writable
+            .with_context(|| format!("cannot write to {}: run this as ZooKeeper's user", self.version_dir.display()))
     }
 
-    /// Makes the fence, or adds to it. Each step is durable before the next. Repeated, it changes nothing.
+    /// Creates or updates the fence. Each step is durable before the next, and the call is idempotent.
     pub fn write_fence(&self, fence: &Fence) -> anyhow::Result<()> {
-        let (epoch, kept, block) = (self.folder.join(EPOCH), self.folder.join(KEPT), self.folder.join(BLOCK));
+        let epoch = self.version_dir.join(EPOCH_FILE);
+        let backup = self.version_dir.join(EPOCH_BACKUP_FILE);
+        let blocking_dir = self.version_dir.join(BLOCKING_DIR);
         let text = fs::read_to_string(&epoch).with_context(|| epoch.display().to_string())?;
         if text.trim().parse::<u32>().is_ok() {
-            // With the epoch of an earlier fence the server would not start after an undo.
-            self.write(&kept, text.as_bytes())?;
+            // This overwrites the backup of an earlier fence, with whose epoch the server would not start after an
+            // undo.
+            self.write(&backup, text.as_bytes())?;
             self.write(&epoch, format!("taken over by Ringkeeper, fence {}\n", fence.name).as_bytes())?;
         }
-        if block.is_file() {
-            fs::remove_file(&block)?;
+        if blocking_dir.is_file() {
+            fs::remove_file(&blocking_dir)?;
         }
-        fs::create_dir_all(&block).with_context(|| block.display().to_string())?;
-        self.write(&block.join(RECORD), format!("{}\n", serde_json::to_string_pretty(fence)?).as_bytes())?;
-        sync(&self.folder)
+        fs::create_dir_all(&blocking_dir).with_context(|| blocking_dir.display().to_string())?;
+        self.write(&blocking_dir.join(RECORD_FILE), format!("{}\n", serde_json::to_string_pretty(fence)?).as_bytes())?;
+        sync_dir(&self.version_dir)
     }
 
     /// Removes the fence: the server can start again.
     pub fn remove(&self) -> anyhow::Result<()> {
-        let (epoch, kept, block) = (self.folder.join(EPOCH), self.folder.join(KEPT), self.folder.join(BLOCK));
-        if kept.exists() {
-            fs::rename(&kept, &epoch).with_context(|| epoch.display().to_string())?;
-            sync(&self.folder)?;
+        let epoch = self.version_dir.join(EPOCH_FILE);
+        let backup = self.version_dir.join(EPOCH_BACKUP_FILE);
+        let blocking_dir = self.version_dir.join(BLOCKING_DIR);
+        if backup.exists() {
+            fs::rename(&backup, &epoch).with_context(|| epoch.display().to_string())?;
+            sync_dir(&self.version_dir)?;
         }
-        // Last, since the record tells who has to agree.
-        if block.is_dir() {
-            fs::remove_dir_all(&block).with_context(|| block.display().to_string())?;
+        // The record is removed last, because it lists the servers that must agree to an undo.
+        if blocking_dir.is_dir() {
+            fs::remove_dir_all(&blocking_dir).with_context(|| blocking_dir.display().to_string())?;
         }
-        sync(&self.folder)
+        sync_dir(&self.version_dir)
     }
 
-    /// Replaces a file as a whole, durably, with the owner and the permissions of the old epoch: the server must be able to read it.
+    /// Replaces a file as a whole, durably, with the owner and the permissions of the old epoch: the server must be
+    /// able to read it.
     fn write(&self, path: &Path, bytes: &[u8]) -> anyhow::Result<()> {
-        let like = fs::metadata(self.folder.join(EPOCH))?;
+        let template = fs::metadata(self.version_dir.join(EPOCH_FILE))?;
         let new = path.with_added_extension("new");
         let written = create(&new).and_then(|mut file| {
             file.write_all(bytes)?;
-            // Only root can give a file away; without that the owner is right already.
-            let _ = chown(&new, Some(like.uid()), Some(like.gid()));
-            file.set_permissions(like.permissions())?;
+            // Only root may change the owner. Any other user is ZooKeeper's own, so a failure is harmless.
+            let _ = chown(&new, Some(template.uid()), Some(template.gid()));
+            file.set_permissions(template.permissions())?;
             file.sync_all()?;
             fs::rename(&new, path)
         });
         written.with_context(|| format!("writing {}", path.display()))?;
-        sync(path.parent().unwrap_or(&self.folder))
+        sync_dir(path.parent().unwrap_or(&self.version_dir))
     }
 
-    /// Returns the epoch whose history the server has, and the newest one that it has promised.
+    /// Returns the server's current epoch and its accepted epoch.
     pub fn epochs(&self) -> anyhow::Result<(i64, i64)> {
         let read = |name: &str| -> anyhow::Result<i64> {
-            let path = self.folder.join(name);
+            let path = self.version_dir.join(name);
             let text = fs::read_to_string(&path).with_context(|| path.display().to_string())?;
             text.trim().parse().with_context(|| format!("{} does not contain a valid epoch", path.display()))
         };
-        Ok((read(EPOCH).or_else(|error| read(KEPT).map_err(|_| error))?, read("acceptedEpoch")?))
+        Ok((read(EPOCH_FILE).or_else(|error| read(EPOCH_BACKUP_FILE).map_err(|_| error))?, read("acceptedEpoch")?))
     }
 
     pub fn dirs(&self) -> anyhow::Result<ZooKeeperDirs> {
@@ -213,13 +223,13 @@ impl OldServer {
 
     /// Returns the time at which the server last wrote a transaction log.
     pub fn last_written(&self) -> anyhow::Result<Option<SystemTime>> {
-        let logs = self.config.log.as_ref().map_or(self.folder.clone(), |log| log.join(VERSION));
+        let logs = self.config.log.as_ref().map_or(self.version_dir.clone(), |log| log.join(VERSION_DIR));
         let entries = fs::read_dir(&logs).with_context(|| logs.display().to_string())?.flatten();
         let logs = entries.filter(|entry| entry.file_name().to_string_lossy().starts_with("log."));
         Ok(logs.filter_map(|entry| entry.metadata().ok()?.modified().ok()).max())
     }
 }
 
-pub(super) fn sync(dir: &Path) -> anyhow::Result<()> {
+pub(super) fn sync_dir(dir: &Path) -> anyhow::Result<()> {
     File::open(dir).and_then(|dir| dir.sync_all()).with_context(|| dir.display().to_string())
 }

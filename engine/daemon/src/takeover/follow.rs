@@ -1,4 +1,4 @@
-//! The thread that copies the old ensemble. It finds the leader, takes what the copy lacks, and then each transaction.
+//! The thread that copies the ZooKeeper ensemble. It finds the leader, catches up, and then follows it as an observer.
 
 use super::members::OldMembers;
 use super::record::{Mark, Record, hash_paths};
@@ -19,37 +19,39 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 /// Read timeout for the leader. It sends something at each half `tickTime`.
-const SILENCE: Duration = Duration::from_secs(20);
-const PAUSE: Duration = Duration::from_millis(200);
+const READ_TIMEOUT: Duration = Duration::from_secs(20);
+/// Delay before the next attempt to follow, and between two checks of the replica's progress.
+const RETRY_DELAY: Duration = Duration::from_millis(200);
 /// Shortest and longest wait after a snapshot was fetched in vain. Each costs the leader memory and I/O.
-const BACKOFF: [Duration; 2] = [Duration::from_secs(5), Duration::from_secs(300)];
+const MIN_BACKOFF: Duration = Duration::from_secs(5);
+const MAX_BACKOFF: Duration = Duration::from_secs(300);
 /// Time from which a failed attempt to join is taken to have cost the leader a snapshot.
-const COSTLY: Duration = Duration::from_secs(2);
+const COSTLY_JOIN_TIME: Duration = Duration::from_secs(2);
 /// Marks that are kept, so that a server whose log lags has some of them.
-const MARKS: usize = 64;
+const MAX_MARKS: usize = 64;
 /// Timeout of the sessions that orphaned ephemeral znodes get.
 pub const ORPHAN_TIMEOUT_MS: i32 = 30_000;
-/// Nodes in a piece of a state.
+/// Number of znodes in each chunk of a snapshot.
 const SLICE_NODES: usize = 1 << 14;
 
 /// Part of a copy, and the digests that ZooKeeper's servers had after its transactions.
 type DigestedChunk = (CopyStep, Vec<(Zxid, u64)>);
 
 /// When and how the next attempt to follow is made.
-struct Attempts {
+struct RetryState {
     due: Instant,
     backoff: Duration,
     /// True if only a snapshot can continue the copy.
     has_diverged: bool,
 }
 
-impl Attempts {
-    fn ended(&mut self, is_wasted: bool, has_followed: bool) {
-        self.due = Instant::now() + if is_wasted { self.backoff } else { PAUSE };
+impl RetryState {
+    fn schedule_next(&mut self, is_wasted: bool, has_followed: bool) {
+        self.due = Instant::now() + if is_wasted { self.backoff } else { RETRY_DELAY };
         if is_wasted {
-            self.backoff = (2 * self.backoff).min(BACKOFF[1]);
+            self.backoff = (2 * self.backoff).min(MAX_BACKOFF);
         } else if has_followed {
-            self.backoff = BACKOFF[0];
+            self.backoff = MIN_BACKOFF;
         }
     }
 }
@@ -83,7 +85,7 @@ impl Takeover {
         shared.receipts.set_members(OldMembers::parse(&record.membership));
         self.store(&mut shared, record).map_err(|error| io::Error::other(format!("{error:#}")))?;
         self.read_receipts(&mut shared);
-        shared.early = sessions;
+        shared.initial_sessions = sessions;
         drop(shared);
         let this = Arc::clone(self);
         let run = move || this.run(&executors);
@@ -91,71 +93,79 @@ impl Takeover {
     }
 
     fn run(&self, executors: &Executors) {
-        let (mut told, mut attempts) =
-            (None, Attempts { due: Instant::now(), backoff: BACKOFF[0], has_diverged: false });
-        while !self.over.load(Ordering::Relaxed) {
+        let mut last_logged = None;
+        let mut retry = RetryState { due: Instant::now(), backoff: MIN_BACKOFF, has_diverged: false };
+        while !self.is_finished.load(Ordering::Relaxed) {
             let report = self.shared.lock().report;
-            let report = report.filter(|report| !report.status.complete && !self.complete(executors));
-            if let Some(report) = report.filter(|_| attempts.due <= Instant::now()) {
+            if let Some(report) = report
+                && !report.status.complete
+                && !self.try_complete(executors)
+                && retry.due <= Instant::now()
+            {
                 let mut is_wasted = false;
-                let ended = self.follow(executors, report.status.last, &mut attempts, &mut is_wasted);
+                let result = self.follow(executors, report.status.last, &mut retry, &mut is_wasted);
                 let mut shared = self.shared.lock();
-                attempts.ended(is_wasted || shared.store_failure.is_some(), shared.source.since.is_some());
-                let trouble = shared.store_failure.clone().or(ended.err().map(|error| format!("{error:#}")));
-                if trouble.is_some() && trouble != told {
-                    warn!(trouble, "not replicating from the ZooKeeper ensemble");
+                retry.schedule_next(is_wasted || shared.store_failure.is_some(), shared.source.since.is_some());
+                let failure = shared.store_failure.clone().or(result.err().map(|error| format!("{error:#}")));
+                if failure.is_some() && failure != last_logged {
+                    warn!(trouble = failure, "not replicating from the ZooKeeper ensemble");
                 }
-                told.clone_from(&trouble);
-                shared.source = Source { trouble, ..Source::default() };
+                last_logged.clone_from(&failure);
+                shared.source = Source { failure, ..Source::default() };
             }
-            self.wait(PAUSE);
+            self.wait(RETRY_DELAY);
         }
         self.remove_receipts();
     }
 
-    /// Follows the present leader until the connection ends. `last` is the last transaction of the copy. `is_wasted` is set if the
-    /// leader has sent a snapshot that was not taken.
+    /// Follows the present leader until the connection ends. `last` is the last transaction of the copy. `is_wasted` is
+    /// set if the leader has sent a snapshot that was not taken.
     fn follow(
         &self,
         executors: &Executors,
         last: Zxid,
-        attempts: &mut Attempts,
+        retry: &mut RetryState,
         is_wasted: &mut bool,
     ) -> anyhow::Result<()> {
         let (leader, stream, socket) = self.old.connect_to_leader()?;
         info!(%leader, after = %last, "replicating from the ZooKeeper ensemble");
         self.shared.lock().source.leader = Some((leader.to_string(), socket));
-        let (begun, known) = (Instant::now(), if attempts.has_diverged { 0 } else { last.wire() });
+        let started = Instant::now();
+        let known = if retry.has_diverged { 0 } else { last.wire() };
         let joined = Learner::join(stream, self.old.own, known).inspect_err(|error| {
             // After an undo, the copy may have transactions of the fenced logs that were never committed.
-            attempts.has_diverged |= matches!(error, Error::Diverged { .. });
-            *is_wasted = matches!(error, Error::Data(_) | Error::Protocol(_)) || begun.elapsed() > COSTLY;
+            retry.has_diverged |= matches!(error, Error::Diverged { .. });
+            *is_wasted = matches!(error, Error::Data(_) | Error::Protocol(_)) || started.elapsed() > COSTLY_JOIN_TIME;
         });
         let Joined { mut learner, start, epoch, membership } = joined.with_context(|| format!("following {leader}"))?;
         *is_wasted = true;
         OldMembers::parse(membership.as_deref().unwrap_or_default()).check_ids()?;
         let mut last = match start {
-            Start::State(state) => self.take_state(executors, *state, last)?,
-            Start::Transactions(entries) => self.take(executors, &entries, last)?,
+            Start::State(state) => self.submit_snapshot(executors, *state, last)?,
+            Start::Transactions(entries) => self.submit_transactions(executors, &entries, last)?,
         };
-        (*is_wasted, attempts.has_diverged) = (false, false);
+        *is_wasted = false;
+        retry.has_diverged = false;
         info!(%leader, epoch, at = %last, "caught up with the ZooKeeper leader; following it");
-        self.take_members(membership.unwrap_or_default())?;
+        self.store_members(membership.unwrap_or_default())?;
         {
             let mut shared = self.shared.lock();
-            (shared.ready, shared.probed) = (None, None);
+            shared.ready = None;
+            shared.probed_at = None;
             let source = &mut shared.source;
-            (source.epoch, source.proposed, source.since) = (epoch, last.wire(), Some(Instant::now()));
-            source.trouble = None;
+            source.epoch = epoch;
+            source.proposed = last.wire();
+            source.since = Some(Instant::now());
+            source.failure = None;
             if let Some((_, stream)) = &source.leader {
-                stream.set_read_timeout(Some(SILENCE))?;
+                stream.set_read_timeout(Some(READ_TIMEOUT))?;
             }
         }
         loop {
             match learner.event().with_context(|| format!("following {leader}"))? {
-                LeaderEvent::Transactions(entries) => last = self.take(executors, &entries, last)?,
+                LeaderEvent::Transactions(entries) => last = self.submit_transactions(executors, &entries, last)?,
                 LeaderEvent::Membership(entry) => {
-                    self.take(executors, &[entry], last)?;
+                    self.submit_transactions(executors, &[entry], last)?;
                     anyhow::bail!("the members of the ensemble have changed");
                 }
                 LeaderEvent::Proposed(zxid) => self.shared.lock().source.proposed = zxid,
@@ -164,7 +174,7 @@ impl Takeover {
     }
 
     /// Stores the members that the leader has sent, and leaves the client ports of those on this machine to them.
-    fn take_members(&self, membership: String) -> anyhow::Result<()> {
+    fn store_members(&self, membership: String) -> anyhow::Result<()> {
         let members = OldMembers::parse(&membership);
         self.ports.share(members.local_client_ports());
         let mut shared = self.shared.lock();
@@ -173,24 +183,28 @@ impl Takeover {
         self.store(&mut shared, Record { membership, shared_ports: self.ports.shared(), ..record })
     }
 
-    fn mark(&self, mark: Mark) {
+    fn add_mark(&self, mark: Mark) {
         let marks = &mut self.shared.lock().marks;
         marks.push_back(mark);
-        marks.drain(..marks.len().saturating_sub(MARKS));
+        marks.drain(..marks.len().saturating_sub(MAX_MARKS));
     }
 
     /// Gives transactions to the replica. Returns the last one.
-    fn take(&self, executors: &Executors, entries: &[Entry], last: Zxid) -> anyhow::Result<Zxid> {
-        let Some((step, digests)) = batch(entries, last, &self.shared.lock().early)? else { return Ok(last) };
+    fn submit_transactions(&self, executors: &Executors, entries: &[Entry], last: Zxid) -> anyhow::Result<Zxid> {
+        let Some((step, digests)) = encode_batch(entries, last, &self.shared.lock().initial_sessions)? else {
+            return Ok(last);
+        };
         let CopyStep::Transactions(batch) = &step else { unreachable!("a batch was made") };
         let (last, bytes) = (batch.last(), batch.as_bytes().len());
-        entries.last().into_iter().for_each(|entry| self.mark(Mark::of(entry)));
-        self.give(executors, Input::Copy(step, digests), last, bytes);
+        if let Some(entry) = entries.last() {
+            self.add_mark(Mark::of(entry));
+        }
+        self.submit(executors, Input::Copy(step, digests), last, bytes);
         Ok(last)
     }
 
     /// Gives a snapshot to the replica. Returns its last transaction.
-    fn take_state(&self, executors: &Executors, mut state: DataTree, copied: Zxid) -> anyhow::Result<Zxid> {
+    fn submit_snapshot(&self, executors: &Executors, mut state: DataTree, copied: Zxid) -> anyhow::Result<Zxid> {
         let sent = state.digest().value;
         anyhow::ensure!(
             state.last_zxid() >= copied.wire(),
@@ -203,27 +217,33 @@ impl Takeover {
         for finding in repairs.findings() {
             warn!("{}", finding.text);
         }
-        let (last, nodes, digest) = (tree.last_zxid(), tree.node_count(), tree.zookeeper_digest());
+        let last = tree.last_zxid();
+        let nodes = tree.node_count();
+        let digest = tree.zookeeper_digest();
         anyhow::ensure!(digest == sent, "the copy differs from what the leader has sent: please report this");
         info!(%last, nodes, "received a snapshot from the ZooKeeper ensemble");
         let mut shared = self.shared.lock();
         let record = shared.record.clone().expect("a copy has a record");
         self.store(&mut shared, Record { lost_acls: hash_paths(&repairs.lost_acls), ..record })?;
-        shared.early = tree.sessions().map(|(id, _)| id.0).collect();
+        shared.initial_sessions = tree.sessions().map(|(id, _)| id.0).collect();
         drop(shared);
-        self.mark(Mark::Snapshot { zxid: last.wire(), digest });
-        let (step, bytes) = whole(&mut tree);
-        self.give(executors, Input::Copy(step, vec![(last, digest)]), last, bytes);
+        self.add_mark(Mark::Snapshot { zxid: last.wire(), digest });
+        let (step, bytes) = encode_snapshot(&mut tree);
+        self.submit(executors, Input::Copy(step, vec![(last, digest)]), last, bytes);
         Ok(last)
     }
 }
 
-/// Makes frames of transactions behind `last`, and collects the digests that ZooKeeper's servers had after them; `None` without any.
-/// The transactions that create `early` sessions change nothing: the copy has these already.
-pub(super) fn batch(entries: &[Entry], last: Zxid, early: &BTreeSet<i64>) -> anyhow::Result<Option<DigestedChunk>> {
+/// Encodes the transactions after `last`, and collects the digests that ZooKeeper's servers had after them; `None`
+/// without any. The transactions that create `initial_sessions` sessions change nothing: the copy has these already.
+pub(super) fn encode_batch(
+    entries: &[Entry],
+    last: Zxid,
+    initial_sessions: &BTreeSet<i64>,
+) -> anyhow::Result<Option<DigestedChunk>> {
     let (mut frames, mut digests, mut prev) = (FrameBuf::new(), Vec::new(), last);
     for entry in entries {
-        if matches!(entry.txn, Txn::CreateSession { .. }) && early.contains(&entry.header.session) {
+        if matches!(entry.txn, Txn::CreateSession { .. }) && initial_sessions.contains(&entry.header.session) {
             append_frame(&mut frames, &Entry { txn: Txn::Error(0), ..entry.clone() }, prev)?;
         } else {
             append_frame(&mut frames, entry, prev)?;
@@ -234,14 +254,17 @@ pub(super) fn batch(entries: &[Entry], last: Zxid, early: &BTreeSet<i64>) -> any
     Ok((!frames.is_empty()).then(|| (CopyStep::Transactions(Arc::new(FrameBatch::new(frames))), digests)))
 }
 
-/// Returns the state in pieces, and their bytes.
-fn whole(tree: &mut Tree) -> (CopyStep, usize) {
-    let (head, mut pieces, mut bytes, mut is_last) = (tree.snapshot_begin(), Vec::new(), 0, false);
+/// Serializes the tree in chunks. Also returns their total size in bytes.
+fn encode_snapshot(tree: &mut Tree) -> (CopyStep, usize) {
+    let head = tree.snapshot_begin();
+    let mut pieces = Vec::new();
+    let mut bytes = 0;
+    let mut is_last = false;
     while !is_last {
-        let mut piece = Vec::new();
-        is_last = tree.snapshot_slice(SLICE_NODES, &mut piece);
-        bytes += piece.len();
-        pieces.push(piece.into());
+        let mut chunk = Vec::new();
+        is_last = tree.snapshot_slice(SLICE_NODES, &mut chunk);
+        bytes += chunk.len();
+        pieces.push(chunk.into());
     }
     (CopyStep::State { head, pieces }, bytes)
 }
@@ -258,8 +281,11 @@ mod tests {
         let fields = [&session.to_be_bytes()[..], &1_i32.to_be_bytes(), &zxid.to_be_bytes(), &1_i64.to_be_bytes()];
         let payload = [&fields.concat()[..], &(-10_i32).to_be_bytes(), &4000_i32.to_be_bytes()].concat();
         let entry = Entry::read("a test", &payload).unwrap();
-        let made = |early: &[i64]| {
-            let step = batch(slice::from_ref(&entry), Zxid::ZERO, &early.iter().copied().collect()).unwrap().unwrap().0;
+        let made = |initial_sessions: &[i64]| {
+            let step = encode_batch(slice::from_ref(&entry), Zxid::ZERO, &initial_sessions.iter().copied().collect())
+                .unwrap()
+                .unwrap()
+                .0;
             let CopyStep::Transactions(batch) = step else { unreachable!("these are transactions") };
             let frame = batch.frames().next().unwrap();
             (frame.zxid(), TxnType::from_wire(frame.txn_type()).unwrap())

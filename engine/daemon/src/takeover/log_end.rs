@@ -21,8 +21,10 @@ pub enum HistoryMatch {
     Differs(i64),
 }
 
+/// The tail of a ZooKeeper server's transaction log.
 #[derive(Default)]
 pub struct LogEnd {
+    /// The newest zxid in the log or in a snapshot.
     pub last: i64,
     /// The last transaction up to the wanted one, and all later ones, with their zxids.
     entries: Vec<(i64, Vec<u8>)>,
@@ -45,7 +47,9 @@ impl LogEnd {
             let mut reader = LogReader::open(name, file)?.behind_snapshot(*zxid, from);
             while let Some(entry) = reader.next_entry()? {
                 let zxid = entry.header.zxid;
-                marks.get(&zxid).into_iter().for_each(|mark| end.compare(&entry, *mark));
+                if let Some(mark) = marks.get(&zxid) {
+                    end.compare(&entry, *mark);
+                }
                 if zxid > end.last {
                     if zxid <= from {
                         end.entries.clear();
@@ -74,7 +78,8 @@ impl LogEnd {
         if self.by_transaction == HistoryMatch::Unknown { self.by_digest } else { self.by_transaction }
     }
 
-    /// Returns what a copy that ends with `last` needs: the last transaction up to that one, as proof, and all later ones.
+    /// Returns what a copy that ends with `last` needs: the last transaction up to that one, as proof, and all later
+    /// ones.
     pub fn from(&self, last: i64) -> impl Iterator<Item = &[u8]> {
         let first = self.entries.partition_point(|(zxid, _)| *zxid <= last).saturating_sub(1);
         self.entries[first..].iter().map(|(_, payload)| &**payload)

@@ -1,5 +1,5 @@
-//! Members of a ZooKeeper ensemble, from a configuration file or as its servers send them. Only ZooKeeper's own rules apply: it
-//! has run on them.
+//! Members of a ZooKeeper ensemble, from a configuration file or as its servers send them. The entries are not
+//! validated by Ringkeeper's rules, because ZooKeeper has already accepted them.
 
 use ringkeeper_config::Origin;
 use ringkeeper_config::origin::origin;
@@ -28,7 +28,7 @@ impl OldMembers {
         OldMembers::of(text.lines().filter_map(|line| line.split_once('=')))
     }
 
-    /// Reads keys and values. Others than those of members are ignored.
+    /// Reads the members from configuration entries, and ignores unrelated keys.
     pub fn of<'a>(entries: impl Iterator<Item = (&'a str, &'a str)>) -> OldMembers {
         let mut members = OldMembers::default();
         for (key, value) in entries.map(|(key, value)| (key.trim(), value.trim())) {

@@ -1,5 +1,6 @@
-//! Takeover of a running ZooKeeper ensemble. The server copies it as an observer that is not in its configuration, until every voter
-//! of it is fenced. Then the copy is completed from their logs, and a majority [decides](ringkeeper_core::takeover) to go on with it.
+//! Takeover of a running ZooKeeper ensemble. The server copies it as an observer that is not in its configuration,
+//! until every voter of it is fenced. Then the copy is completed from their logs, and a majority
+//! [decides](ringkeeper_core::takeover) to continue with it.
 //!
 //! | file | contents |
 //! |---|---|
@@ -50,10 +51,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-/// Name of a receipt's file; the number of the fenced server follows.
-const RECEIPT: &str = "takeover.receipt.";
-/// Bytes that the replica may have before it has applied them.
-const MOST_UNAPPLIED: usize = 32 << 20;
+/// Prefix of a receipt's file name; the ID of the fenced server follows.
+const RECEIPT_PREFIX: &str = "takeover.receipt.";
+/// Maximum bytes that are submitted to the replica but not yet applied.
+const MAX_UNAPPLIED_BYTES: usize = 32 << 20;
 
 /// A takeover, seen from one server.
 #[derive(Debug)]
@@ -67,7 +68,7 @@ pub(crate) struct Takeover {
     dir: PathBuf,
     ports: Arc<SharedPorts>,
     /// True once this server takes part in consensus.
-    over: AtomicBool,
+    is_finished: AtomicBool,
     /// True if it had data of its own at its start, and was never a copy.
     is_unused: AtomicBool,
     shared: Mutex<Shared>,
@@ -83,27 +84,28 @@ struct Shared {
     /// The replica's last report, and ZooKeeper's digest of its tree.
     report: Option<CopyReport>,
     digest: Option<u64>,
-    /// Sessions that the copy began with. Servers through 3.5 show a session before its transaction, which may still come.
-    early: BTreeSet<i64>,
+    /// Sessions that the copy began with. Servers through 3.5 show a session before its transaction, which may still
+    /// come.
+    initial_sessions: BTreeSet<i64>,
     /// The newest points of the copied history.
     marks: VecDeque<Mark>,
     /// As on the disk; `None` unless this server is or was a copy.
     record: Option<Record>,
     receipts: Receipts,
     /// Time of the last check that has found no ZooKeeper server running, if no receipt has come since.
-    probed: Option<Instant>,
+    probed_at: Option<Instant>,
     /// The fences with which the copy is complete and verified.
     ready: Option<Fences>,
-    /// Reason that it is not, although every voter is fenced.
-    obstacle: Option<String>,
+    /// Why the copy is not ready, although every voter is fenced.
+    blocker: Option<String>,
     /// Time at which the receipts were last discarded, because ZooKeeper was running.
     found_running: Option<Instant>,
     /// Set from a failure to store the copy until the next success.
     store_failure: Option<String>,
-    /// True once the replica was told to become a member.
+    /// True once the replica was instructed to become a member.
     is_completing: bool,
     /// True if something has changed since the thread last waited.
-    has_news: bool,
+    has_changed: bool,
     source: Source,
 }
 
@@ -117,33 +119,34 @@ struct Source {
     proposed: i64,
     since: Option<Instant>,
     /// Reason that there is no leader to follow.
-    trouble: Option<String>,
+    failure: Option<String>,
 }
 
 impl Takeover {
-    /// Creates the takeover that the configuration asks for; `None` if it asks for none. `tls` is for connections to other servers.
+    /// Creates the takeover that the configuration asks for; `None` if it asks for none. `tls` is for connections to
+    /// other servers.
     pub(crate) fn of(config: &Config, tls: Option<TlsEndpoint>, ports: Arc<SharedPorts>) -> Option<Takeover> {
         let from = Some(config.takeover.clone()).filter(|from| !from.is_empty())?;
         let server = config.ensemble.as_ref().map_or(1, |ensemble| ensemble.id);
         Some(Takeover {
             old: OldEnsemble::new(from, server.into(), Dialler::new(config, tls)),
-            ensemble: ensemble(config),
+            ensemble: ensemble_fingerprint(config),
             server,
             voters: config.ensemble.as_ref().map_or([server].into(), |ensemble| ensemble.ids(true).collect()),
             dir: config.data.dir.clone(),
             ports,
-            over: AtomicBool::new(false),
+            is_finished: AtomicBool::new(false),
             is_unused: AtomicBool::new(false),
             shared: Mutex::default(),
             changed: Condvar::new(),
         })
     }
 
-    /// Gives the replica an input that ends with `last`; waits while it has too much that is not applied.
-    fn give(&self, executors: &Executors, input: Input, last: Zxid, bytes: usize) {
+    /// Submits an input that ends with `last` to the replica. Blocks while too many bytes are not yet applied.
+    fn submit(&self, executors: &Executors, input: Input, last: Zxid, bytes: usize) {
         let is_full = |shared: &mut Shared| {
             let unapplied: usize = shared.unapplied.iter().map(|(_, bytes)| bytes).sum();
-            !self.over.load(Ordering::Relaxed) && unapplied > MOST_UNAPPLIED
+            !self.is_finished.load(Ordering::Relaxed) && unapplied > MAX_UNAPPLIED_BYTES
         };
         let mut shared = self.shared.lock();
         self.changed.wait_while(&mut shared, is_full);
@@ -164,7 +167,7 @@ impl Takeover {
 
     fn receipt_files(&self) -> Vec<PathBuf> {
         let names = names(&self.dir).unwrap_or_default();
-        names.iter().filter(|name| name.starts_with(RECEIPT)).map(|name| self.dir.join(name)).collect()
+        names.iter().filter(|name| name.starts_with(RECEIPT_PREFIX)).map(|name| self.dir.join(name)).collect()
     }
 
     /// Reads the receipts that this server had before its start.
@@ -173,7 +176,7 @@ impl Takeover {
         for path in self.receipt_files() {
             let read = || Receipt::decode(&std::fs::read(&path)?);
             match read() {
-                Ok((receipt, log)) if Some(receipt.disk) == disk => _ = shared.receipts.take(receipt, log),
+                Ok((receipt, log)) if Some(receipt.disk) == disk => _ = shared.receipts.insert(receipt, log),
                 // An unfinished file, or one that is of no use any more.
                 _ => drop(std::fs::remove_file(&path)),
             }
@@ -185,7 +188,7 @@ impl Takeover {
     }
 
     fn notify(&self, mut shared: MutexGuard<'_, Shared>) {
-        shared.has_news = true;
+        shared.has_changed = true;
         drop(shared);
         self.changed.notify_all();
     }
@@ -193,13 +196,13 @@ impl Takeover {
     /// Waits until something has changed, at most for this time.
     fn wait(&self, timeout: Duration) {
         let mut shared = self.shared.lock();
-        self.changed.wait_while_for(&mut shared, |shared| !shared.has_news, timeout);
-        shared.has_news = false;
+        self.changed.wait_while_for(&mut shared, |shared| !shared.has_changed, timeout);
+        shared.has_changed = false;
     }
 }
 
 /// Returns a name that all servers of an ensemble have, and no others.
-fn ensemble(config: &Config) -> String {
+fn ensemble_fingerprint(config: &Config) -> String {
     let text = match &config.ensemble {
         Some(ensemble) => format!("{}\n{}", ensemble.name, ensemble.zookeeper_text()),
         None => format!("{}\n{}", Environment::gather().host_name, config.data.dir.display()),
@@ -223,7 +226,7 @@ impl Shared {
     }
 
     /// Ends the connection to the leader.
-    fn hang_up(&mut self) {
+    fn disconnect(&mut self) {
         if let Some((_, stream)) = &self.source.leader {
             // It may have ended already.
             let _ = stream.shutdown(Shutdown::Both);
@@ -237,13 +240,13 @@ impl ExternalSource for Takeover {
     }
 
     fn deliver(&self, inputs: &mut Vec<Input>) {
-        if !self.over.load(Ordering::Relaxed) {
+        if !self.is_finished.load(Ordering::Relaxed) {
             inputs.append(&mut self.shared.lock().inputs);
         }
     }
 
     fn report(&self, report: Option<CopyReport>, digest: Option<u64>) {
-        if self.over.load(Ordering::Relaxed) {
+        if self.is_finished.load(Ordering::Relaxed) {
             return;
         }
         let mut shared = self.shared.lock();
@@ -252,14 +255,14 @@ impl ExternalSource for Takeover {
         let unapplied = shared.unapplied.len();
         match (before, report) {
             (_, None) => {
-                self.over.store(true, Ordering::Relaxed);
-                shared.hang_up();
+                self.is_finished.store(true, Ordering::Relaxed);
+                shared.disconnect();
             }
             (Some(before), Some(now)) if before.status.rejected != now.status.rejected => {
                 shared.unapplied.clear();
                 shared.store_failure =
                     Some("cannot store the copy: see the server log, and the free disk space".into());
-                shared.hang_up();
+                shared.disconnect();
             }
             (_, Some(now)) => {
                 while shared.unapplied.pop_front_if(|(zxid, _)| *zxid <= now.applied).is_some() {

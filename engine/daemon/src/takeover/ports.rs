@@ -1,5 +1,5 @@
-//! Client ports that a new server shares with a ZooKeeper server on its machine. It listens on them only between the takeover and
-//! the rollback, and otherwise on ports that the kernel picks.
+//! Client ports that a new server shares with a ZooKeeper server on its machine. It listens on them only between the
+//! takeover and the rollback, and otherwise on ports that the kernel picks.
 
 use crate::executor::ClientPort;
 use crate::executor::hooks::PortSharing;
@@ -12,7 +12,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// Time between attempts to open a port that is in use.
-const PAUSE: Duration = Duration::from_millis(10);
+const IN_USE_RETRY_DELAY: Duration = Duration::from_millis(10);
+/// Time between attempts after any other error.
+const ERROR_RETRY_DELAY: Duration = Duration::from_secs(10);
 
 /// A configured client port.
 pub(crate) struct Port {
@@ -31,7 +33,7 @@ pub(crate) struct SharedPorts {
 #[derive(Debug, Default)]
 struct State {
     shared: BTreeSet<u16>,
-    /// True if Ringkeeper's side serves; `None` until the server has loaded its data.
+    /// True between the takeover and a rollback; `None` until the server has loaded its data.
     are_ours: Option<bool>,
 }
 
@@ -49,14 +51,14 @@ impl SharedPorts {
     pub(crate) fn start(self: &Arc<Self>, mut ports: Vec<Port>, clients: Arc<ClientPort>) -> io::Result<()> {
         let this = Arc::clone(self);
         let run = move || loop {
-            let is_wrong = |port: &Port, state: &State| {
+            let needs_switch = |port: &Port, state: &State| {
                 state.shared.contains(&port.address.port) && state.are_ours.is_some_and(|ours| ours != port.is_open)
             };
             let mut state = this.state.lock();
-            this.changed.wait_while(&mut state, |state| !ports.iter().any(|port| is_wrong(port, state)));
-            let wrong: Vec<&mut Port> = ports.iter_mut().filter(|port| is_wrong(port, &state)).collect();
+            this.changed.wait_while(&mut state, |state| !ports.iter().any(|port| needs_switch(port, state)));
+            let to_switch: Vec<&mut Port> = ports.iter_mut().filter(|port| needs_switch(port, &state)).collect();
             drop(state);
-            for port in wrong {
+            for port in to_switch {
                 let address =
                     Address { port: if port.is_open { 0 } else { port.address.port }, ..port.address.clone() };
                 match address.resolve().and_then(|addresses| listen_on_first(addresses, clients.options())) {
@@ -64,10 +66,10 @@ impl SharedPorts {
                         clients.replace(listener, port.is_secure);
                         port.is_open = !port.is_open;
                     }
-                    Err(error) if error.kind() == io::ErrorKind::AddrInUse => std::thread::sleep(PAUSE),
+                    Err(error) if error.kind() == io::ErrorKind::AddrInUse => std::thread::sleep(IN_USE_RETRY_DELAY),
                     Err(error) => {
                         error!(%address, %error, "cannot listen on the client port");
-                        std::thread::sleep(1_000 * PAUSE);
+                        std::thread::sleep(ERROR_RETRY_DELAY);
                     }
                 }
             }

@@ -1,7 +1,9 @@
-//! Decides when a copy is complete: every voter of the old ensemble is fenced, and the copy has all that they had committed.
+//! Decides when a copy is complete: every voter of the old ensemble is fenced, and the copy has all that they had
+//! committed.
 //!
-//! A fenced server has ended, and cannot start. It hands over the end of its log. What the old ensemble has acknowledged is in the
-//! logs of a majority of its voters, so the log that would win ZooKeeper's election has all of it.
+//! A fenced server has ended, and cannot start. It hands over the end of its log. What the old ensemble has
+//! acknowledged is in the logs of a majority of its voters, so the log that would win ZooKeeper's election has all of
+//! it.
 
 use super::log_end::is_epoch_start;
 use super::members::OldMembers;
@@ -20,29 +22,29 @@ pub const MAX_RECEIPT_BYTES: u64 = 256 << 20;
 /// Epochs, last transaction and voters of a fenced ZooKeeper server.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Receipt {
-    /// Its number in the old ensemble.
+    /// Its ID in the old ensemble.
     pub server: i64,
     /// Identity of this fence: another one follows if this one is undone.
     pub fence: FenceId,
     /// The directory of the new server that it is for.
     pub disk: u64,
-    /// Epoch whose history the server has.
+    /// Its `currentEpoch`.
     pub epoch: i64,
-    /// Newest epoch that it has promised.
+    /// Its `acceptedEpoch`.
     pub accepted: i64,
     /// Last transaction in its log.
     pub last: i64,
     /// Voters in its configuration, and the version of that.
     pub voters: BTreeSet<i64>,
     pub version: i64,
-    /// Voters that are gone for good, and cannot be fenced.
+    /// Voters that are permanently lost, and cannot be fenced.
     pub without: BTreeSet<i64>,
     /// Last transaction that any copy had when the fence was made.
     pub copied: i64,
 }
 
 impl Receipt {
-    /// Formats the receipt and the end of the log: a line of JSON, then each transaction behind its length.
+    /// Formats the receipt and the end of the log: a line of JSON, then each transaction prefixed by its length.
     pub fn encode<'a>(&self, log: impl Iterator<Item = &'a [u8]>) -> Vec<u8> {
         let mut bytes = serde_json::to_vec(self).expect("a receipt consists of numbers");
         bytes.push(b'\n');
@@ -59,11 +61,11 @@ impl Receipt {
             .context("the receipt is not valid: run `takeover fence` with the release that this server runs")?;
         anyhow::ensure!(receipt.voters.contains(&receipt.server), "server {} is not a voter", receipt.server);
         let (mut log, mut rest) = (Vec::new(), &bytes[end + 1..]);
-        while let Some((length, behind)) = rest.split_first_chunk() {
-            let split = behind.split_at_checked(u32::from_be_bytes(*length) as usize);
-            let (payload, behind) = split.context("a transaction is truncated")?;
+        while let Some((length, tail)) = rest.split_first_chunk() {
+            let split = tail.split_at_checked(u32::from_be_bytes(*length) as usize);
+            let (payload, tail) = split.context("a transaction is truncated")?;
             log.push(Entry::read("the fenced server's log", payload)?);
-            rest = behind;
+            rest = tail;
         }
         anyhow::ensure!(rest.is_empty(), "a transaction is truncated");
         Ok((receipt, log))
@@ -101,8 +103,8 @@ impl Receipts {
         self.copied = copied;
     }
 
-    /// Returns false if the receipt has nothing new.
-    pub fn take(&mut self, receipt: Receipt, log: Vec<Entry>) -> bool {
+    /// Stores a receipt. Returns false if it has nothing new.
+    pub fn insert(&mut self, receipt: Receipt, log: Vec<Entry>) -> bool {
         let before = self.held.insert(receipt.server, (receipt.clone(), log));
         before.is_none_or(|(before, _)| Receipt { copied: receipt.copied, ..before } != receipt)
     }
@@ -116,17 +118,17 @@ impl Receipts {
     }
 
     /// Returns the receipts whose fences are not undone.
-    pub fn standing(&self, votes: &Acceptor) -> impl Iterator<Item = &Receipt> {
+    pub fn active(&self, votes: &Acceptor) -> impl Iterator<Item = &Receipt> {
         self.held.values().map(|(receipt, _)| receipt).filter(|receipt| votes.counts(receipt.fence))
     }
 
-    /// Returns the voters of the old ensemble: those of the newest configuration that is known, and of every later one that a
-    /// log has, committed or not.
+    /// Returns the voters of the old ensemble: those of the newest configuration that is known, and of every later one
+    /// that a log has, committed or not.
     pub fn voters(&self, votes: &Acceptor) -> BTreeSet<i64> {
-        let configured = self.standing(votes).map(|receipt| (receipt.version, receipt.voters.clone()));
+        let configured = self.active(votes).map(|receipt| (receipt.version, receipt.voters.clone()));
         let mut known: Vec<_> = configured.chain([(self.copied.version, self.copied.voters())]).collect();
         let newest = known.iter().map(|(version, _)| *version).max().unwrap_or(0);
-        for entry in self.standing(votes).flat_map(|receipt| &self.held[&receipt.server].1) {
+        for entry in self.active(votes).flat_map(|receipt| &self.held[&receipt.server].1) {
             if let Txn::SetData { path, data: Some(text), .. } = &entry.txn
                 && path == "/zookeeper/config"
             {
@@ -136,16 +138,16 @@ impl Receipts {
         known.into_iter().filter(|(version, _)| *version >= newest).flat_map(|(_, voters)| voters).collect()
     }
 
-    /// Returns the receipts that complete the fence. A minority of the voters may be gone for good; their receipts are then left
-    /// out if they come after all, so that all servers use the same ones.
+    /// Returns the receipts that complete the fence. A minority of the voters may be permanently lost; their receipts
+    /// are then left out if they come after all, so that all servers use the same ones.
     fn complete_set(&self, votes: &Acceptor) -> Result<Vec<&Receipt>, Incomplete> {
         let voters = self.voters(votes);
-        let mut gone: BTreeSet<i64> = self.standing(votes).flat_map(|receipt| receipt.without.clone()).collect();
-        if gone.len() * 2 >= voters.len() || self.copied.is_weighted {
-            gone.clear();
+        let mut lost: BTreeSet<i64> = self.active(votes).flat_map(|receipt| receipt.without.clone()).collect();
+        if lost.len() * 2 >= voters.len() || self.copied.is_weighted {
+            lost.clear();
         }
-        let needed = &voters - &gone;
-        let set: Vec<&Receipt> = self.standing(votes).filter(|receipt| needed.contains(&receipt.server)).collect();
+        let needed = &voters - &lost;
+        let set: Vec<&Receipt> = self.active(votes).filter(|receipt| needed.contains(&receipt.server)).collect();
         let missing = &needed - &set.iter().map(|receipt| receipt.server).collect();
         if missing.is_empty() && !set.is_empty() { Ok(set) } else { Err(Incomplete::NotFenced(missing)) }
     }
@@ -154,40 +156,42 @@ impl Receipts {
         self.complete_set(votes).is_ok()
     }
 
-    /// Decides how a copy that ends with `last` is completed. All servers that have the same receipts come to the same state.
+    /// Decides how a copy that ends with `last` is completed. All servers that have the same receipts come to the same
+    /// state.
     pub(crate) fn continuation(&self, last: i64, votes: &Acceptor) -> Result<Continuation, Incomplete> {
         let set = self.complete_set(votes)?;
-        let wrong = |text: String| Err(Incomplete::Contradiction(text));
+        let contradiction = |text: String| Err(Incomplete::Contradiction(text));
         if last == 0 {
-            return wrong("this server has no copy: it will get the data from the others".to_owned());
+            return contradiction("this server has no copy: it will get the data from the others".to_owned());
         }
         // A server that had joined its leader a moment before may have an epoch without the history that belongs to it.
-        let has =
+        let covers =
             |receipt: &Receipt, zxid: i64| receipt.last >= zxid || is_epoch_start(zxid) && receipt.epoch >= zxid >> 32;
         let copied = set.iter().map(|receipt| receipt.copied).fold(last, i64::max);
-        let whole =
-            set.iter().filter(|receipt| has(receipt, last) && set.iter().all(|other| has(receipt, other.copied)));
-        let Some(end) = whole.clone().map(|receipt| (receipt.epoch, receipt.last)).max() else {
-            return wrong(format!(
+        let candidates =
+            set.iter().filter(|receipt| covers(receipt, last) && set.iter().all(|other| covers(receipt, other.copied)));
+        let Some((end_epoch, end_zxid)) = candidates.clone().map(|receipt| (receipt.epoch, receipt.last)).max() else {
+            return contradiction(format!(
                 "transaction 0x{copied:x} was replicated, but no fenced server has it in its transaction log"
             ));
         };
-        let longest = whole.filter(|receipt| (receipt.epoch, receipt.last) == end);
+        let longest = candidates.filter(|receipt| (receipt.epoch, receipt.last) == (end_epoch, end_zxid));
         let mut logs = longest.map(|receipt| &self.held[&receipt.server].1);
-        let Some(log) = logs.find(|log| continues(log, last, end.1)) else {
-            return wrong(format!(
+        let Some(log) = logs.find(|log| continues(log, last, end_zxid)) else {
+            return contradiction(format!(
                 "no fenced server's transaction log continues the copy from 0x{last:x} to 0x{:x}",
-                end.1
+                end_zxid
             ));
         };
         let mut missing: Vec<Entry> = log.iter().filter(|entry| entry.header.zxid > last).cloned().collect();
-        // A copy that has got a snapshot from a leader without transactions is at the start of its epoch. All must end alike.
-        let zxid = end.1.max(end.0 << 32);
-        if zxid > end.1.max(last) {
+        // A copy that has got a snapshot from a leader without transactions is at the start of its epoch. An empty
+        // transaction brings the other copies to the same zxid.
+        let zxid = end_zxid.max(end_epoch << 32);
+        if zxid > end_zxid.max(last) {
             let header = TxnHeader { session: 0, cxid: 0, zxid, time: 0, kind: -1 };
             missing.push(Entry { offset: 0, header, txn: Txn::Error(0), digest: None });
         }
-        let final_entry = log.last().filter(|entry| entry.header.zxid == end.1);
+        let final_entry = log.last().filter(|entry| entry.header.zxid == end_zxid);
         let digest = final_entry.and_then(|entry| entry.digest).filter(|digest| digest.is_known());
         let epochs = set.iter().map(|receipt| receipt.epoch.max(receipt.accepted).max(receipt.last >> 32));
         let epoch = Epoch(u32::try_from(epochs.max().unwrap_or_default()).unwrap_or(u32::MAX - 1));
@@ -197,8 +201,8 @@ impl Receipts {
     }
 }
 
-/// Returns true if a log provably leads from `last` to `end`. The first transaction of an epoch can follow any other, so the log
-/// must then have the copy's own last one, too.
+/// Returns true if a log provably leads from `last` to `end`. The first transaction of an epoch can follow any other,
+/// so the log must then have the copy's own last one, too.
 fn continues(log: &[Entry], last: i64, end: i64) -> bool {
     let zxids: Vec<i64> = log.iter().map(|entry| entry.header.zxid).collect();
     let (known, missing) = zxids.split_at(zxids.partition_point(|zxid| *zxid <= last));
@@ -234,17 +238,17 @@ mod tests {
     }
 
     /// Takes a receipt as it comes over the wire, with these transactions.
-    fn take(receipts: &mut Receipts, receipt: &Receipt, zxids: impl IntoIterator<Item = i64>) {
+    fn insert(receipts: &mut Receipts, receipt: &Receipt, zxids: impl IntoIterator<Item = i64>) {
         let log: Vec<Vec<u8>> = zxids.into_iter().map(payload).collect();
         let (read, log) = Receipt::decode(&receipt.encode(log.iter().map(|payload| &**payload))).unwrap();
         assert_eq!(read, *receipt);
-        receipts.take(read, log);
+        receipts.insert(read, log);
     }
 
     /// Returns the receipts of three servers with the same log.
     fn equal(epoch: i64, copied: i64, log: &[i64]) -> Receipts {
         let mut receipts = Receipts::default();
-        (1..=3).for_each(|id| take(&mut receipts, &receipt(id, epoch, log[log.len() - 1], copied), log.to_vec()));
+        (1..=3).for_each(|id| insert(&mut receipts, &receipt(id, epoch, log[log.len() - 1], copied), log.to_vec()));
         receipts
     }
 
@@ -261,10 +265,10 @@ mod tests {
     fn every_voter_must_be_fenced() {
         let mut receipts = Receipts::default();
         assert_eq!(missing(&receipts, 0), Err(Incomplete::NotFenced(BTreeSet::new())));
-        take(&mut receipts, &receipt(1, 1, E1 + 5, E1 + 3), E1 + 3..=E1 + 5);
-        take(&mut receipts, &receipt(3, 1, E1 + 4, E1 + 3), E1 + 3..=E1 + 4);
+        insert(&mut receipts, &receipt(1, 1, E1 + 5, E1 + 3), E1 + 3..=E1 + 5);
+        insert(&mut receipts, &receipt(3, 1, E1 + 4, E1 + 3), E1 + 3..=E1 + 4);
         assert_eq!(missing(&receipts, E1 + 3), Err(Incomplete::NotFenced([2].into())));
-        take(&mut receipts, &receipt(2, 1, E1 + 4, E1 + 3), E1 + 3..=E1 + 4);
+        insert(&mut receipts, &receipt(2, 1, E1 + 4, E1 + 3), E1 + 3..=E1 + 4);
         assert_eq!(missing(&receipts, E1 + 3), Ok(vec![E1 + 4, E1 + 5]));
         assert_eq!(missing(&receipts, E1 + 5), Ok(Vec::new()));
         assert!(is_refused(&receipts, E1 + 6) && is_refused(&receipts, E1 + 1));
@@ -274,9 +278,9 @@ mod tests {
     fn a_copy_is_not_completed_across_a_gap() {
         let purged = equal(2, E1 + 3, &[E2 + 1, E2 + 2]);
         assert!(is_refused(&purged, 0) && is_refused(&purged, E1 + 3));
-        let whole = equal(2, E1 + 3, &[E1 + 3, E2 + 1]);
-        assert_eq!(missing(&whole, E1 + 3), Ok(vec![E2 + 1]));
-        assert!(is_refused(&whole, E1 + 4), "a leader has truncated the copy's last transaction");
+        let candidates = equal(2, E1 + 3, &[E1 + 3, E2 + 1]);
+        assert_eq!(missing(&candidates, E1 + 3), Ok(vec![E2 + 1]));
+        assert!(is_refused(&candidates, E1 + 4), "a leader has truncated the copy's last transaction");
     }
 
     #[test]
@@ -290,14 +294,14 @@ mod tests {
     #[test]
     fn writes_truncated_by_a_later_leader_are_not_copied() {
         let mut receipts = equal(2, E1 + 1, &[E1 + 1, E1 + 2]);
-        take(&mut receipts, &receipt(1, 1, E1 + 8, E1 + 1), E1 + 1..=E1 + 8);
+        insert(&mut receipts, &receipt(1, 1, E1 + 8, E1 + 1), E1 + 1..=E1 + 8);
         assert_eq!(missing(&receipts, E1 + 1), Ok(vec![E1 + 2, E2]));
     }
 
     #[test]
     fn a_log_without_the_copied_transactions_does_not_count() {
         let mut receipts = equal(2, E1 + 8, &[E1 + 8, E1 + 9]);
-        take(&mut receipts, &receipt(1, 3, E1 + 1, E1 + 8), []);
+        insert(&mut receipts, &receipt(1, 3, E1 + 1, E1 + 8), []);
         let Continuation { missing, completion, .. } = receipts.continuation(E1 + 8, &Acceptor::default()).unwrap();
         assert_eq!((missing.len(), completion.epoch), (2, Epoch(3)));
     }
@@ -305,14 +309,14 @@ mod tests {
     #[test]
     fn only_a_minority_of_voters_may_stay_unfenced() {
         let mut receipts = Receipts::default();
-        let without = |server, gone: &[i64]| Receipt {
-            without: gone.iter().copied().collect(),
+        let without = |server, lost: &[i64]| Receipt {
+            without: lost.iter().copied().collect(),
             ..receipt(server, 1, E1 + 1, E1 + 1)
         };
-        take(&mut receipts, &without(1, &[2, 3]), []);
+        insert(&mut receipts, &without(1, &[2, 3]), []);
         assert_eq!(missing(&receipts, E1 + 1), Err(Incomplete::NotFenced([2, 3].into())), "they could go on");
-        take(&mut receipts, &without(1, &[3]), []);
-        take(&mut receipts, &without(2, &[]), []);
+        insert(&mut receipts, &without(1, &[3]), []);
+        insert(&mut receipts, &without(2, &[]), []);
         assert!(missing(&receipts, E1 + 1).is_ok());
         receipts.set_members(OldMembers::parse("group.1=1:2:3\nweight.3=5"));
         assert_eq!(missing(&receipts, E1 + 1), Err(Incomplete::NotFenced([3].into())), "it may be a quorum alone");
@@ -324,10 +328,10 @@ mod tests {
         receipts.set_members(OldMembers::parse("server.1=a\nserver.2=b\nserver.3=c\nversion=0"));
         let text = |text: &str| [&(text.len() as i32).to_be_bytes()[..], text.as_bytes()].concat();
         let proposed = [header(E1 + 2, 16), text("/zookeeper/config"), text("server.1=a\nserver.4=d"), vec![0xFF; 4]];
-        receipts.take(receipt(1, 1, E1 + 2, E1 + 1), vec![Entry::read("a test", &proposed.concat()).unwrap()]);
+        receipts.insert(receipt(1, 1, E1 + 2, E1 + 1), vec![Entry::read("a test", &proposed.concat()).unwrap()]);
         assert_eq!(missing(&receipts, E1 + 1), Err(Incomplete::NotFenced([4].into())));
         let committed = Receipt { voters: [1, 4, 5].into(), version: E1 + 2, ..receipt(1, 1, E1 + 2, E1 + 1) };
-        take(&mut receipts, &committed, []);
+        insert(&mut receipts, &committed, []);
         assert_eq!(missing(&receipts, E1 + 1), Err(Incomplete::NotFenced([4, 5].into())));
     }
 
@@ -337,7 +341,7 @@ mod tests {
         let before = receipts.continuation(E1 + 1, &votes).unwrap().completion;
         votes.accept(1, &Proposal::Undo(2));
         assert_eq!(receipts.continuation(E1 + 1, &votes), Err(Incomplete::NotFenced([2].into())));
-        take(&mut receipts, &Receipt { fence: 9, ..receipt(2, 1, E1 + 1, E1 + 1) }, []);
+        insert(&mut receipts, &Receipt { fence: 9, ..receipt(2, 1, E1 + 1, E1 + 1) }, []);
         assert_ne!(receipts.continuation(E1 + 1, &votes).unwrap().completion.ensemble, before.ensemble);
     }
 

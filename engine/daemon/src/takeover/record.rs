@@ -1,4 +1,4 @@
-//! What a new server stores about a takeover, and what it tells the commands about its part in the decision.
+//! The stored record of a takeover, and the messages with which the `takeover` commands reach a decision.
 
 use ringkeeper_core::takeover::{Acceptor, Ballot, FenceId, Fences, Reply, successor_id};
 use ringkeeper_offline::zookeeper::write_atomically;
@@ -32,8 +32,8 @@ pub struct Record {
     pub membership: String,
     /// Client ports that a ZooKeeper server on this machine uses, too.
     pub(crate) shared_ports: BTreeSet<u16>,
-    /// Hash of the paths whose ACL was missing in the copied snapshot, if there were any. ZooKeeper's digest omits ACLs, so
-    /// only this shows that two copies differ in them.
+    /// Hash of the paths whose ACL was missing in the copied snapshot, if there were any. ZooKeeper's digest omits
+    /// ACLs, so only this shows that two copies differ in them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lost_acls: Option<u64>,
 }
@@ -45,7 +45,8 @@ impl Record {
         Record { format: FORMAT, disk: random(), votes, membership, shared_ports, lost_acls: None }
     }
 
-    /// Returns `None` if there is no readable record. A new one has another disk, so lost votes cannot be cast again.
+    /// Returns `None` if there is no readable record. A new record gets another `disk` ID, so lost votes cannot be cast
+    /// again.
     pub fn read(dir: &Path) -> Option<Record> {
         let record: Record = serde_json::from_slice(&std::fs::read(dir.join(FILE)).ok()?).ok()?;
         (record.format == FORMAT).then_some(record)
@@ -95,7 +96,7 @@ impl DecisionState {
     }
 }
 
-/// A message of a command that decides.
+/// A request in the vote on completing or undoing a takeover, sent by a `takeover` command.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Vote {
     Prepare(Ballot),
@@ -109,7 +110,8 @@ pub fn ensemble_id(fences: &Fences) -> u64 {
     successor_id(hash_of(fences))
 }
 
-/// Returns true if the ensemble with this ID has continued after these fences. Earlier builds used the whole hash as the ID.
+/// Returns true if the ensemble with this ID has continued after these fences. Earlier builds used the whole hash as
+/// the ID.
 pub fn is_successor(ensemble: u64, fences: &Fences) -> bool {
     [ensemble_id(fences), hash_of(fences)].contains(&ensemble)
 }

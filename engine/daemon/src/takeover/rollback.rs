@@ -1,6 +1,6 @@
-//! Gives a fenced ZooKeeper server a new state. Its former files stay beside it.
+//! The rollback to ZooKeeper: replaces the data of a fenced server, and keeps its former files in other directories.
 
-use super::fence::{EPOCH, OldServer, VERSION, sync};
+use super::fence::{EPOCH_FILE, OldServer, VERSION_DIR, sync_dir};
 use anyhow::Context as _;
 use ringkeeper_core::tree::Tree;
 use ringkeeper_host::scratch::private_dir;
@@ -10,22 +10,23 @@ use std::fs;
 use std::os::unix::fs::{MetadataExt as _, chown};
 use std::path::{Path, PathBuf};
 
-/// ZooKeeper reads a snapshot without a digest under all settings. With `digest.enabled=false`, which may be a flag of its
-/// JVM that no file shows, it does not start on one with a digest.
+/// ZooKeeper reads a snapshot without a digest under all settings. With `digest.enabled=false`, which may be a flag of
+/// its JVM that no file shows, it does not start on one with a digest.
 const WITH_DIGEST: bool = false;
 
 impl OldServer {
     /// Does all that [`OldServer::replace`] does with this tree, in directories of its own, and removes them again.
     pub fn rehearse(&self, tree: &Tree) -> anyhow::Result<()> {
         for dir in [&self.config.data].into_iter().chain(&self.config.log) {
-            let (folder, scratch) = (dir.join(VERSION), private_dir(dir, "takeover-rehearsal"));
+            let version_dir = dir.join(VERSION_DIR);
+            let scratch = private_dir(dir, "takeover-rehearsal");
             let scratch = scratch.with_context(|| format!("cannot write to {}", dir.display()))?;
             // An earlier attempt has moved the transaction logs away if there is no folder.
-            if let Ok(found) = fs::symlink_metadata(&folder) {
+            if let Ok(found) = fs::symlink_metadata(&version_dir) {
                 anyhow::ensure!(
                     found.is_dir() && found.dev() == fs::metadata(dir)?.dev(),
                     "{} is a link or a mount point, so it cannot be exchanged: make it a directory",
-                    folder.display()
+                    version_dir.display()
                 );
             }
             if *dir == self.config.data {
@@ -38,27 +39,28 @@ impl OldServer {
         self.check_writable()
     }
 
-    /// Replaces the data by this tree, and removes the fence with it: the server can start again. Returns the directories with the
-    /// former data.
+    /// Replaces the data by this tree, and removes the fence with it: the server can start again. Returns the
+    /// directories with the former data.
     pub fn replace(&self, tree: &Tree) -> anyhow::Result<Vec<PathBuf>> {
-        let new = unused(&self.config.data, "takeover-back");
+        let new = unused_path(&self.config.data, "takeover-back");
         zookeeper::write(&new, tree, WITH_DIGEST)?;
-        let (like, folder) = (fs::metadata(self.folder.join(EPOCH))?, new.join(VERSION));
-        for path in fs::read_dir(&folder)?.flatten().map(|entry| entry.path()).chain([folder.clone()]) {
-            // Only root can give a file away; without that the owner is right already.
-            let _ = chown(&path, Some(like.uid()), Some(like.gid()));
+        let template = fs::metadata(self.version_dir.join(EPOCH_FILE))?;
+        let version_dir = new.join(VERSION_DIR);
+        for path in fs::read_dir(&version_dir)?.flatten().map(|entry| entry.path()).chain([version_dir.clone()]) {
+            // Only root may change the owner. Any other user is ZooKeeper's own, so a failure is harmless.
+            let _ = chown(&path, Some(template.uid()), Some(template.gid()));
         }
         let mut kept = vec![new];
-        if let Some(log) = self.config.log.as_ref().filter(|log| log.join(VERSION).exists()) {
+        if let Some(log) = self.config.log.as_ref().filter(|log| log.join(VERSION_DIR).exists()) {
             // These logs end before the new state, and would only be in the way.
-            let (logs, moved) = (log.join(VERSION), unused(log, "version-2.before-back"));
+            let (logs, moved) = (log.join(VERSION_DIR), unused_path(log, "version-2.before-back"));
             fs::rename(&logs, &moved).with_context(|| format!("moving {} to {}", logs.display(), moved.display()))?;
-            sync(log)?;
+            sync_dir(log)?;
             kept.push(moved);
         }
-        // In one step: with neither folder in place, the server would start without data.
-        exchange(&folder, &self.folder)?;
-        sync(&self.config.data)?;
+        // The swap is atomic, because a server that finds neither directory would start without data.
+        exchange(&version_dir, &self.version_dir)?;
+        sync_dir(&self.config.data)?;
         Ok(kept)
     }
 }
@@ -69,7 +71,7 @@ fn exchange(one: &Path, other: &Path) -> anyhow::Result<()> {
 }
 
 /// Returns a path in `dir` that does not exist: the name, or the name with a number.
-fn unused(dir: &Path, name: &str) -> PathBuf {
+fn unused_path(dir: &Path, name: &str) -> PathBuf {
     let mut names = std::iter::once(name.to_owned()).chain((2..).map(|number| format!("{name}.{number}")));
     names.find_map(|name| Some(dir.join(name)).filter(|path| !path.exists())).expect("there are enough numbers")
 }

@@ -1,5 +1,5 @@
-//! Reads the directories and the members from a ZooKeeper server's configuration. Everything else in it is ZooKeeper's business,
-//! and need not suit Ringkeeper.
+//! Reads the directories and the members from a ZooKeeper server's configuration. Other settings are not validated,
+//! because Ringkeeper need not support them.
 
 use super::members::OldMembers;
 use anyhow::Context as _;
@@ -21,8 +21,8 @@ impl ZooCfg {
         let entries = read_entries(file)?;
         let path = |key: &str| entries.get(key).filter(|path| !path.is_empty()).map(PathBuf::from);
         // A relative path depends on where ZooKeeper was started, which is often the directory of the file.
-        let beside = |path: PathBuf| if path.exists() { path } else { file.with_file_name("").join(path) };
-        let dynamic = path("dynamicConfigFile").map(|path| read_entries(&beside(path))).transpose()?;
+        let locate = |path: PathBuf| if path.exists() { path } else { file.with_file_name("").join(path) };
+        let dynamic = path("dynamicConfigFile").map(|path| read_entries(&locate(path))).transpose()?;
         let listed = dynamic.as_ref().unwrap_or(&entries);
         let mut members = OldMembers::of(listed.iter().map(|(key, value)| (key.as_str(), value.as_str())));
         let suffix = entries.get("dynamicConfigFile").and_then(|name| name.rsplit_once(".dynamic."));

@@ -15,18 +15,18 @@ pub(crate) const WARNING_DAYS: i64 = 14;
 /// one late, such as 12 hours before the end of a week.
 const CRL_WARNING_DIVISOR: i64 = 20;
 
-/// The end of one certificate or CRL.
+/// The expiry of one certificate or CRL.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Expiry {
     pub(super) kind: Kind,
     /// Subject of the certificate, or issuer of the CRL.
     name: String,
     peer_kind: PeerKind,
-    /// The setting with its place, for the log.
+    /// The setting with its source, for the log.
     setting: String,
     warn_from: WallMs,
     pub(super) ends: WallMs,
-    /// After the end, a restarted server cannot rejoin its ensemble.
+    /// After the expiry, a restarted server cannot rejoin its ensemble.
     pub(super) blocks_rejoin: bool,
 }
 
@@ -42,13 +42,13 @@ impl Expiry {
     pub(super) fn all(tls: &Tls, path: &OwnPath, revocations: Option<&Revocations>, now: WallMs) -> Vec<Expiry> {
         let (peer_kind, is_for_servers) = (tls.peer_kind, tls.peer_kind == PeerKind::Servers);
         let certificates =
-            path.certificates.iter().filter_map(|der| certificate_info(der)).enumerate().map(|(at, facts)| Expiry {
+            path.certificates.iter().filter_map(|der| certificate_info(der)).enumerate().map(|(at, info)| Expiry {
                 kind: if at == 0 { Kind::Leaf } else { Kind::Intermediate },
-                name: facts.subject,
+                name: info.subject,
                 peer_kind,
                 setting: tls.key_store.setting.clone(),
-                warn_from: WallMs(facts.not_after.0 - WARNING_DAYS * DAY_MS),
-                ends: facts.not_after,
+                warn_from: WallMs(info.not_after.0 - WARNING_DAYS * DAY_MS),
+                ends: info.not_after,
                 blocks_rejoin: is_for_servers,
             });
         let Some((revocations, config)) = revocations.zip(tls.revocation.as_ref()) else {
@@ -155,7 +155,7 @@ pub(super) struct Reminders(BTreeMap<String, WallMs>);
 
 impl Reminders {
     /// Returns the warnings to log now: each once a day, and at its expiry, which changes its text.
-    pub(super) fn due(&mut self, expiries: &Expiries, now: WallMs) -> Vec<String> {
+    pub(super) fn take_due(&mut self, expiries: &Expiries, now: WallMs) -> Vec<String> {
         self.0.retain(|_, logged| (now.0 - logged.0).abs() < DAY_MS);
         let messages = expiries.due(now).map(|expiry| expiry.message(now));
         let new: Vec<String> = messages.filter(|message| !self.0.contains_key(message)).collect();

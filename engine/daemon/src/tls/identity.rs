@@ -13,11 +13,11 @@ use x509_parser::parse_x509_certificate;
 pub(crate) struct CertificateNames {
     super_user: Option<String>,
     /// Rule for an alternative name; without it the subject is the name.
-    alternative: Option<Alternative>,
+    alternative: Option<AltNameRule>,
 }
 
 #[derive(Debug, Clone)]
-struct Alternative {
+struct AltNameRule {
     kind: u8,
     matching: Regex,
     extract: Regex,
@@ -27,7 +27,7 @@ struct Alternative {
 impl CertificateNames {
     pub(crate) fn new(super_user: Option<&str>, alternative: Option<&AlternativeName>) -> CertificateNames {
         let pattern = |text: &str| Regex::new(text).expect("the table checks patterns");
-        let alternative = alternative.map(|rule| Alternative {
+        let alternative = alternative.map(|rule| AltNameRule {
             kind: rule.kind,
             matching: pattern(&rule.matching),
             extract: pattern(&rule.extract),
@@ -50,20 +50,22 @@ impl CertificateNames {
     }
 }
 
-impl Alternative {
-    /// Returns the alternative name that fits the rule. Only one may fit, since a client with two could be either. The subject
-    /// is no substitute: many authorities check only the alternative names before they sign.
+impl AltNameRule {
+    /// Returns the alternative name that fits the rule. Only one may fit, since a client with two could be either. The
+    /// subject is no substitute: many CAs check only the alternative names before they sign.
     fn name(&self, names: &[GeneralName<'_>]) -> Option<String> {
-        let mut fitting =
-            names.iter().filter_map(text).filter(|(kind, name)| *kind == self.kind && self.matching.is_match(name));
-        let (Some((_, name)), None) = (fitting.next(), fitting.next()) else { return None };
+        let mut matches = names
+            .iter()
+            .filter_map(kind_and_text)
+            .filter(|(kind, name)| *kind == self.kind && self.matching.is_match(name));
+        let (Some((_, name)), None) = (matches.next(), matches.next()) else { return None };
         let extracted = self.extract.captures(&name)?.get(self.group)?.as_str();
         (!extracted.is_empty()).then(|| extracted.to_owned())
     }
 }
 
 /// Returns the kind of a name (its number in RFC 5280) and its text as in Java.
-fn text(name: &GeneralName<'_>) -> Option<(u8, String)> {
+fn kind_and_text(name: &GeneralName<'_>) -> Option<(u8, String)> {
     Some(match name {
         GeneralName::RFC822Name(name) => (1, (*name).to_owned()),
         GeneralName::DNSName(name) => (2, (*name).to_owned()),

@@ -1,7 +1,7 @@
 //! Turns the TLS settings and their files into the parameters of connections.
 
-use super::objections::objections;
-use super::{Expiry, FOR_EVER, Loaded, ServedCertificate, revocation};
+use super::self_check::check_certificate;
+use super::{Expiry, revocation};
 use ringkeeper_config::{ClientAuth, PeerKind, Tls, UnusablePath};
 use ringkeeper_core::ids::WallMs;
 use ringkeeper_credentials::certificate::{CertificateInfo, certificate_info};
@@ -15,18 +15,65 @@ use rustls::server::danger::ClientCertVerifier;
 use rustls::server::{NoClientAuth, NoServerSessionStorage};
 use rustls::sign::SingleCertAndKey;
 use rustls::{ClientConfig, ServerConfig, SupportedCipherSuite, SupportedProtocolVersion, version};
+use std::fmt;
 use std::sync::Arc;
 
+pub(super) const FOREVER: WallMs = WallMs(i64::MAX);
+
+/// The contents of the TLS files of one port, and the problems found in them.
+#[derive(Debug)]
+pub struct Loaded {
+    pub(crate) tls_config: TlsConfig,
+    pub(crate) served: ServedCertificate,
+    pub(super) path: OwnPath,
+    /// Lists of revoked certificates, if the configuration asks for them.
+    pub(crate) revocations: Option<Arc<Revocations>>,
+    /// Problems that do not stop TLS now, but may later.
+    pub warnings: Vec<String>,
+    /// Reasons, other than expiry, for which peers reject the certificate.
+    pub rejections: Vec<String>,
+    /// The time until which those reasons apply.
+    pub(super) rejected_until: WallMs,
+    pub expiries: Vec<Expiry>,
+}
+
+/// Certificate that other parties see.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct ServedCertificate {
+    /// Parties that see it: clients or servers.
+    pub(crate) peer_kind: PeerKind,
+    pub(crate) subject: String,
+    /// End of its validity.
+    pub ends: WallMs,
+    /// Hash of the certificate, to recognise a change.
+    pub(crate) fingerprint: u32,
+    /// Subjects of the CAs that sign the certificates of connecting parties.
+    pub authorities: Vec<String>,
+}
+
+impl fmt::Display for ServedCertificate {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let until = ringkeeper_host::date::minute(self.ends);
+        write!(f, "certificate of {}, valid until {until} UTC; ", self.subject)?;
+        match self.authorities.as_slice() {
+            [] => write!(f, "{} need no certificates", self.peer_kind.name()),
+            all => write!(f, "trusted CAs for {}: {}", self.peer_kind.name(), all.join(" and ")),
+        }
+    }
+}
+
+/// Reads the key store, the trust store and the CRLs, and checks them at the time `now`.
 pub fn load(tls: &Tls, now: WallMs) -> Result<Loaded, UnusablePath> {
     let mut warnings = Vec::new();
     let provider = Arc::new(provider(tls, &mut warnings)?);
     let certified = StoreReader(&tls.key_store).certified(&provider)?;
-    let facts = certificate_info(&certified.cert[0]).expect("it was read to find the key's");
-    let mut rejected_until = facts.not_before;
-    let mut rejections = Vec::from_iter(not_valid_yet(tls, facts.clone(), now));
+    let info =
+        certificate_info(&certified.cert[0]).expect("the certificate was parsed when it was matched with its key");
+    let mut rejected_until = info.not_before;
+    let mut rejections = Vec::from_iter(not_valid_yet(tls, info.clone(), now));
     let fingerprint = crc32c::crc32c(&certified.cert[0]);
     let revocations = tls.revocation.as_ref().map(revocation::read).transpose()?;
-    let (trust, names) = trust(tls, &provider, revocations.clone())?;
+    let (trust, names) = load_trust(tls, &provider, revocations.clone())?;
     if let (Some(revocations), Some(config)) = (&revocations, &tls.revocation) {
         // The other servers mostly have certificates of the same CAs, so their CRLs are fetched before the first
         // connection. Issuers come first, since their keys verify the lists.
@@ -34,26 +81,28 @@ pub fn load(tls: &Tls, now: WallMs) -> Result<Loaded, UnusablePath> {
         let ignored = revocations.verify_configured(u64::try_from(now.0 / 1000).unwrap_or(0), &provider);
         warnings.extend(ignored.iter().map(|warning| format!("{}: {warning}", config.setting)));
     }
-    let unusable = |wrong: String, remedy: &str| UnusablePath::file(&tls.key_store.setting, wrong, remedy);
-    if let Some(trust) = trust.as_ref().filter(|_| tls.peer_kind == PeerKind::Servers) {
-        let objections = objections(tls, trust, &certified.cert, now);
-        if !objections.is_empty() {
-            rejected_until = FOR_EVER;
+    let unusable = |problem: String, remedy: &str| UnusablePath::file(&tls.key_store.setting, problem, remedy);
+    if tls.peer_kind == PeerKind::Servers
+        && let Some(trust) = &trust
+    {
+        let problems = check_certificate(tls, trust, &certified.cert, now);
+        if !problems.is_empty() {
+            rejected_until = FOREVER;
         }
-        rejections.extend(objections);
+        rejections.extend(problems);
     }
     let path = own_path(tls, &certified.cert, trust.as_deref(), &provider);
     let expiries = Expiry::all(tls, &path, revocations.as_deref(), now);
-    let nothing_to_speak = |why: rustls::Error| {
+    let no_usable_protocol = |reason: rustls::Error| {
         unusable(
-            format!("cannot be used with the configured TLS protocols and cipher suites: {why}"),
+            format!("cannot be used with the configured TLS protocols and cipher suites: {reason}"),
             "enable more cipher suites, or another protocol version",
         )
     };
     let certified = Arc::new(SingleCertAndKey::from(certified));
     let mut accept = ServerConfig::builder_with_provider(Arc::clone(&provider))
         .with_protocol_versions(versions(tls))
-        .map_err(nothing_to_speak)?
+        .map_err(no_usable_protocol)?
         .with_client_cert_verifier(verifier(tls, trust.as_ref()))
         .with_cert_resolver(Arc::clone(&certified) as Arc<_>);
     // TLS sessions are never resumed: connections live long, and each must be checked by the current settings.
@@ -61,13 +110,13 @@ pub fn load(tls: &Tls, now: WallMs) -> Result<Loaded, UnusablePath> {
     accept.send_tls13_tickets = 0;
     let connect = trust.filter(|_| tls.peer_kind == PeerKind::Servers).map(|trust| {
         let builder = ClientConfig::builder_with_provider(Arc::clone(&provider));
-        let builder = builder.with_protocol_versions(versions(tls)).map_err(nothing_to_speak)?;
+        let builder = builder.with_protocol_versions(versions(tls)).map_err(no_usable_protocol)?;
         let builder = builder.dangerous().with_custom_certificate_verifier(trust.peer_verifier());
         let mut config = builder.with_client_cert_resolver(certified);
         config.resumption = Resumption::disabled();
         Ok(Arc::new(config))
     });
-    let terms = TlsConfig {
+    let tls_config = TlsConfig {
         accept: Arc::new(accept),
         connect: connect.transpose()?,
         handshake_timeout: tls.handshake_timeout,
@@ -78,21 +127,21 @@ pub fn load(tls: &Tls, now: WallMs) -> Result<Loaded, UnusablePath> {
     let authorities = if tls.client_auth == ClientAuth::None { Vec::new() } else { names };
     let served = ServedCertificate {
         peer_kind: tls.peer_kind,
-        subject: facts.subject,
-        ends: facts.not_after,
+        subject: info.subject,
+        ends: info.not_after,
         fingerprint,
         authorities,
     };
-    Ok(Loaded { terms, served, path, revocations, warnings, rejections, rejected_until, expiries })
+    Ok(Loaded { tls_config, served, path, revocations, warnings, rejections, rejected_until, expiries })
 }
 
-static BOTH: &[&SupportedProtocolVersion] = &[&version::TLS13, &version::TLS12];
+static ALL_VERSIONS: &[&SupportedProtocolVersion] = &[&version::TLS13, &version::TLS12];
 
 fn versions(tls: &Tls) -> &'static [&'static SupportedProtocolVersion] {
     match (tls.v12, tls.v13) {
-        (true, true) => BOTH,
-        (true, false) => &BOTH[1..],
-        _ => &BOTH[..1],
+        (true, true) => ALL_VERSIONS,
+        (true, false) => &ALL_VERSIONS[1..],
+        _ => &ALL_VERSIONS[..1],
     }
 }
 
@@ -115,8 +164,8 @@ fn own_path(tls: &Tls, chain: &[CertificateDer<'_>], trust: Option<&Trust>, prov
     }
 }
 
-/// Returns the trusted authorities and their names. Those for clients are not read if clients need no certificates.
-fn trust(
+/// Returns the trusted CAs and their names. Those for clients are not read if clients need no certificates.
+fn load_trust(
     tls: &Tls,
     provider: &CryptoProvider,
     revocations: Option<Arc<Revocations>>,
@@ -124,10 +173,10 @@ fn trust(
     let is_needed = tls.client_auth != ClientAuth::None || tls.peer_kind == PeerKind::Servers;
     let Some(store) = tls.trust_store.as_ref().filter(|_| is_needed) else { return Ok((None, Vec::new())) };
     let certificates = StoreReader(store).certificates()?;
-    let names = certificates.iter().filter_map(|der| certificate_info(der)).map(|facts| facts.subject).collect();
-    let trust = Trust::with_revocations(certificates, provider, revocations).map_err(|why| {
+    let names = certificates.iter().filter_map(|der| certificate_info(der)).map(|info| info.subject).collect();
+    let trust = Trust::with_revocations(certificates, provider, revocations).map_err(|reason| {
         let remedy = format!("provide the certificates of the CAs that issue certificates to {}", tls.peer_kind.name());
-        UnusablePath::file(&store.setting, format!("cannot be used: {why}"), remedy)
+        UnusablePath::file(&store.setting, format!("cannot be used: {reason}"), remedy)
     })?;
     Ok((Some(trust), names))
 }
@@ -151,7 +200,8 @@ fn provider(tls: &Tls, warnings: &mut Vec<String>) -> Result<CryptoProvider, Unu
     let missing: Vec<&str> = wanted.iter().filter(|name| suite(name).is_none()).map(String::as_str).collect();
     let known = || all.cipher_suites.iter().map(java_name).collect::<Vec<_>>().join(", ");
     if suites.is_empty() {
-        let (setting, remedy) = (format!("{name}={}", wanted.join(",")), format!("use one or more of {}", known()));
+        let setting = format!("{name}={}", wanted.join(","));
+        let remedy = format!("use one or more of {}", known());
         return Err(UnusablePath::file(&setting, "contains no supported cipher suite", remedy));
     }
     if !missing.is_empty() {

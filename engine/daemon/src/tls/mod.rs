@@ -1,96 +1,40 @@
-//! TLS for clients and between servers: loads its files, applies them to connections, derives clients' identities, and replaces
-//! the settings when files change.
+//! TLS for clients, peers and the HTTP ports. [`TlsReloader`] holds the active settings of each, and replaces them when
+//! their files or the configuration change. Unusable files are never applied.
 
 mod expiry;
 mod identity;
 mod loading;
-mod objections;
 mod revocation;
+mod self_check;
 #[cfg(test)]
 mod tests;
 
 pub(crate) use expiry::WARNING_DAYS;
 pub use expiry::{Expiries, Expiry};
 pub(crate) use identity::CertificateNames;
-pub use loading::load;
+pub use loading::{Loaded, load};
 
 use expiry::{Kind, Reminders};
-use revocation::Fetching;
+use loading::{FOREVER, ServedCertificate};
+use revocation::RevocationFetcher;
 use ringkeeper_config::key_type::Group;
-use ringkeeper_config::{Config, Password, PeerKind, Tls, UnusablePath};
+use ringkeeper_config::{Config, Password, Tls, UnusablePath};
 use ringkeeper_core::ids::WallMs;
 use ringkeeper_host::clock;
-use ringkeeper_net::{OwnPath, Revocations, TlsConfig, TlsEndpoint};
+use ringkeeper_net::{OwnPath, Revocations, TlsEndpoint};
+use std::fs;
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
-use std::{fmt, fs};
-
-const FOR_EVER: WallMs = WallMs(i64::MAX);
-
-/// Content of the files.
-#[derive(Debug)]
-pub struct Loaded {
-    pub(crate) terms: TlsConfig,
-    pub(crate) served: ServedCertificate,
-    path: OwnPath,
-    /// Lists of revoked certificates, if the configuration asks for them.
-    pub(crate) revocations: Option<Arc<Revocations>>,
-    /// Problems that do not stop TLS now, but may later.
-    pub warnings: Vec<String>,
-    /// Reasons, other than expiry, for which peers reject the certificate.
-    pub rejections: Vec<String>,
-    /// End of those reasons.
-    rejected_until: WallMs,
-    pub expiries: Vec<Expiry>,
-}
-
-impl Loaded {
-    fn log_findings(&self) {
-        self.warnings.iter().chain(&self.rejections).for_each(|warning| warn!("{warning}"));
-        // The end of the server's own certificate is logged anyway, and so is one that is near.
-        let (first, now) = (self.expiries.iter().min_by_key(|expiry| expiry.ends.0), clock::wall());
-        if let Some(first) = first.filter(|first| first.kind != Kind::Leaf && !first.is_due(now)) {
-            info!("{}", first.message(now));
-        }
-    }
-}
-
-/// Certificate that other parties see.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct ServedCertificate {
-    /// Parties that see it: clients or servers.
-    pub(crate) peer_kind: PeerKind,
-    pub(crate) subject: String,
-    /// End of its validity.
-    pub ends: WallMs,
-    /// Hash of the certificate, to recognise a change.
-    pub(crate) fingerprint: u32,
-    /// Authorities that sign the certificates of connecting parties.
-    pub authorities: Vec<String>,
-}
-
-impl fmt::Display for ServedCertificate {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let until = ringkeeper_host::date::minute(self.ends);
-        write!(f, "certificate of {}, valid until {until} UTC; ", self.subject)?;
-        match self.authorities.as_slice() {
-            [] => write!(f, "{} need no certificates", self.peer_kind.name()),
-            all => write!(f, "trusted CAs for {}: {}", self.peer_kind.name(), all.join(" and ")),
-        }
-    }
-}
-
-// Active settings, and their replacement when files or the configuration change. Unusable files are never applied.
 
 /// Interval between checks of the files.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// All TLS of a server. The operator's thread owns it.
 pub struct TlsReloader {
-    clients: Option<Renewal>,
-    peers: Option<Renewal>,
-    admin: Option<Renewal>,
-    metrics: Option<Renewal>,
+    clients: Option<ReloadableTls>,
+    peers: Option<ReloadableTls>,
+    admin: Option<ReloadableTls>,
+    metrics: Option<ReloadableTls>,
     /// False while this server connects to the others in plaintext, as in the first step of a migration.
     dials_with_tls: bool,
     reminders: Reminders,
@@ -98,7 +42,7 @@ pub struct TlsReloader {
 
 impl TlsReloader {
     pub fn begin(config: &Config) -> Result<TlsReloader, UnusablePath> {
-        let begin = |tls: Option<&Tls>| tls.cloned().map(Renewal::begin).transpose();
+        let begin = |tls: Option<&Tls>| tls.cloned().map(ReloadableTls::begin).transpose();
         let (clients, peers) = (begin(config.tls.as_ref())?, begin(config.peer_tls())?);
         let metrics = begin(config.admin.secure_metrics.as_ref().map(|(_, tls)| tls))?;
         let admin = begin(config.admin.tls.as_ref())?;
@@ -107,39 +51,39 @@ impl TlsReloader {
     }
 
     pub(crate) fn for_clients(&self) -> Option<TlsEndpoint> {
-        self.clients.as_ref().map(|renewal| renewal.endpoint.clone())
+        self.clients.as_ref().map(|active| active.endpoint.clone())
     }
 
     pub fn for_peers(&self) -> Option<TlsEndpoint> {
-        self.peers.as_ref().map(|renewal| renewal.endpoint.clone())
+        self.peers.as_ref().map(|active| active.endpoint.clone())
     }
 
     pub(crate) fn for_admin(&self) -> Option<TlsEndpoint> {
-        self.admin.as_ref().map(|renewal| renewal.endpoint.clone())
+        self.admin.as_ref().map(|active| active.endpoint.clone())
     }
 
     pub(crate) fn for_metrics(&self) -> Option<TlsEndpoint> {
-        self.metrics.as_ref().map(|renewal| renewal.endpoint.clone())
+        self.metrics.as_ref().map(|active| active.endpoint.clone())
     }
 
     /// Returns the expiries of the active certificates and CRLs, and logs the warnings that are due.
     pub(crate) fn check_expiries(&mut self, now: WallMs) -> Expiries {
         let active = [&self.clients, &self.peers, &self.admin, &self.metrics].into_iter().flatten();
-        let mut all: Vec<Expiry> = active.flat_map(|renewal| renewal.expiries(now)).collect();
+        let mut all: Vec<Expiry> = active.flat_map(|active| active.expiries(now)).collect();
         all.iter_mut().for_each(|expiry| expiry.blocks_rejoin &= self.dials_with_tls);
         let expiries = Expiries::new(all);
-        self.reminders.due(&expiries, now).iter().for_each(|warning| warn!("{warning}"));
+        self.reminders.take_due(&expiries, now).iter().for_each(|warning| warn!("{warning}"));
         expiries
     }
 
     /// Returns true if the other servers would reject a new link with the reloaded certificate.
     pub(crate) fn is_rejected_by_peers(&self, now: WallMs) -> bool {
-        let until = self.peers.as_ref().and_then(|renewal| renewal.rejected_until);
+        let until = self.peers.as_ref().and_then(|active| active.rejected_until);
         self.dials_with_tls && until.is_some_and(|until| now < until)
     }
 
-    /// Returns the groups of TLS settings that need a restart: TLS that runs and is no longer configured, or that is configured
-    /// and does not run. A running server opens and closes no ports.
+    /// Returns the groups of TLS settings that need a restart: TLS that runs and is no longer configured, or that is
+    /// configured and does not run. A running server opens and closes no ports.
     pub(crate) fn waiting_for_restart(&self, config: &Config) -> Vec<Group> {
         let clients = (self.clients.is_some() != config.tls.is_some()).then_some(Group::Tls);
         let peers = self.peers.is_some() != config.peer_tls().is_some();
@@ -149,7 +93,9 @@ impl TlsReloader {
     }
 
     /// Reads all files again, with this configuration.
-    /// Errors: [`UnusablePath`]; then nothing has changed.
+    ///
+    /// # Errors
+    /// [`UnusablePath`]; then nothing has changed.
     pub(crate) fn renew(&mut self, config: &Config) -> Result<(), UnusablePath> {
         let pairs = [
             (&mut self.clients, config.tls.as_ref()),
@@ -157,48 +103,49 @@ impl TlsReloader {
             (&mut self.admin, config.admin.tls.as_ref()),
             (&mut self.metrics, config.admin.secure_metrics.as_ref().map(|(_, tls)| tls)),
         ];
-        let pairs = pairs.into_iter().filter_map(|(renewal, tls)| renewal.as_mut().zip(tls));
-        // Read all files before any of them is put into force.
-        let read: Vec<_> = pairs.map(|(renewal, tls)| Ok((renewal, tls, Read::of(tls)?))).collect::<Result<_, _>>()?;
-        read.into_iter().for_each(|(renewal, tls, read)| renewal.renew(tls, read));
+        let pairs = pairs.into_iter().filter_map(|(active, tls)| active.as_mut().zip(tls));
+        // Read all files before any of them is applied.
+        let read: Vec<_> =
+            pairs.map(|(active, tls)| Ok((active, tls, StampedFiles::of(tls)?))).collect::<Result<_, _>>()?;
+        read.into_iter().for_each(|(active, tls, read)| active.renew(tls, read));
         // The log of a reload should show what it has not renewed.
         self.reminders = Reminders::default();
         Ok(())
     }
 
     /// Reloads files that have changed. To be called often.
-    pub(crate) fn look(&mut self, at: Instant) {
+    pub(crate) fn poll(&mut self, at: Instant) {
         let all = [&mut self.clients, &mut self.peers, &mut self.admin, &mut self.metrics].into_iter().flatten();
-        all.for_each(|renewal| renewal.look(at));
+        all.for_each(|active| active.poll(at));
     }
 }
 
 /// Content of the files, and the stamps that reveal a change.
-struct Read {
+struct StampedFiles {
     loaded: Loaded,
     stamps: Vec<Stamp>,
 }
 
-impl Read {
-    fn of(tls: &Tls) -> Result<Read, UnusablePath> {
+impl StampedFiles {
+    fn of(tls: &Tls) -> Result<StampedFiles, UnusablePath> {
         // The stamps come first, so that a change while the files are read is noticed.
         let stamps = stamps(tls);
-        Ok(Read { loaded: load(tls, clock::wall())?, stamps })
+        Ok(StampedFiles { loaded: load(tls, clock::wall())?, stamps })
     }
 }
 
 /// TLS with one kind of party: clients, servers, or users of the admin server or of metrics.
-struct Renewal {
+struct ReloadableTls {
     config: Tls,
     endpoint: TlsEndpoint,
     served: ServedCertificate,
     path: OwnPath,
     revocations: Option<Arc<Revocations>>,
-    fetching: Fetching,
-    /// `None` if the files at the start looked wrong already. A server that serves with such files has peers whose trust
-    /// stores differ from its own.
+    fetcher: RevocationFetcher,
+    /// `None` if the files at the start looked wrong already. A server that serves with such files has peers whose
+    /// trust stores differ from its own.
     rejected_until: Option<WallMs>,
-    looked: Option<Instant>,
+    polled_at: Option<Instant>,
     /// Stamps of the files when they were last read, and at the last check.
     read: Vec<Stamp>,
     seen: Vec<Stamp>,
@@ -207,23 +154,23 @@ struct Renewal {
 /// Length and modification time of a file, which reveal a change; `None` if the file is missing.
 type Stamp = Option<(u64, SystemTime)>;
 
-impl Renewal {
-    fn begin(config: Tls) -> Result<Renewal, UnusablePath> {
-        let Read { loaded, stamps } = Read::of(&config)?;
-        loaded.log_findings();
-        let Loaded { terms, served, path, revocations, rejected_until, .. } = loaded;
+impl ReloadableTls {
+    fn begin(config: Tls) -> Result<ReloadableTls, UnusablePath> {
+        let StampedFiles { loaded, stamps } = StampedFiles::of(&config)?;
+        log_findings(&loaded);
+        let Loaded { tls_config, served, path, revocations, rejected_until, .. } = loaded;
         info!("TLS: {served}");
-        let endpoint = TlsEndpoint::new(terms);
-        let fetching = Fetching::default();
-        Ok(Renewal {
+        let endpoint = TlsEndpoint::new(tls_config);
+        let fetcher = RevocationFetcher::default();
+        Ok(ReloadableTls {
             endpoint,
             config,
             served,
             path,
             revocations,
-            fetching,
-            rejected_until: Some(rejected_until).filter(|until| *until != FOR_EVER),
-            looked: None,
+            fetcher,
+            rejected_until: Some(rejected_until).filter(|until| *until != FOREVER),
+            polled_at: None,
             seen: stamps.clone(),
             read: stamps,
         })
@@ -233,16 +180,17 @@ impl Renewal {
         Expiry::all(&self.config, &self.path, self.revocations.as_deref(), now)
     }
 
-    /// Puts the files' content into force, with these settings. Existing connections stay.
-    fn renew(&mut self, config: &Tls, Read { loaded, stamps }: Read) {
-        loaded.log_findings();
-        let Loaded { terms, served, path, revocations, rejected_until, .. } = loaded;
+    /// Applies the loaded files with these settings. Existing connections stay open.
+    fn renew(&mut self, config: &Tls, StampedFiles { loaded, stamps }: StampedFiles) {
+        log_findings(&loaded);
+        let Loaded { tls_config, served, path, revocations, rejected_until, .. } = loaded;
         if let (Some(new), Some(before)) = (&revocations, &self.revocations) {
             new.take_over(before);
         }
         self.revocations = revocations;
-        (self.read, self.seen) = (stamps.clone(), stamps);
-        self.endpoint.replace(terms);
+        self.read = stamps.clone();
+        self.seen = stamps;
+        self.endpoint.replace(tls_config);
         match served == self.served {
             true => info!("TLS: read again, certificate unchanged: {served}"),
             false => info!("TLS: reloaded; new connections get the {served}; previously: {}", self.served),
@@ -253,23 +201,23 @@ impl Renewal {
         self.config = config.clone();
     }
 
-    /// Reads the files again if the configuration allows it, and if some have changed, but not since the last check. (A renewal
-    /// may write several files, one after the other.) To be called often.
-    fn look(&mut self, at: Instant) {
+    /// Reloads changed files if the configuration allows it. They must have been stable since the last check, because a
+    /// renewal may write several files one after the other. Must be called regularly.
+    fn poll(&mut self, at: Instant) {
         if let Some(revocations) = &self.revocations {
-            self.fetching.look(revocations, at);
+            self.fetcher.poll(revocations, at);
         }
-        if !self.config.follow_files || self.looked.is_some_and(|looked| at - looked < LOOK_EVERY) {
+        if !self.config.follow_files || self.polled_at.is_some_and(|polled_at| at - polled_at < POLL_INTERVAL) {
             return;
         }
-        self.looked = Some(at);
+        self.polled_at = Some(at);
         let stamps = stamps(&self.config);
-        let rest = stamps == self.seen;
+        let is_stable = stamps == self.seen;
         self.seen.clone_from(&stamps);
-        if rest && stamps != self.read {
+        if is_stable && stamps != self.read {
             info!("TLS files have changed; reloading");
             let config = self.config.clone();
-            match Read::of(&config) {
+            match StampedFiles::of(&config) {
                 Ok(read) => self.renew(&config, read),
                 Err(unusable) => {
                     // They are read again once they change again.
@@ -293,4 +241,14 @@ fn stamps(config: &Tls) -> Vec<Stamp> {
     });
     let lists = config.revocation.as_ref().and_then(|revocation| revocation.file.as_ref());
     files.chain(lists).map(|path| fs::metadata(path).and_then(|file| Ok((file.len(), file.modified()?))).ok()).collect()
+}
+
+fn log_findings(loaded: &Loaded) {
+    loaded.warnings.iter().chain(&loaded.rejections).for_each(|warning| warn!("{warning}"));
+    // The expiry of the server's own certificate is logged elsewhere, and so is any expiry that is near.
+    let first = loaded.expiries.iter().min_by_key(|expiry| expiry.ends.0);
+    let now = clock::wall();
+    if let Some(first) = first.filter(|first| first.kind != Kind::Leaf && !first.is_due(now)) {
+        info!("{}", first.message(now));
+    }
 }

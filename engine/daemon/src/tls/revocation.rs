@@ -1,4 +1,4 @@
-//! Gets lists of revoked certificates: from a file, or from the addresses in certificates.
+//! Loads CRLs from a file or from the URLs in certificates, and sends OCSP requests.
 
 use parking_lot::Mutex;
 use ringkeeper_config::{Revocation, UnusablePath, properties};
@@ -13,33 +13,33 @@ use std::time::{Duration, Instant};
 use ureq::Agent;
 
 /// Size limit of a list.
-const MAX_BYTES: u64 = 64 << 20;
+const MAX_CRL_BYTES: u64 = 64 << 20;
 /// Pause after a failed attempt to fetch a list.
-const PAUSE: Duration = Duration::from_secs(30);
+const RETRY_DELAY: Duration = Duration::from_secs(30);
 /// Age at which a list is fetched again, so that new revocations take effect soon.
-const REFRESH: Duration = Duration::from_secs(3600);
-/// Answers about single certificates are renewed if they expire within this time.
-const RENEW: Duration = Duration::from_secs(600);
-const MAX_ANSWER: u64 = 1 << 20;
-const TIMEOUT: Duration = Duration::from_secs(10);
+const CRL_REFRESH_INTERVAL: Duration = Duration::from_secs(3600);
+/// OCSP responses are renewed if they expire within this time.
+const OCSP_RENEWAL_MARGIN: Duration = Duration::from_secs(600);
+const MAX_OCSP_RESPONSE_BYTES: u64 = 1 << 20;
+const HTTP_TIMEOUT: Duration = Duration::from_secs(10);
 /// Limit on the lists in one download.
 const MAX_LISTS: usize = 16;
 /// Limit on the URLs that are remembered, and so on the downloads in one round.
 const MAX_URLS: usize = 256;
 /// Time for which a URL that has never given a list is retried after a certificate last needed it.
-const RETRY_FOR: Duration = Duration::from_secs(3600);
+const RETRY_PERIOD: Duration = Duration::from_secs(3600);
 
 /// Reads the file from the settings.
 pub(super) fn read(config: &Revocation) -> Result<Arc<Revocations>, UnusablePath> {
     let revocations = Arc::new(Revocations::new(config.with_responders));
     let Some(path) = &config.file else { return Ok(revocations) };
-    let unusable = |wrong: String, remedy: &str| UnusablePath::file(&config.setting, wrong, remedy);
-    let bytes = read_bounded(path, MAX_BYTES);
+    let unusable = |problem: String, remedy: &str| UnusablePath::file(&config.setting, problem, remedy);
+    let bytes = read_bounded(path, MAX_CRL_BYTES);
     let bytes = bytes.map_err(|error| unusable(format!("cannot be read: {error}"), "correct the path"))?;
     let lists = split(&bytes).and_then(|all| all.iter().map(|der| RevocationList::read(der)).collect());
-    let lists: Vec<RevocationList> = lists.map_err(|why| {
+    let lists: Vec<RevocationList> = lists.map_err(|reason| {
         unusable(
-            format!("cannot be used: {why}"),
+            format!("cannot be used: {reason}"),
             "provide the CAs' complete certificate revocation lists (CRLs), in PEM or DER format",
         )
     })?;
@@ -81,7 +81,7 @@ impl Schedule {
             let new = Source { wanted: now, attempt: None, has_ever_worked: false };
             self.urls.entry(url.clone()).or_insert(new).wanted = now;
         }
-        self.urls.retain(|_, source| source.has_ever_worked || now.duration_since(source.wanted) < RETRY_FOR);
+        self.urls.retain(|_, source| source.has_ever_worked || now.duration_since(source.wanted) < RETRY_PERIOD);
         while self.urls.len() > MAX_URLS {
             // New URLs must get their attempt, and those that fail must not displace those that work.
             let rank = |source: &Source| (source.attempt.is_none(), source.has_ever_worked, source.wanted);
@@ -89,18 +89,18 @@ impl Schedule {
             self.urls.remove(&evicted.expect("there are more than MAX_URLS"));
         }
         let is_due = |url: &String, source: &Source| {
-            source
-                .attempt
-                .is_none_or(|(at, pause)| now.duration_since(at) >= if wanted.contains(url) { PAUSE } else { pause })
+            source.attempt.is_none_or(|(at, pause)| {
+                now.duration_since(at) >= if wanted.contains(url) { RETRY_DELAY } else { pause }
+            })
         };
         self.urls.iter().filter(|(url, source)| is_due(url, source)).map(|(url, _)| url.clone()).collect()
     }
 
     /// `valid_for` is `None` after a failure. Downloads become more frequent toward the end of a list, so that its
     /// successor arrives before the list is overdue.
-    fn downloaded(&mut self, url: &str, valid_for: Option<Duration>, now: Instant) {
+    fn record_download(&mut self, url: &str, valid_for: Option<Duration>, now: Instant) {
         if let Some(source) = self.urls.get_mut(url) {
-            source.attempt = Some((now, (valid_for.unwrap_or_default() / 5).clamp(PAUSE, REFRESH)));
+            source.attempt = Some((now, (valid_for.unwrap_or_default() / 5).clamp(RETRY_DELAY, CRL_REFRESH_INTERVAL)));
             source.has_ever_worked |= valid_for.is_some();
         }
     }
@@ -112,27 +112,29 @@ impl Schedule {
         ocsp_requests
     }
 
-    fn requested(&mut self, ocsp_request: OcspRequest, succeeded: bool, now: Instant) {
-        self.requests.insert(ocsp_request.request, now + if succeeded { RENEW / 4 } else { PAUSE });
+    fn record_request(&mut self, ocsp_request: OcspRequest, succeeded: bool, now: Instant) {
+        self.requests.insert(ocsp_request.request, now + if succeeded { OCSP_RENEWAL_MARGIN / 4 } else { RETRY_DELAY });
     }
 }
 
 /// Fetches lists, with one thread at a time.
 #[derive(Default)]
-pub(super) struct Fetching {
+pub(super) struct RevocationFetcher {
     schedule: Arc<Mutex<Schedule>>,
     busy: Arc<AtomicBool>,
 }
 
-impl Fetching {
-    /// Fetches lists and answers that are needed or out of date. To be called often.
-    pub(super) fn look(&self, revocations: &Arc<Revocations>, now: Instant) {
+impl RevocationFetcher {
+    /// Fetches the CRLs and OCSP responses that are missing or out of date. Must be called regularly.
+    pub(super) fn poll(&self, revocations: &Arc<Revocations>, now: Instant) {
         if self.busy.load(Ordering::Relaxed) {
             return;
         }
         let urls = self.schedule.lock().due_urls(&revocations.take_missing_crl_urls(), now);
-        let ocsp_requests =
-            self.schedule.lock().due_requests(revocations.ocsp_requests(seconds(), RENEW.as_secs()), now);
+        let ocsp_requests = self
+            .schedule
+            .lock()
+            .due_requests(revocations.ocsp_requests(unix_seconds(), OCSP_RENEWAL_MARGIN.as_secs()), now);
         if urls.is_empty() && ocsp_requests.is_empty() {
             return;
         }
@@ -141,17 +143,17 @@ impl Fetching {
         let revocations = Arc::clone(revocations);
         let work = move || {
             send_requests(ocsp_requests, &revocations, &schedule, now);
-            for place in urls {
-                let result = download(&place, &revocations);
+            for url in urls {
+                let result = download(&url, &revocations);
                 match &result {
-                    Ok(_) => info!(place, "loaded a certificate revocation list (CRL)"),
-                    Err(why) => error!(
-                        place,
-                        "cannot fetch a certificate revocation list (CRL): {why}; certificates that it covers are \
+                    Ok(_) => info!(place = url, "loaded a certificate revocation list (CRL)"),
+                    Err(reason) => error!(
+                        place = url,
+                        "cannot fetch a certificate revocation list (CRL): {reason}; certificates that it covers are \
                          rejected"
                     ),
                 }
-                schedule.lock().downloaded(&place, result.ok(), now);
+                schedule.lock().record_download(&url, result.ok(), now);
             }
             busy.store(false, Ordering::Relaxed);
         };
@@ -163,7 +165,7 @@ impl Fetching {
 }
 
 /// Returns the system time in seconds since 1970.
-fn seconds() -> u64 {
+fn unix_seconds() -> u64 {
     u64::try_from(ringkeeper_host::clock::wall().0 / 1000).unwrap_or(0)
 }
 
@@ -171,44 +173,46 @@ fn send_requests(ocsp_requests: Vec<OcspRequest>, revocations: &Revocations, sch
     // A responder that is down costs one timeout per round, not one per certificate.
     let mut down = BTreeSet::new();
     for ocsp_request in ocsp_requests {
-        let place = &ocsp_request.url;
+        let url = &ocsp_request.url;
         let mut succeeded = false;
-        if !down.contains(place) {
+        if !down.contains(url) {
             let response = post(&ocsp_request);
             if matches!(response, Err(ureq::Error::Timeout(_) | ureq::Error::Io(_) | ureq::Error::HostNotFound)) {
-                down.insert(place.clone());
+                down.insert(url.clone());
             }
             let response = response.map_err(|error| error.to_string());
-            match response
-                .and_then(|bytes| revocations.add_ocsp_response(&ocsp_request, &bytes, seconds(), &crypto_provider()))
-            {
+            match response.and_then(|bytes| {
+                revocations.add_ocsp_response(&ocsp_request, &bytes, unix_seconds(), &crypto_provider())
+            }) {
                 Ok(()) => succeeded = true,
-                Err(why) => error!(place, "cannot check a certificate's revocation status (OCSP): {why}"),
+                Err(reason) => error!(place = url, "cannot check a certificate's revocation status (OCSP): {reason}"),
             }
         }
-        schedule.lock().requested(ocsp_request, succeeded, now);
+        schedule.lock().record_request(ocsp_request, succeeded, now);
     }
 }
 
 fn agent() -> Agent {
-    Agent::config_builder().timeout_global(Some(TIMEOUT)).build().into()
+    Agent::config_builder().timeout_global(Some(HTTP_TIMEOUT)).build().into()
 }
 
 fn post(ocsp_request: &OcspRequest) -> Result<Vec<u8>, ureq::Error> {
     let mut response =
         agent().post(&ocsp_request.url).content_type("application/ocsp-request").send(&ocsp_request.request[..])?;
-    response.body_mut().with_config().limit(MAX_ANSWER).read_to_vec()
+    response.body_mut().with_config().limit(MAX_OCSP_RESPONSE_BYTES).read_to_vec()
 }
 
 /// Downloads the lists at this URL, and stores those that can be verified. Succeeds if one of them is current, and
 /// returns its remaining validity.
 fn download(url: &str, revocations: &Revocations) -> Result<Duration, String> {
     let mut response = agent().get(url).call().map_err(|error| error.to_string())?;
-    let bytes = response.body_mut().with_config().limit(MAX_BYTES).read_to_vec().map_err(|error| error.to_string())?;
-    let (lists, provider) = (split(&bytes).map_err(|error| error.to_string())?, crypto_provider());
-    let results = lists.iter().take(MAX_LISTS).map(|der| revocations.add_downloaded(der, seconds(), &provider));
+    let bytes =
+        response.body_mut().with_config().limit(MAX_CRL_BYTES).read_to_vec().map_err(|error| error.to_string())?;
+    let lists = split(&bytes).map_err(|error| error.to_string())?;
+    let provider = crypto_provider();
+    let results = lists.iter().take(MAX_LISTS).map(|der| revocations.add_downloaded(der, unix_seconds(), &provider));
     let next_update = results.reduce(Result::or).expect("there is at least one list")?;
-    Ok(Duration::from_secs(next_update.unwrap_or(u64::MAX).saturating_sub(seconds())))
+    Ok(Duration::from_secs(next_update.unwrap_or(u64::MAX).saturating_sub(unix_seconds())))
 }
 
 #[cfg(test)]
@@ -219,24 +223,24 @@ mod tests {
     fn failing_urls_are_bounded_and_do_not_displace_one_that_works() {
         let (mut schedule, start) = (Schedule::default(), Instant::now());
         assert_eq!(schedule.due_urls(&["good".to_owned()].into(), start), ["good"]);
-        schedule.downloaded("good", Some(Duration::MAX), start);
+        schedule.record_download("good", Some(Duration::MAX), start);
         for round in 0..20 {
             let wanted: BTreeSet<String> = (0..64).map(|n| format!("bad {round} {n}")).collect();
             let due = schedule.due_urls(&wanted, start);
             assert_eq!(due, Vec::from_iter(wanted), "each new URL is tried once");
-            due.iter().for_each(|url| schedule.downloaded(url, None, start));
+            due.iter().for_each(|url| schedule.record_download(url, None, start));
         }
-        assert_eq!(schedule.due_urls(&BTreeSet::new(), start + PAUSE).len(), MAX_URLS - 1);
-        assert_eq!(schedule.due_urls(&BTreeSet::new(), start + REFRESH.max(RETRY_FOR)), ["good"]);
+        assert_eq!(schedule.due_urls(&BTreeSet::new(), start + RETRY_DELAY).len(), MAX_URLS - 1);
+        assert_eq!(schedule.due_urls(&BTreeSet::new(), start + CRL_REFRESH_INTERVAL.max(RETRY_PERIOD)), ["good"]);
     }
 
     #[test]
     fn a_short_lived_list_is_downloaded_again_before_it_expires() {
         let (mut schedule, start) = (Schedule::default(), Instant::now());
         schedule.due_urls(&["url".to_owned()].into(), start);
-        schedule.downloaded("url", Some(REFRESH / 2), start);
-        assert!(schedule.due_urls(&BTreeSet::new(), start + PAUSE).is_empty());
-        assert_eq!(schedule.due_urls(&BTreeSet::new(), start + REFRESH / 4), ["url"]);
+        schedule.record_download("url", Some(CRL_REFRESH_INTERVAL / 2), start);
+        assert!(schedule.due_urls(&BTreeSet::new(), start + RETRY_DELAY).is_empty());
+        assert_eq!(schedule.due_urls(&BTreeSet::new(), start + CRL_REFRESH_INTERVAL / 4), ["url"]);
     }
 
     #[test]
@@ -244,9 +248,9 @@ mod tests {
         let (mut schedule, start) = (Schedule::default(), Instant::now());
         let wanted = BTreeSet::from(["url".to_owned()]);
         schedule.due_urls(&wanted, start);
-        schedule.downloaded("url", Some(Duration::MAX), start);
-        assert!(schedule.due_urls(&wanted, start + PAUSE / 2).is_empty());
-        assert!(schedule.due_urls(&BTreeSet::new(), start + PAUSE).is_empty());
-        assert_eq!(schedule.due_urls(&wanted, start + PAUSE), ["url"]);
+        schedule.record_download("url", Some(Duration::MAX), start);
+        assert!(schedule.due_urls(&wanted, start + RETRY_DELAY / 2).is_empty());
+        assert!(schedule.due_urls(&BTreeSet::new(), start + RETRY_DELAY).is_empty());
+        assert_eq!(schedule.due_urls(&wanted, start + RETRY_DELAY), ["url"]);
     }
 }

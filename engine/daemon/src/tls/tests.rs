@@ -152,7 +152,7 @@ fn an_expiry_is_logged_daily_for_two_weeks_and_when_it_happens() {
     let (certificate, key) = bench.certificate(server_name(), 2027);
     let loaded = load(&bench.tls(bench.file("k.pem", &format!("{certificate}{key}"))), NOW).unwrap();
     let (ends, expiries, mut reminders) = (loaded.served.ends, Expiries::new(loaded.expiries), Reminders::default());
-    let mut logged = |hours: i64| reminders.due(&expiries, WallMs(ends.0 + hours * 3_600_000)).concat();
+    let mut logged = |hours: i64| reminders.take_due(&expiries, WallMs(ends.0 + hours * 3_600_000)).concat();
     assert_eq!(logged(-15 * 24), "");
     assert!(logged(-30).ends_with("expires on 2027-01-01 00:00 UTC: renew it"));
     assert_eq!(logged(-7), "");
@@ -259,7 +259,7 @@ fn passwords_open_keys_and_stores() {
     let with = |path: &PathBuf, password| {
         let mut tls = bench.tls(path.clone());
         tls.key_store.password = password;
-        load(&tls, NOW).map(|loaded| loaded.served.subject).map_err(|why| why.to_string())
+        load(&tls, NOW).map(|loaded| loaded.served.subject).map_err(|reason| reason.to_string())
     };
     let in_file = || Password::In(bench.file("password", "secret\n"));
     for path in [&pem, &bench.dir.path().join("store.p12")] {
@@ -374,13 +374,13 @@ fn only_peer_tls_gets_a_client_config_and_it_verifies_the_server() {
         let tls = Tls { peer_kind, client_auth, verify_accepted, verify_connected: true, ..bench.tls(path.clone()) };
         load(&tls, NOW).unwrap()
     };
-    assert!(of(PeerKind::Clients, ClientAuth::Need, true).terms.connect.is_none());
-    let Loaded { terms, served, .. } = of(PeerKind::Servers, ClientAuth::None, false);
-    assert!(terms.connect.is_some() && terms.verify_connected && !terms.verify_accepted);
+    assert!(of(PeerKind::Clients, ClientAuth::Need, true).tls_config.connect.is_none());
+    let Loaded { tls_config, served, .. } = of(PeerKind::Servers, ClientAuth::None, false);
+    assert!(tls_config.connect.is_some() && tls_config.verify_connected && !tls_config.verify_accepted);
     assert!(served.to_string().ends_with("servers need no certificates"), "{served}");
     let loaded = of(PeerKind::Servers, ClientAuth::Need, true);
     assert!(
-        loaded.terms.verify_accepted && loaded.served.to_string().contains("trusted CAs for servers: CN="),
+        loaded.tls_config.verify_accepted && loaded.served.to_string().contains("trusted CAs for servers: CN="),
         "{}",
         loaded.served
     );

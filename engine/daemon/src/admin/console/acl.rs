@@ -1,6 +1,6 @@
 //! ACLs as the console shows and receives them, and the permissions that they give a user.
 
-use super::{ConsoleRequest, Refusal};
+use super::{ConsoleRequest, Rejection};
 use crate::admin::context::StatusError;
 use crate::admin::http::Status;
 use ringkeeper_config::keys;
@@ -35,10 +35,13 @@ pub(super) struct WithAcl<A = Vec<Entry>> {
 
 impl Entry {
     /// Returns the ACL of a znode, masked as getACL masks it for the user.
-    pub(super) fn all_of(node: &VisibleNode<'_>) -> Vec<Entry> {
+    pub(super) fn list_for(node: &VisibleNode<'_>) -> Vec<Entry> {
         let text = |text: &Option<Cow<'_, str>>| text.as_deref().unwrap_or_default().to_owned();
-        let entry =
-            |item: &AclItem<'_>| Entry { scheme: text(&item.scheme), id: text(&item.id), perms: letters(item.perms) };
+        let entry = |item: &AclItem<'_>| Entry {
+            scheme: text(&item.scheme),
+            id: text(&item.id),
+            perms: permission_letters(item.perms),
+        };
         node.acl.iter().map(entry).collect()
     }
 
@@ -47,11 +50,11 @@ impl Entry {
         size_of::<Entry>() + self.scheme.len() + self.id.len()
     }
 
-    fn parse(&self) -> Result<Acl, Refusal> {
+    fn parse(&self) -> Result<Acl, Rejection> {
         // No password has this hash: storing it would lock the entry's user out.
         if self.scheme == "digest" && self.id.ends_with(":x") {
-            let why = "invalid ACL: the password hash of a digest entry is masked (user:x) and cannot be stored";
-            return Err(Refusal::new(Status::BAD_REQUEST, why));
+            let reason = "invalid ACL: the password hash of a digest entry is masked (user:x) and cannot be stored";
+            return Err(Rejection::new(Status::BAD_REQUEST, reason));
         }
         let bit = |letter| LETTERS.iter().find(|(known, _)| *known == letter).map(|(_, bit)| *bit);
         let perms = self.perms.chars().try_fold(0, |perms, letter| Some(perms | bit(letter)?));
@@ -59,7 +62,7 @@ impl Entry {
     }
 }
 
-pub(super) fn parse(entries: &[Entry]) -> Result<Vec<Acl>, Refusal> {
+pub(super) fn parse(entries: &[Entry]) -> Result<Vec<Acl>, Rejection> {
     entries.iter().map(Entry::parse).collect()
 }
 
@@ -67,45 +70,46 @@ pub(super) fn items(acl: &[Acl]) -> Vec<AclItem<'_>> {
     acl.iter().map(|entry| AclItem::new(entry.perms, &entry.scheme, &entry.id)).collect()
 }
 
-fn letters(perms: i32) -> String {
+fn permission_letters(perms: i32) -> String {
     LETTERS.iter().filter(|(_, bit)| perms & bit != 0).map(|(letter, _)| letter).collect()
 }
 
 /// A user's identities, and whether the server checks ACLs at all.
 #[derive(Debug, Clone)]
-pub(super) struct Rights {
+pub(super) struct Permissions {
     pub(super) who: Vec<Id>,
     skip_acl: bool,
 }
 
-impl Rights {
-    pub(super) fn of(call: &ConsoleRequest<'_>, server: &ServerStatus) -> Result<Rights, Refusal> {
-        Ok(Rights { who: call.reader()?, skip_acl: server.settings.is_on(&keys::SKIP_ACL) })
+impl Permissions {
+    pub(super) fn of(call: &ConsoleRequest<'_>, server: &ServerStatus) -> Result<Permissions, Rejection> {
+        Ok(Permissions { who: call.reader_identities()?, skip_acl: server.settings.is_on(&keys::SKIP_ACL) })
     }
 
-    pub(super) fn allow(&self, acl: &AclRef, perm: i32) -> bool {
+    pub(super) fn permits(&self, acl: &AclRef, perm: i32) -> bool {
         self.skip_acl || allows(acl, perm, &self.who)
     }
 
     /// Returns the letters of the permissions that the ACL gives the user.
     pub(super) fn granted(&self, acl: &AclRef) -> String {
-        LETTERS.iter().filter(|(_, bit)| self.allow(acl, *bit)).map(|(letter, _)| letter).collect()
+        LETTERS.iter().filter(|(_, bit)| self.permits(acl, *bit)).map(|(letter, _)| letter).collect()
     }
 }
 
 /// Returns a znode's ACL like getACL. Unlike the znode itself, it is also shown to a user who may only administer it.
-pub(super) fn answer(call: &ConsoleRequest<'_>) -> Result<WithAcl, Refusal> {
+pub(super) fn handle(call: &ConsoleRequest<'_>) -> Result<WithAcl, Rejection> {
     let server = super::tree::server(call)?;
-    let (path, rights) = (call.argument("path").to_owned(), Rights::of(call, &server)?);
-    let read = call.state("console: ACL").read(move |frontend, tree, budget| {
+    let path = call.argument("path").to_owned();
+    let rights = Permissions::of(call, &server)?;
+    let read = call.reader("console: ACL").read(move |frontend, tree, budget| {
         let shown = super::tree::visible(frontend, tree, &path, &rights.who, budget);
         let (node, entries) = match (shown, tree.get(&path)) {
-            (Ok(shown), _) => (shown.node, Entry::all_of(&shown)),
-            (Err(ErrorCode::NoAuth), Some(node)) if rights.allow(node.acl(), perms::ADMIN) => {
+            (Ok(shown), _) => (shown.node, Entry::list_for(&shown)),
+            (Err(ErrorCode::NoAuth), Some(node)) if rights.permits(node.acl(), perms::ADMIN) => {
                 let entry = |entry: &Acl| Entry {
                     scheme: entry.scheme.to_string(),
                     id: entry.id.to_string(),
-                    perms: letters(entry.perms),
+                    perms: permission_letters(entry.perms),
                 };
                 (node, node.acl().iter().flat_map(|acl| acl.iter()).map(entry).collect())
             }
@@ -113,7 +117,7 @@ pub(super) fn answer(call: &ConsoleRequest<'_>) -> Result<WithAcl, Refusal> {
         };
         Ok((entries, node.stat().aversion, rights.granted(node.acl())))
     });
-    let (acl, aversion, permissions) = read.ok_or(StatusError::Silent)??;
+    let (acl, aversion, permissions) = read.ok_or(StatusError::Unresponsive)??;
     Ok(WithAcl { fields: json!({ "aversion": aversion, "permissions": permissions, "stale": !server.serving }), acl })
 }
 
@@ -127,7 +131,7 @@ mod tests {
 
     #[test]
     fn acl_entries_parse_from_their_display_form() {
-        assert_eq!((letters(31).as_str(), letters(1).as_str()), ("cdrwa", "r"));
+        assert_eq!((permission_letters(31).as_str(), permission_letters(1).as_str()), ("cdrwa", "r"));
         assert_eq!(read("world", "anyone", "cdrwa"), Some(Acl::open()));
         assert_eq!(read("world", "anyone", "rr"), Some(Acl::new(perms::READ, "world", "anyone")));
         assert_eq!((read("world", "anyone", "x"), read("digest", "anna:x", "r")), (None, None));

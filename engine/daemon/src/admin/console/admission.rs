@@ -9,12 +9,14 @@ use ringkeeper_config::keys;
 pub(super) const EXPIRED: &str = "the console session has expired: reload the page";
 
 /// Limit of a body with credentials or a session ID.
-const SHORT_BODY: usize = 4 << 10;
+const MAX_SHORT_BODY_BYTES: usize = 4 << 10;
 /// Limit of a body with a path and an ACL.
-const BODY_WITHOUT_DATA: usize = 64 << 10;
+const MAX_METADATA_BYTES: usize = 64 << 10;
 
 /// Returns the limit of the request's body; `None` if no body is read. `path` is below the console's root.
-/// Errors: the response that rejects the request.
+///
+/// # Errors
+/// The response that rejects the request.
 pub(in crate::admin) fn body_limit(
     path: &str,
     request: &Request,
@@ -24,24 +26,25 @@ pub(in crate::admin) fn body_limit(
         Some(name) if request.method == Method::POST && name != "visit" => name,
         _ => return Ok(None),
     };
-    if !browser_sessions::of(request, context)
+    if !browser_sessions::for_request(request, context)
         .is_some_and(|browser_session| browser_session.has_token(request.token.as_deref()))
     {
         return Err(reject(Status::FORBIDDEN, EXPIRED));
     }
-    let at_most = |bytes| BodyLimit { bytes, error: format!("the request is larger than {} KiB", bytes >> 10) };
+    let limit_to = |bytes| BodyLimit { bytes, error: format!("the request is larger than {} KiB", bytes >> 10) };
     match name {
         "logout" => Ok(None),
-        "login" => Ok(Some(at_most(SHORT_BODY))),
+        "login" => Ok(Some(limit_to(MAX_SHORT_BODY_BYTES))),
         _ if !context.settings.console_writes => {
             Err(reject(Status::FORBIDDEN, "the console is read-only: set admin.console.write=true to allow changes"))
         }
-        "end-session" => Ok(Some(at_most(SHORT_BODY))),
+        "end-session" => Ok(Some(limit_to(MAX_SHORT_BODY_BYTES))),
         "create" | "set" => {
-            let largest = usize::try_from(context.status.live.current().settings.int(&keys::MAX_BUFFER)).unwrap_or(0);
-            let error = format!("the data is too large for a znode: the limit is {largest} bytes (jute.maxbuffer)");
-            Ok(Some(BodyLimit { bytes: largest.div_ceil(3) * 4 + BODY_WITHOUT_DATA, error }))
+            let max_buffer =
+                usize::try_from(context.status.live.current().settings.int(&keys::MAX_BUFFER)).unwrap_or(0);
+            let error = format!("the data is too large for a znode: the limit is {max_buffer} bytes (jute.maxbuffer)");
+            Ok(Some(BodyLimit { bytes: max_buffer.div_ceil(3) * 4 + MAX_METADATA_BYTES, error }))
         }
-        _ => Ok(Some(at_most(BODY_WITHOUT_DATA))),
+        _ => Ok(Some(limit_to(MAX_METADATA_BYTES))),
     }
 }

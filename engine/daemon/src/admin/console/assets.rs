@@ -1,6 +1,6 @@
-//! The page and what belongs to it, and the headers that protect a browser.
+//! The console's static files, and the security headers of its responses.
 
-use super::super::http::{Response, Status};
+use crate::admin::http::{Response, Status};
 
 const HTML: &str = "text/html; charset=utf-8";
 const CSS: &str = "text/css; charset=utf-8";
@@ -34,10 +34,10 @@ const FILES: &[(&str, &str, &str)] = &[
 ];
 
 /// Only files of this server may run or be shown, and no other page may frame this one.
-const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src 'self' data:; \
+const CONTENT_SECURITY_POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src 'self' data:; \
     base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
 
-pub(super) fn answer(path: &str) -> Response {
+pub(super) fn handle(path: &str) -> Response {
     if path.is_empty() {
         // The page names its files relative to its own address.
         let mut response = Response::text(Status::PERMANENT_REDIRECT, "the console is at /console/\n");
@@ -50,9 +50,9 @@ pub(super) fn answer(path: &str) -> Response {
     }
 }
 
-pub(super) fn protection() -> [(&'static str, String); 5] {
+pub(super) fn security_headers() -> [(&'static str, String); 5] {
     [
-        ("Content-Security-Policy", POLICY),
+        ("Content-Security-Policy", CONTENT_SECURITY_POLICY),
         ("X-Content-Type-Options", "nosniff"),
         ("X-Frame-Options", "DENY"),
         ("Referrer-Policy", "no-referrer"),

@@ -1,5 +1,5 @@
-//! Browser sessions: a cookie that no script can read, a token that every change needs, and the identities of those who have
-//! logged in. They are lost when the server ends.
+//! Browser sessions and logins. A session has an `HttpOnly` cookie, a CSRF token, and the identities with which its
+//! user has authenticated. Sessions are kept only in memory.
 
 use super::super::context::AdminContext;
 use super::super::http::{Request, Response, Status};
@@ -15,13 +15,13 @@ use std::time::{Duration, Instant};
 
 const LOG_TARGET: &str = "ringkeeper::admin::console::visits";
 /// A session ends after this time without a request.
-const IDLE: Duration = Duration::from_secs(60 * 60);
-/// Maximum number of sessions; a further one ends the one that was idle for longest, if possible one without a login.
-const MOST: usize = 1_000;
-/// Attempts to log in that an address has in each [`MINUTE`].
-const ATTEMPTS: usize = 10;
+const IDLE_TIMEOUT: Duration = Duration::from_secs(60 * 60);
+/// Maximum number of sessions. Beyond it, the least recently used one is evicted, anonymous sessions first.
+const MAX_SESSIONS: usize = 1_000;
+/// Maximum login attempts per address within [`LOGIN_WINDOW`].
+const MAX_LOGIN_ATTEMPTS: usize = 10;
 const LOGGED_USER_CHARS: usize = 128;
-const MINUTE: Duration = Duration::from_secs(60);
+const LOGIN_WINDOW: Duration = Duration::from_secs(60);
 
 #[derive(Clone)]
 pub(super) struct BrowserSession {
@@ -29,13 +29,14 @@ pub(super) struct BrowserSession {
     token: String,
     /// Identities that the user has proved with a password.
     pub(super) identities: Vec<Id>,
-    used: Instant,
+    last_used: Instant,
 }
 
 impl BrowserSession {
+    /// Compares the token in constant time.
     pub(super) fn has_token(&self, token: Option<&str>) -> bool {
         let Some(token) = token.filter(|token| token.len() == self.token.len()) else { return false };
-        self.token.bytes().zip(token.bytes()).fold(0, |differ, (own, given)| differ | (own ^ given)) == 0
+        self.token.bytes().zip(token.bytes()).fold(0, |differ, (expected, given)| differ | (expected ^ given)) == 0
     }
 }
 
@@ -47,50 +48,53 @@ pub(crate) struct BrowserSessions {
 }
 
 /// Returns 128 random bits as text.
-fn secret() -> String {
+fn random_token() -> String {
     let mut bytes = [0; 16];
     getrandom::fill(&mut bytes).expect("Linux has random numbers");
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 impl BrowserSessions {
-    /// Returns the session with this cookie, which is used now.
+    /// Returns the session with this cookie, and resets its idle time.
     pub(super) fn find(&self, key: &str) -> Option<BrowserSession> {
         let mut open = self.open.lock();
-        let session = open.get_mut(key).filter(|session| session.used.elapsed() < IDLE)?;
-        session.used = Instant::now();
+        let session = open.get_mut(key).filter(|session| session.last_used.elapsed() < IDLE_TIMEOUT)?;
+        session.last_used = Instant::now();
         Some(session.clone())
     }
 
     fn begin(&self, identities: Vec<Id>) -> BrowserSession {
-        let session = BrowserSession { key: secret(), token: secret(), identities, used: Instant::now() };
+        let session =
+            BrowserSession { key: random_token(), token: random_token(), identities, last_used: Instant::now() };
         let mut open = self.open.lock();
-        open.retain(|_, session| session.used.elapsed() < IDLE);
-        if open.len() >= MOST {
-            let value = |session: &&BrowserSession| (!session.identities.is_empty(), session.used);
-            let idlest = open.values().min_by_key(value).map(|session| session.key.clone());
-            idlest.into_iter().for_each(|key| drop(open.remove(&key)));
+        open.retain(|_, session| session.last_used.elapsed() < IDLE_TIMEOUT);
+        if open.len() >= MAX_SESSIONS {
+            let priority = |session: &&BrowserSession| (!session.identities.is_empty(), session.last_used);
+            let evicted = open.values().min_by_key(priority).map(|session| session.key.clone());
+            if let Some(key) = evicted {
+                open.remove(&key);
+            }
         }
         open.insert(session.key.clone(), session.clone());
         session
     }
 
-    fn end(&self, session: &BrowserSession) {
+    fn remove(&self, session: &BrowserSession) {
         self.open.lock().remove(&session.key);
     }
 
     /// Counts an attempt to log in; returns false if there were too many from this address.
-    fn admits_attempt(&self, from: IpAddr, now: Instant) -> bool {
+    fn admit_login_attempt(&self, from: IpAddr, now: Instant) -> bool {
         let mut attempts = self.attempts.lock();
-        attempts.retain(|_, last| last.back().is_some_and(|last| now.duration_since(*last) < MINUTE));
-        let last = attempts.entry(from).or_default();
-        while last.front().is_some_and(|first| now.duration_since(*first) >= MINUTE) {
-            last.pop_front();
+        attempts.retain(|_, recent| recent.back().is_some_and(|recent| now.duration_since(*recent) < LOGIN_WINDOW));
+        let recent = attempts.entry(from).or_default();
+        while recent.front().is_some_and(|first| now.duration_since(*first) >= LOGIN_WINDOW) {
+            recent.pop_front();
         }
-        if last.len() >= ATTEMPTS {
+        if recent.len() >= MAX_LOGIN_ATTEMPTS {
             return false;
         }
-        last.push_back(now);
+        recent.push_back(now);
         true
     }
 }
@@ -103,7 +107,7 @@ fn cookie_name(context: &AdminContext) -> String {
 }
 
 /// Returns the session that the request's cookie names.
-pub(super) fn of(request: &Request, context: &AdminContext) -> Option<BrowserSession> {
+pub(super) fn for_request(request: &Request, context: &AdminContext) -> Option<BrowserSession> {
     context.console.browser_sessions.find(request.cookie(&cookie_name(context))?)
 }
 
@@ -113,10 +117,9 @@ fn needs_sasl(AdminContext { status, .. }: &AdminContext, who: &[Id]) -> bool {
     status.live.current().sasl.is_some() && !is_admitted(who) && is_admitted(&[who, &[Id::new("sasl", "")]].concat())
 }
 
-/// Answers with the facts of a session, and sets its cookie.
-fn welcome(call: &ConsoleRequest<'_>, session: &BrowserSession) -> Response {
-    let now = ConsoleRequest { browser_session: Some(session.clone()), ..*call };
-    let who = now.who();
+/// Returns the response that describes a session and sets its cookie.
+fn session_response(call: &ConsoleRequest<'_>, session: &BrowserSession) -> Response {
+    let who = ConsoleRequest { browser_session: Some(session.clone()), ..*call }.identities();
     let names = who.iter().filter(|id| !matches!(&*id.scheme, "ip" | "sasl*" | "super"));
     let names: Vec<Value> = names.map(|id| json!({ "scheme": id.scheme, "name": user_name(id) })).collect();
     let mut response = serialize(Ok(json!({
@@ -135,7 +138,7 @@ fn welcome(call: &ConsoleRequest<'_>, session: &BrowserSession) -> Response {
     response
 }
 
-/// Begins a session, or goes on with the one that the browser's cookie names.
+/// Starts a session, or resumes the one that the browser's cookie names.
 pub(super) fn begin(call: &ConsoleRequest<'_>) -> Response {
     // Another site cannot set this header, and so cannot begin sessions in the user's name.
     if call.request.token.is_none() {
@@ -146,7 +149,7 @@ pub(super) fn begin(call: &ConsoleRequest<'_>) -> Response {
     }
     let session =
         call.browser_session.clone().unwrap_or_else(|| call.context.console.browser_sessions.begin(Vec::new()));
-    welcome(call, &session)
+    session_response(call, &session)
 }
 
 #[derive(Default, Deserialize)]
@@ -159,32 +162,32 @@ struct Login {
 
 pub(super) fn log_in(call: &ConsoleRequest<'_>, session: &BrowserSession, body: &[u8]) -> Response {
     let context = call.context;
-    if !context.console.browser_sessions.admits_attempt(call.caller.addr.ip(), Instant::now()) {
-        let why = format!("too many login attempts (limit: {ATTEMPTS} per minute): try again later");
-        return error(Status::TOO_MANY_REQUESTS, why);
+    if !context.console.browser_sessions.admit_login_attempt(call.caller.addr.ip(), Instant::now()) {
+        let reason = format!("too many login attempts (limit: {MAX_LOGIN_ATTEMPTS} per minute): try again later");
+        return error(Status::TOO_MANY_REQUESTS, reason);
     }
     let Ok(Login { scheme, user, password }) = &serde_json::from_slice(body) else {
-        let why = "the request body must be a JSON object with the strings scheme, user and password";
-        return error(Status::BAD_REQUEST, why);
+        let reason = "the request body must be a JSON object with the strings scheme, user and password";
+        return error(Status::BAD_REQUEST, reason);
     };
-    let proved = match scheme.as_str() {
+    let authenticated = match scheme.as_str() {
         _ if user.is_empty() => None,
         "sasl" => context.status.live.current().sasl.as_ref().and_then(|sasl| sasl.log_in(user, password)),
         _ => context.digest_identities(&format!("{user}:{password}")),
     };
-    let Some(identities) = proved else {
+    let Some(identities) = authenticated else {
         let user: String = user.chars().take(LOGGED_USER_CHARS).collect();
         tracing::warn!(target: LOG_TARGET, peer = %call.caller.addr, user, "console login failed");
         return error(Status::UNAUTHORIZED, "invalid user name or password");
     };
-    // A new cookie: whoever has injected the former one gets no rights by this login.
-    context.console.browser_sessions.end(session);
-    welcome(call, &context.console.browser_sessions.begin(identities))
+    // A new cookie prevents session fixation.
+    context.console.browser_sessions.remove(session);
+    session_response(call, &context.console.browser_sessions.begin(identities))
 }
 
 pub(super) fn log_out(call: &ConsoleRequest<'_>, session: &BrowserSession) -> Response {
-    call.context.console.browser_sessions.end(session);
-    welcome(call, &call.context.console.browser_sessions.begin(Vec::new()))
+    call.context.console.browser_sessions.remove(session);
+    session_response(call, &call.context.console.browser_sessions.begin(Vec::new()))
 }
 
 #[cfg(test)]
@@ -200,7 +203,7 @@ mod tests {
         assert!(
             found.has_token(Some(&session.token)) && !found.has_token(Some(&session.key)) && !found.has_token(None)
         );
-        sessions.end(&session);
+        sessions.remove(&session);
         assert!(sessions.find(&session.key).is_none());
     }
 
@@ -212,18 +215,18 @@ mod tests {
         sessions.find(&first.key).unwrap();
         let logged_in = sessions.begin(vec![Id::new("digest", "anna:x")]);
         sessions.find(&first.key).unwrap();
-        (3..=MOST).for_each(|_| drop(sessions.begin(Vec::new())));
+        (3..=MAX_SESSIONS).for_each(|_| drop(sessions.begin(Vec::new())));
         assert!(sessions.find(&first.key).is_some() && sessions.find(&second.key).is_none());
-        (0..2 * MOST).for_each(|_| drop(sessions.begin(Vec::new())));
+        (0..2 * MAX_SESSIONS).for_each(|_| drop(sessions.begin(Vec::new())));
         assert!(sessions.find(&first.key).is_none() && sessions.find(&logged_in.key).is_some());
     }
 
     #[test]
     fn login_attempts_are_limited_per_address_and_minute() {
         let (sessions, start) = (BrowserSessions::default(), Instant::now());
-        let [one, other] = [1, 2].map(|last| IpAddr::from([10, 0, 0, last]));
-        let admitted = (0..20).filter(|_| sessions.admits_attempt(one, start)).count();
-        assert_eq!(admitted, ATTEMPTS);
-        assert!(sessions.admits_attempt(other, start) && sessions.admits_attempt(one, start + MINUTE));
+        let [one, other] = [1, 2].map(|recent| IpAddr::from([10, 0, 0, recent]));
+        let admitted = (0..20).filter(|_| sessions.admit_login_attempt(one, start)).count();
+        assert_eq!(admitted, MAX_LOGIN_ATTEMPTS);
+        assert!(sessions.admit_login_attempt(other, start) && sessions.admit_login_attempt(one, start + LOGIN_WINDOW));
     }
 }

@@ -1,11 +1,11 @@
-//! Changes of the tree, which the server makes in a session of its own for the user, with the user's rights.
+//! Writes from the console. The server sends them through an internal session that has the user's permissions.
 
-use super::acl::{self, Entry, Rights};
-use super::{ConsoleRequest, JsonResult, Refusal, tree};
+use super::acl::{self, Entry, Permissions};
+use super::{ConsoleRequest, JsonResult, Rejection, tree};
 use crate::admin::context::StatusError;
 use crate::admin::http::Status;
+use crate::internal_session::{InternalSession, InternalSessionError};
 use crate::monitoring::visibility::lacks_authentication;
-use crate::own_session::{OwnSession, OwnSessionError};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use ringkeeper_config::keys;
@@ -21,32 +21,32 @@ use std::time::Duration;
 /// Time limit for a change. After that its outcome is unknown.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(15);
 
-impl From<OwnSessionError> for Refusal {
-    fn from(failed: OwnSessionError) -> Refusal {
-        match failed {
-            OwnSessionError::Refused { code: Some(code), .. } => code.into(),
-            refused @ OwnSessionError::Refused { .. } => Refusal::new(Status::CONFLICT, refused),
-            OwnSessionError::Lost(error) => {
+impl From<InternalSessionError> for Rejection {
+    fn from(error: InternalSessionError) -> Rejection {
+        match error {
+            InternalSessionError::Rejected { code: Some(code), .. } => code.into(),
+            rejected @ InternalSessionError::Rejected { .. } => Rejection::new(Status::CONFLICT, rejected),
+            InternalSessionError::Lost(error) => {
                 info!(%error, "no response to a write from the console");
-                let why = "no response, possibly because there is no leader: check whether the change was applied";
-                Refusal::new(Status::SERVICE_UNAVAILABLE, why)
+                let reason = "no response, possibly because there is no leader: check whether the change was applied";
+                Rejection::new(Status::SERVICE_UNAVAILABLE, reason)
             }
         }
     }
 }
 
 /// Parses a request body. Unknown fields are skipped without taking memory.
-pub(super) fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, Refusal> {
+pub(super) fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, Rejection> {
     serde_json::from_slice(body).map_err(|error| {
         // The error may quote a string of the body.
         let error: String = error.to_string().chars().take(200).collect();
-        Refusal::new(Status::BAD_REQUEST, format!("invalid request body: {error}"))
+        Rejection::new(Status::BAD_REQUEST, format!("invalid request body: {error}"))
     })
 }
 
 /// Returns the identities of a user whom the client port would admit.
-fn admitted(call: &ConsoleRequest<'_>) -> Result<Vec<Id>, Refusal> {
-    let who = call.reader()?;
+fn authenticated_identities(call: &ConsoleRequest<'_>) -> Result<Vec<Id>, Rejection> {
+    let who = call.reader_identities()?;
     if lacks_authentication(&call.context.status, &who) {
         return Err(ErrorCode::SessionClosedRequireSaslAuth.into());
     }
@@ -54,20 +54,26 @@ fn admitted(call: &ConsoleRequest<'_>) -> Result<Vec<Id>, Refusal> {
 }
 
 /// Opens a session with the user's identities.
-pub(super) fn session(call: &ConsoleRequest<'_>) -> Result<OwnSession, Refusal> {
-    Ok(OwnSession::open_for(&call.context.status.progress, TIMEOUT, call.caller.addr, &admitted(call)?)?)
+pub(super) fn open_session(call: &ConsoleRequest<'_>) -> Result<InternalSession, Rejection> {
+    Ok(InternalSession::open_for(
+        &call.context.status.progress,
+        TIMEOUT,
+        call.caller.addr,
+        &authenticated_identities(call)?,
+    )?)
 }
 
-/// Refuses a request that is longer than a client's may be: the server would close the session without a reply.
-fn check_length(request: &Request<'_>, server: &ServerStatus) -> Result<(), Refusal> {
+/// Rejects a request that is longer than a client's may be: the server would close the session without a reply.
+fn check_length(request: &Request<'_>, server: &ServerStatus) -> Result<(), Rejection> {
     let mut bytes = Vec::new();
     append_request(&mut bytes, 0, request);
-    let (length, limit) = (bytes.len() - PREFIX_LEN, server.settings.int(&keys::MAX_BUFFER));
+    let length = bytes.len() - PREFIX_LEN;
+    let limit = server.settings.int(&keys::MAX_BUFFER);
     if i64::try_from(length).is_ok_and(|length| length <= limit) {
         return Ok(());
     }
-    let why = format!("the request is too large: {length} bytes, but jute.maxbuffer allows {limit}");
-    Err(Refusal::new(Status::PAYLOAD_TOO_LARGE, why))
+    let reason = format!("the request is too large: {length} bytes, but jute.maxbuffer allows {limit}");
+    Err(Rejection::new(Status::PAYLOAD_TOO_LARGE, reason))
 }
 
 /// What the user saw of a znode in addition to its version. A version alone also fits a znode that was created again,
@@ -81,7 +87,7 @@ struct Precondition<'a> {
 
 impl Precondition<'_> {
     /// The client protocol has no such condition for a write, so it is checked right before the write.
-    fn check(&self, session: &mut OwnSession) -> Result<(), Refusal> {
+    fn check(&self, session: &mut InternalSession) -> Result<(), Rejection> {
         if self.czxid.is_none() && self.aversion.is_none() {
             return Ok(());
         }
@@ -102,23 +108,23 @@ impl Precondition<'_> {
 }
 
 /// Sends the request for the user, and waits for its reply.
-fn send(call: &ConsoleRequest<'_>, request: &Request<'_>, seen: &Precondition<'_>) -> JsonResult {
+fn send(call: &ConsoleRequest<'_>, request: &Request<'_>, precondition: &Precondition<'_>) -> JsonResult {
     check_length(request, &tree::server(call)?)?;
-    let mut session = session(call)?;
-    seen.check(&mut session)?;
+    let mut session = open_session(call)?;
+    precondition.check(&mut session)?;
     session.send(request)?;
     session.reply(String::new)?;
     Ok(json!({}))
 }
 
-fn decode(data: Option<String>) -> Result<Option<Vec<u8>>, Refusal> {
+fn decode(data: Option<String>) -> Result<Option<Vec<u8>>, Rejection> {
     let decoded = data.map(|text| BASE64.decode(text)).transpose();
-    decoded.map_err(|_| Refusal::new(Status::BAD_REQUEST, "the data is not valid base64"))
+    decoded.map_err(|_| Rejection::new(Status::BAD_REQUEST, "the data is not valid base64"))
 }
 
 /// Returns the version that the znode must have. Without one nobody would notice that a newer value is overwritten.
-fn required(version: Option<i32>) -> Result<i32, Refusal> {
-    version.filter(|version| *version >= 0).ok_or_else(|| Refusal::new(Status::BAD_REQUEST, "the version is missing"))
+fn require_version(version: Option<i32>) -> Result<i32, Rejection> {
+    version.filter(|version| *version >= 0).ok_or_else(|| Rejection::new(Status::BAD_REQUEST, "the version is missing"))
 }
 
 /// Body of `set` and `delete`.
@@ -133,14 +139,14 @@ struct Change {
 
 pub(super) fn set(call: &ConsoleRequest<'_>, body: &[u8]) -> JsonResult {
     let Change { path, data, version, czxid, aversion } = parse(body)?;
-    let (data, version) = (decode(data)?, required(version)?);
+    let (data, version) = (decode(data)?, require_version(version)?);
     let request = Request::SetData(SetData { path: (&path).into(), data: data.as_deref(), version });
     send(call, &request, &Precondition { path: &path, czxid: czxid.as_deref(), aversion })
 }
 
 pub(super) fn delete(call: &ConsoleRequest<'_>, body: &[u8]) -> JsonResult {
     let Change { path, version, czxid, aversion, .. } = parse(body)?;
-    let request = Request::Delete { path: (&path).into(), version: required(version)? };
+    let request = Request::Delete { path: (&path).into(), version: require_version(version)? };
     send(call, &request, &Precondition { path: &path, czxid: czxid.as_deref(), aversion })
 }
 
@@ -165,12 +171,12 @@ pub(super) fn create(call: &ConsoleRequest<'_>, body: &[u8]) -> JsonResult {
     send(call, &Request::Create(create), &Precondition::default())
 }
 
-fn acl_of_parent(call: &ConsoleRequest<'_>, path: &str) -> Result<Vec<Acl>, Refusal> {
-    // The result tells whether the parent exists.
-    admitted(call)?;
+fn acl_of_parent(call: &ConsoleRequest<'_>, path: &str) -> Result<Vec<Acl>, Rejection> {
+    // The result reveals whether the parent exists.
+    authenticated_identities(call)?;
     let parent = ringkeeper_core::tree::path::parent(path).to_owned();
-    let acl = call.state("console: ACL").read(move |_, tree, _| tree.get(&parent).map(|node| node.acl().clone()));
-    let acl = acl.ok_or(StatusError::Silent)?.ok_or(ErrorCode::NoNode)?;
+    let acl = call.reader("console: ACL").read(move |_, tree, _| tree.get(&parent).map(|node| node.acl().clone()));
+    let acl = acl.ok_or(StatusError::Unresponsive)?.ok_or(ErrorCode::NoNode)?;
     Ok(acl.map_or_else(|| vec![Acl::open()], |acl| acl.to_vec()))
 }
 
@@ -189,8 +195,8 @@ struct NewAcl {
 /// Replaces a znode's ACL, and returns the permissions that the new one gives the user.
 pub(super) fn set_acl(call: &ConsoleRequest<'_>, body: &[u8]) -> JsonResult {
     let NewAcl { path, acl, aversion, czxid, dry_run } = parse(body)?;
-    let (acl, version) = (acl::parse(&acl)?, required(aversion)?);
-    let rights = Rights::of(call, &tree::server(call)?)?;
+    let (acl, version) = (acl::parse(&acl)?, require_version(aversion)?);
+    let rights = Permissions::of(call, &tree::server(call)?)?;
     // The leader rejects schemes that it does not have.
     let schemes = Schemes { without_digest: false, x509: true, x509_names: true, sasl: true };
     let permissions = rights.granted(&fixup(&acl, &rights.who, schemes)?);
@@ -210,7 +216,7 @@ mod tests {
     fn change_without_a_valid_version_is_rejected() {
         let read = |fields: &str| {
             let change: Change = parse(format!(r#"{{"path":"/a"{fields}}}"#).as_bytes()).ok()?;
-            required(change.version).ok()
+            require_version(change.version).ok()
         };
         assert_eq!(read(r#","version":7"#), Some(7));
         assert_eq!(["", r#","version":-1"#, r#","version":"7""#].map(read), [None, None, None]);

@@ -1,9 +1,9 @@
-//! The ensemble: its servers by their reports, what is wrong, and the load of the last hour.
+//! The console's ensemble view: the state of each server, current problems, and the load of the last hour.
 
 use super::problems::{self, Server};
 use super::{ConsoleRequest, JsonResult, quorum};
 use crate::executor::hooks::{LinkState, REPORTS_SINCE_VERSION};
-use crate::reports::{Load, OLD, Report};
+use crate::reports::{Load, Report, STALE_AFTER};
 use ringkeeper_config::Member;
 use ringkeeper_core::ids::ServerId;
 use ringkeeper_core::membership::{Membership, address};
@@ -14,44 +14,45 @@ use serde_json::{Value, json};
 use std::net::IpAddr;
 use std::time::Duration;
 
-pub(super) fn now(call: &ConsoleRequest<'_>) -> JsonResult {
+/// Returns the servers, the quorum headroom and the problems, as this server sees them.
+pub(super) fn overview(call: &ConsoleRequest<'_>) -> JsonResult {
     let reports = &call.context.reports;
-    let mut last = reports.last();
-    let facts = call.context.query(Needs::default(), None);
-    let own = call.own_number();
+    let mut latest = reports.last();
+    let status = call.context.query(Needs::default(), None);
+    let own_id = call.server_id();
     let configured = call.context.status.ensemble.as_deref();
-    let members = match &facts {
-        Ok(facts) => facts.consensus.members.clone(),
+    let members = match &status {
+        Ok(status) => status.consensus.members.clone(),
         Err(_) => configured.map(|ensemble| Members::of(ensemble, None)),
     };
-    let voters = members.as_ref().map_or_else(|| [ServerId(own)].into_iter().collect(), voters);
+    let voters = members.as_ref().map_or_else(|| [ServerId(own_id)].into_iter().collect(), voters);
     let members = members.map(|members| members.all).unwrap_or_default();
     let mut server = |id: u8, name: String, votes: bool| {
-        let (age, report) = last.remove(&id).unzip();
-        let is_new = age.is_some_and(|age| age < OLD);
+        let (age, report) = latest.remove(&id).unzip();
+        let is_fresh = age.is_some_and(|age| age < STALE_AFTER);
         let link = reports.link(id);
         let state = match link {
-            _ if id == own => State::Here,
-            Some(LinkState::Down) => State::Away,
-            Some(LinkState::Up(version)) if version < REPORTS_SINCE_VERSION => State::Older,
-            _ if is_new => State::Here,
-            _ => State::Silent,
+            _ if id == own_id => State::Reporting,
+            Some(LinkState::Down) => State::Unreachable,
+            Some(LinkState::Up(version)) if version < REPORTS_SINCE_VERSION => State::OldRelease,
+            _ if is_fresh => State::Reporting,
+            _ => State::Unresponsive,
         };
-        let report = report.filter(|_| state == State::Here && is_new);
+        let report = report.filter(|_| state == State::Reporting && is_fresh);
         (Server { id, name, state, age, report }, votes)
     };
     let servers: Vec<_> = match members.is_empty() {
-        true => vec![server(own, "this server".to_owned(), true)],
+        true => vec![server(own_id, "this server".to_owned(), true)],
         false => members.iter().map(|member| server(member.id, member.peer_text(), member.votes)).collect(),
     };
-    let why = match &facts {
-        Ok(facts) if facts.serving => None,
-        Ok(facts) => Some(facts.why_not_serving().unwrap_or_else(|| "it has no leader yet".to_owned())),
+    let why = match &status {
+        Ok(status) if status.serving => None,
+        Ok(status) => Some(status.why_not_serving().unwrap_or_else(|| "it has no leader yet".to_owned())),
         Err(why) => Some(why.to_string()),
     };
-    let problems = problems::of(own, why.as_deref(), servers.iter().map(|(server, _)| server));
-    let mode = facts.as_ref().ok().filter(|facts| facts.serving).map(|facts| facts.mode);
-    let up = voters_up(own, mode, &servers.iter().map(|(server, _)| server).collect::<Vec<_>>());
+    let problems = problems::list(own_id, why.as_deref(), servers.iter().map(|(server, _)| server));
+    let mode = status.as_ref().ok().filter(|status| status.serving).map(|status| status.mode);
+    let up = voters_up(own_id, mode, &servers.iter().map(|(server, _)| server).collect::<Vec<_>>());
     let has_oracle = configured.is_some_and(|ensemble| ensemble.oracle.is_some()) && voters.len() == 2;
     let headroom = quorum::headroom(&voters, |id| up.contains(&id.0));
     let quorum = json!({
@@ -78,7 +79,7 @@ pub(super) fn now(call: &ConsoleRequest<'_>) -> JsonResult {
         })
     });
     Ok(json!({
-        "own": own,
+        "own": own_id,
         "name": configured.map(|ensemble| &ensemble.name),
         "serving": mode.is_some(),
         "quorum": quorum,
@@ -94,17 +95,17 @@ fn voters(members: &Members) -> VoterSet {
 }
 
 /// Returns the servers that lead or follow. `mode` is the role of this server while it serves.
-fn voters_up(own: u8, mode: Option<Mode>, servers: &[&Server]) -> Vec<u8> {
+fn voters_up(own_id: u8, mode: Option<Mode>, servers: &[&Server]) -> Vec<u8> {
     let reports = || servers.iter().filter_map(|server| server.report.as_ref());
     let leader = reports().filter(|report| report.role == "leader").max_by_key(|report| report.zxid);
     let is_up = |server: &&&Server| match (&server.report, server.state, leader) {
-        _ if server.id == own => mode.is_some_and(|mode| mode != Mode::ReadOnly),
+        _ if server.id == own_id => mode.is_some_and(|mode| mode != Mode::ReadOnly),
         (Some(report), ..) => matches!(&*report.role, "leader" | "follower"),
         // The leader may reach a server that this one does not.
-        (None, State::Away | State::Older, Some(leader)) => {
-            leader.followers.contains_key(&server.id) && (leader.server != own || server.state == State::Older)
+        (None, State::Unreachable | State::OldRelease, Some(leader)) => {
+            leader.followers.contains_key(&server.id) && (leader.server != own_id || server.state == State::OldRelease)
         }
-        (None, State::Older, None) => mode.is_some(),
+        (None, State::OldRelease, None) => mode.is_some(),
         _ => false,
     };
     servers.iter().filter(is_up).map(|server| server.id).collect()
@@ -124,33 +125,36 @@ fn client_address(member: &Member, report: Option<&Report>) -> Option<String> {
 
 /// Reachability of a server.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
-#[serde(rename_all = "lowercase")]
 pub(super) enum State {
     /// It is this server, or sends reports.
-    Here,
+    #[serde(rename = "here")]
+    Reporting,
     /// There is no link to it.
-    Away,
+    #[serde(rename = "away")]
+    Unreachable,
     /// It is of a release that sends no reports.
-    Older,
+    #[serde(rename = "older")]
+    OldRelease,
     /// It is linked, but has not reported for a while: it is starting, or hangs.
-    Silent,
+    #[serde(rename = "silent")]
+    Unresponsive,
 }
 
-/// Returns the points of the history from the number `after` on. A load is a list of numbers, as there are many.
+/// Returns the history from the point with index `after` on. Each load is an array, to keep the response small.
 pub(super) fn history(call: &ConsoleRequest<'_>) -> Value {
     let (first, points) = call.context.reports.history(call.argument("after").parse().unwrap_or(0));
     let points = points.iter().map(|point| {
         let loads: serde_json::Map<String, Value> =
-            point.loads.iter().map(|(server, load)| (server.to_string(), numbers(load))).collect();
+            point.loads.iter().map(|(server, load)| (server.to_string(), load_values(load))).collect();
         json!({ "at": point.at, "leader": point.leader, "loads": loads })
     });
     json!({ "first": first, "points": points.collect::<Vec<_>>() })
 }
 
-fn numbers(load: &Load) -> Value {
+fn load_values(load: &Load) -> Value {
     let Load { reads_per_second, writes_per_second, read_p99, write_p50, write_p99, stages } = load;
     let numbers = [reads_per_second, writes_per_second, read_p99, write_p50, write_p99].into_iter().chain(stages);
-    // Through text, so that a number has the digits of its own precision.
+    // Converting through text avoids the spurious digits that widening an `f32` adds.
     numbers.map(|number| number.to_string().parse::<f64>().unwrap_or(0.0)).collect()
 }
 
@@ -181,12 +185,12 @@ mod tests {
         let leader = Report { server: 2, role: "leader".to_owned(), followers, ..Report::default() };
         let read_only = Report { role: "read-only".to_owned(), ..Report::default() };
         let servers = [
-            (1, State::Here, None),
-            (2, State::Here, Some(leader)),
-            (3, State::Away, None),
-            (4, State::Silent, None),
-            (5, State::Away, None),
-            (6, State::Here, Some(read_only)),
+            (1, State::Reporting, None),
+            (2, State::Reporting, Some(leader)),
+            (3, State::Unreachable, None),
+            (4, State::Unresponsive, None),
+            (5, State::Unreachable, None),
+            (6, State::Reporting, Some(read_only)),
         ]
         .map(|(id, state, report)| Server { id, name: String::new(), state, age: None, report });
         assert_eq!(voters_up(1, Some(Mode::Follower), &servers.each_ref()), [1, 2, 3]);

@@ -12,6 +12,7 @@ mod admission;
 mod assets;
 mod browser_sessions;
 mod changes;
+mod children;
 mod ensemble;
 mod problems;
 mod quorum;
@@ -21,19 +22,20 @@ mod sessions;
 mod subtree;
 mod tree;
 
-use super::context::{AdminContext, Call, Caller, Refusal, StatusError};
+use super::authorization::Caller;
+use super::context::{AdminContext, Call, Rejection, StatusError};
 use super::http::{Method, Request, Response, Status};
 use crate::executor::Reader;
 use crate::monitoring::visibility::{Viewer, lacks_certificate};
 use crate::reports::{self, PeerResponse, QueryKind};
 use browser_sessions::{BrowserSession, BrowserSessions};
+use children::ChildListCache;
 use parking_lot::Mutex;
 use ringkeeper_core::acl::{Id, host_address};
 use ringkeeper_core::error_code::ErrorCode;
 use serde::Serialize;
 use serde_json::{Value, json};
 use std::time::Duration;
-use tree::Lists;
 
 pub(super) use admission::body_limit;
 
@@ -41,13 +43,13 @@ pub(super) use admission::body_limit;
 pub(super) const ROOT: &str = "/console";
 
 /// Time limit for a read of the tree.
-const TIMEOUT: Duration = Duration::from_secs(5);
+const READ_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// State of the console between two requests.
 #[derive(Default)]
 pub(crate) struct Console {
     browser_sessions: BrowserSessions,
-    lists: Lists,
+    child_lists: ChildListCache,
     /// Held during a search: one runs at a time.
     searching: Mutex<()>,
 }
@@ -62,37 +64,37 @@ struct ConsoleRequest<'a> {
 
 impl ConsoleRequest<'_> {
     /// Returns the user's identities, as a client with the same address, certificate and password would have them.
-    fn who(&self) -> Vec<Id> {
+    fn identities(&self) -> Vec<Id> {
         let address = Id::new("ip", &host_address(self.caller.addr));
-        let proved = self.browser_session.iter().flat_map(|browser_session| &browser_session.identities);
-        [&address].into_iter().chain(&self.caller.identities).chain(proved).cloned().collect()
+        let authenticated = self.browser_session.iter().flat_map(|browser_session| &browser_session.identities);
+        [&address].into_iter().chain(&self.caller.identities).chain(authenticated).cloned().collect()
     }
 
     /// Returns what the user may see of paths that it has not named itself.
-    fn viewer(&self) -> Result<Viewer, Refusal> {
+    fn viewer(&self) -> Result<Viewer, Rejection> {
         let server = self.context.query_root_acl()?;
-        Ok(Viewer::new(&self.context.status, self.who(), &server.tree.root_acl))
+        Ok(Viewer::new(&self.context.status, self.identities(), &server.tree.root_acl))
     }
 
-    /// Asks this server and all others. Returns their answers, and false if some are missing.
-    fn everywhere(&self, wanted: QueryKind) -> Result<(Vec<(u8, PeerResponse)>, bool), Refusal> {
+    /// Queries this server and all others. Returns the responses by server ID, and true if none is missing.
+    fn query_all_servers(&self, query: QueryKind) -> Result<(Vec<(u8, PeerResponse)>, bool), Rejection> {
         let (executors, reports) = (&self.context.executors, &self.context.reports);
         if !self.context.status.progress.is_started() {
             return Err(StatusError::Starting(self.context.status.progress.loading()).into());
         }
-        let own = reports::answer(&self.context.status, executors, &wanted).ok_or(StatusError::Silent)?;
-        let (mut answers, are_all) = reports.query_peers(wanted, executors);
-        answers.insert(0, (self.own_number(), own));
-        Ok((answers, are_all))
+        let local = reports::run_query(&self.context.status, executors, &query).ok_or(StatusError::Unresponsive)?;
+        let (mut responses, is_complete) = reports.query_peers(query, executors);
+        responses.insert(0, (self.server_id(), local));
+        Ok((responses, is_complete))
     }
 
     /// Returns a reader of this server's state. `what` names its reads in the log of long iterations.
-    fn state(&self, what: &'static str) -> Reader<'_> {
-        self.context.executors.reader(what, TIMEOUT)
+    fn reader(&self, what: &'static str) -> Reader<'_> {
+        self.context.executors.reader(what, READ_TIMEOUT)
     }
 
-    /// Returns the number of this server; 0 if it is standalone.
-    fn own_number(&self) -> u8 {
+    /// Returns the ID of this server; 0 if it is standalone.
+    fn server_id(&self) -> u8 {
         self.context.status.ensemble.as_ref().map_or(0, |ensemble| ensemble.id)
     }
 
@@ -104,20 +106,20 @@ impl ConsoleRequest<'_> {
     ///
     /// # Errors
     /// Every client needs a certificate, and the user has proved no identity.
-    fn reader(&self) -> Result<Vec<Id>, Refusal> {
-        let who = self.who();
+    fn reader_identities(&self) -> Result<Vec<Id>, Rejection> {
+        let who = self.identities();
         if lacks_certificate(&self.context.status, &who) {
-            let why =
+            let reason =
                 "this server requires a client certificate: present one, or log in as a SASL user or the super user";
-            return Err(Refusal::new(Status::FORBIDDEN, why));
+            return Err(Rejection::new(Status::FORBIDDEN, reason));
         }
         Ok(who)
     }
 }
 
-impl From<ErrorCode> for Refusal {
-    fn from(code: ErrorCode) -> Refusal {
-        let (status, why) = match code {
+impl From<ErrorCode> for Rejection {
+    fn from(code: ErrorCode) -> Rejection {
+        let (status, reason) = match code {
             ErrorCode::NoNode => (Status::NOT_FOUND, "the znode does not exist"),
             ErrorCode::NoAuth => {
                 (Status::FORBIDDEN, "permission denied: the znode's ACL does not allow this operation")
@@ -132,68 +134,72 @@ impl From<ErrorCode> for Refusal {
             ErrorCode::BadArguments => (Status::BAD_REQUEST, "invalid znode path"),
             ErrorCode::QuotaExceeded => (Status::CONFLICT, "quota exceeded"),
             ErrorCode::InvalidAcl => (Status::BAD_REQUEST, "invalid ACL"),
-            other => return Refusal::new(Status::CONFLICT, format!("the server rejected the request: {other:?}")),
+            other => return Rejection::new(Status::CONFLICT, format!("the server rejected the request: {other:?}")),
         };
-        Refusal::new(status, why)
+        Rejection::new(status, reason)
     }
 }
 
-type JsonResult = Result<Value, Refusal>;
+type JsonResult = Result<Value, Rejection>;
 
-/// Answers a request to a path below [`ROOT`], given without it.
-pub(super) fn answer(path: &str, Call { request, caller, context }: Call<'_>, body: &[u8]) -> Response {
+/// Handles a request to a path below [`ROOT`], given without it.
+pub(super) fn handle(path: &str, Call { request, caller, context }: Call<'_>, body: &[u8]) -> Response {
     let mut response = match path.strip_prefix("/api/") {
         Some(name) => {
-            let call =
-                ConsoleRequest { request, caller, context, browser_session: browser_sessions::of(request, context) };
-            if request.method == Method::POST { change(name, &call, body) } else { read(name, &call) }
+            let call = ConsoleRequest {
+                request,
+                caller,
+                context,
+                browser_session: browser_sessions::for_request(request, context),
+            };
+            if request.method == Method::POST { handle_post(name, &call, body) } else { handle_get(name, &call) }
         }
         None if request.method == Method::POST => Response::method_not_allowed("GET, HEAD"),
-        None => assets::answer(path),
+        None => assets::handle(path),
     };
-    response.headers.extend(assets::protection());
+    response.headers.extend(assets::security_headers());
     response
 }
 
 /// Returns an error in the form that the page expects.
-pub(super) fn reject(status: Status, why: impl ToString) -> Response {
-    let mut response = error(status, why);
-    response.headers.extend(assets::protection());
+pub(super) fn reject(status: Status, reason: impl ToString) -> Response {
+    let mut response = error(status, reason);
+    response.headers.extend(assets::security_headers());
     response
 }
 
-fn error(status: Status, why: impl ToString) -> Response {
-    serialize::<()>(Err(Refusal::new(status, why)))
+fn error(status: Status, reason: impl ToString) -> Response {
+    serialize::<()>(Err(Rejection::new(status, reason)))
 }
 
-fn serialize<T: Serialize>(result: Result<T, Refusal>) -> Response {
+fn serialize<T: Serialize>(result: Result<T, Rejection>) -> Response {
     let (status, body) = match result {
         Ok(value) => (Status::OK, serde_json::to_vec(&value)),
-        Err(Refusal { status, why, .. }) => (status, serde_json::to_vec(&json!({ "error": why }))),
+        Err(Rejection { status, reason, .. }) => (status, serde_json::to_vec(&json!({ "error": reason }))),
     };
     Response::new(status, "application/json; charset=utf-8", body.expect("all keys are strings"))
 }
 
-fn read(name: &str, call: &ConsoleRequest<'_>) -> Response {
+fn handle_get(name: &str, call: &ConsoleRequest<'_>) -> Response {
     match name {
-        "ensemble" => serialize(ensemble::now(call)),
+        "ensemble" => serialize(ensemble::overview(call)),
         "history" => serialize(Ok(ensemble::history(call))),
         "node" => serialize(tree::node(call)),
-        "children" => serialize(tree::children(call)),
+        "children" => serialize(children::list(call)),
         "watchers" => serialize(tree::watchers(call)),
-        "acl" => serialize(acl::answer(call)),
+        "acl" => serialize(acl::handle(call)),
         "subtree" => serialize(subtree::count(call)),
         "export" => serialize(subtree::export(call)),
-        "search" => serialize(search::answer(call)),
+        "search" => serialize(search::handle(call)),
         "sessions" => serialize(sessions::list(call)),
-        "session" => serialize(sessions::one(call)),
-        "requests" => serialize(requests::answer(call)),
+        "session" => serialize(sessions::details(call)),
+        "requests" => serialize(requests::handle(call)),
         _ => error(Status::NOT_FOUND, "unknown console API endpoint"),
     }
 }
 
-/// Answers a POST request that [`body_limit`] has admitted.
-fn change(name: &str, call: &ConsoleRequest<'_>, body: &[u8]) -> Response {
+/// Handles a POST request that [`body_limit`] has admitted.
+fn handle_post(name: &str, call: &ConsoleRequest<'_>, body: &[u8]) -> Response {
     match (name, &call.browser_session) {
         ("visit", _) => browser_sessions::begin(call),
         (_, None) => error(Status::FORBIDDEN, admission::EXPIRED),

@@ -1,4 +1,4 @@
-//! Problems of the ensemble, each with the sentence of the manual that helps.
+//! Lists the problems of the ensemble, each with a hint from the manual.
 
 use super::ensemble::State;
 use crate::executor::TOLERATED_MS;
@@ -19,14 +19,14 @@ pub(super) struct Server {
     pub(super) report: Option<Report>,
 }
 
-/// Sentences of docs/reference/log-messages.md, without its marks.
+/// Sentences of docs/reference/log-messages.md, without the Markdown formatting.
 mod help {
     use ringkeeper_core::text::NotServing;
 
     pub(super) const NO_LEADER: &str = "No majority of voters agrees on a leader.";
-    pub(super) const AWAY: &str =
+    pub(super) const UNREACHABLE: &str =
         "Connection refused: the server is down or the port is wrong. Timeout: a firewall or a wrong address.";
-    pub(super) const SILENT: &str = "The network or the server's machine has stalled.";
+    pub(super) const UNRESPONSIVE: &str = "The network or the server's machine has stalled.";
     pub(super) const DISK: &str =
         "Free at least needed_bytes (one log file); the server resumes within about a second.";
     pub(super) const MEMORY: &str =
@@ -45,43 +45,44 @@ mod help {
     }
 
     #[cfg(test)]
-    pub(super) const ALL: [&str; 7] = [NO_LEADER, AWAY, SILENT, DISK, MEMORY, CLOCK, CERTIFICATE];
+    pub(super) const ALL: [&str; 7] = [NO_LEADER, UNREACHABLE, UNRESPONSIVE, DISK, MEMORY, CLOCK, CERTIFICATE];
 }
 
 /// Returns the problems, the worst first. `why` is the reason why this server does not serve. As in
 /// `ringkeeper status`, a note leaves the ensemble healthy.
-pub(super) fn of<'s>(own: u8, why: Option<&str>, servers: impl Iterator<Item = &'s Server>) -> Vec<Value> {
-    let mut found: Vec<(String, &str)> = Vec::new();
+pub(super) fn list<'s>(own_id: u8, why: Option<&str>, servers: impl Iterator<Item = &'s Server>) -> Vec<Value> {
+    let mut severe: Vec<(String, &str)> = Vec::new();
     if let Some(why) = why {
-        found.push((format!("This server is not serving: {why}"), help::for_reason(why)));
+        severe.push((format!("This server is not serving: {why}"), help::for_reason(why)));
     }
-    let (mut lesser, mut notes) = (Vec::new(), Vec::new());
+    let (mut minor, mut notes) = (Vec::new(), Vec::new());
     for server in servers {
-        let name = if own == 0 { "This server".to_owned() } else { format!("Server {}", server.id) };
-        if server.state == State::Away {
-            found.push((format!("{name} ({}) cannot be reached from server {own}", server.name), help::AWAY));
+        let name = if own_id == 0 { "This server".to_owned() } else { format!("Server {}", server.id) };
+        if server.state == State::Unreachable {
+            severe
+                .push((format!("{name} ({}) cannot be reached from server {own_id}", server.name), help::UNREACHABLE));
         }
-        if let (State::Silent, Some(age)) = (server.state, server.age) {
-            found.push((format!("{name} has not reported its status for {} s", age.as_secs()), help::SILENT));
+        if let (State::Unresponsive, Some(age)) = (server.state, server.age) {
+            severe.push((format!("{name} has not reported its status for {} s", age.as_secs()), help::UNRESPONSIVE));
         }
         let Some(report) = &server.report else { continue };
         if report.disk_full {
-            found.push((format!("{name}: the disk is full"), help::DISK));
-        } else if !report.why.is_empty() && server.id != own {
-            found.push((format!("{name} is not serving: {}", report.why), help::for_reason(&report.why)));
+            severe.push((format!("{name}: the disk is full"), help::DISK));
+        } else if !report.why.is_empty() && server.id != own_id {
+            severe.push((format!("{name} is not serving: {}", report.why), help::for_reason(&report.why)));
         }
         if report.memory_short {
-            found.push((format!("{name} is under memory pressure"), help::MEMORY));
+            severe.push((format!("{name} is under memory pressure"), help::MEMORY));
         }
         if report.clock_ms.abs() > TOLERATED_MS {
             let side = if report.clock_ms > 0 { "ahead of" } else { "behind" };
             let seconds = report.clock_ms.unsigned_abs() as f64 / 1_000.0;
-            lesser.push((format!("{name}: the clock is {seconds:.1} s {side} most other servers"), help::CLOCK));
+            minor.push((format!("{name}: the clock is {seconds:.1} s {side} most other servers"), help::CLOCK));
         }
-        found.extend(report.expiry_warning.iter().map(|warning| (format!("{name}: {warning}"), "")));
+        severe.extend(report.expiry_warning.iter().map(|warning| (format!("{name}: {warning}"), "")));
         match (&report.expiry_notes, report.certificate_days) {
             (Some(all), _) => notes.extend(all.iter().map(|note| (format!("{name}: {note}"), ""))),
-            (None, Some(..0)) => found.push((format!("{name}: a certificate has expired"), help::CERTIFICATE)),
+            (None, Some(..0)) => severe.push((format!("{name}: a certificate has expired"), help::CERTIFICATE)),
             (None, Some(days @ ..WARNING_DAYS)) => {
                 let unit = if days == 1 { "day" } else { "days" };
                 notes.push((format!("{name}: a certificate expires in {days} {unit}"), help::CERTIFICATE));
@@ -90,7 +91,7 @@ pub(super) fn of<'s>(own: u8, why: Option<&str>, servers: impl Iterator<Item = &
         }
     }
     let entry = |is_note: bool| move |(what, help)| json!({ "what": what, "help": help, "isNote": is_note });
-    found.into_iter().chain(lesser).map(entry(false)).chain(notes.into_iter().map(entry(true))).collect()
+    severe.into_iter().chain(minor).map(entry(false)).chain(notes.into_iter().map(entry(true))).collect()
 }
 
 #[cfg(test)]
@@ -117,12 +118,12 @@ mod tests {
         };
         let report = Report::default;
         let servers = [
-            server(1, State::Here, Report { clock_ms: -2_500, certificate_days: Some(1), ..report() }),
-            server(2, State::Away, report()),
-            server(4, State::Silent, report()),
-            server(3, State::Here, Report { disk_full: true, why: "disk full: no space".to_owned(), ..report() }),
+            server(1, State::Reporting, Report { clock_ms: -2_500, certificate_days: Some(1), ..report() }),
+            server(2, State::Unreachable, report()),
+            server(4, State::Unresponsive, report()),
+            server(3, State::Reporting, Report { disk_full: true, why: "disk full: no space".to_owned(), ..report() }),
         ];
-        let told = of(1, None, servers.iter());
+        let told = list(1, None, servers.iter());
         let told: Vec<&str> = told.iter().map(|problem| problem["what"].as_str().unwrap()).collect();
         assert_eq!(
             told,
@@ -134,8 +135,8 @@ mod tests {
                 "Server 1: a certificate expires in 1 day",
             ]
         );
-        assert!(of(1, None, [server(1, State::Here, report())].iter()).is_empty());
-        let help = |why| of(1, Some(why), std::iter::empty())[0]["help"].as_str().unwrap().to_owned();
+        assert!(list(1, None, [server(1, State::Reporting, report())].iter()).is_empty());
+        let help = |why| list(1, Some(why), std::iter::empty())[0]["help"].as_str().unwrap().to_owned();
         assert_eq!(help("disk full: no space for the transaction log"), help::DISK);
         assert_eq!(
             (help("no leader: no quorum"), help("the server is starting")),

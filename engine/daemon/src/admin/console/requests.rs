@@ -1,4 +1,5 @@
-//! Requests of all servers: the busiest clients and paths, slow ones, refusals by limits, and the last changes.
+//! The console's requests view, across all servers: the busiest clients and paths, slow requests, rejections by limits,
+//! and recent changes.
 
 use super::{ConsoleRequest, JsonResult};
 use crate::admin::context::StatusError;
@@ -8,51 +9,60 @@ use ringkeeper_status::ClientLoad;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
-/// Number of entries of each kind that an answer has at most.
-const MOST: usize = 100;
+/// Maximum number of entries of each kind in a response.
+const MAX_ENTRIES: usize = 100;
 
-pub(super) fn answer(call: &ConsoleRequest<'_>) -> JsonResult {
+/// Requests per second for one path.
+#[derive(Default)]
+struct Rates {
+    reads: f64,
+    writes: f64,
+}
+
+pub(super) fn handle(call: &ConsoleRequest<'_>) -> JsonResult {
     let viewer = call.viewer()?;
     // The other servers do not know the user, so they send whole paths and this server shortens them.
-    let (mut answers, are_all) = call.everywhere(QueryKind::Requests { sees_all: true })?;
-    let entries = answers.iter_mut().flat_map(|(_, answer)| answer.hot.iter_mut().chain(&mut answer.slow));
-    let named: Vec<&mut Value> = entries.filter_map(|entry| entry.get_mut("path")).collect();
-    let whole = named.iter().filter_map(|path| path.as_str()).map(str::to_owned).collect();
-    let known = viewer.known_parts(call.state("console: requests"), whole).ok_or(StatusError::Silent)?;
-    named.into_iter().for_each(|path| *path = path.as_str().map(|path| known[path].as_str()).into());
+    let (mut responses, is_complete) = call.query_all_servers(QueryKind::Requests { sees_all: true })?;
+    let entries = responses.iter_mut().flat_map(|(_, response)| response.hot.iter_mut().chain(&mut response.slow));
+    let path_fields: Vec<&mut Value> = entries.filter_map(|entry| entry.get_mut("path")).collect();
+    let full_paths = path_fields.iter().filter_map(|path| path.as_str()).map(str::to_owned).collect();
+    let visible =
+        viewer.visible_prefixes(call.reader("console: requests"), full_paths).ok_or(StatusError::Unresponsive)?;
+    path_fields.into_iter().for_each(|path| *path = path.as_str().map(|path| visible[path].as_str()).into());
 
-    let mut paths: BTreeMap<String, [f64; 2]> = BTreeMap::new();
-    let (mut slow, mut refusals, mut changes) = (Vec::new(), Vec::new(), Vec::new());
+    let mut paths: BTreeMap<String, Rates> = BTreeMap::new();
+    let (mut slow, mut rejections, mut changes) = (Vec::new(), Vec::new(), Vec::new());
     let mut clients = Vec::new();
-    for (number, answer) in answers {
-        clients.extend(answer.clients.into_iter().map(|client| (number, client)));
-        for path in answer.hot {
+    for (server, response) in responses {
+        clients.extend(response.clients.into_iter().map(|client| (server, client)));
+        for path in response.hot {
             let rates = paths.entry(path["path"].as_str().unwrap_or_default().to_owned()).or_default();
-            rates[0] += path["reads_per_second"].as_f64().unwrap_or(0.0);
-            rates[1] += path["writes_per_second"].as_f64().unwrap_or(0.0);
+            rates.reads += path["reads_per_second"].as_f64().unwrap_or(0.0);
+            rates.writes += path["writes_per_second"].as_f64().unwrap_or(0.0);
         }
-        slow.extend(answer.slow);
-        refusals.extend(answer.names.into_iter().map(|line| json!({ "server": number, "line": line })));
-        changes.extend(answer.changes.into_iter().flatten());
+        slow.extend(response.slow);
+        rejections.extend(response.names.into_iter().map(|line| json!({ "server": server, "line": line })));
+        changes.extend(response.changes.into_iter().flatten());
     }
-    let mut paths: Vec<(String, [f64; 2])> = paths.into_iter().collect();
-    paths.sort_by(|(_, one), (_, other)| (other[0] + other[1]).total_cmp(&(one[0] + one[1])));
-    paths.truncate(MOST);
-    let hot =
-        paths.into_iter().map(|(path, [reads, writes])| json!({ "path": path, "reads": reads, "writes": writes }));
+    let mut paths: Vec<(String, Rates)> = paths.into_iter().collect();
+    paths.sort_by(|(_, one), (_, other)| (other.reads + other.writes).total_cmp(&(one.reads + one.writes)));
+    paths.truncate(MAX_ENTRIES);
+    let hot = paths
+        .into_iter()
+        .map(|(path, Rates { reads, writes })| json!({ "path": path, "reads": reads, "writes": writes }));
     clients.sort_by(|(_, one), (_, other)| other.load.total_cmp(&one.load));
-    let clients = clients.into_iter().take(MOST).map(|(server, ClientLoad { address, connections, load })| {
+    let clients = clients.into_iter().take(MAX_ENTRIES).map(|(server, ClientLoad { address, connections, load })| {
         json!({ "address": address, "server": server, "connections": connections, "load": load })
     });
     Ok(json!({
-        "isComplete": are_all,
+        "isComplete": is_complete,
         "clients": clients.collect::<Vec<_>>(),
         "hot": hot.collect::<Vec<_>>(),
         "slowMs": call.context.status.live.current().settings.int(&keys::SLOW_REQUEST),
         "slow": newest(slow, "answered"),
-        "refusals": refusals,
+        "refusals": rejections,
         "hasAudit": call.context.status.audit.is_some(),
-        // Names of nodes and users: nobody else may know them.
+        // Audit records name znodes and users, so only administrators may see them.
         "changes": viewer.sees_everything().then(|| newest(changes, "at")),
     }))
 }
@@ -60,6 +70,6 @@ pub(super) fn answer(call: &ConsoleRequest<'_>) -> JsonResult {
 /// Returns the newest entries, by the time in this field.
 fn newest(mut entries: Vec<Value>, field: &str) -> Vec<Value> {
     entries.sort_by_key(|entry| std::cmp::Reverse(entry[field].as_i64()));
-    entries.truncate(MOST);
+    entries.truncate(MAX_ENTRIES);
     entries
 }

@@ -1,8 +1,8 @@
-//! Search for nodes by their paths. It looks at a few thousand nodes at a time, so that clients hardly wait for it.
+//! Searches znodes by path. The tree is read in slices of a few thousand znodes, so that clients are hardly delayed.
 
 use super::tree::{self, visible};
 use super::{ConsoleRequest, JsonResult};
-use crate::admin::context::{StatusError, alone};
+use crate::admin::context::{StatusError, lock_or_reject};
 use ringkeeper_core::acl::Id;
 use ringkeeper_core::frontend::Frontend;
 use ringkeeper_core::tree::{ChildCursor, ListedChild, Tree};
@@ -11,10 +11,10 @@ use serde_json::json;
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-/// Number of paths that are returned at most.
-const MOST: usize = 200;
-/// Longest search.
-const TIME: Duration = Duration::from_secs(10);
+/// Maximum number of paths in a response.
+const MAX_RESULTS: usize = 200;
+/// After this time, a search returns what it has found so far.
+const SEARCH_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Children of one znode, or some of them.
 struct Siblings {
@@ -25,62 +25,63 @@ struct Siblings {
 /// Znodes whose children are still to be listed, from the last to the first.
 type Parents = Vec<(String, ChildCursor)>;
 
-pub(super) fn answer(call: &ConsoleRequest<'_>) -> JsonResult {
-    let who = call.reader()?;
+pub(super) fn handle(call: &ConsoleRequest<'_>) -> JsonResult {
+    let who = call.reader_identities()?;
     tree::require_tree(call)?;
-    let _alone = alone(&call.context.console.searching, "another search is in progress: try again")?;
-    let began = Instant::now();
-    let wanted = call.argument("text").to_lowercase();
+    let _guard = lock_or_reject(&call.context.console.searching, "another search is in progress: try again")?;
+    let started = Instant::now();
+    let needle = call.argument("text").to_lowercase();
     let mut parents = vec![("/".to_owned(), ChildCursor::default())];
     let (mut found, mut seen) = (BTreeSet::new(), 0usize);
-    while !parents.is_empty() && found.len() < MOST && began.elapsed() < TIME {
+    while !parents.is_empty() && found.len() < MAX_RESULTS && started.elapsed() < SEARCH_TIMEOUT {
         let (rest, who) = (std::mem::take(&mut parents), who.clone());
-        let read =
-            call.state("console: search").read(move |frontend, tree, budget| slice(frontend, tree, &who, rest, budget));
-        let (families, rest) = read.ok_or(StatusError::Silent)?;
+        let read = call
+            .reader("console: search")
+            .read(move |frontend, tree, budget| list_slice(frontend, tree, &who, rest, budget));
+        let (groups, rest) = read.ok_or(StatusError::Unresponsive)?;
         parents = rest;
-        for Siblings { parent, children } in families {
+        for Siblings { parent, children } in groups {
             for child in children {
-                let path = tree::child(&parent, &child.name);
+                let path = tree::child_path(&parent, &child.name);
                 seen += 1;
                 if child.has_children {
                     parents.push((path.clone(), ChildCursor::default()));
                 }
-                if is_match(&path, &wanted) {
+                if is_match(&path, &needle) {
                     found.insert(path);
                 }
             }
         }
     }
-    let complete = parents.is_empty() && found.len() <= MOST;
-    Ok(json!({ "paths": found.iter().take(MOST).collect::<Vec<_>>(), "seen": seen, "complete": complete }))
+    let complete = parents.is_empty() && found.len() <= MAX_RESULTS;
+    Ok(json!({ "paths": found.iter().take(MAX_RESULTS).collect::<Vec<_>>(), "seen": seen, "complete": complete }))
 }
 
-/// Lists children within the budget, and returns the parents that are left. Whoever may not list a node finds nothing
-/// below it.
-fn slice(
+/// Lists children within the budget, and returns the parents that are left. The search skips the subtree of a znode
+/// that the user may not list.
+fn list_slice(
     frontend: &Frontend,
     tree: &Tree,
     who: &[Id],
     mut parents: Parents,
     budget: &mut Budget,
 ) -> (Vec<Siblings>, Parents) {
-    let mut families = Vec::new();
+    let mut groups = Vec::new();
     while !budget.is_exhausted()
         && let Some((parent, from)) = parents.pop()
     {
         let Ok(node) = visible(frontend, tree, &parent, who, budget) else { continue };
         let listed = node.node.list_children(&parent, &from, budget);
         parents.extend(listed.next.map(|next| (parent.clone(), next)));
-        families.push(Siblings { parent, children: listed.entries });
+        groups.push(Siblings { parent, children: listed.entries });
     }
-    (families, parents)
+    (groups, parents)
 }
 
-/// Returns true if the node's name contains the text or, for a text with a slash, its path. `wanted` is in lower case.
-fn is_match(path: &str, wanted: &str) -> bool {
-    let part = if wanted.contains('/') { path } else { path.rsplit('/').next().unwrap_or_default() };
-    part.to_lowercase().contains(wanted)
+/// Returns true if the node's name contains the text or, for a text with a slash, its path. `needle` is in lower case.
+fn is_match(path: &str, needle: &str) -> bool {
+    let part = if needle.contains('/') { path } else { path.rsplit('/').next().unwrap_or_default() };
+    part.to_lowercase().contains(needle)
 }
 
 #[cfg(test)]
@@ -112,15 +113,15 @@ mod tests {
         let tree = builder.finish(Zxid(1)).unwrap();
         let frontend = Frontend::new(FrontendConfig::default());
         let parents = || ["/", "/closed", "/open"].map(|path| (path.to_owned(), ChildCursor::default())).to_vec();
-        let (families, left) = slice(&frontend, &tree, &[], parents(), &mut Budget::default());
+        let (groups, left) = list_slice(&frontend, &tree, &[], parents(), &mut Budget::default());
         let listed = |family: &Siblings| {
             family.children.iter().map(|child| (child.name.clone(), child.has_children)).collect::<BTreeSet<_>>()
         };
-        assert_eq!(families.iter().map(|family| &*family.parent).collect::<Vec<_>>(), ["/open", "/"]);
-        assert_eq!(listed(&families[0]), [("leaf".to_owned(), false)].into());
-        assert!(left.is_empty() && listed(&families[1]).contains(&("closed".to_owned(), true)));
+        assert_eq!(groups.iter().map(|family| &*family.parent).collect::<Vec<_>>(), ["/open", "/"]);
+        assert_eq!(listed(&groups[0]), [("leaf".to_owned(), false)].into());
+        assert!(left.is_empty() && listed(&groups[1]).contains(&("closed".to_owned(), true)));
 
-        let (families, left) = slice(&frontend, &tree, &[], parents()[..1].to_vec(), &mut Budget::new(1));
-        assert_eq!((families[0].children.len(), left.len()), (1, 1), "the budget ends a slice within a family");
+        let (groups, left) = list_slice(&frontend, &tree, &[], parents()[..1].to_vec(), &mut Budget::new(1));
+        assert_eq!((groups[0].children.len(), left.len()), (1, 1), "the budget ends a slice within a family");
     }
 }

@@ -1,12 +1,12 @@
 //! Whole subtrees: their size, their export and their deletion.
 
-use super::acl::{Entry, Rights, WithAcl};
+use super::acl::{Entry, Permissions, WithAcl};
 use super::tree::{self, kind_name, visible};
-use super::{ConsoleRequest, JsonResult, Refusal, changes};
+use super::{ConsoleRequest, JsonResult, Rejection, changes};
 use crate::admin::context::StatusError;
 use crate::admin::http::Status;
 use crate::executor::Lane;
-use crate::own_session::{OwnSession, OwnSessionError};
+use crate::internal_session::{InternalSession, InternalSessionError};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use ringkeeper_core::acl::perms;
@@ -26,11 +26,11 @@ use tokio::sync::OwnedSemaphorePermit;
 const MAX_ZNODES: usize = 10_000;
 const MAX_BYTES: usize = 8 << 20;
 /// Deletes that are sent before their replies are read.
-const BATCH: usize = 200;
+const DELETE_BATCH_SIZE: usize = 200;
 /// No further batch is sent after this time.
-const DELETE_TIME: Duration = Duration::from_secs(10);
+const DELETE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Number of znodes whose failure is reported with its reason.
-const LISTED_ERRORS: usize = 20;
+const MAX_LISTED_ERRORS: usize = 20;
 
 /// A znode that the user may read.
 struct Znode {
@@ -39,12 +39,17 @@ struct Znode {
     /// The ACL of its parent allows the user to delete it. True if the user cannot read that ACL.
     is_deletable: bool,
     /// Data and ACL, for an export.
-    content: Option<(Option<Vec<u8>>, Vec<Entry>)>,
+    content: Option<Content>,
+}
+
+struct Content {
+    data: Option<Vec<u8>>,
+    acl: Vec<Entry>,
 }
 
 /// A walk through a subtree, which an executor continues slice by slice.
 struct Walk {
-    rights: Rights,
+    rights: Permissions,
     with_content: bool,
     /// Znodes to read, each with the user's permission to delete it.
     unread: Vec<(String, bool)>,
@@ -88,10 +93,10 @@ impl Walk {
                 return;
             }
         };
-        let is_deletable = self.rights.allow(shown.node.acl(), perms::DELETE);
+        let is_deletable = self.rights.permits(shown.node.acl(), perms::DELETE);
         let listed = shown.node.list_children(&parent, &from, budget);
         for child in listed.entries {
-            let path = tree::child(&parent, &child.name);
+            let path = tree::child_path(&parent, &child.name);
             budget.charge(work::bytes(path.len()));
             self.bytes += path.len();
             self.unread.push((path, is_deletable));
@@ -111,8 +116,9 @@ impl Walk {
                 return;
             }
         };
-        let content = self.with_content.then(|| (shown.data.map(<[u8]>::to_vec), Entry::all_of(&shown)));
-        if let Some((data, acl)) = &content {
+        let content =
+            self.with_content.then(|| Content { data: shown.data.map(<[u8]>::to_vec), acl: Entry::list_for(&shown) });
+        if let Some(Content { data, acl }) = &content {
             let bytes = data.as_ref().map_or(0, Vec::len) + acl.iter().map(Entry::bytes).sum::<usize>();
             budget.charge(work::bytes(bytes));
             self.bytes += bytes;
@@ -127,62 +133,66 @@ impl Walk {
         self.znodes.len() + self.unreadable.len()
     }
 
-    fn within_limits(self) -> Result<Walk, Refusal> {
-        let why = format!(
+    fn within_limits(self) -> Result<Walk, Rejection> {
+        let reason = format!(
             "the subtree is too large for the console (limit: {MAX_ZNODES} znodes, {} MiB): use ringkeeper cli",
             MAX_BYTES >> 20
         );
-        if self.is_too_large() { Err(Refusal::new(Status::CONFLICT, why)) } else { Ok(self) }
+        if self.is_too_large() { Err(Rejection::new(Status::CONFLICT, reason)) } else { Ok(self) }
     }
 }
 
-fn check_root(root: &str) -> Result<(), Refusal> {
+struct FinishedWalk {
+    walk: Walk,
+    /// The server is not serving, so its tree may be out of date.
+    stale: bool,
+    /// The next walk waits until this is dropped.
+    permit: OwnedSemaphorePermit,
+}
+
+fn check_root(root: &str) -> Result<(), Rejection> {
     path::validate(root).map_err(|()| ErrorCode::BadArguments)?;
     if root == "/" || root.split('/').nth(1) == Some("zookeeper") {
-        return Err(Refusal::new(Status::BAD_REQUEST, "/ and /zookeeper cannot be exported or deleted recursively"));
+        return Err(Rejection::new(Status::BAD_REQUEST, "/ and /zookeeper cannot be exported or deleted recursively"));
     }
     Ok(())
 }
 
-/// Reads a subtree, up to its limits. Also returns true if the server's tree may be stale, and the permit that
-/// the next walk waits for.
-fn walk(
-    call: &ConsoleRequest<'_>,
-    root: &str,
-    with_content: bool,
-) -> Result<(Walk, bool, OwnedSemaphorePermit), Refusal> {
+/// Reads a subtree, up to its limits.
+fn walk(call: &ConsoleRequest<'_>, root: &str, with_content: bool) -> Result<FinishedWalk, Rejection> {
     check_root(root)?;
     let server = tree::server(call)?;
-    let (rights, state) = (Rights::of(call, &server)?, call.state("console: subtree"));
+    let rights = Permissions::of(call, &server)?;
+    let reader = call.reader("console: subtree");
     let (path, user) = (root.to_owned(), rights.clone());
-    let is_deletable = state.read(move |frontend, tree, budget| {
+    let is_deletable = reader.read(move |frontend, tree, budget| {
         visible(frontend, tree, &path, &user.who, budget)?;
         let parent = visible(frontend, tree, path::parent(&path), &user.who, budget).ok();
-        Ok::<_, ErrorCode>(parent.is_none_or(|parent| user.allow(parent.node.acl(), perms::DELETE)))
+        Ok::<_, ErrorCode>(parent.is_none_or(|parent| user.permits(parent.node.acl(), perms::DELETE)))
     });
     let mut walk = Walk {
         rights,
         with_content,
-        unread: vec![(root.to_owned(), is_deletable.ok_or(StatusError::Silent)??)],
+        unread: vec![(root.to_owned(), is_deletable.ok_or(StatusError::Unresponsive)??)],
         unlisted: Vec::new(),
         znodes: BTreeMap::new(),
         unreadable: BTreeSet::new(),
         bytes: root.len(),
     };
-    let permit = call.context.enter(Lane::Children)?;
+    let permit = call.context.acquire_lane(Lane::Children)?;
     while !walk.is_finished() {
-        let advanced = state.read(move |frontend, tree, budget| {
+        let advanced = reader.read(move |frontend, tree, budget| {
             walk.advance(frontend, tree, budget);
             walk
         });
-        walk = advanced.ok_or(StatusError::Silent)?;
+        walk = advanced.ok_or(StatusError::Unresponsive)?;
     }
-    Ok((walk, !server.serving, permit))
+    Ok(FinishedWalk { walk, stale: !server.serving, permit })
 }
 
 /// Returns the counts that the user confirms before an export or a deletion.
 pub(super) fn count(call: &ConsoleRequest<'_>) -> JsonResult {
-    let (walk, stale, _permit) = walk(call, call.argument("path"), false)?;
+    let FinishedWalk { walk, stale, permit: _permit } = walk(call, call.argument("path"), false)?;
     let znodes = || walk.znodes.values();
     Ok(json!({
         "znodes": walk.count(),
@@ -214,16 +224,16 @@ pub(super) struct Export {
 fn serialize_znodes<S: Serializer>(znodes: &BTreeMap<String, Znode>, serializer: S) -> Result<S::Ok, S::Error> {
     serializer.collect_seq(znodes.iter().map(|(path, znode)| {
         let content = znode.content.as_ref();
-        let data = content.and_then(|(data, _)| data.as_ref()).map(|data| BASE64.encode(data));
+        let data = content.and_then(|content| content.data.as_ref()).map(|data| BASE64.encode(data));
         let fields = json!({ "path": path, "kind": znode.kind, "data": data, "stat": tree::stat_fields(&znode.stat) });
-        WithAcl { fields, acl: content.map(|(_, acl)| acl) }
+        WithAcl { fields, acl: content.map(|content| &content.acl) }
     }))
 }
 
 /// Returns the znodes that the user may read, parents first, and the paths of the others.
-pub(super) fn export(call: &ConsoleRequest<'_>) -> Result<Export, Refusal> {
+pub(super) fn export(call: &ConsoleRequest<'_>) -> Result<Export, Rejection> {
     let root = call.argument("path");
-    let (walk, stale, permit) = walk(call, root, true)?;
+    let FinishedWalk { walk, stale, permit } = walk(call, root, true)?;
     let Walk { znodes, unreadable, .. } = walk.within_limits()?;
     Ok(Export { path: root.to_owned(), complete: unreadable.is_empty(), unreadable, stale, znodes, _permit: permit })
 }
@@ -251,7 +261,11 @@ struct Outcome {
 
 impl Outcome {
     /// Sends one batch and counts its replies. Fails if the session is lost.
-    fn delete(&mut self, session: &mut OwnSession, batch: &[(&String, &Znode)]) -> Result<(), OwnSessionError> {
+    fn delete(
+        &mut self,
+        session: &mut InternalSession,
+        batch: &[(&String, &Znode)],
+    ) -> Result<(), InternalSessionError> {
         self.unknown = batch.len();
         for (path, znode) in batch {
             session.send(&Request::Delete { path: path.as_str().into(), version: znode.stat.version })?;
@@ -259,12 +273,12 @@ impl Outcome {
         for (path, _) in batch {
             match session.reply(String::new) {
                 Ok(_) => self.deleted += 1,
-                Err(OwnSessionError::Refused { code: Some(ErrorCode::NoNode), .. }) => self.missing += 1,
-                Err(OwnSessionError::Refused { code: Some(ErrorCode::NotEmpty), .. }) => {
+                Err(InternalSessionError::Rejected { code: Some(ErrorCode::NoNode), .. }) => self.missing += 1,
+                Err(InternalSessionError::Rejected { code: Some(ErrorCode::NotEmpty), .. }) => {
                     self.not_empty.push((*path).clone())
                 }
-                Err(refused @ OwnSessionError::Refused { .. }) => {
-                    self.kept.push(((*path).clone(), Refusal::from(refused).why))
+                Err(rejected @ InternalSessionError::Rejected { .. }) => {
+                    self.kept.push(((*path).clone(), Rejection::from(rejected).reason))
                 }
                 Err(lost) => return Err(lost),
             }
@@ -278,23 +292,23 @@ impl Outcome {
 pub(super) fn delete(call: &ConsoleRequest<'_>, body: &[u8]) -> JsonResult {
     let Deletion { path, count } = changes::parse(body)?;
     check_root(&path)?;
-    let mut session = changes::session(call)?;
+    let mut session = changes::open_session(call)?;
     // The walk reads this server's tree, which must not lag behind the leader's.
     session.send(&Request::Sync { path: Some((&path).into()) })?;
     session.reply(String::new)?;
-    let walk = walk(call, &path, false)?.0.within_limits()?;
+    let walk = walk(call, &path, false)?.walk.within_limits()?;
     let total = walk.count();
     if total > count {
-        let why = format!("nothing was deleted: the subtree now has {total} znodes, but you confirmed {count}");
-        return Err(Refusal::new(Status::CONFLICT, why));
+        let reason = format!("nothing was deleted: the subtree now has {total} znodes, but you confirmed {count}");
+        return Err(Rejection::new(Status::CONFLICT, reason));
     }
     let denied = |path: &String| (path.clone(), "permission denied: you may not read the znode".to_owned());
     let mut outcome = Outcome { kept: walk.unreadable.iter().map(denied).collect(), ..Outcome::default() };
-    let (began, znodes) = (Instant::now(), walk.znodes.iter().rev().collect::<Vec<_>>());
+    let (started, znodes) = (Instant::now(), walk.znodes.iter().rev().collect::<Vec<_>>());
     let mut stopped = None;
-    for batch in znodes.chunks(BATCH) {
-        if began.elapsed() > DELETE_TIME {
-            stopped = Some(format!("stopped after {} s", DELETE_TIME.as_secs()));
+    for batch in znodes.chunks(DELETE_BATCH_SIZE) {
+        if started.elapsed() > DELETE_TIMEOUT {
+            stopped = Some(format!("stopped after {} s", DELETE_TIMEOUT.as_secs()));
             break;
         }
         if outcome.delete(&mut session, batch).is_err() {
@@ -305,7 +319,7 @@ pub(super) fn delete(call: &ConsoleRequest<'_>, body: &[u8]) -> JsonResult {
     let Outcome { deleted, missing, unknown, kept, not_empty } = outcome;
     let errors = kept.into_iter().chain(not_empty.into_iter().map(|path| (path, "it still has children".to_owned())));
     let errors: Vec<Value> =
-        errors.take(LISTED_ERRORS).map(|(path, why)| json!({ "path": path, "error": why })).collect();
+        errors.take(MAX_LISTED_ERRORS).map(|(path, reason)| json!({ "path": path, "error": reason })).collect();
     Ok(json!({
         "complete": deleted + missing == total,
         "deleted": deleted,

@@ -6,7 +6,8 @@ use super::request::Request;
 use super::response::{Body, Outgoing, Response, Status};
 use super::upload::{PendingBody, Upload};
 use super::workers::WorkerError;
-use crate::admin::context::{Call, Caller};
+use crate::admin::authorization::Caller;
+use crate::admin::context::Call;
 use crate::admin::routes::Route;
 use hyper::body::Incoming;
 use hyper::header::CONTENT_LENGTH;
@@ -67,11 +68,13 @@ async fn handle(
         })?;
     }
     // A handler may outlive its connection, whose slot must then be free.
-    let (context, slot, target) = (Arc::clone(&port.context), Arc::downgrade(slot), route.clone());
+    let context = Arc::clone(&port.context);
+    let slot = Arc::downgrade(slot);
+    let target = route.clone();
     let handler = move || {
         let protect = || slot.upgrade().into_iter().for_each(|slot| slot.protect());
         let mut upload = Upload::new(body, context.settings.idle, &protect);
-        target.answer(Call { request: &request, caller: &caller, context: &context }, &received, &mut upload)
+        target.handle(Call { request: &request, caller: &caller, context: &context }, &received, &mut upload)
     };
     port.workers.run(route.pool(), handler).await.map_err(|error| match error {
         WorkerError::Overloaded => route.reject(Status::SERVICE_UNAVAILABLE, error),

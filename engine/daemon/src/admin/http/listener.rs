@@ -6,7 +6,8 @@ use super::http_version::{self, AlwaysHttp11};
 use super::origin::HostPolicy;
 use super::pace::PacedSocket;
 use super::workers::Workers;
-use crate::admin::context::{AdminContext, Caller};
+use crate::admin::authorization::Caller;
+use crate::admin::context::AdminContext;
 use crate::admin::routes::Site;
 use hyper::http::Extensions;
 use hyper::server::conn::http1;
@@ -24,7 +25,7 @@ use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
 
 /// Maximum length of a request's head in bytes.
-const MAX_HEAD: usize = 16 << 10;
+const MAX_HEAD_BYTES: usize = 16 << 10;
 const MAX_HEADERS: usize = 64;
 /// Time for the head of a request, and again for a short body.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
@@ -33,7 +34,7 @@ const LINGER: Duration = Duration::from_secs(2);
 /// Limit of the kernel's unsent bytes per socket, which would otherwise grow to megabytes for a slow reader.
 const MAX_UNSENT: u32 = 128 << 10;
 /// Pause after a failure to accept: file descriptors may have run out.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// TLS settings of a port.
 #[derive(Debug, Clone)]
@@ -45,7 +46,7 @@ pub(crate) struct PortTls {
 
 impl PortTls {
     /// Returns the protocols of the port, for messages.
-    pub(crate) const fn speaks(&self) -> &'static str {
+    pub(crate) const fn protocols(&self) -> &'static str {
         if self.or_plain { "HTTP and HTTPS" } else { "HTTPS" }
     }
 }
@@ -71,7 +72,9 @@ impl Port {
 }
 
 /// Serves a site on a thread of its own until the process exits.
-/// Errors: the thread or its event loop cannot be created.
+///
+/// # Errors
+/// The thread or its event loop cannot be created.
 pub(crate) fn serve(
     listener: std::net::TcpListener,
     site: Site,
@@ -98,7 +101,7 @@ async fn accept(listener: TcpListener, port: Arc<Port>) {
             Ok(accepted) => accepted,
             Err(error) => {
                 debug!(%error, "cannot accept a connection to the admin server");
-                tokio::time::sleep(ACCEPT_PAUSE).await;
+                tokio::time::sleep(ACCEPT_RETRY_DELAY).await;
                 continue;
             }
         };
@@ -107,7 +110,7 @@ async fn accept(listener: TcpListener, port: Arc<Port>) {
             tokio::select! {
                 biased;
                 _ = evicted => {}
-                served = connection(socket, peer, &port, Arc::new(slot)) => if let Err(error) = served {
+                served = serve_socket(socket, peer, &port, Arc::new(slot)) => if let Err(error) = served {
                     debug!(%peer, %error, "admin server connection failed");
                 }
             }
@@ -117,14 +120,15 @@ async fn accept(listener: TcpListener, port: Arc<Port>) {
     }
 }
 
-async fn connection(socket: TcpStream, addr: SocketAddr, port: &Port, slot: Arc<Slot>) -> io::Result<()> {
+async fn serve_socket(socket: TcpStream, addr: SocketAddr, port: &Port, slot: Arc<Slot>) -> io::Result<()> {
     socket.set_nodelay(true)?;
     SockRef::from(&socket).set_tcp_notsent_lowat(MAX_UNSENT)?;
     let mut first = [0];
     if port.secure.is_some() && timeout(port.request_timeout(), socket.peek(&mut first)).await?? == 0 {
         return Ok(());
     }
-    let (context, socket) = (&port.context, PacedSocket::new(socket, port.context.settings.idle));
+    let context = &port.context;
+    let socket = PacedSocket::new(socket, port.context.settings.idle);
     let caller = |certificate: Option<&[u8]>, secure| {
         let identities = context.status.certificate_names.identities(certificate);
         Caller { addr, identities, secure }
@@ -133,14 +137,14 @@ async fn connection(socket: TcpStream, addr: SocketAddr, port: &Port, slot: Arc<
         if port.secure.as_ref().is_some_and(|secure| secure.or_plain) {
             context.status.live.count_admin(|measures| measures.without_tls += 1);
         }
-        return request(socket, caller(None, false), port, &slot).await;
+        return serve_request(socket, caller(None, false), port, &slot).await;
     };
     let (config, handshake_timeout) = secure.endpoint.server_config();
     match timeout(handshake_timeout, TlsAcceptor::from(config).accept(socket).into_fallible()).await {
         Ok(Ok(stream)) => {
             let certificate = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
             let caller = caller(certificate.map(|der| &**der), true);
-            request(stream, caller, port, &slot).await
+            serve_request(stream, caller, port, &slot).await
         }
         Ok(Err((error, socket))) => {
             info!(%addr, %error, "TLS handshake failed on the admin server");
@@ -154,7 +158,7 @@ async fn connection(socket: TcpStream, addr: SocketAddr, port: &Port, slot: Arc<
 }
 
 /// Serves one request, and closes the connection.
-async fn request(
+async fn serve_request(
     mut stream: impl AsyncRead + AsyncWrite + Unpin,
     caller: Caller,
     port: &Port,
@@ -166,7 +170,7 @@ async fn request(
         .keep_alive(false)
         // `nc` closes its sending side after the request.
         .half_close(true)
-        .max_buf_size(MAX_HEAD)
+        .max_buf_size(MAX_HEAD_BYTES)
         .max_headers(MAX_HEADERS)
         .timer(TokioTimer::new())
         .header_read_timeout(port.request_timeout())
@@ -189,7 +193,7 @@ async fn close(mut stream: impl AsyncRead + AsyncWrite + Unpin) -> io::Result<()
     let discard = async {
         // hyper may have done this already.
         let _ = stream.shutdown().await;
-        let mut buffer = vec![0; MAX_HEAD];
+        let mut buffer = vec![0; MAX_HEAD_BYTES];
         while stream.read(&mut buffer).await.is_ok_and(|read| read > 0) {}
     };
     Ok(timeout(LINGER, discard).await?)

@@ -13,9 +13,10 @@ use std::net::IpAddr;
 use thiserror::Error;
 
 /// Headers that proxies add. A page can add them too, but only to requests to its own origin.
-const FORWARDING: [&str; 5] = ["forwarded", "x-forwarded-for", "x-forwarded-host", "x-forwarded-proto", "x-real-ip"];
+const FORWARDING_HEADERS: [&str; 5] =
+    ["forwarded", "x-forwarded-for", "x-forwarded-host", "x-forwarded-proto", "x-real-ip"];
 
-/// Where a request says that it comes from.
+/// The origin that a request claims in its headers.
 #[derive(Debug, Default)]
 pub struct Provenance {
     /// Health checkers and shell scripts often send no host; browsers always do.
@@ -47,21 +48,22 @@ pub(super) enum ForeignRequest {
 }
 
 impl Provenance {
-    /// Errors: the request names more than one host or origin.
+    /// # Errors
+    /// The request names more than one host or origin.
     pub(super) fn of(head: &Parts) -> Result<Provenance, &'static str> {
         let headers = &head.headers;
         if [HOST, ORIGIN].iter().any(|name| headers.get_all(name).iter().count() > 1) {
             return Err("the request has more than one Host or Origin header");
         }
-        let is = |name: &str, value: &str| headers.get(name).is_some_and(|given| given == value);
+        let has_value = |name: &str, value: &str| headers.get(name).is_some_and(|given| given == value);
         let host = head.uri.authority().map(Authority::to_string).or_else(|| values(headers, HOST).next());
         Ok(Provenance {
             host: host.filter(|host| !host.is_empty()),
             origin: values(headers, ORIGIN).next(),
             site: values(headers, "sec-fetch-site").next(),
-            is_navigation: is("sec-fetch-mode", "navigate") && is("sec-fetch-dest", "document"),
+            is_navigation: has_value("sec-fetch-mode", "navigate") && has_value("sec-fetch-dest", "document"),
             is_relayed: head.version == Version::HTTP_10 || headers.contains_key(VIA),
-            has_forwarding_header: FORWARDING.iter().any(|name| headers.contains_key(*name)),
+            has_forwarding_header: FORWARDING_HEADERS.iter().any(|name| headers.contains_key(*name)),
             has_console_token: headers.contains_key("x-console-token"),
         })
     }
@@ -83,15 +85,15 @@ pub(super) struct HostPolicy {
     /// `admin.allowedHosts`.
     allowed: Vec<String>,
     /// The machine's host name, and the name in `admin.serverAddress`.
-    own: Vec<String>,
+    local_names: Vec<String>,
     is_loopback: bool,
 }
 
 impl HostPolicy {
-    pub(super) fn new(allowed: &[String], own: impl IntoIterator<Item = String>, bound: IpAddr) -> HostPolicy {
+    pub(super) fn new(allowed: &[String], local_names: impl IntoIterator<Item = String>, bound: IpAddr) -> HostPolicy {
         HostPolicy {
             allowed: allowed.iter().map(|name| normalized(name)).collect(),
-            own: own.into_iter().map(|name| normalized(&name)).collect(),
+            local_names: local_names.into_iter().map(|name| normalized(&name)).collect(),
             is_loopback: bound.to_canonical().is_loopback(),
         }
     }
@@ -107,7 +109,10 @@ impl HostPolicy {
     /// reach, only the operator knows the legitimate names. Over TLS, the certificate does not match such a name.
     fn accepts_host(&self, request: &Provenance, is_tls: bool) -> bool {
         let is_checked = !self.allowed.is_empty() || self.is_loopback && !is_tls && !request.is_relayed;
-        let Some(host) = request.host.as_ref().filter(|_| is_checked) else { return true };
+        if !is_checked {
+            return true;
+        }
+        let Some(host) = &request.host else { return true };
         let name = host.parse::<Authority>().map_or_else(|_| String::new(), |host| normalized(host.host()));
         // No public site has a name without a dot, but the upstreams of proxies and the services of containers do.
         let is_local_name = !name.is_empty() && !host.contains('.');
@@ -118,7 +123,7 @@ impl HostPolicy {
             || name.parse::<IpAddr>().is_ok()
             || name == "localhost"
             || name.ends_with(".localhost")
-            || self.own.contains(&name)
+            || self.local_names.contains(&name)
             || self.allowed.iter().any(|pattern| pattern == "*" || matches(pattern, &name))
     }
 
@@ -126,9 +131,10 @@ impl HostPolicy {
         if request.is_cross_site() {
             return request.is_navigation && request.origin.is_none();
         }
-        let Some(origin) = request.origin.as_ref().filter(|_| request.site.as_deref() != Some("same-origin")) else {
+        if request.site.as_deref() == Some("same-origin") {
             return true;
-        };
+        }
+        let Some(origin) = &request.origin else { return true };
         let Some(origin) = origin.parse::<Uri>().ok().filter(|uri| uri.scheme().is_some()) else { return false };
         let name = normalized(origin.host().unwrap_or_default());
         let host = request.host.as_ref().and_then(|host| host.parse::<Authority>().ok());

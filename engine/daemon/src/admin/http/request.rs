@@ -27,12 +27,15 @@ pub struct Request {
 
 impl Request {
     /// Converts the head of a request.
-    /// Errors: the response that rejects it.
+    ///
+    /// # Errors
+    /// The response that rejects it.
     pub(super) fn new(head: &Parts) -> Result<Request, Response> {
         if !matches!(head.method, Method::GET | Method::HEAD | Method::POST) {
             return Err(Response::method_not_allowed("GET, HEAD, POST"));
         }
-        let provenance = Provenance::of(head).map_err(|why| Response::text(Status::BAD_REQUEST, format!("{why}\n")))?;
+        let provenance =
+            Provenance::of(head).map_err(|reason| Response::text(Status::BAD_REQUEST, format!("{reason}\n")))?;
         Ok(Request {
             method: head.method.clone(),
             path: percent_decode_str(head.uri.path()).decode_utf8_lossy().into_owned(),

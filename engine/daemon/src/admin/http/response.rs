@@ -17,7 +17,7 @@ pub enum Body {
     Bytes(Vec<u8>),
     /// A large listing. The next one of its kind starts when this one is sent.
     Listing(Listing),
-    /// The first bytes of a file, and their number. Only callers who may read all data get files.
+    /// A file, and the number of its bytes to send. Only callers who may read all data get files.
     File(File, u64),
 }
 
@@ -64,10 +64,10 @@ impl Response {
     }
 
     /// Keeps the permit of a listing until the response is sent, if the response is large.
-    pub fn holding(self, permit: Option<OwnedSemaphorePermit>) -> Response {
-        const LARGE: usize = 1 << 20;
+    pub fn with_permit(self, permit: Option<OwnedSemaphorePermit>) -> Response {
+        const LARGE_BODY_BYTES: usize = 1 << 20;
         let body = match (self.body, permit) {
-            (Body::Bytes(bytes), Some(permit)) if bytes.len() > LARGE => {
+            (Body::Bytes(bytes), Some(permit)) if bytes.len() > LARGE_BODY_BYTES => {
                 Body::Listing(Listing { bytes, _permit: permit })
             }
             (body, _) => body,
@@ -75,17 +75,18 @@ impl Response {
         Response { body, ..self }
     }
 
-    /// Errors: a header is invalid.
+    /// # Errors
+    /// A header is invalid.
     pub(super) fn into_hyper(self) -> hyper::http::Result<hyper::Response<Outgoing>> {
         let body = match self.body {
             Body::Bytes(bytes) => Outgoing::Memory(Bytes::from(bytes)),
             Body::Listing(listing) => Outgoing::Memory(Bytes::from_owner(listing)),
-            Body::File(file, left) => Outgoing::File { file: file.into(), left, buffer: Vec::new() },
+            Body::File(file, remaining) => Outgoing::File { file: file.into(), remaining, buffer: Vec::new() },
         };
         let head = hyper::Response::builder()
             .status(self.status)
             .header(CONTENT_TYPE, self.content_type)
-            .header(CONTENT_LENGTH, body.left())
+            .header(CONTENT_LENGTH, body.remaining())
             .header(CACHE_CONTROL, "no-store")
             .header(CONNECTION, "close");
         self.headers.into_iter().fold(head, |head, (name, value)| head.header(name, value)).body(body)
@@ -95,14 +96,14 @@ impl Response {
 /// The part of a body that hyper has not taken yet.
 pub(super) enum Outgoing {
     Memory(Bytes),
-    File { file: tokio::fs::File, left: u64, buffer: Vec<u8> },
+    File { file: tokio::fs::File, remaining: u64, buffer: Vec<u8> },
 }
 
 impl Outgoing {
-    fn left(&self) -> u64 {
+    fn remaining(&self) -> u64 {
         match self {
             Outgoing::Memory(bytes) => bytes.len() as u64,
-            Outgoing::File { left, .. } => *left,
+            Outgoing::File { remaining, .. } => *remaining,
         }
     }
 }
@@ -112,20 +113,20 @@ impl hyper::body::Body for Outgoing {
     type Error = io::Error;
 
     fn poll_frame(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<io::Result<Frame<Bytes>>>> {
-        const CHUNK: u64 = 256 << 10;
+        const CHUNK_BYTES: u64 = 256 << 10;
         if self.is_end_stream() {
             return Poll::Ready(None);
         }
         let chunk = match self.get_mut() {
             Outgoing::Memory(bytes) => std::mem::take(bytes),
-            Outgoing::File { file, left, buffer } => {
-                buffer.resize(CHUNK.min(*left) as usize, 0);
+            Outgoing::File { file, remaining, buffer } => {
+                buffer.resize(CHUNK_BYTES.min(*remaining) as usize, 0);
                 let mut into = ReadBuf::new(buffer);
                 ready!(Pin::new(file).poll_read(context, &mut into))?;
                 if into.filled().is_empty() {
                     return Poll::Ready(Some(Err(io::Error::other("the file was truncated while it was being sent"))));
                 }
-                *left -= into.filled().len() as u64;
+                *remaining -= into.filled().len() as u64;
                 Bytes::copy_from_slice(into.filled())
             }
         };
@@ -133,10 +134,10 @@ impl hyper::body::Body for Outgoing {
     }
 
     fn is_end_stream(&self) -> bool {
-        self.left() == 0
+        self.remaining() == 0
     }
 
     fn size_hint(&self) -> SizeHint {
-        SizeHint::with_exact(self.left())
+        SizeHint::with_exact(self.remaining())
     }
 }

@@ -33,7 +33,9 @@ impl PendingBody {
     }
 
     /// Reads the whole body without occupying a thread. `on_growth` gets the number of bytes received so far.
-    /// Errors: `FileTooLarge` beyond the limit, `TimedOut`, or the connection fails.
+    ///
+    /// # Errors
+    /// `FileTooLarge` beyond the limit, `TimedOut`, or the connection fails.
     pub(super) async fn collect(
         &mut self,
         limit: usize,
@@ -83,7 +85,9 @@ impl<'a> Upload<'a> {
     }
 
     /// Writes the whole body to `to`. The handler has checked [`Upload::length`] against its limit.
-    /// Errors: the length is unknown, the connection fails or is too slow, or `to` fails.
+    ///
+    /// # Errors
+    /// The length is unknown, the connection fails or is too slow, or `to` fails.
     pub fn save(&mut self, to: &mut impl Write) -> io::Result<()> {
         if self.length.is_none() {
             return Err(io::Error::other("the Content-Length header is required"));

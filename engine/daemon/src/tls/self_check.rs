@@ -13,12 +13,18 @@ use std::time::Duration;
 use x509_parser::parse_x509_certificate;
 
 /// Returns a warning for each reason. The certificate's expiry is reported elsewhere.
-pub(super) fn objections(tls: &Tls, trust: &Arc<Trust>, chain: &[CertificateDer<'_>], now: WallMs) -> Vec<String> {
+pub(super) fn check_certificate(
+    tls: &Tls,
+    trust: &Arc<Trust>,
+    chain: &[CertificateDer<'_>],
+    now: WallMs,
+) -> Vec<String> {
     let setting = &tls.key_store.setting;
-    let refused = verify(trust, chain, now).err().filter(|why| !is_of_time(why) && !is_self_signed(&chain[0]));
-    let refused = refused.map(|why| {
+    let untrusted =
+        verify(trust, chain, now).err().filter(|reason| !is_time_dependent(reason) && !is_self_signed(&chain[0]));
+    let untrusted = untrusted.map(|reason| {
         format!(
-            "{setting} has a certificate that servers with the same trust store will reject ({why}): use a \
+            "{setting} has a certificate that servers with the same trust store will reject ({reason}): use a \
              certificate issued by a CA in ssl.quorum.trustStore.location, with the key usage digitalSignature and \
              the extended key usages serverAuth and clientAuth"
         )
@@ -31,47 +37,49 @@ pub(super) fn objections(tls: &Tls, trust: &Arc<Trust>, chain: &[CertificateDer<
              [*][.]example[.]com)"
         )
     });
-    refused.into_iter().chain(elsewhere(tls, &chain[0])).chain(unmatched).collect()
+    untrusted.into_iter().chain(host_mismatch(tls, &chain[0])).chain(unmatched).collect()
 }
 
 /// Verifies the certificate as other servers will, for connections in both directions.
 fn verify(trust: &Arc<Trust>, chain: &[CertificateDer<'_>], now: WallMs) -> Result<(), Error> {
     let now = UnixTime::since_unix_epoch(Duration::from_millis(u64::try_from(now.0).unwrap_or(0)));
-    let (own, between) = (&chain[0], &chain[1..]);
-    let anybody = ServerName::from(IpAddr::from([127, 0, 0, 1]));
-    trust.peer_verifier().verify_server_cert(own, between, &anybody, &[], now)?;
-    trust.client_verifier(true).verify_client_cert(own, between, now).map(drop)
+    let (leaf, intermediates) = (&chain[0], &chain[1..]);
+    let any_name = ServerName::from(IpAddr::from([127, 0, 0, 1]));
+    trust.peer_verifier().verify_server_cert(leaf, intermediates, &any_name, &[], now)?;
+    trust.client_verifier(true).verify_client_cert(leaf, intermediates, now).map(drop)
 }
 
-fn is_of_time(why: &Error) -> bool {
+/// Returns true for errors that depend on the current time, or on CRLs that are not downloaded yet.
+fn is_time_dependent(reason: &Error) -> bool {
     use rustls::CertificateError as Bad;
-    let Error::InvalidCertificate(bad) = why else { return false };
+    let Error::InvalidCertificate(bad) = reason else { return false };
     // Lists of revoked certificates may still have to be fetched.
-    let is_of_lists = matches!(bad, Bad::UnknownRevocationStatus | Bad::ExpiredRevocationList);
-    is_of_lists
+    let lacks_current_crl = matches!(bad, Bad::UnknownRevocationStatus | Bad::ExpiredRevocationList);
+    lacks_current_crl
         || matches!(bad, Bad::Expired | Bad::ExpiredContext { .. } | Bad::NotValidYet | Bad::NotValidYetContext { .. })
 }
 
-/// The other servers may trust a self-signed certificate that is missing in this server's trust store, which has only theirs.
+/// The other servers may trust a self-signed certificate that is missing in this server's trust store, which has only
+/// theirs.
 fn is_self_signed(certificate: &CertificateDer<'_>) -> bool {
     let parsed = parse_x509_certificate(certificate);
     parsed.is_ok_and(|(_, certificate)| certificate.issuer().as_raw() == certificate.subject().as_raw())
 }
 
 /// Returns a warning if the certificate is not for the host by which the other servers know this one.
-fn elsewhere(tls: &Tls, certificate: &CertificateDer<'_>) -> Option<String> {
-    let is_anywhere = |host: &String| host.parse::<IpAddr>().is_ok_and(|address| address.is_unspecified());
-    let hosts: Vec<String> = tls.own_hosts.iter().filter(|host| !is_anywhere(host)).cloned().collect();
+fn host_mismatch(tls: &Tls, certificate: &CertificateDer<'_>) -> Option<String> {
+    let is_wildcard = |host: &String| host.parse::<IpAddr>().is_ok_and(|address| address.is_unspecified());
+    let hosts: Vec<String> = tls.own_hosts.iter().filter(|host| !is_wildcard(host)).cloned().collect();
     if hosts.is_empty() || !(tls.verify_connected || tls.verify_accepted) {
         return None;
     }
-    let is_for = verify_hosts(certificate, &hosts).err()?;
+    let names = verify_hosts(certificate, &hosts).err()?;
     // The host names may resolve to the addresses in the certificate.
     if certificate_has_address(certificate) && hosts.iter().any(|host| host.parse::<IpAddr>().is_err()) {
         return None;
     }
     Some(format!(
-        "{} has a certificate for {is_for}, but the other servers know this one as {} and will reject it: issue a \
+        "{} has a certificate for {names}, but the other servers know this one as {} and will reject it: issue a \
          certificate with that host as subjectAltName, or set ssl.quorum.hostnameVerification=false on all servers",
         tls.key_store.setting,
         hosts.join(" and ")

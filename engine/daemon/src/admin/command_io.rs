@@ -1,11 +1,11 @@
-//! Question to an admin command, and form of its answer.
+//! The input of an admin command, and the format of its response.
 
 use super::http::{Request, Response, Status};
 use crate::executor::ServerContext;
 use ringkeeper_status::ServerStatus;
 use serde_json::Value;
 
-/// Data from which a command is answered.
+/// The data from which a command builds its response.
 pub(super) struct CommandInput<'a> {
     /// The status, restricted to what the caller may see.
     pub(super) server: &'a ServerStatus,
@@ -13,10 +13,10 @@ pub(super) struct CommandInput<'a> {
     pub(super) request: &'a Request,
 }
 
-/// Fields of an answer as a JSON object, or the text of its field `error`.
+/// The fields of a response as a JSON object, or the text of its field `error`.
 pub(super) type Fields = Result<Value, String>;
 
-/// Builds an answer from its fields, if there are any, the name of the command, and the error.
+/// Builds a response from its fields, if there are any, the name of the command, and the error.
 pub(super) fn response(name: &str, status: Status, error: Option<String>, mut fields: Value) -> Response {
     fields["command"] = name.into();
     fields["error"] = error.into();

@@ -1,4 +1,4 @@
-//! A session of the server with itself, for admin commands that write to the tree.
+//! An internal client session, through which admin commands and the console write to the tree.
 
 use crate::executor::Progress;
 use ringkeeper_core::acl::Id;
@@ -14,18 +14,18 @@ use std::os::unix::net::UnixStream;
 use std::time::Duration;
 use thiserror::Error;
 
-/// Time limit of a reply. It leaves the ensemble time for many changes of its leader, so a later reply will not come.
-const TIMEOUT: Duration = Duration::from_secs(600);
+/// Timeout for a reply. It spans many elections, so a reply that takes longer will never arrive.
+const REPLY_TIMEOUT: Duration = Duration::from_secs(600);
 /// Session timeout to ask for; the server applies its bounds.
-const TIMEOUT_MS: i32 = 60_000;
+const SESSION_TIMEOUT_MS: i32 = 60_000;
 /// Maximum length of a reply; no request that is sent here has a longer one.
-const MAX_REPLY: usize = 32 << 20;
+const MAX_REPLY_BYTES: usize = 32 << 20;
 
 #[derive(Debug, Error)]
-pub(crate) enum OwnSessionError {
-    /// The leader refused the request.
+pub(crate) enum InternalSessionError {
+    /// The leader rejected the request.
     #[error("{what}: {}", .code.map_or_else(|| "request rejected".to_owned(), |code| format!("{code:?}")))]
-    Refused {
+    Rejected {
         what: String,
         /// Error code; `None` if the number is unknown.
         code: Option<ErrorCode>,
@@ -41,28 +41,29 @@ pub(crate) struct Reply {
     pub(crate) body: Vec<u8>,
 }
 
-/// Session of the server with itself, in the usual client protocol. It uses a socket pair, one end of which is handed to an
-/// executor like the connection of a client.
-pub(crate) struct OwnSession {
+/// Session of the server with itself, in the usual client protocol. It uses a socket pair, one end of which is handed
+/// to an executor like the connection of a client.
+pub(crate) struct InternalSession {
     stream: UnixStream,
     pub(crate) id: i64,
     xid: i32,
 }
 
-impl OwnSession {
-    pub(crate) fn open(progress: &Progress) -> Result<OwnSession, OwnSessionError> {
-        let session = OwnSession::connect(progress, TIMEOUT, SessionId::NONE, &[0; 16])?;
+impl InternalSession {
+    pub(crate) fn open(progress: &Progress) -> Result<InternalSession, InternalSessionError> {
+        let session = InternalSession::connect(progress, REPLY_TIMEOUT, SessionId::NONE, &[0; 16])?;
         session.ok_or_else(|| io::Error::other("cannot open an internal session").into())
     }
 
-    /// Opens a session in which the server acts for a client with this address and these identities, and has no other rights.
+    /// Opens a session in which the server acts for a client with this address and these identities, and has no other
+    /// rights.
     pub(crate) fn open_for(
         progress: &Progress,
         timeout: Duration,
         client: SocketAddr,
         who: &[Id],
-    ) -> Result<OwnSession, OwnSessionError> {
-        let session = OwnSession::connect(progress, timeout, SessionId::NONE, &[0; 16])?;
+    ) -> Result<InternalSession, InternalSessionError> {
+        let session = InternalSession::connect(progress, timeout, SessionId::NONE, &[0; 16])?;
         let mut session = session.ok_or_else(|| io::Error::other("cannot open an internal session"))?;
         session.write(|bytes, xid| append_act_for_request(bytes, xid, client, who))?;
         session.reply(|| "acting on behalf of a client".to_owned())?;
@@ -70,7 +71,7 @@ impl OwnSession {
     }
 
     /// Ends the session, and waits until it has ended.
-    pub(crate) fn end(mut self) -> Result<(), OwnSessionError> {
+    pub(crate) fn end(mut self) -> Result<(), InternalSessionError> {
         self.send(&jute::Request::CloseSession)?;
         self.reply(|| "closing the session".to_owned()).map(drop)
     }
@@ -81,74 +82,74 @@ impl OwnSession {
         timeout: Duration,
         session: SessionId,
         password: &[u8; 16],
-    ) -> Result<Option<OwnSession>, OwnSessionError> {
+    ) -> Result<Option<InternalSession>, InternalSessionError> {
         let handover = progress.handover().ok_or_else(|| io::Error::other("the server is starting"))?;
         let (stream, other) = UnixStream::pair()?;
         stream.set_read_timeout(Some(timeout))?;
         stream.set_write_timeout(Some(timeout))?;
         handover.push_internal(other.into());
-        let mut own = OwnSession { stream, id: 0, xid: 0 };
+        let mut opened = InternalSession { stream, id: 0, xid: 0 };
         let request = ConnectRequest {
             protocol_version: 0,
             last_zxid_seen: 0,
-            timeout_ms: TIMEOUT_MS,
+            timeout_ms: SESSION_TIMEOUT_MS,
             session_id: session.0,
             passwd: Some(password),
             read_only: Some(false),
         };
         let mut bytes = Vec::new();
         append_connect_request(&mut bytes, &request);
-        own.stream.write_all(&bytes)?;
-        let payload = own.payload()?;
-        own.id = ConnectResponse::decode(&payload).map_err(io::Error::other)?.session_id;
-        Ok(Some(own).filter(|own| own.id != 0))
+        opened.stream.write_all(&bytes)?;
+        let payload = opened.read_payload()?;
+        opened.id = ConnectResponse::decode(&payload).map_err(io::Error::other)?.session_id;
+        Ok(Some(opened).filter(|opened| opened.id != 0))
     }
 
     #[cfg(test)]
-    pub(crate) fn over(stream: UnixStream, id: i64) -> OwnSession {
-        OwnSession { stream, id, xid: 0 }
+    pub(crate) fn over(stream: UnixStream, id: i64) -> InternalSession {
+        InternalSession { stream, id, xid: 0 }
     }
 
-    /// Sends a request; [`OwnSession::reply`] returns the reply to the oldest one.
-    pub(crate) fn send(&mut self, request: &jute::Request<'_>) -> Result<(), OwnSessionError> {
+    /// Sends a request; [`InternalSession::reply`] returns the reply to the oldest one.
+    pub(crate) fn send(&mut self, request: &jute::Request<'_>) -> Result<(), InternalSessionError> {
         self.write(|bytes, xid| append_request(bytes, xid, request))
     }
 
     /// Sends what `append` encodes with the next xid.
-    fn write(&mut self, append: impl FnOnce(&mut Vec<u8>, i32)) -> Result<(), OwnSessionError> {
+    fn write(&mut self, append: impl FnOnce(&mut Vec<u8>, i32)) -> Result<(), InternalSessionError> {
         let mut bytes = Vec::new();
         self.xid += 1;
         append(&mut bytes, self.xid);
         Ok(self.stream.write_all(&bytes)?)
     }
 
-    /// Replaces the tree by the snapshot whose pieces are below `path`.
-    pub(crate) fn restore(&mut self, path: &str) -> Result<Reply, OwnSessionError> {
+    /// Replaces the tree by the snapshot whose chunks are below `path`.
+    pub(crate) fn restore(&mut self, path: &str) -> Result<Reply, InternalSessionError> {
         self.write(|bytes, xid| append_restore_request(bytes, xid, path))?;
         self.reply(|| "replacing the tree".to_owned())
     }
 
-    /// Ends the ensemble's service for good.
-    pub(crate) fn end_service(&mut self) -> Result<Reply, OwnSessionError> {
+    /// Permanently stops the ensemble's service.
+    pub(crate) fn end_service(&mut self) -> Result<Reply, InternalSessionError> {
         self.write(append_end_request)?;
         self.reply(|| "permanently stopping the service".to_owned())
     }
 
-    /// Waits for the reply to the oldest unanswered request. `what` describes it in the error if it was refused.
-    pub(crate) fn reply(&mut self, what: impl FnOnce() -> String) -> Result<Reply, OwnSessionError> {
-        let payload = self.payload()?;
+    /// Waits for the reply to the oldest unanswered request. `what` describes it in the error if it was rejected.
+    pub(crate) fn reply(&mut self, what: impl FnOnce() -> String) -> Result<Reply, InternalSessionError> {
+        let payload = self.read_payload()?;
         let (header, body) = ReplyHeader::decode(&payload).map_err(io::Error::other)?;
         match header.err {
             0 => Ok(Reply { zxid: header.zxid, body: body.to_vec() }),
-            err => Err(OwnSessionError::Refused { what: what(), code: ErrorCode::from_wire(err) }),
+            err => Err(InternalSessionError::Rejected { what: what(), code: ErrorCode::from_wire(err) }),
         }
     }
 
     /// Returns the names of a node's children; none if there is no such node.
-    pub(crate) fn children(&mut self, path: &str) -> Result<Vec<String>, OwnSessionError> {
+    pub(crate) fn children(&mut self, path: &str) -> Result<Vec<String>, InternalSessionError> {
         self.send(&jute::Request::GetChildren { path: path.into(), watch: false })?;
         let reply = match self.reply(|| path.to_owned()) {
-            Err(OwnSessionError::Refused { code: Some(ErrorCode::NoNode), .. }) => return Ok(Vec::new()),
+            Err(InternalSessionError::Rejected { code: Some(ErrorCode::NoNode), .. }) => return Ok(Vec::new()),
             reply => reply?,
         };
         match jute::Response::decode(OpCode::GetChildren, &reply.body) {
@@ -157,11 +158,11 @@ impl OwnSession {
         }
     }
 
-    fn payload(&mut self) -> io::Result<Vec<u8>> {
+    fn read_payload(&mut self) -> io::Result<Vec<u8>> {
         let mut length = [0; 4];
         self.stream.read_exact(&mut length)?;
         let length = u32::from_be_bytes(length) as usize;
-        if length > MAX_REPLY {
+        if length > MAX_REPLY_BYTES {
             return Err(io::Error::other("invalid response length"));
         }
         let mut payload = vec![0; length];
@@ -170,9 +171,9 @@ impl OwnSession {
     }
 }
 
-impl Drop for OwnSession {
-    /// Closes the session, which would otherwise live until its timeout. This has no effect if the session ended with the old
-    /// tree, or if the server has stopped.
+impl Drop for InternalSession {
+    /// Closes the session, which would otherwise live until its timeout. This has no effect if the session ended with
+    /// the old tree, or if the server has stopped.
     fn drop(&mut self) {
         let _ = self.send(&jute::Request::CloseSession);
     }

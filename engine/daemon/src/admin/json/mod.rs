@@ -1,0 +1,18 @@
+//! Builds the JSON fields of each admin command's response. Names and shapes are ZooKeeper's.
+
+mod clients;
+mod ensemble;
+mod requests;
+mod server;
+
+pub(super) use clients::*;
+pub(super) use ensemble::*;
+pub(super) use requests::*;
+pub(super) use server::*;
+
+use crate::admin::command_io::{CommandInput, Fields};
+use serde_json::Value;
+
+pub(super) fn nothing(_: &CommandInput<'_>) -> Fields {
+    Ok(Value::Null)
+}

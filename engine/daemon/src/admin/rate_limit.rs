@@ -1,0 +1,54 @@
+//! Limits the rate of expensive admin commands, with a sliding window.
+
+use parking_lot::Mutex;
+use std::collections::VecDeque;
+use std::time::{Duration, Instant};
+
+/// Allows `max_operations` operations within each interval.
+pub(crate) struct RateLimit {
+    interval: Duration,
+    max_operations: usize,
+    /// Times of the last operations, oldest first.
+    recent: Mutex<VecDeque<Instant>>,
+}
+
+impl RateLimit {
+    pub(super) fn new(interval: Duration) -> RateLimit {
+        RateLimit { interval, max_operations: 1, recent: Mutex::default() }
+    }
+
+    /// Allows a second operation within the interval, so that a mistake can be corrected at once.
+    pub(super) fn with_one_retry(self) -> RateLimit {
+        RateLimit { max_operations: 2, ..self }
+    }
+
+    /// Counts an operation and returns true, or returns false if the limit is reached.
+    pub(super) fn try_acquire(&self, now: Instant) -> bool {
+        let mut recent = self.recent.lock();
+        recent.retain(|at| now.duration_since(*at) < self.interval);
+        let is_allowed = recent.len() < self.max_operations;
+        if is_allowed {
+            recent.push_back(now);
+        }
+        is_allowed
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn rate_limit_admits_again_after_the_interval() {
+        let rate = RateLimit::new(Duration::from_secs(10));
+        let start = Instant::now();
+        assert!(rate.try_acquire(start));
+        assert!(!rate.try_acquire(start + Duration::from_secs(9)));
+        assert!(rate.try_acquire(start + Duration::from_secs(10)));
+        let with_one_retry = RateLimit::new(Duration::from_secs(10)).with_one_retry();
+        assert_eq!(
+            [0, 1, 2, 10, 10].map(|at| with_one_retry.try_acquire(start + Duration::from_secs(at))),
+            [true, true, false, true, false]
+        );
+    }
+}

@@ -1,0 +1,33 @@
+//! A subdirectory of the data directory for files that are needed only while a request is handled.
+
+use std::fs;
+use std::io;
+use std::path::{Path, PathBuf};
+
+/// Log filters name this target, so it does not follow the path of the module.
+const LOG_TARGET: &str = "ringkeeper::admin::snapshot";
+
+/// A directory that is removed on drop.
+pub(super) struct TempDirectory(PathBuf);
+
+impl TempDirectory {
+    /// Creates an empty directory. Remains of a server that was killed are removed first.
+    pub(super) fn new(data_dir: &Path, name: &str) -> io::Result<TempDirectory> {
+        let path = data_dir.join(name);
+        let _ = fs::remove_dir_all(&path);
+        fs::create_dir(&path)?;
+        Ok(TempDirectory(path))
+    }
+
+    pub(super) fn path(&self) -> &Path {
+        &self.0
+    }
+}
+
+impl Drop for TempDirectory {
+    fn drop(&mut self) {
+        if let Err(error) = fs::remove_dir_all(&self.0) {
+            tracing::warn!(target: LOG_TARGET, folder = %self.0.display(), %error, "cannot remove a temporary directory");
+        }
+    }
+}

@@ -1,0 +1,221 @@
+//! Decides whether the data directory and the log directory hold the two parts of one server. Changes nothing.
+//!
+//! Directories of a release without identity records are recognised by their files; recovery decides whether these
+//! match.
+
+use super::contents::{Contents, Part};
+use super::identity::Identity;
+
+/// Content from which a server can start.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Pairing {
+    /// Both directories are empty: this is the first start, or all disks are new.
+    Nothing,
+    /// The identity records of both parts match. This is the record of the data.
+    Matching(Identity),
+    /// There are files, but no pair of identity records.
+    Unverified,
+}
+
+/// Reason why the two parts must not be used together. The names of the variants appear in an error message.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum PairMismatch {
+    /// There is data of a server that has had a log, and no log.
+    LogMissing,
+    /// There is a log, and no data.
+    DataMissing,
+    /// Both directories are empty, and the disk for this mount point is not mounted.
+    NotMounted(String),
+    /// The two parts belong to different servers.
+    Strangers,
+    /// The log is an older copy.
+    OlderLog,
+    /// The data is an older copy.
+    OlderData,
+    /// Files without identity records do not fit; recovery gives this reason.
+    Unfit(String),
+    /// Data and log are swapped; one of them may be missing.
+    Exchanged,
+    /// The log is in the data directory, although a directory of its own is configured.
+    LogWithData,
+    /// Log and data are both in the log's directory.
+    DataWithLog,
+    /// One directory is configured, and the log is in another one.
+    LogElsewhere,
+    /// One directory is configured, and it has only a log.
+    DataElsewhere,
+}
+
+impl PairMismatch {
+    /// Returns true if mounting a disk can solve it while the server waits. The others are mostly mistakes in a
+    /// configuration.
+    pub(super) fn is_transient(&self) -> bool {
+        use PairMismatch::{DataMissing, LogMissing, NotMounted, OlderData, OlderLog, Strangers, Unfit};
+        matches!(self, LogMissing | DataMissing | NotMounted(_) | Strangers | OlderLog | OlderData | Unfit(_))
+    }
+
+    /// Returns true if the operator may discard the remaining part, and have the server replicate everything.
+    pub(super) fn allows_fresh_start(&self) -> bool {
+        self.is_transient() || *self == PairMismatch::LogElsewhere
+    }
+}
+
+/// Compares the contents of the two directories. `log` is `None` if the log is in the data directory.
+pub(super) fn check_pair(data: &Contents, log: Option<&Contents>) -> Result<Pairing, PairMismatch> {
+    if data.has_corrupt_record || log.is_some_and(|log| log.has_corrupt_record) {
+        // One record proves nothing without the other.
+        return check_pair(&data.without_records(), log.map(Contents::without_records).as_ref());
+    }
+    log.map_or_else(|| check_single_directory(data), |log| check_separate_directories(data, log))
+}
+
+fn check_single_directory(both: &Contents) -> Result<Pairing, PairMismatch> {
+    let (data, log) = (both.data, both.log);
+    match (data.identity, log.identity) {
+        (Some(data), Some(log)) => compare_identities(data, log),
+        // The data's record is here, and the log's has gone with the log.
+        (Some(_), None) => Err(PairMismatch::LogElsewhere),
+        _ if log.has_files && !data.has_files => Err(PairMismatch::DataElsewhere),
+        _ if both.has_history && !log.has_files => Err(PairMismatch::LogElsewhere),
+        _ => Ok(without_identities(data.has_files || log.has_files)),
+    }
+}
+
+fn check_separate_directories(data: &Contents, log: &Contents) -> Result<Pairing, PairMismatch> {
+    let exists = |part: Part| part.has_files || part.identity.is_some();
+    match (data.data.identity, log.log.identity) {
+        (Some(data), Some(log)) => compare_identities(data, log),
+        (Some(_), None) if exists(data.log) => Err(PairMismatch::LogWithData),
+        (Some(_), None) if log.log.has_files => Err(PairMismatch::Strangers),
+        (Some(_), None) => Err(PairMismatch::LogMissing),
+        // The first start with records was interrupted between the two; the log's is written before any segment.
+        (None, Some(_)) if data.data.has_files || !log.log.has_files => Ok(without_identities(data.data.has_files)),
+        (None, Some(_)) if log.data.identity.is_some() => Err(PairMismatch::DataWithLog),
+        (None, Some(_)) => Err(PairMismatch::DataMissing),
+        (None, None) if data.log.identity.is_some() || log.data.identity.is_some() => Err(PairMismatch::Exchanged),
+        (None, None) => check_by_files(data, log),
+    }
+}
+
+fn check_by_files(data: &Contents, log: &Contents) -> Result<Pairing, PairMismatch> {
+    match (data.data.has_files, log.log.has_files) {
+        (true, true) => Ok(Pairing::Unverified),
+        (true, false) if data.has_history && data.log.has_files => Err(PairMismatch::LogWithData),
+        (true, false) if data.has_history => Err(PairMismatch::LogMissing),
+        // The server has started before, but has no history that would need a log.
+        (true, false) => Ok(Pairing::Unverified),
+        (false, true) if log.data.has_files => Err(PairMismatch::DataWithLog),
+        (false, true) => Err(PairMismatch::DataMissing),
+        (false, false) if data.log.has_files || log.data.has_files => Err(PairMismatch::Exchanged),
+        (false, false) => Ok(Pairing::Nothing),
+    }
+}
+
+/// Compares the identity records of the two parts.
+pub(super) fn compare_identities(data: Identity, log: Identity) -> Result<Pairing, PairMismatch> {
+    if data.id != log.id {
+        Err(PairMismatch::Strangers)
+    } else if data.start == log.start || Some(data.start) == log.next {
+        Ok(Pairing::Matching(data))
+    } else if data.start < log.start {
+        Err(PairMismatch::OlderData)
+    } else {
+        Err(PairMismatch::OlderLog)
+    }
+}
+
+fn without_identities(has_files: bool) -> Pairing {
+    if has_files { Pairing::Unverified } else { Pairing::Nothing }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const ID: Identity = Identity { id: 7, start: 3, next: None };
+    const OTHER: Identity = Identity { id: 8, ..ID };
+
+    /// The data of a server that has run, with or without its record.
+    fn data(identity: Option<Identity>) -> Contents {
+        Contents { data: Part { has_files: true, identity }, has_history: true, ..Contents::default() }
+    }
+
+    fn log(identity: Option<Identity>) -> Contents {
+        Contents { log: Part { has_files: true, identity }, ..Contents::default() }
+    }
+
+    fn both(identity: Option<Identity>) -> Contents {
+        Contents { log: log(identity).log, ..data(identity) }
+    }
+
+    #[test]
+    fn corrupt_record_leaves_the_pair_unverified() {
+        let damaged = Contents { has_corrupt_record: true, ..log(None) };
+        assert_eq!(check_pair(&data(Some(ID)), Some(&damaged)), Ok(Pairing::Unverified), "the files have to fit");
+    }
+
+    #[test]
+    fn directory_pairs_with_identity_records_are_validated() {
+        let (id, nothing) = (Some(ID), Contents::default());
+        let check_pair = |data: &Contents, log: &Contents| check_pair(data, Some(log));
+        assert_eq!(check_pair(&data(id), &log(id)), Ok(Pairing::Matching(ID)));
+        assert_eq!(check_pair(&data(id), &nothing), Err(PairMismatch::LogMissing));
+        assert_eq!(check_pair(&nothing, &log(id)), Err(PairMismatch::DataMissing));
+        assert_eq!(check_pair(&log(id), &data(id)), Err(PairMismatch::Exchanged));
+        assert_eq!(check_pair(&log(id), &nothing), Err(PairMismatch::Exchanged), "with the log's disk not there");
+        assert_eq!(check_pair(&nothing, &data(id)), Err(PairMismatch::Exchanged));
+        assert_eq!(check_pair(&both(id), &nothing), Err(PairMismatch::LogWithData));
+        assert_eq!(check_pair(&nothing, &both(id)), Err(PairMismatch::DataWithLog));
+        assert_eq!(check_pair(&data(id), &log(Some(OTHER))), Err(PairMismatch::Strangers));
+        assert_eq!(check_pair(&data(id), &log(None)), Err(PairMismatch::Strangers), "a log that says nothing");
+        assert_eq!(check_pair(&data(id), &log(Some(Identity { start: 2, ..ID }))), Err(PairMismatch::OlderLog));
+        assert_eq!(check_pair(&data(Some(Identity { start: 2, ..ID })), &log(id)), Err(PairMismatch::OlderData));
+    }
+
+    #[test]
+    fn single_directory_for_data_and_log_is_validated() {
+        let (id, nothing) = (Some(ID), Contents::default());
+        assert_eq!(check_pair(&both(id), None), Ok(Pairing::Matching(ID)));
+        assert_eq!(check_pair(&nothing, None), Ok(Pairing::Nothing));
+        for identity in [id, None] {
+            assert_eq!(check_pair(&data(identity), None), Err(PairMismatch::LogElsewhere));
+            assert_eq!(check_pair(&log(identity), None), Err(PairMismatch::DataElsewhere));
+        }
+        assert_eq!(check_pair(&both(None), None), Ok(Pairing::Unverified));
+        let stale = Contents { log: log(Some(Identity { start: 1, ..ID })).log, ..data(id) };
+        assert_eq!(check_pair(&stale, None), Err(PairMismatch::OlderLog), "the log was copied away, and used there");
+    }
+
+    #[test]
+    fn directory_pairs_without_identity_records_are_validated() {
+        let nothing = Contents::default();
+        let check_pair = |data: &Contents, log: &Contents| check_pair(data, Some(log));
+        assert_eq!(check_pair(&data(None), &log(None)), Ok(Pairing::Unverified));
+        assert_eq!(check_pair(&data(None), &nothing), Err(PairMismatch::LogMissing));
+        assert_eq!(check_pair(&nothing, &log(None)), Err(PairMismatch::DataMissing));
+        assert_eq!(check_pair(&log(None), &data(None)), Err(PairMismatch::Exchanged));
+        assert_eq!(check_pair(&both(None), &nothing), Err(PairMismatch::LogWithData));
+        assert_eq!(check_pair(&nothing, &both(None)), Err(PairMismatch::DataWithLog));
+        // Such a release had served an empty tree from exchanged directories: now they are right again.
+        assert_eq!(check_pair(&both(None), &both(None)), Ok(Pairing::Unverified));
+    }
+
+    #[test]
+    fn interrupted_first_start_is_not_reported_as_data_loss() {
+        let check_pair = |data: &Contents, log: &Contents| check_pair(data, Some(log));
+        let mark = |identity| Part { has_files: false, identity: Some(identity) };
+        let log_marked = Contents { log: mark(ID), ..Contents::default() };
+        let data_marked = Contents { data: mark(ID), ..Contents::default() };
+        assert_eq!(check_pair(&Contents::default(), &log_marked), Ok(Pairing::Nothing));
+        assert_eq!(check_pair(&data_marked, &log_marked), Ok(Pairing::Matching(ID)));
+        assert_eq!(
+            check_pair(&data(None), &Contents { log: mark(ID), ..log(None) }),
+            Ok(Pairing::Unverified),
+            "taken up"
+        );
+        let started = Contents { has_history: false, ..data(None) };
+        assert_eq!(check_pair(&started, &Contents::default()), Ok(Pairing::Unverified), "by a release without records");
+        let one = Contents { log: mark(ID), ..Contents::default() };
+        assert_eq!(super::check_pair(&one, None), Ok(Pairing::Nothing));
+    }
+}

@@ -1,0 +1,151 @@
+//! A server's data directory and log directory: decides how the server starts from them, and records the start.
+
+use super::contents::{Contents, INITIALIZE};
+use super::identity::record_start;
+use super::mounts::{is_on_volatile_volume, unmounted_fstab_entry};
+use super::pairing::{PairMismatch, Pairing, check_pair};
+use ringkeeper_config::Config;
+use ringkeeper_node::OnCorruption;
+use ringkeeper_offline::Directories;
+use ringkeeper_txnlog::config::{LogConfig, SnapshotConfig};
+use ringkeeper_txnlog::disk::{ViewDisk, is_full};
+use ringkeeper_txnlog::error::OpenError;
+use ringkeeper_txnlog::recovery::{Dirs, Ignore, Recovery, Summary, start_over};
+use std::path::{Path, PathBuf};
+use std::{fs, io};
+
+/// Log filters name this target, so it does not follow the path of the module.
+const LOG_TARGET: &str = "ringkeeper::directory::places";
+
+/// The directories of a server. Both may be the same.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct StorageDirs {
+    /// Epoch record and snapshots.
+    pub(crate) data: PathBuf,
+    pub(crate) log: PathBuf,
+    /// Whether lost data may be replicated again from other voters (`ensemble.repair`).
+    pub(crate) on_corruption: OnCorruption,
+}
+
+/// How a server starts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum StartMode {
+    Existing(Pairing),
+    /// One part is permanently lost, so the server discards the other and replicates everything from its peers.
+    FromScratch,
+}
+
+impl StorageDirs {
+    /// Returns the configured directories.
+    pub(crate) fn of(config: &Config) -> StorageDirs {
+        let on_corruption =
+            match config.ensemble.as_ref().filter(|ensemble| ensemble.ids(true).any(|id| id != ensemble.id)) {
+                None => OnCorruption::Alone,
+                Some(ensemble) if ensemble.repair => OnCorruption::Discard,
+                Some(_) => OnCorruption::Refuse,
+            };
+        let (data, log) = (config.data.dir.clone(), config.data.log_dir.clone());
+        // Two names of one directory count as one.
+        let is_same = data.canonicalize().is_ok_and(|data| log.canonicalize().is_ok_and(|log| log == data));
+        let log = if is_same { data.clone() } else { log };
+        StorageDirs { data, log, on_corruption }
+    }
+
+    /// Returns true if log and data are in one directory.
+    pub(crate) fn is_single_directory(&self) -> bool {
+        self.data == self.log
+    }
+
+    /// Decides how the server would start with these contents. Changes nothing.
+    pub(super) fn compare(&self, data: &Contents, log: Option<&Contents>) -> Result<StartMode, PairMismatch> {
+        let initialize = data.initialize || log.is_some_and(|log| log.initialize);
+        let found = check_pair(data, log).and_then(|found| match found {
+            Pairing::Nothing if !initialize => {
+                self.unmounted_disk().map_or(Ok(found), |at| Err(PairMismatch::NotMounted(at)))
+            }
+            Pairing::Unverified if !self.is_single_directory() => self.verify_files_match().map(|()| found),
+            _ => Ok(found),
+        });
+        match found {
+            Ok(found) => Ok(StartMode::Existing(found)),
+            Err(mismatch) if mismatch.allows_fresh_start() && self.may_replace(&mismatch, initialize) => {
+                Ok(StartMode::FromScratch)
+            }
+            Err(mismatch) => Err(mismatch),
+        }
+    }
+
+    fn unmounted_disk(&self) -> Option<String> {
+        let missing = [&self.data, &self.log].into_iter().find_map(|dir| unmounted_fstab_entry(dir));
+        missing.map(|at| at.display().to_string())
+    }
+
+    /// Returns true if other servers have the missing part, and the operator has allowed to get it from them: for this
+    /// start, or for a volume that loses its content by design.
+    fn may_replace(&self, mismatch: &PairMismatch, initialize: bool) -> bool {
+        match (self.on_corruption, mismatch) {
+            (OnCorruption::Alone, _) => false,
+            (OnCorruption::Discard, PairMismatch::LogMissing) => initialize || is_on_volatile_volume(&self.log),
+            (OnCorruption::Discard, PairMismatch::DataMissing) => initialize || is_on_volatile_volume(&self.data),
+            _ => initialize,
+        }
+    }
+
+    /// Checks that files without identity records fit together. Damage is reported and repaired later, by recovery.
+    fn verify_files_match(&self) -> Result<(), PairMismatch> {
+        // The files of a running server change while they are read.
+        if Directories::new(&self.data, Some(&self.log)).in_use() {
+            return Ok(());
+        }
+        let dirs = Dirs { log: ViewDisk::new(&self.log), data: ViewDisk::new(&self.data) };
+        let opened = Recovery::open(dirs, LogConfig::default(), SnapshotConfig::default());
+        match opened.and_then(|mut recovery| recovery.replay(&mut Ignore)) {
+            Err(OpenError::Incomplete(reason)) => Err(PairMismatch::Unfit(reason)),
+            Ok(Summary { loss: Some(loss), .. }) => Err(PairMismatch::Unfit(loss.to_string())),
+            _ => Ok(()),
+        }
+    }
+
+    /// Records durably that this start has both parts. `dirs` are the same directories, locked by this process.
+    ///
+    /// # Errors
+    /// The directories have changed since they were examined, or the system fails.
+    pub(crate) fn claim(&self, dirs: &Dirs) -> Result<(), OpenError> {
+        let failed = |source| OpenError::Io { what: format!("opening {}", self.data.display()), source };
+        let contents = |dir: &Path| Contents::of(dir).map_err(|diagnosis| failed(io::Error::other(diagnosis.reason)));
+        let data = contents(&self.data)?;
+        let log = if self.is_single_directory() { None } else { Some(contents(&self.log)?) };
+        let changed = |mismatch| {
+            failed(io::Error::other(format!("the contents of the directories changed during startup: {mismatch:?}")))
+        };
+        let before = match self.compare(&data, log.as_ref()).map_err(changed)? {
+            StartMode::Existing(Pairing::Matching(identity)) => Some(identity),
+            StartMode::Existing(_) => None,
+            StartMode::FromScratch => {
+                tracing::error!(
+                    target: LOG_TARGET,
+                    "part of this server's data is permanently lost: it starts with an empty state, and cannot \
+                     vote until it has caught up with a leader"
+                );
+                start_over(dirs)?;
+                None
+            }
+        };
+        match record_start(&self.data, &self.log, before) {
+            // The records still match after an interrupted update. The running server reports the full disk, and
+            // resumes when space is free.
+            Err(error) if is_full(&error) => {
+                tracing::warn!(target: LOG_TARGET, %error, "cannot record this start in the identity files")
+            }
+            recorded => recorded.map_err(failed)?,
+        }
+        // The file was for this start only.
+        for dir in [&self.data, &self.log] {
+            match fs::remove_file(dir.join(INITIALIZE)) {
+                Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(failed(error)),
+                _ => {}
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,154 @@
+//! Opens the listening sockets for clients and peers, and checks their addresses.
+
+use crate::error::{OTHER_SERVERS, ServerFailed};
+use crate::takeover::ports::{Port, SharedPorts};
+use ringkeeper_config::key_type::Key;
+use ringkeeper_config::{Address, Config, Ensemble, keys};
+use ringkeeper_core::memory::MemoryBound;
+use ringkeeper_host::cgroup;
+use ringkeeper_net::{DEFAULT_BACKLOG, ListenOptions, ListenerProtocol, Listening, listen_on_first};
+use std::io::{self, IsTerminal as _};
+use std::net::{Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
+
+/// Log filters name this target, so it does not follow the path of the module.
+const LOG_TARGET: &str = "ringkeeper::start";
+
+/// Client ports that the server listens on.
+pub(super) struct Ports {
+    pub(super) plain: Option<u16>,
+    pub(super) secure: Option<u16>,
+}
+
+impl Ports {
+    pub(super) fn of(listeners: &[Listening]) -> io::Result<Ports> {
+        let mut ports = Ports { plain: None, secure: None };
+        for Listening { socket, protocol, .. } in listeners {
+            let local = socket.local_addr()?;
+            let port = local.port();
+            let ip = if local.ip().is_unspecified() { Ipv4Addr::UNSPECIFIED.into() } else { local.ip() };
+            // Test suites wait for this line of ZooKeeper, some of them including the address in Java's notation.
+            tracing::info!(target: LOG_TARGET, "binding to port {ip}/{}", SocketAddr::new(ip, port));
+            match protocol {
+                ListenerProtocol::Tls => {
+                    tracing::info!(target: LOG_TARGET, port, "listening for TLS");
+                    ports.secure = Some(port);
+                }
+                ListenerProtocol::Plain | ListenerProtocol::Either => {
+                    tracing::info!(target: LOG_TARGET, port, "listening");
+                    if io::stderr().is_terminal() {
+                        tracing::info!(target: LOG_TARGET, "to open a shell, run: ringkeeper cli -s localhost:{port}");
+                    }
+                    ports.plain = Some(port);
+                }
+            }
+        }
+        Ok(ports)
+    }
+}
+
+/// Opens the sockets for clients. During a takeover, a port that ZooKeeper uses on this machine stays closed for now.
+pub(super) fn bind_client_ports(config: &Config, shared: &SharedPorts) -> Result<Vec<(Listening, Port)>, ServerFailed> {
+    let (clients, takes_over) = (&config.clients, !config.takeover.is_empty());
+    let open = |setting_keys, whom, address: &Address, protocol| {
+        let is_shared = takes_over && shared.shared().contains(&address.port);
+        let bound = match (!is_shared).then(|| bind_one(config, setting_keys, whom, address)) {
+            Some(Err(ServerFailed::Listen { source, .. }))
+                if takes_over && source.kind() == io::ErrorKind::AddrInUse =>
+            {
+                None
+            }
+            bound => bound.transpose()?,
+        };
+        let port =
+            Port { address: address.clone(), is_secure: protocol == ListenerProtocol::Tls, is_open: bound.is_some() };
+        if !port.is_open {
+            tracing::info!(target: LOG_TARGET, wanted = address.port, "ZooKeeper uses the client port: it will be opened at the takeover");
+            shared.share([address.port]);
+        }
+        let socket =
+            bound.map_or_else(|| bind_one(config, setting_keys, whom, &Address { port: 0, ..address.clone() }), Ok)?;
+        Ok((Listening::new(socket, protocol), port))
+    };
+    let plain = clients.plain.then(|| {
+        let protocol = if clients.unified { ListenerProtocol::Either } else { ListenerProtocol::Plain };
+        open((&keys::CLIENT_PORT, &keys::CLIENT_PORT_ADDRESS), "clients", &clients.address, protocol)
+    });
+    let setting_keys = (&keys::SECURE_CLIENT_PORT, &keys::SECURE_CLIENT_PORT_ADDRESS);
+    let secure =
+        clients.secure.as_ref().map(|address| open(setting_keys, "TLS clients", address, ListenerProtocol::Tls));
+    plain.into_iter().chain(secure).collect()
+}
+
+fn bind_one(
+    config: &Config,
+    (port, host): (&'static Key, &'static Key),
+    whom: &'static str,
+    address: &Address,
+) -> Result<TcpListener, ServerFailed> {
+    let setting = || {
+        let port = config.settings.named(port);
+        config.settings.given(host).map_or(port, |host| host.to_string())
+    };
+    let addresses = address.resolve().map_err(|source| ServerFailed::Resolve { setting: setting(), source })?;
+    listen_on_first(addresses, client_port_options(config)).map_err(|source| ServerFailed::Listen {
+        setting: match source.kind() {
+            io::ErrorKind::AddrNotAvailable => setting(),
+            _ => config.settings.named(port),
+        },
+        whom,
+        address: address.to_string(),
+        source,
+    })
+}
+
+pub(super) fn client_port_options(config: &Config) -> ListenOptions {
+    let backlog = config.clients.backlog.and_then(|n| i32::try_from(n).ok()).unwrap_or(DEFAULT_BACKLOG);
+    ListenOptions { backlog, receive_buffer: memory_bound(config).receive_buffer() }
+}
+
+/// Returns the memory limit at the start.
+pub(super) fn memory_bound(config: &Config) -> MemoryBound {
+    let memory = config.limits.memory;
+    MemoryBound { limit: memory.bytes.or_else(cgroup::memory_limit).unwrap_or(0), percent: memory.percent }
+}
+
+/// Calls `open` with the addresses of each port in this server's own entry.
+pub(super) fn open_own_entry<T>(
+    config: &Config,
+    ensemble: &Ensemble,
+    open: impl Fn(Vec<SocketAddr>) -> io::Result<T>,
+) -> Result<Vec<T>, ServerFailed> {
+    let setting = || {
+        let own = format!("{}{}", keys::SERVER.name, ensemble.id);
+        config.settings.members(&keys::SERVER).find(|line| line.name == own).map_or(own.clone(), ToString::to_string)
+    };
+    let own = ensemble.resolve().map_err(|source| ServerFailed::Resolve { setting: setting(), source })?;
+    own.into_iter().map(open).collect::<io::Result<_>>().map_err(|source| ServerFailed::Listen {
+        setting: setting(),
+        whom: OTHER_SERVERS,
+        address: ensemble.me().peer_text(),
+        source,
+    })
+}
+
+/// Checks that this machine has every address that the server would listen on. It opens none of their ports.
+///
+/// # Errors
+/// The error with which the startup would fail.
+pub fn check_addresses(config: &Config) -> Result<(), ServerFailed> {
+    let is_local = |address: &SocketAddr| UdpSocket::bind((address.ip(), 0)).map(drop);
+    let any_is_local = |addresses: Vec<SocketAddr>| {
+        let tried = addresses.iter().map(is_local).reduce(Result::or);
+        // Other errors say nothing about the address.
+        tried
+            .filter(|tried| tried.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::AddrNotAvailable))
+            .unwrap_or(Ok(()))
+    };
+    for (key, whom, address) in config.listeners() {
+        let setting = || config.settings.named(key);
+        let all = address.resolve().map_err(|source| ServerFailed::Resolve { setting: setting(), source })?;
+        let failed = |source| ServerFailed::Listen { setting: setting(), whom, address: address.to_string(), source };
+        any_is_local(all).map_err(failed)?;
+    }
+    config.ensemble.iter().try_for_each(|ensemble| open_own_entry(config, ensemble, any_is_local).map(drop))
+}
