@@ -151,7 +151,11 @@ def headline() -> str:
     highest = max(found.value(name, THEIRS, "rate") for name in writes)
     if highest > found.value(PIPELINED, THEIRS, "rate"):
         ratio = found.value(PIPELINED, OURS, "rate") / highest
-        text += f"\n\nAt an offered rate, ZooKeeper reached {shown('rate', highest)}; our median for pipelined writes is {ratio:.1f} times that."
+        text += (
+            "\n\nIn the throughput rows, clients send as fast as they get responses. With writes sent at a fixed rate instead,\n"
+            f"ZooKeeper reached a higher throughput, {shown('rate', highest)}. "
+            f"Ringkeeper's pipelined write throughput is {ratio:.1f} times that."
+        )
     return text + ("\n\n† marks an interval that allows a difference of less than 5 %." if "†" in text else "")
 
 
