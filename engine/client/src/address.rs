@@ -38,7 +38,7 @@ impl HostList {
         if !chroot.is_empty() {
             path::validate(chroot)?;
         }
-        let hosts = hosts.split(',').map(|host| host_and_port(host.trim(), text)).collect::<Result<_, _>>()?;
+        let hosts = hosts.split(',').map(|host| parse_host_and_port(host.trim(), text)).collect::<Result<_, _>>()?;
         Ok(HostList { hosts, chroot: chroot.to_owned() })
     }
 
@@ -57,8 +57,8 @@ impl HostList {
         self.hosts().map(|(host, port)| name(host, port)).collect()
     }
 
-    /// Looks the hosts up. Returns all addresses of the first, then those of the next, and the last failure if a host has none.
-    /// Each call asks again, since names may change their addresses.
+    /// Resolves the hosts. Returns their addresses in order, and the last DNS error if there was one. Nothing is
+    /// cached, since a name's addresses may change.
     pub fn resolve(&self) -> (Vec<SocketAddr>, Option<String>) {
         let (named, failure) = self.resolve_named();
         (named.into_iter().map(|(_, address)| address).collect(), failure)
@@ -89,22 +89,22 @@ pub fn name(host: &str, port: u16) -> String {
     if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
 }
 
-fn host_and_port(text: &str, whole: &str) -> Result<(String, u16), AddressError> {
-    let bad = || AddressError::Port(text.to_owned());
+fn parse_host_and_port(text: &str, connect_string: &str) -> Result<(String, u16), AddressError> {
+    let invalid_port = || AddressError::Port(text.to_owned());
     let (host, port) = if let Some(rest) = text.strip_prefix('[') {
-        let (host, rest) = rest.split_once(']').ok_or_else(bad)?;
-        (host, if rest.is_empty() { None } else { Some(rest.strip_prefix(':').ok_or_else(bad)?) })
+        let (host, rest) = rest.split_once(']').ok_or_else(invalid_port)?;
+        (host, if rest.is_empty() { None } else { Some(rest.strip_prefix(':').ok_or_else(invalid_port)?) })
     } else if text.matches(':').count() > 1 {
         // An IPv6 address without brackets: the last colon may or may not begin a port.
-        return Err(bad());
+        return Err(invalid_port());
     } else {
         text.split_once(':').map_or((text, None), |(host, port)| (host, Some(port)))
     };
     if host.is_empty() {
-        return Err(AddressError::NoHost(whole.to_owned()));
+        return Err(AddressError::NoHost(connect_string.to_owned()));
     }
-    let port = port.map_or(Ok(DEFAULT_PORT), str::parse).map_err(|_| bad())?;
-    if port == 0 { Err(bad()) } else { Ok((host.to_owned(), port)) }
+    let port = port.map_or(Ok(DEFAULT_PORT), str::parse).map_err(|_| invalid_port())?;
+    if port == 0 { Err(invalid_port()) } else { Ok((host.to_owned(), port)) }
 }
 
 #[cfg(test)]
@@ -126,11 +126,11 @@ mod tests {
 
     #[test]
     fn invalid_connect_strings_are_rejected() {
-        for bad in ["", ",", "a,,b", ":2181", "/app"] {
-            assert!(matches!(HostList::parse(bad), Err(AddressError::NoHost(_))), "{bad:?}");
+        for invalid_port in ["", ",", "a,,b", ":2181", "/app"] {
+            assert!(matches!(HostList::parse(invalid_port), Err(AddressError::NoHost(_))), "{invalid_port:?}");
         }
-        for bad in ["a:", "a:x", "a:70000", "a:0", "::1", "[::1", "[::1]x"] {
-            assert!(matches!(HostList::parse(bad), Err(AddressError::Port(_))), "{bad:?}");
+        for invalid_port in ["a:", "a:x", "a:70000", "a:0", "::1", "[::1", "[::1]x"] {
+            assert!(matches!(HostList::parse(invalid_port), Err(AddressError::Port(_))), "{invalid_port:?}");
         }
         assert!(matches!(HostList::parse("a/app/"), Err(AddressError::Chroot(_))));
     }

@@ -1,10 +1,12 @@
-//! Handle of a session.
+//! The handle of a session, and the options with which it is opened.
 
 use crate::address::HostList;
-use crate::connection::{Login, Tls};
+use crate::connection::Login;
 use crate::error::Error;
 use crate::event::{Event, State};
-use crate::session::{Listener, PendingReply, Registration, Reply, Session, Shared};
+use crate::pending::{PendingReply, Registration, Reply};
+use crate::session::{Listener, Session, Shared};
+use crate::stream::Tls;
 use ringkeeper_protocol::jute::Request;
 use std::io;
 use std::net::SocketAddr;
@@ -22,14 +24,14 @@ pub struct Options {
     pub servers: HostList,
     /// Session timeout to request; the server may grant another.
     pub timeout: Duration,
-    /// True to accept a server that has lost the others and takes no writes.
+    /// True to accept a read-only server, which has lost its quorum.
     pub read_only: bool,
     /// The [connection timeout](Options::connection_timeout).
     #[deprecated(since = "0.2.0", note = "use `connection_timeout` and `with_connection_timeout`")]
     pub patience: Duration,
     /// TLS settings; `None` for a plain connection.
     pub tls: Option<Tls>,
-    /// SASL login, which every server gets; `None` for no login.
+    /// SASL credentials, used on every connection; `None` disables SASL.
     pub login: Option<Login>,
 }
 
@@ -47,8 +49,8 @@ impl Options {
         }
     }
 
-    /// Returns how long a request waits for a connection before it fails with [`Error::NoServer`]. All servers are tried at
-    /// least once, even if that takes longer.
+    /// Returns how long a request waits for a connection before it fails with [`Error::NoServer`]. All servers are
+    /// tried at least once, even if that takes longer.
     pub const fn connection_timeout(&self) -> Duration {
         self.patience
     }
@@ -76,8 +78,8 @@ pub struct Client {
 impl Client {
     /// Begins a session. Does not wait for a connection: see [`Client::wait_connected`].
     ///
-    /// `listener` receives the events of watches and of the session's state. It is called from the session's thread before any
-    /// later response is returned, so it must not call the client, nor take long.
+    /// `listener` receives the events of watches and of the session's state. It is called from the session's thread
+    /// before any later response is returned, so it must not call the client, nor take long.
     ///
     /// # Errors
     /// The session's thread cannot be started.
@@ -87,8 +89,8 @@ impl Client {
         Ok(client)
     }
 
-    /// Like [`Client::try_open`], but if the thread cannot be started, the session is closed and every request fails with an
-    /// [`Error::NoServer`] that gives the cause.
+    /// Like [`Client::try_open`], but if the thread cannot be started, the session is closed and every request fails
+    /// with an [`Error::NoServer`] that gives the cause.
     pub fn open(options: Options, listener: impl Fn(Event) + Send + Sync + 'static) -> Client {
         Client::open_on(Builder::new(), options, Box::new(listener))
     }
@@ -117,12 +119,12 @@ impl Client {
         self.session.lock().server
     }
 
-    /// Number of the session; 0 before it has one.
+    /// The session ID; 0 until the first connection is established.
     pub fn session_id(&self) -> i64 {
         self.session.lock().session
     }
 
-    /// Newest transaction that a response has named; 0 before the first response.
+    /// Highest zxid seen in a response; 0 before the first response.
     pub(crate) fn last_zxid(&self) -> i64 {
         self.session.lock().last_zxid
     }
@@ -135,15 +137,15 @@ impl Client {
     /// Waits until a server is connected.
     ///
     /// # Errors
-    /// [`Error::NoServer`] if that takes longer than `timeout` and every server was tried; otherwise the error that ended the
-    /// session.
+    /// [`Error::NoServer`] if that takes longer than `timeout` and every server was tried; otherwise the error that
+    /// ended the session.
     pub fn wait_connected(&self, timeout: Duration) -> Result<(), Error> {
-        self.connected(timeout, None).map(drop)
+        self.lock_when_connected(timeout, None).map(drop)
     }
 
     /// Returns the shared state once there is a connection.
-    fn connected(&self, timeout: Duration, path: Option<&str>) -> Result<MutexGuard<'_, Shared>, Error> {
-        let since = Instant::now();
+    fn lock_when_connected(&self, timeout: Duration, path: Option<&str>) -> Result<MutexGuard<'_, Shared>, Error> {
+        let started = Instant::now();
         let mut shared = self.session.lock();
         let rounds = shared.rounds;
         loop {
@@ -153,7 +155,7 @@ impl Client {
             if shared.state.is_connected() {
                 return Ok(shared);
             }
-            if shared.rounds > rounds && since.elapsed() >= timeout {
+            if shared.rounds > rounds && started.elapsed() >= timeout {
                 return Err(Error::NoServer { path: path.map(str::to_owned), tried: shared.failure.clone() });
             }
             shared = self.session.wait(shared, Duration::from_millis(100));
@@ -167,7 +169,7 @@ impl Client {
         path: Option<&str>,
         registration: Option<Registration>,
     ) -> Result<PendingReply, Error> {
-        let mut shared = self.connected(self.session.options.connection_timeout(), path)?;
+        let mut shared = self.lock_when_connected(self.session.options.connection_timeout(), path)?;
         Ok(shared.request(request, path, registration))
     }
 
@@ -181,12 +183,13 @@ impl Client {
         self.send(request, path, registration)?.wait()
     }
 
-    /// Adds an identity to the session. Every later server of the session gets it, too.
+    /// Adds credentials to the session. They are sent again after every reconnect.
     ///
     /// # Errors
     /// [`Error::AuthFailed`], which has ended the session.
     pub fn add_auth(&self, scheme: &str, auth: &[u8]) -> Result<(), Error> {
-        let reply = self.connected(self.session.options.connection_timeout(), None)?.authenticate(scheme, auth);
+        let reply =
+            self.lock_when_connected(self.session.options.connection_timeout(), None)?.authenticate(scheme, auth);
         match reply.recv() {
             Ok(0) => Ok(()),
             Ok(_) => {
@@ -215,7 +218,7 @@ impl Client {
     }
 }
 
-/// Ends the session. Its thread may still be about to give up a server that does not respond; this does not wait for it.
+/// Closes the session. Does not join its thread, which may still be waiting for an unresponsive server.
 impl Drop for Client {
     fn drop(&mut self) {
         self.close();

@@ -1,4 +1,4 @@
-//! Errors of the client, in ZooKeeper's words.
+//! Errors of the client, with ZooKeeper's codes and messages.
 
 use crate::address::AddressError;
 use crate::path::PathError;
@@ -8,15 +8,15 @@ use thiserror::Error;
 /// Reason why an operation failed.
 #[derive(Clone, PartialEq, Eq, Debug, Error)]
 pub enum Error {
-    /// The server refused the operation: nothing was done.
+    /// The server rejected the operation: nothing was done.
     #[error("KeeperErrorCode = {}{}", code_message(*code), for_path(path.as_deref()))]
     Refused {
-        /// ZooKeeper's number of the error.
+        /// ZooKeeper's error code.
         code: i32,
         /// Path of the request, if it had one.
         path: Option<String>,
     },
-    /// No server could be reached: the request was not sent. `tried` tells the last attempt.
+    /// No server could be reached, so the request was not sent.
     #[error("KeeperErrorCode = ConnectionLoss{}", for_path(path.as_deref()))]
     NoServer {
         /// Path of the request, if it had one.
@@ -33,13 +33,13 @@ pub enum Error {
     /// The session has expired: its ephemeral nodes are gone, and it does not come back.
     #[error("KeeperErrorCode = Session expired")]
     SessionExpired,
-    /// An identity was not accepted, which ends the session.
+    /// Authentication failed, which ends the session.
     #[error("KeeperErrorCode = AuthFailed")]
     AuthFailed,
     /// This side has closed the session.
     #[error("Not connected")]
     Closed,
-    /// The path is not valid; the server was not asked.
+    /// The path is invalid, so no request was sent.
     #[error(transparent)]
     Path(#[from] PathError),
     /// The connect string is not valid.
@@ -54,7 +54,7 @@ pub enum Error {
 }
 
 impl Error {
-    /// Creates a refusal that concerns a path.
+    /// Creates an [`Error::Refused`].
     pub fn refused(code: i32, path: Option<&str>) -> Error {
         Error::Refused { code, path: path.map(str::to_owned) }
     }
@@ -64,7 +64,7 @@ impl Error {
         self.code() == Some(code::CONNECTION_LOSS)
     }
 
-    /// Returns ZooKeeper's number of this error, if it has one.
+    /// Returns ZooKeeper's code for this error, if it has one.
     pub fn code(&self) -> Option<i32> {
         match self {
             Error::Refused { code, .. } => Some(*code),
@@ -76,7 +76,7 @@ impl Error {
     }
 }
 
-/// Numbers of ZooKeeper's errors that callers want to tell apart.
+/// ZooKeeper's error codes that callers commonly handle.
 pub mod code {
     #![allow(missing_docs, reason = "ZooKeeper's names: KeeperException.Code")]
     pub const SYSTEM_ERROR: i32 = -1;

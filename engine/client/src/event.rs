@@ -10,13 +10,13 @@ pub enum State {
     Connecting,
     /// A server is connected.
     Connected,
-    /// A server is connected, but takes no writes because it has lost the others.
+    /// The connected server has lost its quorum, and accepts only reads.
     ConnectedReadOnly,
     /// This side has closed the session.
     Closed,
     /// The session has expired.
     Expired,
-    /// An identity was not accepted.
+    /// Authentication failed.
     AuthFailed,
 }
 
@@ -50,7 +50,7 @@ impl fmt::Display for State {
             State::Connecting => "CONNECTING",
             State::Connected => "CONNECTED",
             State::ConnectedReadOnly => "CONNECTEDREADONLY",
-            // ZooKeeper has no word for an expired session, and calls it closed.
+            // ZooKeeper has no separate state for an expired session.
             State::Closed | State::Expired => "CLOSED",
             State::AuthFailed => "AUTH_FAILED",
         })
@@ -100,7 +100,8 @@ pub struct Event {
     pub state: State,
     /// Path of the node; `None` for an event of the session itself.
     pub path: Option<String>,
-    /// Zxid of the transaction that caused the event; -1 if the server did not send it, or for an event of the session itself.
+    /// Zxid of the transaction that caused the event; -1 if the server did not send it, or for an event of the session
+    /// itself.
     pub zxid: i64,
 }
 

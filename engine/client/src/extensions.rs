@@ -1,8 +1,9 @@
-//! Operations for which ZooKeeper has no request: Ringkeeper and ClickHouse Keeper do each at once.
+//! Operations that ZooKeeper lacks, and that Ringkeeper and ClickHouse Keeper serve in a single request.
 
 use crate::client::Client;
 use crate::error::{Error, code};
-use crate::session::PendingReply;
+use crate::pending::PendingReply;
+use crate::subtree::MAX_IN_FLIGHT;
 use crate::{operations, path};
 use ringkeeper_protocol::ids::Stat;
 use ringkeeper_protocol::jute::clickhouse::{FEATURE_FLAGS, Feature, Features, ListChildren, ListFields};
@@ -26,7 +27,7 @@ impl Client {
     fn features(&self) -> Result<Features, Error> {
         // Without the watch flag the server would take this client for ClickHouse, and send it Keeper's error codes.
         match self.call(&Request::GetData { path: FEATURE_FLAGS.into(), watch: true }, Some(FEATURE_FLAGS), None) {
-            Ok(reply) => Ok(Features::read(&operations::data(&reply)?.0.unwrap_or_default())),
+            Ok(reply) => Ok(Features::read(&operations::decode_data(&reply)?.0.unwrap_or_default())),
             Err(Error::Refused { .. }) => Ok(Features::default()),
             Err(error) => Err(error),
         }
@@ -38,8 +39,8 @@ impl Client {
         if self.features()?.has(feature) { Ok(()) } else { Err(Error::refused(code::UNIMPLEMENTED, Some(path))) }
     }
 
-    /// Returns the children of a node with their stats and data, sorted by name. They are from one moment if the server can list
-    /// them at once; ZooKeeper cannot, and is asked for each.
+    /// Returns the children of a node with their stats and data, sorted by name. The result is atomic if the server has
+    /// the extension. With ZooKeeper, each child is read separately.
     ///
     /// # Errors
     /// `NoAuth` if the client may not read one of them, or another [`Error`].
@@ -58,20 +59,20 @@ impl Client {
         let list = ListChildren { path: self.to_server(path).into(), watch: false, filter: 0, with };
         let reply = self.call(&Request::ListChildren(list), Some(path), None)?;
         let Response::Listing(listing) = reply.response()? else { return Err(Error::Mismatch) };
-        let more = listing.stats.iter().zip(listing.data.iter());
+        let details = listing.stats.iter().zip(listing.data.iter());
         let child = |(name, (stat, data)): (Cow<'_, str>, (Stat, Option<&[u8]>))| Child {
             name: name.into_owned(),
             stat,
             data: data.map(<[u8]>::to_vec),
         };
-        Ok(listing.names.iter().zip(more).map(child).collect())
+        Ok(listing.names.iter().zip(details).map(child).collect())
     }
 
     fn list_one_by_one(&self, path: &str) -> Result<Vec<Child>, Error> {
         let mut names = VecDeque::from(self.children(path, false)?.0);
         let (mut in_flight, mut children) = (VecDeque::<(String, PendingReply)>::new(), Vec::new());
         while !names.is_empty() || !in_flight.is_empty() {
-            while in_flight.len() < operations::WINDOW
+            while in_flight.len() < MAX_IN_FLIGHT
                 && let Some(name) = names.pop_front()
             {
                 let child = path::child(path, &name);
@@ -83,7 +84,7 @@ impl Client {
                 // It was deleted meanwhile.
                 Err(Error::Refused { code: code::NO_NODE, .. }) => {}
                 reply => {
-                    let (data, stat) = operations::data(&reply?)?;
+                    let (data, stat) = operations::decode_data(&reply?)?;
                     children.push(Child { name, stat, data });
                 }
             }
@@ -91,11 +92,12 @@ impl Client {
         Ok(children)
     }
 
-    /// Returns the paths of at most `limit` nodes below a node, level by level, as they are at one moment. Nodes that the client
-    /// may not read are left out, with all below them.
+    /// Returns the paths of at most `limit` nodes below a node, level by level, as they are at one moment. Nodes that
+    /// the client may not read are left out, with all below them.
     ///
     /// # Errors
-    /// `Unimplemented` if the server does not know the request: [`Client::subtree`] asks for each node. Or another [`Error`].
+    /// `Unimplemented` if the server does not know the request: [`Client::subtree`] asks for each node. Or another
+    /// [`Error`].
     pub fn list_recursive(&self, path: &str, limit: u32) -> Result<Vec<String>, Error> {
         self.require(Feature::ListRecursive, path)?;
         let request = Request::ListRecursive { path: self.to_server(path).into(), limit };
@@ -105,7 +107,7 @@ impl Client {
         }
     }
 
-    /// Deletes a node and everything below it, in one transaction unless they are thousands. It is no error if the node does
+    /// Deletes a node and all its descendants, in one transaction unless there are thousands. Succeeds if the node does
     /// not exist.
     ///
     /// # Errors

@@ -10,7 +10,7 @@
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 
-use crate::connection::{Stream, Tls};
+use crate::stream::{Stream, Tls};
 use ringkeeper_protocol::text::{NOT_SERVING, NOT_WHITELISTED};
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -18,7 +18,7 @@ use std::str::FromStr;
 use std::time::{Duration, Instant};
 
 /// Longest response that is accepted, in bytes. It is enough for a server with very many connections or watches.
-const MAX_RESPONSE: u64 = 64 << 20;
+const MAX_RESPONSE_BYTES: u64 = 64 << 20;
 
 /// Sends a four-letter word to a server and returns the whole response.
 ///
@@ -42,12 +42,12 @@ pub fn send_command_tls(
     let deadline = Instant::now() + timeout;
     let tcp = TcpStream::connect_timeout(&server, timeout)?;
     tcp.set_write_timeout(Some(timeout))?;
-    let mut stream = DeadlineStream { stream: Stream::over(tcp, tls, host, timeout)?, deadline, received: 0 };
+    let mut stream = DeadlineStream { stream: Stream::establish(tcp, tls, host, timeout)?, deadline, received: 0 };
     send_command_on(&mut stream, command, u64::MAX)
 }
 
-/// Sends a four-letter word on a stream that the caller has connected, and reads until the server closes it. A response is
-/// truncated to `max_bytes`.
+/// Sends a four-letter word on a stream that the caller has connected, and reads until the server closes it. A response
+/// is truncated to `max_bytes`.
 ///
 /// # Errors
 /// Those of the stream, unchanged. Only the stream's own timeouts apply.
@@ -160,7 +160,7 @@ impl Read for DeadlineStream {
             }
             self.stream.set_read_timeout(remaining)?;
             match self.stream.read(buffer) {
-                Ok(n) if self.received + n as u64 > MAX_RESPONSE => {
+                Ok(n) if self.received + n as u64 > MAX_RESPONSE_BYTES => {
                     return Err(io::Error::new(ErrorKind::InvalidData, "the response exceeds 64 MiB"));
                 }
                 Ok(n) => {

@@ -14,8 +14,9 @@
 //! ```
 //!
 //! A [`Client`] is one session. A background thread sends heartbeats and reconnects, and then restores the watches and
-//! credentials. Requests in flight on a lost connection fail with [`Error::ConnectionLost`]: they may or may not have been
-//! applied. Later requests wait for the next connection, up to the [connection timeout](Options::connection_timeout).
+//! credentials. Requests in flight on a lost connection fail with [`Error::ConnectionLost`]: they may or may not have
+//! been applied. Later requests wait for the next connection, up to the [connection
+//! timeout](Options::connection_timeout).
 //!
 //! [`Client::multi`] applies several operations atomically, and [`four_letter`] queries a server without a session. The
 //! crate's README says which errors are safe to retry, and its `examples` directory has a lock and a leader election.
@@ -33,23 +34,28 @@ pub mod four_letter;
 mod multi;
 mod operations;
 pub mod path;
+mod pending;
 mod probe;
 mod session;
+mod stream;
+mod subtree;
 pub mod watches;
 
 pub use address::{AddressError, DEFAULT_PORT, HostList, name as address_name};
 pub use client::{Client, Options};
-pub use connection::{Login, Tls};
+pub use connection::Login;
 pub use error::{Error, code, code_message, io_error_message};
 pub use event::{Event, EventKind, State};
 pub use extensions::Child;
 pub use multi::{MultiError, Op, OpResult};
-pub use operations::{Acl, Change, CreateMode, Deletion};
+pub use operations::{Acl, Change, CreateMode};
 pub use probe::ProbeError;
 pub use ringkeeper_protocol::ids::Stat;
 pub use ringkeeper_protocol::jute::ReadError;
 pub use ringkeeper_protocol::sasl::{Initiator, digest_md5::DigestMd5Login};
 pub use rustls;
+pub use stream::Tls;
+pub use subtree::Deletion;
 
 #[allow(deprecated, reason = "released name")]
 pub use error::brief;

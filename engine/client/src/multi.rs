@@ -100,8 +100,8 @@ impl<'a> Op<'a> {
 }
 
 impl Client {
-    /// Applies the operations in order as one transaction, and returns one result for each. An empty list succeeds without
-    /// a request.
+    /// Applies the operations in order as one transaction, and returns one result for each. An empty list succeeds
+    /// without a request.
     ///
     /// ```no_run
     /// # use ringkeeper_client::{Client, MultiError, Op};

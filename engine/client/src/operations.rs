@@ -1,17 +1,14 @@
-//! Operations of a session.
+//! The operations that take a single request, and the types of their arguments.
 
 use crate::client::Client;
 use crate::error::{Error, code};
 use crate::event::Event;
 use crate::path;
-use crate::session::{PendingReply, Registration, Reply};
+use crate::pending::{Registration, Reply};
 use crate::watches::{Removal, Watch};
 use ringkeeper_protocol::ids::{ServerId, Stat, Zxid};
-use ringkeeper_protocol::jute::{
-    AclItem, AclList, Create, List, MultiOp, MultiResult, OpCode, Reconfig, Request, Response, SetData,
-};
+use ringkeeper_protocol::jute::{AclItem, AclList, Create, OpCode, Reconfig, Request, Response, SetData};
 use std::borrow::Cow;
-use std::collections::VecDeque;
 use std::time::Duration;
 
 /// One entry of an ACL.
@@ -37,17 +34,17 @@ impl Acl {
 pub enum CreateMode {
     /// Stays until it is deleted.
     Persistent,
-    /// Stays until it is deleted; gets a number.
+    /// Stays until it is deleted; its name gets a sequence number.
     PersistentSequential,
     /// Deleted with the session.
     Ephemeral,
-    /// Deleted with the session; gets a number.
+    /// Deleted with the session; its name gets a sequence number.
     EphemeralSequential,
     /// Deleted some time after its last child.
     Container,
     /// Deleted when it has no children and was not changed for this time.
     Ttl(Duration),
-    /// As [`CreateMode::Ttl`]; gets a number.
+    /// As [`CreateMode::Ttl`]; its name gets a sequence number.
     SequentialTtl(Duration),
 }
 
@@ -114,10 +111,10 @@ impl Client {
     /// Returns the stat of a node, or `None` if it does not exist. `watch` leaves a watch in either case.
     pub fn exists(&self, path: &str, watch: bool) -> Result<Option<Stat>, Error> {
         path::validate(path)?;
-        let (server_path, registration) = self.watching(path, Watch::Data, watch);
-        let registration = registration.map(|registration| Registration { absent: true, ..registration });
+        let (server_path, registration) = self.prepare_watch(path, Watch::Data, watch);
+        let registration = registration.map(|registration| Registration { watches_missing_node: true, ..registration });
         match self.call(&Request::Exists { path: server_path.into(), watch }, Some(path), registration) {
-            Ok(reply) => stat(&reply).map(Some),
+            Ok(reply) => decode_stat(&reply).map(Some),
             Err(Error::Refused { code: code::NO_NODE, .. }) => Ok(None),
             Err(error) => Err(error),
         }
@@ -126,27 +123,32 @@ impl Client {
     /// Returns data and stat of a node.
     pub fn get_data(&self, path: &str, watch: bool) -> Result<(Option<Vec<u8>>, Stat), Error> {
         path::validate(path)?;
-        let (server_path, registration) = self.watching(path, Watch::Data, watch);
-        data(&self.call(&Request::GetData { path: server_path.into(), watch }, Some(path), registration)?)
+        let (server_path, registration) = self.prepare_watch(path, Watch::Data, watch);
+        decode_data(&self.call(&Request::GetData { path: server_path.into(), watch }, Some(path), registration)?)
     }
 
     /// Returns the ensemble's configuration: text and stat of `/zookeeper/config`.
     pub fn config(&self, watch: bool) -> Result<(Option<Vec<u8>>, Stat), Error> {
-        let registration = watch.then(|| Registration { path: CONFIG_NODE.into(), watch: Watch::Data, absent: false });
-        data(&self.call(&Request::GetData { path: CONFIG_NODE.into(), watch }, Some(CONFIG_NODE), registration)?)
+        let registration =
+            watch.then(|| Registration { path: CONFIG_NODE.into(), watch: Watch::Data, watches_missing_node: false });
+        decode_data(&self.call(
+            &Request::GetData { path: CONFIG_NODE.into(), watch },
+            Some(CONFIG_NODE),
+            registration,
+        )?)
     }
 
     /// Replaces the data of a node if it has this version; -1 for any.
     pub fn set_data(&self, path: &str, data: &[u8], version: i32) -> Result<Stat, Error> {
         path::validate(path)?;
         let set = SetData { path: self.to_server(path).into(), data: Some(data), version };
-        stat(&self.call(&Request::SetData(set), Some(path), None)?)
+        decode_stat(&self.call(&Request::SetData(set), Some(path), None)?)
     }
 
     /// Returns the names of a node's children, sorted, and its stat.
     pub fn children(&self, path: &str, watch: bool) -> Result<(Vec<String>, Stat), Error> {
         path::validate(path)?;
-        let (server_path, registration) = self.watching(path, Watch::Children, watch);
+        let (server_path, registration) = self.prepare_watch(path, Watch::Children, watch);
         let reply = self.call(&Request::GetChildren2 { path: server_path.into(), watch }, Some(path), registration)?;
         let Response::Children2 { children, stat } = reply.response()? else { return Err(Error::Mismatch) };
         let mut names: Vec<String> = children.iter().map(Cow::into_owned).collect();
@@ -169,7 +171,7 @@ impl Client {
         path::validate(path)?;
         let items = acl_items(acl);
         let request = Request::SetAcl { path: self.to_server(path).into(), acl: Some(AclList::new(&items)), version };
-        stat(&self.call(&request, Some(path), None)?)
+        decode_stat(&self.call(&request, Some(path), None)?)
     }
 
     /// Waits until the server has everything that any server had acknowledged before.
@@ -212,13 +214,13 @@ impl Client {
     pub fn add_watch(&self, path: &str, recursive: bool) -> Result<(), Error> {
         path::validate(path)?;
         let watch = if recursive { Watch::PersistentRecursive } else { Watch::Persistent };
-        let (server_path, registration) = self.watching(path, watch, true);
+        let (server_path, registration) = self.prepare_watch(path, watch, true);
         let request = Request::AddWatch { path: server_path.into(), mode: i32::from(recursive) };
         self.call(&request, Some(path), registration).map(drop)
     }
 
-    /// Removes watches; with `local` also if no server confirms it. The listener receives an event for each kind that was
-    /// removed.
+    /// Removes watches; with `local` also if no server confirms it. The listener receives an event for each kind that
+    /// was removed.
     ///
     /// # Errors
     /// `NoWatcher` if there is no watch to remove, or another [`Error`].
@@ -248,28 +250,28 @@ impl Client {
     pub fn reconfigure(&self, change: &Change<'_>, version: i64) -> Result<(Option<Vec<u8>>, Stat), Error> {
         let text = |text: Option<&str>| text.map(|text| Cow::Owned(text.to_owned()));
         let (joining, leaving, new_members) = (text(change.joining), text(change.leaving), text(change.members));
-        data(&self.call(
+        decode_data(&self.call(
             &Request::Reconfig(Reconfig { joining, leaving, new_members, config_id: version }),
             None,
             None,
         )?)
     }
 
-    /// Moves the leadership to the server with this number, and returns when it leads. Only Ringkeeper's servers know the request. It is
-    /// refused with `BadVersion` if the leader has changed since the last response.
+    /// Transfers the leadership to the server with this ID, and returns once it leads. Fails with `BadVersion` if the
+    /// leader has changed since the last response. Only Ringkeeper supports this.
     pub fn transfer_leadership(&self, server: u8) -> Result<(), Error> {
         let seen = Zxid(self.last_zxid().cast_unsigned());
         self.call(&Request::Reconfig(Reconfig::to_lead(ServerId(server), seen)), None, None).map(drop)
     }
 
-    /// Finalizes an upgrade: the servers may write formats that the previous release cannot read. Only Ringkeeper's servers know the
-    /// request. It is rejected with `NoNode` while a member is unreachable or runs an older release.
+    /// Finalizes an upgrade: the servers may write formats that the previous release cannot read. Only Ringkeeper's
+    /// servers know the request. It is rejected with `NoNode` while a member is unreachable or runs an older release.
     pub fn finalize_upgrade(&self) -> Result<(), Error> {
         self.call(&Request::Reconfig(Reconfig::to_finalize()), None, None).map(drop)
     }
 
-    /// Has the server of this session close the connections of idle clients, at most so many, so that they go to other servers. Only
-    /// Ringkeeper's servers know the request.
+    /// Makes the connected server close up to `clients` idle connections, so that their clients move to other servers.
+    /// Only Ringkeeper supports this.
     pub fn shed_clients(&self, clients: u16) -> Result<(), Error> {
         self.call(&Request::Reconfig(Reconfig::to_rebalance(clients)), None, None).map(drop)
     }
@@ -286,10 +288,10 @@ impl Client {
         self.shed_clients(clients)
     }
 
-    /// Returns the server's path, and the watch to note if the request succeeds.
-    fn watching(&self, path: &str, watch: Watch, wanted: bool) -> (String, Option<Registration>) {
+    /// Returns the server's path, and the watch to register if the request succeeds.
+    fn prepare_watch(&self, path: &str, watch: Watch, wanted: bool) -> (String, Option<Registration>) {
         let path = self.to_server(path);
-        let registration = wanted.then(|| Registration { path: path.clone(), watch, absent: false });
+        let registration = wanted.then(|| Registration { path: path.clone(), watch, watches_missing_node: false });
         (path, registration)
     }
 }
@@ -299,7 +301,7 @@ impl Client {
 pub struct Change<'a> {
     /// Servers to add or change: `server.5=host:port:port;clientport`, separated by commas.
     pub joining: Option<&'a str>,
-    /// Numbers of servers to remove, separated by commas.
+    /// IDs of the servers to remove, separated by commas.
     pub leaving: Option<&'a str>,
     /// All members, instead of the two above.
     pub members: Option<&'a str>,
@@ -309,133 +311,16 @@ pub(crate) fn acl_items(acl: &[Acl]) -> Vec<AclItem<'_>> {
     acl.iter().map(|acl| AclItem::new(acl.perms, &acl.scheme, &acl.id)).collect()
 }
 
-fn stat(reply: &Reply) -> Result<Stat, Error> {
+fn decode_stat(reply: &Reply) -> Result<Stat, Error> {
     match reply.response()? {
         Response::Stat(stat) => Ok(stat),
         _ => Err(Error::Mismatch),
     }
 }
 
-pub(crate) fn data(reply: &Reply) -> Result<(Option<Vec<u8>>, Stat), Error> {
+pub(crate) fn decode_data(reply: &Reply) -> Result<(Option<Vec<u8>>, Stat), Error> {
     match reply.response()? {
         Response::Data { data, stat } => Ok((data.map(<[u8]>::to_vec), stat)),
         _ => Err(Error::Mismatch),
-    }
-}
-
-// Operations on whole subtrees, with many requests in flight at once.
-
-/// Number of requests in flight at once: few enough for every server's limit, enough to hide the round trip.
-pub(crate) const WINDOW: usize = 64;
-
-/// Bytes of one multi. Servers close the connection on requests above their `jute.maxbuffer`, which is 1 MiB by default.
-const MULTI_BYTES: usize = 128 << 10;
-/// Bytes of a deletion in a multi beside the path: type, end mark and error, length of the path, version.
-const DELETION_BYTES: usize = 4 + 1 + 4 + 4 + 4;
-
-/// Result of deleting a subtree.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Deletion {
-    /// Nodes that were found.
-    pub found: usize,
-    /// The first refusal, if there was one: then some nodes are left.
-    pub refused: Option<Error>,
-}
-
-impl Client {
-    /// Returns a node and everything below it, level by level, parents before their children.
-    ///
-    /// # Errors
-    /// [`Error`]; a node that is deleted while the tree is walked causes none.
-    pub fn subtree(&self, root: &str) -> Result<Vec<String>, Error> {
-        let mut found = vec![root.to_owned()];
-        let (mut in_flight, mut next) = (VecDeque::<(usize, PendingReply)>::new(), 0);
-        while next < found.len() || !in_flight.is_empty() {
-            while next < found.len() && in_flight.len() < WINDOW {
-                let path = &found[next];
-                path::validate(path)?;
-                let request = Request::GetChildren { path: self.to_server(path).into(), watch: false };
-                in_flight.push_back((next, self.send(&request, Some(path), None)?));
-                next += 1;
-            }
-            let Some((of, pending_reply)) = in_flight.pop_front() else { continue };
-            let reply = match pending_reply.wait() {
-                Err(Error::Refused { code: code::NO_NODE, .. }) if of > 0 => continue,
-                other => other?,
-            };
-            let Response::Strings(names) = reply.response()? else { return Err(Error::Mismatch) };
-            let children: Vec<String> = names.iter().map(|name| path::child(&found[of], &name)).collect();
-            found.extend(children);
-        }
-        Ok(found)
-    }
-
-    /// Deletes a node and everything below it, in multis of at most `batch` nodes, fewer if their paths are long. Ends at the
-    /// first multi that is refused.
-    ///
-    /// # Errors
-    /// [`Error`] if the subtree cannot be listed, or the connection is lost.
-    pub fn delete_subtree(&self, root: &str, batch: usize) -> Result<Deletion, Error> {
-        let mut remaining = match self.subtree(root) {
-            // The server has too little memory for a listing, but may be able to delete the subtree itself.
-            Err(unlisted @ Error::Refused { code: code::SYSTEM_ERROR, .. }) => {
-                let found = 1 + usize::try_from(self.all_children_number(root)?).unwrap_or(0);
-                return match self.delete_recursive(root, u32::MAX) {
-                    Err(Error::Refused { code: code::UNIMPLEMENTED, .. }) => Err(unlisted),
-                    deleted => deleted.map(|()| Deletion { found, refused: None }),
-                };
-            }
-            listed => listed?,
-        };
-        let (found, chroot_len) = (remaining.len(), self.to_server("/").len());
-        let (mut in_flight, mut refused) = (VecDeque::<PendingReply>::new(), None);
-        while !in_flight.is_empty() || (!remaining.is_empty() && refused.is_none()) {
-            while !remaining.is_empty() && refused.is_none() && in_flight.len() < WINDOW / 8 {
-                // The leaves are at the end.
-                let batch = remaining.split_off(remaining.len() - batch_len(&remaining, chroot_len, batch));
-                let operations: Vec<MultiOp<'_>> = batch
-                    .iter()
-                    .rev()
-                    .map(|path| MultiOp::Delete { path: self.to_server(path).into(), version: -1 })
-                    .collect();
-                in_flight.push_back(self.send(&Request::Multi(List::new(&operations)), Some(root), None)?);
-            }
-            let Some(pending_reply) = in_flight.pop_front() else { continue };
-            let reply = pending_reply.wait()?;
-            let Response::Multi(results) = reply.response()? else { return Err(Error::Mismatch) };
-            // The refused operation has a code of its own; the others have "not executed".
-            let codes = results.iter().filter_map(|result| match result {
-                MultiResult::Error(code) if code != 0 && code != -2 => Some(code),
-                _ => None,
-            });
-            refused = refused.or(codes.map(|code| Error::refused(code, Some(root))).next());
-        }
-        Ok(Deletion { found, refused })
-    }
-}
-
-/// Returns how many of the last paths fit into one multi, at least one. Each path is `chroot_len` bytes longer on the server.
-fn batch_len(paths: &[String], chroot_len: usize, max_nodes: usize) -> usize {
-    let mut bytes = 0;
-    let fits = |path: &&String| {
-        bytes += path.len() + chroot_len + DELETION_BYTES;
-        bytes <= MULTI_BYTES
-    };
-    paths.iter().rev().take(max_nodes).take_while(fits).count().clamp(1, paths.len().max(1))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_multi_is_bounded_in_nodes_and_in_bytes() {
-        let paths = |len: usize, count: usize| vec!["n".repeat(len); count];
-        assert_eq!(batch_len(&paths(10, 5000), 1, 1000), 1000);
-        assert_eq!(batch_len(&paths(10, 3), 1, 1000), 3);
-        assert_eq!(batch_len(&paths(10, 3), 1, 0), 1);
-        let long = batch_len(&paths(1200, 5000), 1, 1000);
-        assert!(long * (1200 + 1 + DELETION_BYTES) <= MULTI_BYTES && long > 100, "{long}");
-        assert_eq!(batch_len(&paths(MULTI_BYTES, 2), 1, 1000), 1, "a path that is longer than all of them goes alone");
     }
 }

@@ -1,5 +1,4 @@
-//! Paths: validation by the rules of ZooKeeper's clients, before a server is asked, and the root that a session may be confined
-//! to.
+//! Validates paths by the rules of ZooKeeper's clients, and applies a session's chroot to them.
 
 use thiserror::Error;
 
@@ -51,7 +50,7 @@ pub fn validate_sequential(path: &str) -> Result<(), PathError> {
     }
 }
 
-/// Returns the fault of the unit at `at`, if it has one. `at` is not the first unit.
+/// Returns why the UTF-16 unit at index `at` is invalid, if it is. `at` must be at least 1.
 fn violation(units: &[u16], at: usize) -> Option<&'static str> {
     const SLASH: u16 = b'/' as u16;
     const DOT: u16 = b'.' as u16;

@@ -7,8 +7,8 @@ use std::io::{ErrorKind, Read};
 use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
-/// Time within which a server that has enough connections closes a new one.
-const CLOSES_WITHIN: Duration = Duration::from_millis(300);
+/// A server at its connection limit closes a new connection within this time.
+const CLOSE_TIMEOUT: Duration = Duration::from_millis(300);
 
 /// Reason why a reachable server does not serve.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -40,7 +40,7 @@ impl ProbeError {
         }
     }
 
-    /// Asks a server for the reason why it does not serve. `None`: it serves, or cannot be reached.
+    /// Sends `srvr` to find out why a server does not serve. Returns `None` if it serves, or cannot be reached.
     pub fn probe(server: SocketAddr, timeout: Duration) -> Option<ProbeError> {
         match four_letter::send_command(server, "srvr", timeout) {
             Ok(response) if response.is_empty() => Some(ProbeError::from_empty_response(server, timeout)),
@@ -49,29 +49,29 @@ impl ProbeError {
         }
     }
 
-    /// Evaluates a failed question. `None`: the server cannot be reached.
+    /// Classifies the error of a four-letter word. Returns `None` if the server cannot be reached.
     pub fn from_io_error(error: &std::io::Error, server: SocketAddr, timeout: Duration) -> Option<ProbeError> {
-        // A connection that is closed with an unread question is reset.
+        // The kernel resets a connection that is closed with unread input.
         matches!(error.kind(), ErrorKind::ConnectionReset | ErrorKind::BrokenPipe)
             .then(|| ProbeError::from_empty_response(server, timeout))
     }
 
-    /// Evaluates a connection without a response. A server with too many connections closes a new one before any request; other
-    /// programs wait for one.
+    /// Evaluates a connection without a response. A server with too many connections closes a new one before any
+    /// request; other programs wait for one.
     pub fn from_empty_response(server: SocketAddr, timeout: Duration) -> ProbeError {
-        let closes = || {
+        let connect_and_read = || {
             let mut stream = TcpStream::connect_timeout(&server, timeout)?;
-            stream.set_read_timeout(Some(CLOSES_WITHIN))?;
+            stream.set_read_timeout(Some(CLOSE_TIMEOUT))?;
             stream.read(&mut [0])
         };
-        match closes() {
+        match connect_and_read() {
             Ok(0) => ProbeError::TooManyConnections,
             Err(error) if error.kind() == ErrorKind::ConnectionReset => ProbeError::TooManyConnections,
             _ => ProbeError::Foreign,
         }
     }
 
-    /// Returns a short text.
+    /// Returns the reason in a few words, for a table.
     pub fn summary(&self) -> &str {
         match self {
             ProbeError::NotServing(reason) if reason.is_empty() => "no leader",

@@ -1,16 +1,17 @@
 //! Thread of a session: finds a server, reads its messages, keeps the session alive, and reconnects.
 
 use crate::client::Options;
-use crate::connection::{Connection, Granted, Opened, Stream};
+use crate::connection::{Connection, Granted, Opened};
 use crate::error::{Error, io_error_message};
 use crate::event::{Event, EventKind, State};
 use crate::four_letter::{self, Fields};
 use crate::path;
+use crate::pending::{PendingReply, PendingRequests, Registration};
 use crate::probe::ProbeError;
-use crate::watches::{Watch, Watches};
+use crate::stream::Stream;
+use crate::watches::Watches;
 use ringkeeper_protocol::jute::{
-    AuthPacket, ConnectRequest, OpCode, ReadError, ReplyHeader, Request, Response, SetWatches, StrList, WatcherEvent,
-    append_request,
+    AuthPacket, ConnectRequest, ReplyHeader, Request, SetWatches, StrList, WatcherEvent, append_request,
 };
 use std::borrow::Cow;
 use std::collections::VecDeque;
@@ -22,10 +23,12 @@ use std::time::{Duration, Instant};
 
 /// Bytes of paths in one setWatches request.
 const SET_WATCHES_BYTES: usize = 128 << 10;
-/// Shortest and longest pause after all servers were tried in vain; it doubles each time.
-const BACKOFF: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(1));
-/// Shortest and longest time that one server has to respond before the next one is tried.
-const CONNECT_TIMEOUT: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(10));
+/// Bounds of the delay after all servers have failed. It doubles with each round.
+const MIN_BACKOFF: Duration = Duration::from_millis(50);
+const MAX_BACKOFF: Duration = Duration::from_secs(1);
+/// Bounds of the time that one server has to respond before the next one is tried.
+const MIN_CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
+const MAX_CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Callback for the events of a session, called from its thread.
 pub(crate) type Listener = Box<dyn Fn(Event) + Send + Sync>;
@@ -50,7 +53,7 @@ pub(crate) struct Shared {
     pub failure: String,
     /// Reason why the session's thread could not be started.
     pub spawn_error: Option<String>,
-    /// Number of rounds in which all servers were tried in vain.
+    /// Number of completed passes over the list of servers.
     pub rounds: u64,
     /// True if this side has requested the end of the session: then the loss of the connection completes it.
     pub closing: bool,
@@ -59,10 +62,10 @@ pub(crate) struct Shared {
     writer: Option<Stream>,
     last_sent: Instant,
     next_xid: i32,
-    pending: Pending,
-    /// Pending responses to identities, in order; `None` if no caller waits.
-    auths: VecDeque<Option<SyncSender<i32>>>,
-    /// Identities of the session, which every new server gets.
+    pending: PendingRequests,
+    /// Callers that wait for the response to an auth packet, in order; `None` for a packet sent on reconnect.
+    auth_waiters: VecDeque<Option<SyncSender<i32>>>,
+    /// Schemes and credentials to send again after a reconnect.
     identities: Vec<(String, Vec<u8>)>,
 }
 
@@ -83,14 +86,14 @@ impl Session {
             writer: None,
             last_sent: Instant::now(),
             next_xid: 0,
-            pending: Pending::default(),
-            auths: VecDeque::new(),
+            pending: PendingRequests::default(),
+            auth_waiters: VecDeque::new(),
             identities: Vec::new(),
         };
         Session { options, listener, state: Mutex::new(shared), changed: Condvar::new() }
     }
 
-    /// Locks the state, also after a thread has panicked: the state is whole then, too.
+    /// Locks the state. Poisoning is ignored, because a panic leaves the state consistent.
     pub(crate) fn lock(&self) -> MutexGuard<'_, Shared> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -102,20 +105,22 @@ impl Session {
 
     /// Body of the session's thread; returns when the session ends.
     pub(crate) fn run(&self) {
-        let (mut next, mut backoff) = (0, BACKOFF.0);
+        let (mut next, mut backoff) = (0, MIN_BACKOFF);
         while self.lock().state == State::Connecting {
             let (addresses, unresolved) = self.options.servers.resolve_named();
-            if let Some(failure) = unresolved.filter(|_| addresses.is_empty()) {
+            if addresses.is_empty()
+                && let Some(failure) = unresolved
+            {
                 self.lock().failure = failure;
             }
             for _ in 0..addresses.len() {
                 let (host, address) = addresses[next % addresses.len()];
                 // After a lost connection the next server is tried.
                 next = (next + 1) % addresses.len();
-                match self.attempt((host, address), addresses.len()) {
-                    Ok(()) => backoff = BACKOFF.0,
+                match self.run_connection((host, address), addresses.len()) {
+                    Ok(()) => backoff = MIN_BACKOFF,
                     Err(error) => {
-                        let reason = self.explain(address, &error);
+                        let reason = self.describe_failure(address, &error);
                         self.lock().failure = format!("{address}: {reason}");
                     }
                 }
@@ -129,21 +134,21 @@ impl Session {
             if shared.state == State::Connecting {
                 drop(self.wait(shared, backoff));
             }
-            backoff = (backoff * 2).min(BACKOFF.1);
+            backoff = (backoff * 2).min(MAX_BACKOFF);
         }
     }
 
-    /// Explains a failed attempt. A server that ends a connection without a session gives no reason there, but may do so in its
-    /// response to `srvr`.
-    fn explain(&self, address: SocketAddr, error: &io::Error) -> String {
+    /// Explains a failed attempt. A server that ends a connection without a session gives no reason there, but may do
+    /// so in its response to `srvr`.
+    fn describe_failure(&self, address: SocketAddr, error: &io::Error) -> String {
         let is_reachable = !matches!(error.kind(), ErrorKind::ConnectionRefused | ErrorKind::HostUnreachable);
         if self.options.tls.is_some() || !is_reachable {
             return io_error_message(error);
         }
-        match ProbeError::probe(address, CONNECT_TIMEOUT.0) {
+        match ProbeError::probe(address, MIN_CONNECT_TIMEOUT) {
             Some(reason) => reason.to_string(),
             None if error.kind() == ErrorKind::UnexpectedEof
-                && four_letter::send_command(address, "srvr", CONNECT_TIMEOUT.0)
+                && four_letter::send_command(address, "srvr", MIN_CONNECT_TIMEOUT)
                     .is_ok_and(|response| Fields::from_srvr(&response).mode() == Some("read-only")) =>
             {
                 "server has no leader and accepts only read-only clients (-r)".to_owned()
@@ -156,8 +161,8 @@ impl Session {
     }
 
     /// Connects to one server, and returns when the connection is lost. An error means that there was no connection.
-    fn attempt(&self, (host, address): (&str, SocketAddr), servers: usize) -> io::Result<()> {
-        let timeout = (self.options.timeout / servers.max(1) as u32).clamp(CONNECT_TIMEOUT.0, CONNECT_TIMEOUT.1);
+    fn run_connection(&self, (host, address): (&str, SocketAddr), servers: usize) -> io::Result<()> {
+        let timeout = (self.options.timeout / servers.max(1) as u32).clamp(MIN_CONNECT_TIMEOUT, MAX_CONNECT_TIMEOUT);
         let (session, passwd, last_zxid) = {
             let shared = self.lock();
             (shared.session, shared.passwd.clone(), shared.last_zxid)
@@ -188,7 +193,7 @@ impl Session {
         Ok(())
     }
 
-    /// Takes a connection into use: sends identities and watches first, then wakes the waiting callers.
+    /// Restores credentials and watches on a new connection, and then wakes the waiting callers.
     fn on_connected(&self, address: SocketAddr, granted: Granted, writer: Stream) -> io::Result<()> {
         let mut shared = self.lock();
         if !shared.state.is_alive() {
@@ -197,7 +202,7 @@ impl Session {
         let mut out = Vec::new();
         let identities = std::mem::take(&mut shared.identities);
         for (scheme, auth) in &identities {
-            shared.auths.push_back(None);
+            shared.auth_waiters.push_back(None);
             append_auth(&mut out, scheme, auth);
         }
         shared.identities = identities;
@@ -223,7 +228,7 @@ impl Session {
                 (shared.timeout, shared.last_sent)
             };
             let (ping_at, dead_at) = (last_sent + timeout / 3, last_received + timeout * 2 / 3);
-            match connection.frame_before(ping_at.min(dead_at)) {
+            match connection.read_frame_until(ping_at.min(dead_at)) {
                 Err(error) => return error,
                 Ok(Some(frame)) => {
                     last_received = Instant::now();
@@ -245,7 +250,6 @@ impl Session {
         }
     }
 
-    /// Handles one frame.
     fn handle_frame(&self, frame: &[u8]) -> Result<(), Error> {
         let (header, body) = ReplyHeader::decode(frame)?;
         let mut shared = self.lock();
@@ -265,7 +269,7 @@ impl Session {
                 self.notify(Event { kind, state, path, zxid: header.zxid });
             }
             ReplyHeader::AUTH => {
-                if let Some(Some(waiter)) = shared.auths.pop_front() {
+                if let Some(Some(waiter)) = shared.auth_waiters.pop_front() {
                     let _ = waiter.send(header.err);
                 }
                 drop(shared);
@@ -285,7 +289,7 @@ impl Session {
     fn on_disconnected(&self, reason: &io::Error) {
         let mut shared = self.lock();
         if shared.closing {
-            // The closing thread ends the session, so that the listener has heard of it when `close` returns.
+            // The closing thread ends the session, so that the listener has been notified when `close` returns.
             shared.drop_connection(&Error::Closed);
             while shared.state.is_alive() {
                 shared = self.wait(shared, Duration::from_millis(100));
@@ -348,7 +352,7 @@ impl Shared {
         path: Option<&str>,
         registration: Option<Registration>,
     ) -> PendingReply {
-        // Numbers stay positive: negative ones have special meanings.
+        // Xids stay positive: negative ones are reserved.
         self.next_xid = if self.next_xid == i32::MAX { 1 } else { self.next_xid + 1 };
         let pending_reply = self.pending.push(self.next_xid, request.op(), path, registration);
         let mut out = Vec::new();
@@ -361,7 +365,7 @@ impl Shared {
     pub(crate) fn authenticate(&mut self, scheme: &str, auth: &[u8]) -> Receiver<i32> {
         let (reply, receiver) = sync_channel(1);
         self.identities.push((scheme.to_owned(), auth.to_vec()));
-        self.auths.push_back(Some(reply));
+        self.auth_waiters.push_back(Some(reply));
         let mut out = Vec::new();
         append_auth(&mut out, scheme, auth);
         let _ = self.send(&out);
@@ -382,7 +386,7 @@ impl Shared {
             writer.shutdown();
         }
         self.server = None;
-        self.auths.clear();
+        self.auth_waiters.clear();
         self.pending.fail(error);
     }
 }
@@ -399,150 +403,8 @@ fn append_watches(out: &mut Vec<u8>, watches: &Watches, last_zxid: i64) {
         let [data, exist, child, persistent, persistent_recursive] = lists.each_ref().map(|list| StrList::new(list));
         let watches = SetWatches { relative_zxid: last_zxid, data, exist, child, persistent, persistent_recursive };
         // Servers before 3.6 know only the older request.
-        let newer = !batch.persistent.is_empty() || !batch.recursive.is_empty();
-        let request = if newer { Request::SetWatches2(watches) } else { Request::SetWatches(watches) };
+        let has_persistent = !batch.persistent.is_empty() || !batch.recursive.is_empty();
+        let request = if has_persistent { Request::SetWatches2(watches) } else { Request::SetWatches(watches) };
         append_request(out, ReplyHeader::SET_WATCHES, &request);
-    }
-}
-
-// Pending requests; responses come in the order of the requests.
-
-/// A response without error.
-#[derive(Debug)]
-pub(crate) struct Reply {
-    op: OpCode,
-    body: Vec<u8>,
-}
-
-impl Reply {
-    /// Decodes the body as the response to the request.
-    pub(crate) fn response(&self) -> Result<Response<'_>, ReadError> {
-        Response::decode(self.op, &self.body)
-    }
-}
-
-/// A watch that a request leaves if it succeeds.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct Registration {
-    /// The server's path.
-    pub path: String,
-    /// Kind of the watch if the node exists.
-    pub watch: Watch,
-    /// True if a missing node is watched as well, as by exists.
-    pub absent: bool,
-}
-
-/// A request in flight.
-#[derive(Debug)]
-struct Waiter {
-    xid: i32,
-    op: OpCode,
-    path: Option<String>,
-    registration: Option<Registration>,
-    reply: SyncSender<Result<Reply, Error>>,
-}
-
-/// A response that has not arrived yet.
-#[derive(Debug)]
-pub(crate) struct PendingReply {
-    receiver: Receiver<Result<Reply, Error>>,
-    path: Option<String>,
-}
-
-impl PendingReply {
-    /// Waits for the response. There always is one, since a connection that is silent for too long is given up.
-    pub(crate) fn wait(self) -> Result<Reply, Error> {
-        self.receiver.recv().unwrap_or(Err(Error::ConnectionLost { path: self.path }))
-    }
-
-    /// Waits for at most `time` for a response that does not matter.
-    pub(crate) fn wait_timeout(self, time: Duration) {
-        let _ = self.receiver.recv_timeout(time);
-    }
-}
-
-/// Requests in flight, in order.
-#[derive(Default, Debug)]
-pub(crate) struct Pending {
-    waiters: VecDeque<Waiter>,
-}
-
-impl Pending {
-    /// Adds a request; `path` is the client's.
-    pub(crate) fn push(
-        &mut self,
-        xid: i32,
-        op: OpCode,
-        path: Option<&str>,
-        registration: Option<Registration>,
-    ) -> PendingReply {
-        let (reply, receiver) = sync_channel(1);
-        let path = path.map(str::to_owned);
-        self.waiters.push_back(Waiter { xid, op, path: path.clone(), registration, reply });
-        PendingReply { receiver, path }
-    }
-
-    /// Passes a response to the oldest request, and notes the watch that the request has left. Returns an error if the response does
-    /// not belong to that request.
-    pub(crate) fn complete(&mut self, xid: i32, code: i32, body: &[u8], watches: &mut Watches) -> Result<(), Error> {
-        let waiter = self.waiters.pop_front().filter(|waiter| waiter.xid == xid).ok_or(Error::Mismatch)?;
-        if let Some(Registration { path, watch, absent }) = &waiter.registration {
-            match code {
-                0 => watches.add(*watch, path),
-                crate::error::code::NO_NODE if *absent => watches.add(Watch::Exist, path),
-                _ => {}
-            }
-        }
-        let reply = match code {
-            0 => Ok(Reply { op: waiter.op, body: body.to_vec() }),
-            code => Err(Error::Refused { code, path: waiter.path }),
-        };
-        // A caller that no longer waits does not need the response.
-        let _ = waiter.reply.send(reply);
-        Ok(())
-    }
-
-    /// Fails all requests after the connection was lost.
-    pub(crate) fn fail(&mut self, error: &Error) {
-        for waiter in self.waiters.drain(..) {
-            let error = match error {
-                Error::ConnectionLost { .. } => Error::ConnectionLost { path: waiter.path },
-                other => other.clone(),
-            };
-            let _ = waiter.reply.send(Err(error));
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::watches::Removal;
-
-    fn exists(path: &str) -> Option<Registration> {
-        Some(Registration { path: path.into(), watch: Watch::Data, absent: true })
-    }
-
-    #[test]
-    fn responses_complete_the_oldest_pending_request() {
-        let (mut pending, mut watches) = (Pending::default(), Watches::default());
-        let first = pending.push(1, OpCode::Exists, Some("/a"), exists("/root/a"));
-        let second = pending.push(2, OpCode::Exists, Some("/b"), exists("/root/b"));
-        pending.complete(1, 0, &[], &mut watches).unwrap();
-        pending.complete(2, -101, &[], &mut watches).unwrap();
-        assert!(first.wait().is_ok());
-        assert_eq!(second.wait().unwrap_err(), Error::refused(-101, Some("/b")));
-        assert!(watches.has(Removal::Data, "/root/a") && watches.has(Removal::Data, "/root/b"));
-        assert_eq!(pending.complete(3, 0, &[], &mut watches), Err(Error::Mismatch));
-    }
-
-    #[test]
-    fn wrong_xid_is_a_mismatch_and_connection_loss_names_the_path() {
-        let mut pending = Pending::default();
-        let lost = pending.push(7, OpCode::Delete, Some("/a"), None);
-        pending.fail(&Error::ConnectionLost { path: None });
-        assert_eq!(lost.wait().unwrap_err(), Error::ConnectionLost { path: Some("/a".into()) });
-        let _ = pending.push(8, OpCode::Delete, Some("/a"), None);
-        assert_eq!(pending.complete(9, 0, &[], &mut Watches::default()), Err(Error::Mismatch));
     }
 }

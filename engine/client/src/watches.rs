@@ -66,34 +66,34 @@ pub struct Batch {
 }
 
 impl Watches {
-    /// Notes a watch that the server has accepted.
+    /// Registers a watch that the server has accepted.
     pub fn add(&mut self, watch: Watch, path: &str) {
         self.registered.insert((path.to_owned(), watch));
     }
 
-    /// Removes the watches that an event has used up.
+    /// Removes the one-shot watches that an event has triggered.
     pub fn fired(&mut self, kind: EventKind, path: &str) {
-        let used: &[Watch] = match kind {
+        let triggered: &[Watch] = match kind {
             EventKind::NodeCreated | EventKind::NodeDataChanged => &[Watch::Data, Watch::Exist],
             EventKind::NodeChildrenChanged => &[Watch::Children],
             EventKind::NodeDeleted => &[Watch::Data, Watch::Exist, Watch::Children],
             _ => &[],
         };
-        for watch in used {
+        for watch in triggered {
             self.registered.remove(&(path.to_owned(), *watch));
         }
     }
 
     /// Returns true if there is a watch to remove.
     pub fn has(&self, removal: Removal, path: &str) -> bool {
-        self.registered.iter().any(|(at, watch)| at == path && removal.covers(*watch))
+        self.registered.iter().any(|(watched_path, watch)| watched_path == path && removal.covers(*watch))
     }
 
     /// Removes watches. Returns the events that the session receives for them, one of each kind.
     pub fn remove(&mut self, removal: Removal, path: &str) -> Vec<EventKind> {
         let mut events = Vec::new();
-        self.registered.retain(|(at, watch)| {
-            let is_removed = at == path && removal.covers(*watch);
+        self.registered.retain(|(watched_path, watch)| {
+            let is_removed = watched_path == path && removal.covers(*watch);
             let event = match watch {
                 Watch::Data | Watch::Exist => EventKind::DataWatchRemoved,
                 Watch::Children => EventKind::ChildWatchRemoved,

@@ -14,12 +14,11 @@ pub struct Address {
 }
 
 impl Address {
-    /// The socket addresses to try in turn. Without a host the first is `[::]`, which takes IPv4 too; where the machine has
-    /// no IPv6 the next one, `0.0.0.0`, does.
+    /// Returns the socket addresses to try, in order. Without a host, these are the wildcard addresses.
     pub fn resolve(&self) -> io::Result<Vec<SocketAddr>> {
         match &self.host {
             Some(host) => Ok((host.as_str(), self.port).to_socket_addrs()?.collect()),
-            None => Ok(every_address(self.port)),
+            None => Ok(wildcard_addresses(self.port)),
         }
     }
 }
@@ -32,7 +31,7 @@ impl fmt::Display for Address {
 }
 
 /// Returns `[::]`, which accepts IPv4, too, and `0.0.0.0` for machines without IPv6.
-pub(crate) fn every_address(port: u16) -> Vec<SocketAddr> {
+pub(crate) fn wildcard_addresses(port: u16) -> Vec<SocketAddr> {
     vec![SocketAddr::from(([0u16; 8], port)), SocketAddr::from(([0u8; 4], port))]
 }
 

@@ -1,11 +1,11 @@
-//! Settings of the tools that are clients, from where ZooKeeper's `zkCli.sh` takes them.
+//! Reads the settings of client commands from the same sources as ZooKeeper's `zkCli.sh`.
 //!
 //! Sources: `ZKClientConfig`, `ZooKeeperSaslClient` and `SaslServerPrincipal`.
 
 use crate::properties;
 use crate::settings::java::JavaProperties;
 use crate::settings::{client_properties, keys};
-use crate::typed::jaas_section::{JaasSection, default_file, path_of};
+use crate::typed::jaas_section::{JaasError, JaasSection, default_file, parse_jaas_path};
 use crate::typed::peer_sasl::OwnCredentials;
 use std::path::{Path, PathBuf};
 
@@ -19,27 +19,27 @@ pub struct ClientLogin {
 }
 
 impl ClientProperties {
-    /// Reads the flags for Java in the environment, and the file of `-client-configuration`, which overrides them. Only
-    /// for `zkCli.sh` do Java's own variables and default JAAS file count, and can a flag switch TLS on.
+    /// Reads the JVM options in the environment, and the file of `-client-configuration`, which overrides them. Unless
+    /// `is_zkcli` is set, Java's own variables, the default JAAS file and the option that enables TLS are ignored.
     ///
     /// # Errors
-    /// The problem with the file, with its name.
+    /// The file cannot be read or parsed.
     pub fn read(env: &[(String, String)], file: Option<&Path>, is_zkcli: bool) -> Result<ClientProperties, String> {
-        let counts = |(name, _): &&(String, String)| is_zkcli || !name.ends_with("_OPTIONS");
-        let mut all = client_properties(&env.iter().filter(counts).cloned().collect::<Vec<_>>());
+        let is_relevant = |(name, _): &&(String, String)| is_zkcli || !name.ends_with("_OPTIONS");
+        let mut merged = client_properties(&env.iter().filter(is_relevant).cloned().collect::<Vec<_>>());
         if !is_zkcli {
-            all.set("zookeeper.client.secure".to_owned(), "false".to_owned());
-        } else if let (None, Some(default)) = (all.get(keys::JAAS_FILE.name), default_file(&all)) {
-            all.set(keys::JAAS_FILE.name.to_owned(), default.display().to_string());
+            merged.set("zookeeper.client.secure".to_owned(), "false".to_owned());
+        } else if let (None, Some(default)) = (merged.get(keys::JAAS_FILE.name), default_file(&merged)) {
+            merged.set(keys::JAAS_FILE.name.to_owned(), default.display().to_string());
         }
         if let Some(file) = file {
-            let wrong = |why: &dyn std::fmt::Display| format!("{}: {why}", file.display());
-            let bytes = std::fs::read(file).map_err(|error| wrong(&format!("cannot be read: {error}")))?;
-            let text = properties::decode(&bytes).map_err(|error| wrong(&error))?.text;
-            let entries = properties::parse(&text).map_err(|error| wrong(&error))?;
-            entries.into_iter().for_each(|entry| all.set(entry.key, entry.value));
+            let file_error = |why: &dyn std::fmt::Display| format!("{}: {why}", file.display());
+            let bytes = std::fs::read(file).map_err(|error| file_error(&format!("cannot be read: {error}")))?;
+            let text = properties::decode(&bytes).map_err(|error| file_error(&error))?.text;
+            let entries = properties::parse(&text).map_err(|error| file_error(&error))?;
+            entries.into_iter().for_each(|entry| merged.set(entry.key, entry.value));
         }
-        Ok(ClientProperties(all))
+        Ok(ClientProperties(merged))
     }
 
     /// Returns a property, unless it is empty.
@@ -50,12 +50,13 @@ impl ClientProperties {
     /// Returns the JAAS file, unless SASL is switched off.
     ///
     /// # Errors
-    /// The problem with the flag.
+    /// The path refers to a system property that is not set.
     pub fn jaas_file(&self) -> Result<Option<PathBuf>, String> {
-        let Some(value) = self.get(keys::JAAS_FILE.name).filter(|_| self.0.is_on("zookeeper.sasl.client", true)) else {
+        if !self.0.is_on("zookeeper.sasl.client", true) {
             return Ok(None);
-        };
-        path_of(value, &self.0).map(Some).map_err(|(wrong, _)| format!("{value} {wrong}"))
+        }
+        let Some(value) = self.get(keys::JAAS_FILE.name) else { return Ok(None) };
+        parse_jaas_path(value, &self.0).map(Some).map_err(|JaasError { reason, .. }| format!("{value} {reason}"))
     }
 
     pub fn kerberos_file(&self) -> Option<&Path> {
@@ -70,10 +71,11 @@ impl ClientProperties {
     /// Reads the client's section of a JAAS file.
     ///
     /// # Errors
-    /// The problem with the file, with its name.
+    /// The file cannot be read or parsed, or its section is missing or incomplete.
     pub fn login(&self, file: &Path) -> Result<ClientLogin, String> {
         let (name, path) = (self.get("zookeeper.sasl.clientconfig").unwrap_or("Client"), file.display());
-        let section = JaasSection::of_file(file, name, &self.0).map_err(|(wrong, _)| format!("{path}: {wrong}"))?;
+        let section = JaasSection::from_file(file, name, &self.0)
+            .map_err(|JaasError { reason, .. }| format!("{path}: {reason}"))?;
         let mut section = section.ok_or_else(|| format!("{path} has no section {name}"))?;
         let warnings = section.warnings.drain(..).map(|warning| format!("{path} {warning}")).collect();
         let user = self.get("zookeeper.sasl.client.username").unwrap_or("zookeeper");
@@ -82,9 +84,9 @@ impl ClientProperties {
             Some(realm) if !service.contains('@') => format!("{service}@{realm}"),
             _ => service,
         };
-        let credentials = OwnCredentials::of(section, service);
+        let credentials = OwnCredentials::from_section(section, service);
         Ok(ClientLogin {
-            credentials: credentials.map_err(|wrong| format!("{path}: the section {name} {wrong}"))?,
+            credentials: credentials.map_err(|reason| format!("{path}: the section {name} {reason}"))?,
             warnings,
         })
     }

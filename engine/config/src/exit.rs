@@ -1,12 +1,12 @@
-//! Exit statuses of the program: one for each kind of reason, so that a service manager or a script can tell whether a restart
-//! would help. Numbers from 64 to 78 have the meaning that `sysexits.h` gives them.
+//! Exit statuses of the program: one for each kind of reason, so that a service manager or a script can tell whether a
+//! restart would help. Numbers from 64 to 78 have the meaning that `sysexits.h` gives them.
 
 use std::fmt::Write;
 use std::process::ExitCode;
 
 macro_rules! statuses {
     ($($status:ident = $number:literal, $restart_may_help:literal, $meaning:literal;)*) => {
-        /// Reason for the end of the program.
+        /// Reason why the program exits.
         #[derive(Debug, Clone, Copy, PartialEq, Eq)]
         #[repr(u8)]
         pub enum Status {
@@ -23,9 +23,10 @@ macro_rules! statuses {
                 }
             }
 
-            /// Returns true if a restart can help: the reason may pass by itself, or the operator may mount a disk or correct a
-            /// setting, and the server should then start without another command. Returns false if a restart could do harm: the
-            /// server must not start on a directory that the operator is about to restore from a backup.
+            /// Returns true if a restart can help: the reason may pass by itself, or the operator may mount a disk or
+            /// correct a setting, and the server should then start without another command. Returns false if a restart
+            /// could do harm: the server must not start on a directory that the operator is about to restore from a
+            /// backup.
             pub const fn restart_may_help(self) -> bool {
                 match self {
                     $(Status::$status => $restart_may_help,)*
@@ -80,8 +81,8 @@ pub fn help() -> String {
 pub fn table() -> String {
     let mut text = "| Status | Meaning | Restart may help |\n|---|---|---|\n".to_owned();
     for status in Status::ALL {
-        let again = if status.restart_may_help() { "yes" } else { "no" };
-        let _ = writeln!(text, "| {} | {} | {again} |", status.number(), status.meaning());
+        let may_help = if status.restart_may_help() { "yes" } else { "no" };
+        let _ = writeln!(text, "| {} | {} | {may_help} |", status.number(), status.meaning());
     }
     text
 }

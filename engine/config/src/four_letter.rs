@@ -1,4 +1,4 @@
-//! The four-letter words, and the list of those that a server answers (`4lw.commands.whitelist`).
+//! The four-letter words, and the whitelist of those that a server accepts (`4lw.commands.whitelist`).
 
 macro_rules! words {
     ($($word:ident $name:literal,)*) => {
@@ -49,7 +49,8 @@ words! {
     Ydld "ydld",
 }
 
-/// Bytes that telnet sends when its user interrupts it. A connection that begins with them is closed without an answer.
+/// Bytes that telnet sends when its user interrupts it. A connection that begins with them is closed without a
+/// response.
 pub const TELNET_INTERRUPT: [u8; 4] = [0xff, 0xf4, 0xff, 0xfd];
 
 /// Meaning of the first four bytes of a client connection.
@@ -89,14 +90,14 @@ impl Word {
         if matches!(self, Word::Stmk) { 8 } else { 0 }
     }
 
-    /// Returns true for words that do more than tell something: the operator must name them, since whoever reaches the port can send
-    /// them.
-    pub const fn acts(self) -> bool {
+    /// Returns true for words with side effects. They must be whitelisted by name, since anyone who reaches the port
+    /// can send them.
+    pub const fn has_side_effects(self) -> bool {
         matches!(self, Word::Csnp | Word::Rqld | Word::Ydld)
     }
 }
 
-/// Words that the server answers.
+/// The words that a server accepts, as bit sets indexed by [`Word`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Whitelist {
     admitted: u32,
@@ -105,15 +106,16 @@ pub struct Whitelist {
 }
 
 impl Whitelist {
-    /// Parses a comma-separated list. `*` admits all words but those that [act](Word::acts), unknown words are ignored, and srvr is
-    /// always admitted.
+    /// Parses a comma-separated list. `*` allows all words without side effects, unknown words are ignored, and srvr is
+    /// always allowed.
     pub fn parse(list: &str) -> Whitelist {
         let mut admitted = Whitelist { admitted: 0, named: 0 }.with(Word::Srvr);
         for name in list.split(',').map(str::trim) {
             match Word::named(name) {
                 Some(word) => admitted = admitted.with(word),
                 None if name == "*" => {
-                    let all = Word::ALL.into_iter().filter(|word| !word.acts()).fold(admitted, Whitelist::with);
+                    let all =
+                        Word::ALL.into_iter().filter(|word| !word.has_side_effects()).fold(admitted, Whitelist::with);
                     admitted = Whitelist { named: admitted.named, ..all };
                 }
                 None => {}
@@ -161,7 +163,7 @@ mod tests {
             |list| Word::ALL.into_iter().filter(|word| Whitelist::parse(list).admits(*word)).collect::<Vec<_>>();
         assert_eq!(admitted(""), [Word::Srvr]);
         assert_eq!(admitted("ruok, mntr,,nope"), [Word::Mntr, Word::Ruok, Word::Srvr]);
-        let telling: Vec<Word> = Word::ALL.into_iter().filter(|word| !word.acts()).collect();
+        let telling: Vec<Word> = Word::ALL.into_iter().filter(|word| !word.has_side_effects()).collect();
         assert_eq!((admitted("*"), admitted("stat, *")), (telling.clone(), telling));
         assert_eq!(admitted("*,ydld,rqld,csnp"), Word::ALL);
     }

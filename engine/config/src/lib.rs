@@ -3,7 +3,7 @@
 //! A setting is read in three steps:
 //!
 //! 1. [`keys`] declares it once, with its name, type, default and help text.
-//! 2. [`Settings`] holds the values that were given (`settings/reading.rs`), and picks the effective one.
+//! 2. [`Settings`] holds the values that were given (`settings/sources.rs`), and picks the effective one.
 //! 3. `typed/build.rs` checks the settings together and builds [`Config`], which the rest of the server reads.
 //!
 //! [`clickhouse`] translates ClickHouse Keeper's configuration. [`exit`] and [`four_letter`] are here because the
@@ -33,10 +33,11 @@ mod unusable;
 pub use address::Address;
 pub use origin::Origin;
 pub use ringkeeper_txnlog::config::{DriverKind, Durability};
-pub use settings::key_type::{Key, server_names};
+pub use settings::key_type::Key;
 pub use settings::masking::masked_file;
 pub use settings::problem::Problems;
-pub use settings::{Change, Inputs, Setting, Settings, Source, changes, common, key_type, keys, units};
+pub use settings::values::server_names;
+pub use settings::{Change, Inputs, Setting, Settings, Source, changes, common, key_type, keys, units, values};
 pub use typed::admin::Admin;
 pub use typed::client_view::{ClientView, PortStores};
 pub use typed::ensemble::Ensemble;

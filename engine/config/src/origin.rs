@@ -3,18 +3,18 @@
 use crate::address::{address, bare_host};
 use std::fmt;
 
-/// Ports of a ZooKeeper server for other servers, in nearly every configuration.
-const QUORUM: u16 = 2888;
+/// ZooKeeper's customary quorum and election ports.
+const DEFAULT_QUORUM_PORT: u16 = 2888;
 
-const ELECTION: u16 = 3888;
+const DEFAULT_ELECTION_PORT: u16 = 3888;
 
 /// A server of the old ensemble.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Origin {
     pub host: String,
-    /// Port at which a leader takes learners.
+    /// Port on which the leader accepts learners.
     pub quorum: u16,
-    /// Port at which servers tell who leads.
+    /// Port for leader election.
     pub election: u16,
 }
 
@@ -28,7 +28,7 @@ pub fn check(text: &str) -> Result<(), String> {
     parse(text).map(drop)
 }
 
-/// Parses `host:2888:3888,...`. The servers may also stand there as in `zoo.cfg`, with `server.N=` and what follows the ports.
+/// Parses `host:2888:3888,...`. An item may also be a whole `server.N=` entry of `zoo.cfg`.
 pub fn parse(text: &str) -> Result<Vec<Origin>, String> {
     let servers = text.split([',', ' ', '\t', '\n']).filter(|server| !server.is_empty());
     let servers: Vec<Origin> = servers.map(origin).collect::<Result<_, _>>()?;
@@ -36,23 +36,23 @@ pub fn parse(text: &str) -> Result<Vec<Origin>, String> {
 }
 
 pub fn origin(text: &str) -> Result<Origin, String> {
-    let wrong = || format!("contains {text:?}, which is not of the form host:2888:3888");
+    let invalid = || format!("contains {text:?}, which is not of the form host:2888:3888");
     let bare = text.rsplit_once('=').map_or(text, |(_, address)| address);
     let bare = bare.split([';', '|']).next().unwrap_or_default();
     let (host, ports) = match bare.strip_prefix('[') {
         Some(rest) => {
-            rest.split_once(']').map(|(host, ports)| (host, ports.trim_start_matches(':'))).ok_or_else(wrong)?
+            rest.split_once(']').map(|(host, ports)| (host, ports.trim_start_matches(':'))).ok_or_else(invalid)?
         }
         None => bare.split_once(':').unwrap_or((bare, "")),
     };
     let mut ports = ports.split(':').filter(|port| !port.is_empty());
-    let mut port = |usual: u16| match ports.next() {
-        None => Ok(usual),
-        Some(port) => port.parse().ok().filter(|port| *port != 0).ok_or_else(wrong),
+    let mut port = |default: u16| match ports.next() {
+        None => Ok(default),
+        Some(port) => port.parse().ok().filter(|port| *port != 0).ok_or_else(invalid),
     };
-    let (quorum, election) = (port(QUORUM)?, port(ELECTION)?);
+    let (quorum, election) = (port(DEFAULT_QUORUM_PORT)?, port(DEFAULT_ELECTION_PORT)?);
     if host.is_empty() || host.contains(['/', '@']) {
-        Err(wrong())
+        Err(invalid())
     } else {
         Ok(Origin { host: bare_host(host).to_owned(), quorum, election })
     }

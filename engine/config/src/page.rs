@@ -2,7 +2,7 @@
 
 use crate::settings::common::COMMON;
 use crate::settings::key_type::{Effect, Fallback, Group, Key};
-use crate::settings::keys::{HONOURED, all};
+use crate::settings::keys::{SUPPORTED, all};
 use crate::{clickhouse, exit};
 use std::fmt::Write;
 
@@ -120,15 +120,21 @@ pub fn text() -> String {
     let mut page = HEAD.to_owned();
     for (key, summary) in COMMON {
         let section = key.group.title().to_lowercase().replace(' ', "-");
-        let _ = writeln!(page, "| [`{}`](#{section}) | {} | {} |", key.display_name(), default(key), cell(summary));
+        let _ = writeln!(
+            page,
+            "| [`{}`](#{section}) | {} | {} |",
+            key.display_name(),
+            default_cell(key),
+            escape_cell(summary)
+        );
     }
     page.push_str(RULES);
     for (group, title) in Group::ALL {
-        let mut rows = HONOURED.iter().filter(|key| key.group == group).peekable();
+        let mut rows = SUPPORTED.iter().filter(|key| key.group == group).peekable();
         if rows.peek().is_some() {
             let _ = write!(page, "\n## {title}\n\n");
             page.push_str("| Setting | Default | Values | Description |\n|---|---|---|---|\n");
-            rows.for_each(|key| row(&mut page, key));
+            rows.for_each(|key| write_row(&mut page, key));
         }
     }
     page.push_str(
@@ -143,8 +149,8 @@ pub fn text() -> String {
         let reason = match key.effect {
             Effect::Ignored(why) => ("no effect", why),
             Effect::Planned(why) => ("no effect yet", why),
-            Effect::Refused(why) => ("*rejected*", why),
-            Effect::Honoured => continue,
+            Effect::Rejected(why) => ("*rejected*", why),
+            Effect::Supported => continue,
         };
         let name = format!("`{}`", key.display_name());
         match rows.iter_mut().find(|(known, _)| *known == reason) {
@@ -153,7 +159,7 @@ pub fn text() -> String {
         }
     }
     for ((what, why), names) in rows {
-        let _ = writeln!(page, "| {} | {what} | {} |", names.join(", "), cell(why));
+        let _ = writeln!(page, "| {} | {what} | {} |", names.join(", "), escape_cell(why));
     }
     page.push_str(&clickhouse::section());
     page.push_str("\n## Exit statuses\n\n");
@@ -161,38 +167,38 @@ pub fn text() -> String {
     page
 }
 
-fn row(page: &mut String, key: &Key) {
+fn write_row(page: &mut String, key: &Key) {
     let unit = if key.unit.is_empty() { String::new() } else { format!(", {}", key.unit) };
     let (description, details) = key.description_and_page();
     let effect = match key.effect {
         Effect::Ignored(why) => format!(" No effect: {why}."),
         Effect::Planned(why) => format!(" No effect yet: {why}."),
-        Effect::Honoured | Effect::Refused(_) if key.live => " *Live.*".to_owned(),
-        Effect::Honoured | Effect::Refused(_) => String::new(),
+        Effect::Supported | Effect::Rejected(_) if key.live => " *Live.*".to_owned(),
+        Effect::Supported | Effect::Rejected(_) => String::new(),
     };
     let link = details.map(|page| format!(" [Details](../{page}).")).unwrap_or_default();
     let _ = writeln!(
         page,
         "| `{}` | {} | {}{unit} | {}{link} |",
         key.display_name(),
-        default(key),
-        cell(&key.validity()),
-        cell(&format!("{description}{effect}"))
+        default_cell(key),
+        escape_cell(&key.validity()),
+        escape_cell(&format!("{description}{effect}"))
     );
 }
 
-/// Describes the default, for tables and `--help`.
-fn default(key: &Key) -> String {
+/// Formats the default for a table cell.
+fn default_cell(key: &Key) -> String {
     match key.default {
         Fallback::Required => "required".to_owned(),
         Fallback::Unset => "none".to_owned(),
         Fallback::Value(value) => format!("`{value}`"),
-        Fallback::Derived(how) => cell(how),
+        Fallback::Derived(how) => escape_cell(how),
     }
 }
 
 /// Escapes bars, which would end the cell of a table, and brackets that would begin a link or an HTML tag.
-fn cell(text: &str) -> String {
+fn escape_cell(text: &str) -> String {
     text.replace('|', "\\|").replace("](", "]\\(").replace('<', "\\<")
 }
 

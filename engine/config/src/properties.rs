@@ -1,8 +1,8 @@
 //! Parses the syntax of `zoo.cfg`: Java's properties format, of which ZooKeeper uses every part.
 //!
 //! One logical line is one entry. `#` or `!` as the first visible character makes a comment. A key ends at the first
-//! unescaped `=`, `:` or white space. A line that ends with an odd number of backslashes goes on in the next one, whose
-//! indentation is dropped. Keys and values are trimmed, as ZooKeeper does after reading them.
+//! unescaped `=`, `:` or white space. A line that ends with an odd number of backslashes continues on the next one,
+//! whose indentation is dropped. Keys and values are trimmed, as ZooKeeper does after reading them.
 
 use std::ops::Range;
 
@@ -63,10 +63,10 @@ pub struct NotText {
     pub line: u32,
 }
 
-/// Decodes a file as UTF-8 if it is valid, otherwise as Latin-1, as Java does. With a byte order mark of UTF-16, which Windows
-/// writes for "Unicode", it is decoded as such. Every byte of a path survives.
+/// Decodes a file as UTF-8 if it is valid, otherwise as Latin-1, as Java does. With a byte order mark of UTF-16, which
+/// Windows writes for "Unicode", it is decoded as such. Every byte of a path survives.
 pub fn decode(bytes: &[u8]) -> Result<Decoded, NotText> {
-    if let Some(decoded) = utf16(bytes) {
+    if let Some(decoded) = decode_utf16(bytes) {
         return Ok(decoded);
     }
     if let Some(at) = bytes.iter().position(|byte| *byte == 0) {
@@ -80,8 +80,8 @@ pub fn decode(bytes: &[u8]) -> Result<Decoded, NotText> {
     })
 }
 
-/// Decodes the text behind a byte order mark of UTF-16; `None` if there is no mark or the text is not valid.
-fn utf16(bytes: &[u8]) -> Option<Decoded> {
+/// Decodes UTF-16 with a byte order mark; `None` if there is no mark or the text is invalid.
+fn decode_utf16(bytes: &[u8]) -> Option<Decoded> {
     let (encoding, unit, rest): (_, fn([u8; 2]) -> u16, _) = match bytes {
         [0xff, 0xfe, rest @ ..] => (Encoding::Utf16Little, u16::from_le_bytes, rest),
         [0xfe, 0xff, rest @ ..] => (Encoding::Utf16Big, u16::from_be_bytes, rest),
@@ -116,8 +116,8 @@ pub fn parse(text: &str) -> Result<Vec<Entry>, SyntaxError> {
     Ok(entries)
 }
 
-/// Splits the text into lines that end with `\n`, `\r` or `\r\n`. Returns the number of each line, its text, and its range with the
-/// line end.
+/// Splits the text into lines that end with `\n`, `\r` or `\r\n`. Returns the number of each line, its text, and its
+/// range with the line end.
 fn natural_lines(text: &str) -> impl Iterator<Item = (u32, &str, Range<usize>)> {
     let mut next = Some(0);
     let mut number = 0;

@@ -1,7 +1,7 @@
 //! Storage settings, and recovery of the stored state.
 
 use crate::directory::{Owner, StorageDirs};
-use ringkeeper_config::key_type::parse_purge_interval;
+use ringkeeper_config::values::parse_purge_interval;
 use ringkeeper_config::{Config, keys};
 use ringkeeper_host::clock::Clock;
 use ringkeeper_node::{Clock as _, OnCorruption, Recovered, recover_for_ensemble, recover_or_discard};

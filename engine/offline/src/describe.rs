@@ -13,7 +13,7 @@ use std::io::{self, Write};
 use std::time::{Duration, UNIX_EPOCH};
 
 /// Longest value in a line of text, in characters.
-const SHOWN: usize = 60;
+const MAX_VALUE_CHARS: usize = 60;
 
 /// JSON object whose fields keep their order.
 pub type Object = Map<String, Value>;
@@ -23,7 +23,7 @@ pub fn object(value: Value) -> Object {
     fields
 }
 
-/// Formats a zxid as people write it.
+/// Formats a zxid in hexadecimal.
 pub fn zxid(zxid: impl Into<i128>) -> Value {
     format!("0x{:x}", zxid.into()).into()
 }
@@ -72,11 +72,11 @@ pub fn kind(kind: Option<Kind>) -> (&'static str, Value) {
 /// Describes a node with all fields of its stat.
 pub fn node(path: &str, node: &Node<'_>, with_data: bool) -> Object {
     let stat = node.stat();
-    let (word, of) = kind(Some(node.kind()));
+    let (kind_name, session_or_ttl) = kind(Some(node.kind()));
     let mut fields = object(json!({
         "path": if path.is_empty() { "/" } else { path },
-        "kind": word,
-        "session_or_ttl": of,
+        "kind": kind_name,
+        "session_or_ttl": session_or_ttl,
         "length": stat.data_length,
         "children": stat.num_children,
         "czxid": zxid(stat.czxid),
@@ -98,7 +98,7 @@ pub fn node(path: &str, node: &Node<'_>, with_data: bool) -> Object {
 
 /// Describes a transaction of Ringkeeper. If its body cannot be read, the type is `damaged`.
 pub fn frame(frame: &Frame<'_>, committed: bool) -> Object {
-    let mut fields = head(frame.zxid().0.into(), frame.wall(), frame.session().0, frame.cxid());
+    let mut fields = header_fields(frame.zxid().0.into(), frame.wall(), frame.session().0, frame.cxid());
     if !committed {
         fields.insert("committed".to_owned(), false.into());
     }
@@ -109,24 +109,24 @@ pub fn frame(frame: &Frame<'_>, committed: bool) -> Object {
 /// Describes a transaction of ZooKeeper.
 pub fn entry(entry: &Entry) -> Object {
     let header = &entry.header;
-    let mut fields = head(header.zxid.into(), WallMs(header.time), header.session, header.cxid);
-    fields.extend(object(zookeepers(&entry.txn)));
+    let mut fields = header_fields(header.zxid.into(), WallMs(header.time), header.session, header.cxid);
+    fields.extend(object(zookeeper_txn(&entry.txn)));
     if let Some(digest) = entry.digest {
         fields.insert("digest".to_owned(), format!("{:x}", digest.value).into());
     }
     fields
 }
 
-fn head(number: i128, at: WallMs, by: i64, cxid: i32) -> Object {
-    object(json!({"zxid": zxid(number), "time": moment(at), "session": SessionId(by).to_string(), "cxid": cxid}))
+fn header_fields(number: i128, at: WallMs, session: i64, cxid: i32) -> Object {
+    object(json!({"zxid": zxid(number), "time": moment(at), "session": SessionId(session).to_string(), "cxid": cxid}))
 }
 
 fn body(frame: &Frame<'_>) -> Option<Value> {
     let body = frame.body();
     Some(match TxnType::from_wire(frame.txn_type())? {
-        TxnType::Create => stored_create(txn::read_create(body).ok()?),
+        TxnType::Create => archived_create(txn::read_create(body).ok()?),
         TxnType::Delete => delete(&txn::read_delete(body).ok()?.path),
-        TxnType::SetData => stored_data(txn::read_set_data(body).ok()?),
+        TxnType::SetData => archived_set_data(txn::read_set_data(body).ok()?),
         TxnType::SetAcl => {
             let txn = txn::read_set_acl(body).ok()?;
             let entries = txn.acl.iter().map(|e| (e.perms.to_native(), &*e.scheme, &*e.id));
@@ -134,9 +134,9 @@ fn body(frame: &Frame<'_>) -> Option<Value> {
         }
         TxnType::Multi => {
             let steps = txn::read_multi(body).ok()?.ops.iter().map(|op| match op {
-                v1::ArchivedOp::Create { txn, .. } => stored_create(txn),
+                v1::ArchivedOp::Create { txn, .. } => archived_create(txn),
                 v1::ArchivedOp::Delete(txn) => delete(&txn.path),
-                v1::ArchivedOp::SetData(txn) => stored_data(txn),
+                v1::ArchivedOp::SetData(txn) => archived_set_data(txn),
                 v1::ArchivedOp::Check => json!({"type": "check"}),
             });
             json!({"type": "multi", "steps": steps.collect::<Vec<_>>()})
@@ -163,7 +163,7 @@ fn body(frame: &Frame<'_>) -> Option<Value> {
     })
 }
 
-fn stored_create(txn: &v1::ArchivedCreate<'_>) -> Value {
+fn archived_create(txn: &v1::ArchivedCreate<'_>) -> Value {
     let list = match txn.acl.is_empty() {
         true => acl_of(None),
         false => acl(txn.acl.iter().map(|e| (e.perms.to_native(), &*e.scheme, &*e.id))),
@@ -172,11 +172,11 @@ fn stored_create(txn: &v1::ArchivedCreate<'_>) -> Value {
     create(&txn.path, txn.owner.to_native(), txn.parent_cversion.to_native(), list, value)
 }
 
-fn stored_data(txn: &v1::ArchivedSetData<'_>) -> Value {
+fn archived_set_data(txn: &v1::ArchivedSetData<'_>) -> Value {
     set_data(&txn.path, txn.version.to_native(), txn.data.as_ref().map(|data| &**data))
 }
 
-fn zookeepers(txn: &Txn) -> Value {
+fn zookeeper_txn(txn: &Txn) -> Value {
     match txn {
         Txn::Create { path, data, acl, owner, parent_cversion } => {
             create(path, *owner, *parent_cversion, acl_of(acl.as_deref()), data.as_deref())
@@ -188,15 +188,15 @@ fn zookeepers(txn: &Txn) -> Value {
         Txn::CreateSession { timeout_ms } => json!({"type": "createSession", "timeout_ms": timeout_ms}),
         Txn::CloseSession { paths } => json!({"type": "closeSession", "paths": paths}),
         Txn::Error(code) => json!({"type": "error", "code": code}),
-        Txn::Multi(steps) => json!({"type": "multi", "steps": steps.iter().map(zookeepers).collect::<Vec<_>>()}),
+        Txn::Multi(steps) => json!({"type": "multi", "steps": steps.iter().map(zookeeper_txn).collect::<Vec<_>>()}),
     }
 }
 
 fn create(path: &str, owner: i64, parent_created: i32, acl: Value, value: Option<&[u8]>) -> Value {
-    let (word, of) = kind(Kind::from_owner(owner));
+    let (kind_name, session_or_ttl) = kind(Kind::from_owner(owner));
     json!({
-        "type": "create", "path": path, "kind": word, "session_or_ttl": of, "parent_created": parent_created,
-        "acl": acl, "data": data(value),
+        "type": "create", "path": path, "kind": kind_name, "session_or_ttl": session_or_ttl,
+        "parent_created": parent_created, "acl": acl, "data": data(value),
     })
 }
 
@@ -220,12 +220,12 @@ pub fn write(out: &mut impl Write, fields: Object, json: bool) -> io::Result<()>
     }
 }
 
-/// Formats a line for people: leaves out null values and the names of self-explanatory ones, and cuts long values.
+/// Formats an object as text. Omits null values and self-explanatory field names, and truncates long data.
 fn line(fields: &Object) -> String {
-    let shown = |(name, value): (&String, &Value)| {
+    let format_field = |(name, value): (&String, &Value)| {
         let text = match value {
             Value::Null => return None,
-            Value::String(text) if name == "data" => format!("{:?}", cut(text)),
+            Value::String(text) if name == "data" => format!("{:?}", truncate(text)),
             Value::String(text) => text.clone(),
             Value::Array(list) => {
                 let steps: Vec<String> = list.iter().map(|v| v.as_object().map_or(v.to_string(), line)).collect();
@@ -233,14 +233,14 @@ fn line(fields: &Object) -> String {
             }
             other => other.to_string(),
         };
-        let speaks = matches!(name.as_str(), "zxid" | "time" | "type" | "path" | "kind" | "steps");
-        Some(if speaks { text } else { format!("{name}={text}") })
+        let is_self_explanatory = matches!(name.as_str(), "zxid" | "time" | "type" | "path" | "kind" | "steps");
+        Some(if is_self_explanatory { text } else { format!("{name}={text}") })
     };
-    fields.iter().filter_map(shown).collect::<Vec<_>>().join(" ")
+    fields.iter().filter_map(format_field).collect::<Vec<_>>().join(" ")
 }
 
-fn cut(text: &str) -> String {
-    match text.char_indices().nth(SHOWN) {
+fn truncate(text: &str) -> String {
+    match text.char_indices().nth(MAX_VALUE_CHARS) {
         Some((at, _)) => format!("{}...", &text[..at]),
         None => text.to_owned(),
     }

@@ -11,18 +11,19 @@ pub fn is_root() -> bool {
     rustix::process::geteuid().is_root()
 }
 
-/// Gives the selected entries of a directory, with their contents, its user and group. Does nothing unless root runs this.
+/// Recursively changes the owner of the selected entries to the directory's user and group. Does nothing unless the
+/// process runs as root.
 pub fn give_to_owner(dir: &Path, is_selected: &dyn Fn(&str) -> bool) -> io::Result<()> {
     if !is_root() {
         return Ok(());
     }
     let dir = File::open(dir)?;
     let owner = dir.metadata()?;
-    if owner.uid() == 0 { Ok(()) } else { give_entries(&dir, &owner, is_selected) }
+    if owner.uid() == 0 { Ok(()) } else { chown_entries(&dir, &owner, is_selected) }
 }
 
 /// The owner can change the directory meanwhile, so this uses descriptors, and follows neither symbolic nor hard links.
-fn give_entries(dir: &File, owner: &Metadata, is_selected: &dyn Fn(&str) -> bool) -> io::Result<()> {
+fn chown_entries(dir: &File, owner: &Metadata, is_selected: &dyn Fn(&str) -> bool) -> io::Result<()> {
     for entry in Dir::read_from(dir)? {
         let entry = entry?;
         let name = entry.file_name().to_string_lossy();
@@ -34,11 +35,11 @@ fn give_entries(dir: &File, owner: &Metadata, is_selected: &dyn Fn(&str) -> bool
             Err(Errno::LOOP | Errno::NOENT) => continue,
             opened => File::from(opened?),
         };
-        let found = file.metadata()?;
-        if found.is_dir() {
-            give_entries(&file, owner, &|_| true)?;
+        let metadata = file.metadata()?;
+        if metadata.is_dir() {
+            chown_entries(&file, owner, &|_| true)?;
         }
-        if found.uid() != owner.uid() && (found.is_dir() || found.is_file() && found.nlink() == 1) {
+        if metadata.uid() != owner.uid() && (metadata.is_dir() || metadata.is_file() && metadata.nlink() == 1) {
             fchown(&file, Some(owner.uid()), Some(owner.gid()))?;
             file.sync_all()?;
         }

@@ -17,7 +17,7 @@ pub struct Reserve {
     dir: PathBuf,
     pub bytes: u64,
     /// The reserve grows with what is written, up to this. So small files still fit when large ones no longer do.
-    most: u64,
+    max_bytes: u64,
 }
 
 /// Sizes of what a server writes to one file system.
@@ -27,27 +27,27 @@ struct Sizes {
     snapshot: u64,
     /// Snapshots that the server would delete for it.
     old_snapshots: u64,
-    /// Most that the next snapshot can be larger.
+    /// Upper bound on how much larger the next snapshot can be.
     growth: u64,
     segment: u64,
 }
 
 impl Sizes {
     /// Returns `None` if this host has no such server.
-    fn of(server: &Directories, dir: &Path) -> Option<Sizes> {
-        let (here, log) = (space_of(dir)?, space_of(&server.log)?);
+    fn estimate(server: &Directories, dir: &Path) -> Option<Sizes> {
+        let (target, log) = (space_of(dir)?, space_of(&server.log)?);
         let lengths = |entries: &[Entry], is_wanted: fn(&str) -> bool| -> Vec<u64> {
             entries.iter().filter(|entry| is_wanted(&entry.name)).map(|entry| entry.len).collect()
         };
         let segments = match ViewDisk::new(&server.log).list() {
             Ok(entries) => lengths(&entries, |name| segment_sequence(name).is_some()),
-            // The directories may be closed to this user.
+            // This user may not be allowed to list the directory.
             Err(_) => vec![LogConfig::default().segment_bytes],
         };
-        // On a disk of a few segments, the server itself does with less than its full reserve.
-        let interval = log.total.min(here.total) / SNAPSHOTS_PER_DISK;
-        let segment = if log.device == here.device { interval.min(*segments.last()?) } else { 0 };
-        if space_of(&server.data)?.device != here.device {
+        // On a disk that holds only a few segments, the server keeps less than its full reserve.
+        let interval = log.total.min(target.total) / SNAPSHOTS_PER_DISK;
+        let segment = if log.device == target.device { interval.min(*segments.last()?) } else { 0 };
+        if space_of(&server.data)?.device != target.device {
             return Some(Sizes { segment, ..Sizes::default() });
         }
         let entries = ViewDisk::new(&server.data).list().unwrap_or_default();
@@ -61,28 +61,29 @@ impl Sizes {
 }
 
 impl Reserve {
-    /// For backups. It grows beyond the level at which the server deletes old files, so a large backup does not displace those.
+    /// Returns the reserve for backups. It grows past the threshold at which the server deletes old files, so a large
+    /// backup does not displace those.
     pub fn for_backups(server: &Directories, dir: &Path) -> Reserve {
-        let Sizes { snapshot, growth, segment, .. } = Sizes::of(server, dir).unwrap_or_default();
-        let most = snapshot + growth + (RESERVE_SEGMENTS + 1) * segment;
-        Reserve { dir: dir.to_owned(), bytes: snapshot + segment / 4, most }
+        let Sizes { snapshot, growth, segment, .. } = Sizes::estimate(server, dir).unwrap_or_default();
+        let max_bytes = snapshot + growth + (RESERVE_SEGMENTS + 1) * segment;
+        Reserve { dir: dir.to_owned(), bytes: snapshot + segment / 4, max_bytes }
     }
 
-    /// For the audit log and temporary files. It is below that level, so the server deletes its old files before these are
-    /// rejected.
+    /// Returns the reserve for the audit log and temporary files. It is below the threshold at which the server deletes
+    /// old files, so that happens before these writes are rejected.
     pub fn minimum(server: &Directories, dir: &Path) -> Reserve {
-        let Sizes { snapshot, old_snapshots, segment, .. } = Sizes::of(server, dir).unwrap_or_default();
+        let Sizes { snapshot, old_snapshots, segment, .. } = Sizes::estimate(server, dir).unwrap_or_default();
         let bytes = snapshot.saturating_sub(old_snapshots) + segment / 4;
-        Reserve { dir: dir.to_owned(), bytes, most: bytes }
+        Reserve { dir: dir.to_owned(), bytes, max_bytes: bytes }
     }
 
-    /// Counts files that the writer already has. It stops when more would make no difference.
+    /// Grows the reserve by the lengths of written files. Stops consuming `lengths` once the maximum is reached.
     pub fn grow(&mut self, lengths: impl IntoIterator<Item = u64>) {
         let mut lengths = lengths.into_iter();
-        while self.bytes < self.most
+        while self.bytes < self.max_bytes
             && let Some(length) = lengths.next()
         {
-            self.bytes = self.most.min(self.bytes + length);
+            self.bytes = self.max_bytes.min(self.bytes + length);
         }
     }
 
@@ -94,7 +95,7 @@ impl Reserve {
     /// Returns the bytes that must be freed before `added` more may be written.
     pub fn shortage(&self, added: u64) -> u64 {
         let space = if self.bytes > 0 { space_of(&self.dir) } else { None };
-        let reserve = self.most.min(self.bytes.saturating_add(added));
+        let reserve = self.max_bytes.min(self.bytes.saturating_add(added));
         space.map_or(0, |space| reserve.saturating_add(added).saturating_sub(space.free))
     }
 

@@ -1,7 +1,7 @@
 //! Reads and writes directories of ZooKeeper.
 
 use crate::describe::moment;
-use crate::directories::{Directories, IGNORED_NAMES, create, names, sync};
+use crate::directories::{Directories, IGNORED_NAMES, names, sync, write_atomically};
 use anyhow::Context as _;
 use ringkeeper_core::ids::{Epoch, WallMs};
 use ringkeeper_core::session::password;
@@ -12,7 +12,7 @@ use ringkeeper_zookeeper_files::{
     write_snapshot,
 };
 use std::fs::File;
-use std::io::{self, BufWriter, Read, Write};
+use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -38,12 +38,14 @@ pub struct Converted {
 }
 
 impl ZooKeeperDirs {
-    /// Finds the files from `dataDir` and `dataLogDir`, from the folders `version-2` in them, or from copies of those folders
-    /// under any name.
-    /// Errors: there is no such folder, or one holds files that belong in the other.
+    /// Finds the files from `dataDir` and `dataLogDir`, from the folders `version-2` in them, or from copies of those
+    /// folders under any name.
+    ///
+    /// # Errors
+    /// There is no such folder, or one holds files that belong in the other.
     pub fn find(data: &Path, log: Option<&Path>) -> anyhow::Result<ZooKeeperDirs> {
-        let snapshots = versioned(data)?;
-        let logs = log.map(versioned).transpose()?.unwrap_or_else(|| snapshots.clone());
+        let snapshots = find_version_dir(data)?;
+        let logs = log.map(find_version_dir).transpose()?.unwrap_or_else(|| snapshots.clone());
         let read_names = |dir: &Path| names(dir).with_context(|| format!("reading {}", dir.display()));
         let (mut in_snapshots, in_logs) = (read_names(&snapshots)?, read_names(&logs)?);
         in_snapshots.retain(|name| !name.ends_with(REPAIRED_SUFFIX));
@@ -51,8 +53,9 @@ impl ZooKeeperDirs {
         // ZooKeeper also refuses to start on these.
         if logs.canonicalize()? != snapshots.canonicalize()? {
             let (snapshots, logs) = (snapshots.display(), logs.display());
-            let (logs_too, snapshots_too) = (any(&in_snapshots, log_zxid), any(&in_logs, snapshot_zxid));
-            let is_swapped = logs_too && snapshots_too && !any(&in_snapshots, snapshot_zxid);
+            let (has_misplaced_logs, has_misplaced_snapshots) =
+                (any(&in_snapshots, log_zxid), any(&in_logs, snapshot_zxid));
+            let is_swapped = has_misplaced_logs && has_misplaced_snapshots && !any(&in_snapshots, snapshot_zxid);
             anyhow::ensure!(
                 !is_swapped,
                 "{snapshots} has the transaction logs and {logs} the snapshots: swap the two directories"
@@ -60,11 +63,11 @@ impl ZooKeeperDirs {
             let remedy = "move away those that are not needed";
             // A dataLogDir was added later, or was once forgotten.
             anyhow::ensure!(
-                !logs_too,
+                !has_misplaced_logs,
                 "there are transaction logs (log.*) in {snapshots}, which belong in {logs}: {remedy}"
             );
             anyhow::ensure!(
-                !snapshots_too,
+                !has_misplaced_snapshots,
                 "there are snapshots (snapshot.*) in {logs}, which belong in {snapshots}: {remedy}"
             );
         }
@@ -72,17 +75,17 @@ impl ZooKeeperDirs {
         Ok(ZooKeeperDirs { snapshots, logs, ignored })
     }
 
-    /// Reads the state after the last transaction, or after `through`. Calls `progress` at irregular steps.
+    /// Reads the state after the last transaction, or after `through`. Calls `progress` at irregular intervals.
     pub fn convert(&self, through: Option<i64>, progress: &mut dyn FnMut()) -> anyhow::Result<Converted> {
         let newest = self.newest_snapshot();
         let Loaded { tree, mut report } =
             load(self, through, progress).with_context(|| self.describe_with_ignored())?;
         let (tree, repairs) = into_tree(tree).map_err(Unsupported).with_context(|| self.describe())?;
         let mut findings: Vec<Finding> = self.ignored.iter().cloned().map(Finding::warning).collect();
-        if !report.passed_over.is_empty() {
+        if !report.skipped_snapshots.is_empty() {
             std::thread::sleep(SNAPSHOT_GROWTH_WAIT);
             if self.newest_snapshot() != newest {
-                let skipped = report.passed_over.remove(0);
+                let skipped = report.skipped_snapshots.remove(0);
                 findings
                     .push(Finding::warning(format!("ZooKeeper is running, and still writing a snapshot: {skipped}")));
             }
@@ -95,7 +98,7 @@ impl ZooKeeperDirs {
         Ok(Converted { tree, report, repairs, findings })
     }
 
-    /// Returns its name and length.
+    /// Returns the name and length of the newest snapshot.
     fn newest_snapshot(&self) -> Option<(String, u64)> {
         let name = self.names().ok()?.into_iter().max_by_key(|name| snapshot_zxid(name))?;
         let length = self.snapshots.join(&name).metadata().ok()?.len();
@@ -165,24 +168,24 @@ fn describe_ignored_log(name: &str, names: &[String]) -> Option<String> {
     (!is_read).then(|| format!("{name} was ignored: a transaction log must be uncompressed, and named {stem}"))
 }
 
-fn versioned(dir: &Path) -> anyhow::Result<PathBuf> {
-    let inside = dir.join(VERSION);
-    if inside.is_dir() {
-        return Ok(inside);
+fn find_version_dir(dir: &Path) -> anyhow::Result<PathBuf> {
+    let version_dir = dir.join(VERSION);
+    if version_dir.is_dir() {
+        return Ok(version_dir);
     }
     anyhow::ensure!(dir.exists(), "{} does not exist", dir.display());
     anyhow::ensure!(dir.is_dir(), "{} is a file: pass the dataDir of ZooKeeper's configuration", dir.display());
-    if dir.ends_with(VERSION) || has_files(dir) {
+    if dir.ends_with(VERSION) || has_zookeeper_files(dir) {
         return Ok(dir.to_owned());
     }
     let below = std::fs::read_dir(dir)?.flatten().map(|entry| entry.path()).find(|path| path.join(VERSION).is_dir());
-    let instead =
+    let suggestion =
         below.map_or_else(|| "the dataDir of ZooKeeper's configuration".to_owned(), |p| p.display().to_string());
-    anyhow::bail!("{} has no {VERSION} subdirectory: pass {instead}", dir.display())
+    anyhow::bail!("{} has no {VERSION} subdirectory: pass {suggestion}", dir.display())
 }
 
 /// Returns true if a directory has snapshots or logs of ZooKeeper: it may be a copy under another name.
-fn has_files(dir: &Path) -> bool {
+fn has_zookeeper_files(dir: &Path) -> bool {
     has_name(dir, |name| snapshot_zxid(name).or_else(|| log_zxid(name)).is_some()) && !has_ringkeeper_files(dir)
 }
 
@@ -194,10 +197,10 @@ fn has_name(dir: &Path, is_wanted: fn(&str) -> bool) -> bool {
     names(dir).is_ok_and(|names| names.iter().any(|name| is_wanted(name)))
 }
 
-/// Returns true if this is a directory of ZooKeeper, in any of the accepted forms. One that Ringkeeper uses is not, even if it
-/// still has the `version-2` that was imported, as in the container image.
+/// Returns true if this is a directory of ZooKeeper, in any of the accepted forms. One that Ringkeeper uses is not,
+/// even if it still has the `version-2` that was imported, as in the container image.
 pub fn is_zookeeper_dir(dir: &Path) -> bool {
-    (dir.join(VERSION).is_dir() || dir.ends_with(VERSION) || has_files(dir)) && !has_ringkeeper_files(dir)
+    (dir.join(VERSION).is_dir() || dir.ends_with(VERSION) || has_zookeeper_files(dir)) && !has_ringkeeper_files(dir)
 }
 
 /// Checks the target of an export: ZooKeeper would replay an old log onto it. The directories need not exist.
@@ -237,44 +240,32 @@ impl Files for ZooKeeperDirs {
 
 /// Writes a directory that ZooKeeper can start from: a snapshot and epochs. Returns the size of the snapshot in bytes.
 pub fn write(dir: &Path, tree: &Tree, digest: bool) -> anyhow::Result<u64> {
-    let inside = dir.join(VERSION);
-    std::fs::create_dir_all(&inside).with_context(|| format!("creating {}", inside.display()))?;
+    let version_dir = dir.join(VERSION);
+    std::fs::create_dir_all(&version_dir).with_context(|| format!("creating {}", version_dir.display()))?;
     let zxid = tree.last_zxid();
     let epoch = zxid.epoch().0.to_string();
     for name in ["acceptedEpoch", "currentEpoch"] {
-        write_atomically(&inside.join(name), |file| file.write_all(epoch.as_bytes()))?;
+        write_atomically(&version_dir.join(name), |file| file.write_all(epoch.as_bytes()))?;
     }
     let name = format!("snapshot.{:x}", zxid.0);
-    let bytes = write_atomically(&inside.join(name), |file| write_snapshot(tree, digest, file))?;
-    for dir in [&inside, dir] {
+    let bytes = write_atomically(&version_dir.join(name), |file| write_snapshot(tree, digest, file))?;
+    for dir in [&version_dir, dir] {
         sync(dir).with_context(|| format!("syncing {}", dir.display()))?;
     }
     Ok(bytes)
 }
 
-/// Returns the number of sessions that no client can resume at ZooKeeper, which expects passwords that it derives from the IDs.
-/// They are written all the same: their ephemeral znodes must stay until their clients have had time to notice.
+/// Returns the number of sessions that no client can resume at ZooKeeper, which expects passwords that it derives from
+/// the IDs. They are written all the same: their ephemeral znodes must stay until their clients have had time to
+/// notice.
 pub fn unresumable_sessions(tree: &Tree) -> usize {
     tree.sessions().filter(|(id, entry)| entry.passwd != password(*id)).count()
 }
 
-/// Writes a file that gets its name only when all of it is on the disk.
-pub fn write_atomically<T>(path: &Path, fill: impl FnOnce(&mut BufWriter<File>) -> io::Result<T>) -> anyhow::Result<T> {
-    let tmp = path.with_added_extension("tmp");
-    let written = create(&tmp).and_then(|file| {
-        let mut file = BufWriter::with_capacity(1 << 20, file);
-        let filled = fill(&mut file)?;
-        file.into_inner()?.sync_all()?;
-        std::fs::rename(&tmp, path)?;
-        Ok(filled)
-    });
-    written.with_context(|| format!("writing {}", path.display()))
-}
-
 /// A single file as if it were alone in its directory.
-pub(crate) struct OneFile<'a>(pub(crate) &'a Path);
+pub(crate) struct SingleFile<'a>(pub(crate) &'a Path);
 
-impl Files for OneFile<'_> {
+impl Files for SingleFile<'_> {
     fn names(&self) -> io::Result<Vec<String>> {
         Ok(self.0.file_name().map(|name| name.to_string_lossy().into_owned()).into_iter().collect())
     }

@@ -1,4 +1,4 @@
-//! The busiest client addresses: parsed from `hotc`, which only Ringkeeper answers, and summed over all servers.
+//! The busiest client addresses: parsed from `hotc`, which only Ringkeeper supports, and summed over all servers.
 
 use crate::ranking::{Entry, Ranking};
 use serde_json::{Value, json};

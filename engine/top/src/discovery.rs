@@ -1,5 +1,6 @@
-//! Finds the other servers of an ensemble in the configuration that one of them reports. Servers are told apart by their IDs, because
-//! one server has many addresses, and an address such as 127.0.0.1 leads to another server on each machine.
+//! Finds the other servers of an ensemble in the configuration that one of them reports. Servers are told apart by
+//! their IDs, because one server has many addresses, and an address such as 127.0.0.1 leads to another server on each
+//! machine.
 
 use crate::sample::{self, clients_by_id};
 use ringkeeper_client::{Client, Error, HostList, Login, Options, Tls, address_name, code};
@@ -9,10 +10,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use std::{fmt, thread};
 
-/// Timeout for an answer during discovery.
-const TIMEOUT: Duration = Duration::from_secs(2);
+/// Timeout for a response during discovery.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Four-letter words need only TLS. The others are for reading `/zookeeper/config`.
+/// Credentials for the servers. Four-letter words need only `tls`; the rest is for reading `/zookeeper/config`.
 #[derive(Clone, Default)]
 pub struct Credentials {
     pub tls: Option<Tls>,
@@ -54,45 +55,52 @@ impl Discovery {
     pub(crate) fn run(known: &HostList, credentials: &Credentials) -> Discovery {
         let (names, tls) = (known.names(), credentials.tls.as_ref());
         let responses = in_parallel(&names, |name| {
-            let srvr = sample::send_command(name, tls, "srvr", TIMEOUT).ok()?;
-            Some((MemberIds::find(&srvr), sample::send_command(name, tls, "conf", TIMEOUT).unwrap_or_default()))
+            let srvr = sample::send_command(name, tls, "srvr", RESPONSE_TIMEOUT).ok()?;
+            Some((
+                MemberIds::find(&srvr),
+                sample::send_command(name, tls, "conf", RESPONSE_TIMEOUT).unwrap_or_default(),
+            ))
         });
         let mut found = Discovery::default();
         for (name, response) in names.into_iter().zip(&responses) {
-            let id = response.as_ref().and_then(|(ids, conf)| id_in(conf).or(ids.as_ref().map(|ids| ids.own.into())));
+            let id = response
+                .as_ref()
+                .and_then(|(ids, conf)| parse_server_id(conf).or(ids.as_ref().map(|ids| ids.own.into())));
             found.named.push((name, id));
         }
         let reached = || known.hosts().zip(&responses).filter_map(|((_, port), it)| Some((port, it.as_ref()?)));
         let is_named = |id: &u8| found.named.iter().any(|(_, named)| *named == Some((*id).into()));
         let lacks_members = |ids: &Option<MemberIds>| ids.as_ref().is_none_or(|ids| !ids.members.iter().all(is_named));
         if let Some((port, (_, conf))) = reached().find(|(_, (_, conf))| entries(conf).next().is_some()) {
-            found.read(conf, port, known, tls.is_some());
+            found.set_members(conf, port, known, tls.is_some());
         } else if let Some((port, _)) = reached().find(|(_, (ids, _))| lacks_members(ids)) {
-            // The configuration znode takes a session, whose ID begins with that of its server.
+            // Reading the configuration znode needs a session, whose ID also reveals the ID of its server.
             match read_config(known, credentials) {
                 Ok((config, server)) => {
                     if let [(_, id @ None)] = &mut found.named[..] {
                         *id = Some(server);
                     }
-                    found.read(&config, port, known, tls.is_some());
+                    found.set_members(&config, port, known, tls.is_some());
                 }
                 Err(error) => found.is_denied = is_denial(&error),
             }
         }
         // Without conf, only a session shows which member has an address that the configuration does not list.
         let Discovery { named, members, .. } = &mut found;
-        let is_alias = |name: &str| !members.is_empty() && !members.values().any(|address| is_same(name, address));
+        let is_alias =
+            |name: &str| !members.is_empty() && !members.values().any(|address| is_same_address(name, address));
         let aliases = named.iter_mut().filter(|(name, id)| id.is_none() && is_alias(name));
         in_parallel(aliases, |(name, id)| *id = id_by_session(name, credentials));
         found
     }
 
-    /// Takes the members from the configuration that the server at this port has reported.
-    fn read(&mut self, config: &str, port: u16, known: &HostList, uses_tls: bool) {
+    /// Sets the members from a configuration, which the server on `port` has reported.
+    fn set_members(&mut self, config: &str, port: u16, known: &HostList, uses_tls: bool) {
         self.voters = entries(config).filter(|(_, entry)| !entry.has_observer_role()).count();
         self.ids = entries(config).map(|(id, _)| id).collect();
         self.members = clients_by_id(config, port);
-        // If no entry has a port that was named, they have the plaintext ports, and the hosts probably share a TLS port.
+        // If no entry has a port that the user named, the entries list plaintext ports. All hosts then probably use the
+        // same TLS port.
         let mut ports = entries(config).filter_map(|(_, entry)| Some(entry.client_address()?.1));
         let hosts: BTreeSet<&str> = entries(config).map(|(_, entry)| entry.host()).collect();
         let are_plaintext = uses_tls && !ports.any(|port| known.hosts().any(|(_, named)| named == port));
@@ -109,7 +117,7 @@ impl Discovery {
     pub(crate) fn servers(&self) -> Vec<Target> {
         let (mut seen, mut servers) = (BTreeSet::new(), Vec::new());
         for (name, id) in &self.named {
-            let listed = self.members.iter().find(|(_, address)| is_same(name, address)).map(|(id, _)| *id);
+            let listed = self.members.iter().find(|(_, address)| is_same_address(name, address)).map(|(id, _)| *id);
             let id = id.or(listed);
             // Standalone servers all have the same ID.
             if id.is_none_or(|id| !self.members.contains_key(&id) || seen.insert(id)) {
@@ -117,7 +125,7 @@ impl Discovery {
             }
         }
         for (id, address) in self.members.iter().filter(|(id, _)| !seen.contains(id)) {
-            if !servers.iter().any(|server| is_same(&server.address, address)) {
+            if !servers.iter().any(|server| is_same_address(&server.address, address)) {
                 servers.push(Target { address: address.clone(), id: Some(*id), is_named: false });
             }
         }
@@ -131,10 +139,10 @@ impl Discovery {
 
 /// Returns the ID of the server at an address, if it allows the four-letter word `conf`.
 pub fn id_in_conf(server: &str, tls: Option<&Tls>, timeout: Duration) -> Option<u64> {
-    id_in(&sample::send_command(server, tls, "conf", timeout).ok()?)
+    parse_server_id(&sample::send_command(server, tls, "conf", timeout).ok()?)
 }
 
-/// Queries all at the same time, so that one that hangs delays no other.
+/// Runs `query` on each item in its own thread, so that a hung server does not delay the others.
 pub fn in_parallel<T: Send, R: Send>(all: impl IntoIterator<Item = T>, query: impl Fn(T) -> R + Sync) -> Vec<R> {
     let query = &query;
     thread::scope(|scope| {
@@ -154,7 +162,7 @@ fn read_config(known: &HostList, credentials: &Credentials) -> Result<(String, u
         let client = open(known.clone(), credentials);
         auth.iter().try_for_each(|(scheme, credential)| client.add_auth(scheme, credential))?;
         let (data, _) = client.config(false)?;
-        Ok((String::from_utf8_lossy(&data.unwrap_or_default()).into_owned(), server_of(&client)))
+        Ok((String::from_utf8_lossy(&data.unwrap_or_default()).into_owned(), connected_server_id(&client)))
     };
     match read(None) {
         Err(error) if is_denial(&error) && credentials.auth.is_some() => read(credentials.auth.as_ref()),
@@ -168,29 +176,30 @@ fn is_denial(error: &Error) -> bool {
 
 fn open(servers: HostList, credentials: &Credentials) -> Client {
     let mut options =
-        Options::new(servers).with_session_timeout(Duration::from_secs(5)).with_connection_timeout(TIMEOUT);
-    (options.tls, options.login) = (credentials.tls.clone(), credentials.login.clone());
+        Options::new(servers).with_session_timeout(Duration::from_secs(5)).with_connection_timeout(RESPONSE_TIMEOUT);
+    options.tls = credentials.tls.clone();
+    options.login = credentials.login.clone();
     Client::open(options, |_| ())
 }
 
-fn server_of(client: &Client) -> u64 {
+fn connected_server_id(client: &Client) -> u64 {
     client.session_id().to_be_bytes()[0].into()
 }
 
 fn id_by_session(server: &str, credentials: &Credentials) -> Option<u64> {
     let client = open(HostList::parse(server).ok()?, credentials);
-    client.wait_connected(TIMEOUT).ok()?;
-    Some(server_of(&client))
+    client.wait_connected(RESPONSE_TIMEOUT).ok()?;
+    Some(connected_server_id(&client))
 }
 
-fn id_in(conf: &str) -> Option<u64> {
+fn parse_server_id(conf: &str) -> Option<u64> {
     conf.lines().find_map(|line| line.strip_prefix("serverId=")?.trim().parse().ok())
 }
 
-/// Returns true if two names are of one server, as far as names show it.
-pub(crate) fn is_same(one: &str, other: &str) -> bool {
-    let plain = |name: &str| name.replace("localhost:", "127.0.0.1:");
-    plain(one) == plain(other)
+/// Returns true if two addresses are equal, treating localhost as 127.0.0.1. Names are not resolved.
+pub(crate) fn is_same_address(one: &str, other: &str) -> bool {
+    let normalize = |name: &str| name.replace("localhost:", "127.0.0.1:");
+    normalize(one) == normalize(other)
 }
 
 #[cfg(test)]

@@ -1,6 +1,6 @@
 //! The state of an ensemble in a sentence, and the next steps if something is wrong.
 
-use crate::discovery::{Credentials, Discovery, in_parallel, is_same};
+use crate::discovery::{Credentials, Discovery, in_parallel, is_same_address};
 use crate::membership;
 use crate::model::PollResult;
 use crate::sample::{self, Sample};
@@ -35,7 +35,7 @@ pub struct Health {
     unchecked: Option<String>,
 }
 
-const NAME_THE_OTHERS: &str = "specify the other servers too: the configuration does not list their client ports";
+const LIST_ALL_SERVERS: &str = "specify the other servers too: the configuration does not list their client ports";
 const AUTHENTICATE: &str = "specify the other servers too, or pass valid credentials with --login FILE \
     (RINGKEEPER_LOGIN) or --auth: the list of members requires authentication";
 
@@ -58,7 +58,7 @@ pub fn check(servers: &HostList, scope: Scope, credentials: &Credentials, timeou
         return Health::from_results(in_parallel(servers.names(), poll));
     }
     let discovery = Discovery::run(servers, credentials);
-    Health::of_membership(
+    Health::from_membership(
         membership::poll_all(&discovery, scope == Scope::AllMembersByInference, tls, timeout),
         &discovery,
     )
@@ -66,7 +66,7 @@ pub fn check(servers: &HostList, scope: Scope, credentials: &Credentials, timeou
 
 impl Health {
     /// As [`Health::from_results`], but only members count, and all of them.
-    fn of_membership(servers: Vec<(String, PollResult)>, discovery: &Discovery) -> Health {
+    fn from_membership(servers: Vec<(String, PollResult)>, discovery: &Discovery) -> Health {
         let is_member = |(_, result): &(String, PollResult)| {
             result.sample().and_then(|sample| sample.member_ids.as_ref()).is_none_or(MemberIds::is_member)
         };
@@ -75,7 +75,7 @@ impl Health {
         let mut health = Health::from_results(counted.cloned().collect());
         let is_complete = discovery.voters == 1
             || health.samples().filter_map(|it| it.member_ids.as_ref()).any(|ids| ids.members.len() == 1);
-        if let Some(at) = health.next.iter().position(|step| step == NAME_THE_OTHERS) {
+        if let Some(at) = health.next.iter().position(|step| step == LIST_ALL_SERVERS) {
             match health.servers.as_slice() {
                 [(_, result)] if is_complete && result.role() == Some("leader") => drop(health.next.remove(at)),
                 _ if discovery.is_denied => AUTHENTICATE.clone_into(&mut health.next[at]),
@@ -132,9 +132,9 @@ impl Health {
             };
             servers.iter().filter_map(step).collect()
         };
-        let is_unnamed = leader.is_none() && role(&["follower", "observer"]).is_some();
-        if is_unnamed || servers.len() == 1 && role(&["leader"]).is_some() {
-            next.push(NAME_THE_OTHERS.to_owned());
+        let has_unlisted_leader = leader.is_none() && role(&["follower", "observer"]).is_some();
+        if has_unlisted_leader || servers.len() == 1 && role(&["leader"]).is_some() {
+            next.push(LIST_ALL_SERVERS.to_owned());
         }
         let leaders = serving.iter().filter(|(_, sample)| sample.role.as_deref() == Some("leader"));
         let leaders: Vec<&str> = leaders.map(|(name, _)| *name).collect();
@@ -142,7 +142,7 @@ impl Health {
             let hint = "unless an election has just finished, they belong to different ensembles";
             next.insert(0, format!("multiple leaders ({}): {hint}", leaders.join(", ")));
         }
-        let has_several = servers.iter().any(|(name, _)| !is_same(name, &servers[0].0));
+        let has_several = servers.iter().any(|(name, _)| !is_same_address(name, &servers[0].0));
         let standalone = servers.iter().filter(|(_, result)| result.role() == Some("standalone") && has_several);
         let standalone =
             standalone.map(|(name, _)| format!("{name} runs standalone, with other data: check its server.N entries"));
@@ -150,7 +150,7 @@ impl Health {
         next.dedup();
         let copying = servers.iter().filter(|(_, result)| result.cause() == Some(Cause::Copying)).count();
         let rejecting = servers.iter().filter(|(_, result)| result.is_rejected()).count();
-        let of = format!("{} of {} servers serving", serving.len(), servers.len());
+        let serving_count = format!("{} of {} servers serving", serving.len(), servers.len());
         let (status, summary) = match (leader, servers.len()) {
             (_, 1) if is_quorum_lost => (HealthStatus::Down, format!("{} is running but has no leader", servers[0].0)),
             (_, listed) if is_quorum_lost => {
@@ -162,7 +162,7 @@ impl Health {
                     true => "no leader",
                     false => "quorum lost",
                 };
-                (HealthStatus::Down, format!("{what}, {} of {listed} servers running", running(&servers)))
+                (HealthStatus::Down, format!("{what}, {} of {listed} servers running", count_running(&servers)))
             }
             (_, listed) if serving.is_empty() && copying > 0 => {
                 (HealthStatus::Down, format!("takeover in progress, {copying} of {listed} servers copying ZooKeeper"))
@@ -171,10 +171,12 @@ impl Health {
                 (HealthStatus::Down, format!("{rejecting} of {listed} servers are running, but cannot be queried"))
             }
             _ if serving.is_empty() => (HealthStatus::Down, "no server is serving".to_owned()),
-            (Some(alone), 1) => (HealthStatus::Healthy, format!("{alone} is serving")),
-            (Some(leader), _) => (HealthStatus::Healthy, format!("{of}; leader is {leader}")),
-            (None, _) if is_unnamed => (HealthStatus::Healthy, format!("{of}; the leader is not listed")),
-            (None, _) => (HealthStatus::Impaired, format!("{of}, in read-only mode: there is no leader")),
+            (Some(only_server), 1) => (HealthStatus::Healthy, format!("{only_server} is serving")),
+            (Some(leader), _) => (HealthStatus::Healthy, format!("{serving_count}; leader is {leader}")),
+            (None, _) if has_unlisted_leader => {
+                (HealthStatus::Healthy, format!("{serving_count}; the leader is not listed"))
+            }
+            (None, _) => (HealthStatus::Impaired, format!("{serving_count}, in read-only mode: there is no leader")),
         };
         let status = if status == HealthStatus::Healthy && !next.is_empty() { HealthStatus::Impaired } else { status };
         Health { status, summary, next, servers, unchecked: None }
@@ -187,20 +189,21 @@ impl Health {
     /// Returns what needs attention soon, but does not affect the health.
     fn notes(&self) -> Vec<String> {
         let serving = self.servers.iter().filter_map(|(name, result)| Some((name, result.sample()?)));
-        let own = serving.flat_map(|(name, sample)| sample.notes.iter().map(move |note| format!("{name}: {note}")));
-        own.chain(self.unchecked.clone()).collect()
+        let server_notes =
+            serving.flat_map(|(name, sample)| sample.notes.iter().map(move |note| format!("{name}: {note}")));
+        server_notes.chain(self.unchecked.clone()).collect()
     }
 
-    /// Returns the verdict as text for people.
+    /// Formats the health for the terminal.
     pub fn text(&self) -> String {
-        let word = match self.status {
+        let label = match self.status {
             HealthStatus::Healthy => "healthy",
             HealthStatus::Impaired => "impaired",
             HealthStatus::Down if self.servers.iter().any(|(_, result)| result.is_rejected()) => "unknown",
             HealthStatus::Down => "down",
         };
         let width = self.servers.iter().map(|(name, _)| name.len()).max().unwrap_or(0);
-        let mut text = format!("{word}: {}\n", self.summary);
+        let mut text = format!("{label}: {}\n", self.summary);
         for (name, result) in &self.servers {
             let _ = writeln!(text, "  {name:width$}  {}", state(result));
         }
@@ -256,8 +259,8 @@ pub fn state(result: &PollResult) -> String {
     }
 }
 
-/// Returns true if a server is running without a leader. With `leaderServes=no`, the leader does not serve either, nor does
-/// a server during a takeover.
+/// Returns true if a server is running without a leader. With `leaderServes=no`, the leader does not serve either, nor
+/// does a server during a takeover.
 fn has_no_leader(result: &PollResult) -> bool {
     matches!(result.cause(), Some(Cause::Election { .. } | Cause::Moved(_) | Cause::Other(_)))
 }
@@ -268,7 +271,7 @@ fn is_bootstrapping(servers: &[(String, PollResult)]) -> bool {
 }
 
 /// Counts the servers that are running, whether or not they are serving.
-fn running(servers: &[(String, PollResult)]) -> usize {
+fn count_running(servers: &[(String, PollResult)]) -> usize {
     let is_running = |result: &PollResult| {
         !matches!(result, PollResult::Unreachable(_) | PollResult::Unavailable(ProbeError::Foreign))
     };
@@ -284,7 +287,7 @@ fn quorum_recovery_steps(servers: &[(String, PollResult)]) -> Vec<String> {
         match (result, result.cause()) {
             (PollResult::Unreachable(_), _) => stopped.push(name.as_str()),
             (_, Some(cause)) if has_no_leader(result) && !cause.suggests_leaving() => {
-                // Servers often agree.
+                // Several servers often give the same advice.
                 steps.extend(cause.special_advice().map(str::to_owned).filter(|advice| !steps.contains(advice)));
             }
             _ => steps.extend(next_step(name, result)),
@@ -299,7 +302,7 @@ fn quorum_recovery_steps(servers: &[(String, PollResult)]) -> Vec<String> {
         steps.push(format!("check that {voters} are running; if they are, {NETWORK}"));
         return steps;
     }
-    let needed = (servers.len() / 2 + 1).saturating_sub(running(servers)).clamp(1, stopped.len());
+    let needed = (servers.len() / 2 + 1).saturating_sub(count_running(servers)).clamp(1, stopped.len());
     let needed = if needs_all { stopped.len() } else { needed };
     let which = match needed {
         _ if needs_all => stopped.join(" and "),
@@ -322,7 +325,7 @@ fn reaches_all_voters(result: &PollResult) -> bool {
 pub fn next_step(name: &str, result: &PollResult) -> Option<String> {
     Some(match result {
         PollResult::Serving(sample) if !sample.warnings.is_empty() => format!("{name}: {}", sample.warnings.join("; ")),
-        // Servers of earlier releases report figures without warnings.
+        // Earlier releases report only the metrics, without warnings.
         PollResult::Serving(sample) if sample.memory_usage.is_some_and(|memory_usage| memory_usage.short) => {
             format!("{name} is under memory pressure: delete znodes, or give it more memory (memory.limit.bytes)")
         }
@@ -401,7 +404,7 @@ mod tests {
             let mut discovery = Discovery::default();
             (discovery.voters, discovery.is_denied) = (voters, is_denied);
             let servers = health_of(&[serving_as("leader"), serving_as("follower")]).servers;
-            let notes = Health::of_membership(servers, &discovery).notes().concat();
+            let notes = Health::from_membership(servers, &discovery).notes().concat();
             assert!(note.map_or(notes.is_empty(), |note| notes.contains(note)), "{notes}");
         }
     }
@@ -415,7 +418,7 @@ mod tests {
             let mut discovery = Discovery::default();
             discovery.voters = voters;
             let servers = health_of(&[leader.clone(), serving_as("follower")]).servers;
-            assert_eq!(Health::of_membership(servers, &discovery).status, status);
+            assert_eq!(Health::from_membership(servers, &discovery).status, status);
         }
     }
 
@@ -549,9 +552,9 @@ mod tests {
         let conflict = || reason("none", "keep the data of one server");
         assert_eq!(health_of(&[conflict(), conflict(), conflict()]).next, ["keep the data of one server"]);
         assert_eq!(health_of(&[serving_as("leader"), conflict()]).next, ["zk1:2181: keep the data of one server"]);
-        let alone =
+        let only_server =
             || reason("server 3", "no quorum: a majority of the voters must be running and able to reach each other");
-        assert!(health_of(&[alone(), alone(), stopped()]).next[0].starts_with("start zk2:2181"));
+        assert!(health_of(&[only_server(), only_server(), stopped()]).next[0].starts_with("start zk2:2181"));
     }
 
     #[test]

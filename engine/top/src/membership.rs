@@ -1,5 +1,5 @@
-//! Polls every member of an ensemble, whichever servers were named. The leader speaks for those without a usable
-//! address.
+//! Polls every member of an ensemble, whichever servers were named. For a member without a usable address, the state
+//! comes from the leader's report.
 
 use crate::discovery::{Discovery, Target, id_in_conf, in_parallel};
 use crate::model::PollResult;
@@ -40,7 +40,7 @@ fn poll(target: &Target, mut tls: Option<&Tls>, timeout: Duration) -> PollResult
         tls = None;
         result = sample::poll(&target.address, tls, timeout);
     }
-    match result.sample().and_then(|sample| own_id(sample).or_else(|| id_in_conf(&target.address, tls, timeout))) {
+    match result.sample().and_then(|sample| reported_id(sample).or_else(|| id_in_conf(&target.address, tls, timeout))) {
         Some(other) if other != id && result.role() != Some("standalone") => {
             PollResult::Unreachable(format!("this address belongs to server {other}, not server {id}"))
         }
@@ -48,7 +48,7 @@ fn poll(target: &Target, mut tls: Option<&Tls>, timeout: Duration) -> PollResult
     }
 }
 
-fn own_id(sample: &Sample) -> Option<u64> {
+fn reported_id(sample: &Sample) -> Option<u64> {
     sample.member_ids.as_ref().map(|ids| ids.own.into())
 }
 
@@ -63,8 +63,8 @@ fn is_unusable(target: &Target, result: &PollResult) -> bool {
     !target.is_named && (is_wrong_port || matches!(result, Unreachable(_) | Rejected(WrongHostName, _)))
 }
 
-/// Returns the state of a member for which the leader speaks. `attempt` is the result of polling it.
-fn follows(attempt: Option<&PollResult>) -> PollResult {
+/// Returns the state of a member that only the leader reports as serving. `attempt` is the result of polling it.
+fn serving_per_leader(attempt: Option<&PollResult>) -> PollResult {
     let why = match attempt {
         Some(PollResult::Unreachable(why) | PollResult::Rejected(_, why)) => why.clone(),
         Some(PollResult::Unavailable(error)) => error.to_string(),
@@ -82,19 +82,20 @@ fn with_leaders_count(polled: Vec<(Target, PollResult)>, discovery: &Discovery) 
     let listed: Option<Vec<u64>> = polled.iter().map(|(target, _)| target.id).collect();
     let unlisted = discovery.ids.iter().filter(|id| all_follow && listed.as_ref().is_some_and(|ids| !ids.contains(id)));
     let servers = polled.into_iter().map(|(target, result)| (target.address, result));
-    servers.chain(unlisted.map(|id| (format!("server {id}"), follows(None)))).collect()
+    servers.chain(unlisted.map(|id| (format!("server {id}"), serving_per_leader(None)))).collect()
 }
 
+/// Completes the results with the leader's lists of members and absent members.
 fn with_leaders_view(polled: Vec<(Target, PollResult)>, view: MemberIds) -> Vec<(String, PollResult)> {
     let MemberIds { members, absent, .. } = view;
     let (mut servers, mut unlisted) = (Vec::new(), members);
     // Named servers whose IDs are unknown count as members.
     let (mut unknown, mut unknown_down) = (0, 0);
     for (target, mut result) in polled {
-        match result.sample().and_then(own_id).or(target.id).and_then(|id| u8::try_from(id).ok()) {
+        match result.sample().and_then(reported_id).or(target.id).and_then(|id| u8::try_from(id).ok()) {
             Some(id) => {
                 if is_unusable(&target, &result) && unlisted.contains(&id) && !absent.contains(&id) {
-                    result = follows(Some(&result));
+                    result = serving_per_leader(Some(&result));
                 }
                 unlisted.retain(|other| *other != id);
             }
@@ -113,9 +114,9 @@ fn with_leaders_view(polled: Vec<(Target, PollResult)>, view: MemberIds) -> Vec<
     };
     let matched_down = unknown_down.min(down.len());
     let matched_up = unknown - matched_down;
-    servers.extend((matched_up..up.len()).map(|at| (name(&up, at, matched_up), follows(None))));
-    let is_absent = || PollResult::Unreachable("it does not follow the leader, or has not caught up".to_owned());
-    servers.extend((matched_down..down.len()).map(|at| (name(&down, at, matched_down), is_absent())));
+    servers.extend((matched_up..up.len()).map(|at| (name(&up, at, matched_up), serving_per_leader(None))));
+    let absent_result = || PollResult::Unreachable("it does not follow the leader, or has not caught up".to_owned());
+    servers.extend((matched_down..down.len()).map(|at| (name(&down, at, matched_down), absent_result())));
     servers
 }
 

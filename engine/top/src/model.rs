@@ -1,14 +1,12 @@
-//! An ensemble as its servers' samples show it: rates out of two samples, lags out of two servers.
+//! Derives the state of an ensemble from its servers' samples: rates from consecutive samples, and lag relative to the
+//! leader.
 
 use crate::clients::Clients;
-use crate::ranking::{Entry, Ranking};
+use crate::hot_paths::HotPaths;
 use crate::sample::Sample;
-use crate::screen;
 use ringkeeper_certificates::HandshakeFailure;
 use ringkeeper_client::ProbeError;
 use ringkeeper_protocol::text::{Cause, NotServing};
-use serde_json::{Value, json};
-use std::cmp::Ordering;
 use std::collections::VecDeque;
 use std::time::Duration;
 
@@ -49,7 +47,7 @@ impl PollResult {
     }
 }
 
-/// The servers, with their last two answers.
+/// The servers, with their last two poll results.
 #[derive(Clone, Debug, Default)]
 pub struct Model {
     servers: Vec<Server>,
@@ -82,7 +80,7 @@ pub struct Row {
     pub behind: Option<Lag>,
     /// Requests per second since the previous response.
     pub requests: Option<f64>,
-    /// Replies and events a second.
+    /// Replies and events per second.
     pub replies: Option<f64>,
 }
 
@@ -93,7 +91,8 @@ impl Row {
     }
 }
 
-/// Lag of a server behind the leader. Servers are polled at slightly different times: a few transactions under load are no lag.
+/// Lag of a server behind the leader. Servers are polled at slightly different times, so a small lag under load is
+/// noise.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Lag {
     Transactions(u64),
@@ -101,7 +100,7 @@ pub enum Lag {
     Epochs(u64),
 }
 
-/// The ensemble in a line.
+/// Totals for the whole ensemble.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Summary {
     pub servers: usize,
@@ -109,28 +108,28 @@ pub struct Summary {
     /// The leader, or the standalone server.
     pub leader: Option<String>,
     /// True if a polled server follows a leader, but no polled server leads.
-    pub led_by_another: bool,
+    pub has_unlisted_leader: bool,
     pub epoch: Option<u64>,
     /// False if `epoch` is only that of the newest transaction.
     pub is_epoch_current: bool,
-    /// Transactions a second.
+    /// Transactions per second.
     pub transactions: Option<f64>,
     /// Requests per second across all servers.
     pub requests: f64,
     pub connections: u64,
-    /// The server whose clock is most wrong, and its milliseconds ahead of most others. `None` if all are right to a second.
-    pub wrong_clock: Option<(String, i64)>,
+    /// The server with the largest clock skew, and its offset in milliseconds; `None` if all are within a second.
+    pub clock_skew: Option<(String, i64)>,
 }
 
 impl Model {
-    /// Returns a model of these servers, without any answers yet.
+    /// Returns a model of these servers, without any samples yet.
     pub fn new(servers: &[String]) -> Model {
         let mut model = Model::default();
         model.set_servers(servers);
         model
     }
 
-    /// Shows the servers in this list, and no others. Returns those that are new, with their numbers.
+    /// Sets the servers to show. Returns the new ones, with their indexes.
     pub fn set_servers(&mut self, servers: &[String]) -> Vec<(usize, String)> {
         for server in &mut self.servers {
             server.removed = !servers.contains(&server.name);
@@ -142,11 +141,11 @@ impl Model {
         (known..).zip(new).collect()
     }
 
-    fn shown(&self) -> impl Iterator<Item = &Server> {
+    fn current_servers(&self) -> impl Iterator<Item = &Server> {
         self.servers.iter().filter(|server| !server.removed)
     }
 
-    /// Stores a server's answer; `at` is the time since the view was started.
+    /// Stores a poll result; `at` is the time since the view was started.
     pub fn record(&mut self, server: usize, at: Duration, result: PollResult) {
         let Some(server) = self.servers.get_mut(server) else { return };
         server.before = match server.last.take() {
@@ -165,7 +164,7 @@ impl Model {
         }
     }
 
-    /// Transactions a second of the intervals, the latest last.
+    /// Transactions per second of the intervals, the latest last.
     pub fn transactions(&self) -> impl DoubleEndedIterator<Item = f64> + ExactSizeIterator {
         self.transactions.iter().copied()
     }
@@ -173,8 +172,8 @@ impl Model {
     /// The rows, in the order in which the servers were given.
     pub fn rows(&self) -> Vec<Row> {
         let newest = self.leader().and_then(Server::zxid);
-        let others = self.shown().count().saturating_sub(1) as u64;
-        self.shown().map(|server| server.row(newest, others)).collect()
+        let others = self.current_servers().count().saturating_sub(1) as u64;
+        self.current_servers().map(|server| server.row(newest, others)).collect()
     }
 
     pub fn summary(&self) -> Summary {
@@ -185,14 +184,14 @@ impl Model {
             servers: rows.len(),
             serving: rows.iter().filter(|row| row.serves).count(),
             leader: leader.map(|server| server.name.clone()),
-            led_by_another: leader.is_none()
+            has_unlisted_leader: leader.is_none()
                 && rows.iter().any(|row| matches!(row.state.as_str(), "follower" | "observer")),
-            epoch: self.shown().filter_map(Server::zxid).max().map(epoch).max(reported),
+            epoch: self.current_servers().filter_map(Server::zxid).max().map(epoch).max(reported),
             is_epoch_current: reported.is_some(),
             transactions: leader.and_then(Server::transactions),
             requests: rows.iter().filter_map(|row| row.requests).sum(),
             connections: rows.iter().filter_map(|row| row.sample.as_ref()?.connections).sum(),
-            wrong_clock: rows
+            clock_skew: rows
                 .iter()
                 .filter_map(|row| Some((row.server.clone(), row.sample.as_ref()?.clock_ms?)))
                 .filter(|(_, ms)| ms.abs() > 1_000)
@@ -202,19 +201,19 @@ impl Model {
 
     /// Returns the hottest paths of all servers together; `None` if no server is serving.
     pub fn hot(&self) -> Option<HotPaths> {
-        let mut serving = self.shown().filter_map(|server| Some(&server.sample()?.hot)).peekable();
+        let mut serving = self.current_servers().filter_map(|server| Some(&server.sample()?.hot)).peekable();
         serving.peek().is_some().then(|| HotPaths::merge(serving))
     }
 
     /// Returns the busiest client addresses of all servers together.
     pub fn clients(&self) -> Clients {
-        Clients::merge(self.shown().filter_map(|server| Some(&server.sample()?.clients)))
+        Clients::merge(self.current_servers().filter_map(|server| Some(&server.sample()?.clients)))
     }
 
     /// Returns the leader or standalone server; if several claim to lead, the one with the newest transaction.
     fn leader(&self) -> Option<&Server> {
         let leads = |server: &&Server| matches!(server.role(), Some("leader" | "standalone"));
-        self.shown().filter(leads).max_by_key(|server| server.zxid())
+        self.current_servers().filter(leads).max_by_key(|server| server.zxid())
     }
 }
 
@@ -231,19 +230,20 @@ impl Server {
         self.sample()?.zxid
     }
 
-    /// Transactions a second, by zxids of the same epoch.
+    /// Transactions per second, by zxids of the same epoch.
     fn transactions(&self) -> Option<f64> {
         let before = self.before.as_ref()?.1.zxid?;
         let now = self.zxid()?;
         if epoch(before) == epoch(now) { self.rate(|sample| sample.zxid.map(counter)) } else { None }
     }
 
-    /// Returns the growth of a counter per second; `None` without two samples, or if the counter has shrunk: it was reset.
+    /// Returns the growth of a counter per second; `None` without two samples, or if the counter has shrunk: it was
+    /// reset.
     fn rate(&self, counter: impl Fn(&Sample) -> Option<u64>) -> Option<f64> {
         let (Some((now, _)), Some((then, before))) = (&self.last, &self.before) else { return None };
-        let grown = counter(self.sample()?)?.checked_sub(counter(before)?)?;
+        let increase = counter(self.sample()?)?.checked_sub(counter(before)?)?;
         let seconds = now.saturating_sub(*then).as_secs_f64();
-        (seconds > 0.0).then(|| grown as f64 / seconds)
+        (seconds > 0.0).then(|| increase as f64 / seconds)
     }
 
     fn row(&self, newest: Option<u64>, others: u64) -> Row {
@@ -268,7 +268,7 @@ impl Server {
             behind: match self.role() {
                 // A standalone server is never behind, even if it was named beside an ensemble.
                 Some("standalone") => Some(Lag::Transactions(0)),
-                _ => newest.zip(self.zxid()).map(|(newest, own)| behind(newest, own)),
+                _ => newest.zip(self.zxid()).map(|(newest, applied)| lag(newest, applied)),
             },
             requests: self.rate(|sample| sample.received),
             replies: self.rate(|sample| sample.sent),
@@ -286,60 +286,11 @@ pub const fn counter(zxid: u64) -> u64 {
     zxid & 0xffff_ffff
 }
 
-fn behind(newest: u64, own: u64) -> Lag {
-    if epoch(own) < epoch(newest) {
-        Lag::Epochs(epoch(newest) - epoch(own))
+fn lag(newest: u64, applied: u64) -> Lag {
+    if epoch(applied) < epoch(newest) {
+        Lag::Epochs(epoch(newest) - epoch(applied))
     } else {
-        Lag::Transactions(newest.saturating_sub(own))
-    }
-}
-
-// Hottest paths: parsed from `hotp`, which only Ringkeeper answers, and summed over all servers.
-
-pub type HotPaths = Ranking<HotPath>;
-
-/// A path with its reads and writes per second.
-#[derive(Clone, PartialEq, Debug)]
-pub struct HotPath {
-    pub path: String,
-    pub reads: f64,
-    pub writes: f64,
-}
-
-impl Entry for HotPath {
-    const HEADER: &str = "reads_per_second\t";
-    const TITLE: &str = "READS/S WRITES/S  HOTTEST PATH";
-    const UNKNOWN: Option<&str> = Some("hottest paths: only Ringkeeper servers report them");
-    const NOT_ALLOWED: &str = "hottest paths: unavailable; add hotp to 4lw.commands.whitelist on each server \
-                               (and mntr and conf to fill the empty columns)";
-    const EMPTY: &str = "hottest paths: none yet (1 in 32 requests is sampled)";
-
-    fn parse(line: &str) -> Option<HotPath> {
-        let mut fields = line.splitn(3, '\t');
-        let mut rate = || fields.next()?.parse::<f64>().ok().filter(|rate| rate.is_finite());
-        let (reads, writes) = (rate()?, rate()?);
-        Some(HotPath { reads, writes, path: fields.next()?.to_owned() })
-    }
-
-    fn key(&self) -> &str {
-        &self.path
-    }
-
-    fn add(&mut self, other: &HotPath) {
-        self.reads += other.reads;
-        self.writes += other.writes;
-    }
-
-    fn rank(&self, other: &HotPath) -> Ordering {
-        (other.reads + other.writes).total_cmp(&(self.reads + self.writes)).then_with(|| self.path.cmp(&other.path))
-    }
-
-    fn line(&self) -> String {
-        format!("{:>7} {:>8}  {}", screen::rate(self.reads), screen::rate(self.writes), self.path)
-    }
-
-    fn json(&self) -> Value {
-        json!({"path": self.path, "readsPerSecond": self.reads, "writesPerSecond": self.writes})
+        Lag::Transactions(newest.saturating_sub(applied))
     }
 }
 
@@ -352,12 +303,12 @@ mod tests {
         let names = |servers: &[&str]| servers.iter().map(|name| (*name).to_owned()).collect::<Vec<String>>();
         let mut model = Model::new(&names(&["a", "b"]));
         assert_eq!(model.set_servers(&names(&["a", "c"])), [(2, "c".to_owned())]);
-        let shown = |model: &Model| model.rows().into_iter().map(|row| row.server).collect::<Vec<String>>();
-        assert_eq!(shown(&model), ["a", "c"]);
+        let current_servers = |model: &Model| model.rows().into_iter().map(|row| row.server).collect::<Vec<String>>();
+        assert_eq!(current_servers(&model), ["a", "c"]);
         model.record(2, Duration::from_secs(1), serving("leader", 1, 1));
         assert_eq!(model.summary().leader.as_deref(), Some("c"));
         assert_eq!(model.set_servers(&names(&["a", "b"])), []);
-        assert_eq!((shown(&model), model.summary().leader), (names(&["a", "b"]), None));
+        assert_eq!((current_servers(&model), model.summary().leader), (names(&["a", "b"]), None));
     }
 
     fn serving(role: &str, zxid: u64, received: u64) -> PollResult {
@@ -415,7 +366,7 @@ mod tests {
             let responses = crate::sample::Responses { srvr, mntr: mntr.to_owned(), ..Default::default() };
             let mut model = model();
             model.record(0, SECOND, PollResult::Serving(Box::new(Sample::parse(&responses).unwrap())));
-            crate::run::headlines(&model.summary())[0].clone()
+            crate::output::headlines(&model.summary())[0].clone()
         };
         assert!(headline("zk_epoch\t13\n").ends_with("epoch 13"));
         assert!(headline("").ends_with("epoch 11 or later"));
@@ -440,33 +391,5 @@ mod tests {
         assert_eq!(model.rows()[2].state_label(), "connecting");
         let summary = model.summary();
         assert_eq!((summary.serving, summary.servers, summary.leader), (0, 3, None));
-    }
-
-    fn path(path: &str, reads: f64, writes: f64) -> HotPath {
-        HotPath { path: path.to_owned(), reads, writes }
-    }
-
-    #[test]
-    fn hotp_responses_are_parsed() {
-        let response = "reads_per_second\twrites_per_second\tpath\n12.5\t0\t/a b\nNaN\t0\t/x\nnonsense\n0\t3\t/\n";
-        assert_eq!(HotPaths::parse(response), HotPaths::Ranked(vec![path("/a b", 12.5, 0.0), path("/", 0.0, 3.0)]));
-        assert_eq!(HotPaths::parse("hotp is not executed because it is not in the whitelist.\n"), HotPaths::NotAllowed);
-        assert_eq!(
-            [HotPaths::parse(""), HotPaths::parse("HTTP/1.1 400 Bad Request")],
-            [HotPaths::Unknown, HotPaths::Unknown]
-        );
-    }
-
-    #[test]
-    fn hot_paths_of_all_servers_are_summed() {
-        let serving = [
-            HotPaths::Ranked(vec![path("/a", 5.0, 0.0), path("/b", 4.0, 0.0)]),
-            HotPaths::Ranked(vec![path("/b", 1.0, 2.0)]),
-        ];
-        let sum = HotPaths::Ranked(vec![path("/b", 5.0, 2.0), path("/a", 5.0, 0.0)]);
-        assert_eq!(HotPaths::merge(serving.iter()), sum);
-        assert_eq!(HotPaths::merge([HotPaths::NotAllowed].iter().chain(&serving).chain([&HotPaths::Unknown])), sum);
-        assert_eq!(HotPaths::merge([HotPaths::Unknown, HotPaths::NotAllowed].iter()), HotPaths::NotAllowed);
-        assert_eq!(HotPaths::merge([].iter()), HotPaths::Unknown);
     }
 }

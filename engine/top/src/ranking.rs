@@ -51,7 +51,7 @@ impl<T: Entry> Ranking<T> {
         }
     }
 
-    /// Sums the entries of all servers. If only some servers refuse the word, their clients' requests are missing.
+    /// Sums the entries of all servers. If only some servers reject the word, their clients' requests are missing.
     pub(crate) fn merge<'a>(servers: impl Iterator<Item = &'a Ranking<T>>) -> Ranking<T>
     where
         T: 'a,

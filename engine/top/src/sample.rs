@@ -1,18 +1,17 @@
-//! Polls servers: parses their answers to `srvr`, `mntr`, `envi`, `hotp` and `hotc` into samples.
+//! Polls one server, and parses its responses to four-letter words into a sample.
 
 use crate::clients::Clients;
-use crate::discovery::{Credentials, Discovery};
-use crate::model::{HotPaths, PollResult, epoch};
+use crate::hot_paths::HotPaths;
+use crate::model::{PollResult, epoch};
 use ringkeeper_certificates::HandshakeFailure;
 use ringkeeper_client::four_letter::{self, Fields};
-use ringkeeper_client::{HostList, ProbeError, Tls, address_name, io_error_message};
+use ringkeeper_client::{ProbeError, Tls, address_name, io_error_message};
 use ringkeeper_protocol::server_line::{RawLine, id_of};
 use ringkeeper_protocol::text::{MemberIds, NotServing, Notice, PRODUCT};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, ErrorKind};
 use std::net::{SocketAddr, ToSocketAddrs};
-use std::sync::mpsc::Sender;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// State of one server at one time. A field that the server does not report is `None`.
 #[derive(Clone, PartialEq, Debug, Default)]
@@ -41,7 +40,7 @@ pub struct Sample {
     pub data_bytes: Option<u64>,
     /// Memory in use: of the process, or of the virtual machine's heap.
     pub memory_bytes: Option<u64>,
-    /// Memory against a limit above which nothing may grow.
+    /// Usage of the server's memory limit.
     pub memory_usage: Option<MemoryUsage>,
     pub hot: HotPaths,
     pub clients: Clients,
@@ -49,9 +48,9 @@ pub struct Sample {
     pub uptime_ms: Option<u64>,
     /// Milliseconds by which the server's clock is ahead of those of most servers.
     pub clock_ms: Option<i64>,
-    /// Of a leader: servers that follow it, and those of them that are up to date and vote.
+    /// Counts of learners; only a leader reports them.
     pub followers: Option<Followers>,
-    /// Of a leader: servers that follow it without being members, and are up to date.
+    /// Number of synced followers that are not members; only a leader reports it.
     pub non_voting_followers: Option<u64>,
     /// Problems of a server that serves, each with its remedy; only Ringkeeper's servers report them.
     pub warnings: Vec<String>,
@@ -62,7 +61,7 @@ pub struct Sample {
     /// True if session passwords are ZooKeeper's, so that the rollback of a takeover keeps the sessions.
     pub is_takeover_pending: bool,
     pub member_ids: Option<MemberIds>,
-    /// True if the server itself could not be asked, and only the leader says that it is serving.
+    /// True if the server could not be polled, and only the leader reports that it is serving.
     pub is_leaders_view: bool,
 }
 
@@ -86,11 +85,11 @@ pub struct Followers {
 pub struct MemoryUsage {
     pub used: u64,
     pub limit: u64,
-    /// True if memory is so short that the server refuses requests that need more.
+    /// True under memory pressure, when the server rejects requests that add data.
     pub short: bool,
 }
 
-/// Answers of a server to four-letter words; empty for a word that was not asked.
+/// A server's responses to four-letter words; empty for a word that was not sent.
 #[derive(Clone, Default, Debug)]
 pub struct Responses {
     pub srvr: String,
@@ -104,7 +103,7 @@ impl Sample {
     pub fn parse(responses: &Responses) -> Result<Sample, ProbeError> {
         let Responses { srvr, mntr, envi, hotp, hotc } = responses;
         match ProbeError::from_srvr(srvr) {
-            // `mntr` alone has enough.
+            // The response to `mntr` is enough for a sample.
             Some(ProbeError::NotAllowed | ProbeError::Foreign) if mntr.starts_with("zk_") => {}
             Some(reason) => return Err(reason),
             None => {}
@@ -113,14 +112,14 @@ impl Sample {
         let monitor = Fields::from_mntr(mntr);
         let decimal = |name: &str| monitor.number::<f64>(name);
         let number = |name: &str| decimal(name).map(|number| number as u64);
-        let served = |name: &str| server.number::<u64>(name);
+        let srvr_number = |name: &str| server.number::<u64>(name);
         let role = monitor.mode().or_else(|| server.mode());
         if role.is_none() && server.get("Zookeeper version").is_none() {
             return Err(ProbeError::Foreign);
         }
         let version = monitor.get("zk_version").or_else(|| server.get("Zookeeper version"));
         let latency = server.get("Latency min/avg/max").map(|text| text.split('/').collect::<Vec<_>>());
-        let of_latency = |at: usize| latency.as_ref().and_then(|parts| parts.get(at)?.parse::<f64>().ok());
+        let latency_part = |at: usize| latency.as_ref().and_then(|parts| parts.get(at)?.parse::<f64>().ok());
         let warning = |notice| if let Notice::Warning(text) = notice { Some(text.to_owned()) } else { None };
         let note = |notice| if let Notice::Note(text) = notice { Some(text.to_owned()) } else { None };
         Ok(Sample {
@@ -134,20 +133,20 @@ impl Sample {
             role: role.map(str::to_owned),
             zxid: server.zxid(),
             epoch: if srvr.contains(PRODUCT) { number("zk_epoch") } else { server.zxid().map(epoch) },
-            received: number("zk_packets_received").or_else(|| served("Received")),
-            sent: number("zk_packets_sent").or_else(|| served("Sent")),
+            received: number("zk_packets_received").or_else(|| srvr_number("Received")),
+            sent: number("zk_packets_sent").or_else(|| srvr_number("Sent")),
             latency: Latency {
-                avg: decimal("zk_avg_latency").or_else(|| of_latency(1)),
-                max: decimal("zk_max_latency").or_else(|| of_latency(2)),
+                avg: decimal("zk_avg_latency").or_else(|| latency_part(1)),
+                max: decimal("zk_max_latency").or_else(|| latency_part(2)),
             },
-            connections: number("zk_num_alive_connections").or_else(|| served("Connections")),
-            outstanding: number("zk_outstanding_requests").or_else(|| served("Outstanding")),
-            nodes: number("zk_znode_count").or_else(|| served("Node count")),
+            connections: number("zk_num_alive_connections").or_else(|| srvr_number("Connections")),
+            outstanding: number("zk_outstanding_requests").or_else(|| srvr_number("Outstanding")),
+            nodes: number("zk_znode_count").or_else(|| srvr_number("Node count")),
             watches: number("zk_watch_count"),
             ephemerals: number("zk_ephemerals_count"),
             sessions: number("zk_global_sessions"),
             data_bytes: number("zk_approximate_data_size"),
-            memory_bytes: number("zk_process_resident_memory_bytes").or_else(|| heap(envi)),
+            memory_bytes: number("zk_process_resident_memory_bytes").or_else(|| java_heap_bytes(envi)),
             memory_usage: number("zk_memory_used").zip(number("zk_memory_limit")).map(|(used, limit)| MemoryUsage {
                 used,
                 limit,
@@ -167,8 +166,9 @@ impl Sample {
     }
 }
 
-/// Returns the heap in use of a Java server. Ringkeeper's `envi` has the machine's memory in these fields, so it gives `None`.
-fn heap(envi: &str) -> Option<u64> {
+/// Returns the heap in use of a Java server. Ringkeeper's `envi` has the machine's memory in these fields, so it gives
+/// `None`.
+fn java_heap_bytes(envi: &str) -> Option<u64> {
     let environment = Fields::from_envi(envi);
     if environment.get("zookeeper.version").is_none_or(|version| version.contains(PRODUCT)) {
         return None;
@@ -182,87 +182,26 @@ fn heap(envi: &str) -> Option<u64> {
 /// that reported the lines, unless several servers share a host: then there are none.
 pub(crate) fn clients_by_id(config: &str, port: u16) -> BTreeMap<u64, String> {
     let mut found = BTreeMap::new();
-    let mut ordinary = BTreeMap::new();
+    let mut without_client_port = BTreeMap::new();
     for (key, value) in config.lines().filter_map(|line| line.split_once('=')) {
         let Some(id) = id_of::<u64>(key) else { continue };
         let line = RawLine::split(value);
         if line.client.is_none() {
-            ordinary.insert(id, line.host());
+            without_client_port.insert(id, line.host());
         }
         let Some((address, port)) = line.client_address() else { continue };
-        let everywhere = matches!(address, "" | "0.0.0.0" | "[::]" | "[0:0:0:0:0:0:0:0]");
-        let host = if everywhere { line.host() } else { address };
+        let is_wildcard = matches!(address, "" | "0.0.0.0" | "[::]" | "[0:0:0:0:0:0:0:0]");
+        let host = if is_wildcard { line.host() } else { address };
         found.insert(id, address_name(host.trim_matches(['[', ']']), port));
     }
-    let hosts: BTreeSet<&&str> = ordinary.values().collect();
-    if found.is_empty() && hosts.len() == ordinary.len() {
-        return ordinary.iter().map(|(id, host)| (*id, address_name(host, port))).collect();
+    let hosts: BTreeSet<&&str> = without_client_port.values().collect();
+    if found.is_empty() && hosts.len() == without_client_port.len() {
+        return without_client_port.iter().map(|(id, host)| (*id, address_name(host, port))).collect();
     }
     found
 }
 
-// Polling: one thread per server, so that a server that hangs delays no other.
-
-pub(crate) enum Update {
-    /// Answer of the server at index `server`.
-    Polled { server: usize, at: Duration, result: PollResult },
-    /// The known servers, and the present members of the ensemble.
-    Servers(Vec<String>),
-}
-
-/// Polls servers on threads of their own, until the receiver of the news is dropped.
-#[derive(Clone)]
-pub(crate) struct Poller {
-    pub(crate) tls: Option<Tls>,
-    pub(crate) started: Instant,
-    pub(crate) interval: Duration,
-    pub(crate) updates: Sender<Update>,
-}
-
-impl Poller {
-    /// Starts to poll a server, which has this number in the view.
-    pub(crate) fn start(&self, number: usize, address: &str) {
-        let (Poller { tls, started, interval, updates }, address) = (self.clone(), address.to_owned());
-        let poll_loop = move || {
-            let mut next = started;
-            loop {
-                let result = poll(&address, tls.as_ref(), interval.max(Duration::from_secs(1)));
-                if updates.send(Update::Polled { server: number, at: started.elapsed(), result }).is_err() {
-                    return;
-                }
-                // A slow server is polled at the next full interval, not at once.
-                while next <= Instant::now() {
-                    next += interval;
-                }
-                std::thread::sleep(next.saturating_duration_since(Instant::now()));
-            }
-        };
-        // Without a thread the server stays "asking".
-        let _ = std::thread::Builder::new().name("poll".into()).spawn(poll_loop);
-    }
-
-    /// Starts to look for changes of the ensemble's members, which are found through the known servers.
-    pub(crate) fn follow_members(&self, known: &HostList, credentials: Credentials) {
-        let (known, updates) = (known.clone(), self.updates.clone());
-        let discovery_loop = move || {
-            loop {
-                std::thread::sleep(DISCOVERY_INTERVAL);
-                let found = Discovery::run(&known, &credentials);
-                // While no server tells them, the view keeps those that it has.
-                if found.has_members() && updates.send(Update::Servers(found.names())).is_err() {
-                    return;
-                }
-            }
-        };
-        // Without a thread the view keeps the servers that it has.
-        let _ = std::thread::Builder::new().name("members".into()).spawn(discovery_loop);
-    }
-}
-
-/// Time between two looks at the members of the ensemble.
-const DISCOVERY_INTERVAL: Duration = Duration::from_secs(5);
-
-/// Asks a server, named as `host:port`, one four-letter word.
+/// Sends a four-letter word to the server at `host:port`.
 pub fn send_command(server: &str, tls: Option<&Tls>, command: &str, timeout: Duration) -> io::Result<String> {
     four_letter::send_command_tls(tls, (host_of(server), resolve(server)?), command, timeout)
 }
@@ -271,7 +210,7 @@ fn host_of(server: &str) -> &str {
     server.rsplit_once(':').map_or(server, |(host, _)| host).trim_matches(['[', ']'])
 }
 
-/// Asks a server, named as `host:port`, for a sample.
+/// Polls the server at `host:port` once.
 pub fn poll(server: &str, tls: Option<&Tls>, timeout: Duration) -> PollResult {
     match resolve(server).and_then(|address| fetch_responses(tls, (host_of(server), address), timeout)) {
         Ok(responses) => match Sample::parse(&responses) {
@@ -293,7 +232,8 @@ pub fn poll(server: &str, tls: Option<&Tls>, timeout: Duration) -> PollResult {
     }
 }
 
-/// A connection that is closed without a TLS alert has several causes, which a plaintext request tells apart.
+/// Classifies a failed TLS connection. A close without an alert has several causes, which a plaintext request
+/// distinguishes.
 fn tls_failure(server: &str, error: &io::Error, timeout: Duration) -> PollResult {
     let why = io_error_message(error);
     if let Some(failure) = HandshakeFailure::of(error) {
@@ -316,17 +256,18 @@ fn tls_failure(server: &str, error: &io::Error, timeout: Duration) -> PollResult
 fn fetch_responses(tls: Option<&Tls>, server: (&str, SocketAddr), timeout: Duration) -> io::Result<Responses> {
     let send = |command| four_letter::send_command_tls(tls, server, command, timeout);
     let srvr = send("srvr")?;
-    // A server that is still starting answers nothing else.
+    // A server that is still starting responds only to `srvr`.
     if matches!(NotServing::parse(Notice::reason(&srvr)), NotServing::Starting(_)) {
         return Ok(Responses { srvr, ..Responses::default() });
     }
     let mntr = send("mntr")?;
-    // Each kind of server has something that the other one does not have; without it the sample has gaps.
+    // Only Ringkeeper has `hotp`, and only ZooKeeper needs `envi`, for its heap size.
     let (envi, hotp) = match srvr.contains(PRODUCT) {
         true => (String::new(), send("hotp").unwrap_or_default()),
         false => (send("envi").unwrap_or_default(), String::new()),
     };
-    // A server that does not know a word counts it as a protocol error. This line of mntr is as old as hotc.
+    // A server counts an unknown word as a protocol error. This metric was added together with `hotc`, so it shows
+    // support.
     let hotc = if mntr.contains("\nzk_long_iterations\t") { send("hotc").unwrap_or_default() } else { String::new() };
     Ok(Responses { srvr, mntr, envi, hotp, hotc })
 }
@@ -431,8 +372,8 @@ mod tests {
             server.3=[fd00::3]:2888:3888;2183\nserver.4=zk4:2888:3888\nversion=0\nnonsense";
         assert_eq!(clients(config, 1), ["10.0.0.2:2182", "[fd00::3]:2183", "zk10:2181"]);
         assert_eq!(clients("", 1), Vec::<String>::new());
-        let ordinary = "clientPort=2185\nserver.1=zk1:2888:3888\nserver.2=[fd00::2]:2888:3888:observer\n";
-        assert_eq!(clients(ordinary, 2185), ["zk1:2185", "[fd00::2]:2185"]);
+        let without_client_port = "clientPort=2185\nserver.1=zk1:2888:3888\nserver.2=[fd00::2]:2888:3888:observer\n";
+        assert_eq!(clients(without_client_port, 2185), ["zk1:2185", "[fd00::2]:2185"]);
         assert_eq!(clients("server.1=zk1:2888:3888\nserver.2=zk1:2889:3889\n", 2185), Vec::<String>::new());
     }
 }

@@ -1,17 +1,17 @@
 //! Draws the screen: headlines, the table of servers, details of the selected server, the hottest paths, the
 //! busiest clients, and transactions per second over time.
 
-use crate::model::{Lag, Model, Row, counter, epoch};
+use crate::columns::{COLUMNS, format_rate, line, table};
+use crate::model::{Model, Row};
+use crate::output;
 use crate::ranking::{Entry, Ranking};
-use crate::run;
 use crate::sample::{MemoryUsage, Sample};
 use ratatui::Frame;
 use ratatui::layout::{Constraint, Layout, Rect};
 use ratatui::style::{Color, Modifier, Style};
 use ratatui::text::{Line, Span};
 use ratatui::widgets::{Paragraph, Sparkline};
-
-pub(crate) use ringkeeper_base::units::bytes_compact as bytes;
+use ringkeeper_base::units::bytes_compact as bytes;
 
 /// The user's choices in the view.
 #[derive(Clone, Copy, Debug, Default)]
@@ -23,24 +23,24 @@ pub(crate) struct ViewState {
 }
 
 /// Largest height of the transaction history in lines; a taller graph shows no more.
-const HISTORY: u16 = 10;
+const MAX_GRAPH_HEIGHT: u16 = 10;
 
 /// Largest number of hottest paths shown.
-const PATHS: usize = 10;
+const MAX_PATHS: usize = 10;
 /// Largest number of busiest clients shown.
-const CLIENTS: usize = 5;
+const MAX_CLIENTS: usize = 5;
 
 pub(crate) fn draw(frame: &mut Frame<'_>, model: &Model, view_state: &ViewState) {
     let rows = model.rows();
-    let paths = model.hot().map(|hot| ranked(&hot, PATHS)).unwrap_or_default();
-    let clients = ranked(&model.clients(), CLIENTS);
+    let paths = model.hot().map(|hot| ranking_lines(&hot, MAX_PATHS)).unwrap_or_default();
+    let clients = ranking_lines(&model.clients(), MAX_CLIENTS);
     let lines = |n: usize| u16::try_from(n).unwrap_or(u16::MAX);
     let (head, table, detail, keys) = (3, lines(rows.len() + 2), 5, 1);
     let left = frame.area().height.saturating_sub(head + detail + keys).saturating_sub(table);
     // Each list takes at most half of the remaining lines.
     let hot = lines(paths.len() + 1).min(left.div_ceil(2));
     let busy = if clients.is_empty() { 0 } else { lines(clients.len() + 1).min(left / 2) };
-    let history = (left - hot - busy).min(HISTORY);
+    let history = (left - hot - busy).min(MAX_GRAPH_HEIGHT);
     let constraints = [
         Constraint::Length(head),
         Constraint::Max(table),
@@ -54,7 +54,7 @@ pub(crate) fn draw(frame: &mut Frame<'_>, model: &Model, view_state: &ViewState)
     ];
     let [head, servers, detail, hot, busy, history, _, keys] = Layout::vertical(constraints).areas(frame.area());
     frame.render_widget(headline(model, view_state), head);
-    frame.render_widget(table_of(&rows, servers, view_state), servers);
+    frame.render_widget(server_table(&rows, servers, view_state), servers);
     if let Some(row) = rows.get(view_state.selected) {
         frame.render_widget(Paragraph::new(details(row)), detail);
     }
@@ -66,7 +66,7 @@ pub(crate) fn draw(frame: &mut Frame<'_>, model: &Model, view_state: &ViewState)
 }
 
 /// Returns the entries of a ranking under an underlined title, or the reason for having none.
-fn ranked<T: Entry>(ranking: &Ranking<T>, limit: usize) -> Vec<Line<'static>> {
+fn ranking_lines<T: Entry>(ranking: &Ranking<T>, limit: usize) -> Vec<Line<'static>> {
     let mut lines: Vec<Line<'_>> = ranking.lines(limit).into_iter().map(Line::from).collect();
     if let [title, _, ..] = &mut lines[..] {
         *title = std::mem::take(title).style(Style::new().add_modifier(Modifier::UNDERLINED));
@@ -77,14 +77,14 @@ fn ranked<T: Entry>(ranking: &Ranking<T>, limit: usize) -> Vec<Line<'static>> {
 fn headline(model: &Model, view_state: &ViewState) -> Paragraph<'static> {
     let summary = model.summary();
     let title = if view_state.paused { "ringkeeper top (paused)" } else { "ringkeeper top" };
-    let whole = summary.serving == summary.servers && summary.leader.is_some();
-    let style = if whole { Style::new() } else { alarm(view_state) };
-    let [who, what] = run::headlines(&summary);
+    let is_healthy = summary.serving == summary.servers && summary.leader.is_some();
+    let style = if is_healthy { Style::new() } else { alarm_style(view_state) };
+    let [servers, load] = output::headlines(&summary);
     let title = Span::styled(title, Style::new().add_modifier(Modifier::BOLD));
-    Paragraph::new(vec![Line::from(title), Line::from(Span::styled(who, style)), Line::from(what)])
+    Paragraph::new(vec![Line::from(title), Line::from(Span::styled(servers, style)), Line::from(load)])
 }
 
-fn table_of(rows: &[Row], area: Rect, view_state: &ViewState) -> Paragraph<'static> {
+fn server_table(rows: &[Row], area: Rect, view_state: &ViewState) -> Paragraph<'static> {
     // Two characters in front mark the selected one.
     let width = usize::from(area.width).saturating_sub(2);
     let lines = table(rows, Some(width));
@@ -96,7 +96,7 @@ fn table_of(rows: &[Row], area: Rect, view_state: &ViewState) -> Paragraph<'stat
         let row = rows.get(at);
         let mark = if at == view_state.selected { "> " } else { "  " };
         let style = match row {
-            Some(row) if !row.serves => alarm(view_state),
+            Some(row) if !row.serves => alarm_style(view_state),
             Some(row) if row.state == "leader" => Style::new().add_modifier(Modifier::BOLD),
             _ => Style::new(),
         };
@@ -105,7 +105,7 @@ fn table_of(rows: &[Row], area: Rect, view_state: &ViewState) -> Paragraph<'stat
     Paragraph::new(lines.collect::<Vec<_>>())
 }
 
-fn alarm(view_state: &ViewState) -> Style {
+fn alarm_style(view_state: &ViewState) -> Style {
     let style = Style::new().add_modifier(Modifier::BOLD);
     if view_state.colours { style.fg(Color::Red) } else { style }
 }
@@ -118,16 +118,27 @@ fn details(row: &Row) -> Vec<Line<'static>> {
         lines.push(Line::from(format!("  {}", row.state_label())));
         return lines;
     };
-    let named = |title: &str| {
+    let from_column = |title: &str| {
         let column = COLUMNS.iter().find(|column| column.title == title);
         let value = column.map_or_else(|| "-".to_owned(), |column| column.value(row));
         format!("{} {value}", title.to_lowercase())
     };
-    let told = |name: &str, value: Option<u64>| value.map_or(format!("{name} -"), |value| format!("{name} {value}"));
+    let labelled =
+        |name: &str, value: Option<u64>| value.map_or(format!("{name} -"), |value| format!("{name} {value}"));
     let parts = [
-        ["ROLE", "ZXID", "BEHIND", "SYNC"].map(named),
-        [named("NODES"), named("WATCHES"), told("ephemerals", sample.ephemerals), told("sessions", sample.sessions)],
-        [named("DATA"), memory(&named("MEMORY"), sample), told("descriptors", sample.descriptors), named("UP")],
+        ["ROLE", "ZXID", "BEHIND", "SYNC"].map(from_column),
+        [
+            from_column("NODES"),
+            from_column("WATCHES"),
+            labelled("ephemerals", sample.ephemerals),
+            labelled("sessions", sample.sessions),
+        ],
+        [
+            from_column("DATA"),
+            memory(&from_column("MEMORY"), sample),
+            labelled("descriptors", sample.descriptors),
+            from_column("UP"),
+        ],
     ];
     lines.extend(parts.map(|parts| Line::from(format!("  {}", parts.join("   ")))));
     lines
@@ -150,7 +161,7 @@ fn draw_history(frame: &mut Frame<'_>, model: &Model, area: Rect, view_state: &V
     let rates: Vec<u64> = model.transactions().rev().take(shown).rev().map(|rate| rate as u64).collect();
     let limit = rates.iter().copied().max().unwrap_or(0);
     frame.render_widget(
-        Paragraph::new(format!("transactions per second (newest on the right), peak {}", rate(limit as f64))),
+        Paragraph::new(format!("transactions per second (newest on the right), peak {}", format_rate(limit as f64))),
         title,
     );
     let style = if view_state.colours { Style::new().fg(Color::Cyan) } else { Style::new() };
@@ -158,155 +169,12 @@ fn draw_history(frame: &mut Frame<'_>, model: &Model, area: Rect, view_state: &V
     frame.render_widget(Sparkline::default().data(&rates).max(limit.max(1)).style(style), right);
 }
 
-// The columns of the table of servers: titles, values as text, and which of them fit into a width.
-
-#[derive(Clone, Copy)]
-pub struct Column {
-    pub title: &'static str,
-    /// Smallest width in characters.
-    pub width: usize,
-    /// True for text, which is aligned left; numbers are aligned right.
-    pub text: bool,
-    value: fn(&Row) -> Option<String>,
-}
-
-const fn column(title: &'static str, width: usize, text: bool, value: fn(&Row) -> Option<String>) -> Column {
-    Column { title, width, text, value }
-}
-
-/// All columns, the most important ones first.
-pub const COLUMNS: [Column; 19] = [
-    column("SERVER", 15, true, |row| Some(row.server.clone())),
-    column("ROLE", 9, true, |row| Some(row.state_label().to_owned())),
-    column("BEHIND", 6, false, |row| row.behind.map(lag)),
-    column("REQ/S", 7, false, |row| row.requests.map(rate)),
-    column("REPLY/S", 7, false, |row| row.replies.map(rate)),
-    column("AVG ms", 6, false, |row| row.sample.as_ref()?.latency.avg.map(|avg| format!("{avg:.2}"))),
-    column("MAX ms", 6, false, |row| row.sample.as_ref()?.latency.max.map(|max| format!("{max:.0}"))),
-    column("CONN", 5, false, |row| row.sample.as_ref()?.connections.map(count)),
-    column("OUTST", 5, false, |row| row.sample.as_ref()?.outstanding.map(count)),
-    column("ZXID", 12, false, |row| row.sample.as_ref()?.zxid.map(zxid)),
-    column("NODES", 7, false, |row| row.sample.as_ref()?.nodes.map(count)),
-    column("WATCHES", 7, false, |row| row.sample.as_ref()?.watches.map(count)),
-    column("EPHEM", 6, false, |row| row.sample.as_ref()?.ephemerals.map(count)),
-    column("DATA", 6, false, |row| row.sample.as_ref()?.data_bytes.map(bytes)),
-    column("MEMORY", 6, false, |row| row.sample.as_ref()?.memory_bytes.map(bytes)),
-    column("MEM%", 5, false, |row| row.sample.as_ref()?.memory_usage.map(share)),
-    column("SYNC", 12, true, |row| row.sample.as_ref().map(|sample| sync(row, sample))),
-    column("UP", 6, false, |row| row.sample.as_ref()?.uptime_ms.map(uptime)),
-    column("CLOCK s", 7, false, |row| row.sample.as_ref()?.clock_ms.map(|ms| format!("{:+.1}", ms as f64 / 1_000.0))),
-];
-
-impl Column {
-    /// The value of a row; `-` if it is not known.
-    pub fn value(&self, row: &Row) -> String {
-        (self.value)(row).unwrap_or_else(|| "-".to_owned())
-    }
-}
-
-/// Returns the table as text cells: the titles, then one line per row, each cell as wide as its column. Has as many
-/// columns as fit into `width`, from the first on; all columns without a width.
-pub fn table(rows: &[Row], width: Option<usize>) -> Vec<Vec<String>> {
-    let widths: Vec<usize> = COLUMNS.iter().map(|column| wide(column, rows)).collect();
-    let mut left = width.unwrap_or(usize::MAX);
-    let fitting = widths.iter().take_while(|width| {
-        let fits = **width <= left;
-        left = left.saturating_sub(**width + 1);
-        fits
-    });
-    let shown = fitting.count().max(1);
-    let columns = || COLUMNS[..shown].iter().zip(&widths);
-    let titles = columns().map(|(column, width)| aligned(column.title, column.text, *width)).collect();
-    let lines = rows
-        .iter()
-        .map(|row| columns().map(|(column, width)| aligned(&column.value(row), column.text, *width)).collect());
-    std::iter::once(titles).chain(lines).collect()
-}
-
-/// Returns the width that a column needs. A long reason for not serving does not widen the column of roles: that row
-/// has no other cells.
-fn wide(column: &Column, rows: &[Row]) -> usize {
-    let longest = rows.iter().filter(|row| row.serves || column.title == "SERVER");
-    let longest = longest.map(|row| column.value(row).chars().count()).max().unwrap_or(0);
-    longest.max(column.width)
-}
-
-/// Returns a line of the table. A server that does not serve has only its name and the reason.
-pub fn line(cells: &[String], row: Option<&Row>) -> String {
-    match row {
-        Some(row) if !row.serves => format!("{} {}", cells.first().map_or("", String::as_str), row.state_label()),
-        _ => cells.join(" ").trim_end().to_owned(),
-    }
-}
-
-fn aligned(text: &str, left: bool, width: usize) -> String {
-    if left { format!("{text:width$}") } else { format!("{text:>width$}") }
-}
-
-/// A lag: transactions, or epochs if it is of an older one.
-fn lag(behind: Lag) -> String {
-    match behind {
-        Lag::Transactions(n) => count(n),
-        Lag::Epochs(n) => format!("{n} ep."),
-    }
-}
-
-fn sync(row: &Row, sample: &Sample) -> String {
-    match (sample.followers, row.behind) {
-        // The leader reports only connected learners.
-        (Some(followers), _) => format!("{} of {} synced", followers.synced, followers.learners.max(row.others)),
-        (None, Some(Lag::Epochs(_))) => "old epoch".to_owned(),
-        (None, _) if sample.role.as_deref() == Some("read-only") => "no quorum".to_owned(),
-        (None, _) => "serving".to_owned(),
-    }
-}
-
-/// Epoch and number: `5:1a2b`.
-fn zxid(zxid: u64) -> String {
-    format!("{:x}:{:x}", epoch(zxid), counter(zxid))
-}
-
-/// A rate: whole from 10 on.
-pub fn rate(rate: f64) -> String {
-    match rate {
-        rate if rate <= 0.0 => "0".to_owned(),
-        rate if rate < 10.0 => format!("{rate:.1}"),
-        rate => count(rate as u64),
-    }
-}
-
-/// A number in at most six characters.
-fn count(n: u64) -> String {
-    match n {
-        0..=99_999 => n.to_string(),
-        100_000..=9_999_999 => format!("{}k", n / 1000),
-        10_000_000..=9_999_999_999 => format!("{}M", n / 1_000_000),
-        _ => format!("{}G", n / 1_000_000_000),
-    }
-}
-
-/// Returns the used share of the memory limit; `!` marks a server that refuses requests that need more.
-fn share(memory_usage: MemoryUsage) -> String {
-    let percent = memory_usage.used.saturating_mul(100).checked_div(memory_usage.limit).unwrap_or(0);
-    format!("{}{percent}%", if memory_usage.short { "!" } else { "" })
-}
-
-fn uptime(ms: u64) -> String {
-    let seconds = ms / 1000;
-    match seconds {
-        0..=119 => format!("{seconds}s"),
-        120..=7199 => format!("{}m", seconds / 60),
-        7200..=172_799 => format!("{}h", seconds / 3600),
-        _ => format!("{}d", seconds / 86400),
-    }
-}
-
 #[cfg(test)]
 pub(crate) mod tests {
     use super::*;
     use crate::clients::Clients;
-    use crate::model::{HotPath, HotPaths};
-    use crate::model::{Model, PollResult};
+    use crate::hot_paths::{HotPath, HotPaths};
+    use crate::model::{Model, PollResult, epoch};
     use crate::sample::{Followers, Latency, Sample};
     use ratatui::Terminal;
     use ratatui::backend::TestBackend;
@@ -365,41 +233,6 @@ pub(crate) mod tests {
         model
     }
 
-    fn text(width: Option<usize>) -> String {
-        let rows = ensemble().rows();
-        let lines = table(&rows, width);
-        let of_row = |at: usize| at.checked_sub(1).and_then(|at| rows.get(at));
-        lines.iter().enumerate().map(|(at, cells)| line(cells, of_row(at)) + "\n").collect()
-    }
-
-    #[test]
-    fn a_narrow_table_has_the_important_columns() {
-        assert_eq!(
-            text(Some(80)),
-            "SERVER               ROLE      BEHIND   REQ/S REPLY/S AVG ms MAX ms  CONN OUTST\n\
-             zk1.example.com:2181 leader         0   40000   40000   0.35     14   120     3\n\
-             zk2.example.com:2181 follower       2   20000   20000   0.35     14   120     3\n\
-             10.0.0.3:2181        down: Connection refused\n"
-        );
-        assert!(text(Some(10)).starts_with("SERVER"));
-    }
-
-    #[test]
-    fn a_wide_table_has_all_columns() {
-        let wide = text(None);
-        assert!(COLUMNS.iter().all(|column| wide.contains(column.title)), "{wide}");
-        assert!(wide.contains("5:12000   1234k     512     48    45M      -  !22% 1 of 2 synced    60m"), "{wide}");
-    }
-
-    #[test]
-    fn numbers_stay_short() {
-        let shown = [0, 99_999, 100_000, 9_999_999, 10_000_000, u64::MAX / 1_000_000_000].map(count);
-        assert_eq!(shown, ["0", "99999", "100k", "9999k", "10M", "18G"]);
-        assert_eq!([0, 9_999, 10_000, 48_000_000, 20 << 30].map(bytes), ["0B", "9999B", "9K", "45M", "20G"]);
-        assert_eq!([0.0, 0.25, 9.99, 10.4, 123_456.0].map(rate), ["0", "0.2", "10.0", "10", "123k"]);
-        assert_eq!([59_000, 7_100_000, 172_000_000, 999_000_000].map(uptime), ["59s", "118m", "47h", "11d"]);
-    }
-
     fn drawn(width: u16, height: u16) -> String {
         let mut terminal = Terminal::new(TestBackend::new(width, height)).unwrap();
         terminal.draw(|frame| draw(frame, &ensemble(), &ViewState { selected: 1, ..ViewState::default() })).unwrap();
@@ -411,9 +244,9 @@ pub(crate) mod tests {
     #[test]
     fn clock_skew_is_shown_in_the_headlines() {
         let mut summary = ensemble().summary();
-        assert_eq!(summary.wrong_clock, None);
-        summary.wrong_clock = Some(("zk2:2181".into(), -3_600_000));
-        assert!(run::headlines(&summary)[1].ends_with("connections; the clock of zk2:2181 is 3600 s behind"));
+        assert_eq!(summary.clock_skew, None);
+        summary.clock_skew = Some(("zk2:2181".into(), -3_600_000));
+        assert!(output::headlines(&summary)[1].ends_with("connections; the clock of zk2:2181 is 3600 s behind"));
     }
 
     #[test]

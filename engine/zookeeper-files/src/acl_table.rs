@@ -1,8 +1,9 @@
 //! The distinct ACLs of a ZooKeeper tree.
 //!
-//! ZooKeeper writes a snapshot's ACLs before its znodes, so a znode can refer to a number that the snapshot lacks. If the
-//! log still has the transaction that set the ACL, the replay sets it again. Otherwise the ACL is lost. ZooKeeper gives
-//! such a number to the next new ACL, which may be an open one. Here, a snapshot's numbers apply only to that snapshot.
+//! ZooKeeper writes a snapshot's ACLs before its znodes, so a znode can refer to a number that the snapshot lacks. If
+//! the log still has the transaction that set the ACL, the replay sets it again. Otherwise the ACL is lost. ZooKeeper
+//! gives such a number to the next new ACL, which may be an open one. Here, a snapshot's numbers apply only to that
+//! snapshot.
 
 use crate::snapshot::OPEN_ACL;
 use ringkeeper_core::acl::Acl;

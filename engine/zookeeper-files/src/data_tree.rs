@@ -1,18 +1,19 @@
 //! State of a ZooKeeper server: loads the items of a snapshot and applies transactions.
 //!
 //! The snapshot already contains some of the replayed transactions, so creating an existing node or deleting a missing
-//! one is no error. Two things must hold: transactions are applied in order, and the parent's counters never fall.
+//! one is not an error. Two things must hold: transactions are applied in order, and the parent's counters never fall.
 //! Source: `DataTree`, `FileTxnSnapLog.processTransaction`.
 
 use crate::acl_table::AclTable;
 use crate::convert::{self, display};
-use crate::log::{Txn, TxnHeader};
+use crate::digest::{TreeDigest, node_digest};
 use crate::snapshot::{Item, Node, OPEN_ACL, Stat};
+use crate::txn::{Txn, TxnHeader};
 use ringkeeper_core::acl::Acl;
-use ringkeeper_core::tree::{Kind, Tree, zookeeper_digest};
+use ringkeeper_core::tree::Kind;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Nodes, lists and sessions.
+/// The znodes, ACLs and sessions of a ZooKeeper server.
 #[derive(Default)]
 pub struct DataTree {
     /// By path; the root's is "". So parents come before their children.
@@ -29,18 +30,18 @@ pub struct DataTree {
 
 impl DataTree {
     /// Returns the state of a new server: only the nodes that every server has.
-    pub(crate) fn before_the_first_transaction() -> DataTree {
+    pub(crate) fn initial() -> DataTree {
         let mut tree = DataTree::default();
         let root = Node { path: String::new(), data: Some(Vec::new()), acl: OPEN_ACL, stat: Stat::default() };
         tree.nodes.insert(String::new(), root);
-        convert::add_own_nodes(&mut tree);
+        convert::add_system_nodes(&mut tree);
         tree
     }
 
     /// Returns the newest zxid in any node's stat.
-    pub(crate) fn newest_trace(&self) -> i64 {
-        let of_node = |node: &Node| node.stat.czxid.max(node.stat.mzxid).max(node.stat.pzxid);
-        self.nodes.values().map(of_node).max().unwrap_or_default()
+    pub(crate) fn newest_stat_zxid(&self) -> i64 {
+        let newest_zxid = |node: &Node| node.stat.czxid.max(node.stat.mzxid).max(node.stat.pzxid);
+        self.nodes.values().map(newest_zxid).max().unwrap_or_default()
     }
 
     /// Returns the time of the newest create or setData that a znode shows, in milliseconds since 1970.
@@ -55,8 +56,8 @@ impl DataTree {
         self.missing.take()
     }
 
-    /// Takes an item of a snapshot.
-    pub fn take(&mut self, item: Item) -> Result<(), String> {
+    /// Adds an item of a snapshot. Fails if a znode comes before its parent.
+    pub fn load_item(&mut self, item: Item) -> Result<(), String> {
         match item {
             Item::Session(id, timeout) => drop(self.sessions.insert(id, timeout)),
             Item::Acl(number, acl) => self.acls.insert(number, &acl),
@@ -69,15 +70,15 @@ impl DataTree {
                     return Err(format!("znode {:?} precedes the root or is a second root", node.path));
                 }
                 node.acl = self.acls.resolve(node.acl);
-                self.own(node.stat.owner, &node.path);
+                self.add_owned(node.stat.owner, &node.path);
                 self.nodes.insert(node.path.clone(), node);
             }
         }
         Ok(())
     }
 
-    /// Ends the snapshot, which is of this zxid.
-    pub fn taken(&mut self, zxid: i64) {
+    /// Completes the loading of the snapshot with this zxid.
+    pub fn finish_snapshot(&mut self, zxid: i64) {
         self.last_zxid = zxid;
     }
 
@@ -87,7 +88,7 @@ impl DataTree {
 
     /// Returns the digest that ZooKeeper would compute for this state.
     pub fn digest(&self) -> TreeDigest {
-        TreeDigest::new(self.nodes.values().map(of_node).fold(0, u64::wrapping_add))
+        TreeDigest::new(self.nodes.values().map(node_digest).fold(0, u64::wrapping_add))
     }
 
     /// Applies a transaction, as far as the state does not have it yet.
@@ -96,14 +97,14 @@ impl DataTree {
             Txn::CreateSession { timeout_ms } => drop(self.sessions.insert(header.session, *timeout_ms)),
             Txn::CloseSession { paths } => self.close_session(header, paths.as_deref().unwrap_or_default()),
             Txn::Multi(_) if txn.is_refused() => {}
-            Txn::Multi(steps) => steps.iter().for_each(|step| self.step(header, step)),
-            _ => self.step(header, txn),
+            Txn::Multi(steps) => steps.iter().for_each(|step| self.apply_op(header, step)),
+            _ => self.apply_op(header, txn),
         }
         self.last_zxid = self.last_zxid.max(header.zxid);
     }
 
-    fn step(&mut self, header: &TxnHeader, txn: &Txn) {
-        if let Some(path) = needed(txn)
+    fn apply_op(&mut self, header: &TxnHeader, txn: &Txn) {
+        if let Some(path) = required_path(txn)
             && !self.nodes.contains_key(path)
         {
             self.missing = Some(display(path));
@@ -124,7 +125,7 @@ impl DataTree {
             }
             Txn::Delete { path } => self.delete(path, header.zxid),
             Txn::SetData { path, data, version } => {
-                if let Some(node) = self.nodes.get_mut(stored(path)) {
+                if let Some(node) = self.nodes.get_mut(stored_path(path)) {
                     node.data.clone_from(data);
                     (node.stat.mzxid, node.stat.mtime, node.stat.version) = (header.zxid, header.time, *version);
                 }
@@ -138,16 +139,16 @@ impl DataTree {
     }
 
     fn create(&mut self, path: &str, data: Option<Vec<u8>>, acl: Option<&[Acl]>, stat: Stat, parent_cversion: i32) {
-        let Some(above) = parent(path).and_then(|parent| self.nodes.get_mut(parent)) else { return };
-        let count = if parent_cversion == -1 { above.stat.cversion.wrapping_add(1) } else { parent_cversion };
-        if count > above.stat.cversion {
-            (above.stat.cversion, above.stat.pzxid) = (count, stat.czxid);
+        let Some(parent_node) = parent(path).and_then(|parent| self.nodes.get_mut(parent)) else { return };
+        let count = if parent_cversion == -1 { parent_node.stat.cversion.wrapping_add(1) } else { parent_cversion };
+        if count > parent_node.stat.cversion {
+            (parent_node.stat.cversion, parent_node.stat.pzxid) = (count, stat.czxid);
         }
         let acl = self.acls.intern(acl);
         match self.nodes.get_mut(path) {
-            Some(there) => there.acl = acl,
+            Some(existing) => existing.acl = acl,
             None => {
-                self.own(stat.owner, path);
+                self.add_owned(stat.owner, path);
                 self.nodes.insert(path.to_owned(), Node { path: path.to_owned(), data, acl, stat });
             }
         }
@@ -155,15 +156,15 @@ impl DataTree {
 
     fn delete(&mut self, path: &str, zxid: i64) {
         // The node may be gone while its parent does not show the delete yet.
-        let Some(above) = parent(path).and_then(|parent| self.nodes.get_mut(parent)) else { return };
-        above.stat.pzxid = above.stat.pzxid.max(zxid);
+        let Some(parent_node) = parent(path).and_then(|parent| self.nodes.get_mut(parent)) else { return };
+        parent_node.stat.pzxid = parent_node.stat.pzxid.max(zxid);
         if let Some(node) = self.nodes.remove(path) {
-            self.disown(node.stat.owner, path);
+            self.remove_owned(node.stat.owner, path);
         }
     }
 
     fn set_acl(&mut self, path: &str, acl: Option<&[Acl]>, aversion: i32) {
-        if let Some(node) = self.nodes.get_mut(stored(path)) {
+        if let Some(node) = self.nodes.get_mut(stored_path(path)) {
             node.acl = self.acls.intern(acl);
             node.stat.aversion = aversion;
         }
@@ -193,13 +194,13 @@ impl DataTree {
         self.owned.keys().copied().filter(|owner| is_session(owner) && !self.sessions.contains_key(owner)).collect()
     }
 
-    fn own(&mut self, owner: i64, path: &str) {
+    fn add_owned(&mut self, owner: i64, path: &str) {
         if owner != 0 {
             self.owned.entry(owner).or_default().insert(path.to_owned());
         }
     }
 
-    fn disown(&mut self, owner: i64, path: &str) {
+    fn remove_owned(&mut self, owner: i64, path: &str) {
         if let Some(paths) = self.owned.get_mut(&owner) {
             paths.remove(path);
             if paths.is_empty() {
@@ -210,10 +211,10 @@ impl DataTree {
 }
 
 /// Returns the stored path of the node that must exist for the transaction.
-fn needed(txn: &Txn) -> Option<&str> {
+fn required_path(txn: &Txn) -> Option<&str> {
     match txn {
         Txn::Create { path, .. } => parent(path),
-        Txn::Delete { path } | Txn::SetData { path, .. } | Txn::SetAcl { path, .. } => Some(stored(path)),
+        Txn::Delete { path } | Txn::SetData { path, .. } | Txn::SetAcl { path, .. } => Some(stored_path(path)),
         _ => None,
     }
 }
@@ -224,41 +225,6 @@ pub(crate) fn parent(path: &str) -> Option<&str> {
 }
 
 /// The root is stored under "", and transactions name it "/".
-fn stored(path: &str) -> &str {
+fn stored_path(path: &str) -> &str {
     if path == "/" { "" } else { path }
-}
-
-// ZooKeeper's digest of a tree: one number that its servers compare.
-//
-// `ringkeeper_core::tree::zookeeper_digest` computes it.
-
-/// The only version of the digest so far.
-const VERSION: i32 = 2;
-
-/// A digest and the version of its rule.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct TreeDigest {
-    pub version: i32,
-    pub value: u64,
-}
-
-impl TreeDigest {
-    pub(crate) fn new(value: u64) -> TreeDigest {
-        TreeDigest { version: VERSION, value }
-    }
-
-    /// Returns true if it can be compared with the digests computed here.
-    pub fn is_known(self) -> bool {
-        self.version == VERSION
-    }
-}
-
-/// Returns the digest that ZooKeeper would compute for a tree of Ringkeeper's.
-pub fn of_tree(tree: &Tree) -> TreeDigest {
-    TreeDigest::new(tree.zookeeper_digest())
-}
-
-/// Returns a node's share of the digest. The root's path is "".
-fn of_node(node: &Node) -> u64 {
-    zookeeper_digest::of_node(&node.path, node.data.as_deref(), &node.stat)
 }

@@ -1,11 +1,11 @@
-//! Problems that do not prevent loading. The import, the takeover and the checks all report them in these words.
+//! Describes problems that do not prevent loading, so that import, takeover and the checks report them alike.
 
 use crate::convert::Repairs;
 use crate::load::{DigestCheck, Report};
 
 /// Maximum number of znodes that a finding names.
 const MAX_PATHS: usize = 100;
-const COMPARE: &str = "import from another server of the ensemble, and compare";
+const COMPARE_ADVICE: &str = "import from another server of the ensemble, and compare";
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Finding {
@@ -28,7 +28,7 @@ impl Report {
     pub fn findings(&self) -> Vec<Finding> {
         let mut findings: Vec<Finding> = self.warnings().into_iter().map(Finding::warning).collect();
         findings.extend(self.defects().into_iter().map(Finding::defect));
-        if let Some(seen) = self.beyond_the_log {
+        if let Some(seen) = self.fuzzy_through {
             let text = format!(
                 "the snapshot was written while transactions through 0x{seen:x} were being applied, but the log ends \
                  earlier: some of them may be partially applied"
@@ -37,7 +37,7 @@ impl Report {
             findings.push(if self.snapshot_only {
                 Finding::warning(text)
             } else {
-                Finding::defect(format!("{text}; {COMPARE}"))
+                Finding::defect(format!("{text}; {COMPARE_ADVICE}"))
             });
         }
         findings
@@ -65,21 +65,21 @@ impl Report {
     }
 
     fn defects(&self) -> Vec<String> {
-        let instead = if self.snapshot.is_empty() { "no snapshot was used" } else { "an older snapshot was used" };
-        let mut defects: Vec<String> = self.passed_over.iter().map(|why| format!("{instead}: {why}")).collect();
+        let fallback = if self.snapshot.is_empty() { "no snapshot was used" } else { "an older snapshot was used" };
+        let mut defects: Vec<String> = self.skipped_snapshots.iter().map(|why| format!("{fallback}: {why}")).collect();
         for what in &self.harmless {
             defects.push(format!("ignored corruption that lost no data, because the snapshot is newer: {what}"));
         }
         for (zxid, name) in &self.missing {
             defects.push(format!(
                 "transactions are missing: {name} shows that the server had reached 0x{zxid:x}, but no log has that \
-                 transaction; {COMPARE}"
+                 transaction; {COMPARE_ADVICE}"
             ));
         }
         if let DigestCheck::Differs { stated, found } = self.digest {
             defects.push(format!(
                 "the imported state differs from ZooKeeper's: ZooKeeper's digest was {:x}, that of these files is {:x}; \
-                 {COMPARE}",
+                 {COMPARE_ADVICE}",
                 stated.value, found.value
             ));
         }

@@ -1,8 +1,8 @@
-//! ZooKeeper's transactions as frames of ours, with the same zxids.
+//! Converts ZooKeeper's transactions into Ringkeeper's frames, with the same zxids.
 
-use crate::log::{Entry, Txn, TxnHeader};
+use crate::error::FileError;
 use crate::server_ids::check_session_id;
-use crate::snapshot::FileError;
+use crate::txn::{Entry, Txn, TxnHeader};
 use ringkeeper_core::acl::Acl;
 use ringkeeper_core::frame::{Frame, FrameBuf, FrameHeader, MAX_LEN, encode};
 use ringkeeper_core::ids::{Epoch, SessionId, Tag, WallMs, Zxid};
@@ -10,15 +10,16 @@ use ringkeeper_core::session::password;
 use ringkeeper_core::tree::{Applied, Tree};
 use ringkeeper_core::txn::{self, TxnType, v1};
 
-/// Room that a frame needs beside paths, data and lists.
+/// Upper bound on a frame's size without its paths, data and ACLs.
 const FRAME_OVERHEAD: usize = 4096;
 
-/// Appends a transaction, which follows `prev`. A refused request becomes a transaction without effect, since its zxid counts.
+/// Appends the frame of a transaction that follows `prev`. A failed request becomes an empty multi, because it has used
+/// a zxid.
 ///
 /// # Errors
 /// [`FileError::Node`] if the transaction is too large for a frame.
 pub fn append_frame(out: &mut FrameBuf, entry: &Entry, prev: Zxid) -> Result<(), FileError> {
-    let bytes = size(&entry.txn);
+    let bytes = max_encoded_size(&entry.txn);
     if bytes > MAX_LEN - FRAME_OVERHEAD {
         let path = path_of(&entry.txn).to_owned();
         return Err(FileError::Node { path, what: format!("a transaction of {bytes} bytes is too large") });
@@ -34,7 +35,7 @@ pub fn append_frame(out: &mut FrameBuf, entry: &Entry, prev: Zxid) -> Result<(),
     };
     match &entry.txn {
         Txn::Create { path, data, acl, owner, parent_cversion } => {
-            let (data, acl) = (data.as_deref(), entries(acl));
+            let (data, acl) = (data.as_deref(), acl_entries(acl));
             let txn = v1::Create { path, data, acl: &acl, owner: *owner, parent_cversion: *parent_cversion };
             encode(out, &header(TxnType::Create), |out| txn::write_create(out, &txn))
         }
@@ -46,7 +47,7 @@ pub fn append_frame(out: &mut FrameBuf, entry: &Entry, prev: Zxid) -> Result<(),
             encode(out, &header(TxnType::SetData), |out| txn::write_set_data(out, &txn))
         }
         Txn::SetAcl { path, acl, aversion } => {
-            let acl = entries(acl);
+            let acl = acl_entries(acl);
             let txn = v1::SetAcl { path, acl: &acl, aversion: *aversion };
             encode(out, &header(TxnType::SetAcl), |out| txn::write_set_acl(out, &txn))
         }
@@ -58,8 +59,8 @@ pub fn append_frame(out: &mut FrameBuf, entry: &Entry, prev: Zxid) -> Result<(),
         }
         Txn::CloseSession { .. } => encode(out, &header(TxnType::CloseSession), |_| {}),
         Txn::Multi(steps) if !entry.txn.is_refused() => {
-            let lists: Vec<Vec<v1::AclEntry<'_>>> = steps.iter().map(list_of).collect();
-            let ops: Vec<v1::Op<'_>> = steps.iter().zip(&lists).map(|(step, acl)| op(step, acl)).collect();
+            let acls: Vec<Vec<v1::AclEntry<'_>>> = steps.iter().map(acl_of).collect();
+            let ops: Vec<v1::Op<'_>> = steps.iter().zip(&acls).map(|(step, acl)| convert_op(step, acl)).collect();
             encode(out, &header(TxnType::Multi), |out| txn::write_multi(out, &v1::Multi { ops: &ops }))
         }
         Txn::Multi(_) | Txn::Check { .. } | Txn::Error(_) => {
@@ -69,8 +70,8 @@ pub fn append_frame(out: &mut FrameBuf, entry: &Entry, prev: Zxid) -> Result<(),
     Ok(())
 }
 
-/// Advances a tree to the first zxid of an epoch, unless it is there already. A new ZooKeeper leader gives that zxid to its
-/// clients, although no log has it, and a server that is behind it would reject them.
+/// Advances a tree to the first zxid of an epoch, unless it is there already. A new ZooKeeper leader gives that zxid to
+/// its clients, although no log has it, and a server that is behind it would reject them.
 pub fn advance_to_epoch(tree: &mut Tree, epoch: Epoch) {
     let zxid = i64::from(epoch.0) << 32;
     if zxid <= tree.last_zxid().wire() {
@@ -83,7 +84,7 @@ pub fn advance_to_epoch(tree: &mut Tree, epoch: Epoch) {
     tree.apply(&Frame::trusted(&frame), &mut Applied::default()).expect("an empty transaction fits any tree");
 }
 
-fn op<'a>(step: &'a Txn, acl: &'a [v1::AclEntry<'a>]) -> v1::Op<'a> {
+fn convert_op<'a>(step: &'a Txn, acl: &'a [v1::AclEntry<'a>]) -> v1::Op<'a> {
     match step {
         Txn::Create { path, data, owner, parent_cversion, .. } => {
             let (data, owner, parent_cversion) = (data.as_deref(), *owner, *parent_cversion);
@@ -93,16 +94,16 @@ fn op<'a>(step: &'a Txn, acl: &'a [v1::AclEntry<'a>]) -> v1::Op<'a> {
         Txn::SetData { path, data, version } => {
             v1::Op::SetData(v1::SetData { path, data: data.as_deref(), version: *version })
         }
-        // The reader refuses all others but checks within a multi.
+        // Only checks remain: the log reader rejects all other types within a multi.
         _ => v1::Op::Check,
     }
 }
 
-fn list_of(step: &Txn) -> Vec<v1::AclEntry<'_>> {
-    if let Txn::Create { acl, .. } = step { entries(acl) } else { Vec::new() }
+fn acl_of(step: &Txn) -> Vec<v1::AclEntry<'_>> {
+    if let Txn::Create { acl, .. } = step { acl_entries(acl) } else { Vec::new() }
 }
 
-fn entries(acl: &Option<Vec<Acl>>) -> Vec<v1::AclEntry<'_>> {
+fn acl_entries(acl: &Option<Vec<Acl>>) -> Vec<v1::AclEntry<'_>> {
     acl.iter().flatten().map(|acl| v1::AclEntry { perms: acl.perms, scheme: &acl.scheme, id: &acl.id }).collect()
 }
 
@@ -120,15 +121,15 @@ fn path_of(txn: &Txn) -> &str {
 }
 
 /// Returns an upper bound of the bytes that a transaction takes in a frame.
-fn size(txn: &Txn) -> usize {
-    let list = |acl: &Option<Vec<Acl>>| -> usize {
+fn max_encoded_size(txn: &Txn) -> usize {
+    let acl_size = |acl: &Option<Vec<Acl>>| -> usize {
         acl.iter().flatten().map(|entry| 32 + entry.scheme.len() + entry.id.len()).sum()
     };
     match txn {
-        Txn::Create { path, data, acl, .. } => 64 + path.len() + data.as_ref().map_or(0, Vec::len) + list(acl),
+        Txn::Create { path, data, acl, .. } => 64 + path.len() + data.as_ref().map_or(0, Vec::len) + acl_size(acl),
         Txn::SetData { path, data, .. } => 64 + path.len() + data.as_ref().map_or(0, Vec::len),
-        Txn::SetAcl { path, acl, .. } => 64 + path.len() + list(acl),
-        Txn::Multi(steps) => steps.iter().map(size).sum(),
+        Txn::SetAcl { path, acl, .. } => 64 + path.len() + acl_size(acl),
+        Txn::Multi(steps) => steps.iter().map(max_encoded_size).sum(),
         _ => 64 + path_of(txn).len(),
     }
 }

@@ -2,14 +2,13 @@
 //!
 //! Source: `BinaryInputArchive`.
 
-use crate::snapshot::FileError;
-use flate2::bufread::MultiGzDecoder;
+use crate::error::FileError;
 use ringkeeper_core::acl::Acl;
 use simd_adler32::Adler32;
-use std::io::{self, BufRead, BufReader, Cursor, Read};
+use std::io::{self, BufRead, Cursor, Read};
 
 /// Largest capacity reserved for a vector before its elements are read: the stated length may be wrong.
-const TRUSTED_ELEMENTS: usize = 64;
+const MAX_PREALLOCATED_ELEMENTS: usize = 64;
 
 /// A stream with its offset and a checksum of all bytes read.
 pub(crate) struct Input<R> {
@@ -40,7 +39,7 @@ impl<R: BufRead> Input<R> {
         self.put_back = Cursor::new(bytes);
     }
 
-    pub fn at(&self) -> u64 {
+    pub fn offset(&self) -> u64 {
         self.at
     }
 
@@ -53,20 +52,20 @@ impl<R: BufRead> Input<R> {
         self.adler.clone()
     }
 
-    pub fn damaged(&self, what: impl Into<String>) -> FileError {
-        self.damaged_at(self.at, what)
+    pub fn corrupt(&self, what: impl Into<String>) -> FileError {
+        self.corrupt_at(self.at, what)
     }
 
-    pub fn damaged_at(&self, offset: u64, what: impl Into<String>) -> FileError {
+    pub fn corrupt_at(&self, offset: u64, what: impl Into<String>) -> FileError {
         FileError::Damaged { file: self.file.clone(), offset, what: what.into() }
     }
 
-    fn failed(&self, source: io::Error) -> FileError {
+    fn read_error(&self, source: io::Error) -> FileError {
         match source.kind() {
-            io::ErrorKind::UnexpectedEof => self.damaged("unexpected end of file"),
+            io::ErrorKind::UnexpectedEof => self.corrupt("unexpected end of file"),
             // Decompressors report corrupt bytes this way.
             io::ErrorKind::InvalidData | io::ErrorKind::InvalidInput => {
-                self.damaged(format!("decompression failed: {source}"))
+                self.corrupt(format!("decompression failed: {source}"))
             }
             _ => FileError::Io { file: self.file.clone(), source },
         }
@@ -74,30 +73,34 @@ impl<R: BufRead> Input<R> {
 
     pub fn array<const N: usize>(&mut self) -> Result<[u8; N], FileError> {
         let mut bytes = [0; N];
-        self.put_back.by_ref().chain(&mut self.from).read_exact(&mut bytes).map_err(|source| self.failed(source))?;
-        self.took(&bytes);
+        self.put_back
+            .by_ref()
+            .chain(&mut self.from)
+            .read_exact(&mut bytes)
+            .map_err(|source| self.read_error(source))?;
+        self.advance(&bytes);
         Ok(bytes)
     }
 
-    fn took(&mut self, bytes: &[u8]) {
+    fn advance(&mut self, bytes: &[u8]) {
         self.at += bytes.len() as u64;
         self.adler.write(bytes);
     }
 
     /// Reads at most `len` bytes: fewer if the stream ends before. Allocates memory only for bytes that exist.
-    pub fn up_to(&mut self, len: u64) -> Result<Vec<u8>, FileError> {
+    pub fn read_up_to(&mut self, len: u64) -> Result<Vec<u8>, FileError> {
         let mut bytes = Vec::new();
         let read = self.put_back.by_ref().chain(&mut self.from).take(len).read_to_end(&mut bytes);
-        read.map_err(|source| self.failed(source))?;
-        self.took(&bytes);
+        read.map_err(|source| self.read_error(source))?;
+        self.advance(&bytes);
         Ok(bytes)
     }
 
     fn bytes(&mut self, len: usize) -> Result<Vec<u8>, FileError> {
         let start = self.at;
-        let bytes = self.up_to(len as u64)?;
+        let bytes = self.read_up_to(len as u64)?;
         if bytes.len() < len {
-            return Err(self.damaged_at(start, format!("expected {len} bytes, found {}", bytes.len())));
+            return Err(self.corrupt_at(start, format!("expected {len} bytes, found {}", bytes.len())));
         }
         Ok(bytes)
     }
@@ -119,7 +122,7 @@ impl<R: BufRead> Input<R> {
         let start = self.at;
         match self.int()? {
             -1 => Ok(None),
-            len => usize::try_from(len).map(Some).map_err(|_| self.damaged_at(start, format!("invalid length {len}"))),
+            len => usize::try_from(len).map(Some).map_err(|_| self.corrupt_at(start, format!("invalid length {len}"))),
         }
     }
 
@@ -133,7 +136,9 @@ impl<R: BufRead> Input<R> {
         let bytes = self.buffer()?.unwrap_or_default();
         match String::from_utf8(bytes) {
             Ok(text) => Ok(text),
-            Err(error) => javas(error.as_bytes()).ok_or_else(|| self.damaged_at(start, "string is not valid UTF-8")),
+            Err(error) => {
+                decode_cesu8(error.as_bytes()).ok_or_else(|| self.corrupt_at(start, "string is not valid UTF-8"))
+            }
         }
     }
 
@@ -142,7 +147,7 @@ impl<R: BufRead> Input<R> {
         mut element: impl FnMut(&mut Input<R>) -> Result<T, FileError>,
     ) -> Result<Option<Vec<T>>, FileError> {
         let Some(count) = self.len()? else { return Ok(None) };
-        let mut elements = Vec::with_capacity(count.min(TRUSTED_ELEMENTS));
+        let mut elements = Vec::with_capacity(count.min(MAX_PREALLOCATED_ELEMENTS));
         for _ in 0..count {
             elements.push(element(self)?);
         }
@@ -163,7 +168,7 @@ impl<R: BufRead> Input<R> {
 /// becomes U+FFFD.
 ///
 /// Source: `BinaryOutputArchive.stringToByteBuffer`.
-fn javas(bytes: &[u8]) -> Option<String> {
+fn decode_cesu8(bytes: &[u8]) -> Option<String> {
     let (mut text, mut rest) = (String::new(), bytes);
     loop {
         let valid = std::str::from_utf8(rest).map_or_else(|error| error.valid_up_to(), str::len);
@@ -172,98 +177,22 @@ fn javas(bytes: &[u8]) -> Option<String> {
         if other.is_empty() {
             return Some(text);
         }
-        let (first, behind) = surrogate(other)?;
-        let pair = surrogate(behind)
-            .and_then(|(second, behind)| Some((char::decode_utf16([first, second]).next()?.ok()?, behind)));
-        let (character, behind) = pair.unwrap_or((char::REPLACEMENT_CHARACTER, behind));
+        let (first, after) = surrogate(other)?;
+        let pair = surrogate(after)
+            .and_then(|(second, after)| Some((char::decode_utf16([first, second]).next()?.ok()?, after)));
+        let (character, after) = pair.unwrap_or((char::REPLACEMENT_CHARACTER, after));
         text.push(character);
-        rest = behind;
+        rest = after;
     }
 }
 
 /// Returns the surrogate at the beginning of the bytes, and the bytes after it.
 fn surrogate(bytes: &[u8]) -> Option<(u16, &[u8])> {
     match bytes {
-        [0xED, high @ 0xA0..=0xBF, low @ 0x80..=0xBF, behind @ ..] => {
-            Some((0xD000 | u16::from(high & 0x3F) << 6 | u16::from(low & 0x3F), behind))
+        [0xED, high @ 0xA0..=0xBF, low @ 0x80..=0xBF, after @ ..] => {
+            Some((0xD000 | u16::from(high & 0x3F) << 6 | u16::from(low & 0x3F), after))
         }
         _ => None,
-    }
-}
-
-// Decompression of whole snapshots (`snapshot.compression.method`). The file name shows the method.
-
-/// Bytes read at once.
-const BUFFER: usize = 256 << 10;
-
-/// Returns the content of a snapshot file, decompressed if its name ends in `.gz` or `.snappy`.
-///
-/// Source: `SnapStream.getInputStream`.
-pub fn decompressed<'a>(name: &str, file: impl Read + 'a) -> Box<dyn BufRead + 'a> {
-    let file = BufReader::with_capacity(BUFFER, file);
-    match name.rsplit_once('.') {
-        Some((_, "gz")) => Box::new(BufReader::with_capacity(BUFFER, MultiGzDecoder::new(file))),
-        Some((_, "snappy")) => Box::new(BufReader::with_capacity(BUFFER, Snappy::new(file))),
-        _ => Box::new(file),
-    }
-}
-
-const MAGIC: &[u8; 8] = b"\x82SNAPPY\0";
-/// Largest accepted chunk. Java's library writes chunks of 32 KiB, unless its buffer is configured.
-const MAX_CHUNK: usize = 64 << 20;
-
-/// The stream format of Java's Snappy library: a header of 16 bytes (magic, version, oldest version that reads it),
-/// then chunks, each a big-endian length and that many bytes of raw Snappy. Not the framing format of Snappy itself.
-///
-/// Source: `SnappyInputStream` (xerial snappy-java).
-struct Snappy<R> {
-    from: R,
-    begun: bool,
-    chunk: Cursor<Vec<u8>>,
-}
-
-impl<R: BufRead> Snappy<R> {
-    fn new(from: R) -> Snappy<R> {
-        Snappy { from, begun: false, chunk: Cursor::default() }
-    }
-
-    /// Reads the next chunk; it is empty at the end of the stream.
-    fn next(&mut self) -> io::Result<()> {
-        if !self.begun {
-            let mut header = [0; 16];
-            self.from.read_exact(&mut header)?;
-            if header[..8] != *MAGIC || header[12..16] != [0, 0, 0, 1] {
-                return Err(io::Error::new(io::ErrorKind::InvalidData, "not a snappy stream of a supported version"));
-            }
-            self.begun = true;
-        }
-        self.chunk = Cursor::default();
-        if self.from.fill_buf()?.is_empty() {
-            return Ok(());
-        }
-        let mut len = [0; 4];
-        self.from.read_exact(&mut len)?;
-        let len = u32::from_be_bytes(len) as usize;
-        let mut compressed = Vec::new();
-        self.from.by_ref().take(len as u64).read_to_end(&mut compressed)?;
-        if compressed.len() < len {
-            return Err(io::ErrorKind::UnexpectedEof.into());
-        }
-        let bad = |e: snap::Error| io::Error::new(io::ErrorKind::InvalidData, e.to_string());
-        if snap::raw::decompress_len(&compressed).map_err(bad)? > MAX_CHUNK {
-            return Err(io::Error::new(io::ErrorKind::InvalidData, "invalid chunk length"));
-        }
-        self.chunk = Cursor::new(snap::raw::Decoder::new().decompress_vec(&compressed).map_err(bad)?);
-        Ok(())
-    }
-}
-
-impl<R: BufRead> Read for Snappy<R> {
-    fn read(&mut self, buf: &mut [u8]) -> io::Result<usize> {
-        if self.chunk.fill_buf()?.is_empty() {
-            self.next()?;
-        }
-        self.chunk.read(buf)
     }
 }
 
@@ -283,8 +212,8 @@ mod tests {
         assert_eq!(read("\u{1F511}".as_bytes()).as_deref(), Some("\u{1F511}"));
         assert_eq!(read(&key[..3]).as_deref(), Some("\u{FFFD}"));
         assert_eq!(read(&[&key[3..], key].concat()).as_deref(), Some("\u{FFFD}\u{1F511}"));
-        for bad in [&b"\xFF"[..], b"a\xED\xA0", b"\xC0\x80"] {
-            assert_eq!(read(bad), None, "{bad:?}");
+        for invalid_data in [&b"\xFF"[..], b"a\xED\xA0", b"\xC0\x80"] {
+            assert_eq!(read(invalid_data), None, "{invalid_data:?}");
         }
     }
 }

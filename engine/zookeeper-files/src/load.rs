@@ -3,10 +3,12 @@
 //! Servers of 3.4 may have logs and no snapshot yet; then the logs must begin with the first transaction. Source:
 //! `FileTxnSnapLog.restore`, `FileSnap.deserialize`.
 
-use crate::data_tree::{DataTree, TreeDigest};
-use crate::input::decompressed;
-use crate::log::Replay;
-use crate::snapshot::{FileError, SnapshotReader, Tail};
+use crate::compression::decompressed;
+use crate::data_tree::DataTree;
+use crate::digest::TreeDigest;
+use crate::error::FileError;
+use crate::replay::Replay;
+use crate::snapshot::{SnapshotReader, Tail};
 use std::collections::BTreeMap;
 use std::io::{self, Read};
 
@@ -31,21 +33,21 @@ pub struct Report {
     /// Snapshot that the replay began with; empty if there was none, and the logs have everything.
     pub snapshot: String,
     /// Newer snapshots that could not be used, with the reasons.
-    pub passed_over: Vec<String>,
+    pub skipped_snapshots: Vec<String>,
     /// Log files that were read.
     pub logs: usize,
-    /// Transactions after the snapshot, refused ones included.
+    /// Transactions after the snapshot, rejected ones included.
     pub transactions: u64,
-    /// Ends of log files in the middle of a transaction.
+    /// Descriptions of the logs that end in an incomplete transaction.
     pub torn: Vec<String>,
-    /// Damage in logs that lost nothing: the snapshot has those transactions.
+    /// Corruption in logs that lost nothing: the snapshot has those transactions.
     pub harmless: Vec<String>,
     /// Number of repeated transactions in the logs. They are applied again, as in ZooKeeper.
     pub repeated: u64,
     /// Comparison of the state's digest with ZooKeeper's.
     pub digest: DigestCheck,
     /// Newest transaction that the snapshot contains, if the logs end before it.
-    pub beyond_the_log: Option<i64>,
+    pub fuzzy_through: Option<i64>,
     /// Transactions that no log has, although the name of this file shows that the server had them.
     pub missing: BTreeMap<i64, String>,
     /// True if no log reaches the snapshot. That is normal for an export, and after a snapshot from the leader.
@@ -93,19 +95,20 @@ fn zxid(hex: &str) -> Option<i64> {
 pub fn load(files: &impl Files, through: Option<i64>, progress: &mut dyn FnMut()) -> Result<Loaded, FileError> {
     let names = files.names().map_err(|source| FileError::Io { file: "the directory".to_owned(), source })?;
     let through = through.unwrap_or(i64::MAX);
-    let logs = sorted(&names, log_zxid);
-    let mut passed_over = Vec::new();
-    for (zxid, name) in sorted(&names, snapshot_zxid).into_iter().rev().filter(|(zxid, _)| *zxid <= through) {
+    let logs = sorted_by_zxid(&names, log_zxid);
+    let mut skipped_snapshots = Vec::new();
+    for (zxid, name) in sorted_by_zxid(&names, snapshot_zxid).into_iter().rev().filter(|(zxid, _)| *zxid <= through) {
         match read_snapshot(files, name, zxid, progress) {
             Ok((tree, tail)) => {
-                let seen = seen(&tree, &tail);
-                if seen <= through {
-                    let replay = Replay::new(tree, name, seen, passed_over, through).expecting(named_zxids(&names));
+                let fuzzy_end = newest_zxid_in(&tree, &tail);
+                if fuzzy_end <= through {
+                    let replay =
+                        Replay::new(tree, name, fuzzy_end, skipped_snapshots, through).expecting(named_zxids(&names));
                     return replay.run(files, &logs, progress, tail.digest);
                 }
-                passed_over.push(format!("{name} contains transactions after the requested zxid"));
+                skipped_snapshots.push(format!("{name} contains transactions after the requested zxid"));
             }
-            Err(error) if error.is_corruption() => passed_over.push(error.to_string()),
+            Err(error) if error.is_corruption() => skipped_snapshots.push(error.to_string()),
             Err(error) => return Err(error),
         }
     }
@@ -116,12 +119,14 @@ pub fn load(files: &impl Files, through: Option<i64>, progress: &mut dyn FnMut()
             );
             return Err(FileError::Incomplete(what));
         }
-        let replay = Replay::new(DataTree::before_the_first_transaction(), "", 0, passed_over, through);
+        let replay = Replay::new(DataTree::initial(), "", 0, skipped_snapshots, through);
         return replay.expecting(named_zxids(&names)).run(files, &logs, progress, None);
     }
-    let oldest = sorted(&names, snapshot_zxid).first().map(|(zxid, _)| *zxid);
+    let oldest = sorted_by_zxid(&names, snapshot_zxid).first().map(|(zxid, _)| *zxid);
     Err(FileError::Incomplete(match oldest {
-        Some(_) if !passed_over.is_empty() => format!("no snapshot can be used: {}", passed_over.join("; ")),
+        Some(_) if !skipped_snapshots.is_empty() => {
+            format!("no snapshot can be used: {}", skipped_snapshots.join("; "))
+        }
         Some(oldest) => {
             format!("the state at zxid 0x{through:x} is no longer available: the oldest snapshot is at 0x{oldest:x}")
         }
@@ -129,14 +134,15 @@ pub fn load(files: &impl Files, through: Option<i64>, progress: &mut dyn FnMut()
     }))
 }
 
-/// Returns the newest transaction that has left a trace in a snapshot. The tail may name an older one: the last that
-/// was complete.
-fn seen(tree: &DataTree, tail: &Tail) -> i64 {
-    let told = tail.digest.map(|(zxid, _)| zxid).max(tail.last_zxid);
-    tree.newest_trace().max(told.unwrap_or_default())
+/// Returns the newest zxid that a fuzzy snapshot reflects. Its tail may name an older one: the last that was fully
+/// applied.
+fn newest_zxid_in(tree: &DataTree, tail: &Tail) -> i64 {
+    let recorded = tail.digest.map(|(zxid, _)| zxid).max(tail.last_zxid);
+    tree.newest_stat_zxid().max(recorded.unwrap_or_default())
 }
 
-/// Returns the transactions that file names prove: the one of each snapshot, and the one before each log.
+/// Returns the zxids that must have existed according to the file names: that of each snapshot, and the one before each
+/// log.
 fn named_zxids(names: &[String]) -> impl Iterator<Item = (i64, &String)> {
     let named =
         names.iter().filter_map(|name| Some((snapshot_zxid(name).or_else(|| Some(log_zxid(name)? - 1))?, name)));
@@ -153,7 +159,7 @@ pub fn verify_snapshot(files: &impl Files, name: &str, progress: &mut dyn FnMut(
     Ok(())
 }
 
-fn sorted(names: &[String], zxid: fn(&str) -> Option<i64>) -> Vec<(i64, &str)> {
+fn sorted_by_zxid(names: &[String], zxid: fn(&str) -> Option<i64>) -> Vec<(i64, &str)> {
     let mut files: Vec<_> = names.iter().filter_map(|name| Some((zxid(name)?, &**name))).collect();
     files.sort_unstable();
     files
@@ -175,9 +181,9 @@ fn read_snapshot(
         let offset = reader.offset();
         let Some(item) = reader.next_item()? else { break };
         let damaged = |what| FileError::Damaged { file: name.to_owned(), offset, what };
-        tree.take(item).map_err(damaged)?;
+        tree.load_item(item).map_err(damaged)?;
         progress();
     }
-    tree.taken(zxid);
+    tree.finish_snapshot(zxid);
     Ok((tree, reader.tail()))
 }

@@ -1,14 +1,14 @@
-//! ZooKeeper servers whose sessions Ringkeeper cannot hold.
+//! Rejects the ZooKeeper server and session IDs that Ringkeeper cannot represent.
 //!
 //! A session ID begins with the low byte of its server's ID. In the owner field of a znode, 255 there marks a TTL.
 //! Up to ZooKeeper 3.4.5, a sign error has put 255 into every session ID since April 2022 (ZOOKEEPER-1622).
 
-use crate::snapshot::FileError;
+use crate::error::FileError;
 use ringkeeper_core::text::ErrorPhrase;
 
 const TTL_MARKER: u8 = 0xff;
 
-fn renumbering() -> String {
+fn renumbering_advice() -> String {
     format!(
         "{} (its server.N entry on all servers, and its myid), restart the clients that had connected to it, and wait \
          until their sessions have expired",
@@ -16,15 +16,14 @@ fn renumbering() -> String {
     )
 }
 
-/// # Errors
-/// The sessions of this server cannot be held.
+/// Fails if the session IDs of this server would look like TTL markers.
 pub fn check_server_id(id: i64) -> Result<(), FileError> {
     if id.to_le_bytes()[0] != TTL_MARKER {
         return Ok(());
     }
     Err(FileError::Incomplete(format!(
         "the session IDs of ZooKeeper server {id} cannot be told from the marker of TTL znodes: {}",
-        renumbering()
+        renumbering_advice()
     )))
 }
 
@@ -36,7 +35,7 @@ pub(crate) fn check_session_id(id: i64) -> Result<(), FileError> {
         "session 0x{id:x} looks like the marker of a TTL znode. ZooKeeper 3.4.5 and older create only such IDs: stop all \
          clients, or upgrade ZooKeeper and restart them, and let ZooKeeper run until their sessions have expired. In a \
          newer version, the cause is the server ID 255, 511, 767, 1023 or so on: {}",
-        renumbering()
+        renumbering_advice()
     )))
 }
 

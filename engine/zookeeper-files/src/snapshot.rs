@@ -8,43 +8,42 @@
 //!   long adler · string "/"                               seal: checksum of all bytes before it
 //!   long zxid · int version · long digest · seal          from 3.6 on, unless digest.enabled=false
 //!   long last zxid · seal                                 from 3.9 on, unless serializeLastProcessedZxid.enabled=false
-//!   anything · seal                                       of versions to come
+//!   anything · seal                                       in future versions
 //! ```
 //!
-//! A snapshot is written while transactions are applied: it is of no single zxid, and becomes so only by replaying the log
+//! A snapshot is fuzzy: it is written while transactions are applied, and is consistent only after the log is replayed
 //! over it. Source: `FileSnap`, `SnapStream`, `DataTree`.
 
-use crate::data_tree::TreeDigest;
+use crate::digest::TreeDigest;
+use crate::error::FileError;
 use crate::input::Input;
 use ringkeeper_core::acl::Acl;
 use ringkeeper_core::jute::Reader;
 pub use ringkeeper_core::tree::zookeeper_digest::StoredStat as Stat;
 use simd_adler32::Adler32;
-use std::io::{self, BufRead};
-use thiserror::Error;
+use std::io::BufRead;
 
 pub(crate) const MAGIC: [u8; 4] = *b"ZKSN";
 pub(crate) const VERSION: i32 = 2;
-/// List number that stands for the open list.
+/// ACL number that stands for the open ACL.
 pub(crate) const OPEN_ACL: i64 = -1;
 
-const SEAL: usize = 8 + 4 + 1;
-const DIGEST: usize = 8 + 4 + 8 + SEAL;
-const LAST_ZXID: usize = 8 + SEAL;
+const SEAL_LEN: usize = 8 + 4 + 1;
+const DIGEST_PART_LEN: usize = 8 + 4 + 8 + SEAL_LEN;
+const LAST_ZXID_PART_LEN: usize = 8 + SEAL_LEN;
 /// Largest length of the part after the nodes; no version writes as much.
-const TAIL: u64 = 1 << 20;
-const UNKNOWN: &str = "unrecognized data after the znodes and their checksum";
+const MAX_TAIL_LEN: u64 = 1 << 20;
+const UNKNOWN_TAIL: &str = "unrecognized data after the znodes and their checksum";
 
 /// A node of a snapshot.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Node {
     /// Its path; the root's is "".
     pub path: String,
-    /// Null is not empty.
+    /// `None` is null, which differs from empty data.
     pub data: Option<Vec<u8>>,
-    /// Number of its list; -1 is the open one.
+    /// Number of its ACL; -1 is the open ACL.
     pub acl: i64,
-    /// Everything else.
     pub stat: Stat,
 }
 
@@ -53,7 +52,7 @@ pub struct Node {
 pub enum Item {
     /// A session and its timeout in milliseconds.
     Session(i64, i32),
-    /// A list under its number.
+    /// An ACL, and the number by which znodes refer to it.
     Acl(i64, Vec<Acl>),
     Node(Node),
 }
@@ -95,15 +94,15 @@ impl<R: BufRead> SnapshotReader<R> {
             return Err(FileError::Version { file: file.to_owned(), version, known: VERSION });
         }
         let _dbid = input.long()?;
-        let sessions = count(&mut input)?;
+        let sessions = read_count(&mut input)?;
         Ok(SnapshotReader { input, part: Part::Sessions(sessions), is_file: true })
     }
 
-    /// Reads a state as a leader sends it to its learners: without the header, and without anything behind the nodes. `source`
-    /// is its name in messages.
-    pub fn of_leader(source: &str, from: R) -> Result<SnapshotReader<R>, FileError> {
+    /// Reads a snapshot as a leader sends it to a learner: without the header and the tail. `source` is its name in
+    /// messages.
+    pub fn from_leader(source: &str, from: R) -> Result<SnapshotReader<R>, FileError> {
         let mut input = Input::new(from, source, 0);
-        let sessions = count(&mut input)?;
+        let sessions = read_count(&mut input)?;
         Ok(SnapshotReader { input, part: Part::Sessions(sessions), is_file: false })
     }
 
@@ -111,7 +110,7 @@ impl<R: BufRead> SnapshotReader<R> {
     pub fn next_item(&mut self) -> Result<Option<Item>, FileError> {
         loop {
             match &mut self.part {
-                Part::Sessions(0) => self.part = Part::Acls(count(&mut self.input)?),
+                Part::Sessions(0) => self.part = Part::Acls(read_count(&mut self.input)?),
                 Part::Sessions(left) => {
                     *left -= 1;
                     return Ok(Some(Item::Session(self.input.long()?, self.input.int()?)));
@@ -120,13 +119,13 @@ impl<R: BufRead> SnapshotReader<R> {
                 Part::Acls(left) => {
                     *left -= 1;
                     let number = self.input.long()?;
-                    let acl = self.input.acl()?.ok_or_else(|| self.input.damaged("null ACL"))?;
+                    let acl = self.input.acl()?.ok_or_else(|| self.input.corrupt("null ACL"))?;
                     return Ok(Some(Item::Acl(number, acl)));
                 }
                 Part::Nodes => {
                     let path = self.input.string()?;
                     if path != "/" {
-                        return self.node(path).map(|node| Some(Item::Node(node)));
+                        return self.read_node(path).map(|node| Some(Item::Node(node)));
                     }
                     self.part = Part::End(if self.is_file { self.read_tail()? } else { Tail::default() });
                 }
@@ -142,10 +141,10 @@ impl<R: BufRead> SnapshotReader<R> {
 
     /// Returns the offset of the next item, in bytes of the decompressed file.
     pub fn offset(&self) -> u64 {
-        self.input.at()
+        self.input.offset()
     }
 
-    fn node(&mut self, path: String) -> Result<Node, FileError> {
+    fn read_node(&mut self, path: String) -> Result<Node, FileError> {
         let input = &mut self.input;
         let (data, acl) = (input.buffer()?, input.long()?);
         let stat = Stat {
@@ -163,25 +162,26 @@ impl<R: BufRead> SnapshotReader<R> {
     }
 
     fn read_tail(&mut self) -> Result<Tail, FileError> {
-        let (at, mut sum) = (self.input.at(), self.input.sum());
-        let seal: [u8; SEAL] = self.input.array()?;
+        let (at, mut sum) = (self.input.offset(), self.input.sum());
+        let seal: [u8; SEAL_LEN] = self.input.array()?;
         self.check_seal(at, &mut sum, &seal)?;
         // The other parts are optional, depending on version and settings; the length shows which of them exist.
-        let start = self.input.at();
-        let rest = self.input.up_to(TAIL)?;
+        let start = self.input.offset();
+        let rest = self.input.read_up_to(MAX_TAIL_LEN)?;
         let (digest, last) = match rest.len() {
             0 => (0, 0),
-            DIGEST => (DIGEST, 0),
-            LAST_ZXID => (0, LAST_ZXID),
+            DIGEST_PART_LEN => (DIGEST_PART_LEN, 0),
+            LAST_ZXID_PART_LEN => (0, LAST_ZXID_PART_LEN),
             // Newer versions may add parts, each with a seal of its own; ZooKeeper skips unknown parts, too.
-            n if n >= DIGEST + LAST_ZXID => (DIGEST, LAST_ZXID),
-            _ => return Err(self.input.damaged_at(start, UNKNOWN)),
+            n if n >= DIGEST_PART_LEN + LAST_ZXID_PART_LEN => (DIGEST_PART_LEN, LAST_ZXID_PART_LEN),
+            _ => return Err(self.input.corrupt_at(start, UNKNOWN_TAIL)),
         };
         let (digest, last, added) = (&rest[..digest], &rest[digest..digest + last], &rest[digest + last..]);
         let mut tail = Tail::default();
         let mut at = start;
         for part in [digest, last, added].into_iter().filter(|part| !part.is_empty()) {
-            let (content, seal) = part.split_last_chunk::<SEAL>().ok_or_else(|| self.input.damaged_at(at, UNKNOWN))?;
+            let (content, seal) =
+                part.split_last_chunk::<SEAL_LEN>().ok_or_else(|| self.input.corrupt_at(at, UNKNOWN_TAIL))?;
             sum.write(content);
             self.check_seal(at + content.len() as u64, &mut sum, seal)?;
             at += part.len() as u64;
@@ -196,55 +196,23 @@ impl<R: BufRead> SnapshotReader<R> {
     }
 
     /// Checks the seal at `at`. `sum` is that of all bytes before the seal, and afterwards includes the seal.
-    fn check_seal(&self, at: u64, sum: &mut Adler32, seal: &[u8; SEAL]) -> Result<(), FileError> {
-        let (found, stated) =
+    fn check_seal(&self, at: u64, sum: &mut Adler32, seal: &[u8; SEAL_LEN]) -> Result<(), FileError> {
+        let (computed, stored) =
             (u64::from(sum.finish()), u64::from_be_bytes(*seal.first_chunk().expect("a seal is longer")));
-        if stated != found {
-            let what = format!("checksum mismatch: stored {stated:x}, computed {found:x}");
-            return Err(self.input.damaged_at(at, what));
+        if stored != computed {
+            let what = format!("checksum mismatch: stored {stored:x}, computed {computed:x}");
+            return Err(self.input.corrupt_at(at, what));
         }
         if seal[8..] != *b"\0\0\0\x01/" {
-            return Err(self.input.damaged_at(at + 8, "missing end marker after the checksum"));
+            return Err(self.input.corrupt_at(at + 8, "missing end marker after the checksum"));
         }
         sum.write(seal);
         Ok(())
     }
 }
 
-fn count<R: BufRead>(input: &mut Input<R>) -> Result<i32, FileError> {
-    let at = input.at();
+fn read_count<R: BufRead>(input: &mut Input<R>) -> Result<i32, FileError> {
+    let at = input.offset();
     let count = input.int()?;
-    if count < 0 { Err(input.damaged_at(at, format!("invalid count {count}"))) } else { Ok(count) }
-}
-
-// Errors of ZooKeeper's files.
-
-/// Reason why a file, or a directory of files, cannot be used.
-#[derive(Debug, Error)]
-pub enum FileError {
-    /// Bytes that fail a check. In a compressed file, the offset is that of the decompressed content.
-    #[error("{file} at offset {offset}: {what}")]
-    Damaged { file: String, offset: u64, what: String },
-    /// Another kind of file.
-    #[error("{file} is {what}")]
-    Foreign { file: String, what: String },
-    /// A format version that this program does not know.
-    #[error("{file} has format version {version}, but only version {known} is supported: a newer ZooKeeper wrote it")]
-    Version { file: String, version: i32, known: i32 },
-    /// Files that do not fit together, or are not there.
-    #[error("{0}")]
-    Incomplete(String),
-    /// A tree that Ringkeeper cannot hold.
-    #[error("znode {path}: {what}")]
-    Node { path: String, what: String },
-    /// The operating system failed.
-    #[error("reading {file}: {source}")]
-    Io { file: String, source: io::Error },
-}
-
-impl FileError {
-    /// Returns true if an older snapshot may be used instead of this one.
-    pub fn is_corruption(&self) -> bool {
-        matches!(self, FileError::Damaged { .. } | FileError::Foreign { .. })
-    }
+    if count < 0 { Err(input.corrupt_at(at, format!("invalid count {count}"))) } else { Ok(count) }
 }

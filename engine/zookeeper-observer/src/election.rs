@@ -1,17 +1,17 @@
-//! A server's vote. Servers tell it to anybody at their election port, if the asker's number is above their own; otherwise they
-//! hang up and dial back.
+//! Finds the leader by requesting the servers' votes. A server responds on its election port to any peer with a higher
+//! ID than its own. It disconnects a peer with a lower ID, and dials back.
 //!
 //! Source: `FastLeaderElection`, `QuorumCnxManager`.
 
 use crate::login::log_in;
-use crate::packet::{buffer, int, long};
+use crate::packet::{read_buffer, read_int, read_long};
 use ringkeeper_core::sasl::Initiator;
 use std::io::{self, Read, Write};
 
-/// Version of the greeting: the sender's address follows its number.
-const GREETING: i64 = -65536;
-/// Bytes of a vote in all versions; newer ones add their membership.
-const VOTE: i32 = 40;
+/// Protocol version of the handshake in which the sender's address follows its ID.
+const PROTOCOL_VERSION: i64 = -65536;
+/// Length of the part of a vote that all versions have; newer ones append their membership.
+const VOTE_LEN: i32 = 40;
 
 /// State of a server.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -22,11 +22,11 @@ pub enum State {
     Observing,
 }
 
-/// Answer of a server.
+/// A server's response in an election.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Vote {
     pub state: State,
-    /// Number of the leader, or of the server that this one would elect.
+    /// ID of the leader, or of the candidate that this server votes for.
     pub leader: i64,
     pub zxid: i64,
     pub epoch: i64,
@@ -34,14 +34,18 @@ pub struct Vote {
     pub membership: Option<String>,
 }
 
-/// Asks a server for its vote. `own` is the asker's number, and must be above those of the ensemble. `login` is for servers that want
-/// one.
-pub fn request_vote(mut stream: impl Read + Write, own: i64, login: Option<&mut dyn Initiator>) -> io::Result<Vote> {
+/// Requests a server's vote. `observer_id` must be higher than all IDs in the ensemble. `login` is needed if the server
+/// requires SASL.
+pub fn request_vote(
+    mut stream: impl Read + Write,
+    observer_id: i64,
+    login: Option<&mut dyn Initiator>,
+) -> io::Result<Vote> {
     // Nobody dials this address: it only has to have the right form.
     let address = b"127.0.0.1:1";
     let mut bytes = Vec::new();
-    bytes.extend_from_slice(&GREETING.to_be_bytes());
-    bytes.extend_from_slice(&own.to_be_bytes());
+    bytes.extend_from_slice(&PROTOCOL_VERSION.to_be_bytes());
+    bytes.extend_from_slice(&observer_id.to_be_bytes());
     bytes.extend_from_slice(&(address.len() as i32).to_be_bytes());
     bytes.extend_from_slice(address);
     if let Some(login) = login {
@@ -49,38 +53,38 @@ pub fn request_vote(mut stream: impl Read + Write, own: i64, login: Option<&mut 
         log_in(&mut stream, login)?;
         bytes.clear();
     }
-    bytes.extend_from_slice(&VOTE.to_be_bytes());
+    // A vote for itself: the state LOOKING; candidate, zxid, round and epoch; and the format version.
+    bytes.extend_from_slice(&VOTE_LEN.to_be_bytes());
     bytes.extend_from_slice(&0_i32.to_be_bytes());
-    for field in [own, 0, 0, 0] {
+    for field in [observer_id, 0, 0, 0] {
         bytes.extend_from_slice(&field.to_be_bytes());
     }
     bytes.extend_from_slice(&0_i32.to_be_bytes());
     stream.write_all(&bytes)?;
     stream.flush()?;
-    let bytes = buffer(&mut stream)?.unwrap_or_default();
+    let bytes = read_buffer(&mut stream)?.unwrap_or_default();
     let from = &mut &bytes[..];
-    let state = match int(from)? {
+    let state = match read_int(from)? {
         0 => State::Looking,
         1 => State::Following,
         2 => State::Leading,
         3 => State::Observing,
         other => return Err(io::Error::new(io::ErrorKind::InvalidData, format!("unknown election state {other}"))),
     };
-    let (leader, zxid) = (long(from)?, long(from)?);
-    let (_round, epoch) = (long(from)?, long(from)?);
-    let version = if from.is_empty() { 0 } else { int(from)? };
-    let membership = if version > 1 { buffer(from)? } else { None };
+    let (leader, zxid) = (read_long(from)?, read_long(from)?);
+    let (_round, epoch) = (read_long(from)?, read_long(from)?);
+    let version = if from.is_empty() { 0 } else { read_int(from)? };
+    let membership = if version > 1 { read_buffer(from)? } else { None };
     let membership = membership.map(|text| String::from_utf8_lossy(&text).into_owned());
     Ok(Vote { state, leader, zxid, epoch, membership })
 }
 
-/// Returns the place of the leader among the servers that were asked, if a majority of them names it. A server that did not
-/// answer has no vote.
+/// Returns the index of the leader in `votes`, if a majority follows it. Servers that did not respond are `None`.
 pub fn find_leader(votes: &[Option<Vote>]) -> Option<usize> {
     let has_leader = |vote: &&Vote| matches!(vote.state, State::Following | State::Leading);
     votes.iter().position(|vote| {
         let Some(leading) = vote.as_ref().filter(|vote| vote.state == State::Leading) else { return false };
-        let named = votes.iter().flatten().filter(has_leader).filter(|vote| vote.leader == leading.leader);
-        named.count() * 2 > votes.len()
+        let supporters = votes.iter().flatten().filter(has_leader).filter(|vote| vote.leader == leading.leader);
+        supporters.count() * 2 > votes.len()
     })
 }

@@ -1,7 +1,7 @@
 //! A non-voting learner. It sends its last zxid to the leader, and receives the missing transactions or a snapshot.
 //!
-//! A new leader sends its whole history before it knows that a majority has it. So nothing counts as committed before the leader
-//! says that the learner is up to date.
+//! A new leader sends its whole history before it knows that a majority has it. So nothing counts as committed before
+//! the leader says that the learner is up to date.
 //!
 //! Source: `Learner`, `Observer`, `LearnerHandler`.
 
@@ -15,13 +15,15 @@ use std::io::{self, Read, Write};
 use thiserror::Error;
 
 /// Version of the protocol since 3.4.
-const PROTOCOL: i32 = 0x10000;
-/// Text that a leader writes behind the state.
+const PROTOCOL_VERSION: i32 = 0x10000;
+/// Text that a leader sends after a snapshot.
 const SIGNATURE: &[u8] = b"BenWasHere";
 /// Name of the source in messages about its data.
-const LEADER: &str = "the leader's data";
+const SOURCE_NAME: &str = "the leader's data";
 /// Largest number of transactions that are returned together.
-const MOST: usize = 1000;
+const MAX_BATCH_LEN: usize = 1000;
+/// In `INFORM_AND_ACTIVATE`, the ID of the designated leader precedes the transaction.
+const LEADER_ID_LEN: usize = 8;
 
 #[derive(Debug, Error)]
 pub enum Error {
@@ -39,7 +41,7 @@ pub enum Error {
     Diverged { to: i64, last: i64 },
 }
 
-/// First news of a connection.
+/// What the leader has sent to bring the learner up to date.
 pub enum Start {
     /// A snapshot as of its last transaction.
     State(Box<DataTree>),
@@ -47,7 +49,7 @@ pub enum Start {
     Transactions(Vec<Entry>),
 }
 
-/// A learner that is up to date, and what it needed for that.
+/// A learner that has caught up, and the data that it received to do so.
 pub struct Joined<S> {
     pub learner: Learner<S>,
     pub start: Start,
@@ -60,9 +62,9 @@ pub struct Joined<S> {
 pub enum LeaderEvent {
     /// Committed transactions, in order and without a gap.
     Transactions(Vec<Entry>),
-    /// Last transaction that the leader has proposed. It tells that while nothing else happens, too.
+    /// Zxid of the leader's last proposal. It comes with each ping, so also while the ensemble is idle.
     Proposed(i64),
-    /// The ensemble has other members from the next transaction on.
+    /// A reconfiguration, which applies from the next transaction on.
     Membership(Entry),
 }
 
@@ -71,26 +73,27 @@ pub struct Learner<S> {
     packets: Packets<S>,
     /// Last transaction that was returned.
     last: i64,
-    /// News that came behind others.
+    /// An event that ended a batch of transactions, and is returned next.
     next: Option<LeaderEvent>,
 }
 
 impl<S: Read + Write> Learner<S> {
-    /// Joins the leader. `own` is the learner's number, above all of the ensemble, and `last` its last transaction, or 0.
-    pub fn join(stream: S, own: i64, last: i64) -> Result<Joined<S>, Error> {
+    /// Joins the leader. `observer_id` must be higher than all IDs in the ensemble. `last` is the learner's last zxid,
+    /// or 0.
+    pub fn join(stream: S, observer_id: i64, last: i64) -> Result<Joined<S>, Error> {
         let mut packets = Packets::new(stream);
-        let info = [&own.to_be_bytes()[..], &PROTOCOL.to_be_bytes(), &0_i64.to_be_bytes()].concat();
-        // A higher epoch than the leader's would make it begin another one.
+        let info = [&observer_id.to_be_bytes()[..], &PROTOCOL_VERSION.to_be_bytes(), &0_i64.to_be_bytes()].concat();
+        // Epoch 0 is sent, because a higher one than the leader's would make it start a new epoch.
         packets.send(OBSERVER_INFO, 0, Some(&info))?;
-        let answer = packets.receive()?;
-        if answer.kind != LEADER_INFO {
-            return Err(unexpected(&answer));
+        let response = packets.receive()?;
+        if response.kind != LEADER_INFO {
+            return Err(unexpected(&response));
         }
-        let epoch = answer.zxid >> 32;
-        // -1: this learner promises nothing.
+        let epoch = response.zxid >> 32;
+        // With -1 as the current epoch, the leader does not count this acknowledgement.
         packets.send(ACK_EPOCH, last, Some(&(-1_i32).to_be_bytes()))?;
         let mut catching_up = CatchingUp { last, ..CatchingUp::default() };
-        while !catching_up.take(&mut packets)? {}
+        while !catching_up.receive(&mut packets)? {}
         packets.send(ACK, epoch << 32, None)?;
         let CatchingUp { state, transactions, membership, .. } = catching_up;
         let (start, last) = match state {
@@ -106,7 +109,7 @@ impl<S: Read + Write> Learner<S> {
         Ok(Joined { learner: Learner { packets, last, next: None }, start, epoch, membership })
     }
 
-    /// Waits for the next news. Transactions that have arrived together are returned together.
+    /// Waits for the next event. Transactions that have arrived together are returned as one batch.
     pub fn event(&mut self) -> Result<LeaderEvent, Error> {
         if let Some(event) = self.next.take() {
             return Ok(event);
@@ -118,8 +121,9 @@ impl<S: Read + Write> Learner<S> {
                 Some(event) if transactions.is_empty() => return Ok(event),
                 event => self.next = event,
             }
-            let is_enough = self.next.is_some() || transactions.len() >= MOST || !self.packets.has_more();
-            if is_enough && !transactions.is_empty() {
+            let is_batch_complete =
+                self.next.is_some() || transactions.len() >= MAX_BATCH_LEN || !self.packets.has_more();
+            if is_batch_complete && !transactions.is_empty() {
                 return Ok(LeaderEvent::Transactions(transactions));
             }
         }
@@ -129,12 +133,12 @@ impl<S: Read + Write> Learner<S> {
         let packet = self.packets.receive()?;
         match packet.kind {
             INFORM => {
-                let entry = entry(&packet, 0)?;
-                Ok(succeeds(&mut self.last, &entry)?.then(|| LeaderEvent::Transactions(vec![entry])))
+                let entry = decode_entry(&packet, 0)?;
+                Ok(try_advance(&mut self.last, &entry)?.then(|| LeaderEvent::Transactions(vec![entry])))
             }
             INFORM_AND_ACTIVATE => {
-                let entry = entry(&packet, 8)?;
-                Ok(succeeds(&mut self.last, &entry)?.then_some(LeaderEvent::Membership(entry)))
+                let entry = decode_entry(&packet, LEADER_ID_LEN)?;
+                Ok(try_advance(&mut self.last, &entry)?.then_some(LeaderEvent::Membership(entry)))
             }
             PING => {
                 self.packets.send(PING, packet.zxid, Some(&[]))?;
@@ -158,23 +162,23 @@ struct CatchingUp {
 }
 
 impl CatchingUp {
-    /// Takes the next packet. Returns true if the learner is up to date.
-    fn take<S: Read + Write>(&mut self, packets: &mut Packets<S>) -> Result<bool, Error> {
+    /// Receives and handles one packet. Returns true once the learner is up to date.
+    fn receive<S: Read + Write>(&mut self, packets: &mut Packets<S>) -> Result<bool, Error> {
         let packet = packets.receive()?;
         match packet.kind {
             DIFF | SYNC => {}
             TRUNC => return Err(Error::Diverged { to: packet.zxid, last: self.last }),
-            SNAP => self.state = Some(Box::new(read_state(packets, packet.zxid)?)),
+            SNAP => self.state = Some(Box::new(read_snapshot(packets, packet.zxid)?)),
             PROPOSAL => drop(self.proposed.insert(packet.zxid, packet)),
             COMMIT => {
                 let proposed = self.proposed.remove(&packet.zxid);
                 let proposed = proposed.ok_or_else(|| {
                     Error::Protocol(format!("transaction 0x{:x} was committed without a proposal", packet.zxid))
                 })?;
-                self.committed(entry(&proposed, 0)?)?;
+                self.on_commit(decode_entry(&proposed, 0)?)?;
             }
-            INFORM => self.committed(entry(&packet, 0)?)?,
-            INFORM_AND_ACTIVATE => self.committed(entry(&packet, 8)?)?,
+            INFORM => self.on_commit(decode_entry(&packet, 0)?)?,
+            INFORM_AND_ACTIVATE => self.on_commit(decode_entry(&packet, LEADER_ID_LEN)?)?,
             NEW_LEADER => {
                 self.membership = packet.data.map(|text| String::from_utf8_lossy(&text).into_owned());
                 packets.send(ACK, packet.zxid, None)?;
@@ -186,19 +190,20 @@ impl CatchingUp {
         Ok(false)
     }
 
-    /// A state is written while transactions are applied, so they come again behind it.
-    fn committed(&mut self, entry: Entry) -> Result<(), Error> {
+    /// Handles a committed transaction. A snapshot is fuzzy, so those that follow it are applied without checking for
+    /// gaps or repeats.
+    fn on_commit(&mut self, entry: Entry) -> Result<(), Error> {
         match &mut self.state {
             Some(state) => state.apply(&entry.header, &entry.txn),
-            None if succeeds(&mut self.last, &entry)? => self.transactions.push(entry),
+            None if try_advance(&mut self.last, &entry)? => self.transactions.push(entry),
             None => {}
         }
         Ok(())
     }
 }
 
-/// Returns true if the transaction directly follows the last one, and false if it came before.
-fn succeeds(last: &mut i64, entry: &Entry) -> Result<bool, Error> {
+/// Advances `last` to this transaction. Returns false for a repeated one, and an error for a gap.
+fn try_advance(last: &mut i64, entry: &Entry) -> Result<bool, Error> {
     let zxid = entry.header.zxid;
     if zxid <= *last {
         return Ok(false);
@@ -212,21 +217,21 @@ fn succeeds(last: &mut i64, entry: &Entry) -> Result<bool, Error> {
     Ok(true)
 }
 
-/// Reads the transaction that a packet has behind `skipped` bytes.
-fn entry(packet: &Packet, skipped: usize) -> Result<Entry, Error> {
+/// Decodes the transaction in a packet, after a prefix of `skipped` bytes.
+fn decode_entry(packet: &Packet, skipped: usize) -> Result<Entry, Error> {
     let bytes = packet.data.as_deref().and_then(|data| data.get(skipped..));
-    Ok(Entry::read(LEADER, bytes.unwrap_or_default())?)
+    Ok(Entry::read(SOURCE_NAME, bytes.unwrap_or_default())?)
 }
 
-fn read_state<S: Read + Write>(packets: &mut Packets<S>, zxid: i64) -> Result<DataTree, Error> {
+fn read_snapshot<S: Read + Write>(packets: &mut Packets<S>, zxid: i64) -> Result<DataTree, Error> {
     let mut tree = DataTree::default();
-    let mut reader = SnapshotReader::of_leader(LEADER, packets.reader())?;
+    let mut reader = SnapshotReader::from_leader(SOURCE_NAME, packets.reader())?;
     while let Some(item) = reader.next_item()? {
-        tree.take(item).map_err(Error::Protocol)?;
+        tree.load_item(item).map_err(Error::Protocol)?;
     }
     drop(reader);
-    tree.taken(zxid);
-    let signature = crate::packet::buffer(packets.reader())?;
+    tree.finish_snapshot(zxid);
+    let signature = crate::packet::read_buffer(packets.reader())?;
     if signature.as_deref() != Some(SIGNATURE) {
         return Err(Error::Protocol("the leader's snapshot does not end with the expected signature".to_owned()));
     }

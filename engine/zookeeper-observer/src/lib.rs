@@ -1,10 +1,10 @@
 //! Follows a running ZooKeeper ensemble (3.4 to 3.9) as an observer that is not in its configuration.
 //!
-//! PURE but for the streams that it is given: addresses, timeouts and TLS belong to the caller.
+//! The crate does I/O only through the streams that it is given. The caller handles addresses, timeouts and TLS.
 //!
 //! | file | contents |
 //! |---|---|
-//! | `election` | what a server says about the leader, at its election port |
+//! | `election` | finding the leader through the election ports |
 //! | `learner` | a connection to the leader: a snapshot or the missing transactions, then each new one |
 //! | `login` | SASL on a connection to either port |
 //! | `packet` | messages between leader and learners as bytes |

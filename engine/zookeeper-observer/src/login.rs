@@ -1,35 +1,35 @@
-//! SASL login at a server of ZooKeeper: packets of a magic number, a status and a token.
+//! SASL authentication to a ZooKeeper server. Each packet has a magic number, a status and a token.
 //!
 //! Source: `SaslQuorumAuthLearner`, `QuorumAuth`.
 
-use crate::packet::{buffer, int, long};
+use crate::packet::{read_buffer, read_int, read_long};
 use ringkeeper_core::sasl::Initiator;
 use std::io::{self, Read, Write};
 
 const MAGIC: i64 = 0x5F24_3501_3501_EDCC;
-const GOES_ON: i32 = 0;
-const IS_DONE: i32 = 1;
+const STATUS_IN_PROGRESS: i32 = 0;
+const STATUS_SUCCESS: i32 = 1;
 
-/// Logs in on a new connection. On an election port the greeting comes first.
+/// Authenticates on a new connection. On an election port, the handshake must have been sent before.
 ///
 /// # Errors
-/// The connection fails, or either side refuses the other.
+/// The connection fails, or either side rejects the other.
 pub fn log_in(stream: &mut (impl Read + Write), login: &mut dyn Initiator) -> io::Result<()> {
-    let refused =
+    let auth_error =
         |why: String| io::Error::new(io::ErrorKind::PermissionDenied, format!("SASL authentication failed: {why}"));
-    let mut token = login.answer(&[]).map_err(refused)?;
+    let mut token = login.answer(&[]).map_err(auth_error)?;
     loop {
-        let (status, length) = (GOES_ON.to_be_bytes(), (token.len() as i32).to_be_bytes());
+        let (status, length) = (STATUS_IN_PROGRESS.to_be_bytes(), (token.len() as i32).to_be_bytes());
         stream.write_all(&[&MAGIC.to_be_bytes()[..], &status, &length, &token].concat())?;
         stream.flush()?;
-        if long(stream)? != MAGIC {
-            return Err(refused("the server does not use SASL".to_owned()));
+        if read_long(stream)? != MAGIC {
+            return Err(auth_error("the server does not use SASL".to_owned()));
         }
-        let (status, answer) = (int(stream)?, buffer(stream)?.unwrap_or_default());
+        let (status, challenge) = (read_int(stream)?, read_buffer(stream)?.unwrap_or_default());
         match status {
-            IS_DONE => return login.finish(&answer).map_err(refused),
-            GOES_ON => token = login.answer(&answer).map_err(refused)?,
-            _ => return Err(refused("the server rejected this user".to_owned())),
+            STATUS_SUCCESS => return login.finish(&challenge).map_err(auth_error),
+            STATUS_IN_PROGRESS => token = login.answer(&challenge).map_err(auth_error)?,
+            _ => return Err(auth_error("the server rejected this user".to_owned())),
         }
     }
 }

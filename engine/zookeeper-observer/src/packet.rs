@@ -20,9 +20,9 @@ pub const LEADER_INFO: i32 = 17;
 pub const ACK_EPOCH: i32 = 18;
 pub const INFORM_AND_ACTIVATE: i32 = 19;
 
-const BUFFER: usize = 256 << 10;
+const BUFFER_BYTES: usize = 256 << 10;
 /// Largest number of identities in a packet that is accepted.
-const MOST_IDENTITIES: i32 = 1024;
+const MAX_IDENTITIES: i32 = 1024;
 
 #[derive(Debug)]
 pub struct Packet {
@@ -36,10 +36,10 @@ pub struct Packets<S>(BufReader<S>);
 
 impl<S: Read + Write> Packets<S> {
     pub fn new(stream: S) -> Packets<S> {
-        Packets(BufReader::with_capacity(BUFFER, stream))
+        Packets(BufReader::with_capacity(BUFFER_BYTES, stream))
     }
 
-    /// Returns the bytes behind the last packet.
+    /// Returns the underlying stream, to read a snapshot that follows a packet.
     pub fn reader(&mut self) -> &mut impl BufRead {
         &mut self.0
     }
@@ -50,17 +50,17 @@ impl<S: Read + Write> Packets<S> {
     }
 
     pub fn receive(&mut self) -> io::Result<Packet> {
-        let (kind, zxid) = (int(&mut self.0)?, long(&mut self.0)?);
-        let data = buffer(&mut self.0)?;
-        let identities = int(&mut self.0)?;
-        if identities > MOST_IDENTITIES {
+        let (kind, zxid) = (read_int(&mut self.0)?, read_long(&mut self.0)?);
+        let data = read_buffer(&mut self.0)?;
+        let identities = read_int(&mut self.0)?;
+        if identities > MAX_IDENTITIES {
             return Err(io::Error::new(
                 io::ErrorKind::InvalidData,
                 format!("too many identities in a packet: {identities}"),
             ));
         }
         for _ in 0..2 * identities.max(0) {
-            buffer(&mut self.0)?;
+            read_buffer(&mut self.0)?;
         }
         Ok(Packet { kind, zxid, data })
     }
@@ -78,21 +78,21 @@ impl<S: Read + Write> Packets<S> {
     }
 }
 
-pub fn int(from: &mut impl Read) -> io::Result<i32> {
+pub fn read_int(from: &mut impl Read) -> io::Result<i32> {
     let mut bytes = [0; 4];
     from.read_exact(&mut bytes)?;
     Ok(i32::from_be_bytes(bytes))
 }
 
-pub fn long(from: &mut impl Read) -> io::Result<i64> {
+pub fn read_long(from: &mut impl Read) -> io::Result<i64> {
     let mut bytes = [0; 8];
     from.read_exact(&mut bytes)?;
     Ok(i64::from_be_bytes(bytes))
 }
 
 /// Reads a buffer; `None` for null. Allocates memory only for bytes that arrive.
-pub fn buffer(from: &mut impl Read) -> io::Result<Option<Vec<u8>>> {
-    let Ok(len) = u64::try_from(int(from)?) else { return Ok(None) };
+pub fn read_buffer(from: &mut impl Read) -> io::Result<Option<Vec<u8>>> {
+    let Ok(len) = u64::try_from(read_int(from)?) else { return Ok(None) };
     let mut bytes = Vec::new();
     if from.take(len).read_to_end(&mut bytes)? as u64 != len {
         return Err(io::ErrorKind::UnexpectedEof.into());

@@ -44,31 +44,31 @@ impl Element {
         self.children.clear();
     }
 
-    /// Merges the content of `with` into this element. The n-th child with a given name and attributes is paired with
-    /// the n-th such child here; a child without a partner is appended.
-    pub fn merge(&mut self, with: Element) -> Result<(), String> {
-        self.text = with.text;
-        let mut partners: HashMap<_, VecDeque<usize>> = HashMap::new();
+    /// Merges the content of `overrides` into this element. The n-th child with a given name and attributes is paired
+    /// with the n-th such child here; a child without a partner is appended.
+    pub fn merge(&mut self, overrides: Element) -> Result<(), String> {
+        self.text = overrides.text;
+        let mut counterparts: HashMap<_, VecDeque<usize>> = HashMap::new();
         for (index, child) in self.children.iter().enumerate() {
-            partners.entry(child.identity()).or_default().push_back(index);
+            counterparts.entry(child.identity()).or_default().push_back(index);
         }
         let mut removed = vec![false; self.children.len()];
-        for mut child in with.children {
+        for mut child in overrides.children {
             let (remove, replace) = (child.has("remove"), child.has("replace"));
             if remove && replace {
                 return Err(format!("<{}> has both a remove and a replace attribute", printable(&child.name)));
             }
-            match partners.get_mut(&child.identity()).and_then(VecDeque::pop_front) {
+            match counterparts.get_mut(&child.identity()).and_then(VecDeque::pop_front) {
                 Some(index) if remove => removed[index] = true,
                 Some(index) if replace => self.children[index] = child,
                 Some(index) => {
-                    let partner = &mut self.children[index];
+                    let counterpart = &mut self.children[index];
                     if child.has_content() {
-                        partner.attributes.retain(|name, _| !SUBSTITUTIONS.contains(&name.as_str()));
+                        counterpart.attributes.retain(|name, _| !SUBSTITUTIONS.contains(&name.as_str()));
                     }
-                    partner.attributes.append(&mut child.attributes);
-                    partner.unresolved = child.unresolved.or(partner.unresolved);
-                    partner.merge(child)?;
+                    counterpart.attributes.append(&mut child.attributes);
+                    counterpart.unresolved = child.unresolved.or(counterpart.unresolved);
+                    counterpart.merge(child)?;
                 }
                 None if remove => {}
                 None => {
@@ -118,7 +118,7 @@ impl Budget {
     }
 
     /// Charges one element or attribute with this much text, at this depth.
-    pub fn spend(&mut self, depth: usize, text_bytes: usize) -> Result<(), String> {
+    pub fn charge(&mut self, depth: usize, text_bytes: usize) -> Result<(), String> {
         if depth > Budget::MAX_DEPTH {
             return Err(format!("it is nested more than {} levels deep, or includes itself", Budget::MAX_DEPTH));
         }
@@ -128,9 +128,9 @@ impl Budget {
     }
 
     /// Charges a copy of a whole tree.
-    pub fn spend_on(&mut self, depth: usize, element: &Element) -> Result<(), String> {
-        self.spend(depth, element.name.len() + element.text.len())?;
-        element.attributes.iter().try_for_each(|(name, value)| self.spend(depth, name.len() + value.len()))?;
-        element.children.iter().try_for_each(|child| self.spend_on(depth + 1, child))
+    pub fn charge_tree(&mut self, depth: usize, element: &Element) -> Result<(), String> {
+        self.charge(depth, element.name.len() + element.text.len())?;
+        element.attributes.iter().try_for_each(|(name, value)| self.charge(depth, name.len() + value.len()))?;
+        element.children.iter().try_for_each(|child| self.charge_tree(depth + 1, child))
     }
 }

@@ -21,23 +21,23 @@ pub(super) fn merged(machine: &dyn Machine, files: &[(String, Vec<u8>)]) -> Resu
     // A file that is also given explicitly is merged once, at its place among the given files.
     let mut seen: BTreeSet<PathBuf> = files.iter().map(|(file, _)| machine.canonical(Path::new(file))).collect();
     for (file, bytes) in files {
-        add(&mut document, Path::new(file), bytes, &mut budget)?;
-        for path in overrides(machine, Path::new(file))? {
+        merge_file(&mut document, Path::new(file), bytes, &mut budget)?;
+        for path in override_files(machine, Path::new(file))? {
             if seen.insert(machine.canonical(&path)) {
                 let bytes = machine.read(&path).map_err(|error| unreadable(&path, &error))?;
-                add(&mut document, &path, &bytes, &mut budget)?;
+                merge_file(&mut document, &path, &bytes, &mut budget)?;
             }
         }
     }
     let mut document = document.unwrap_or_default();
-    let includes = includes(machine, Path::new(main), &mut document, &mut budget)?;
+    let includes = read_includes(machine, Path::new(main), &mut document, &mut budget)?;
     let mut substituter = Substituter { machine, includes: includes.as_ref(), budget: &mut budget };
     substituter.resolve(&mut document, 0).map_err(|why| unmergeable(Path::new(main), why))?;
     Ok(document)
 }
 
 /// Returns the files in `NAME.d` and `conf.d` next to `NAME.xml`, sorted by their whole path.
-fn overrides(machine: &dyn Machine, file: &Path) -> Result<Vec<PathBuf>, ClickHouseConfigError> {
+fn override_files(machine: &dyn Machine, file: &Path) -> Result<Vec<PathBuf>, ClickHouseConfigError> {
     let mut paths = Vec::new();
     for directory in [file.with_extension("d"), file.with_file_name("conf.d")] {
         paths.extend(machine.files_in(&directory).map_err(|error| unreadable(&directory, &error))?);
@@ -50,7 +50,7 @@ fn overrides(machine: &dyn Machine, file: &Path) -> Result<Vec<PathBuf>, ClickHo
     Ok(paths)
 }
 
-fn add(
+fn merge_file(
     document: &mut Option<Element>,
     path: &Path,
     bytes: &[u8],
@@ -88,7 +88,7 @@ fn parse(path: &Path, bytes: &[u8], budget: &mut Budget) -> Result<Element, Clic
 }
 
 /// Reads the file that `incl` attributes refer to. A missing file matters only if Keeper's settings refer to it.
-fn includes(
+fn read_includes(
     machine: &dyn Machine,
     main: &Path,
     document: &mut Element,

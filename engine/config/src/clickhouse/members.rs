@@ -11,7 +11,7 @@ use crate::settings::keys;
 use std::collections::BTreeSet;
 use std::net::Ipv6Addr;
 
-/// Port for other servers unless a member has one.
+/// Keeper's default Raft port.
 const DEFAULT_PORT: u16 = 9234;
 const MAX_CLICKHOUSE_ID: u64 = i32::MAX as u64;
 
@@ -22,7 +22,7 @@ struct Member<'a> {
     votes: bool,
 }
 
-/// Returns true if the connections between servers use TLS.
+/// Translates the members. Returns true if the connections between servers use TLS.
 pub(super) fn translate(source: &Source<'_>, output: &mut Output) -> bool {
     let keeper_server = source.keeper_server;
     let raft = keeper_server.find("raft_configuration");
@@ -36,47 +36,48 @@ pub(super) fn translate(source: &Source<'_>, output: &mut Output) -> bool {
     let reconfigures = output.boolean(keeper_server, "enable_reconfiguration") == Some(true);
     // A single server that can be reconfigured is an ensemble, so that it can grow.
     if servers.len() < if reconfigures { 1 } else { 2 } {
-        standalone(&servers, own_id, output);
+        translate_standalone(&servers, own_id, output);
         if reconfigures {
-            output.leave_out("keeper_server.enable_reconfiguration", "raft_configuration lists no server");
+            output.warn_omitted("keeper_server.enable_reconfiguration", "raft_configuration lists no server");
         }
         return false;
     }
-    let mut members: Vec<Member<'_>> = servers.iter().filter_map(|server| member(server, output)).collect();
+    let mut members: Vec<Member<'_>> = servers.iter().filter_map(|server| parse_member(server, output)).collect();
     // The order can differ between the files of one ensemble, and must not affect the entries.
     members.sort_by_key(|member| member.id);
-    let own = members.iter().find(|member| Some(member.id) == own_id);
+    let this_server = members.iter().find(|member| Some(member.id) == own_id);
     if own_id.is_none() {
-        output.differs("keeper_server.server_id", "has no value: start the server with --id N");
-    } else if own.is_none() && members.len() == servers.len() {
+        output.warn_difference("keeper_server.server_id", "has no value: start the server with --id N");
+    } else if this_server.is_none() && members.len() == servers.len() {
         output.reject("keeper_server.server_id", "is not the id of a server in raft_configuration");
     }
-    entries(&members, own, output);
+    write_entries(&members, this_server, output);
     if reconfigures {
         output.set(&keys::RECONFIG, true);
         output.set(&keys::STANDALONE, false);
         let how = "lets any client change the members in Keeper, but only the super user in Ringkeeper: set \
                    superdigest, and authenticate before reconfig";
-        output.differs("keeper_server.enable_reconfiguration", how);
-        // Keeper stores the members with its data. Start scripts write the members of the moment into each file.
+        output.warn_difference("keeper_server.enable_reconfiguration", how);
+        // Keeper stores the members with its data. Each file lists only those that existed when it was written.
         let how = "may be outdated, because reconfig does not update it: check that the server.N entries of every \
                    server list all members in Keeper's /keeper/config";
-        output.differs("keeper_server.raft_configuration", how);
+        output.warn_difference("keeper_server.raft_configuration", how);
     }
-    peer_listener(source, own, output);
+    translate_peer_listener(source, this_server, output);
     output.boolean(keeper_server, "raft_configuration.secure") == Some(true)
 }
 
-fn standalone(servers: &[&Node<'_>], own_id: Option<u64>, output: &mut Output) {
+fn translate_standalone(servers: &[&Node<'_>], own_id: Option<u64>, output: &mut Output) {
     match own_id.map(u8::try_from) {
         Some(Ok(id)) => output.set(&keys::SERVER_ID, id),
         Some(Err(_)) => {
-            output.leave_out("keeper_server.server_id", "it is above 255, and a standalone server needs none")
+            output.warn_omitted("keeper_server.server_id", "it is above 255, and a standalone server needs none")
         }
         None => {}
     }
     let Some(server) = servers.first() else {
-        return output.differs("keeper_server.raft_configuration", "lists no server, so this one runs standalone");
+        return output
+            .warn_difference("keeper_server.raft_configuration", "lists no server, so this one runs standalone");
     };
     // The address of the only member has no effect: a standalone server has no port for other servers.
     for field in ["hostname", "port"] {
@@ -87,7 +88,7 @@ fn standalone(servers: &[&Node<'_>], own_id: Option<u64>, output: &mut Output) {
     }
 }
 
-fn member<'a>(server: &Node<'a>, output: &mut Output) -> Option<Member<'a>> {
+fn parse_member<'a>(server: &Node<'a>, output: &mut Output) -> Option<Member<'a>> {
     let id = output.integer(server, "id", 0..=MAX_CLICKHOUSE_ID);
     let host = server.take_at("hostname").map(bare_host);
     let port = output.port(server, "port").unwrap_or(DEFAULT_PORT);
@@ -110,7 +111,7 @@ fn member<'a>(server: &Node<'a>, output: &mut Output) -> Option<Member<'a>> {
 }
 
 /// Writes `server.id` and the `server.N` entries. The entries depend only on the members, so all servers get the same.
-fn entries(members: &[Member<'_>], own: Option<&Member<'_>>, output: &mut Output) {
+fn write_entries(members: &[Member<'_>], this_server: Option<&Member<'_>>, output: &mut Output) {
     let ids: BTreeSet<u64> = members.iter().map(|member| member.id).collect();
     if ids.len() < members.len() {
         output.reject("keeper_server.raft_configuration", "has two servers with the same id");
@@ -119,41 +120,42 @@ fn entries(members: &[Member<'_>], own: Option<&Member<'_>>, output: &mut Output
     let fits = ids.last().is_none_or(|last| *last < 255 || *last == 255 && !ids.contains(&0));
     if !fits {
         let how = "has server IDs that do not fit into 0 to 254, so the servers are renumbered from 1 in ID order";
-        output.differs("keeper_server.raft_configuration", how);
+        output.warn_difference("keeper_server.raft_configuration", how);
     }
-    let number = |member: &Member<'_>| if fits { member.id } else { ids.range(..=member.id).count() as u64 };
-    if let Some(own) = own {
-        output.set(&keys::SERVER_ID, number(own));
+    let new_id = |member: &Member<'_>| if fits { member.id } else { ids.range(..=member.id).count() as u64 };
+    if let Some(this_server) = this_server {
+        output.set(&keys::SERVER_ID, new_id(this_server));
     }
-    let mut taken: BTreeSet<(&str, u16)> = members.iter().map(|member| (member.host, member.port)).collect();
+    let mut used_ports: BTreeSet<(&str, u16)> = members.iter().map(|member| (member.host, member.port)).collect();
     for member in members {
         // No server listens on the election port, but the syntax needs one that no other entry has.
         let mut candidates = (member.port..=u16::MAX).chain(1024..member.port);
-        let election_port = candidates.find(|port| taken.insert((member.host, *port))).unwrap_or(member.port);
+        let election_port = candidates.find(|port| used_ports.insert((member.host, *port))).unwrap_or(member.port);
         let role = if member.votes { "" } else { ":observer" };
         let entry = format!("{}:{election_port}{role}", address(member.host, member.port));
-        output.set_named(&format!("{}{}", keys::SERVER.name, number(member)), entry);
+        output.set_named(&format!("{}{}", keys::SERVER.name, new_id(member)), entry);
     }
 }
 
 /// Keeper listens for other servers on all addresses unless `interserver_listen_host` is set. Ringkeeper can listen on
 /// all addresses, or on the host of its own entry.
-fn peer_listener(source: &Source<'_>, own: Option<&Member<'_>>, output: &mut Output) {
+fn translate_peer_listener(source: &Source<'_>, this_server: Option<&Member<'_>>, output: &mut Output) {
     let nodes = source.root.all(|name| name == "interserver_listen_host");
     let hosts: Vec<&str> = nodes.iter().filter_map(|node| node.take()).map(bare_host).collect();
-    let is_own = |host: &&str| own.is_some_and(|own| own.host.eq_ignore_ascii_case(host));
+    let is_own = |host: &&str| this_server.is_some_and(|this_server| this_server.host.eq_ignore_ascii_case(host));
     if nodes.is_empty() || hosts.iter().any(|host| is_wildcard(host)) {
         output.set(&keys::QUORUM_LISTEN_ON_ALL, true);
         source.keeper_server.take_if("enable_ipv6", |text| output::boolean(text) == Some(true));
         if !hosts.is_empty() && hosts.iter().all(|host| *host == "0.0.0.0") {
-            output.differs("interserver_listen_host", "is 0.0.0.0, and quorumListenOnAllIPs also includes IPv6");
+            output
+                .warn_difference("interserver_listen_host", "is 0.0.0.0, and quorumListenOnAllIPs also includes IPv6");
         }
     } else if !hosts.iter().any(is_own) {
         let how = "is not this server's hostname in raft_configuration, and Ringkeeper listens for other servers on \
                    that hostname: use the same address in both";
-        output.lose(Loss::PeerAddress, "interserver_listen_host", how);
+        output.record_loss(Loss::PeerAddress, "interserver_listen_host", how);
     } else if !hosts.iter().all(is_own) {
         let how = "has several addresses, and only this server's hostname in raft_configuration is used";
-        output.differs("interserver_listen_host", how);
+        output.warn_difference("interserver_listen_host", how);
     }
 }

@@ -93,7 +93,7 @@ fn translate_on(
     let source = translation::Source::new(&root, keeper_server, machine);
     let mut output = Output::default();
     translation::translate(&source, &mut output);
-    report::remainder(&source, &mut output);
+    report::report_untranslated(&source, &mut output);
     let translated = output.finish(accepted)?;
     validate(&translated.text)?;
     Ok(translated)

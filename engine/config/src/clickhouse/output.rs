@@ -37,20 +37,20 @@ impl Output {
     }
 
     /// Warns that a setting behaves differently. `how` continues a sentence that begins with the path.
-    pub fn differs(&mut self, path: &str, how: &'static str) {
+    pub fn warn_difference(&mut self, path: &str, how: &'static str) {
         self.result.differences.push((path.to_owned(), how));
     }
 
-    pub fn leave_out(&mut self, path: &str, instead: &'static str) {
-        self.result.left_out.push((path.to_owned(), instead));
+    pub fn warn_omitted(&mut self, path: &str, advice: &'static str) {
+        self.result.left_out.push((path.to_owned(), advice));
     }
 
-    pub fn lose(&mut self, loss: Loss, path: &str, how: &'static str) {
+    pub fn record_loss(&mut self, loss: Loss, path: &str, how: &'static str) {
         self.losses.push((loss, path.to_owned(), how));
     }
 
-    pub fn reject(&mut self, path: &str, wrong: &str) {
-        self.errors.push(format!("{path} {wrong}"));
+    pub fn reject(&mut self, path: &str, reason: &str) {
+        self.errors.push(format!("{path} {reason}"));
     }
 
     /// Takes a Boolean value. Returns `None` if there is none, or if it is invalid, which is then an error.
@@ -80,7 +80,7 @@ impl Output {
     pub fn finish(mut self, accepted: &[Loss]) -> Result<Translated, ClickHouseConfigError> {
         for (loss, path, how) in std::mem::take(&mut self.losses) {
             if accepted.contains(&loss) {
-                self.differs(&path, how);
+                self.warn_difference(&path, how);
             } else {
                 self.reject(&path, &format!("{how}; to convert anyway, pass --accept-loss {}", loss.name()));
             }
@@ -115,7 +115,8 @@ fn integer(text: &str) -> Option<u64> {
     let mut suffixes = [('k', 1), ('K', 1), ('M', 2), ('G', 3), ('T', 4)].into_iter();
     match suffixes.find_map(|(suffix, power)| Some((text.strip_suffix(suffix)?, power))) {
         Some((digits, power)) => digits.parse::<u64>().ok()?.checked_mul(base.pow(power)),
-        None => text.parse().ok().filter(|_| base == 1000),
+        None if base == 1000 => text.parse().ok(),
+        None => None,
     }
 }
 

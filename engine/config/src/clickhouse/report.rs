@@ -1,4 +1,4 @@
-//! Names everything in the merged document that the translation has not used.
+//! Reports everything in the merged document that the translation has not used.
 
 use super::Loss;
 use super::element::printable;
@@ -20,8 +20,8 @@ pub(super) const WITHOUT_EFFECT: [&str; 8] = [
 ];
 /// Attributes that only control how the files are merged and saved.
 pub(super) const MERGE_ATTRIBUTES: [&str; 4] = ["replace", "optional", "merge", "hide_in_preprocessed"];
-/// Beginnings of the paths whose content decides on the members or on a protection.
-const CRITICAL: [&str; 7] = [
+/// Prefixes of the paths that affect the membership or security.
+const CRITICAL_PREFIXES: [&str; 7] = [
     "keeper_server.raft_configuration",
     "keeper_server.tcp_port_secure",
     "keeper_server.four_letter_word",
@@ -31,53 +31,53 @@ const CRITICAL: [&str; 7] = [
     "storage_configuration",
 ];
 
-pub(super) fn remainder(source: &Source<'_>, output: &mut Output) {
-    unresolved(source.root, source.root, output);
+pub(super) fn report_untranslated(source: &Source<'_>, output: &mut Output) {
+    report_unresolved(source.root, source.root, output);
     let mut others = Vec::new();
     let mut names = HashSet::new();
     for node in &source.root.children {
         let is_first = names.insert(node.name());
         let is_clickhouse_only = node.name() == "keeper_server" || WITHOUT_EFFECT.contains(&node.name());
         if is_clickhouse_only || node.is_used() {
-            unused(node, is_first, output);
+            report_unused(node, is_first, output);
         } else if source.is_embedded {
             others.push(node.path.as_str());
         } else {
-            output.leave_out(&node.path, if is_first { instead(&node.path) } else { REPEATED });
+            output.warn_omitted(&node.path, if is_first { advice_for(&node.path) } else { REPEATED });
         }
     }
-    own_content(source.root, output);
+    report_attributes_and_text(source.root, output);
     // A server's file has dozens of these, which would hide the other warnings.
     if !others.is_empty() {
         let rest = format!("the rest of the file ({})", distinct(others).join(", "));
-        output.leave_out(&rest, "it configures clickhouse-server");
+        output.warn_omitted(&rest, "it configures clickhouse-server");
     }
 }
 
 const REPEATED: &str = "it is repeated, and Keeper reads only the first";
 
 /// Reports the substitutions without content wherever the translation has looked.
-fn unresolved(node: &Node<'_>, parent: &Node<'_>, output: &mut Output) {
+fn report_unresolved(node: &Node<'_>, parent: &Node<'_>, output: &mut Output) {
     let is_placeholder = node.name() == "include";
     // A placeholder can stand for any child of its parent.
-    let place = if is_placeholder { parent } else { node };
+    let affected = if is_placeholder { parent } else { node };
     if let Some(missing) = node.peek().unresolved {
-        let is_critical = ["", "keeper_server"].contains(&place.path.as_str())
-            || place.path.contains("_storage_disk")
-            || CRITICAL.iter().any(|path| place.path.starts_with(path));
-        if is_critical && place.is_visited() && !missing.has_fallback {
-            output.lose(Loss::Unresolved, shown(node), missing.why);
-        } else if place.is_visited() || parent.path.starts_with("keeper_server") || node.path == "include_from" {
-            output.differs(shown(node), missing.why);
+        let is_critical = ["", "keeper_server"].contains(&affected.path.as_str())
+            || affected.path.contains("_storage_disk")
+            || CRITICAL_PREFIXES.iter().any(|path| affected.path.starts_with(path));
+        if is_critical && affected.is_visited() && !missing.has_fallback {
+            output.record_loss(Loss::Unresolved, display_path(node), missing.why);
+        } else if affected.is_visited() || parent.path.starts_with("keeper_server") || node.path == "include_from" {
+            output.warn_difference(display_path(node), missing.why);
         }
     }
-    node.children.iter().for_each(|child| unresolved(child, node, output));
+    node.children.iter().for_each(|child| report_unresolved(child, node, output));
 }
 
 /// Reports the unused leaves and attributes of an element.
-fn unused(node: &Node<'_>, is_first: bool, output: &mut Output) {
+fn report_unused(node: &Node<'_>, is_first: bool, output: &mut Output) {
     if !node.is_used() && !is_first && !node.is_visited() {
-        return output.leave_out(&node.path, REPEATED);
+        return output.warn_omitted(&node.path, REPEATED);
     }
     if WITHOUT_EFFECT.contains(&node.path.as_str()) {
         node.take();
@@ -85,35 +85,35 @@ fn unused(node: &Node<'_>, is_first: bool, output: &mut Output) {
     if node.children.is_empty() && !node.is_taken() {
         // An empty section that the translation has searched contains nothing to report.
         if node.peek().has_content() || !node.is_visited() {
-            output.leave_out(&node.path, instead(&node.path));
+            output.warn_omitted(&node.path, advice_for(&node.path));
         }
         node.take();
     }
-    own_content(node, output);
+    report_attributes_and_text(node, output);
     let mut names = HashSet::new();
-    node.children.iter().for_each(|child| unused(child, names.insert(child.name()), output));
+    node.children.iter().for_each(|child| report_unused(child, names.insert(child.name()), output));
 }
 
 /// Reports the attributes of an element, and any text between its children.
-fn own_content(node: &Node<'_>, output: &mut Output) {
+fn report_attributes_and_text(node: &Node<'_>, output: &mut Output) {
     for name in node.peek().attributes.keys().filter(|name| !MERGE_ATTRIBUTES.contains(&name.as_str())) {
         let why = match name.as_str() {
             "remove" => "it applies only in a file that overrides another, so Keeper uses the element",
             _ => "the attribute is unknown",
         };
-        output.leave_out(&format!("{}[@{}]", shown(node), printable(name)), why);
+        output.warn_omitted(&format!("{}[@{}]", display_path(node), printable(name)), why);
     }
     if !node.is_taken() && !node.peek().text.trim().is_empty() {
-        output.leave_out(&format!("the text in {}", shown(node)), "only elements are expected there");
+        output.warn_omitted(&format!("the text in {}", display_path(node)), "only elements are expected there");
     }
 }
 
-fn shown<'a>(node: &'a Node<'_>) -> &'a str {
+fn display_path<'a>(node: &'a Node<'_>) -> &'a str {
     if node.path.is_empty() { "the root element" } else { &node.path }
 }
 
 /// Returns what to do about a setting that was not translated.
-fn instead(path: &str) -> &'static str {
+fn advice_for(path: &str) -> &'static str {
     let name = path.rsplit('.').next().unwrap_or(path);
     let is_below = |prefix: &str| path.starts_with(prefix);
     match name {

@@ -7,7 +7,7 @@ use super::translation::Source;
 use crate::settings::keys;
 use std::path::Path;
 
-/// Number of disks that are followed from one that wraps another. It ends a cycle.
+/// Maximum length of a chain of disks that wrap each other. The limit guards against cycles.
 const MAX_WRAPPERS: usize = 8;
 
 pub(super) fn translate(source: &Source<'_>, output: &mut Output) {
@@ -16,24 +16,24 @@ pub(super) fn translate(source: &Source<'_>, output: &mut Output) {
         (&keys::DATA_DIR, "snapshot", "/var/lib/clickhouse/coordination/snapshots/ringkeeper"),
         (&keys::DATA_LOG_DIR, "log", "/var/lib/clickhouse/coordination/log/ringkeeper"),
     ];
-    for (key, kind, former) in directories {
+    for (key, kind, legacy_dir) in directories {
         let setting = format!("{kind}_storage_path");
         if let Some(directory) = source.keeper_server.take_at(&setting) {
-            output.set(key, below(directory, "ringkeeper"));
-        } else if source.machine.is_directory(Path::new(former)) {
+            output.set(key, join_path(directory, "ringkeeper"));
+        } else if source.machine.is_directory(Path::new(legacy_dir)) {
             // A script that converts before each start must not move a server away from its data.
-            output.set(key, former);
+            output.set(key, legacy_dir);
             let how = "is not set, and the directory that an earlier release chose for it exists, so that one is kept";
-            output.differs(&format!("keeper_server.{setting}"), how);
+            output.warn_difference(&format!("keeper_server.{setting}"), how);
         } else {
-            output.set(key, below(&implied_directory(source, kind), "ringkeeper"));
+            output.set(key, join_path(&implied_directory(source, kind), "ringkeeper"));
         }
     }
     for setting in source.keeper_server.all(|name| name.contains("_storage_disk")) {
         if is_encrypted(source, setting.peek().text.trim()) {
             setting.take();
             let how = "is an encrypted disk, but Ringkeeper does not encrypt its files: use an encrypted volume";
-            output.lose(Loss::EncryptedDisk, &setting.path, how);
+            output.record_loss(Loss::EncryptedDisk, &setting.path, how);
         }
     }
 }
@@ -47,17 +47,17 @@ fn implied_directory(source: &Source<'_>, kind: &str) -> String {
     let base = match source.keeper_server.take_at("storage_path") {
         Some(base) => base.to_owned(),
         None if source.is_embedded => {
-            below(source.root.take_at("path").unwrap_or("/var/lib/clickhouse"), "coordination")
+            join_path(source.root.take_at("path").unwrap_or("/var/lib/clickhouse"), "coordination")
         }
         None => source.root.take_at("path").unwrap_or("/var/lib/clickhouse-keeper").to_owned(),
     };
-    below(&base, &format!("{kind}s"))
+    join_path(&base, &format!("{kind}s"))
 }
 
 /// Returns the directory of the disk that a setting names, if it is a local disk.
 fn local_disk<'a>(source: &Source<'a>, setting: &str) -> Option<&'a str> {
     let setting = source.keeper_server.find(setting)?;
-    let disk = disk(source, setting.peek().text.trim())?;
+    let disk = find_disk(source, setting.peek().text.trim())?;
     if disk.child("type").is_some() {
         disk.take_if("type", |kind| kind == "local")?;
     }
@@ -68,14 +68,14 @@ fn local_disk<'a>(source: &Source<'a>, setting: &str) -> Option<&'a str> {
 
 fn is_encrypted(source: &Source<'_>, name: &str) -> bool {
     let text = |disk: &Node<'_>, name| disk.child(name).map(|node| node.peek().text.trim().to_owned());
-    let chain = std::iter::successors(disk(source, name), |outer| disk(source, &text(outer, "disk")?));
+    let chain = std::iter::successors(find_disk(source, name), |outer| find_disk(source, &text(outer, "disk")?));
     chain.take(MAX_WRAPPERS).any(|disk| text(disk, "type").as_deref() == Some("encrypted"))
 }
 
-fn disk<'a>(source: &Source<'a>, name: &str) -> Option<&'a Node<'a>> {
+fn find_disk<'a>(source: &Source<'a>, name: &str) -> Option<&'a Node<'a>> {
     source.root.find("storage_configuration.disks")?.child(name)
 }
 
-fn below(directory: &str, name: &str) -> String {
+fn join_path(directory: &str, name: &str) -> String {
     format!("{}/{name}", directory.trim_end_matches('/'))
 }

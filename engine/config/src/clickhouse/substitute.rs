@@ -73,7 +73,7 @@ impl Substituter<'_> {
                 return Ok(false);
             }
         };
-        self.budget.spend_on(depth, &content)?;
+        self.budget.charge_tree(depth, &content)?;
         // An environment variable, which has no element name, always overrides a default.
         if element.attributes.remove("replace").is_some() || content.name.is_empty() {
             element.clear();

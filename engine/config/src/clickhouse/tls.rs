@@ -36,70 +36,78 @@ const NO_KEY: &str = "needs TLS, but openSSL.server has no certificateFile and p
 const NO_CA: &str = "is strict, but caConfig does not name a file: put the CA certificates into one PEM file";
 
 /// Writes the settings for the secure client port. Returns false if that port cannot be opened.
-pub(super) fn for_clients(source: &Source<'_>, output: &mut Output) -> bool {
-    let Some(server) = common(source, PeerKind::Clients, &["keeper_server.tcp_port_secure"], output) else {
+pub(super) fn translate_for_clients(source: &Source<'_>, output: &mut Output) -> bool {
+    let Some(server) = translate_common(source, PeerKind::Clients, &["keeper_server.tcp_port_secure"], output) else {
         return false;
     };
     output.set(&keys::CLIENT_CERT_RELOAD, true);
-    let mode = verification(server, output).unwrap_or(ClientAuth::Want);
-    let authorities = match mode {
+    let mode = verification_mode(server, output).unwrap_or(ClientAuth::Want);
+    let trust_store = match mode {
         ClientAuth::None => None,
         ClientAuth::Want => ca_file(source, server),
         ClientAuth::Need => ca_file(source, server).or_else(|| system_cas(source, server, true, output)),
     };
-    authorities.into_iter().for_each(|file| output.set(&keys::SSL_TRUST_STORE, file));
-    let mode = enforceable(mode, authorities.is_some(), output);
-    output.set(&keys::SSL_CLIENT_AUTH, name(mode));
+    if let Some(file) = trust_store {
+        output.set(&keys::SSL_TRUST_STORE, file);
+    }
+    let mode = enforceable_mode(mode, trust_store.is_some(), output);
+    output.set(&keys::SSL_CLIENT_AUTH, mode_name(mode));
     true
 }
 
 /// Writes the settings for TLS between servers and for HTTPS, which share them. Returns false if TLS is off for both.
-pub(super) fn for_servers(source: &Source<'_>, peers: bool, https: bool, output: &mut Output) -> bool {
-    let users = [(peers, "keeper_server.raft_configuration.secure"), (https, "keeper_server.http_control.secure_port")];
-    let users: Vec<&str> = users.into_iter().filter_map(|(is_on, path)| is_on.then_some(path)).collect();
-    if users.is_empty() {
+pub(super) fn translate_for_servers(source: &Source<'_>, peers: bool, https: bool, output: &mut Output) -> bool {
+    let dependent_paths =
+        [(peers, "keeper_server.raft_configuration.secure"), (https, "keeper_server.http_control.secure_port")];
+    let dependent_paths: Vec<&str> =
+        dependent_paths.into_iter().filter_map(|(is_on, path)| is_on.then_some(path)).collect();
+    if dependent_paths.is_empty() {
         return false;
     }
-    let Some(server) = common(source, PeerKind::Servers, &users, output) else { return false };
+    let Some(server) = translate_common(source, PeerKind::Servers, &dependent_paths, output) else { return false };
     output.set(&keys::QUORUM_CERT_RELOAD, true);
-    let mode = verification(server, output).unwrap_or(ClientAuth::None);
+    let mode = verification_mode(server, output).unwrap_or(ClientAuth::None);
     let client = source.root.find("openSSL.client").filter(|_| peers);
     let incoming = ca_file(source, server).or_else(|| match mode {
         ClientAuth::Need => system_cas(source, server, !peers, output),
         ClientAuth::Want | ClientAuth::None => None,
     });
     // Ringkeeper presents its server certificate in both directions, so the CA of the server certificates comes first.
-    let authorities = client.and_then(|client| ca_file(source, client)).or(incoming);
-    let authorities = authorities.or_else(|| system_cas(source, client?, false, output));
-    if incoming.is_some() && incoming != authorities {
+    let trust_store = client.and_then(|client| ca_file(source, client)).or(incoming);
+    let trust_store = trust_store.or_else(|| system_cas(source, client?, false, output));
+    if incoming.is_some() && incoming != trust_store {
         let how = "differs from the CAs of openSSL.client, which Ringkeeper trusts in both directions: use one file";
         match mode {
-            ClientAuth::Need => output.lose(Loss::Verification, "openSSL.server.caConfig", how),
-            ClientAuth::Want | ClientAuth::None => output.differs("openSSL.server.caConfig", how),
+            ClientAuth::Need => output.record_loss(Loss::Verification, "openSSL.server.caConfig", how),
+            ClientAuth::Want | ClientAuth::None => output.warn_difference("openSSL.server.caConfig", how),
         }
     }
-    if peers && authorities.is_some_and(|file| SYSTEM_CAS.contains(&file)) {
+    if peers && trust_store.is_some_and(|file| SYSTEM_CAS.contains(&file)) {
         // Older versions of Keeper skip the verification unless `openSSL.server` asks for it.
         let how = "trusts only the system's CAs, and Ringkeeper always verifies the servers that it connects to: \
                    unless those CAs issued the certificates, set ssl.quorum.trustStore.location";
-        output.differs("keeper_server.raft_configuration.secure", how);
+        output.warn_difference("keeper_server.raft_configuration.secure", how);
     }
-    let mode = enforceable(mode, incoming.is_some(), output);
+    let mode = enforceable_mode(mode, incoming.is_some(), output);
     if https && mode == ClientAuth::Need {
         output.set(&keys::ADMIN_NEED_CLIENT_AUTH, true);
     }
-    authorities.into_iter().for_each(|file| output.set(&keys::QUORUM_TRUST_STORE, file));
+    if let Some(file) = trust_store {
+        output.set(&keys::QUORUM_TRUST_STORE, file);
+    }
     if peers {
         output.set(&keys::SSL_QUORUM, true);
-        output.set(&keys::QUORUM_CLIENT_AUTH, name(mode));
+        output.set(&keys::QUORUM_CLIENT_AUTH, mode_name(mode));
         // Keeper's certificates often do not name the hosts, since it does not require that.
         output.set(&keys::QUORUM_VERIFY_NAME, false);
-        if let Some(certificate) = certificate(server).filter(|_| authorities.is_none()) {
+        if let Some(certificate) = certificate(server)
+            && trust_store.is_none()
+        {
             output.set(&keys::QUORUM_TRUST_STORE, certificate);
             let how = "has no caConfig file, but Ringkeeper always verifies the servers that it connects to: \
                 unless all \
                        have the same certificate, set ssl.quorum.trustStore.location to a file with their CAs";
-            output.differs("keeper_server.raft_configuration.secure", how);
+            output.warn_difference("keeper_server.raft_configuration.secure", how);
         }
         for file in ["certificateFile", "privateKeyFile"] {
             let same = server.find(file).map(|node| node.peek().text.trim());
@@ -109,7 +117,7 @@ pub(super) fn for_servers(source: &Source<'_>, peers: bool, https: bool, output:
         if mode != ClientAuth::None && !presented.is_some_and(Node::is_taken) {
             let how = "is also presented in connections to other servers: if it has extended key usages, they must \
                        include clientAuth";
-            output.differs("openSSL.server.certificateFile", how);
+            output.warn_difference("openSSL.server.certificateFile", how);
         }
     }
     true
@@ -117,17 +125,22 @@ pub(super) fn for_servers(source: &Source<'_>, peers: bool, https: bool, output:
 
 /// Writes the key, protocol versions and cipher suites. Returns `openSSL.server`, or `None` if TLS is not possible,
 /// which is then a loss for each of the settings that need it.
-fn common<'a>(source: &Source<'a>, peer_kind: PeerKind, users: &[&str], output: &mut Output) -> Option<&'a Node<'a>> {
+fn translate_common<'a>(
+    source: &Source<'a>,
+    peer_kind: PeerKind,
+    dependent_paths: &[&str],
+    output: &mut Output,
+) -> Option<&'a Node<'a>> {
     let prefix = peer_kind.prefix();
     let server = source.root.find("openSSL.server");
     let Some((server, certificate)) = server.zip(server.and_then(certificate)) else {
-        users.iter().for_each(|path| output.lose(Loss::Tls, path, NO_KEY));
+        dependent_paths.iter().for_each(|path| output.record_loss(Loss::Tls, path, NO_KEY));
         return None;
     };
     let versions = versions(server, output);
     if versions.is_empty() {
         let how = "needs TLS, but openSSL.server disables TLS 1.2 and 1.3, the only versions that Ringkeeper has";
-        users.iter().for_each(|path| output.lose(Loss::Tls, path, how));
+        dependent_paths.iter().for_each(|path| output.record_loss(Loss::Tls, path, how));
         return None;
     }
     output.set_named(&format!("{prefix}keyStore.location"), certificate);
@@ -145,11 +158,11 @@ fn common<'a>(source: &Source<'a>, peer_kind: PeerKind, users: &[&str], output: 
         output.set_named(&format!("{prefix}ciphersuites"), suites.join(","));
     }
     if output.boolean(server, "fips") == Some(true) {
-        output.lose(Loss::Ciphers, "openSSL.server.fips", "has no equivalent: Ringkeeper has no FIPS mode");
+        output.record_loss(Loss::Ciphers, "openSSL.server.fips", "has no equivalent: Ringkeeper has no FIPS mode");
     }
     if output.boolean(server, "extendedVerification") == Some(true) {
         let how = "has no exact equivalent: ssl.clientHostnameVerification checks the IP address of a client";
-        output.lose(Loss::Verification, "openSSL.server.extendedVerification", how);
+        output.record_loss(Loss::Verification, "openSSL.server.extendedVerification", how);
     }
     Some(server)
 }
@@ -187,16 +200,19 @@ fn cipher_suites(server: &Node<'_>, versions: &[&str], output: &mut Output) -> O
     let is_usable = suites.iter().any(|suite| versions.contains(&version(suite)));
     if !is_usable || !list.iter().all(is_understood) {
         let how = "cannot be translated: list ECDHE suites with AES-GCM or ChaCha20 by name, or set ssl.ciphersuites";
-        output.lose(Loss::Ciphers, "openSSL.server.cipherList", how);
+        output.record_loss(Loss::Ciphers, "openSSL.server.cipherList", how);
         return None;
     }
     if versions.contains(&"TLSv1.2") && !suites.iter().any(|suite| version(suite) == "TLSv1.2") {
-        output.differs("openSSL.server.cipherList", "has no suite that Ringkeeper supports, so only TLS 1.3 works");
+        output.warn_difference(
+            "openSSL.server.cipherList",
+            "has no suite that Ringkeeper supports, so only TLS 1.3 works",
+        );
     }
     (suites.len() < TLS13_SUITES.len() + TLS12_SUITES.len()).then_some(suites)
 }
 
-fn verification(section: &Node<'_>, output: &mut Output) -> Option<ClientAuth> {
+fn verification_mode(section: &Node<'_>, output: &mut Output) -> Option<ClientAuth> {
     let node = section.find("verificationMode")?;
     match node.take()?.to_ascii_lowercase().as_str() {
         "none" => Some(ClientAuth::None),
@@ -210,13 +226,15 @@ fn verification(section: &Node<'_>, output: &mut Output) -> Option<ClientAuth> {
 }
 
 /// Returns the check of incoming certificates that is possible with or without a trust store.
-fn enforceable(mode: ClientAuth, has_authorities: bool, output: &mut Output) -> ClientAuth {
+fn enforceable_mode(mode: ClientAuth, has_trust_store: bool, output: &mut Output) -> ClientAuth {
     const PATH: &str = "openSSL.server.verificationMode";
     match mode {
-        _ if has_authorities => return mode,
-        ClientAuth::Need => output.lose(Loss::Verification, PATH, NO_CA),
+        _ if has_trust_store => return mode,
+        ClientAuth::Need => output.record_loss(Loss::Verification, PATH, NO_CA),
         // Keeper admits peers without a certificate in this mode, so no protection is lost.
-        ClientAuth::Want => output.differs(PATH, "is relaxed without a caConfig file, so no certificate is requested"),
+        ClientAuth::Want => {
+            output.warn_difference(PATH, "is relaxed without a caConfig file, so no certificate is requested")
+        }
         ClientAuth::None => {}
     }
     ClientAuth::None
@@ -238,7 +256,7 @@ fn system_cas(source: &Source<'_>, section: &Node<'_>, by_default: bool, output:
     (is_verifying && output.boolean(section, "loadDefaultCAFile").unwrap_or(by_default)).then_some(file)
 }
 
-const fn name(mode: ClientAuth) -> &'static str {
+const fn mode_name(mode: ClientAuth) -> &'static str {
     match mode {
         ClientAuth::Need => "need",
         ClientAuth::Want => "want",

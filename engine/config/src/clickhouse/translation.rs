@@ -7,7 +7,7 @@ use super::output::{self, Output};
 use super::tracked::Node;
 use super::{Loss, listeners, members, storage};
 use crate::four_letter::Word;
-use crate::settings::{key_type, keys};
+use crate::settings::{keys, values};
 use ringkeeper_core::frame;
 
 /// Top-level elements that only the configuration of `clickhouse-server` has.
@@ -26,9 +26,9 @@ const SERVER_ONLY: [&str; 9] = [
 const DEFAULT_WORDS: &str = "conf,cons,crst,envi,ruok,srst,srvr,stat,wchs,dirs,mntr,isro,apiv,csnp,lgif,rqld,ydld,ftfl";
 const DEFAULT_MIN_SESSION_MS: u64 = 10_000;
 const DEFAULT_MAX_SESSION_MS: u64 = 100_000;
-const LONGEST_WRITE: u64 = frame::MAX_LEN as u64 / 2;
+const MAX_WRITE_BYTES: u64 = frame::MAX_LEN as u64 / 2;
 /// Lower bound of `jute.maxbuffer`.
-const SMALLEST_REQUEST_LIMIT: u64 = 4096;
+const MIN_REQUEST_LIMIT: u64 = 4096;
 const I32_MAX: u64 = i32::MAX as u64;
 
 /// The input of a translation.
@@ -53,41 +53,42 @@ pub(super) fn translate(source: &Source<'_>, output: &mut Output) {
     storage::translate(source, output);
     let secure_peers = members::translate(source, output);
     listeners::translate(source, secure_peers, output);
-    sessions(source.keeper_server, output);
-    request_size(source.keeper_server, output);
-    limits(source, output);
-    persistence(source.keeper_server, output);
-    words(source.keeper_server, output);
-    availability_zone(source, output);
-    super_user(source.keeper_server, output);
-    client_passwords(source.root, output);
+    translate_session_timeouts(source.keeper_server, output);
+    translate_request_size(source.keeper_server, output);
+    translate_limits(source, output);
+    translate_persistence(source.keeper_server, output);
+    translate_whitelist(source.keeper_server, output);
+    translate_availability_zone(source, output);
+    translate_super_user(source.keeper_server, output);
+    report_client_passwords(source.root, output);
 }
 
-fn sessions(keeper_server: &Node<'_>, output: &mut Output) {
+fn translate_session_timeouts(keeper_server: &Node<'_>, output: &mut Output) {
     let min = output.integer(keeper_server, "coordination_settings.min_session_timeout_ms", 0..=I32_MAX);
     let max = output.integer(keeper_server, "coordination_settings.session_timeout_ms", 1..=I32_MAX);
     let max = max.unwrap_or(DEFAULT_MAX_SESSION_MS);
     if min.is_some_and(|min| min > max) {
         let how = "is above session_timeout_ms, and is lowered to it";
-        output.differs("keeper_server.coordination_settings.min_session_timeout_ms", how);
+        output.warn_difference("keeper_server.coordination_settings.min_session_timeout_ms", how);
     }
     output.set(&keys::MIN_SESSION_TIMEOUT, min.unwrap_or(DEFAULT_MIN_SESSION_MS).clamp(1, max));
     output.set(&keys::MAX_SESSION_TIMEOUT, max);
 }
 
-fn request_size(keeper_server: &Node<'_>, output: &mut Output) {
+fn translate_request_size(keeper_server: &Node<'_>, output: &mut Output) {
     const PATH: &str = "keeper_server.coordination_settings.max_request_size";
     let given = output.integer(keeper_server, "coordination_settings.max_request_size", 0..=u64::MAX);
     let limit = given.filter(|bytes| *bytes != 0).unwrap_or(u64::MAX);
-    if limit > LONGEST_WRITE {
-        output.differs(PATH, "is unlimited or above 32 MiB, which is the largest write that Ringkeeper accepts");
-    } else if limit < SMALLEST_REQUEST_LIMIT {
-        output.differs(PATH, "is raised to 4096 bytes, the lowest value of jute.maxbuffer");
+    if limit > MAX_WRITE_BYTES {
+        output
+            .warn_difference(PATH, "is unlimited or above 32 MiB, which is the largest write that Ringkeeper accepts");
+    } else if limit < MIN_REQUEST_LIMIT {
+        output.warn_difference(PATH, "is raised to 4096 bytes, the lowest value of jute.maxbuffer");
     }
-    output.set(&keys::MAX_BUFFER, limit.clamp(SMALLEST_REQUEST_LIMIT, LONGEST_WRITE));
+    output.set(&keys::MAX_BUFFER, limit.clamp(MIN_REQUEST_LIMIT, MAX_WRITE_BYTES));
 }
 
-fn limits(source: &Source<'_>, output: &mut Output) {
+fn translate_limits(source: &Source<'_>, output: &mut Output) {
     // Keeper has no limit per client address.
     output.set(&keys::MAX_CLIENT_CNXNS, 0);
     if !source.is_embedded
@@ -99,7 +100,7 @@ fn limits(source: &Source<'_>, output: &mut Output) {
     if let Some(bytes) = bytes.filter(|bytes| *bytes != 0) {
         output.set(&keys::MEMORY_LIMIT, bytes);
         let how = "becomes memory.limit.bytes; writes are rejected from 90% of it (memory.refuse.percent)";
-        output.differs("keeper_server.max_memory_usage_soft_limit", how);
+        output.warn_difference("keeper_server.max_memory_usage_soft_limit", how);
     } else if let Some(node) = source.keeper_server.find("max_memory_usage_soft_limit_ratio")
         && let Some(ratio) = node.take()
     {
@@ -112,13 +113,15 @@ fn limits(source: &Source<'_>, output: &mut Output) {
     }
 }
 
-fn persistence(keeper_server: &Node<'_>, output: &mut Output) {
+fn translate_persistence(keeper_server: &Node<'_>, output: &mut Output) {
     if let Some(is_synced) = output.boolean(keeper_server, "coordination_settings.force_sync") {
         output.set(&keys::FORCE_SYNC, if is_synced { "yes" } else { "no" });
     }
     match output.integer(keeper_server, "coordination_settings.snapshot_distance", 0..=u64::MAX) {
         None => {}
-        Some(0) => output.leave_out("keeper_server.coordination_settings.snapshot_distance", "snapshots are always on"),
+        Some(0) => {
+            output.warn_omitted("keeper_server.coordination_settings.snapshot_distance", "snapshots are always on")
+        }
         Some(distance) => output.set(&keys::SNAP_COUNT, distance.clamp(2, I32_MAX)),
     }
     if let Some(count) = output.integer(keeper_server, "coordination_settings.snapshots_to_keep", 0..=1_000_000) {
@@ -128,35 +131,35 @@ fn persistence(keeper_server: &Node<'_>, output: &mut Output) {
     keeper_server.take_if("coordination_settings.quorum_reads", |text| output::boolean(text) == Some(false));
 }
 
-fn words(keeper_server: &Node<'_>, output: &mut Output) {
+fn translate_whitelist(keeper_server: &Node<'_>, output: &mut Output) {
     let names = ["four_letter_word_allow_list", "four_letter_word_white_list"];
     let Some(node) = names.into_iter().find_map(|name| keeper_server.find(name)) else {
         return output.set(&keys::WORDS_WHITELIST, DEFAULT_WORDS);
     };
     let mut allowed = Vec::new();
-    for word in key_type::list(node.take().unwrap_or_default()) {
+    for word in values::list(node.take().unwrap_or_default()) {
         match Word::named(word) {
             Some(word) => allowed.push(word.name()),
             None if word == "*" => {
                 // Keeper's `*` includes the words with side effects.
                 allowed.push("*");
-                allowed.extend(Word::ALL.into_iter().filter(|word| word.acts()).map(Word::name));
+                allowed.extend(Word::ALL.into_iter().filter(|word| word.has_side_effects()).map(Word::name));
             }
             None => {
                 let is_word = word.len() == 4 && word.bytes().all(|byte| byte.is_ascii_alphabetic());
                 let entry = format!("{} entry {}", node.path, if is_word { word } else { "of another length" });
-                output.leave_out(&entry, "there is no such four-letter word");
+                output.warn_omitted(&entry, "there is no such four-letter word");
             }
         }
     }
     if !allowed.contains(&"*") && !allowed.contains(&"srvr") {
-        output.differs(&node.path, "does not include srvr, which Ringkeeper always allows");
+        output.warn_difference(&node.path, "does not include srvr, which Ringkeeper always allows");
         allowed.push("srvr");
     }
     output.set(&keys::WORDS_WHITELIST, output::distinct(allowed).join(","));
 }
 
-fn availability_zone(source: &Source<'_>, output: &mut Output) {
+fn translate_availability_zone(source: &Source<'_>, output: &mut Output) {
     let paths =
         ["placement.availability_zone", "keeper_server.availability_zone.value", "keeper_server.availability_zone"];
     if let Some(zone) = paths.into_iter().find_map(|path| source.root.take_at(path)) {
@@ -164,7 +167,7 @@ fn availability_zone(source: &Source<'_>, output: &mut Output) {
     }
 }
 
-fn super_user(keeper_server: &Node<'_>, output: &mut Output) {
+fn translate_super_user(keeper_server: &Node<'_>, output: &mut Output) {
     // Both servers hash `user:password` with SHA-1.
     if let Some(digest) = keeper_server.take_if("superdigest", |digest| keys::SUPER_DIGEST.check(digest).is_ok()) {
         output.set(&keys::SUPER_DIGEST, digest);
@@ -173,7 +176,7 @@ fn super_user(keeper_server: &Node<'_>, output: &mut Output) {
 
 /// Finds `client_password` and its hashed variants. Keeper reads them below the root and below `keeper_server`, but one
 /// in another place also shows that a password was intended.
-fn client_passwords(parent: &Node<'_>, output: &mut Output) {
+fn report_client_passwords(parent: &Node<'_>, output: &mut Output) {
     for node in &parent.children {
         let is_empty = !node.peek().has_content() && node.peek().unresolved.is_none();
         // In YAML, a missing space after the colon makes the password a part of the name.
@@ -181,8 +184,8 @@ fn client_passwords(parent: &Node<'_>, output: &mut Output) {
             node.take();
             let how = "has no equivalent, so clients could connect without a password: restrict them with TLS client \
                        certificates (ssl.clientAuth=need), ACLs or a firewall";
-            output.lose(Loss::ClientPassword, &node.path, how);
+            output.record_loss(Loss::ClientPassword, &node.path, how);
         }
-        client_passwords(node, output);
+        report_client_passwords(node, output);
     }
 }

@@ -23,15 +23,15 @@ fn convert(node: Node<'_, '_>, depth: usize, budget: &mut Budget) -> Result<Elem
     let mut element = Element::named(node.tag_name().name());
     element.text = node.children().filter(Node::is_text).filter_map(|child| child.text()).collect();
     element.attributes = node.attributes().map(|one| (one.name().to_owned(), one.value().to_owned())).collect();
-    budget.spend_on(depth, &element)?;
+    budget.charge_tree(depth, &element)?;
     for child in node.children().filter(Node::is_element) {
         element.children.push(convert(child, depth + 1, budget)?);
     }
     Ok(element)
 }
 
-/// Describes an error without quoting the file, as the parser's messages do: the usual cause is an unescaped `&` or `<`
-/// in a password.
+/// Describes an error without quoting the file. The parser's own messages quote it, and the usual cause is an unescaped
+/// `&` or `<` in a password.
 fn describe(error: &Error) -> String {
     let what = match error {
         Error::NoRootNode | Error::UnclosedRootNode | Error::UnexpectedEndOfStream => return error.to_string(),

@@ -22,9 +22,9 @@ pub(super) fn parse(text: &str, budget: &mut Budget) -> Result<Element, String> 
     let mut reader = Reader { parser: Parser::new_from_str(text), anchors: HashMap::new(), budget: Budget::new() };
     let mut documents = Vec::new();
     loop {
-        match reader.event()? {
+        match reader.next_event()? {
             Event::StreamEnd => break,
-            Event::DocumentStart(_) => documents.extend(reader.value(0)?),
+            Event::DocumentStart(_) => documents.extend(reader.read_value(0)?),
             _ => {}
         }
     }
@@ -43,7 +43,7 @@ pub(super) fn parse(text: &str, budget: &mut Budget) -> Result<Element, String> 
 
 /// Returns the elements for a key with this value: one, or one for each item of a sequence.
 fn elements(name: &str, value: &Value, depth: usize, budget: &mut Budget) -> Result<Vec<Element>, String> {
-    budget.spend(depth, name.len())?;
+    budget.charge(depth, name.len())?;
     let mut element = Element::named(name);
     match value {
         Value::Sequence(items) if !items.is_empty() => {
@@ -52,7 +52,7 @@ fn elements(name: &str, value: &Value, depth: usize, budget: &mut Budget) -> Res
         }
         Value::Null | Value::Sequence(_) => {}
         Value::Scalar(text) => {
-            budget.spend(depth, text.len())?;
+            budget.charge(depth, text.len())?;
             element.text.clone_from(text);
         }
         Value::Mapping(entries) => {
@@ -60,7 +60,7 @@ fn elements(name: &str, value: &Value, depth: usize, budget: &mut Budget) -> Res
                 let Value::Scalar(key) = &**key else { return Err("it has a key that is not a string".to_owned()) };
                 match &**value {
                     Value::Scalar(text) if key.starts_with('@') || key == "#text" => {
-                        budget.spend(depth, key.len() + text.len())?;
+                        budget.charge(depth, key.len() + text.len())?;
                         match key.strip_prefix('@') {
                             Some(attribute) => drop(element.attributes.insert(attribute.to_owned(), text.clone())),
                             None => element.text.push_str(text),
@@ -77,12 +77,12 @@ fn elements(name: &str, value: &Value, depth: usize, budget: &mut Budget) -> Res
 struct Reader<'a> {
     parser: Parser<'a, StrInput<'a>>,
     anchors: HashMap<usize, Rc<Value>>,
-    /// Bounds the file as it is written.
+    /// Limits the size of the file before aliases are expanded.
     budget: Budget,
 }
 
 impl<'a> Reader<'a> {
-    fn event(&mut self) -> Result<Event<'a>, String> {
+    fn next_event(&mut self) -> Result<Event<'a>, String> {
         match self.parser.next_event() {
             None => Ok(Event::StreamEnd),
             Some(Ok((event, _))) => Ok(event),
@@ -95,9 +95,9 @@ impl<'a> Reader<'a> {
     }
 
     /// Reads the next node; `None` at the end of the enclosing collection.
-    fn value(&mut self, depth: usize) -> Result<Option<Rc<Value>>, String> {
-        self.budget.spend(depth, 0)?;
-        let (value, anchor) = match self.event()? {
+    fn read_value(&mut self, depth: usize) -> Result<Option<Rc<Value>>, String> {
+        self.budget.charge(depth, 0)?;
+        let (value, anchor) = match self.next_event()? {
             Event::Alias(anchor) => {
                 let value = self.anchors.get(&anchor).ok_or("an alias refers to a node that contains it")?;
                 return Ok(Some(Rc::clone(value)));
@@ -110,15 +110,15 @@ impl<'a> Reader<'a> {
             Event::Scalar(text, _, anchor, _) => (Value::Scalar(text.into_owned()), anchor),
             Event::SequenceStart(anchor, _) => {
                 let mut items = Vec::new();
-                while let Some(item) = self.value(depth + 1)? {
+                while let Some(item) = self.read_value(depth + 1)? {
                     items.push(item);
                 }
                 (Value::Sequence(items), anchor)
             }
             Event::MappingStart(anchor, _) => {
                 let mut entries = Vec::new();
-                while let Some(key) = self.value(depth + 1)? {
-                    entries.push((key, self.value(depth + 1)?.ok_or("a key has no value")?));
+                while let Some(key) = self.read_value(depth + 1)? {
+                    entries.push((key, self.read_value(depth + 1)?.ok_or("a key has no value")?));
                 }
                 (Value::Mapping(entries), anchor)
             }

@@ -3,7 +3,7 @@
 use super::key_type::Key;
 use super::keys;
 
-/// Each with a summary that fits on a line of the help.
+/// The common settings, each with a summary that fits on one line of the help.
 pub static COMMON: [(&Key, &str); 20] = [
     (&keys::DATA_DIR, "Directory for snapshots and server state"),
     (&keys::DATA_LOG_DIR, "Directory for the transaction log"),

@@ -1,5 +1,5 @@
-//! Reads the variables from which the entry points of ZooKeeper's container images write a `zoo.cfg`, and filters out those that
-//! Kubernetes sets.
+//! Reads the variables from which the entry points of ZooKeeper's container images write a `zoo.cfg`, and filters out
+//! those that Kubernetes sets.
 
 use super::key_type::Kind;
 use super::problem::{Problem, Problems};
@@ -44,9 +44,9 @@ const VARIABLES: &[(&str, &str)] = &[
     ("ZOO_TLS_QUORUM_TRUSTSTORE_FILE", "ssl.quorum.trustStore.location"),
     ("ZOO_TLS_QUORUM_TRUSTSTORE_PASSWORD", "ssl.quorum.trustStore.password"),
 ];
-/// Switch for `OF_CLIENT_TLS`: without it the images ignore those variables.
+/// Switch for `CLIENT_TLS_VARIABLES`: without it the images ignore those variables.
 const CLIENT_TLS: &str = "ZOO_TLS_CLIENT_ENABLE";
-const OF_CLIENT_TLS: &[(&str, &str)] = &[
+const CLIENT_TLS_VARIABLES: &[(&str, &str)] = &[
     ("ZOO_TLS_PORT_NUMBER", "secureClientPort"),
     ("ZOO_TLS_CLIENT_AUTH", "ssl.clientAuth"),
     ("ZOO_TLS_CLIENT_KEYSTORE_FILE", "ssl.keyStore.location"),
@@ -57,11 +57,11 @@ const OF_CLIENT_TLS: &[(&str, &str)] = &[
 const METRICS: &str = "ZOO_ENABLE_PROMETHEUS_METRICS";
 const PROMETHEUS: &str = "org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider";
 /// Log levels. The second variable also names the appenders: `INFO,CONSOLE`.
-const LEVELS: [&str; 2] = ["ZOO_LOG_LEVEL", "ZOO_LOG4J_PROP"];
+const LOG_LEVEL_VARIABLES: [&str; 2] = ["ZOO_LOG_LEVEL", "ZOO_LOG4J_PROP"];
 /// Prefix for any setting, with `_` for the dots in its name.
-const ANY: &str = "ZOO_CFG_";
-/// The images' variables for the number of this server. They count beside a configuration file, too, unless there is a `myid`.
-pub const IDS: [&str; 2] = ["ZOO_MY_ID", "ZOO_SERVER_ID"];
+const GENERIC_PREFIX: &str = "ZOO_CFG_";
+/// The images' variables for the server ID. They apply even with a configuration file, unless `myid` exists.
+pub const SERVER_ID_VARIABLES: [&str; 2] = ["ZOO_MY_ID", "ZOO_SERVER_ID"];
 const SERVERS: &str = "ZOO_SERVERS";
 const EXTRA: &str = "ZOO_CFG_EXTRA";
 /// Defaults of the images that differ from the server's own.
@@ -71,13 +71,15 @@ const PLAIN_PORT: &str = "2181";
 
 /// Returns the settings in those variables. They replace the configuration file and have its precedence.
 pub fn settings(inputs: &Inputs, problems: &mut Problems) -> Vec<Setting> {
-    let logins = logins(inputs, problems);
+    let jaas = jaas_setting(inputs, problems);
     let mut read_variable = |variable| read_variable(&inputs.env, variable, problems);
-    let id = IDS.iter().find_map(|variable| Some(setting(variable, keys::SERVER_ID.name, &read_variable(variable)?)));
-    let level = LEVELS
+    let id = SERVER_ID_VARIABLES
         .iter()
-        .find_map(|variable| Some(setting(variable, keys::LOGGING_LEVEL.name, level(&read_variable(variable)?)?)));
-    let mut settings: Vec<Setting> = id.into_iter().chain(level).chain(logins).collect();
+        .find_map(|variable| Some(setting(variable, keys::SERVER_ID.name, &read_variable(variable)?)));
+    let level = LOG_LEVEL_VARIABLES.iter().find_map(|variable| {
+        Some(setting(variable, keys::LOGGING_LEVEL.name, parse_log_level(&read_variable(variable)?)?))
+    });
+    let mut settings: Vec<Setting> = id.into_iter().chain(level).chain(jaas).collect();
     if inputs.file.is_some() {
         return settings;
     }
@@ -85,32 +87,34 @@ pub fn settings(inputs: &Inputs, problems: &mut Problems) -> Vec<Setting> {
         source: Source::Derived(format!("default of the ZooKeeper image with {from}")),
         ..setting("", name, value)
     };
-    let of_client_tls: &[_] = if read_variable(CLIENT_TLS).is_some_and(|value| is_yes(&value)) {
+    let tls_variables: &[_] = if read_variable(CLIENT_TLS).is_some_and(|value| is_yes(&value)) {
         let ports = [(keys::CLIENT_PORT.name, PLAIN_PORT), (keys::SECURE_CLIENT_PORT.name, TLS_PORT)];
         settings.extend(ports.map(|(name, port)| derived(CLIENT_TLS, name, port)));
-        OF_CLIENT_TLS
+        CLIENT_TLS_VARIABLES
     } else {
         &[]
     };
     if read_variable(METRICS).is_some_and(|value| is_yes(&value)) {
         settings.push(setting(METRICS, keys::METRICS_PROVIDER.name, PROMETHEUS));
     }
-    for (variable, name) in VARIABLES.iter().chain(of_client_tls) {
+    for (variable, name) in VARIABLES.iter().chain(tls_variables) {
         let Some(value) = read_variable(variable) else { continue };
-        settings.push(setting(variable, name, word(name, &value)));
+        settings.push(setting(variable, name, normalize_boolean(name, &value)));
     }
     for (variable, _) in inputs.env.iter().filter(|(variable, _)| variable != EXTRA) {
-        let Some((name, value)) = variable.strip_prefix(ANY).zip(given(&inputs.env, variable)) else { continue };
+        let Some((name, value)) = variable.strip_prefix(GENERIC_PREFIX).zip(env_value(&inputs.env, variable)) else {
+            continue;
+        };
         settings.push(setting(variable, &name.replace('_', "."), value));
     }
-    settings.extend(extra(given(&inputs.env, EXTRA).unwrap_or_default()));
-    let list = read_variable(SERVERS).filter(|_| !names_members(inputs));
+    settings.extend(parse_extra(env_value(&inputs.env, EXTRA).unwrap_or_default()));
+    let list = read_variable(SERVERS).filter(|_| !has_explicit_members(inputs));
     let tick_time = list.is_some() && read_variable("ZOO_TICK_TIME").is_none();
-    match list.as_deref().map(members).transpose() {
+    match list.as_deref().map(parse_servers).transpose() {
         Ok(members) => settings.extend(members.iter().flatten().map(|(name, value)| setting(SERVERS, name, value))),
         Err(entry) => {
             let remedy = "write server.N=host:2888:3888;2181 for each server, separated by spaces";
-            problems.refuse(Problem::at(
+            problems.reject(Problem::at(
                 Source::Env(SERVERS.to_owned()),
                 &crate::secret::redact(&entry),
                 "is not a valid server entry",
@@ -124,26 +128,26 @@ pub fn settings(inputs: &Inputs, problems: &mut Problems) -> Vec<Setting> {
     settings
 }
 
-/// Builds the login configuration that one of the images writes into a file: the users for clients and for other servers, and
-/// this server's own login at those. It is not part of the configuration file, so it counts beside one.
-fn logins(inputs: &Inputs, problems: &mut Problems) -> Option<Setting> {
+/// Builds the JAAS configuration that the Bitnami image generates: the accepted users for clients and peers, and this
+/// server's credentials. It applies even with a configuration file, since it is not part of that file.
+fn jaas_setting(inputs: &Inputs, problems: &mut Problems) -> Option<Setting> {
     const CLASS: &str = "org.apache.zookeeper.server.auth.DigestLoginModule required";
-    const SIDES: [(&str, &str, &str); 2] = [
+    const SECTIONS: [(&str, &str, &str); 2] = [
         ("Server", "ZOO_SERVER_USERS", "ZOO_SERVER_PASSWORDS"),
         ("QuorumServer", "ZOO_QUORUM_SERVER_USERS", "ZOO_QUORUM_SERVER_PASSWORDS"),
     ];
     let quoted = |text: &str| format!("\"{}\"", text.replace('\\', "\\\\").replace('"', "\\\""));
     let (mut text, mut from) = (String::new(), "");
-    for (section, users, passwords) in SIDES {
+    for (section, users, passwords) in SECTIONS {
         let mut list = |variable| -> Vec<String> {
             let list = read_variable(&inputs.env, variable, problems).unwrap_or_default();
             list.split([',', ';', ' ']).filter(|one| !one.is_empty()).map(str::to_owned).collect()
         };
         let (names, given) = (list(users), list(passwords));
         if names.len() != given.len() {
-            let wrong = format!("lists {} users, but {passwords} has {} passwords", names.len(), given.len());
+            let reason = format!("lists {} users, but {passwords} has {} passwords", names.len(), given.len());
             let source = Source::Env(users.to_owned());
-            problems.refuse(Problem::at(source, users, wrong, "set one password per user, without commas or spaces"));
+            problems.reject(Problem::at(source, users, reason, "set one password per user, without commas or spaces"));
         } else if !names.is_empty() {
             let entries = names.iter().zip(&given).map(|(name, password)| format!(" user_{name}={}", quoted(password)));
             text += &format!("{section} {{ {CLASS}{}; }};\n", entries.collect::<String>());
@@ -161,19 +165,19 @@ fn logins(inputs: &Inputs, problems: &mut Problems) -> Option<Setting> {
     (!text.is_empty()).then(|| setting(from, keys::JAAS_TEXT.name, &text))
 }
 
-/// Reads `zoo.cfg` lines that are separated by blanks. After a `#` all words belong to the comment until the next setting,
-/// because the entry point writes each word on a line of its own.
-fn extra(text: &str) -> impl Iterator<Item = Setting> {
-    let mut comments = false;
+/// Reads `zoo.cfg` lines that are separated by spaces. After a `#` all words belong to the comment until the next
+/// setting, because the entry point writes each word on a line of its own.
+fn parse_extra(text: &str) -> impl Iterator<Item = Setting> {
+    let mut in_comment = false;
     unquoted(text).split_whitespace().filter_map(move |entry| {
-        comments = !entry.contains('=') && (comments || entry.starts_with('#'));
+        in_comment = !entry.contains('=') && (in_comment || entry.starts_with('#'));
         let (name, value) = entry.split_once('=').unwrap_or((entry, ""));
-        (!comments && !entry.starts_with('#')).then(|| setting(EXTRA, name, value))
+        (!in_comment && !entry.starts_with('#')).then(|| setting(EXTRA, name, value))
     })
 }
 
-/// Translates a value for its setting: one of the images writes yes and no for switches.
-fn word<'a>(name: &str, value: &'a str) -> &'a str {
+/// Converts `yes` and `no`, which the Bitnami image uses for Boolean settings, to `true` and `false`.
+fn normalize_boolean<'a>(name: &str, value: &'a str) -> &'a str {
     let is_switch = keys::find(name).is_some_and(|key| matches!(key.kind, Kind::Bool));
     match value.to_ascii_lowercase().as_str() {
         "yes" if is_switch => "true",
@@ -187,7 +191,7 @@ fn is_yes(value: &str) -> bool {
 }
 
 /// Translates a log level of Java; `None` if the word is not a level.
-fn level(value: &str) -> Option<&'static str> {
+fn parse_log_level(value: &str) -> Option<&'static str> {
     let level = value.split(',').next().unwrap_or_default().trim().to_ascii_lowercase();
     let known = ["error", "warn", "info", "debug", "trace", "off"];
     match level.as_str() {
@@ -208,27 +212,27 @@ fn setting(variable: &str, name: &str, value: &str) -> Setting {
 }
 
 /// Returns the value of a variable, unless it is empty or Kubernetes set it for a Service.
-fn given<'a>(env: &'a [(String, String)], variable: &str) -> Option<&'a str> {
+fn env_value<'a>(env: &'a [(String, String)], variable: &str) -> Option<&'a str> {
     let (_, value) = env.iter().find(|(name, value)| name == variable && !value.trim().is_empty())?;
-    (!is_link(env, variable, value)).then(|| value.trim())
+    (!is_service_link(env, variable, value)).then(|| value.trim())
 }
 
 /// Returns the value of a variable, or the content of the file that `VARIABLE_FILE` names, as for secrets.
 fn read_variable(env: &[(String, String)], variable: &str, problems: &mut Problems) -> Option<String> {
     let named = format!("{variable}_FILE");
-    let Some(path) = given(env, &named) else { return given(env, variable).map(str::to_owned) };
+    let Some(path) = env_value(env, &named) else { return env_value(env, variable).map(str::to_owned) };
     match std::fs::read_to_string(path) {
         Ok(text) => Some(text.trim().to_owned()).filter(|text| !text.is_empty()),
         Err(error) => {
             let remedy = format!("correct the path, or set {variable} directly");
-            problems.refuse(Problem::at(Source::Env(named), path, format!("cannot be read: {error}"), remedy));
+            problems.reject(Problem::at(Source::Env(named), path, format!("cannot be read: {error}"), remedy));
             None
         }
     }
 }
 
 /// Returns true if the server's own flags or variables name the members of the ensemble.
-fn names_members(inputs: &Inputs) -> bool {
+fn has_explicit_members(inputs: &Inputs) -> bool {
     let is_variable = |name: &str| {
         let number = name.strip_prefix("RINGKEEPER_SERVER_");
         number.is_some_and(|number| number.parse::<u8>().is_ok())
@@ -240,13 +244,15 @@ fn is_member(name: &str) -> bool {
     name.strip_prefix(keys::SERVER.name).is_some_and(|number| number.parse::<u8>().is_ok())
 }
 
-/// Reads a list of `server.N=...` lines, or of their values alone. Such a value has `::N` behind it, or the values are numbered
-/// from 1. The error is the first entry that fits neither form.
-fn members(list: &str) -> Result<Vec<(String, String)>, String> {
+/// Parses a list of `server.N=...` entries, or of bare addresses. An address ends in `::N`, or else gets its position
+/// as its ID. The error is the first item that fits neither form.
+fn parse_servers(list: &str) -> Result<Vec<(String, String)>, String> {
     let list = unquoted(list);
     if list.contains('=') {
-        // A comma or semicolon before another server line separates the two lines.
-        let list = [",server.", ";server."].iter().fold(list.to_owned(), |list, joint| list.replace(joint, " server."));
+        // A comma or semicolon before another server entry separates the two lines.
+        let list = [",server.", ";server."]
+            .iter()
+            .fold(list.to_owned(), |list, separator| list.replace(separator, " server."));
         let line = |entry: &str| match entry.split_once('=') {
             Some((name, value)) if is_member(name) => Ok((name.to_owned(), value.to_owned())),
             _ => Err(entry.to_owned()),
@@ -264,15 +270,15 @@ fn members(list: &str) -> Result<Vec<(String, String)>, String> {
     numbered.collect()
 }
 
-/// Returns true if Kubernetes has set the variable, as it does for each Service: `NAME_PORT=tcp://10.0.0.1:2181` and others
-/// beside `NAME_SERVICE_HOST`. A Service called ringkeeper-client thus sets `RINGKEEPER_CLIENT_PORT`.
-pub(crate) fn is_link(env: &[(String, String)], variable: &str, value: &str) -> bool {
+/// Returns true if Kubernetes has set the variable, as it does for each Service: `NAME_PORT=tcp://10.0.0.1:2181` and
+/// others beside `NAME_SERVICE_HOST`. A Service called ringkeeper-client thus sets `RINGKEEPER_CLIENT_PORT`.
+pub(crate) fn is_service_link(env: &[(String, String)], variable: &str, value: &str) -> bool {
     let is_address = ["tcp://", "udp://", "sctp://"].iter().any(|scheme| value.starts_with(scheme));
     is_address
         || env.iter().filter_map(|(name, _)| name.strip_suffix("_SERVICE_HOST")).any(|service| {
             let rest = variable.strip_prefix(service).unwrap_or_default();
-            let of_port =
+            let is_port_variable =
                 rest.strip_prefix("_PORT_").is_some_and(|rest| rest.starts_with(|c: char| c.is_ascii_digit()));
-            rest.starts_with("_SERVICE_") || of_port
+            rest.starts_with("_SERVICE_") || is_port_variable
         })
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-/// Properties by name. Of a flag that only a shell could evaluate, the name alone is known.
+/// Properties by name. The value is `None` if it is unknown, as when only a shell could evaluate it.
 #[derive(Clone, Default)]
 pub struct JavaProperties(BTreeMap<String, Option<String>>);
 
@@ -64,7 +64,7 @@ impl JavaProperties {
         let mut unset = Vec::new();
         let (mut expanded, mut rest) = (String::new(), text);
         while let Some((before, after)) = rest.split_once("${")
-            && let Some((name, behind)) = after.split_once('}')
+            && let Some((name, remainder)) = after.split_once('}')
         {
             expanded += before;
             match name {
@@ -75,7 +75,7 @@ impl JavaProperties {
                     unset.extend(Some(name).filter(|name| !name.starts_with('{')));
                 }
             }
-            rest = behind;
+            rest = remainder;
         }
         (expanded + rest, unset)
     }

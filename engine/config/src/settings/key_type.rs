@@ -1,14 +1,6 @@
 //! Describes one setting: the row type of the table in [`super::keys`].
 
 use super::units;
-use crate::four_letter::Word;
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD as BASE64;
-use regex::{Regex, RegexBuilder};
-use ringkeeper_core::acl::DigestAlgorithm;
-use ringkeeper_core::sasl::names::NameRules;
-use ringkeeper_txnlog::config::Durability;
-use std::time::Duration;
 
 /// One setting. The parser, the flags, the help, the documentation and `conf` take everything about it from here.
 #[derive(Debug)]
@@ -51,7 +43,7 @@ pub enum Kind {
     /// A path; relative ones start at the working directory.
     Path,
     Text,
-    /// Text with a shape of its own.
+    /// Text with its own syntax, which `check` validates.
     Shaped {
         /// Syntax for messages and documentation: `always | interval:<ms> | os`.
         shape: &'static str,
@@ -77,13 +69,13 @@ pub enum Fallback {
 /// Effect of a setting on this server.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Effect {
-    Honoured,
+    Supported,
     /// Accepted without effect, for this reason.
     Ignored(&'static str),
     /// Supported by a later version; until then the server warns about it.
     Planned(&'static str),
     /// The server does not start with it, for this reason: to ignore it would mislead or weaken security.
-    Refused(&'static str),
+    Rejected(&'static str),
 }
 
 impl Key {
@@ -94,7 +86,7 @@ impl Key {
             kind,
             default,
             unit: "",
-            effect: Effect::Honoured,
+            effect: Effect::Supported,
             meaning: "",
             family: false,
             secret: false,
@@ -138,11 +130,11 @@ impl Key {
     }
 
     pub const fn family(name: &'static str, group: Group) -> Key {
-        Key::text(name, group).for_all()
+        Key::text(name, group).prefix()
     }
 
     /// Makes the setting a family: every key that starts with its name belongs to it.
-    pub const fn for_all(self) -> Key {
+    pub const fn prefix(self) -> Key {
         Key { family: true, ..self }
     }
 
@@ -167,7 +159,7 @@ impl Key {
         Key { unit, ..self }
     }
 
-    pub const fn means(self, meaning: &'static str) -> Key {
+    pub const fn help(self, meaning: &'static str) -> Key {
         Key { meaning, ..self }
     }
 
@@ -179,7 +171,7 @@ impl Key {
         Key { live: true, ..self }
     }
 
-    pub const fn flagged(self, flag: &'static str) -> Key {
+    pub const fn with_flag(self, flag: &'static str) -> Key {
         Key { short: Some(flag), ..self }
     }
 
@@ -191,8 +183,8 @@ impl Key {
         Key { effect: Effect::Planned(why), ..self }
     }
 
-    pub const fn refused(self, why: &'static str) -> Key {
-        Key { effect: Effect::Refused(why), ..self }
+    pub const fn rejected(self, why: &'static str) -> Key {
+        Key { effect: Effect::Rejected(why), ..self }
     }
 
     /// Returns the name for messages and documentation: families end in `*`.
@@ -208,12 +200,12 @@ impl Key {
 
     /// Returns the command-line flag without its dashes: `dataDir` becomes `data-dir`. Families have none.
     pub fn flag(&self) -> Option<String> {
-        if self.family { None } else { Some(self.short.map_or_else(|| kebab(self.name), str::to_owned)) }
+        if self.family { None } else { Some(self.short.map_or_else(|| kebab_case(self.name), str::to_owned)) }
     }
 
     /// Returns the environment variable: `dataDir` becomes `RINGKEEPER_DATA_DIR`. Families have none.
     pub fn env(&self) -> Option<String> {
-        let variable = || format!("{ENV_PREFIX}{}", kebab(self.name).to_ascii_uppercase().replace('-', "_"));
+        let variable = || format!("{ENV_PREFIX}{}", kebab_case(self.name).to_ascii_uppercase().replace('-', "_"));
         (!self.family).then(variable)
     }
 
@@ -285,9 +277,9 @@ pub fn parse_int(value: &str) -> Option<i64> {
     Some(if negative { -magnitude } else { magnitude })
 }
 
-/// Converts a name to a flag: `autopurge.snapRetainCount` → `autopurge-snap-retain-count`. A run of capitals is one word
-/// (`skipACL` → `skip-acl`).
-fn kebab(name: &str) -> String {
+/// Converts a name to a flag: `autopurge.snapRetainCount` → `autopurge-snap-retain-count`. A run of capitals is one
+/// word (`skipACL` → `skip-acl`).
+fn kebab_case(name: &str) -> String {
     let mut flag = String::with_capacity(name.len() + 8);
     let mut previous = '.';
     for c in name.chars() {
@@ -343,167 +335,6 @@ impl Group {
     }
 }
 
-// Types, parsers and checks of values that have a syntax of their own.
-
-/// Describes the guarantee for an acknowledged write, for the line at start.
-pub fn promise(durability: Durability) -> String {
-    match durability {
-        Durability::Always => "always: an acknowledged write is on disk".to_owned(),
-        Durability::Interval(period) => {
-            let ms = period.as_millis();
-            format!(
-                "interval:{ms}: an acknowledged write survives a process crash; a machine crash can lose the last {ms} \
-                 ms"
-            )
-        }
-        Durability::Os => {
-            "os: an acknowledged write survives a process crash; a machine crash can lose what the kernel had not yet \
-             flushed"
-                .to_owned()
-        }
-    }
-}
-
-/// Parses the value of `log.durability`.
-pub fn durability(text: &str) -> Result<Durability, String> {
-    let millis = match text {
-        "always" => return Ok(Durability::Always),
-        "os" => return Ok(Durability::Os),
-        _ => text.strip_prefix("interval:").ok_or("is not a valid durability mode")?,
-    };
-    match units::parse(millis, "ms") {
-        Ok(millis @ 1..=60_000) => Ok(Durability::Interval(Duration::from_millis(millis.unsigned_abs()))),
-        _ => Err("has an interval that is not an integer from 1 to 60000 (ms)".to_owned()),
-    }
-}
-
-/// Checks the digest identity of the super user.
-pub fn super_digest(text: &str) -> Result<(), String> {
-    let Some((user, digest)) = text.split_once(':') else {
-        return Err("has no colon between the user and the digest".to_owned());
-    };
-    // Lengths in bytes of MD5 and of SHA-1, -224, -256, -384 and -512.
-    const HASHES: [usize; 6] = [16, 20, 28, 32, 48, 64];
-    let is_hash = BASE64.decode(digest).is_ok_and(|hash| HASHES.contains(&hash.len()));
-    if user.is_empty() || !is_hash {
-        return Err("is not of the form user:BASE64(hash) (a plain password is not accepted)".to_owned());
-    }
-    Ok(())
-}
-
-/// Checks Java's name of a hash algorithm.
-pub fn digest_algorithm(name: &str) -> Result<(), String> {
-    DigestAlgorithm::parse(name).map(drop).ok_or_else(|| "is not a supported hash algorithm".to_owned())
-}
-
-/// Splits a comma-separated list into trimmed parts, without the empty ones.
-pub fn list(text: &str) -> impl Iterator<Item = &str> {
-    text.split(',').map(str::trim).filter(|part| !part.is_empty())
-}
-
-/// Checks a list of schemes that clients can authenticate with.
-pub fn auth_schemes(text: &str) -> Result<(), String> {
-    match list(text).find(|scheme| !matches!(*scheme, "digest" | "ip" | "sasl" | "x509")) {
-        Some(scheme) => Err(format!("contains the unsupported scheme {scheme}")),
-        None => Ok(()),
-    }
-}
-
-/// Checks rules that turn Kerberos principals into user names.
-pub fn name_rules(text: &str) -> Result<(), String> {
-    NameRules::parse(text).map(drop).map_err(|error| error.to_string())
-}
-
-/// Checks a regular expression.
-pub fn pattern(text: &str) -> Result<(), String> {
-    match regex::Regex::new(text) {
-        Ok(_) => Ok(()),
-        // The last line of the message says what is wrong; the lines before it point at the place.
-        Err(why) => Err(why.to_string().lines().last().unwrap_or_default().trim_start_matches("error: ").to_owned()),
-    }
-}
-
-/// Checks a list of four-letter words.
-pub fn words(text: &str) -> Result<(), String> {
-    match list(text).find(|word| *word != "*" && Word::named(word).is_none()) {
-        Some(word) => Err(format!("contains {word}, which is not a four-letter word")),
-        None => Ok(()),
-    }
-}
-
-/// Checks the name of an ensemble.
-pub fn ensemble_name(text: &str) -> Result<(), String> {
-    let allowed = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'-' | b'_');
-    match text.bytes().find(|byte| !allowed(*byte)) {
-        _ if text.is_empty() => Err("is empty".to_owned()),
-        _ if text.len() > 64 => Err("is longer than 64 characters".to_owned()),
-        Some(_) => Err("contains characters other than letters, digits, dots, dashes and underscores".to_owned()),
-        None => Ok(()),
-    }
-}
-
-/// Checks ZooKeeper's purge interval.
-pub fn purge_interval(text: &str) -> Result<(), String> {
-    parse_purge_interval(text).map(drop).ok_or_else(|| "is neither a number of hours nor a duration".to_owned())
-}
-
-/// Reads ZooKeeper's purge interval. With 0 or less nothing is purged.
-pub fn parse_purge_interval(text: &str) -> Option<Duration> {
-    let text = parse_int(text).map_or_else(|| text.to_owned(), |hours| hours.min(i32::MAX.into()).to_string());
-    let interval = units::duration(text.strip_prefix('-').unwrap_or(&text), "h").ok()?;
-    Some(if interval.is_zero() || text.starts_with('-') { Duration::MAX } else { interval })
-}
-
-pub fn ensemble_id(text: &str) -> Result<(), String> {
-    parse_ensemble_id(text).map(drop).ok_or_else(|| "is not a valid ensemble ID".to_owned())
-}
-
-pub fn parse_ensemble_id(text: &str) -> Option<u64> {
-    u64::from_str_radix(text.strip_prefix("0x").unwrap_or(text), 16).ok().filter(|id| *id != 0)
-}
-
-/// Checks a filter of log messages.
-pub fn log_filter(text: &str) -> Result<(), String> {
-    if text.is_empty() {
-        return Err("is empty".to_owned());
-    }
-    tracing_subscriber::EnvFilter::try_new(text)
-        .map(drop)
-        .map_err(|error| format!("is not a valid log filter: {error}"))
-}
-
-/// Checks for an absolute path without characters that need percent encoding.
-pub fn command_url(text: &str) -> Result<(), String> {
-    let plain = |c: char| c.is_ascii_alphanumeric() || "/-_.~".contains(c);
-    let is_path = text.starts_with('/') && !text.trim_matches('/').is_empty() && text.chars().all(plain);
-    if is_path { Ok(()) } else { Err("is not a valid URL path".to_owned()) }
-}
-
-/// Checks for a list of host names, each of which may be `*` or begin with `*.`.
-pub(crate) fn host_names(text: &str) -> Result<(), String> {
-    let is_name = |name: &str| !name.is_empty() && name.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c));
-    let is_valid = |entry: &&str| {
-        *entry == "*"
-            || is_name(entry.strip_prefix("*.").unwrap_or(entry))
-            || entry.trim_matches(['[', ']']).parse::<std::net::Ipv6Addr>().is_ok()
-    };
-    match list(text).find(|entry| !is_valid(entry)) {
-        Some(entry) => Err(format!("contains `{entry}`, which is not a host name without scheme and port")),
-        None => Ok(()),
-    }
-}
-
-/// Compiles the pattern for the names of servers, so that it matches only whole names.
-///
-/// # Errors
-/// Describes the syntax error.
-pub fn server_names(pattern: &str) -> Result<Regex, String> {
-    // Checked alone first: `a)|(b` would be valid inside the group, and escape the anchors.
-    self::pattern(pattern)?;
-    let whole = RegexBuilder::new(&format!("^(?:{pattern})$")).case_insensitive(true).build();
-    whole.map_err(|_| "is too large, or ends in a comment".to_owned())
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -543,41 +374,5 @@ mod tests {
         assert!(Key::bool("a", Group::Other, "false").check("yes").is_err());
         assert!(Key::yes_no("a", Group::Other, "no").check("on").is_err());
         assert!(Key::path("a", Group::Other).check("").is_err());
-    }
-
-    #[test]
-    fn durability_is_always_os_or_an_interval() {
-        assert_eq!(durability("always"), Ok(Durability::Always));
-        assert_eq!(durability("os"), Ok(Durability::Os));
-        assert_eq!(durability("interval:250"), Ok(Durability::Interval(Duration::from_millis(250))));
-        assert_eq!(durability("interval:1s"), Ok(Durability::Interval(Duration::from_secs(1))));
-        for bad in ["", "never", "interval", "interval:", "interval:0", "interval:-5", "interval:60001", "interval:5k"]
-        {
-            assert!(durability(bad).is_err(), "{bad}");
-        }
-    }
-
-    #[test]
-    fn a_super_digest_is_not_a_password() {
-        assert_eq!(super_digest("super:D/InIHSb7yEEbrWz8b9l71RjZJU="), Ok(()));
-        for bad in ["super", "super:secret", ":D/InIHSb7yEEbrWz8b9l71RjZJU=", "super:D/InIHSb7yEEbrWz8b9l71RjZJU"] {
-            assert!(super_digest(bad).is_err(), "{bad}");
-        }
-    }
-
-    #[test]
-    fn lists_intervals_and_filters() {
-        assert!(words("srvr, mntr ,,*").is_ok());
-        assert_eq!(words("srvr,reboot"), Err("contains reboot, which is not a four-letter word".to_owned()));
-        assert!(auth_schemes("digest,ip").is_ok());
-        assert!(auth_schemes("kerberos").is_err());
-        for good in ["0", "24", "500ms", "1d", "-1", "-1h", "30min", "1.5h", "1 h"] {
-            assert!(purge_interval(good).is_ok(), "{good}");
-        }
-        for bad in ["", "h", "1w"] {
-            assert!(purge_interval(bad).is_err(), "{bad}");
-        }
-        assert!(log_filter("info,ringkeeper=debug").is_ok());
-        assert!(log_filter("ringkeeper=loud").is_err());
     }
 }

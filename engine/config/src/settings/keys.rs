@@ -1,8 +1,8 @@
-//! The table of all settings that have an effect. The parser, the flags, `--help`, the documentation and `conf` are made from it.
-//! `zookeeper.rs` lists the known settings of ZooKeeper that have none.
+//! The table of all settings that have an effect. The parser, the flags, `--help`, the documentation and `conf` are
+//! made from it. `zookeeper.rs` lists the known settings of ZooKeeper that have none.
 
-use super::key_type::{self, Group, Key};
-use super::zookeeper;
+use super::key_type::{Group, Key};
+use super::{values, zookeeper};
 use crate::origin;
 
 macro_rules! keys {
@@ -12,7 +12,7 @@ macro_rules! keys {
             pub static $id: Key = $key;
         )*
         /// The settings of this table, in the order of the documentation.
-        pub static HONOURED: &[&Key] = &[$(&$id),*];
+        pub static SUPPORTED: &[&Key] = &[$(&$id),*];
     };
 }
 
@@ -22,440 +22,441 @@ const HEARTBEATS: &str = zookeeper::HEARTBEATS;
 
 keys! {
     DATA_DIR = Key::path("dataDir", Group::Data).required()
-        .means("Directory for snapshots and the server's metadata files. It also holds the transaction log unless dataLogDir is set. Created if missing (see datadir.autocreate).");
+        .help("Directory for snapshots and the server's metadata files. It also holds the transaction log unless dataLogDir is set. Created if missing (see datadir.autocreate).");
     DATA_LOG_DIR = Key::path("dataLogDir", Group::Data).or_derived("dataDir")
-        .means("Directory for the transaction log. A dedicated device keeps snapshot writes from increasing commit latency.");
+        .help("Directory for the transaction log. A dedicated device keeps snapshot writes from increasing commit latency.");
     DATADIR_AUTOCREATE = Key::bool("datadir.autocreate", Group::Data, "true")
-        .means("Creates dataDir and dataLogDir if they are missing. Set it to false so that the server does not start when its volume is not mounted.");
+        .help("Creates dataDir and dataLogDir if they are missing. Set it to false so that the server does not start when its volume is not mounted.");
 
     CLIENT_PORT = Key::int("clientPort", Group::Clients, 0, 65_535, "2181")
-        .means("TCP port for client connections. With 0 the operating system picks a free port, which the server logs at startup.");
+        .help("TCP port for client connections. With 0 the operating system picks a free port, which the server logs at startup.");
     CLIENT_PORT_ADDRESS = Key::text("clientPortAddress", Group::Clients).or_derived("all local addresses")
-        .means("IP address or host name on which clientPort listens.");
+        .help("IP address or host name on which clientPort listens.");
     CLIENT_PORT_LISTEN_BACKLOG = Key::int("clientPortListenBacklog", Group::Clients, -1, 65_535, "-1").unit("connections")
-        .means("Listen backlog of the client port: the maximum number of connections waiting to be accepted. -1 uses the server's default of 4096.");
+        .help("Listen backlog of the client port: the maximum number of connections waiting to be accepted. -1 uses the server's default of 4096.");
     CLIENT_KEEPALIVE = Key::bool("clientTcpKeepAlive", Group::Clients, "false")
-        .means("Enables TCP keepalive on client connections. Session timeouts detect dead clients without it, but it helps where firewalls drop idle connections.");
+        .help("Enables TCP keepalive on client connections. Session timeouts detect dead clients without it, but it helps where firewalls drop idle connections.");
     CLICKHOUSE_EXTENSIONS = Key::bool("keeper.extensions", Group::Clients, "true")
-        .means("Enables the protocol extensions of ClickHouse Keeper. ClickHouse discovers them through hidden znodes under /keeper; other clients are not affected. With false, ClickHouse uses only standard ZooKeeper requests.");
+        .help("Enables the protocol extensions of ClickHouse Keeper. ClickHouse discovers them through hidden znodes under /keeper; other clients are not affected. With false, ClickHouse uses only standard ZooKeeper requests.");
     CLICKHOUSE_COMPATIBILITY = Key::bool("keeper.compatibility", Group::Clients, "false")
-        .means("Answers ClickHouse Keeper's operators and scripts in Keeper's form. Use the same value on all servers. See docs/reference/clickhouse.md#keepers-operators-and-scripts.");
+        .help("Answers ClickHouse Keeper's operators and scripts in Keeper's form. Use the same value on all servers. See docs/reference/clickhouse.md#keepers-operators-and-scripts.");
     CLICKHOUSE_ZONE = Key::text("keeper.availabilityZone", Group::Clients)
-        .means("Availability zone of this server, published in `/keeper/availability_zone` for ClickHouse clients that prefer servers in their own zone.");
+        .help("Availability zone of this server, published in `/keeper/availability_zone` for ClickHouse clients that prefer servers in their own zone.");
 
     SECURE_CLIENT_PORT = Key::int("secureClientPort", Group::Tls, 0, 65_535, "2281").unset()
-        .means("TCP port for TLS client connections. When it is set, the plaintext port is opened only if clientPort is also set, or this server's server.N entry has another port (or with client.portUnification). With 0 the operating system picks a free port.");
+        .help("TCP port for TLS client connections. When it is set, the plaintext port is opened only if clientPort is also set, or this server's server.N entry has another port (or with client.portUnification). With 0 the operating system picks a free port.");
     SECURE_CLIENT_PORT_ADDRESS = Key::text("secureClientPortAddress", Group::Tls).or_derived("all local addresses")
-        .means("IP address or host name on which secureClientPort listens.");
+        .help("IP address or host name on which secureClientPort listens.");
     CLIENT_PORT_UNIFICATION = Key::bool("client.portUnification", Group::Tls, "false")
-        .means("Accepts both TLS and plaintext connections on clientPort, detected by the first byte. Intended for use while clients migrate to TLS.");
+        .help("Accepts both TLS and plaintext connections on clientPort, detected by the first byte. Intended for use while clients migrate to TLS.");
     SSL_KEY_STORE = Key::path("ssl.keyStore.location", Group::Tls).live()
-        .means("Key store for client connections: a PEM, PKCS12 or JKS file with the server's private key, its certificate and any intermediate certificates. The format is detected from the content, and the certificates may be in any order.");
+        .help("Key store for client connections: a PEM, PKCS12 or JKS file with the server's private key, its certificate and any intermediate certificates. The format is detected from the content, and the certificates may be in any order.");
     SSL_KEY_STORE_KEY_PATH = Key::path("ssl.keyStore.keyPath", Group::Tls).live()
-        .means("PEM file with the private key, if it is not in the key store itself. Applies only to a PEM key store.");
+        .help("PEM file with the private key, if it is not in the key store itself. Applies only to a PEM key store.");
     SSL_KEY_STORE_PASSWORD = Key::text("ssl.keyStore.password", Group::Tls).secret().live()
-        .means("Password of the key store, or of the encrypted private key in it.");
+        .help("Password of the key store, or of the encrypted private key in it.");
     SSL_KEY_STORE_PASSWORD_PATH = Key::path("ssl.keyStore.passwordPath", Group::Tls).live()
-        .means("File that contains the key store password. Takes precedence over ssl.keyStore.password.");
+        .help("File that contains the key store password. Takes precedence over ssl.keyStore.password.");
     SSL_KEY_STORE_TYPE = Key::one_of("ssl.keyStore.type", Group::Tls, &["PEM", "PKCS12", "JKS", "BCFKS"]).or_derived("detected from the content").live()
-        .means("Format of the key store. PEM, PKCS12 and JKS are always detected from the content, regardless of this setting. BCFKS is not supported and is a configuration error.");
+        .help("Format of the key store. PEM, PKCS12 and JKS are always detected from the content, regardless of this setting. BCFKS is not supported and is a configuration error.");
     SSL_TRUST_STORE = Key::path("ssl.trustStore.location", Group::Tls).live()
-        .means("Trust store for verifying client certificates: a PEM, PKCS12 or JKS file with CA certificates, or with the certificates of the clients themselves.");
+        .help("Trust store for verifying client certificates: a PEM, PKCS12 or JKS file with CA certificates, or with the certificates of the clients themselves.");
     SSL_TRUST_STORE_PASSWORD = Key::text("ssl.trustStore.password", Group::Tls).secret().live()
-        .means("Password of the trust store, if it is a PKCS12 or JKS file.");
+        .help("Password of the trust store, if it is a PKCS12 or JKS file.");
     SSL_TRUST_STORE_PASSWORD_PATH = Key::path("ssl.trustStore.passwordPath", Group::Tls).live()
-        .means("File that contains the trust store password. Takes precedence over ssl.trustStore.password.");
+        .help("File that contains the trust store password. Takes precedence over ssl.trustStore.password.");
     SSL_TRUST_STORE_TYPE = Key::one_of("ssl.trustStore.type", Group::Tls, &["PEM", "PKCS12", "JKS", "BCFKS"]).or_derived("detected from the content").live()
-        .means("Format of the trust store. See ssl.keyStore.type.");
+        .help("Format of the trust store. See ssl.keyStore.type.");
     SSL_CLIENT_AUTH = Key::one_of("ssl.clientAuth", Group::Tls, &["need", "want", "none"]).or("need").live()
-        .means("Whether clients must present a certificate from a trusted CA (mutual TLS). With `want` it is optional, but checked if presented; with `none` it is not requested. See docs/reference/authentication.md#client-certificates.");
+        .help("Whether clients must present a certificate from a trusted CA (mutual TLS). With `want` it is optional, but checked if presented; with `none` it is not requested. See docs/reference/authentication.md#client-certificates.");
     SSL_PROTOCOL = Key::text("ssl.protocol", Group::Tls).live()
-        .means("Highest TLS version to use: TLSv1.3 (which also enables TLSv1.2) or TLSv1.2. Ignored if ssl.enabledProtocols is set.");
+        .help("Highest TLS version to use: TLSv1.3 (which also enables TLSv1.2) or TLSv1.2. Ignored if ssl.enabledProtocols is set.");
     SSL_ENABLED_PROTOCOLS = Key::text("ssl.enabledProtocols", Group::Tls).or_derived("TLSv1.3,TLSv1.2").live()
-        .means("Comma-separated list of enabled TLS versions: TLSv1.3, TLSv1.2 or both. Older versions are not supported.");
+        .help("Comma-separated list of enabled TLS versions: TLSv1.3, TLSv1.2 or both. Older versions are not supported.");
     SSL_CIPHER_SUITES = Key::text("ssl.ciphersuites", Group::Tls).or_derived("all supported suites").live()
-        .means("Comma-separated list of cipher suites, by their Java names, in order of preference. The server supports the TLS 1.3 suites and, for TLS 1.2, ECDHE with AES-GCM or ChaCha20. Other suites are ignored with a warning.");
+        .help("Comma-separated list of cipher suites, by their Java names, in order of preference. The server supports the TLS 1.3 suites and, for TLS 1.2, ECDHE with AES-GCM or ChaCha20. Other suites are ignored with a warning.");
     SSL_CRL = Key::bool("ssl.crl", Group::Tls, "false").live()
-        .means("Rejects client certificates that a certificate revocation list (CRL) names. CRLs come from ssl.crl.location, or over HTTP from the certificates' distribution points, and are refreshed every hour. See docs/reference/certificates.md#renewal-and-revocation.");
+        .help("Rejects client certificates that a certificate revocation list (CRL) names. CRLs come from ssl.crl.location, or over HTTP from the certificates' distribution points, and are refreshed every hour. See docs/reference/certificates.md#renewal-and-revocation.");
     SSL_OCSP = Key::bool("ssl.ocsp", Group::Tls, "false").live()
-        .means("Checks client certificates for revocation with OCSP, if they name a responder. Also enables the CRL check of ssl.crl, as the fallback.");
+        .help("Checks client certificates for revocation with OCSP, if they name a responder. Also enables the CRL check of ssl.crl, as the fallback.");
     SSL_CRL_FILE = Key::path("ssl.crl.location", Group::Tls).live()
-        .means("File with certificate revocation lists: one in DER format, or any number in PEM format.");
+        .help("File with certificate revocation lists: one in DER format, or any number in PEM format.");
     SSL_VERIFY_CLIENT_ADDRESS = Key::bool("ssl.clientHostnameVerification", Group::Tls, "false").live()
-        .means("Requires a client's certificate to match the IP address that the client connects from.");
+        .help("Requires a client's certificate to match the IP address that the client connects from.");
     CLIENT_CERT_RELOAD = Key::bool("client.certReload", Group::Tls, "false").live()
-        .means("Reloads the key store and trust store automatically when their files change. SIGHUP always reloads them. Established connections stay open. If the new files are invalid, the server keeps using the previous key and certificates.");
+        .help("Reloads the key store and trust store automatically when their files change. SIGHUP always reloads them. Established connections stay open. If the new files are invalid, the server keeps using the previous key and certificates.");
     SSL_HANDSHAKE_TIMEOUT = Key::int("ssl.handshake.timeout.ms", Group::Tls, 10, 3_600_000, "10000").unit("ms").live()
-        .means("Timeout for a client's TLS handshake. The connection is closed if the handshake takes longer.");
+        .help("Timeout for a client's TLS handshake. The connection is closed if the handshake takes longer.");
     TLS_HANDSHAKES_MAX = Key::int("netty.server.outstandingHandshake.limit", Group::Tls, -1, I32_MAX, "-1").unit("handshakes").live()
-        .means("Maximum number of concurrent TLS handshakes. Further connections are closed. -1 and 0 mean no limit.");
+        .help("Maximum number of concurrent TLS handshakes. Further connections are closed. -1 and 0 mean no limit.");
     X509_SUPER_USER = Key::text("X509AuthenticationProvider.superUser", Group::Tls)
-        .means("Certificate subject of the super user, who bypasses all ACL checks. Write it exactly as `whoami` shows it, for example CN=admin,O=example.");
+        .help("Certificate subject of the super user, who bypasses all ACL checks. Write it exactly as `whoami` shows it, for example CN=admin,O=example.");
     X509_ID_TYPE = Key::one_of("ssl.x509.clientCertIdType", Group::Tls, &["SDN", "SAN"]).or("SDN")
-        .means("Certificate field that identifies a client in ACLs: the subject distinguished name (`SDN`), or a subject alternative name (`SAN`). With `SAN`, exactly one name must match the ssl.x509.clientCertIdSan* settings, or the client gets no x509 identity.");
+        .help("Certificate field that identifies a client in ACLs: the subject distinguished name (`SDN`), or a subject alternative name (`SAN`). With `SAN`, exactly one name must match the ssl.x509.clientCertIdSan* settings, or the client gets no x509 identity.");
     X509_ID_SAN_TYPE = Key::one_of("ssl.x509.clientCertIdSanMatchType", Group::Tls, &["1", "2", "4", "6", "7"]).or("6")
-        .means("Type of subject alternative name to use as the identity: 1 for e-mail address, 2 for DNS name, 4 for distinguished name, 6 for URI, 7 for IP address.");
-    X509_ID_SAN_MATCH = Key::shaped("ssl.x509.clientCertIdSanMatchRegex", Group::Tls, "regular expression", "^spiffe://example.com/", key_type::pattern).or(".*")
-        .means("Regular expression that selects the subject alternative name. Only names that contain a match are considered.");
-    X509_ID_SAN_EXTRACT = Key::shaped("ssl.x509.clientCertIdSanExtractRegex", Group::Tls, "regular expression", "^spiffe://example.com/(.*)$", key_type::pattern).or(".*")
-        .means("Regular expression that extracts the identity from the selected subject alternative name.");
+        .help("Type of subject alternative name to use as the identity: 1 for e-mail address, 2 for DNS name, 4 for distinguished name, 6 for URI, 7 for IP address.");
+    X509_ID_SAN_MATCH = Key::shaped("ssl.x509.clientCertIdSanMatchRegex", Group::Tls, "regular expression", "^spiffe://example.com/", values::check_pattern).or(".*")
+        .help("Regular expression that selects the subject alternative name. Only names that contain a match are considered.");
+    X509_ID_SAN_EXTRACT = Key::shaped("ssl.x509.clientCertIdSanExtractRegex", Group::Tls, "regular expression", "^spiffe://example.com/(.*)$", values::check_pattern).or(".*")
+        .help("Regular expression that extracts the identity from the selected subject alternative name.");
     X509_ID_SAN_GROUP = Key::int("ssl.x509.clientCertIdSanExtractMatcherGroupIndex", Group::Tls, 0, 100, "0")
-        .means("Capture group of ssl.x509.clientCertIdSanExtractRegex that contains the identity. 0 is the entire match.");
+        .help("Capture group of ssl.x509.clientCertIdSanExtractRegex that contains the identity. 0 is the entire match.");
 
     SSL_QUORUM = Key::bool("sslQuorum", Group::PeerTls, "false")
-        .means("Enables TLS between servers. This server uses TLS for outgoing connections and rejects incoming plaintext connections. To migrate a running ensemble without downtime, use portUnification.");
+        .help("Enables TLS between servers. This server uses TLS for outgoing connections and rejects incoming plaintext connections. To migrate a running ensemble without downtime, use portUnification.");
     PORT_UNIFICATION = Key::bool("portUnification", Group::PeerTls, "false")
-        .means("Accepts both TLS and plaintext connections from other servers on the quorum port, detected by the first byte. Intended for use while an ensemble migrates to TLS.");
+        .help("Accepts both TLS and plaintext connections from other servers on the quorum port, detected by the first byte. Intended for use while an ensemble migrates to TLS.");
     QUORUM_KEY_STORE = Key::path("ssl.quorum.keyStore.location", Group::PeerTls).live()
-        .means("Key store for connections between servers, in the formats of ssl.keyStore.location. The certificate must match the host in this server's server.N entry: by subjectAltName, or by common name if it has none. See docs/reference/certificates.md#key-stores.");
+        .help("Key store for connections between servers, in the formats of ssl.keyStore.location. The certificate must match the host in this server's server.N entry: by subjectAltName, or by common name if it has none. See docs/reference/certificates.md#key-stores.");
     QUORUM_KEY_STORE_KEY_PATH = Key::path("ssl.quorum.keyStore.keyPath", Group::PeerTls).live()
-        .means("PEM file with the private key, if it is not in the key store itself. Applies only to a PEM key store.");
+        .help("PEM file with the private key, if it is not in the key store itself. Applies only to a PEM key store.");
     QUORUM_KEY_STORE_PASSWORD = Key::text("ssl.quorum.keyStore.password", Group::PeerTls).secret().live()
-        .means("Password of the key store, or of the encrypted private key in it.");
+        .help("Password of the key store, or of the encrypted private key in it.");
     QUORUM_KEY_STORE_PASSWORD_PATH = Key::path("ssl.quorum.keyStore.passwordPath", Group::PeerTls).live()
-        .means("File that contains the key store password. Takes precedence over ssl.quorum.keyStore.password.");
+        .help("File that contains the key store password. Takes precedence over ssl.quorum.keyStore.password.");
     QUORUM_KEY_STORE_TYPE = Key::one_of("ssl.quorum.keyStore.type", Group::PeerTls, &["PEM", "PKCS12", "JKS", "BCFKS"]).or_derived("detected from the content").live()
-        .means("Format of the key store. See ssl.keyStore.type.");
+        .help("Format of the key store. See ssl.keyStore.type.");
     QUORUM_TRUST_STORE = Key::path("ssl.quorum.trustStore.location", Group::PeerTls).live()
-        .means("Trust store for verifying other servers, in the formats of ssl.trustStore.location. Use a dedicated CA for the servers. See docs/reference/threat-model.md#who-may-join-as-a-server.");
+        .help("Trust store for verifying other servers, in the formats of ssl.trustStore.location. Use a dedicated CA for the servers. See docs/reference/threat-model.md#who-may-join-as-a-server.");
     QUORUM_TRUST_STORE_PASSWORD = Key::text("ssl.quorum.trustStore.password", Group::PeerTls).secret().live()
-        .means("Password of the trust store, if it is a PKCS12 or JKS file.");
+        .help("Password of the trust store, if it is a PKCS12 or JKS file.");
     QUORUM_TRUST_STORE_PASSWORD_PATH = Key::path("ssl.quorum.trustStore.passwordPath", Group::PeerTls).live()
-        .means("File that contains the trust store password. Takes precedence over ssl.quorum.trustStore.password.");
+        .help("File that contains the trust store password. Takes precedence over ssl.quorum.trustStore.password.");
     QUORUM_TRUST_STORE_TYPE = Key::one_of("ssl.quorum.trustStore.type", Group::PeerTls, &["PEM", "PKCS12", "JKS", "BCFKS"]).or_derived("detected from the content").live()
-        .means("Format of the trust store. See ssl.keyStore.type.");
+        .help("Format of the trust store. See ssl.keyStore.type.");
     QUORUM_CLIENT_AUTH = Key::one_of("ssl.quorum.clientAuth", Group::PeerTls, &["need", "want", "none"]).or("need").live()
-        .means("Whether connecting servers must present a certificate (mutual TLS). `need`: a certificate from a trusted CA is required. `want`: a certificate is optional, but must be from a trusted CA if presented. `none`: no certificate is requested.");
+        .help("Whether connecting servers must present a certificate (mutual TLS). `need`: a certificate from a trusted CA is required. `want`: a certificate is optional, but must be from a trusted CA if presented. `none`: no certificate is requested.");
     QUORUM_PROTOCOL = Key::text("ssl.quorum.protocol", Group::PeerTls).live()
-        .means("Highest TLS version to use between servers. See ssl.protocol.");
+        .help("Highest TLS version to use between servers. See ssl.protocol.");
     QUORUM_ENABLED_PROTOCOLS = Key::text("ssl.quorum.enabledProtocols", Group::PeerTls).or_derived("TLSv1.3,TLSv1.2").live()
-        .means("TLS versions enabled between servers. See ssl.enabledProtocols.");
+        .help("TLS versions enabled between servers. See ssl.enabledProtocols.");
     QUORUM_CIPHER_SUITES = Key::text("ssl.quorum.ciphersuites", Group::PeerTls).or_derived("all supported suites").live()
-        .means("Cipher suites to use between servers. See ssl.ciphersuites.");
+        .help("Cipher suites to use between servers. See ssl.ciphersuites.");
     QUORUM_CRL = Key::bool("ssl.quorum.crl", Group::PeerTls, "false").live()
-        .means("Checks the certificates of other servers and of admin server clients against certificate revocation lists. See ssl.crl.");
+        .help("Checks the certificates of other servers and of admin server clients against certificate revocation lists. See ssl.crl.");
     QUORUM_OCSP = Key::bool("ssl.quorum.ocsp", Group::PeerTls, "false").live()
-        .means("Checks the certificates of other servers and of admin server clients for revocation with OCSP. See ssl.ocsp.");
+        .help("Checks the certificates of other servers and of admin server clients for revocation with OCSP. See ssl.ocsp.");
     QUORUM_CRL_FILE = Key::path("ssl.quorum.crl.location", Group::PeerTls).live()
-        .means("File with certificate revocation lists for ssl.quorum.crl. See ssl.crl.location.");
+        .help("File with certificate revocation lists for ssl.quorum.crl. See ssl.crl.location.");
     QUORUM_VERIFY_NAME = Key::bool("ssl.quorum.hostnameVerification", Group::PeerTls, "true").live()
-        .means("Verifies host names on outgoing connections: the other server's certificate must match the host in its server.N entry.");
+        .help("Verifies host names on outgoing connections: the other server's certificate must match the host in its server.N entry.");
     QUORUM_VERIFY_CLIENT_NAME = Key::bool("ssl.quorum.clientHostnameVerification", Group::PeerTls, "true").or_derived("ssl.quorum.hostnameVerification").live()
-        .means("Verifies host names on incoming connections: the certificate must match the host of the server that the peer claims to be. For a server that is not a member, a name in the certificate must be, or resolve to, its source address.");
+        .help("Verifies host names on incoming connections: the certificate must match the host of the server that the peer claims to be. For a server that is not a member, a name in the certificate must be, or resolve to, its source address.");
     QUORUM_CERT_RELOAD = Key::bool("sslQuorumReloadCertFiles", Group::PeerTls, "false").live()
-        .means("Reloads the ssl.quorum key store and trust store automatically when their files change. SIGHUP always reloads them. Established connections stay open.");
+        .help("Reloads the ssl.quorum key store and trust store automatically when their files change. SIGHUP always reloads them. Established connections stay open.");
     QUORUM_HANDSHAKE_TIMEOUT = Key::int("ssl.quorum.handshakeDetectionTimeoutMillis", Group::PeerTls, 10, 3_600_000, "5000").unit("ms").live()
-        .means("Timeout for the TLS handshake with another server, on incoming and outgoing connections. The connection is closed if the handshake takes longer.");
+        .help("Timeout for the TLS handshake with another server, on incoming and outgoing connections. The connection is closed if the handshake takes longer.");
 
     QUORUM_SASL = Key::bool("quorum.auth.enableSasl", Group::PeerTls, "false")
-        .means("Enables SASL authentication between servers, with the QuorumServer and QuorumLearner sections of the JAAS file. See docs/guides/security.md#authentication-between-servers.");
+        .help("Enables SASL authentication between servers, with the QuorumServer and QuorumLearner sections of the JAAS file. See docs/guides/security.md#authentication-between-servers.");
     QUORUM_LEARNER_REQUIRE_SASL = Key::bool("quorum.auth.learnerRequireSasl", Group::PeerTls, "false")
-        .means("Requires SASL on outgoing connections: this server authenticates to the servers that it connects to, and rejects any that do not authenticate their peers.");
+        .help("Requires SASL on outgoing connections: this server authenticates to the servers that it connects to, and rejects any that do not authenticate their peers.");
     QUORUM_SERVER_REQUIRE_SASL = Key::bool("quorum.auth.serverRequireSasl", Group::PeerTls, "false")
-        .means("Requires SASL on incoming connections: servers that connect to this one must authenticate.");
+        .help("Requires SASL on incoming connections: servers that connect to this one must authenticate.");
     QUORUM_SERVER_SECTION = Key::text("quorum.auth.server.saslLoginContext", Group::PeerTls).or("QuorumServer")
-        .means("JAAS section used to authenticate incoming connections from other servers. It contains the accepted users and passwords, or this server's Kerberos principal and keytab.");
+        .help("JAAS section used to authenticate incoming connections from other servers. It contains the accepted users and passwords, or this server's Kerberos principal and keytab.");
     QUORUM_LEARNER_SECTION = Key::text("quorum.auth.learner.saslLoginContext", Group::PeerTls).or("QuorumLearner")
-        .means("JAAS section with the credentials that this server uses to authenticate to other servers.");
+        .help("JAAS section with the credentials that this server uses to authenticate to other servers.");
     QUORUM_SERVICE = Key::text("quorum.auth.kerberos.servicePrincipal", Group::PeerTls).or("zkquorum/localhost")
-        .means("Kerberos service principal of the other servers. In a value such as `zkquorum/_HOST`, `_HOST` is replaced by the host in each server's server.N entry.");
-    QUORUM_SERVER_NAMES = Key::shaped("quorum.auth.serverNameRegex", Group::PeerTls, "regular expression", "zk[0-9]+[.]example[.]com", |text| key_type::server_names(text).map(drop)).live()
-        .means("Pattern for the names of all servers, members or not. Peers whose certificate or principal has no such name are rejected. See docs/reference/threat-model.md#who-may-join-as-a-server.");
+        .help("Kerberos service principal of the other servers. In a value such as `zkquorum/_HOST`, `_HOST` is replaced by the host in each server's server.N entry.");
+    QUORUM_SERVER_NAMES = Key::shaped("quorum.auth.serverNameRegex", Group::PeerTls, "regular expression", "zk[0-9]+[.]example[.]com", |text| values::server_names(text).map(drop)).live()
+        .help("Pattern for the names of all servers, members or not. Peers whose certificate or principal has no such name are rejected. See docs/reference/threat-model.md#who-may-join-as-a-server.");
 
     MAX_CLIENT_CNXNS = Key::int("maxClientCnxns", Group::Limits, 0, I32_MAX, "60").unit("connections").live()
-        .means("Maximum number of concurrent connections from one IP address. Further connections are closed immediately. 0 means no limit.");
+        .help("Maximum number of concurrent connections from one IP address. Further connections are closed immediately. 0 means no limit.");
     MAX_CNXNS = Key::int("maxCnxns", Group::Limits, 0, I32_MAX, "0").unit("connections").live()
-        .means("Maximum total number of concurrent client connections to this server. Further connections are closed immediately. With 0, only the open file limit applies.");
+        .help("Maximum total number of concurrent client connections to this server. Further connections are closed immediately. With 0, only the open file limit applies.");
     CONNECT_TOKENS = Key::int("connection_throttle_tokens", Group::Limits, 0, I32_MAX, "0").unit("tokens").live()
-        .means("Size of the token bucket that rate-limits session handshakes, and so the largest allowed burst. Each handshake takes one token; if none is left, the connection is closed. 0 disables the rate limit.");
+        .help("Size of the token bucket that rate-limits session handshakes, and so the largest allowed burst. Each handshake takes one token; if none is left, the connection is closed. 0 disables the rate limit.");
     CONNECT_FILL_TIME = Key::int("connection_throttle_fill_time", Group::Limits, 1, I32_MAX, "1").unit("ms").live()
-        .means("Refill interval of the token bucket (see connection_throttle_tokens). Each refill adds connection_throttle_fill_count tokens.");
+        .help("Refill interval of the token bucket (see connection_throttle_tokens). Each refill adds connection_throttle_fill_count tokens.");
     CONNECT_FILL_COUNT = Key::int("connection_throttle_fill_count", Group::Limits, 1, I32_MAX, "1").unit("tokens").live()
-        .means("Number of tokens added to the token bucket every connection_throttle_fill_time.");
+        .help("Number of tokens added to the token bucket every connection_throttle_fill_time.");
     SESSIONLESS_TIMEOUT = Key::int("nio.sessionlessCnxnTimeout", Group::Limits, 100, I32_MAX, "10000").unit("ms").live()
-        .means("Timeout for a new connection to request a session. The connection is closed if it has not done so in this time.");
+        .help("Timeout for a new connection to request a session. The connection is closed if it has not done so in this time.");
     SESSIONS_MAX = Key::int("sessions.max", Group::Limits, 0, I32_MAX, "0").unit("sessions").live()
-        .means("Maximum number of sessions in the ensemble. At the limit, this server closes connections that request a new session. Existing sessions can always be resumed, and local sessions are not counted. 0 means no limit.");
+        .help("Maximum number of sessions in the ensemble. At the limit, this server closes connections that request a new session. Existing sessions can always be resumed, and local sessions are not counted. 0 means no limit.");
     MAX_BUFFER = Key::int("jute.maxbuffer", Group::Limits, 4_096, I32_MAX, "1048575").unit("bytes")
-        .means("Maximum size of a client request; a larger one closes the connection. It does not limit responses. Regardless of this setting, a write larger than 32 MiB fails with error -5. ZooKeeper takes it only as a Java system property.");
+        .help("Maximum size of a client request; a larger one closes the connection. It does not limit responses. Regardless of this setting, a write larger than 32 MiB fails with error -5. ZooKeeper takes it only as a Java system property.");
     LARGE_REQUEST = Key::int("largeRequestThreshold", Group::Limits, -1, I32_MAX, "-1").unit("bytes").live()
-        .means("Size above which a request counts as large, and is subject to largeRequestMaxBytes. -1 disables the check.");
+        .help("Size above which a request counts as large, and is subject to largeRequestMaxBytes. -1 disables the check.");
     LARGE_REQUEST_BYTES = Key::int("largeRequestMaxBytes", Group::Limits, 1, i64::MAX, "104857600").unit("bytes").live()
-        .means("Maximum total size of outstanding large requests (see largeRequestThreshold). A request that would exceed it closes its connection.");
+        .help("Maximum total size of outstanding large requests (see largeRequestThreshold). A request that would exceed it closes its connection.");
     CONNECTION_OUTSTANDING = Key::int("connection.outstanding.requests", Group::Limits, 1, I32_MAX, "1000").unit("requests").live()
-        .means("Maximum number of outstanding requests per connection, and so per session. At the limit, the server stops reading from the connection (backpressure).");
+        .help("Maximum number of outstanding requests per connection, and so per session. At the limit, the server stops reading from the connection (backpressure).");
     OUTSTANDING_LIMIT = Key::int("globalOutstandingLimit", Group::Limits, 0, I32_MAX, "0").unit("requests").live()
-        .means("Maximum number of outstanding requests across all connections. At the limit, the server reads only from connections with no outstanding request. With 0, only outstanding.bytes applies; ZooKeeper's default is 1000.");
+        .help("Maximum number of outstanding requests across all connections. At the limit, the server reads only from connections with no outstanding request. With 0, only outstanding.bytes applies; ZooKeeper's default is 1000.");
     OUTSTANDING_BYTES = Key::int("outstanding.bytes", Group::Limits, 64 * 1024, i64::MAX, "67108864").unit("bytes").live()
-        .means("Maximum total size of outstanding requests across all connections, enforced like globalOutstandingLimit. It is capped at 1/32 of the remaining memory (see memory.limit.bytes).");
+        .help("Maximum total size of outstanding requests across all connections, enforced like globalOutstandingLimit. It is capped at 1/32 of the remaining memory (see memory.limit.bytes).");
     REQUEST_THROTTLE = Key::int("request_throttle_max_requests", Group::Limits, 0, I32_MAX, "0").unit("requests").live()
-        .means("ZooKeeper's second limit on the number of outstanding requests. The lower of this and globalOutstandingLimit applies. 0 means no limit.");
+        .help("ZooKeeper's second limit on the number of outstanding requests. The lower of this and globalOutstandingLimit applies. 0 means no limit.");
     CONNECTION_UNSENT = Key::int("connection.unsent.bytes", Group::Limits, 2 * MIB, i64::MAX, "33554432").unit("bytes")
-        .means("Backlog of watch events, or of output that is not being read, at which a client is disconnected. See docs/reference/overload.md#memory.");
+        .help("Backlog of watch events, or of output that is not being read, at which a client is disconnected. See docs/reference/overload.md#memory.");
     WATCHES_MAX = Key::int("watches.max", Group::Limits, 0, I32_MAX, "0").unit("watches").live()
-        .means("Maximum number of watches on this server. At the limit, a request that would set a new watch fails with error -127 (throttled). Clients that resume a session keep their watches. 0 means no limit.");
+        .help("Maximum number of watches on this server. At the limit, a request that would set a new watch fails with error -127 (throttled). Clients that resume a session keep their watches. 0 means no limit.");
     CONNECTION_WATCHES_MAX = Key::int("connection.watches.max", Group::Limits, 0, I32_MAX, "0").unit("paths").live()
-        .means("Maximum number of paths that one connection may watch, enforced like watches.max. 0 means no limit.");
+        .help("Maximum number of paths that one connection may watch, enforced like watches.max. 0 means no limit.");
     MEMORY_REFUSE = Key::int("memory.refuse.percent", Group::Limits, 0, 100, "90").unit("%").live()
-        .means("Share of memory.limit.bytes from which the server rejects new sessions and writes that add data. 0 disables this protection. See docs/reference/overload.md#memory.");
+        .help("Share of memory.limit.bytes from which the server rejects new sessions and writes that add data. 0 disables this protection. See docs/reference/overload.md#memory.");
     MEMORY_LIMIT = Key::int("memory.limit.bytes", Group::Limits, 0, i64::MAX, "0").unit("bytes").live()
-        .means("Memory limit of the server. With 0, the cgroup limit is used, or else the machine's total memory. See docs/reference/overload.md#memory.");
+        .help("Memory limit of the server. With 0, the cgroup limit is used, or else the machine's total memory. See docs/reference/overload.md#memory.");
 
     TICK_TIME = Key::int("tickTime", Group::Sessions, 1, 600_000, "3000").unit("ms")
-        .means("Base time unit, from which the default bounds of the session timeout are derived. A session expires at most one tick after its timeout, and never more than one second after it.");
+        .help("Base time unit, from which the default bounds of the session timeout are derived. A session expires at most one tick after its timeout, and never more than one second after it.");
     MIN_SESSION_TIMEOUT = Key::int("minSessionTimeout", Group::Sessions, -1, I32_MAX, "-1").unit("ms")
-        .means("Minimum session timeout that a client can negotiate. -1 means 2 × tickTime.");
+        .help("Minimum session timeout that a client can negotiate. -1 means 2 × tickTime.");
     MAX_SESSION_TIMEOUT = Key::int("maxSessionTimeout", Group::Sessions, -1, I32_MAX, "-1").unit("ms")
-        .means("Maximum session timeout that a client can negotiate. -1 means 20 × tickTime.");
+        .help("Maximum session timeout that a client can negotiate. -1 means 20 × tickTime.");
 
     EXTENDED_TYPES = Key::bool("extendedTypesEnabled", Group::Tree, "false")
-        .means("Enables znodes with a time to live (TTL). With false, creating one fails with the Unimplemented error.");
+        .help("Enables znodes with a time to live (TTL). With false, creating one fails with the Unimplemented error.");
     ENFORCE_QUOTA = Key::bool("enforceQuota", Group::Tree, "false")
-        .means("Rejects writes that exceed a hard quota. Soft quotas only log a warning, regardless of this setting.");
+        .help("Rejects writes that exceed a hard quota. Soft quotas only log a warning, regardless of this setting.");
     CONTAINER_CHECK_INTERVAL = Key::int("znode.container.checkIntervalMs", Group::Tree, 1, I32_MAX, "60000").unit("ms")
-        .means("Interval between scans that delete empty container znodes and expired TTL znodes.");
+        .help("Interval between scans that delete empty container znodes and expired TTL znodes.");
     CONTAINER_MAX_PER_MINUTE = Key::int("znode.container.maxPerMinute", Group::Tree, 1, I32_MAX, "10000").unit("znodes")
-        .means("Maximum number of empty container znodes and expired TTL znodes that are deleted per minute.");
+        .help("Maximum number of empty container znodes and expired TTL znodes that are deleted per minute.");
     CONTAINER_MAX_NEVER_USED = Key::int("znode.container.maxNeverUsedIntervalMs", Group::Tree, 0, i64::MAX, "0").unit("ms")
-        .means("Age at which a container znode that never had a child is deleted. 0 keeps it indefinitely.");
+        .help("Age at which a container znode that never had a child is deleted. 0 keeps it indefinitely.");
 
     SUPER_DIGEST = Key::shaped("DigestAuthenticationProvider.superDigest", Group::Access,
-            "super:<BASE64(HASH(super:password))>", "super:D/InIHSb7yEEbrWz8b9l71RjZJU=", key_type::super_digest)
+            "super:<BASE64(HASH(super:password))>", "super:D/InIHSb7yEEbrWz8b9l71RjZJU=", values::check_super_digest)
         .secret()
-        .means("Digest identity of the super user. A client whose `addauth digest` credentials hash to this value bypasses all ACL checks.");
+        .help("Digest identity of the super user. A client whose `addauth digest` credentials hash to this value bypasses all ACL checks.");
     DIGEST = Key::bool("DigestAuthenticationProvider.enabled", Group::Access, "true")
-        .means("Enables the `digest` scheme for authentication and ACLs. Clients send their password in clear text (`addauth digest`). Disable it only if no ACL uses the scheme, because such entries would no longer grant access to anyone.");
-    DIGEST_ALGORITHM = Key::shaped("DigestAuthenticationProvider.digestAlg", Group::Access, "SHA1 | MD5 | SHA-224 | SHA-256 | SHA-384 | SHA-512 | SHA3-224 | SHA3-256 | SHA3-384 | SHA3-512", "SHA-256", key_type::digest_algorithm).or("SHA1")
-        .means("Hash algorithm for passwords of the `digest` scheme. Use the same value on all servers, and do not change it later: ACL entries stored with another algorithm no longer grant access to anyone.");
+        .help("Enables the `digest` scheme for authentication and ACLs. Clients send their password in clear text (`addauth digest`). Disable it only if no ACL uses the scheme, because such entries would no longer grant access to anyone.");
+    DIGEST_ALGORITHM = Key::shaped("DigestAuthenticationProvider.digestAlg", Group::Access, "SHA1 | MD5 | SHA-224 | SHA-256 | SHA-384 | SHA-512 | SHA3-224 | SHA3-256 | SHA3-384 | SHA3-512", "SHA-256", values::check_digest_algorithm).or("SHA1")
+        .help("Hash algorithm for passwords of the `digest` scheme. Use the same value on all servers, and do not change it later: ACL entries stored with another algorithm no longer grant access to anyone.");
     ENSEMBLE_AUTH_NAME = Key::text("ensembleAuthName", Group::Access)
-        .means("Comma-separated list of names that this ensemble accepts in `addauth ensemble NAME`. A client that asks for a different name is disconnected, so that it tries the next server in its connection string.");
+        .help("Comma-separated list of names that this ensemble accepts in `addauth ensemble NAME`. A client that asks for a different name is disconnected, so that it tries the next server in its connection string.");
     SKIP_ACL = Key::yes_no("skipACL", Group::Access, "no")
-        .means("With `yes`, disables all ACL checks: every client has full access.");
+        .help("With `yes`, disables all ACL checks: every client has full access.");
     JAAS_FILE = Key::path("java.security.auth.login.config", Group::Access)
-        .means("JAAS file for SASL authentication, with the users and their passwords, or the server's Kerberos principal and keytab. ZooKeeper takes it only as a Java system property. See docs/reference/authentication.md#jaas-files.");
+        .help("JAAS file for SASL authentication, with the users and their passwords, or the server's Kerberos principal and keytab. ZooKeeper takes it only as a Java system property. See docs/reference/authentication.md#jaas-files.");
     KERBEROS_FILE = Key::path("java.security.krb5.conf", Group::Access)
-        .means("Kerberos configuration file, instead of `KRB5_CONFIG` or `/etc/krb5.conf`. ZooKeeper accepts this setting only as a Java system property.");
+        .help("Kerberos configuration file, instead of `KRB5_CONFIG` or `/etc/krb5.conf`. ZooKeeper accepts this setting only as a Java system property.");
     JAAS_TEXT = Key::text("sasl.jaas.config", Group::Access).secret()
-        .means("Inline JAAS configuration, for passing it from a secret in `RINGKEEPER_SASL_JAAS_CONFIG`. Ignored if java.security.auth.login.config is set.");
+        .help("Inline JAAS configuration, for passing it from a secret in `RINGKEEPER_SASL_JAAS_CONFIG`. Ignored if java.security.auth.login.config is set.");
     SASL_SECTION = Key::text("sasl.serverconfig", Group::Access).or("Server")
-        .means("JAAS section used to authenticate clients.");
+        .help("JAAS section used to authenticate clients.");
     SASL_SUPER_PASSWORD = Key::text("SASLAuthenticationProvider.superPassword", Group::Access).secret()
-        .means("Password of the SASL user `super`, who matches every ACL entry that names a SASL user.");
+        .help("Password of the SASL user `super`, who matches every ACL entry that names a SASL user.");
     SUPER_USER = Key::text("superUser", Group::Access)
-        .means("SASL user who bypasses all ACL checks. Write the name as it appears in ACLs.");
+        .help("SASL user who bypasses all ACL checks. Write the name as it appears in ACLs.");
     SUPER_USERS = Key::family("superUser.", Group::Access)
-        .means("Additional SASL super users, each under a suffix of your choice, for example `superUser.2=backup`.");
+        .help("Additional SASL super users, each under a suffix of your choice, for example `superUser.2=backup`.");
     ANY_SASL_USER = Key::text("letAnySaslUserDoX", Group::Access)
-        .means("Wildcard name that matches every SASL user in ACLs. For example, with `anybody`, the ACL `sasl:anybody:r` lets all SASL users read.");
+        .help("Wildcard name that matches every SASL user in ACLs. For example, with `anybody`, the ACL `sasl:anybody:r` lets all SASL users read.");
     ALLOW_SASL_FAILED = Key::bool("allowSaslFailedClients", Group::Access, "false")
-        .means("Keeps a client connected, without a SASL identity, after its SASL authentication fails. With false, the connection is closed.");
+        .help("Keeps a client connected, without a SASL identity, after its SASL authentication fails. With false, the connection is closed.");
     SESSION_REQUIRE_SASL = Key::bool("sessionRequireClientSASLAuth", Group::Access, "false")
-        .means("Requires clients to authenticate with SASL before any other request. Equivalent to enforce.auth.enabled=true with enforce.auth.schemes=sasl, and overrides those settings.");
-    AUTH_TO_LOCAL = Key::shaped("security.auth_to_local", Group::Access, "DEFAULT, or RULE:[parts:format](pattern)s/from/to/g, separated by spaces", "DEFAULT", key_type::name_rules).or("DEFAULT")
-        .means("Rules that map Kerberos principals (app/host@REALM) to user names in ACLs. A principal that matches no rule keeps its full name.");
+        .help("Requires clients to authenticate with SASL before any other request. Equivalent to enforce.auth.enabled=true with enforce.auth.schemes=sasl, and overrides those settings.");
+    AUTH_TO_LOCAL = Key::shaped("security.auth_to_local", Group::Access, "DEFAULT, or RULE:[parts:format](pattern)s/from/to/g, separated by spaces", "DEFAULT", values::check_name_rules).or("DEFAULT")
+        .help("Rules that map Kerberos principals (app/host@REALM) to user names in ACLs. A principal that matches no rule keeps its full name.");
     SERVER_REALM = Key::text("server.realm", Group::Access)
-        .means("Kerberos realm to which the DEFAULT rule of security.auth_to_local applies. Defaults to the realm of the server's own principal.");
+        .help("Kerberos realm to which the DEFAULT rule of security.auth_to_local applies. Defaults to the realm of the server's own principal.");
     KERBEROS_REMOVE_HOST = Key::bool("kerberos.removeHostFromPrincipal", Group::Access, "false")
-        .means("Removes the host from a Kerberos principal to form the user name in ACLs.");
+        .help("Removes the host from a Kerberos principal to form the user name in ACLs.");
     KERBEROS_REMOVE_REALM = Key::bool("kerberos.removeRealmFromPrincipal", Group::Access, "false")
-        .means("Removes the realm from a Kerberos principal to form the user name in ACLs.");
+        .help("Removes the realm from a Kerberos principal to form the user name in ACLs.");
     ENFORCE_AUTH = Key::bool("enforce.auth.enabled", Group::Access, "false")
-        .means("Requires clients to authenticate with one of enforce.auth.schemes. A session that sends a request without having done so is closed.");
+        .help("Requires clients to authenticate with one of enforce.auth.schemes. A session that sends a request without having done so is closed.");
     ENFORCE_AUTH_DRY_RUN = Key::bool("enforce.auth.dryRun", Group::Access, "false")
-        .means("Logs the clients that enforce.auth.enabled or sessionRequireClientSASLAuth would reject, but still serves them. The server logs up to ten connections every ten seconds, and a count of the rest.");
-    ENFORCE_AUTH_SCHEMES = Key::shaped("enforce.auth.schemes", Group::Access, "comma-separated schemes: digest, sasl, x509, ip", "digest", key_type::auth_schemes)
-        .means("Authentication schemes that satisfy enforce.auth.enabled. Required if that setting is true.");
+        .help("Logs the clients that enforce.auth.enabled or sessionRequireClientSASLAuth would reject, but still serves them. The server logs up to ten connections every ten seconds, and a count of the rest.");
+    ENFORCE_AUTH_SCHEMES = Key::shaped("enforce.auth.schemes", Group::Access, "comma-separated schemes: digest, sasl, x509, ip", "digest", values::check_auth_schemes)
+        .help("Authentication schemes that satisfy enforce.auth.enabled. Required if that setting is true.");
 
     LOG_DRIVER = Key::one_of("log.driver", Group::Log, &["auto", "uring-dsync", "uring-fdatasync", "thread"]).or("auto")
-        .means("I/O method for writing the transaction log. `auto` uses io_uring where that works, and a thread elsewhere. See docs/reference/threads-and-io.md#log-driver.");
-    LOG_DURABILITY = Key::shaped("log.durability", Group::Log, "always | interval:<ms> | os", "always", |text| key_type::durability(text).map(drop))
+        .help("I/O method for writing the transaction log. `auto` uses io_uring where that works, and a thread elsewhere. See docs/reference/threads-and-io.md#log-driver.");
+    LOG_DURABILITY = Key::shaped("log.durability", Group::Log, "always | interval:<ms> | os", "always", |text| values::parse_durability(text).map(drop))
         .or_derived("always, or os if forceSync is no")
-        .means("When the transaction log is flushed to disk (fsync): before a write is acknowledged, at an interval, or when the kernel decides. Only `always` survives a power loss on a quorum. See docs/guides/tuning.md#fsync-and-batching.");
+        .help("When the transaction log is flushed to disk (fsync): before a write is acknowledged, at an interval, or when the kernel decides. Only `always` survives a power loss on a quorum. See docs/guides/tuning.md#fsync-and-batching.");
     FORCE_SYNC = Key::yes_no("forceSync", Group::Log, "yes")
-        .means("ZooKeeper's setting for durability: `no` is equivalent to log.durability=os. Ignored if log.durability is set.");
+        .help("ZooKeeper's setting for durability: `no` is equivalent to log.durability=os. Ignored if log.durability is set.");
     LOG_BATCH_MAX_BYTES = Key::int("log.batch.max.bytes", Group::Log, 4_096, 16 * MIB, "4194304").unit("bytes")
-        .means("Maximum size of a batch written to the transaction log in one operation (group commit). A single transaction may exceed it. Small values limit the writes per fsync, and so the throughput.");
+        .help("Maximum size of a batch written to the transaction log in one operation (group commit). A single transaction may exceed it. Small values limit the writes per fsync, and so the throughput.");
     LOG_BATCH_MAX_DELAY = Key::int("log.batch.max.delay.us", Group::Log, 0, 100_000, "0").unit("µs")
-        .means("Maximum time to wait for more transactions before a batch is written to the transaction log. It adds write latency. See docs/guides/tuning.md#fsync-and-batching.");
+        .help("Maximum time to wait for more transactions before a batch is written to the transaction log. It adds write latency. See docs/guides/tuning.md#fsync-and-batching.");
     LOG_SYNC_DELAY = Key::int("log.sync.delay.us", Group::Log, 0, 100_000, "0").unit("µs")
-        .means("For benchmarks only: emulates a slower disk by adding this time to every fsync of the transaction log, with any log.driver. It does not limit bandwidth, and does not delay snapshots.");
+        .help("For benchmarks only: emulates a slower disk by adding this time to every fsync of the transaction log, with any log.driver. It does not limit bandwidth, and does not delay snapshots.");
     LOG_SEGMENT_BYTES = Key::int("log.segment.bytes", Group::Log, MIB, 1024 * MIB, "67108864").unit("bytes")
-        .means("Size of a transaction log segment file, rounded up to a multiple of 4096. Segments are preallocated and reused.");
+        .help("Size of a transaction log segment file, rounded up to a multiple of 4096. Segments are preallocated and reused.");
     FSYNC_WARNING = Key::int("fsync.warningthresholdms", Group::Log, 1, I32_MAX, "1000").unit("ms")
-        .means("Threshold for slow disk warnings. A transaction log write or fsync that takes longer is reported in the server log and counted in the metrics.");
+        .help("Threshold for slow disk warnings. A transaction log write or fsync that takes longer is reported in the server log and counted in the metrics.");
 
     SNAP_COUNT = Key::int("snapCount", Group::Snapshots, 2, I32_MAX, "100000").unit("transactions")
-        .means("Number of transactions between snapshots. Unless this is below the default, a large tree waits for more. See docs/reference/sizing.md#snapshots-and-restart-time.");
+        .help("Number of transactions between snapshots. Unless this is below the default, a large tree waits for more. See docs/reference/sizing.md#snapshots-and-restart-time.");
     SNAP_SIZE_LIMIT = Key::int("snapSizeLimitInKb", Group::Snapshots, -1, I32_MAX, "4194304").unit("KiB")
-        .means("Amount of transaction log on disk, padding included, after which a snapshot is taken. 0 or less disables this trigger. The default is capped at 1/16 of the size of the transaction log's disk.");
+        .help("Amount of transaction log on disk, padding included, after which a snapshot is taken. 0 or less disables this trigger. The default is capped at 1/16 of the size of the transaction log's disk.");
     SNAP_RETAIN_COUNT = Key::int("autopurge.snapRetainCount", Group::Snapshots, 0, 1_000_000, "3").unit("snapshots")
-        .means("Number of snapshots to keep, together with the transaction log that they need. Values below 3 are treated as 3. Fewer are kept when the disk is nearly full. See docs/reference/disks.md#low-disk-space.");
-    PURGE_INTERVAL = Key::shaped("autopurge.purgeInterval", Group::Snapshots, "hours, or a number with ms, s, m, h or d", "1", key_type::purge_interval)
-        .means("Minimum interval between purges of old snapshots and transaction logs. 0 keeps them until the next start. They are purged earlier when less than half of a disk is free. If this is not set, they are purged after every snapshot, unlike in ZooKeeper.");
+        .help("Number of snapshots to keep, together with the transaction log that they need. Values below 3 are treated as 3. Fewer are kept when the disk is nearly full. See docs/reference/disks.md#low-disk-space.");
+    PURGE_INTERVAL = Key::shaped("autopurge.purgeInterval", Group::Snapshots, "hours, or a number with ms, s, m, h or d", "1", values::check_purge_interval)
+        .help("Minimum interval between purges of old snapshots and transaction logs. 0 keeps them until the next start. They are purged earlier when less than half of a disk is free. If this is not set, they are purged after every snapshot, unlike in ZooKeeper.");
     SNAPSHOT_RATE = Key::int("snapshot.rate.bytes", Group::Snapshots, 0, i64::MAX, "134217728").unit("bytes/s")
-        .means("Rate limit for writing snapshots, and separately for sending them to all learners together. Lower values leave more disk bandwidth for the transaction log, but snapshots take longer. 0 means no limit.");
+        .help("Rate limit for writing snapshots, and separately for sending them to all learners together. Lower values leave more disk bandwidth for the transaction log, but snapshots take longer. 0 means no limit.");
     SNAPSHOT_ZSTD_LEVEL = Key::int("snapshot.zstd.level", Group::Snapshots, -7, 19, "1")
-        .means("Compression level (zstd) for snapshots. Higher levels produce smaller files and use more CPU; negative levels are faster and compress less.");
+        .help("Compression level (zstd) for snapshots. Higher levels produce smaller files and use more CPU; negative levels are faster and compress less.");
 
     PROFILE = Key::one_of("profile", Group::Executors, &["shared", "dedicated"]).or("shared")
-        .means("Whether the machine's cores are shared with other processes, or reserved for this server. It sets the defaults of client.cores and executor.pin. See docs/guides/tuning.md#more-cores.");
+        .help("Whether the machine's cores are shared with other processes, or reserved for this server. It sets the defaults of client.cores and executor.pin. See docs/guides/tuning.md#more-cores.");
     CLIENT_CORES = Key::int("client.cores", Group::Executors, 0, 128, "0").unit("cores").or_derived("0, or half of the cores with profile=dedicated")
-        .means("Number of executors (threads) that serve clients, in addition to the one that orders and logs writes. With 0, that one serves all clients, which is best on one or two cores. See docs/reference/threads-and-io.md#client-executors.");
+        .help("Number of executors (threads) that serve clients, in addition to the one that orders and logs writes. With 0, that one serves all clients, which is best on one or two cores. See docs/reference/threads-and-io.md#client-executors.");
     RUNTIME = Key::one_of("runtime", Group::Executors, &["auto", "epoll", "glommio", "ring", "io_uring"]).or("auto")
-        .means("What the executors' event loops run on: epoll or glommio. It does not affect how the transaction log is written. See docs/reference/threads-and-io.md#runtime.");
+        .help("What the executors' event loops run on: epoll or glommio. It does not affect how the transaction log is written. See docs/reference/threads-and-io.md#runtime.");
     EXECUTOR_PIN = Key::bool("executor.pin", Group::Executors, "false").or_derived("true with profile=dedicated")
-        .means("Pins each executor to its own CPU among those that the process may use. See docs/reference/threads-and-io.md#pinning-and-busy-polling.");
+        .help("Pins each executor to its own CPU among those that the process may use. See docs/reference/threads-and-io.md#pinning-and-busy-polling.");
     EXECUTOR_BUSY_POLL = Key::int("executor.busy.poll.us", Group::Executors, 0, 10_000, "0").unit("µs")
-        .means("Time for which an idle executor polls for work before it sleeps. 0 disables polling. See docs/reference/threads-and-io.md#pinning-and-busy-polling.");
+        .help("Time for which an idle executor polls for work before it sleeps. 0 disables polling. See docs/reference/threads-and-io.md#pinning-and-busy-polling.");
 
-    WORDS_WHITELIST = Key::shaped("4lw.commands.whitelist", Group::Operations, "comma-separated four-letter words, or *", "srvr,ruok,mntr", key_type::words)
+    WORDS_WHITELIST = Key::shaped("4lw.commands.whitelist", Group::Operations, "comma-separated four-letter words, or *", "srvr,ruok,mntr", values::check_words)
         .or("srvr").live()
-        .means("Four-letter words (commands) that the server accepts. srvr is always enabled. `*` enables all except csnp, rqld and ydld, which have side effects and must be listed. See docs/reference/threat-model.md#client-port.");
+        .help("Four-letter words (commands) that the server accepts. srvr is always enabled. `*` enables all except csnp, rqld and ydld, which have side effects and must be listed. See docs/reference/threat-model.md#client-port.");
     ADMIN_ENABLE = Key::bool("admin.enableServer", Group::Operations, "false").or_derived("true if admin.serverPort is set, otherwise false")
-        .means("Enables the admin server, which serves the admin commands, /metrics and /health over HTTP. If its port is in use, the server does not start. See docs/reference/admin-server.md.");
+        .help("Enables the admin server, which serves the admin commands, /metrics and /health over HTTP. If its port is in use, the server does not start. See docs/reference/admin-server.md.");
     ADMIN_PORT = Key::int("admin.serverPort", Group::Operations, 0, 65_535, "8080")
-        .means("TCP port of the admin server. With 0 the operating system picks a free port, which is logged.");
+        .help("TCP port of the admin server. With 0 the operating system picks a free port, which is logged.");
     ADMIN_ADDRESS = Key::text("admin.serverAddress", Group::Operations).or("0.0.0.0")
-        .means("IP address or host name on which the admin server listens. Use 127.0.0.1 to allow only local connections.");
-    ADMIN_ALLOWED_HOSTS = Key::shaped("admin.allowedHosts", Group::Operations, "host names, separated by commas", "zk.example.com,*.svc.cluster.local", key_type::host_names)
-        .means("Host names that requests to the admin server may use, as a protection against DNS rebinding; `*.example.com` matches a whole domain, and `*` any name. See docs/reference/admin-server.md#browsers-and-proxies.");
-    ADMIN_COMMAND_URL = Key::shaped("admin.commandURL", Group::Operations, "a URL path", "/commands", key_type::command_url).or("/commands")
-        .means("URL path prefix of the admin commands.");
+        .help("IP address or host name on which the admin server listens. Use 127.0.0.1 to allow only local connections.");
+    ADMIN_ALLOWED_HOSTS = Key::shaped("admin.allowedHosts", Group::Operations, "host names, separated by commas", "zk.example.com,*.svc.cluster.local", values::check_host_names)
+        .help("Host names that requests to the admin server may use, as a protection against DNS rebinding; `*.example.com` matches a whole domain, and `*` any name. See docs/reference/admin-server.md#browsers-and-proxies.");
+    ADMIN_COMMAND_URL = Key::shaped("admin.commandURL", Group::Operations, "a URL path", "/commands", values::check_command_url).or("/commands")
+        .help("URL path prefix of the admin commands.");
     ADMIN_IDLE = Key::int("admin.idleTimeout", Group::Operations, 1, I32_MAX, "30000").unit("ms")
-        .means("Idle timeout for connections to the admin server and the metrics port. It is also the time by which an upload or a download may fall behind a rate of 16 KiB/s.");
+        .help("Idle timeout for connections to the admin server and the metrics port. It is also the time by which an upload or a download may fall behind a rate of 16 KiB/s.");
     ADMIN_FORCE_HTTPS = Key::bool("admin.forceHttps", Group::Operations, "false")
-        .means("Makes the admin server accept only HTTPS. It uses the key store and trust store of the ssl.quorum.* settings, even if TLS between servers is off, and reloads them in the same way.");
+        .help("Makes the admin server accept only HTTPS. It uses the key store and trust store of the ssl.quorum.* settings, even if TLS between servers is off, and reloads them in the same way.");
     ADMIN_PORT_UNIFICATION = Key::bool("admin.portUnification", Group::Operations, "false")
-        .means("Makes the admin server accept both HTTP and HTTPS on its port, detected by the first byte. admin.forceHttps takes precedence.");
+        .help("Makes the admin server accept both HTTP and HTTPS on its port, detected by the first byte. admin.forceHttps takes precedence.");
     ADMIN_NEED_CLIENT_AUTH = Key::bool("admin.needClientAuth", Group::Operations, "false")
-        .means("Requires HTTPS clients of the admin server to present a certificate from a CA in ssl.quorum.trustStore.location. With the header `Authorization: x509`, the certificate's subject identifies the caller, as it does on the client port.");
+        .help("Requires HTTPS clients of the admin server to present a certificate from a CA in ssl.quorum.trustStore.location. With the header `Authorization: x509`, the certificate's subject identifies the caller, as it does on the client port.");
     ADMIN_CONSOLE = Key::bool("admin.console.enabled", Group::Operations, "true")
-        .means("Serves the web console at /console/ on the admin server. A console user can read what a client with the same IP address, certificate and password could read.");
+        .help("Serves the web console at /console/ on the admin server. A console user can read what a client with the same IP address, certificate and password could read.");
     ADMIN_CONSOLE_WRITE = Key::bool("admin.console.write", Group::Operations, "false")
-        .means("Allows changes through the web console, subject to the same ACLs as for a client. Users who may change everything can also close sessions.");
+        .help("Allows changes through the web console, subject to the same ACLs as for a client. Users who may change everything can also close sessions.");
     ADMIN_SNAPSHOT = Key::bool("admin.snapshot.enabled", Group::Operations, "true")
-        .means("Enables the admin command `snapshot`, which takes a snapshot and streams it to the caller. The caller must be the super user, or be named in the ACL of / with all permissions.");
+        .help("Enables the admin command `snapshot`, which takes a snapshot and streams it to the caller. The caller must be the super user, or be named in the ACL of / with all permissions.");
     ADMIN_RESTORE = Key::bool("admin.restore.enabled", Group::Operations, "true")
-        .means("Enables the admin command `restore`, which replaces the state of the entire ensemble with a snapshot. The caller must be the super user, or be named in the ACL of / with all permissions.");
+        .help("Enables the admin command `restore`, which replaces the state of the entire ensemble with a snapshot. The caller must be the super user, or be named in the ACL of / with all permissions.");
     ADMIN_RATE = Key::int("admin.rateLimiterIntervalInMS", Group::Operations, 0, I32_MAX, "300000").unit("ms")
-        .means("Rate limit interval for the admin commands `snapshot` and `restore`. Each interval allows one snapshot and two restores, so that a mistaken restore can be corrected.");
+        .help("Rate limit interval for the admin commands `snapshot` and `restore`. Each interval allows one snapshot and two restores, so that a mistaken restore can be corrected.");
     METRICS_PROVIDER = Key::text("metricsProvider.className", Group::Operations)
-        .means("Set this to `org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider` (ZooKeeper's class name) to serve Prometheus metrics at /metrics on a separate port. The admin server also serves /metrics.");
+        .help("Set this to `org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider` (ZooKeeper's class name) to serve Prometheus metrics at /metrics on a separate port. The admin server also serves /metrics.");
     METRICS_PORT = Key::int("metricsProvider.httpPort", Group::Operations, 0, 65_535, "7000")
-        .means("TCP port for Prometheus metrics over HTTP. With 0 the operating system picks a free port, which is logged.");
+        .help("TCP port for Prometheus metrics over HTTP. With 0 the operating system picks a free port, which is logged.");
     METRICS_HTTPS_PORT = Key::int("metricsProvider.httpsPort", Group::Operations, 0, 65_535, "7443").unset()
-        .means("TCP port for Prometheus metrics over HTTPS. When it is set, the HTTP port is opened only if metricsProvider.httpPort is also set. If both name the same port, it accepts HTTP and HTTPS.");
+        .help("TCP port for Prometheus metrics over HTTPS. When it is set, the HTTP port is opened only if metricsProvider.httpPort is also set. If both name the same port, it accepts HTTP and HTTPS.");
     METRICS_KEY_STORE = Key::path("metricsProvider.ssl.keyStore.location", Group::Operations).live()
-        .means("Key store for the HTTPS metrics port. See ssl.keyStore.location.");
+        .help("Key store for the HTTPS metrics port. See ssl.keyStore.location.");
     METRICS_KEY_STORE_PASSWORD = Key::text("metricsProvider.ssl.keyStore.password", Group::Operations).secret().live()
-        .means("Password of the key store, or of the encrypted private key in it.");
+        .help("Password of the key store, or of the encrypted private key in it.");
     METRICS_KEY_STORE_PASSWORD_PATH = Key::path("metricsProvider.ssl.keyStore.passwordPath", Group::Operations).live()
-        .means("File that contains the key store password. Takes precedence over metricsProvider.ssl.keyStore.password.");
+        .help("File that contains the key store password. Takes precedence over metricsProvider.ssl.keyStore.password.");
     METRICS_KEY_STORE_TYPE = Key::one_of("metricsProvider.ssl.keyStore.type", Group::Operations, &["PEM", "PKCS12", "JKS", "BCFKS"]).or_derived("detected from the content").live()
-        .means("Format of the key store. See ssl.keyStore.type.");
+        .help("Format of the key store. See ssl.keyStore.type.");
     METRICS_TRUST_STORE = Key::path("metricsProvider.ssl.trustStore.location", Group::Operations).live()
-        .means("Trust store with the CA certificates for verifying clients of the HTTPS metrics port.");
+        .help("Trust store with the CA certificates for verifying clients of the HTTPS metrics port.");
     METRICS_TRUST_STORE_PASSWORD = Key::text("metricsProvider.ssl.trustStore.password", Group::Operations).secret().live()
-        .means("Password of the trust store, if it is a PKCS12 or JKS file.");
+        .help("Password of the trust store, if it is a PKCS12 or JKS file.");
     METRICS_TRUST_STORE_PASSWORD_PATH = Key::path("metricsProvider.ssl.trustStore.passwordPath", Group::Operations).live()
-        .means("File that contains the trust store password. Takes precedence over metricsProvider.ssl.trustStore.password.");
+        .help("File that contains the trust store password. Takes precedence over metricsProvider.ssl.trustStore.password.");
     METRICS_TRUST_STORE_TYPE = Key::one_of("metricsProvider.ssl.trustStore.type", Group::Operations, &["PEM", "PKCS12", "JKS", "BCFKS"]).or_derived("detected from the content").live()
-        .means("Format of the trust store. See ssl.keyStore.type.");
+        .help("Format of the trust store. See ssl.keyStore.type.");
     METRICS_NEED_AUTH = Key::bool("metricsProvider.ssl.need.client.auth", Group::Operations, "true").live()
-        .means("Requires clients of the HTTPS metrics port to present a certificate.");
+        .help("Requires clients of the HTTPS metrics port to present a certificate.");
     METRICS_WANT_AUTH = Key::bool("metricsProvider.ssl.want.client.auth", Group::Operations, "true").live()
-        .means("Requests an optional client certificate on the HTTPS metrics port, which must be from a trusted CA if presented. Applies only if metricsProvider.ssl.need.client.auth is false.");
+        .help("Requests an optional client certificate on the HTTPS metrics port, which must be from a trusted CA if presented. Applies only if metricsProvider.ssl.need.client.auth is false.");
     METRICS_ENABLED_PROTOCOLS = Key::text("metricsProvider.ssl.enabledProtocols", Group::Operations).or_derived("TLSv1.3,TLSv1.2").live()
-        .means("TLS versions enabled on the HTTPS metrics port. See ssl.enabledProtocols.");
+        .help("TLS versions enabled on the HTTPS metrics port. See ssl.enabledProtocols.");
     METRICS_CIPHER_SUITES = Key::text("metricsProvider.ssl.ciphersuites", Group::Operations).or_derived("all supported suites").live()
-        .means("Cipher suites to use on the HTTPS metrics port. See ssl.ciphersuites.");
+        .help("Cipher suites to use on the HTTPS metrics port. See ssl.ciphersuites.");
     METRICS_HOST = Key::text("metricsProvider.httpHost", Group::Operations).or("0.0.0.0")
-        .means("IP address or host name on which the metrics ports listen.");
+        .help("IP address or host name on which the metrics ports listen.");
     SLOW_REQUEST = Key::int("slow.request.threshold.ms", Group::Operations, 0, I32_MAX, "1000").unit("ms")
-        .means("Threshold of the slow request log. A request that takes at least this long from arrival to response is logged with a latency breakdown (at most ten per second), counted, and kept for the admin command `slow_requests`. 0 disables it.");
-    LOGGING_LEVEL = Key::shaped("logging.level", Group::Operations, "error | warn | info | debug | trace, or filter directives", "info", key_type::log_filter)
+        .help("Threshold of the slow request log. A request that takes at least this long from arrival to response is logged with a latency breakdown (at most ten per second), counted, and kept for the admin command `slow_requests`. 0 disables it.");
+    LOGGING_LEVEL = Key::shaped("logging.level", Group::Operations, "error | warn | info | debug | trace, or filter directives", "info", values::check_log_filter)
         .or("info").live()
-        .means("Level of the server log, which is written to standard error. Filter directives such as `info,ringkeeper::executor=debug` set the level per module.");
+        .help("Level of the server log, which is written to standard error. Filter directives such as `info,ringkeeper::executor=debug` set the level per module.");
     LOGGING_FORMAT = Key::one_of("logging.format", Group::Operations, &["text", "json"]).or("text")
-        .means("Format of the server log.");
+        .help("Format of the server log.");
     AUDIT = Key::bool("audit.enable", Group::Operations, "false")
-        .means("Enables the audit log. It records every change that this server's clients request (user, address, operation, znode and result), and each ephemeral znode that is deleted when its session ends. It never contains znode data, passwords or their hashes.");
+        .help("Enables the audit log. It records every change that this server's clients request (user, address, operation, znode and result), and each ephemeral znode that is deleted when its session ends. It never contains znode data, passwords or their hashes.");
     AUDIT_FILE = Key::path("audit.file", Group::Operations).or_derived("the server log (standard error)")
-        .means("Path of the audit log file. Its directory must exist. External tools such as logrotate may also rotate it.");
+        .help("Path of the audit log file. Its directory must exist. External tools such as logrotate may also rotate it.");
     AUDIT_FORMAT = Key::one_of("audit.format", Group::Operations, &["text", "json"]).or("text")
-        .means("Format of the audit log. `text`: ZooKeeper's format, with tab-separated fields and timestamps in local time. `json`: one JSON object per line, with timestamps in UTC.");
+        .help("Format of the audit log. `text`: ZooKeeper's format, with tab-separated fields and timestamps in local time. `json`: one JSON object per line, with timestamps in UTC.");
     AUDIT_FILE_BYTES = Key::int("audit.file.max.bytes", Group::Operations, 4096, i64::MAX, "10485760").unit("bytes")
-        .means("Maximum size of the audit log file before it is rotated. The file is renamed with the suffix .1, and older files move up by one number.");
+        .help("Maximum size of the audit log file before it is rotated. The file is renamed with the suffix .1, and older files move up by one number.");
     AUDIT_FILES = Key::int("audit.files", Group::Operations, 0, 10_000, "10").unit("files")
-        .means("Number of rotated audit log files to keep.");
+        .help("Number of rotated audit log files to keep.");
 
     SERVER = Key::family("server.", Group::Ensemble)
-        .means("Defines a member of the ensemble, for example `server.1=zk1:2888:3888;2181`. All servers have the same entries. See docs/reference/membership.md#entries.");
+        .help("Defines a member of the ensemble, for example `server.1=zk1:2888:3888;2181`. All servers have the same entries. See docs/reference/membership.md#entries.");
     GROUP = Key::family("group.", Group::Ensemble)
-        .means("Defines a group of servers, for example `group.N=1:2:3`. A quorum needs more than half of the weight in more than half of the groups. Each voter must be in exactly one group. See docs/reference/membership.md#groups-and-weights.");
+        .help("Defines a group of servers, for example `group.N=1:2:3`. A quorum needs more than half of the weight in more than half of the groups. Each voter must be in exactly one group. See docs/reference/membership.md#groups-and-weights.");
     WEIGHT = Key::family("weight.", Group::Ensemble)
-        .means("Voting weight of server N within its group, for example `weight.N=2`. The default is 1. A server with weight 0 is never elected leader.");
+        .help("Voting weight of server N within its group, for example `weight.N=2`. The default is 1. A server with weight 0 is never elected leader.");
     DYNAMIC_CONFIG_FILE = Key::path("dynamicConfigFile", Group::Ensemble)
-        .means("Separate file that holds the server.N entries instead of the main configuration file. With reconfigEnabled=true, the server writes a new file, `zoo.cfg.dynamic.VERSION`, on each membership change and updates this setting to point to it.");
+        .help("Separate file that holds the server.N entries instead of the main configuration file. With reconfigEnabled=true, the server writes a new file, `zoo.cfg.dynamic.VERSION`, on each membership change and updates this setting to point to it.");
     RECONFIG = Key::bool("reconfigEnabled", Group::Ensemble, "false")
-        .means("Enables dynamic reconfiguration: clients can change the members of a running ensemble, and servers that are not members can connect and follow. See docs/reference/membership.md#enable-dynamic-reconfiguration.");
+        .help("Enables dynamic reconfiguration: clients can change the members of a running ensemble, and servers that are not members can connect and follow. See docs/reference/membership.md#enable-dynamic-reconfiguration.");
     STANDALONE = Key::bool("standaloneEnabled", Group::Ensemble, "true")
-        .means("Whether a server with a single server.N entry runs standalone. With false, it forms a one-server ensemble that can grow, and `reconfig` may shrink an ensemble to a single voter.");
+        .help("Whether a server with a single server.N entry runs standalone. With false, it forms a one-server ensemble that can grow, and `reconfig` may shrink an ensemble to a single voter.");
     LEADER_SERVES = Key::one_of("leaderServes", Group::Ensemble, &["yes", "no"]).or("yes")
-        .means("Whether the leader serves clients. With `no`, a server closes its client connections while it is the leader, and the clients move to other servers.");
+        .help("Whether the leader serves clients. With `no`, a server closes its client connections while it is the leader, and the clients move to other servers.");
     OBSERVER_MASTER_PORT = Key::int("observerMasterPort", Group::Ensemble, 0, 65535, "0")
-        .means("Any value other than 0 makes observers replicate from followers, so that they add no load to the leader. Use the same value on all servers. They use the quorum port, not this one. See docs/reference/membership.md#observers.");
+        .help("Any value other than 0 makes observers replicate from followers, so that they add no load to the leader. Use the same value on all servers. They use the quorum port, not this one. See docs/reference/membership.md#observers.");
     ORACLE = Key::path("oraclePath", Group::Ensemble)
-        .means("Tie-breaker file for an ensemble of two voters. While it begins with 1, this server keeps serving alone if the other is down. A wrong 1 risks split brain. See docs/reference/membership.md#two-servers.");
+        .help("Tie-breaker file for an ensemble of two voters. While it begins with 1, this server keeps serving alone if the other is down. A wrong 1 risks split brain. See docs/reference/membership.md#two-servers.");
     LOCAL_SESSIONS = Key::bool("localSessionsEnabled", Group::Ensemble, "false")
-        .means("Makes new sessions local to the server that the client connects to. Ignored on a standalone server. See docs/reference/consistency.md#local-sessions.");
+        .help("Makes new sessions local to the server that the client connects to. Ignored on a standalone server. See docs/reference/consistency.md#local-sessions.");
     LOCAL_SESSIONS_UPGRADING = Key::bool("localSessionsUpgradingEnabled", Group::Ensemble, "false")
-        .means("Upgrades a local session to a global one when it creates its first ephemeral znode. With false, creating an ephemeral znode in a local session fails with error -120.");
+        .help("Upgrades a local session to a global one when it creates its first ephemeral znode. With false, creating an ephemeral znode in a local session fails with error -120.");
     SERVER_ID = Key::int("server.id", Group::Ensemble, 0, 255, "1").or_derived("read from dataDir/myid")
-        .flagged("id")
-        .means("ID of this server: the N of its own server.N entry. The flag is `--id N`. If the myid file also exists, the two must match.");
+        .with_flag("id")
+        .help("ID of this server: the N of its own server.N entry. The flag is `--id N`. If the myid file also exists, the two must match.");
     PEER_TYPE = Key::one_of("peerType", Group::Ensemble, &["participant", "observer"]).or("participant")
-        .means("ZooKeeper's second way to specify this server's role. The role in the server.N entry always applies; the server warns if this setting differs from it.");
+        .help("ZooKeeper's second way to specify this server's role. The role in the server.N entry always applies; the server warns if this setting differs from it.");
     QUORUM_LISTEN_ON_ALL = Key::bool("quorumListenOnAllIPs", Group::Ensemble, "false")
-        .means("Listens for other servers on all local addresses, instead of only those in this server's server.N entry. Use it when other servers reach this one at an address that is not local to the machine, for example behind NAT.");
+        .help("Listens for other servers on all local addresses, instead of only those in this server's server.N entry. Use it when other servers reach this one at an address that is not local to the machine, for example behind NAT.");
     INIT_LIMIT = Key::int("initLimit", Group::Ensemble, 1, I32_MAX, "10").unit("ticks")
-        .means("Timeout for a quorum to catch up with a new leader, in multiples of tickTime. If the catch-up makes no progress for this long, the leader steps down and a new election starts.");
+        .help("Timeout for a quorum to catch up with a new leader, in multiples of tickTime. If the catch-up makes no progress for this long, the leader steps down and a new election starts.");
     SYNC_LIMIT = Key::int("syncLimit", Group::Ensemble, 1, I32_MAX, "5").unit("ticks")
         .no_effect(HEARTBEATS)
-        .means("In ZooKeeper, the maximum time by which a follower may lag behind the leader.");
-    ENSEMBLE_NAME = Key::shaped("ensemble.name", Group::Ensemble, "1 to 64 letters, digits, dots, dashes or underscores", "ringkeeper", key_type::ensemble_name)
+        .help("In ZooKeeper, the maximum time by which a follower may lag behind the leader.");
+    ENSEMBLE_NAME = Key::shaped("ensemble.name", Group::Ensemble, "1 to 64 letters, digits, dots, dashes or underscores", "ringkeeper", values::check_ensemble_name)
         .or("ringkeeper")
-        .means("Name of the ensemble (cluster). Servers with different names reject each other's connections. Give each ensemble a unique name, so that a wrong address in a server.N entry cannot mix two ensembles.");
+        .help("Name of the ensemble (cluster). Servers with different names reject each other's connections. Give each ensemble a unique name, so that a wrong address in a server.N entry cannot mix two ensembles.");
     HEARTBEAT = Key::int("ensemble.heartbeat.ms", Group::Ensemble, 1, 60_000, "40").unit("ms")
-        .means("Heartbeat interval: the maximum time between two messages to each peer. Lower values detect a failed server sooner and use slightly more CPU. Must be at most half of ensemble.silence.min.ms.");
+        .help("Heartbeat interval: the maximum time between two messages to each peer. Lower values detect a failed server sooner and use slightly more CPU. Must be at most half of ensemble.silence.min.ms.");
     SILENCE_MIN = Key::int("ensemble.silence.min.ms", Group::Ensemble, 2, 600_000, "170").unit("ms")
-        .means("Lower bound of the failure-detection timeout. Lower values speed up failover and risk unnecessary elections. See docs/reference/failure-detection.md#the-timeout.");
+        .help("Lower bound of the failure-detection timeout. Lower values speed up failover and risk unnecessary elections. See docs/reference/failure-detection.md#the-timeout.");
     SILENCE_MAX = Key::int("ensemble.silence.max.ms", Group::Ensemble, 2, 600_000, "1500").unit("ms")
-        .means("Upper bound of the failure-detection timeout: a peer that sends nothing for this long is declared failed. See docs/reference/failure-detection.md#the-timeout.");
+        .help("Upper bound of the failure-detection timeout: a peer that sends nothing for this long is declared failed. See docs/reference/failure-detection.md#the-timeout.");
     HOLD_CLIENTS = Key::int("ensemble.hold.clients.ms", Group::Ensemble, 0, 3_600_000, "5000").unit("ms")
-        .means("How long a server without a leader keeps its client connections open. With 0, clients are disconnected immediately, as in ZooKeeper. See docs/reference/consistency.md#stale-reads.");
+        .help("How long a server without a leader keeps its client connections open. With 0, clients are disconnected immediately, as in ZooKeeper. See docs/reference/consistency.md#stale-reads.");
     READ_ONLY = Key::bool("readonlymode.enabled", Group::Ensemble, "false")
-        .means("Lets a server without a leader serve clients that accept a read-only connection. See docs/reference/consistency.md#reads-without-a-leader.");
+        .help("Lets a server without a leader serve clients that accept a read-only connection. See docs/reference/consistency.md#reads-without-a-leader.");
     HISTORY_BYTES = Key::int("ensemble.history.bytes", Group::Ensemble, 64 * 1024, 64 * 1024 * MIB, "16777216").unit("bytes")
-        .means("Size of the in-memory buffer of recent transactions that lagging servers catch up from. A server that is further behind gets the log from disk, or a snapshot. The default is capped at 1/16 of memory.limit.bytes at startup.");
+        .help("Size of the in-memory buffer of recent transactions that lagging servers catch up from. A server that is further behind gets the log from disk, or a snapshot. The default is capped at 1/16 of memory.limit.bytes at startup.");
     BOOTSTRAP = Key::bool("ensemble.bootstrap", Group::Ensemble, "false")
-        .flagged("bootstrap")
-        .means("Bootstraps a new ensemble with only a majority of the voters. Pass `--bootstrap true` once, to one server, and remove it afterwards. See docs/reference/membership.md#changes-that-need-a-confirmation.");
-    LEAVE = Key::shaped("ensemble.leave", Group::Ensemble, "an ensemble ID: up to 16 hexadecimal digits", "4f0c6b1de2a7930d", key_type::ensemble_id)
-        .flagged("leave")
-        .means("ID of an ensemble to leave permanently, as shown in the server log. If this server's data belongs to it, the server bootstraps a new ensemble from that data and its server.N entries; the other servers must be empty. See docs/guides/backup-and-recovery.md#a-majority-is-lost.");
+        .with_flag("bootstrap")
+        .help("Bootstraps a new ensemble with only a majority of the voters. Pass `--bootstrap true` once, to one server, and remove it afterwards. See docs/reference/membership.md#changes-that-need-a-confirmation.");
+    LEAVE = Key::shaped("ensemble.leave", Group::Ensemble, "an ensemble ID: up to 16 hexadecimal digits", "4f0c6b1de2a7930d", values::check_ensemble_id)
+        .with_flag("leave")
+        .help("ID of an ensemble to leave permanently, as shown in the server log. If this server's data belongs to it, the server bootstraps a new ensemble from that data and its server.N entries; the other servers must be empty. See docs/guides/backup-and-recovery.md#a-majority-is-lost.");
     TAKEOVER_FROM = Key::shaped("takeover.from", Group::Ensemble, "comma-separated host:quorumPort:electionPort", "zk1:2888:3888,zk2:2888:3888,zk3:2888:3888", origin::check)
-        .means("Voters of a running ZooKeeper ensemble to take over. A server with no data copies that ensemble. See docs/guides/migration.md#live-takeover.");
+        .help("Voters of a running ZooKeeper ensemble to take over. A server with no data copies that ensemble. See docs/guides/migration.md#live-takeover.");
     REPAIR = Key::one_of("ensemble.repair", Group::Ensemble, &["auto", "refuse"]).or("auto")
-        .means("What a member does if it finds corrupt data at startup. `auto`: it discards that data, and fetches it again from the leader. `refuse`: it does not start, like a standalone server. See docs/internals/formats.md#discarding-corrupt-data.");
+        .help("What a member does if it finds corrupt data at startup. `auto`: it discards that data, and fetches it again from the leader. `refuse`: it does not start, like a standalone server. See docs/internals/formats.md#discarding-corrupt-data.");
 }
 
 /// Returns every known setting, those without effect included.
 pub fn all() -> impl Iterator<Item = &'static Key> {
-    HONOURED.iter().copied().chain(zookeeper::KEYS.iter())
+    SUPPORTED.iter().copied().chain(zookeeper::KEYS.iter())
 }
 
-/// Finds the setting with this name: the exact one, with or without the `zookeeper.` prefix, or the family that it belongs to.
+/// Finds the setting with this name: the exact one, with or without the `zookeeper.` prefix, or the family that it
+/// belongs to.
 pub fn find(name: &str) -> Option<&'static Key> {
     let bare = name.strip_prefix("zookeeper.").unwrap_or(name);
     // The longer prefix is the more specific family: `ssl.quorum.` before `ssl.`.
@@ -485,7 +486,7 @@ mod tests {
                 assert_eq!(key.check(value), Ok(()), "{}", key.name);
             }
             assert!(key.example().is_empty() || key.check(key.example()).is_ok(), "{}", key.name);
-            if key.effect == Effect::Honoured {
+            if key.effect == Effect::Supported {
                 assert!(key.meaning.ends_with('.'), "{}: no meaning", key.name);
                 let (description, _) = key.description_and_page();
                 assert!(description.len() <= 250, "{}: move the details to a page of the manual", key.name);

@@ -4,7 +4,7 @@
 //! another program.
 
 use super::key_type::{Effect, Key};
-use super::{Inputs, Setting, Settings, keys, reading};
+use super::{Inputs, Setting, Settings, keys, reading, sources};
 use crate::secret::redact_value;
 use std::borrow::Cow;
 use std::fmt;
@@ -18,8 +18,8 @@ impl Setting {
         let key = keys::find(&self.name).filter(|key| !key.secret)?;
         let is_printable = match key.effect {
             _ if is_numbered(key) => self.has_number(key),
-            Effect::Honoured => true,
-            Effect::Refused(_) if !key.family => true,
+            Effect::Supported => true,
+            Effect::Rejected(_) if !key.family => true,
             _ => reading::is_default(self, key),
         };
         is_printable.then(|| redact_value(&self.value))
@@ -64,7 +64,7 @@ fn is_numbered(key: &Key) -> bool {
 
 /// Returns the entries of a configuration file without comments and secrets.
 pub fn masked_file(text: &str) -> String {
-    let entries = reading::from_file("zoo.cfg".as_ref(), text.as_bytes(), &mut crate::Problems::default());
+    let entries = sources::from_file("zoo.cfg".as_ref(), text.as_bytes(), &mut crate::Problems::default());
     entries.iter().filter_map(Setting::masked).map(|entry| format!("{}={}\n", entry.name, entry.value)).collect()
 }
 

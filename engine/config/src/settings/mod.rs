@@ -1,8 +1,10 @@
-//! Resolves the effective value of each setting: flag over environment over file over flags for Java over default.
+//! Resolves and validates the effective value of each setting, and finds what a reload changes. In order of precedence,
+//! a value comes from a flag, the environment, the file, a JVM option or the default.
 
 pub mod common;
 pub(crate) mod image;
 pub(crate) mod java;
+mod jvm_options;
 pub mod key_type;
 pub mod keys;
 pub(crate) mod masking;
@@ -10,15 +12,17 @@ mod plausibility;
 pub mod problem;
 pub mod reading;
 mod shell;
+mod sources;
 pub mod units;
+pub mod values;
 pub mod zookeeper;
 
 use crate::address::{Address, bare_host};
 use crate::secret::{Secret, redact_value};
+pub(crate) use jvm_options::client_properties;
 use key_type::{ENV_PREFIX, Effect, Fallback, Group, Key, Kind, parse_int};
 use masking::MASK;
 use problem::{Problem, Problems};
-pub(crate) use shell::client_properties;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::path::PathBuf;
@@ -26,15 +30,15 @@ use std::sync::Arc;
 use std::time::Duration;
 use zookeeper::SettingLocation;
 
-/// Source of a value, in rising precedence.
+/// Source of a value, in ascending precedence.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Source {
     /// The setting was not given.
     Default,
     /// The value follows from other settings, or from a file such as `myid`; the text names the origin.
     Derived(String),
-    /// A flag for Java in a variable of ZooKeeper's start scripts, or in a script that these read beside the configuration;
-    /// with its place: `java.env:2, -Djute.maxbuffer`.
+    /// A JVM option in a variable or script that ZooKeeper's start scripts read, with its location:
+    /// `java.env:2, -Djute.maxbuffer`.
     Java(String),
     File {
         /// Path as the user wrote it.
@@ -49,7 +53,7 @@ pub enum Source {
 
 impl Source {
     /// Returns true for variables with this server's prefix, false for those of ZooKeeper's images.
-    pub(crate) fn is_own_variable(&self) -> bool {
+    pub(crate) fn is_ringkeeper_variable(&self) -> bool {
         matches!(self, Source::Env(name) if name.starts_with(ENV_PREFIX))
     }
 }
@@ -90,8 +94,8 @@ impl fmt::Display for Setting {
 pub struct Inputs {
     /// Path and content of the configuration file.
     pub file: Option<(PathBuf, Vec<u8>)>,
-    /// Environment variables: those that start with `RINGKEEPER_`, those of ZooKeeper's images (`ZOO_`), flags for Java, and the
-    /// variables that these refer to.
+    /// Environment variables: those that start with `RINGKEEPER_`, those of ZooKeeper's images (`ZOO_`), JVM options,
+    /// and the variables that these refer to.
     pub env: Vec<(String, String)>,
     /// Command-line settings: the key, its value, and the flag as written.
     pub flags: Vec<(String, String, String)>,
@@ -109,69 +113,70 @@ impl Settings {
     /// Reads all inputs. Errors and warnings go to `problems`; a wrong value is not used.
     pub fn resolve(inputs: &Inputs, problems: &mut Problems) -> Settings {
         let mut settings = Settings { inputs: Arc::new(inputs.clone()), ..Settings::default() };
-        for given in reading::all(inputs, problems) {
-            settings.take(given, problems);
+        for given in sources::collect(inputs, problems) {
+            settings.insert(given, problems);
         }
-        settings.take_dynamic(problems);
-        settings.check_places(problems);
+        settings.load_dynamic_file(problems);
+        settings.warn_about_file_only_settings(problems);
         settings.drop_disabled_tls_port();
-        settings.tolerate_unused(problems);
+        settings.downgrade_errors_of_disabled_ports(problems);
         settings
     }
 
     /// ZooKeeper does not read the settings of an HTTP server that is off, so invalid ones in its file only warn.
-    fn tolerate_unused(&self, problems: &mut Problems) {
+    fn downgrade_errors_of_disabled_ports(&self, problems: &mut Problems) {
         let admin = self.is(&keys::ADMIN_ENABLE, "false").then_some("admin.");
         let metrics = self.given(&keys::METRICS_PROVIDER).is_none().then_some("metricsProvider.httpPort");
         let is_unused = |error: &mut Problem| {
             let mut prefixes = admin.into_iter().chain(metrics);
             matches!(error.source, Source::File { .. }) && prefixes.any(|prefix| error.subject.starts_with(prefix))
         };
-        let ignored = |error: Problem| Problem { wrong: format!("is ignored, because it {}", error.wrong), ..error };
+        let ignored = |error: Problem| Problem { reason: format!("is ignored, because it {}", error.reason), ..error };
         problems.warnings.extend(problems.errors.extract_if(.., is_unused).map(ignored));
     }
 
     /// Templates write `secureClientPort=0` for no TLS. ZooKeeper starts with that, even without a key store.
     fn drop_disabled_tls_port(&mut self) {
-        let is_zero =
-            self.given(&keys::SECURE_CLIENT_PORT).is_some_and(|it| reading::is_zookeepers(it) && it.value == "0");
+        let is_zero = self
+            .given(&keys::SECURE_CLIENT_PORT)
+            .is_some_and(|it| reading::has_zookeeper_syntax(it) && it.value == "0");
         if is_zero && self.given(&keys::CLIENT_PORT).is_some() && self.given(&keys::SSL_KEY_STORE).is_none() {
             self.exact.remove(keys::SECURE_CLIENT_PORT.name);
         }
     }
 
-    /// Warns about flags for Java that ZooKeeper ignores: it reads some settings from its file alone.
-    fn check_places(&self, problems: &mut Problems) {
+    /// Warns about JVM options that ZooKeeper would ignore, because it reads those settings only from its file.
+    fn warn_about_file_only_settings(&self, problems: &mut Problems) {
         for given in self.exact.values().filter(|given| matches!(given.source, Source::Java(_))) {
             if matches!(zookeeper::find(&given.name), Some((SettingLocation::File, _))) {
-                let wrong =
+                let reason =
                     "takes effect in Ringkeeper, but ZooKeeper reads this setting only from the configuration file";
-                problems.warn(Problem::new(given, wrong, "move it to the file if it is intended, or remove it"));
+                problems.warn(Problem::new(given, reason, "move it to the file if it is intended, or remove it"));
             }
         }
     }
 
     /// Adds the members in `dynamicConfigFile`, which have the precedence of the configuration file.
-    fn take_dynamic(&mut self, problems: &mut Problems) {
+    fn load_dynamic_file(&mut self, problems: &mut Problems) {
         let Some(given) = self.given(&keys::DYNAMIC_CONFIG_FILE).cloned() else { return };
         let from_file = |name: &str| self.members.get(name).is_some_and(|m| matches!(m.source, Source::File { .. }));
-        for member in reading::from_dynamic_file(&given, from_file, problems) {
+        for member in sources::from_dynamic_file(&given, from_file, problems) {
             let overruled = self.members.get(&member.name).is_some_and(|m| !matches!(m.source, Source::File { .. }));
             if !overruled {
-                self.take(member, problems);
+                self.insert(member, problems);
             }
         }
     }
 
-    fn take(&mut self, given: Setting, problems: &mut Problems) {
+    fn insert(&mut self, given: Setting, problems: &mut Problems) {
         let Some(key) = keys::find(&given.name) else {
-            return unknown(&given, problems);
+            return report_unknown(&given, problems);
         };
         if key.secret && matches!(given.source, Source::Flag(_)) {
-            let wrong = "is a secret on the command line, where every user of the machine can see it";
+            let reason = "is a secret on the command line, where every user of the machine can see it";
             problems.warn(Problem::new(
                 &given,
-                wrong,
+                reason,
                 "set it in the configuration file or in an environment variable",
             ));
         }
@@ -185,11 +190,11 @@ impl Settings {
         };
         let Some(before) = before.filter(|before| same_layer(&before.source, &given.source)) else { return };
         if key.name == keys::SERVER.name && before.value != given.value {
-            let wrong = format!("has the same server ID as another entry ({})", before.source);
-            problems.refuse(Problem::new(&given, wrong, "give each server a unique ID"));
+            let reason = format!("has the same server ID as another entry ({})", before.source);
+            problems.reject(Problem::new(&given, reason, "give each server a unique ID"));
         } else {
-            let wrong = format!("is set twice, and overrides {}", before.source);
-            problems.warn(Problem::new(&given, wrong, "keep one of them"));
+            let reason = format!("is set twice, and overrides {}", before.source);
+            problems.warn(Problem::new(&given, reason, "keep one of them"));
         }
     }
 
@@ -200,7 +205,7 @@ impl Settings {
 
     /// Returns the system properties that a ZooKeeper server would have.
     pub(crate) fn java_properties(&self) -> java::JavaProperties {
-        shell::server_properties(&self.inputs)
+        jvm_options::server_properties(&self.inputs)
     }
 
     /// Returns the setting if it was given or derived.
@@ -275,19 +280,19 @@ impl Settings {
     }
 
     /// Describes a problem with the value of a key; `None` if the setting was not given.
-    pub fn problem(&self, key: &Key, wrong: impl Into<String>, remedy: impl Into<String>) -> Option<Problem> {
-        self.given(key).map(|given| Problem::new(given, wrong, remedy))
+    pub fn problem(&self, key: &Key, reason: impl Into<String>, remedy: impl Into<String>) -> Option<Problem> {
+        self.given(key).map(|given| Problem::new(given, reason, remedy))
     }
 
     /// Returns every setting that has an effect, with its effective value (secrets masked) and its source.
     pub fn effective(&self) -> Vec<Setting> {
-        let exact = keys::HONOURED.iter().filter(|key| !key.family).map(|key| self.show(key));
+        let exact = keys::SUPPORTED.iter().filter(|key| !key.family).map(|key| self.masked_setting(key));
         exact.chain(self.members.values().filter_map(Setting::masked)).collect()
     }
 
     /// Returns a setting with its source and the effective value, for messages.
     pub fn named(&self, key: &Key) -> String {
-        self.show(key).to_string()
+        self.masked_setting(key).to_string()
     }
 
     /// Returns the effective value for messages; secrets are masked.
@@ -299,16 +304,16 @@ impl Settings {
         }
     }
 
-    fn show(&self, key: &Key) -> Setting {
+    fn masked_setting(&self, key: &Key) -> Setting {
         let source = self.given(key).map_or(Source::Default, |setting| setting.source.clone());
         Setting { name: key.name.to_owned(), value: self.shown(key), source }
     }
 
-    /// Returns the settings of a running server after it has applied those of `read` that need no restart.
-    pub fn with_live_changes(&self, read: &Settings, waiting: &[Group]) -> Settings {
+    /// Returns these settings with the changes in `reloaded` that need no restart. `restart_groups` stay as they are.
+    pub fn with_live_changes(&self, reloaded: &Settings, restart_groups: &[Group]) -> Settings {
         let mut settings = self.clone();
-        for key in keys::HONOURED.iter().filter(|key| is_live(key, waiting)) {
-            match read.given(key) {
+        for key in keys::SUPPORTED.iter().filter(|key| is_live(key, restart_groups)) {
+            match reloaded.given(key) {
                 Some(setting) => settings.exact.insert(key.name, setting.clone()),
                 None => settings.exact.remove(key.name),
             };
@@ -322,77 +327,81 @@ fn same_layer(a: &Source, b: &Source) -> bool {
     matches!((a, b), (File { .. }, File { .. }) | (Flag(_), Flag(_)) | (Java(_), Java(_)))
 }
 
-/// Reports an unknown key. In a file it is a warning, because ZooKeeper hands unknown keys on to Java and the key may have a
-/// meaning there. On the command line it is an error: the key can only be meant for this server.
-fn unknown(given: &Setting, problems: &mut Problems) {
-    let near = match &given.source {
+/// Reports an unknown key. In a file it is a warning, because ZooKeeper hands unknown keys on to Java and the key may
+/// have a meaning there. On the command line it is an error: the key can only be meant for this server.
+fn report_unknown(given: &Setting, problems: &mut Problems) {
+    let suggestion = match &given.source {
         Source::Env(variable) => {
             // The common prefix would make all variables look alike.
             let bare = |name: &str| name.strip_prefix(ENV_PREFIX).unwrap_or(name).to_owned();
             let names = keys::all().filter_map(|key| key.env().map(|name| bare(&name)));
-            problem::among(&bare(variable), names).map(|name| format!("{ENV_PREFIX}{name}"))
+            problem::closest_match(&bare(variable), names).map(|name| format!("{ENV_PREFIX}{name}"))
         }
-        _ => problem::among(&given.name, keys::all().map(|key| key.name.to_owned())),
+        _ => problem::closest_match(&given.name, keys::all().map(|key| key.name.to_owned())),
     };
-    let remedy = near.map_or_else(|| "remove it".to_owned(), |name| format!("did you mean {name}?"));
+    let remedy = suggestion.map_or_else(|| "remove it".to_owned(), |name| format!("did you mean {name}?"));
     let problem = Problem::new(given, "is not a known setting", remedy);
     match given.source {
-        Source::Flag(_) => problems.refuse(problem),
+        Source::Flag(_) => problems.reject(problem),
         _ => problems.warn(problem),
     }
 }
 
 /// Checks and interprets a value; `None` if it is wrong or counts as not given.
 fn check_value(given: Setting, key: &Key, problems: &mut Problems) -> Option<Setting> {
-    if reading::is_nothing(&given, key) {
+    if reading::is_effectively_unset(&given, key) {
         return None;
     }
-    let taken = reading::of(&given, key);
-    if let Some((wrong, remedy)) = taken.as_ref().and_then(|taken| taken.surprise.as_ref()) {
-        problems.warn(Problem::new(&given, wrong, remedy));
+    let interpreted = reading::interpret(&given, key);
+    if let Some((reason, remedy)) = interpreted.as_ref().and_then(|interpreted| interpreted.warning.as_ref()) {
+        problems.warn(Problem::new(&given, reason, remedy));
     }
-    let given = Setting { value: taken.map_or(given.value, |taken| taken.value), ..given };
-    let foreign = reading::foreign_syntax(&given);
-    if let Err(wrong) = key.check(&given.value) {
+    let given = Setting { value: interpreted.map_or(given.value, |interpreted| interpreted.value), ..given };
+    let syntax_hint = reading::find_comment_or_quotes(&given);
+    if let Err(reason) = key.check(&given.value) {
         let likely =
             plausibility::likely_unit(key, &given.value).or_else(|| plausibility::as_integer(key, &given.value));
-        let remedy = likely.unwrap_or_else(|| remedy(key));
-        let (wrong, remedy) = foreign.unwrap_or((if given.value.is_empty() { "is empty" } else { &wrong }, &remedy));
+        let remedy = likely.unwrap_or_else(|| describe_expected(key));
+        let (reason, remedy) =
+            syntax_hint.unwrap_or((if given.value.is_empty() { "is empty" } else { &reason }, &remedy));
         if reading::zookeeper_starts_with(&given, key) {
-            problems.warn(Problem::new(&given, format!("is ignored, because it {wrong}"), remedy));
+            problems.warn(Problem::new(&given, format!("is ignored, because it {reason}"), remedy));
         } else {
-            problems.refuse(Problem::new(&given, wrong, remedy));
+            problems.reject(Problem::new(&given, reason, remedy));
         }
         return None;
     }
-    if let Some((wrong, remedy)) = plausibility::warning(key, &given.value) {
-        problems.warn(Problem::new(&given, wrong, remedy));
+    if let Some((reason, remedy)) = plausibility::warning(key, &given.value) {
+        problems.warn(Problem::new(&given, reason, remedy));
     }
-    // Everything else, such as `conf`, gets the plain number.
+    // The unit is resolved here, so that all readers, such as `conf`, see a plain number.
     let has_suffix = parse_int(&given.value).is_none() && matches!(key.kind, Kind::Int { .. });
-    if let Some(number) = units::parse(&given.value, key.unit).ok().filter(|_| has_suffix) {
+    if has_suffix && let Ok(number) = units::parse(&given.value, key.unit) {
         return Some(Setting { value: number.to_string(), ..given });
     }
-    // Server lines are checked together later, and a password may contain any character.
-    if let Some((wrong, remedy)) = foreign.filter(|_| !key.secret && key.name != keys::SERVER.name) {
-        problems.warn(Problem::new(&given, wrong, remedy));
+    // Server entries are checked together later, and a password may contain any character.
+    if let Some((reason, remedy)) = syntax_hint
+        && !key.secret
+        && key.name != keys::SERVER.name
+    {
+        problems.warn(Problem::new(&given, reason, remedy));
     }
     Some(given)
 }
 
 fn check_effect(given: &Setting, key: &Key, problems: &mut Problems) {
     match key.effect {
-        Effect::Honoured => {}
+        Effect::Supported => {}
         _ if reading::is_default(given, key) => {}
         Effect::Ignored(why) => problems.warn(Problem::new(given, format!("has no effect: {why}"), "")),
         Effect::Planned(why) => problems.warn(Problem::new(given, format!("has no effect yet: {why}"), "")),
-        Effect::Refused(why) => {
-            problems.refuse(Problem::new(given, format!("is not supported: {why}"), "remove the setting"));
+        Effect::Rejected(why) => {
+            problems.reject(Problem::new(given, format!("is not supported: {why}"), "remove the setting"));
         }
     }
 }
 
-fn remedy(key: &Key) -> String {
+fn describe_expected(key: &Key) -> String {
     let unit = if key.unit.is_empty() { String::new() } else { format!(" ({})", key.unit) };
     let example = match key.example() {
         "" => String::new(),
@@ -413,18 +422,18 @@ pub struct Change {
     pub live: bool,
 }
 
-/// Compares the settings of a running server with those that were read again. Changes in the groups of `waiting` need a restart,
-/// even if their settings could otherwise change at run time. With `reconfig` the server itself changes the lists of members.
-pub fn changes(running: &Settings, read: &Settings, waiting: &[Group]) -> Vec<Change> {
-    let reconfig = running.is_on(&keys::RECONFIG) && read.is_on(&keys::RECONFIG);
+/// Compares the settings of a running server with reloaded ones. Changes in `restart_groups` need a restart even if
+/// their settings are live. With dynamic reconfiguration the server manages the members, so they are not compared.
+pub fn changes(running: &Settings, reloaded: &Settings, restart_groups: &[Group]) -> Vec<Change> {
+    let reconfig = running.is_on(&keys::RECONFIG) && reloaded.is_on(&keys::RECONFIG);
     let is_list = |key: &Key| key.name == keys::DYNAMIC_CONFIG_FILE.name;
-    let exact = keys::HONOURED.iter().filter(|key| !key.family && running.value(key) != read.value(key));
+    let exact = keys::SUPPORTED.iter().filter(|key| !key.family && running.value(key) != reloaded.value(key));
     let exact = exact.filter(|key| !(reconfig && is_list(key)));
     let exact = exact.map(|key| {
-        let (before, after) = (running.shown(key), read.shown(key));
-        Change { name: key.name.to_owned(), before, after, live: is_live(key, waiting) }
+        let (before, after) = (running.shown(key), reloaded.shown(key));
+        Change { name: key.name.to_owned(), before, after, live: is_live(key, restart_groups) }
     });
-    let servers: BTreeSet<&str> = [running, read]
+    let servers: BTreeSet<&str> = [running, reloaded]
         .into_iter()
         .flat_map(|all| all.members(&keys::SERVER))
         .filter_map(Setting::printable_name)
@@ -433,13 +442,13 @@ pub fn changes(running: &Settings, read: &Settings, waiting: &[Group]) -> Vec<Ch
         let value = |all: &Settings| {
             all.members.get(name).and_then(Setting::masked).map_or("(none)".to_owned(), |member| member.value)
         };
-        Change { name: name.to_owned(), before: value(running), after: value(read), live: false }
+        Change { name: name.to_owned(), before: value(running), after: value(reloaded), live: false }
     });
     exact.chain(members.filter(|change| !reconfig && change.before != change.after)).collect()
 }
 
-fn is_live(key: &Key, waiting: &[Group]) -> bool {
-    key.live && !waiting.contains(&key.group)
+fn is_live(key: &Key, restart_groups: &[Group]) -> bool {
+    key.live && !restart_groups.contains(&key.group)
 }
 
 #[cfg(test)]
@@ -454,8 +463,8 @@ mod tests {
     #[test]
     fn changes_are_listed_as_live_or_needing_a_restart() {
         let running = settings("maxClientCnxns=10\ntickTime=2000\nserver.1=a:1:2");
-        let read = settings("maxCnxns=500\ntickTime=3000\nserver.1=b:1:2");
-        let told = changes(&running, &read, &[]);
+        let reloaded = settings("maxCnxns=500\ntickTime=3000\nserver.1=b:1:2");
+        let told = changes(&running, &reloaded, &[]);
         let told: Vec<String> =
             told.iter().map(|c| format!("{} {} -> {}, live {}", c.name, c.before, c.after, c.live)).collect();
         assert_eq!(
@@ -469,26 +478,26 @@ mod tests {
                 "server.1 a:1:2 -> b:1:2, live false",
             ]
         );
-        let after = running.with_live_changes(&read, &[]);
+        let after = running.with_live_changes(&reloaded, &[]);
         assert_eq!((after.text(&keys::MAX_CNXNS), after.text(&keys::TICK_TIME)), (Some("500"), Some("2000")));
-        assert!(changes(&after, &read, &[]).iter().all(|change| !change.live), "they are taken over once");
+        assert!(changes(&after, &reloaded, &[]).iter().all(|change| !change.live), "they are taken over once");
         assert_eq!(changes(&running, &running, &[]), []);
     }
 
     #[test]
     fn server_entries_are_not_reported_as_changed_with_reconfig_enabled() {
         let running = settings("reconfigEnabled=true\nserver.1=a:1:2");
-        let read = settings("reconfigEnabled=true\nserver.1=b:1:2");
-        assert_eq!(changes(&running, &read, &[]), []);
+        let reloaded = settings("reconfigEnabled=true\nserver.1=b:1:2");
+        assert_eq!(changes(&running, &reloaded, &[]), []);
     }
 
     #[test]
     fn reload_does_not_apply_settings_that_need_a_restart() {
         let running = settings("ssl.keyStore.location=/a\nmaxCnxns=1");
-        let read = settings("ssl.keyStore.location=/b\nmaxCnxns=2");
-        let told = changes(&running, &read, &[Group::Tls]);
+        let reloaded = settings("ssl.keyStore.location=/b\nmaxCnxns=2");
+        let told = changes(&running, &reloaded, &[Group::Tls]);
         assert_eq!(told.iter().map(|change| change.live).collect::<Vec<_>>(), [false, true], "{told:?}");
-        let after = running.with_live_changes(&read, &[Group::Tls]);
+        let after = running.with_live_changes(&reloaded, &[Group::Tls]);
         assert_eq!(after.text(&keys::SSL_KEY_STORE), Some("/a"));
         assert_eq!(after.text(&keys::MAX_CNXNS), Some("2"));
     }

@@ -1,4 +1,4 @@
-//! Errors and warnings about a configuration, each with its place and a remedy.
+//! Errors and warnings about a configuration, each with its source and a remedy.
 
 use super::{Setting, Source};
 use crate::exit::Status;
@@ -12,32 +12,32 @@ pub struct Problem {
     /// Name and value of the setting, or empty.
     pub subject: String,
     /// Description of the problem; it continues the sentence that begins with the subject.
-    pub wrong: String,
+    pub reason: String,
     /// Advice for the user, or empty.
     pub remedy: String,
     /// Exit status of the program if the problem is an error.
     pub status: Status,
-    /// True if other content of the JAAS configuration would solve it.
+    /// True if a change to the JAAS configuration could fix the problem.
     pub depends_on_jaas: bool,
 }
 
 impl Problem {
     /// Describes a problem with a given value. Secrets are not repeated.
-    pub fn new(given: &Setting, wrong: impl Into<String>, remedy: impl Into<String>) -> Problem {
+    pub fn new(given: &Setting, reason: impl Into<String>, remedy: impl Into<String>) -> Problem {
         // The texts may quote a part of the value, and a stray backslash makes the next line a part of it.
         let has_secret = redact_value(&given.value) != given.value.as_str();
         let safe = |text: String| if has_secret { redact_value(&text).into_owned() } else { text };
-        Problem::at(given.source.clone(), &given.printable(), safe(wrong.into()), safe(remedy.into()))
+        Problem::at(given.source.clone(), &given.printable(), safe(reason.into()), safe(remedy.into()))
     }
 
-    /// Describes a problem with anything else.
-    pub fn at(source: Source, subject: &str, wrong: impl Into<String>, remedy: impl Into<String>) -> Problem {
-        let (subject, wrong, remedy) = (subject.to_owned(), wrong.into(), remedy.into());
-        Problem { source, subject, wrong, remedy, status: Status::Configuration, depends_on_jaas: false }
+    /// Describes a problem whose subject is not a single setting. Nothing is redacted.
+    pub fn at(source: Source, subject: &str, reason: impl Into<String>, remedy: impl Into<String>) -> Problem {
+        let (subject, reason, remedy) = (subject.to_owned(), reason.into(), remedy.into());
+        Problem { source, subject, reason, remedy, status: Status::Configuration, depends_on_jaas: false }
     }
 
     /// Replaces the exit status, which is otherwise that of a wrong configuration.
-    pub fn ending(self, status: Status) -> Problem {
+    pub fn with_status(self, status: Status) -> Problem {
         Problem { status, ..self }
     }
 }
@@ -50,7 +50,7 @@ impl fmt::Display for Problem {
         if !self.subject.is_empty() {
             write!(f, "{} ", self.subject)?;
         }
-        f.write_str(&self.wrong)?;
+        f.write_str(&self.reason)?;
         if self.remedy.is_empty() { Ok(()) } else { write!(f, "; {}", self.remedy) }
     }
 }
@@ -66,7 +66,7 @@ pub struct Problems {
 
 impl Problems {
     /// Adds an error, if there is one.
-    pub fn refuse(&mut self, problem: impl Into<Option<Problem>>) {
+    pub fn reject(&mut self, problem: impl Into<Option<Problem>>) {
         self.errors.extend(problem.into());
     }
 
@@ -93,8 +93,9 @@ impl fmt::Display for Problems {
     }
 }
 
-/// Returns the candidate with the fewest edits from `name`, ignoring case; `None` if none is close enough to be a typing error.
-pub fn among(name: &str, candidates: impl Iterator<Item = String>) -> Option<String> {
+/// Returns the candidate with the fewest edits from `name`, ignoring case; `None` if none is close enough to be a
+/// typing error.
+pub fn closest_match(name: &str, candidates: impl Iterator<Item = String>) -> Option<String> {
     let lower = |name: &str| name.chars().take(200).collect::<String>().to_ascii_lowercase();
     let wanted = lower(name.strip_prefix("zookeeper.").unwrap_or(name));
     let tolerance = (wanted.chars().count() / 4).clamp(1, 4);
@@ -109,7 +110,8 @@ mod tests {
     #[test]
     fn typos_get_a_suggestion_and_unrelated_names_do_not() {
         let names = || ["dataDir", "dataLogDir", "tickTime", "maxClientCnxns"].map(str::to_owned).into_iter();
-        let check = |name, expected: Option<&str>| assert_eq!(among(name, names()).as_deref(), expected, "{name}");
+        let check =
+            |name, expected: Option<&str>| assert_eq!(closest_match(name, names()).as_deref(), expected, "{name}");
         check("datadir", Some("dataDir"));
         check("dataLogdirs", Some("dataLogDir"));
         check("maxClientConns", Some("maxClientCnxns"));

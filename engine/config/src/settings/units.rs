@@ -25,7 +25,7 @@ const DURATIONS: Suffixes = &[
     (&["d"], 86_400_000_000),
 ];
 
-/// Returns the suffixes that a setting with this unit accepts, and the size of its own unit in theirs.
+/// Returns the suffixes that a setting with this unit accepts, and the unit's size in bytes or microseconds.
 fn scale(unit: &str) -> Option<(Suffixes, u128)> {
     match unit {
         "bytes" | "bytes/s" => Some((SIZES, 1)),
@@ -50,9 +50,9 @@ pub fn parse(value: &str, unit: &str) -> Result<i64, String> {
     if let Some(number) = parse_int(value) {
         return Ok(number);
     }
-    let (suffixes, own) = scale(unit).ok_or("is not an integer")?;
-    let (amount, divisor) = fraction(value, suffixes, None)?;
-    let (number, is_exact) = (amount / divisor / own, amount.is_multiple_of(divisor * own));
+    let (suffixes, unit_size) = scale(unit).ok_or("is not an integer")?;
+    let (amount, divisor) = parse_fraction(value, suffixes, None)?;
+    let (number, is_exact) = (amount / divisor / unit_size, amount.is_multiple_of(divisor * unit_size));
     // Sizes are rounded down, but not to 0, which switches a limit off.
     if !is_exact && (suffixes != SIZES || number == 0) {
         return Err(format!("is not an integer number of {unit}"));
@@ -65,22 +65,24 @@ pub fn parse(value: &str, unit: &str) -> Result<i64, String> {
 /// # Errors
 /// Says what is wrong with the value.
 pub fn duration(value: &str, default_suffix: &str) -> Result<Duration, String> {
-    let (micros, divisor) = fraction(value, DURATIONS, Some(default_suffix))?;
+    let (micros, divisor) = parse_fraction(value, DURATIONS, Some(default_suffix))?;
     let nanos = micros * 1000 / divisor;
     let seconds = u64::try_from(nanos / 1_000_000_000).map_err(|_| "is too large")?;
     Ok(Duration::new(seconds, (nanos % 1_000_000_000) as u32))
 }
 
-/// Returns the number of the smallest unit, as numerator and denominator.
-fn fraction(value: &str, suffixes: Suffixes, default_suffix: Option<&str>) -> Result<(u128, u128), String> {
+/// Parses an amount into bytes or microseconds, as numerator and denominator.
+fn parse_fraction(value: &str, suffixes: Suffixes, default_suffix: Option<&str>) -> Result<(u128, u128), String> {
     const MAX_DECIMALS: usize = 12;
     let invalid = || format!("is not {}", if default_suffix.is_some() { "a duration" } else { "an integer" });
     let (number, suffix) = split(value.strip_prefix('+').unwrap_or(value));
     let (whole, decimals) = number.split_once('.').unwrap_or((number, ""));
     let decimals = decimals.get(..MAX_DECIMALS).unwrap_or(decimals);
-    let suffix = default_suffix.filter(|_| suffix.is_empty()).unwrap_or(suffix).to_lowercase();
-    let digits = format!("{whole}{decimals}").parse::<u64>().ok();
-    let digits = digits.filter(|_| suffix.starts_with(char::is_alphabetic)).ok_or_else(invalid)?;
+    let suffix = if suffix.is_empty() { default_suffix.unwrap_or_default() } else { suffix }.to_lowercase();
+    if !suffix.starts_with(char::is_alphabetic) {
+        return Err(invalid());
+    }
+    let digits = format!("{whole}{decimals}").parse::<u64>().map_err(|_| invalid())?;
     let Some((_, factor)) = suffixes.iter().find(|(names, _)| names.contains(&suffix.as_str())) else {
         let names: Vec<&str> = suffixes.iter().map(|(names, _)| names[0]).collect();
         return Err(format!("has an unknown unit (use one of {})", names.join(", ")));
@@ -121,7 +123,7 @@ mod tests {
 
     #[test]
     fn inexact_values_and_unknown_units_are_rejected() {
-        for (value, unit, wrong) in [
+        for (value, unit, reason) in [
             ("500us", "ms", "is not an integer number of ms"),
             ("100b", "KiB", "is not an integer number of KiB"),
             ("2G", "ms", "has an unknown unit (use one of us, ms, s, m, h, d)"),
@@ -133,7 +135,7 @@ mod tests {
             ("-1s", "ms", "is not an integer"),
             ("s", "ms", "is not an integer"),
         ] {
-            assert_eq!(parse(value, unit), Err(wrong.to_owned()), "{value}");
+            assert_eq!(parse(value, unit), Err(reason.to_owned()), "{value}");
         }
     }
 }

@@ -1,4 +1,5 @@
-//! How this server treats the settings of ZooKeeper that it does not implement.
+//! The table of ZooKeeper's settings that Ringkeeper does not implement. Most are ignored with a warning. Some are
+//! rejected, because ignoring them would mislead or weaken security.
 
 use super::Settings;
 use super::key_type::{Group, Key};
@@ -10,7 +11,7 @@ pub(crate) use ringkeeper_core::zookeeper_settings::{SettingLocation, ValueSynta
 /// SASL users even if no client can log in.
 pub(crate) fn has_provider(settings: &Settings, scheme: &str) -> bool {
     let family = KEYS.iter().find(|key| key.name == "authProvider.").expect("it is in the table");
-    let class = format!("{PROVIDERS}{scheme}AuthenticationProvider");
+    let class = format!("{PROVIDER_PACKAGE}{scheme}AuthenticationProvider");
     settings.members(family).any(|setting| setting.value == class)
 }
 
@@ -21,16 +22,15 @@ pub(crate) fn reverse_dns(settings: &Settings) -> Option<&'static Key> {
     KEYS.iter().find(|key| key.name == REVERSE_DNS).filter(|key| settings.is_on(key))
 }
 
-// Known settings of ZooKeeper that have no effect here: for good, or until a later version supports them. The server refuses some
-// of them, because to ignore them would mislead or weaken security.
+// Explanations that several rows share.
 
 const JAVA_THREADS: &str = "it tunes threads and queues of the Java server, which Ringkeeper does not have";
 const JAVA_BATCH: &str =
     "the transaction log batches writes automatically; see log.batch.max.bytes and log.batch.max.delay.us";
 const JVM: &str = "there is no JVM to monitor";
-const OWN_FILES: &str = "it applies to ZooKeeper's file format; Ringkeeper has its own";
-const OWN_CACHE: &str = "Ringkeeper does not use ZooKeeper's response cache";
-const OWN_WATCHES: &str = "Ringkeeper has a single watch manager, without lazy cleanup";
+const FILE_FORMAT: &str = "it applies to ZooKeeper's file format; Ringkeeper has its own";
+const RESPONSE_CACHE: &str = "Ringkeeper does not use ZooKeeper's response cache";
+const WATCH_MANAGER: &str = "Ringkeeper has a single watch manager, without lazy cleanup";
 pub(crate) const HEARTBEATS: &str = "failed or slow peers are detected by heartbeats; see ensemble.heartbeat.ms, \
     ensemble.silence.min.ms and ensemble.silence.max.ms";
 const ONE_PORT: &str = "elections use the existing connections on the quorum port";
@@ -39,13 +39,13 @@ const CATCHING_UP: &str = "a lagging server catches up from the transaction log,
 const OBSERVERS: &str = "observers always write a transaction log and snapshots, which is ZooKeeper's default";
 const JAVA_TLS: &str = "it applies only to Java's TLS implementation";
 const KERBEROS: &str = "Kerberos tickets are verified with the key in the keytab, which needs no renewal";
-const PROVIDERS: &str = "org.apache.zookeeper.server.auth.";
+const PROVIDER_PACKAGE: &str = "org.apache.zookeeper.server.auth.";
 const ADMIN: &str = "the admin server always uses HTTP/1.1, and takes the client address from the connection";
 const THROTTLE: &str = "the server applies backpressure by not reading excess requests, so none becomes stale in a \
                         queue; see globalOutstandingLimit";
 const CLIENTS: &str = "it is a client-side setting";
 const LOGGING: &str = "it configures logging in the Java server; see logging.level";
-const NOBODYS: &str = "ZooKeeper 3.4 and later do not read it either";
+const OBSOLETE: &str = "ZooKeeper 3.4 and later do not read it either";
 const TOKENS: &str = "connections are throttled only by a token bucket; see connection_throttle_tokens";
 
 const fn text(name: &'static str) -> Key {
@@ -69,7 +69,7 @@ pub static KEYS: &[Key] = &[
     ensemble("connectToLearnerMasterLimit")
         .no_effect("servers stay connected to each other regardless of which one is the leader"),
     ensemble("multiAddress.")
-        .for_all()
+        .prefix()
         .no_effect("multiple addresses in a server.N entry (separated by |) are always enabled"),
     ensemble("cnxTimeout").no_effect(HEARTBEATS),
     ensemble("electionPortBindRetry").no_effect(ONE_PORT),
@@ -78,41 +78,41 @@ pub static KEYS: &[Key] = &[
     ensemble("snapshotSizeFactor").no_effect(CATCHING_UP),
     ensemble("forceSnapshotSync").no_effect("it is for tests of the Java server"),
     ensemble("leaderConnectDelayDuringRetryMs").no_effect(HEARTBEATS),
-    ensemble("leader.").for_all().no_effect(JAVA_THREADS),
-    ensemble("learner.").for_all().no_effect(JAVA_THREADS),
-    ensemble("observer.").for_all().no_effect(JAVA_THREADS),
-    ensemble("observerMaster.").for_all().no_effect(CATCHING_UP),
-    ensemble("follower.").for_all().no_effect(JAVA_THREADS),
-    ensemble("fastleader.").for_all().no_effect(HEARTBEATS),
+    ensemble("leader.").prefix().no_effect(JAVA_THREADS),
+    ensemble("learner.").prefix().no_effect(JAVA_THREADS),
+    ensemble("observer.").prefix().no_effect(JAVA_THREADS),
+    ensemble("observerMaster.").prefix().no_effect(CATCHING_UP),
+    ensemble("follower.").prefix().no_effect(JAVA_THREADS),
+    ensemble("fastleader.").prefix().no_effect(HEARTBEATS),
     ensemble("quorum.cnxn.threads.size").no_effect(JAVA_THREADS),
     // TLS
     off_by_default("ssl.quorum.allowReverseDnsLookup")
         .no_effect("server certificates are matched against the hosts in the server.N entries"),
     text("ssl.quorum.context.supplier.class")
-        .refused("it names a Java class, whose trust rules Ringkeeper cannot apply"),
-    text("ssl.quorum.").for_all().no_effect(JAVA_TLS),
+        .rejected("it names a Java class, whose trust rules Ringkeeper cannot apply"),
+    text("ssl.quorum.").prefix().no_effect(JAVA_TLS),
     off_by_default(REVERSE_DNS).no_effect(
         "only IP addresses in client certificates are matched. Together with ssl.clientHostnameVerification, it is an \
          error",
     ),
-    text("ssl.authProvider").or("x509").refused(
+    text("ssl.authProvider").or("x509").rejected(
         "certificates are verified only against the trust store, so clients \
           that a custom provider rejects would be accepted",
     ),
-    text("ssl.context.supplier.class").refused("it names a Java class, whose trust rules Ringkeeper cannot apply"),
+    text("ssl.context.supplier.class").rejected("it names a Java class, whose trust rules Ringkeeper cannot apply"),
     off_by_default("ssl.hostnameVerification")
         .or("true")
         .no_effect("it is a client-side setting: clients verify the server's host name"),
     text("ssl.handshakeDetectionTimeoutMillis").no_effect("see ssl.handshake.timeout.ms"),
-    text("ssl.").for_all().no_effect(JAVA_TLS),
+    text("ssl.").prefix().no_effect(JAVA_TLS),
     off_by_default("fips-mode").or("true").no_effect("it selects Java's TLS provider"),
-    text("netty.").for_all().no_effect(JAVA_THREADS),
+    text("netty.").prefix().no_effect(JAVA_THREADS),
     // SASL and other identities
-    text("quorum.auth.").for_all().no_effect(NOBODYS),
-    text("authProvider.x509").or("org.apache.zookeeper.server.auth.X509AuthenticationProvider").refused(
+    text("quorum.auth.").prefix().no_effect(OBSOLETE),
+    text("authProvider.x509").or("org.apache.zookeeper.server.auth.X509AuthenticationProvider").rejected(
         "only the built-in x509 provider is supported, so the access decisions of a custom provider would not apply",
     ),
-    text("authProvider.").for_all().refused(
+    text("authProvider.").prefix().rejected(
         "only the schemes world, auth, digest, ensemble, ip, sasl and x509 are \
           supported, so the access decisions of a custom provider would not apply",
     ),
@@ -121,7 +121,7 @@ pub static KEYS: &[Key] = &[
     off_by_default("kerberos.canonicalizeHostNames").no_effect(
         "a server's principal must have the host name in its server.N entry; write the canonical names there",
     ),
-    text("kerberos.").for_all().no_effect(KERBEROS),
+    text("kerberos.").prefix().no_effect(KERBEROS),
     text("jaasLoginRenew").no_effect(KERBEROS),
     off_by_default("IPAuthenticationProvider.usexforwardedfor").planned(ADMIN),
     off_by_default("enableEagerACLCheck").planned(
@@ -136,62 +136,62 @@ pub static KEYS: &[Key] = &[
     text("maxBatchSize").no_effect(JAVA_BATCH),
     text("maxWriteQueuePollTime").no_effect(JAVA_BATCH),
     text("snapshot.compression.method").no_effect("snapshots are always compressed with zstd; see snapshot.zstd.level"),
-    text("snapshot.trust.empty").no_effect(OWN_FILES),
+    text("snapshot.trust.empty").no_effect(FILE_FORMAT),
     text("digest.enabled").no_effect("the digest of the znode tree is always maintained"),
-    text("closeSessionTxn.enabled").no_effect(OWN_FILES),
-    text("serializeLastProcessedZxid.enabled").no_effect(OWN_FILES),
+    text("closeSessionTxn.enabled").no_effect(FILE_FORMAT),
+    text("serializeLastProcessedZxid.enabled").no_effect(FILE_FORMAT),
     text("db.autocreate").or("true").planned("a server with an empty data directory always starts with an empty tree"),
-    off_by_default("emulate353TTLNodes").refused("the TTL znode IDs of ZooKeeper 3.5.3 are not supported"),
+    off_by_default("emulate353TTLNodes").rejected("the TTL znode IDs of ZooKeeper 3.5.3 are not supported"),
     text("testingonly.initialZxid").no_effect("it is for tests of the Java server"),
     // Limits and throttles
     text("jute.maxbuffer.extrasize").no_effect("it is extra buffer space for reading ZooKeeper's own files"),
-    text("request_throttle_").for_all().no_effect(THROTTLE),
-    text("request_stale_").for_all().no_effect(THROTTLE),
-    text("request_throttler.").for_all().no_effect(THROTTLE),
+    text("request_throttle_").prefix().no_effect(THROTTLE),
+    text("request_stale_").prefix().no_effect(THROTTLE),
+    text("request_throttler.").prefix().no_effect(THROTTLE),
     text("throttled_op_wait_time").no_effect(THROTTLE),
-    text("connection_throttle_").for_all().no_effect(TOKENS),
+    text("connection_throttle_").prefix().no_effect(TOKENS),
     off_by_default("tcpKeepAlive").no_effect("heartbeats detect dead connections between servers"),
     // Internals of the Java server
-    text("maxResponseCacheSize").no_effect(OWN_CACHE),
-    text("maxGetChildrenResponseCacheSize").no_effect(OWN_CACHE),
-    text("watchManagerName").no_effect(OWN_WATCHES),
-    text("watcherClean").for_all().no_effect(OWN_WATCHES),
-    text("maxInProcessingDeadWatchers").no_effect(OWN_WATCHES),
-    text("bitHashCacheSize").no_effect(OWN_WATCHES),
-    text("nio.").for_all().no_effect(JAVA_THREADS),
-    text("commitProcessor.").for_all().no_effect(JAVA_THREADS),
+    text("maxResponseCacheSize").no_effect(RESPONSE_CACHE),
+    text("maxGetChildrenResponseCacheSize").no_effect(RESPONSE_CACHE),
+    text("watchManagerName").no_effect(WATCH_MANAGER),
+    text("watcherClean").prefix().no_effect(WATCH_MANAGER),
+    text("maxInProcessingDeadWatchers").no_effect(WATCH_MANAGER),
+    text("bitHashCacheSize").no_effect(WATCH_MANAGER),
+    text("nio.").prefix().no_effect(JAVA_THREADS),
+    text("commitProcessor.").prefix().no_effect(JAVA_THREADS),
     text("forward_learner_requests_to_commit_processor_disabled").no_effect(JAVA_THREADS),
     text("serverCnxnFactory").no_effect("it names a Java class"),
     text("intBufferStartingSizeBytes").no_effect(JAVA_THREADS),
-    text("jvm.pause.").for_all().no_effect(JVM),
-    text("pathStats.").for_all().no_effect("Ringkeeper does not implement ZooKeeper's per-path statistics"),
-    text("messageTracker.").for_all().no_effect("Ringkeeper keeps no buffer of past quorum messages"),
+    text("jvm.pause.").prefix().no_effect(JVM),
+    text("pathStats.").prefix().no_effect("Ringkeeper does not implement ZooKeeper's per-path statistics"),
+    text("messageTracker.").prefix().no_effect("Ringkeeper keeps no buffer of past quorum messages"),
     text("globalSessionMetrics").no_effect("all sessions are counted"),
     // Settings of clients and of log files that appear in server configurations
     text("client.secure").no_effect(CLIENTS),
     text("clientCnxnSocket").no_effect(CLIENTS),
     text("disableAutoWatchReset").no_effect(CLIENTS),
-    text("hostProvider.").for_all().no_effect(CLIENTS),
+    text("hostProvider.").prefix().no_effect(CLIENTS),
     text("request.timeout").no_effect(CLIENTS),
-    text("sasl.client").for_all().no_effect(CLIENTS),
+    text("sasl.client").prefix().no_effect(CLIENTS),
     text("server.principal").no_effect(CLIENTS),
     text("shuffleDnsResponse").no_effect(CLIENTS),
-    text("auditlog.").for_all().no_effect(LOGGING),
+    text("auditlog.").prefix().no_effect(LOGGING),
     text("console.threshold").no_effect(LOGGING),
-    text("jmx.log4j.").for_all().no_effect(LOGGING),
+    text("jmx.log4j.").prefix().no_effect(LOGGING),
     text("log.dir").no_effect(LOGGING),
     text("log.file").no_effect(LOGGING),
     text("log.maxbackupindex").no_effect(LOGGING),
     text("log.maxfilesize").no_effect(LOGGING),
     text("log.threshold").no_effect(LOGGING),
     text("root.logger").no_effect(LOGGING),
-    text("tracelog.").for_all().no_effect(LOGGING),
-    text("failLimit").no_effect(NOBODYS),
-    text("requireClientAuthScheme").no_effect(NOBODYS),
-    text("serverCnxnSocket").no_effect(NOBODYS),
-    text("traceFile").no_effect(NOBODYS),
+    text("tracelog.").prefix().no_effect(LOGGING),
+    text("failLimit").no_effect(OBSOLETE),
+    text("requireClientAuthScheme").no_effect(OBSOLETE),
+    text("serverCnxnSocket").no_effect(OBSOLETE),
+    text("traceFile").no_effect(OBSOLETE),
     // Operations
-    text("admin.").for_all().planned(ADMIN),
+    text("admin.").prefix().planned(ADMIN),
     text("metricsProvider.exportJvmInfo").no_effect(JVM),
     text("metricsProvider.numWorkerThreads").no_effect(JAVA_THREADS),
     text("metricsProvider.maxQueueSize").no_effect(JAVA_THREADS),
@@ -199,6 +199,6 @@ pub static KEYS: &[Key] = &[
     text("metricsProvider.httpVersion").no_effect("metrics are always served over HTTP/1.1"),
     text("metricsProvider.prometheusMetricsSummaryRotateIntervalSeconds")
         .no_effect("the time window of the quantiles in summaries cannot be configured"),
-    text("metricsProvider.ssl.").for_all().no_effect(JAVA_TLS),
-    text("metricsProvider.").for_all().no_effect("ZooKeeper's Prometheus provider does not read it either"),
+    text("metricsProvider.ssl.").prefix().no_effect(JAVA_TLS),
+    text("metricsProvider.").prefix().no_effect("ZooKeeper's Prometheus provider does not read it either"),
 ];

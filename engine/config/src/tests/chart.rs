@@ -55,7 +55,7 @@ fn schema(key: &Key) -> Option<Value> {
         Kind::Bool => json!({"type": ["boolean", "string", "null"], "pattern": pattern(&["true", "false"])}),
         Kind::YesNo => json!({"type": ["string", "null"], "pattern": pattern(&["yes", "no"])}),
         Kind::OneOf(words) => json!({"type": ["string", "number", "null"], "pattern": pattern(words)}),
-        Kind::Path | Kind::Text | Kind::Shaped { .. } if matches!(key.effect, Effect::Refused(_)) => {
+        Kind::Path | Kind::Text | Kind::Shaped { .. } if matches!(key.effect, Effect::Rejected(_)) => {
             json!({"type": ["string", "null"], "maxLength": 0})
         }
         // A pattern cannot describe the syntax of these values.

@@ -16,7 +16,7 @@ fn ensemble(text: &str, id: &str) -> (Config, Vec<String>) {
 }
 
 /// Returns the errors in these lines, for the server with this number.
-fn wrong(text: &str, id: &str) -> Vec<String> {
+fn reason(text: &str, id: &str) -> Vec<String> {
     match load(&format!("dataDir=/nowhere/of/ringkeeper\n{text}"), &[("server.id", id)]) {
         Ok(_) => panic!("{text:?} is accepted"),
         Err(problems) => problems.errors.iter().map(ToString::to_string).collect(),
@@ -122,7 +122,7 @@ fn invalid_myid_is_rejected() {
     let id = || id(&text, &[]);
     std::fs::write(&myid, "256").unwrap();
     assert!(id().unwrap_err()[0].contains("renumber the server.N entries"));
-    assert!(wrong("server.1001=a:1:2\nserver.1=b:1:2\nserver.2=c:1:2", "1")[0].contains("renumber"));
+    assert!(reason("server.1001=a:1:2\nserver.1=b:1:2\nserver.2=c:1:2", "1")[0].contains("renumber"));
     for bad in ["", "four", "1 2", "-1"] {
         std::fs::write(&myid, bad).unwrap();
         let said = format!(
@@ -143,27 +143,27 @@ fn invalid_myid_is_rejected() {
 #[test]
 fn unlisted_server_id_is_rejected() {
     assert_eq!(
-        wrong(LINES, "3"),
+        reason(LINES, "3"),
         ["flag --set server.id: server.id=3 is not among the configured server IDs (1 2 4 10); \
           use the ID of this server's entry, or add server.3 on every server"]
     );
-    assert!(wrong(LINES, "256")[0].contains("is greater than 255"));
+    assert!(reason(LINES, "256")[0].contains("is greater than 255"));
 }
 
 #[test]
 fn duplicate_server_ids_and_addresses_are_rejected() {
     assert_eq!(
-        wrong("server.1=a:1:2\nserver.01=b:1:2\nserver.3=c:1:2", "1"),
+        reason("server.1=a:1:2\nserver.01=b:1:2\nserver.3=c:1:2", "1"),
         ["zoo.cfg:2: server.1=a:1:2 has the same server ID as server.01 (zoo.cfg:3); give each server a unique ID"]
     );
     assert_eq!(
-        wrong("server.1=a:1:2\nserver.2=A:1:2\nserver.3=c:1:2", "1"),
+        reason("server.1=a:1:2\nserver.2=A:1:2\nserver.3=c:1:2", "1"),
         ["zoo.cfg:3: server.2=A:1:2 uses a:1, which server.1 (zoo.cfg:2) also uses; \
           use different ports for each server on a machine"]
     );
     let lines = |second: &str| format!("server.1=localhost:1:2;2181\n{second}\nserver.3=c:1:2;c:5\n");
-    assert!(wrong(&lines("server.2=b:0:8"), "1")[0].contains("has port 0"));
-    assert!(wrong(&lines("server.2=c:5:8"), "1")[0].contains("uses c:5, which server.2"));
+    assert!(reason(&lines("server.2=b:0:8"), "1")[0].contains("has port 0"));
+    assert!(reason(&lines("server.2=c:5:8"), "1")[0].contains("uses c:5, which server.2"));
     for (second, warning) in [
         ("server.2=127.0.0.1:1:2", "uses 127.0.0.1:1, which server.1"),
         ("server.2=127.0.0.1:9:2;0.0.0.0:2181", "uses 127.0.0.1:2181, which server.1"),
@@ -182,13 +182,13 @@ fn server_ids_0_and_255_are_valid_but_not_together() {
     let id = |lines: &str, id| ensemble(lines, id).0.ensemble.unwrap().id;
     assert_eq!(id("server.0=a:1:2\nserver.1=b:1:2\nserver.2=c:1:2", "0"), 0);
     assert_eq!(id("server.255=a:1:2\nserver.1=b:1:2\nserver.2=c:1:2", "255"), 255);
-    let both = wrong("server.0=a:1:2\nserver.255=b:1:2\nserver.2=c:1:2", "0");
+    let both = reason("server.0=a:1:2\nserver.255=b:1:2\nserver.2=c:1:2", "0");
     assert!(both.len() == 1 && both[0].contains("cannot be in the same ensemble as server.0"), "{both:?}");
 }
 
 #[test]
 fn each_malformed_server_entry_is_reported() {
-    let said = wrong("server.1=a:1:2\nserver.2=b\nserver.x=c:1:2\nserver.3=c:1:2:boss", "1");
+    let said = reason("server.1=a:1:2\nserver.2=b\nserver.x=c:1:2\nserver.3=c:1:2:boss", "1");
     assert_eq!(said.len(), 3, "{said:?}");
     assert_eq!(
         said[0],
@@ -217,7 +217,7 @@ fn even_voter_counts_warn_and_zero_voters_is_an_error() {
           make one of them an observer, or add a voter"]
     );
     assert_eq!(
-        wrong(&lines(0, 3), "1"),
+        reason(&lines(0, 3), "1"),
         ["zoo.cfg:4: the ensemble has only observers and no voters; make at least one server a participant"]
     );
 }
@@ -245,10 +245,10 @@ fn role_in_the_server_entry_overrides_peer_type() {
 #[test]
 fn client_and_quorum_port_may_be_equal_on_different_addresses() {
     let same = format!("{LINES}clientPort=2888\n");
-    assert!(wrong(&same, "1")[0].contains("is the same as the quorum port"));
+    assert!(reason(&same, "1")[0].contains("is the same as the quorum port"));
     ensemble(&format!("{same}clientPortAddress=10.0.0.1\n"), "1");
     let everywhere = format!("{same}clientPortAddress=10.0.0.1\nquorumListenOnAllIPs=true\n");
-    assert!(wrong(&everywhere, "1")[0].contains("is the same as the quorum port"));
+    assert!(reason(&everywhere, "1")[0].contains("is the same as the quorum port"));
 }
 
 #[test]
@@ -256,7 +256,7 @@ fn client_address_comes_from_the_own_server_entry() {
     let clients = |id| ensemble(LINES, id).0.clients.address.to_string();
     assert_eq!([clients("1"), clients("2"), clients("4")], ["*:2181", "*:2199", "[::]:2181"]);
     assert_eq!(
-        wrong(&format!("{LINES}clientPort=7\n"), "2"),
+        reason(&format!("{LINES}clientPort=7\n"), "2"),
         ["zoo.cfg:3: server.2=zk2:2888:3888;2199 contradicts clientPort; set the client port in only one place"]
     );
     let with =
@@ -267,12 +267,12 @@ fn client_address_comes_from_the_own_server_entry() {
         let (config, warnings) = ensemble(&format!("{lines}{address}\n"), "1");
         assert_eq!((config.clients.address.to_string().as_str(), warnings.len()), ("10.0.0.1:2181", told), "{address}");
     }
-    assert!(wrong(&format!("{lines}10.0.0.2\n"), "1")[0].contains("contradicts clientPortAddress"));
+    assert!(reason(&format!("{lines}10.0.0.2\n"), "1")[0].contains("contradicts clientPortAddress"));
 }
 
 #[test]
 fn heartbeat_and_failure_detection_timeouts_must_be_consistent() {
-    let said = |text: &str| wrong(&format!("{LINES}{text}\n"), "1");
+    let said = |text: &str| reason(&format!("{LINES}{text}\n"), "1");
     assert_eq!(
         said("ensemble.heartbeat.ms=86\nensemble.silence.min.ms=170"),
         ["zoo.cfg:7: ensemble.silence.min.ms=170 makes the minimum failure-detection timeout shorter than two \
@@ -293,10 +293,10 @@ fn heartbeat_and_failure_detection_timeouts_must_be_consistent() {
 #[test]
 fn ensemble_name_has_limited_characters_and_length() {
     for bad in ["a b", "ä", "a/b"] {
-        let said = wrong(&format!("{LINES}ensemble.name={bad}\n"), "1");
+        let said = reason(&format!("{LINES}ensemble.name={bad}\n"), "1");
         assert!(said[0].contains("characters other than letters"), "{said:?}");
     }
-    assert!(wrong(&format!("{LINES}ensemble.name={}\n", "a".repeat(65)), "1")[0].contains("is longer than 64"));
+    assert!(reason(&format!("{LINES}ensemble.name={}\n", "a".repeat(65)), "1")[0].contains("is longer than 64"));
     let (config, _) = ensemble(&format!("{LINES}ensemble.name=prod-1.eu_west\n"), "1");
     assert!(config.announcement().starts_with("server 1 of ensemble prod-1.eu_west (voters"));
 }
@@ -363,7 +363,7 @@ fn reconfig_enabled_validates_server_entries_more_strictly() {
              use only letters, digits and -_.:%",
         ),
     ] {
-        assert_eq!(wrong(&with(line), "1"), [format!("zoo.cfg:6: {line} {said}")]);
+        assert_eq!(reason(&with(line), "1"), [format!("zoo.cfg:6: {line} {said}")]);
         ensemble(&format!("{LINES}{line}\n"), "1");
     }
     ensemble(&with("server.5=::1:5:6:observer;::1:7"), "1");
@@ -371,7 +371,7 @@ fn reconfig_enabled_validates_server_entries_more_strictly() {
 
 #[test]
 fn joining_server_without_its_own_entry_gets_a_hint() {
-    let with = |lines: &str| wrong(&format!("{lines}reconfigEnabled=true\n"), "7")[0].clone();
+    let with = |lines: &str| reason(&format!("{lines}reconfigEnabled=true\n"), "7")[0].clone();
     let remedy = "a joining server needs its own entry in addition to those of the members: add \
                   server.7=HOST:2888:3888;2181 to its configuration";
     assert!(with(LINES).ends_with(remedy), "{}", with(LINES));
@@ -391,7 +391,7 @@ fn with_reconfig_a_client_port_without_a_host_is_on_all_addresses() {
         |client: &str| format!("server.1=a:1:2;{client}\nserver.2=b:1:2\nserver.3=c:1:2\nreconfigEnabled=true\n");
     for client in ["2199", "0.0.0.0:2199"] {
         assert_eq!(ensemble(&lines(client), "1").0.clients.address.to_string(), "*:2199");
-        let said = wrong(&format!("{}clientPortAddress=10.0.0.1\n", lines(client)), "1");
+        let said = reason(&format!("{}clientPortAddress=10.0.0.1\n", lines(client)), "1");
         assert!(said[0].contains("contradicts clientPortAddress"), "{said:?}");
     }
 }

@@ -184,10 +184,10 @@ fn contradictory_settings_are_rejected() {
          adjust one of the two settings"
     });
     // A request can be as long as jute.maxbuffer, and no longer.
-    for (threshold, acts) in [(8191, true), (8192, false), (8193, false)] {
+    for (threshold, has_side_effects) in [(8191, true), (8192, false), (8193, false)] {
         let (_, warnings) = valid(&format!("dataDir=/d\njute.maxbuffer=8192\nlargeRequestThreshold={threshold}"));
         let told = warnings.iter().any(|warning| warning.contains("already rejects such requests"));
-        assert_eq!(told, !acts, "{threshold}: {warnings:?}");
+        assert_eq!(told, !has_side_effects, "{threshold}: {warnings:?}");
     }
 }
 
@@ -319,7 +319,7 @@ fn client_listen_address_is_resolved() {
 #[test]
 fn every_setting_of_the_table_is_accepted() {
     let files = [keys::DYNAMIC_CONFIG_FILE.name];
-    let refused = |key: &&key_type::Key| matches!(key.effect, key_type::Effect::Refused(_));
+    let refused = |key: &&key_type::Key| matches!(key.effect, key_type::Effect::Rejected(_));
     for key in keys::all().filter(|key| !refused(key) && !key.family && !files.contains(&key.name)) {
         let example = if key.example().is_empty() { "7" } else { key.example() };
         let schemes = match key.name {
@@ -367,14 +367,14 @@ fn values_are_taken_as_zookeeper_takes_them() {
 
 #[test]
 fn trailing_comments_and_quotes_in_values_are_reported() {
-    let wrong = "has a trailing comment, which the properties format treats as part of the value; \
+    let reason = "has a trailing comment, which the properties format treats as part of the value; \
                  move the comment to its own line";
     let (config, warnings) = valid("dataDir=/data #the big disk");
     assert_eq!(config.data.dir, PathBuf::from("/data #the big disk"));
-    assert_eq!(warnings, [format!("zoo.cfg:1: dataDir=/data #the big disk {wrong}")]);
-    assert_eq!(refused("dataDir=/d\ntickTime=2000\t# ms"), [format!("zoo.cfg:2: tickTime=2000\t# ms {wrong}")]);
+    assert_eq!(warnings, [format!("zoo.cfg:1: dataDir=/data #the big disk {reason}")]);
+    assert_eq!(refused("dataDir=/d\ntickTime=2000\t# ms"), [format!("zoo.cfg:2: tickTime=2000\t# ms {reason}")]);
     let servers = "dataDir=/d\nserver.id=2\nserver.1=a:1:2 # first\nserver.2=b:1:2\nserver.3=c:1:2";
-    assert_eq!(refused(servers), [format!("zoo.cfg:3: server.1=a:1:2 # first {wrong}")]);
+    assert_eq!(refused(servers), [format!("zoo.cfg:3: server.1=a:1:2 # first {reason}")]);
     assert_eq!(valid("dataDir=/d#1").1, Vec::<String>::new());
     let quotes = "has quotes, which the properties format treats as part of the value; remove the quotes";
     assert_eq!(valid("dataDir=\"/d\"").1, [format!("zoo.cfg:1: dataDir=\"/d\" {quotes}")]);
@@ -406,7 +406,7 @@ fn the_files_of_packages_images_and_charts_are_taken_as_they_are() {
         let env = vec![("ZOO_MY_ID".to_owned(), "1".to_owned())];
         let (config, problems) = Config::load(&Inputs { file, env, flags: Vec::new() }, 2)
             .unwrap_or_else(|problems| panic!("{} is refused:\n{problems}", path.display()));
-        let unknown = problems.warnings.iter().find(|problem| problem.wrong.contains("not a known setting"));
+        let unknown = problems.warnings.iter().find(|problem| problem.reason.contains("not a known setting"));
         assert_eq!(unknown, None, "{}", path.display());
         let text = std::fs::read_to_string(&path).unwrap();
         assert_eq!(config.ensemble.is_some(), text.contains("server.2="), "{}", path.display());

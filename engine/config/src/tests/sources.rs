@@ -83,9 +83,9 @@ fn members_are_read_from_the_dynamic_config_file() {
 
 #[test]
 fn two_entries_with_the_same_server_id_are_rejected() {
-    let wrong =
+    let reason =
         "zoo.cfg:3: server.1=b:1:2 has the same server ID as another entry (zoo.cfg:2); give each server a unique ID";
-    assert!(refused("dataDir=/d\nserver.1=a:1:2\nserver.1=b:1:2").iter().any(|said| said == wrong));
+    assert!(refused("dataDir=/d\nserver.1=a:1:2\nserver.1=b:1:2").iter().any(|said| said == reason));
     assert!(valid("dataDir=/d\nserver.1=a:1:2\nserver.1=a:1:2").1[0].contains("set twice"));
 }
 

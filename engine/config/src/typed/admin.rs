@@ -2,14 +2,14 @@
 
 use super::tls::{self, PeerKind, Tls};
 use crate::address::Address;
-use crate::settings::key_type::list;
 use crate::settings::problem::Problems;
+use crate::settings::values::list;
 use crate::settings::{Settings, keys};
 use std::time::Duration;
 
 pub(crate) const PROMETHEUS: &str = "org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider";
 /// ZooKeeper's providers that serve no metrics over HTTP: the default one and the null provider.
-const OTHERS: [&str; 2] = [
+const NON_HTTP_PROVIDERS: [&str; 2] = [
     "org.apache.zookeeper.metrics.impl.DefaultMetricsProvider",
     "org.apache.zookeeper.metrics.impl.NullMetricsProvider",
 ];
@@ -30,13 +30,13 @@ pub struct Admin {
     pub metrics_or_plain: bool,
     /// Host names under which browsers may address the admin server, in addition to its own.
     pub allowed_hosts: Vec<String>,
-    /// Path below which the commands are.
+    /// URL path prefix of the admin commands.
     pub command_url: String,
-    /// A connection that is silent for this long is closed.
+    /// Idle timeout of a connection.
     pub idle: Duration,
     /// The console is served.
     pub console: bool,
-    /// Visitors of the console may change what their rights allow.
+    /// Console users may make the changes that the ACLs allow them.
     pub console_writes: bool,
     pub snapshots: bool,
     /// The state may be replaced by a snapshot.
@@ -79,9 +79,9 @@ pub fn build(settings: &mut Settings, problems: &mut Problems) -> Admin {
 
 fn serves_prometheus(settings: &Settings, problems: &mut Problems) -> bool {
     let class = settings.text(&keys::METRICS_PROVIDER);
-    if class.is_some_and(|class| class != PROMETHEUS && !OTHERS.contains(&class)) {
-        let wrong = "has no effect: the class is not supported";
-        problems.warn(settings.problem(&keys::METRICS_PROVIDER, wrong, format!("for Prometheus, use {PROMETHEUS}")));
+    if class.is_some_and(|class| class != PROMETHEUS && !NON_HTTP_PROVIDERS.contains(&class)) {
+        let reason = "has no effect: the class is not supported";
+        problems.warn(settings.problem(&keys::METRICS_PROVIDER, reason, format!("for Prometheus, use {PROMETHEUS}")));
     }
     class == Some(PROMETHEUS)
 }

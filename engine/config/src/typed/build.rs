@@ -1,4 +1,5 @@
-//! Turns settings into [`Config`]: computes defaults that depend on other settings, and checks settings against each other.
+//! Turns settings into [`Config`]: computes defaults that depend on other settings, and checks settings against each
+//! other.
 
 use super::tls::PeerKind;
 use super::{
@@ -7,8 +8,8 @@ use super::{
 };
 use super::{admin, ensemble, limits, sasl, takeover, tls};
 use crate::four_letter::{Whitelist, Word};
-use crate::settings::key_type::{self, list};
 use crate::settings::problem::{Problem, Problems};
+use crate::settings::values::{list, parse_durability};
 use crate::settings::{Settings, Source, keys, zookeeper};
 use ringkeeper_core::acl::DigestAlgorithm;
 use ringkeeper_core::frontend::ClickHouseConfig;
@@ -24,56 +25,56 @@ const MAX_CLIENT_CORES: usize = 8;
 
 /// Builds the configuration; `None` only if a required setting is missing, which is then among the problems.
 pub fn build(mut settings: Settings, cores: usize, problems: &mut Problems) -> Option<Config> {
-    let executors = executors(&mut settings, cores);
-    let data = data(&mut settings, problems);
-    // The ensemble comes before the clients, because a server's own line may carry the client address.
+    let executors = build_executors(&mut settings, cores);
+    let data = build_data(&mut settings, problems);
+    // The ensemble comes before the clients, because a server's entry may carry the client address.
     let ensemble = ensemble::build(&mut settings, data.as_ref().map(|data| data.dir.as_path()), problems);
-    let clients = clients(&settings);
+    let clients = build_clients(&settings);
     let tls = tls::build(&settings, PeerKind::Clients, problems);
     let limits = limits::build(&settings, problems);
-    let log = log(&mut settings, problems);
-    let runtime = runtime(&settings);
-    let sessions = sessions(&mut settings, problems);
+    let log = build_log(&mut settings, problems);
+    let runtime = build_runtime(&settings);
+    let sessions = build_sessions(&mut settings, problems);
     let admin = admin::build(&mut settings, problems);
     super::ports::check(&settings, &clients, ensemble.as_ref(), &admin, problems);
-    let access = access(&settings, problems);
+    let access = build_access(&settings, problems);
     Some(Config {
         data: data?,
         clients,
         tls,
         limits,
         sessions,
-        tree: tree(&settings),
+        tree: build_tree_rules(&settings),
         names: sasl::names(&settings),
         access,
         log,
-        snapshots: snapshots(&settings, problems),
+        snapshots: build_snapshots(&settings, problems),
         executors,
         runtime,
         ensemble,
         takeover: takeover::build(&settings, &admin, problems),
-        words: words(&settings),
+        words: build_whitelist(&settings),
         admin,
         slow_request: Some(settings.millis(&keys::SLOW_REQUEST)).filter(|threshold| !threshold.is_zero()),
-        logging: logging(&settings),
-        audit: audit(&settings),
+        logging: build_logging(&settings),
+        audit: build_audit(&settings),
         settings,
     })
 }
 
-/// Reads the whitelist of four-letter words. Read-only mode adds `isro`: clients of a read-only server send it to the other
-/// servers to find one that accepts writes.
-fn words(settings: &Settings) -> Whitelist {
+/// Reads the whitelist of four-letter words. Read-only mode adds `isro`: clients of a read-only server send it to the
+/// other servers to find one that accepts writes.
+fn build_whitelist(settings: &Settings) -> Whitelist {
     let given = Whitelist::parse(settings.text(&keys::WORDS_WHITELIST).unwrap_or_default());
     if settings.is_on(&keys::READ_ONLY) { given.with(Word::Isro) } else { given }
 }
 
-fn data(settings: &mut Settings, problems: &mut Problems) -> Option<Data> {
+fn build_data(settings: &mut Settings, problems: &mut Problems) -> Option<Data> {
     let Some(dir) = settings.text(&keys::DATA_DIR).map(PathBuf::from) else {
         let name = keys::DATA_DIR.name;
         if !problems.errors.iter().any(|problem| problem.subject.starts_with(name)) {
             let remedy = "pass --data-dir DIR, or set dataDir=DIR in the configuration file";
-            problems.refuse(Problem::at(Source::Default, name, "is not set", remedy));
+            problems.reject(Problem::at(Source::Default, name, "is not set", remedy));
         }
         return None;
     };
@@ -84,7 +85,7 @@ fn data(settings: &mut Settings, problems: &mut Problems) -> Option<Data> {
     Some(Data { dir, log_dir, create: settings.is_on(&keys::DATADIR_AUTOCREATE) })
 }
 
-fn executors(settings: &mut Settings, cores: usize) -> Executors {
+fn build_executors(settings: &mut Settings, cores: usize) -> Executors {
     let dedicated = settings.is(&keys::PROFILE, "dedicated");
     let profile = if dedicated { Profile::Dedicated } else { Profile::Shared };
     if settings.given(&keys::CLIENT_CORES).is_none() {
@@ -99,12 +100,12 @@ fn executors(settings: &mut Settings, cores: usize) -> Executors {
     Executors { profile, client_cores }
 }
 
-fn runtime(settings: &Settings) -> RuntimeChoice {
+fn build_runtime(settings: &Settings) -> RuntimeChoice {
     let is_glommio = settings.is(&keys::RUNTIME, "glommio") || settings.is(&keys::RUNTIME, "io_uring");
     if is_glommio { RuntimeChoice::Glommio } else { RuntimeChoice::Epoll }
 }
 
-fn clients(settings: &Settings) -> Clients {
+fn build_clients(settings: &Settings) -> Clients {
     let address = settings.address(&keys::CLIENT_PORT_ADDRESS, &keys::CLIENT_PORT);
     let secure = settings.text(&keys::SECURE_CLIENT_PORT);
     let secure = secure.map(|_| settings.address(&keys::SECURE_CLIENT_PORT_ADDRESS, &keys::SECURE_CLIENT_PORT));
@@ -128,7 +129,7 @@ fn clients(settings: &Settings) -> Clients {
     }
 }
 
-fn sessions(settings: &mut Settings, problems: &mut Problems) -> Sessions {
+fn build_sessions(settings: &mut Settings, problems: &mut Problems) -> Sessions {
     let tick = settings.int(&keys::TICK_TIME);
     for (key, ticks) in [(&keys::MIN_SESSION_TIMEOUT, 2), (&keys::MAX_SESSION_TIMEOUT, 20)] {
         if settings.int(key) < 0 {
@@ -140,19 +141,19 @@ fn sessions(settings: &mut Settings, problems: &mut Problems) -> Sessions {
     if min_timeout > max_timeout
         && let Some(given) = settings.given(&keys::MIN_SESSION_TIMEOUT)
     {
-        let wrong = format!("is larger than maxSessionTimeout={}", max_timeout.as_millis());
-        let problem = Problem::new(given, wrong, "adjust one of the two settings");
+        let reason = format!("is larger than maxSessionTimeout={}", max_timeout.as_millis());
+        let problem = Problem::new(given, reason, "adjust one of the two settings");
         // The problem names the source of the setting that was given.
-        let place = match (&given.source, settings.given(&keys::MAX_SESSION_TIMEOUT)) {
+        let source = match (&given.source, settings.given(&keys::MAX_SESSION_TIMEOUT)) {
             (Source::Derived(_), Some(max)) => max.source.clone(),
             (source, _) => source.clone(),
         };
-        problems.refuse(Problem { source: place, ..problem });
+        problems.reject(Problem { source, ..problem });
     }
     Sessions { tick: settings.millis(&keys::TICK_TIME), min_timeout, max_timeout }
 }
 
-fn tree(settings: &Settings) -> TreeRules {
+fn build_tree_rules(settings: &Settings) -> TreeRules {
     let never_used = settings.millis(&keys::CONTAINER_MAX_NEVER_USED);
     TreeRules {
         extended_types: settings.is_on(&keys::EXTENDED_TYPES),
@@ -163,7 +164,7 @@ fn tree(settings: &Settings) -> TreeRules {
     }
 }
 
-fn access(settings: &Settings, problems: &mut Problems) -> Access {
+fn build_access(settings: &Settings, problems: &mut Problems) -> Access {
     let (sasl, sasl_failure) =
         sasl::build(settings, problems).map_or_else(|failure| (None, Some(failure)), |sasl| (sasl, None));
     if settings.is_on(&keys::SKIP_ACL) {
@@ -198,11 +199,11 @@ fn alternative_name(settings: &Settings, problems: &mut Problems) -> Option<Alte
         group: settings.count(&keys::X509_ID_SAN_GROUP) as usize,
     };
     if regex::Regex::new(&name.extract).is_ok_and(|pattern| name.group >= pattern.captures_len()) {
-        let wrong =
+        let reason =
             format!("refers to a capture group that {}={} does not have", keys::X509_ID_SAN_EXTRACT.name, name.extract);
-        problems.refuse(settings.problem(
+        problems.reject(settings.problem(
             &keys::X509_ID_SAN_GROUP,
-            wrong,
+            reason,
             "groups are numbered by their opening parentheses",
         ));
     }
@@ -215,25 +216,26 @@ fn ensemble_names(settings: &Settings) -> Option<Vec<String>> {
     names.or_else(|| zookeeper::has_provider(settings, "Ensemble").then(Vec::new))
 }
 
-fn log(settings: &mut Settings, problems: &mut Problems) -> Log {
+fn build_log(settings: &mut Settings, problems: &mut Problems) -> Log {
     let drivers = [DriverKind::UringDsync, DriverKind::UringFdatasync, DriverKind::Thread];
     let driver = drivers.into_iter().find(|driver| settings.is(&keys::LOG_DRIVER, driver_name(*driver)));
     const BLOCK: u64 = 4096;
+    const DEFAULT_BATCH_BYTES: i64 = 4 << 20;
     // The default, which `doctor` also recommends, fits every segment size: a write ends with its segment anyway.
     let batch_bytes = settings.int(&keys::LOG_BATCH_MAX_BYTES);
-    if batch_bytes != 4 << 20 && batch_bytes > settings.int(&keys::LOG_SEGMENT_BYTES) {
-        let wrong = format!("is greater than log.segment.bytes={}", settings.int(&keys::LOG_SEGMENT_BYTES));
-        problems.refuse(settings.problem(&keys::LOG_BATCH_MAX_BYTES, wrong, "adjust one of the two settings"));
+    if batch_bytes != DEFAULT_BATCH_BYTES && batch_bytes > settings.int(&keys::LOG_SEGMENT_BYTES) {
+        let reason = format!("is greater than log.segment.bytes={}", settings.int(&keys::LOG_SEGMENT_BYTES));
+        problems.reject(settings.problem(&keys::LOG_BATCH_MAX_BYTES, reason, "adjust one of the two settings"));
     }
     let sync_delay = Duration::from_micros(settings.size(&keys::LOG_SYNC_DELAY));
     if !sync_delay.is_zero() {
-        let wrong = Risk::SlowFsync.to_string();
-        problems.warn(settings.problem(&keys::LOG_SYNC_DELAY, wrong, "remove it unless this is a benchmark"));
+        let reason = Risk::SlowFsync.to_string();
+        problems.warn(settings.problem(&keys::LOG_SYNC_DELAY, reason, "remove it unless this is a benchmark"));
     }
     Log {
         driver: driver.unwrap_or(DriverKind::Auto),
         sync_delay,
-        durability: durability(settings, problems),
+        durability: resolve_durability(settings, problems),
         batch_max_bytes: settings.count(&keys::LOG_BATCH_MAX_BYTES),
         batch_max_delay: Duration::from_micros(settings.size(&keys::LOG_BATCH_MAX_DELAY)),
         segment_bytes: settings.size(&keys::LOG_SEGMENT_BYTES).next_multiple_of(BLOCK),
@@ -241,17 +243,17 @@ fn log(settings: &mut Settings, problems: &mut Problems) -> Log {
     }
 }
 
-/// Reads the durability: `log.durability` decides, otherwise `forceSync=no` does. The latter brings a warning, because many copy
-/// it without knowing its cost.
-fn durability(settings: &mut Settings, problems: &mut Problems) -> Durability {
+/// Reads the durability from `log.durability`, or else from `forceSync`. `forceSync=no` causes a warning, because it is
+/// often copied without knowing that it can lose writes.
+fn resolve_durability(settings: &mut Settings, problems: &mut Problems) -> Durability {
     let force = settings.is_on(&keys::FORCE_SYNC);
-    let given = settings.text(&keys::LOG_DURABILITY).and_then(|text| key_type::durability(text).ok());
+    let given = settings.text(&keys::LOG_DURABILITY).and_then(|text| parse_durability(text).ok());
     if !force {
-        let (wrong, remedy) = match given {
+        let (reason, remedy) = match given {
             Some(_) => ("is overridden by log.durability".to_owned(), "remove it"),
             None => (Risk::LostWrites.to_string(), "set log.durability=os instead if that is intended"),
         };
-        problems.warn(settings.problem(&keys::FORCE_SYNC, wrong, remedy));
+        problems.warn(settings.problem(&keys::FORCE_SYNC, reason, remedy));
     }
     given.unwrap_or_else(|| {
         let (durability, value, from) =
@@ -261,11 +263,11 @@ fn durability(settings: &mut Settings, problems: &mut Problems) -> Durability {
     })
 }
 
-fn snapshots(settings: &Settings, problems: &mut Problems) -> Snapshots {
+fn build_snapshots(settings: &Settings, problems: &mut Problems) -> Snapshots {
     let wanted = settings.count(&keys::SNAP_RETAIN_COUNT);
     if wanted < MIN_RETAINED {
-        let wrong = format!("is below the minimum; {MIN_RETAINED} snapshots are kept");
-        problems.warn(settings.problem(&keys::SNAP_RETAIN_COUNT, wrong, ""));
+        let reason = format!("is below the minimum; {MIN_RETAINED} snapshots are kept");
+        problems.warn(settings.problem(&keys::SNAP_RETAIN_COUNT, reason, ""));
     }
     let log_kib = u64::try_from(settings.int(&keys::SNAP_SIZE_LIMIT)).unwrap_or(0);
     Snapshots {
@@ -277,7 +279,7 @@ fn snapshots(settings: &Settings, problems: &mut Problems) -> Snapshots {
     }
 }
 
-fn audit(settings: &Settings) -> Option<Audit> {
+fn build_audit(settings: &Settings) -> Option<Audit> {
     settings.is_on(&keys::AUDIT).then(|| Audit {
         file: settings.text(&keys::AUDIT_FILE).map(PathBuf::from),
         json: settings.is(&keys::AUDIT_FORMAT, "json"),
@@ -286,7 +288,7 @@ fn audit(settings: &Settings) -> Option<Audit> {
     })
 }
 
-fn logging(settings: &Settings) -> Logging {
+fn build_logging(settings: &Settings) -> Logging {
     let json = settings.is(&keys::LOGGING_FORMAT, "json");
     Logging {
         filter: settings.text(&keys::LOGGING_LEVEL).unwrap_or("info").to_owned(),

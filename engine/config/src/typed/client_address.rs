@@ -8,10 +8,15 @@ use crate::settings::{Setting, Settings, keys};
 use ringkeeper_core::server_line::ServerLine;
 use std::net::IpAddr;
 
-/// The settings of a port's host and number.
-type PortKeys = (&'static Key, &'static Key);
-static PLAINTEXT: PortKeys = (&keys::CLIENT_PORT_ADDRESS, &keys::CLIENT_PORT);
-static SECURE: PortKeys = (&keys::SECURE_CLIENT_PORT_ADDRESS, &keys::SECURE_CLIENT_PORT);
+/// The two settings that make up a listen address.
+#[derive(Clone, Copy)]
+struct PortKeys {
+    host_key: &'static Key,
+    port_key: &'static Key,
+}
+
+static PLAINTEXT: PortKeys = PortKeys { host_key: &keys::CLIENT_PORT_ADDRESS, port_key: &keys::CLIENT_PORT };
+static SECURE: PortKeys = PortKeys { host_key: &keys::SECURE_CLIENT_PORT_ADDRESS, port_key: &keys::SECURE_CLIENT_PORT };
 
 impl Settings {
     /// Returns true if the server has no port for plaintext clients.
@@ -34,7 +39,7 @@ pub(super) fn tls_address(line: &Setting) -> Option<Address> {
     Some(Address { host: host.map(str::to_owned), port })
 }
 
-pub(super) fn take_client_address(
+pub(super) fn apply_client_address(
     settings: &mut Settings,
     line: &Setting,
     client: Option<&Address>,
@@ -42,41 +47,42 @@ pub(super) fn take_client_address(
     problems: &mut Problems,
 ) {
     let Some(client) = client else { return };
-    let tls = tls_address(line).or_else(|| means_tls(settings, client).then(|| client.clone()));
+    let tls = tls_address(line).or_else(|| is_tls_address(settings, client).then(|| client.clone()));
     if tls.as_ref() != Some(client) {
-        take(settings, line, client, PLAINTEXT, reconfig, problems);
+        derive_address(settings, line, client, PLAINTEXT, reconfig, problems);
     }
     if let Some(Address { host, port }) = tls {
         // The entry has the address that clients use. `secureClientPortAddress` still decides where to listen.
-        let host = host.filter(|host| !is_wildcard(host) && settings.given(SECURE.0).is_none());
-        take(settings, line, &Address { host, port }, SECURE, false, problems);
+        let host = host.filter(|host| !is_wildcard(host) && settings.given(SECURE.host_key).is_none());
+        derive_address(settings, line, &Address { host, port }, SECURE, false, problems);
     }
 }
 
-/// Both ports may have the same number if they are on different addresses of the machine.
-fn means_tls(settings: &Settings, client: &Address) -> bool {
+/// Returns true if the entry's client address is the TLS port. The plaintext port may have the same number on another
+/// address of the machine.
+fn is_tls_address(settings: &Settings, client: &Address) -> bool {
     let ip = |host: &str| bare_host(host).replace("localhost", "127.0.0.1").parse::<IpAddr>().ok();
     let exact = |host: Option<&str>| ip(host?).filter(|ip| !ip.is_unspecified());
-    let plaintext = exact(client.host.as_deref().or(settings.text(PLAINTEXT.0)));
-    let is_elsewhere = plaintext.zip(exact(settings.text(SECURE.0))).is_some_and(|(one, other)| one != other);
+    let plaintext = exact(client.host.as_deref().or(settings.text(PLAINTEXT.host_key)));
+    let is_elsewhere = plaintext.zip(exact(settings.text(SECURE.host_key))).is_some_and(|(one, other)| one != other);
     settings.tls_entry_port() == Some(client.port) && !is_elsewhere
 }
 
-/// The address must not contradict the settings. With `reconfig` the entry may be in ZooKeeper's form, where 0.0.0.0
-/// stands for a port without a host.
-fn take(
+/// Derives the host and port settings from an entry's address, and reports conflicts with given ones. With `reconfig`,
+/// the entry may be in ZooKeeper's form, where 0.0.0.0 stands for a port without a host.
+fn derive_address(
     settings: &mut Settings,
     line: &Setting,
     address: &Address,
-    (host_key, port_key): PortKeys,
+    PortKeys { host_key, port_key }: PortKeys,
     reconfig: bool,
     problems: &mut Problems,
 ) {
-    const EVERY: &str = "0.0.0.0";
+    const WILDCARD: &str = "0.0.0.0";
     let from = line.source.to_string();
     match settings.given(port_key) {
         Some(given) if parse_int(&given.value) != Some(i64::from(address.port)) => {
-            return problems.refuse(Problem::new(
+            return problems.reject(Problem::new(
                 line,
                 format!("contradicts {}", port_key.name),
                 "set the client port in only one place",
@@ -85,20 +91,21 @@ fn take(
         Some(_) => {}
         None => settings.derive(port_key, address.port.to_string(), &from),
     }
-    let Some(host) = address.host.as_deref().or(reconfig.then_some(EVERY)) else { return };
+    let Some(host) = address.host.as_deref().or(reconfig.then_some(WILDCARD)) else { return };
     if let Some(given) = settings.given(host_key) {
-        let (other, ip) = (bare_host(&given.value), |host: &str| host.parse::<IpAddr>().is_ok());
+        let other = bare_host(&given.value);
+        let is_ip = |host: &str| host.parse::<IpAddr>().is_ok();
         // An address for all interfaces includes the one in the line, which is more exact.
         if !other.eq_ignore_ascii_case(host) && !is_wildcard(other) {
             let remedy = "set the client address in only one place";
-            if is_wildcard(host) || (ip(host) && ip(other)) {
-                return problems.refuse(Problem::new(line, format!("contradicts {}", host_key.name), remedy));
+            if is_wildcard(host) || (is_ip(host) && is_ip(other)) {
+                return problems.reject(Problem::new(line, format!("contradicts {}", host_key.name), remedy));
             }
-            let wrong = format!("is ignored: {} ({from}) specifies {host}", line.name);
-            problems.warn(Problem::new(given, wrong, remedy));
+            let reason = format!("is ignored: {} ({from}) specifies {host}", line.name);
+            problems.warn(Problem::new(given, reason, remedy));
         }
     }
-    if !(reconfig && host == EVERY) {
+    if !(reconfig && host == WILDCARD) {
         settings.derive(host_key, host.to_owned(), &from);
     }
 }

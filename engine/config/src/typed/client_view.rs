@@ -1,8 +1,8 @@
 //! What a command needs from a server's configuration in order to connect. The configuration need not be valid: it may
 //! be ZooKeeper's, or that of another machine.
 
-use super::client_address::{take_client_address, tls_address};
-use super::membership::identify;
+use super::client_address::{apply_client_address, tls_address};
+use super::server_id::resolve_server_id;
 use super::tls::{Store, store};
 use crate::address::{Address, address, bare_host, is_wildcard};
 use crate::settings::problem::Problems;
@@ -41,8 +41,8 @@ impl ClientView {
         let ignored = &mut Problems::default();
         let mut settings = Settings::resolve(inputs, ignored);
         let has_port = settings.given(&keys::CLIENT_PORT).or(settings.given(&keys::SECURE_CLIENT_PORT)).is_some();
-        // With a port the local server can still be found, and it names the others.
-        if let Some(path) = settings.text(&keys::DYNAMIC_CONFIG_FILE).filter(|_| !has_port) {
+        // With a known port the dynamic file is not needed: the local server can report the other members.
+        if !has_port && let Some(path) = settings.text(&keys::DYNAMIC_CONFIG_FILE) {
             std::fs::read(path).map_err(|error| format!("dynamicConfigFile={path}: {error}"))?;
         }
         let entries = Entries::read(&mut settings);
@@ -52,10 +52,10 @@ impl ClientView {
             Some(PortStores { key_store: read(name)?, trust_stores, is_tls_only, needs_client_certificate })
         };
         let secure = settings.given(&keys::SECURE_CLIENT_PORT).map(|_| entries.secure(&settings));
-        let is_needed = keys::find("ssl.clientAuth").is_some_and(|key| settings.is(key, "need"));
+        let needs_certificate = keys::find("ssl.clientAuth").is_some_and(|key| settings.is(key, "need"));
         let is_https_only = settings.is_on(&keys::ADMIN_FORCE_HTTPS);
         Ok(ClientView {
-            client_stores: stores("ssl.keyStore", settings.is_tls_only(), is_needed)
+            client_stores: stores("ssl.keyStore", settings.is_tls_only(), needs_certificate)
                 .filter(|_| secure.is_some() || settings.is_on(&keys::CLIENT_PORT_UNIFICATION)),
             admin_stores: stores("ssl.quorum.keyStore", is_https_only, settings.is_on(&keys::ADMIN_NEED_CLIENT_AUTH))
                 .filter(|_| is_https_only || settings.is_on(&keys::ADMIN_PORT_UNIFICATION)),
@@ -66,7 +66,10 @@ impl ClientView {
 
     /// Returns `host:port` of each server whose address follows from the file; at least one.
     pub fn addresses(&self, uses_tls: bool) -> &[String] {
-        self.secure.as_ref().filter(|_| uses_tls).unwrap_or(&self.plaintext)
+        match &self.secure {
+            Some(secure) if uses_tls => secure,
+            _ => &self.plaintext,
+        }
     }
 }
 
@@ -78,22 +81,24 @@ struct Entry {
     line: Setting,
     host: String,
     client: Option<Address>,
-    is_own: bool,
+    is_local: bool,
 }
 
 impl Entries {
-    /// Also derives the ports from the server's own entry. Without its ID, another entry stands for it.
+    /// Reads the `server.N` entries, and derives the port settings from this server's. If its ID is unknown, another
+    /// entry is used instead.
     fn read(settings: &mut Settings) -> Entries {
         let ignored = &mut Problems::default();
         let data = settings.text(&keys::DATA_DIR).map(PathBuf::from);
-        let own = identify(settings, data.as_deref(), ignored).map(|id| format!("{}{id}", keys::SERVER.name));
+        let local_key =
+            resolve_server_id(settings, data.as_deref(), ignored).map(|id| format!("{}{id}", keys::SERVER.name));
         let entry = |line: &Setting| {
             // ZooKeeper allows IDs and entries that a member cannot have.
             let raw = RawLine::split(&line.value);
             let host = |text: &str| Some(bare_host(text).to_owned()).filter(|host| !host.is_empty());
             let client = raw.client_address().map(|(text, port)| Address { host: host(text), port });
             Some(Entry {
-                is_own: own.as_ref() == Some(&line.name),
+                is_local: local_key.as_ref() == Some(&line.name),
                 line: line.clone(),
                 host: host(raw.host())?,
                 client,
@@ -102,8 +107,8 @@ impl Entries {
         let mut all: Vec<Entry> = settings.members(&keys::SERVER).filter_map(entry).collect();
         all.sort_by_key(|entry| entry.line.name.len());
         let is_secure = |entry: &&Entry| entry.port().is_none() || entry.port() == settings.tls_entry_port();
-        if let Some(entry) = all.iter().find(|entry| entry.is_own).or(all.iter().find(is_secure)).or(all.first()) {
-            take_client_address(settings, &entry.line, entry.client.as_ref(), false, ignored);
+        if let Some(entry) = all.iter().find(|entry| entry.is_local).or(all.iter().find(is_secure)).or(all.first()) {
+            apply_client_address(settings, &entry.line, entry.client.as_ref(), false, ignored);
         }
         Entries { all }
     }
@@ -111,28 +116,28 @@ impl Entries {
     fn plaintext(&self, settings: &Settings) -> Vec<String> {
         let local = settings.address(&keys::CLIENT_PORT_ADDRESS, &keys::CLIENT_PORT);
         let has_common_port = self.all.iter().all(|entry| entry.port().is_none() && !self.shares_host(entry));
-        self.list(&local, |entry| match &entry.client {
-            Some(client) if Some(client.port) != settings.tls_entry_port() => Some(entry.at(client)),
+        self.addresses_or_local(&local, |entry| match &entry.client {
+            Some(client) if Some(client.port) != settings.tls_entry_port() => Some(entry.connect_address(client)),
             Some(_) => Some(entry.with_port(local.port)),
             None => has_common_port.then(|| entry.with_port(local.port)),
         })
     }
 
-    /// An entry's port may be a plaintext one, even one that has been closed since.
+    /// Returns the TLS addresses. An entry's port is not always one: it may be a plaintext port, even a closed one.
     fn secure(&self, settings: &Settings) -> Vec<String> {
         let local = settings.address(&keys::SECURE_CLIENT_PORT_ADDRESS, &keys::SECURE_CLIENT_PORT);
         let is_listed = self.all.iter().any(|entry| entry.port() == Some(local.port));
-        self.list(&local, |entry| match (tls_address(&entry.line), &entry.client) {
-            _ if entry.is_own && exact_host(&local).is_some() => Some(entry.at(&local)),
-            (Some(tls), _) => Some(entry.at(&tls)),
+        self.addresses_or_local(&local, |entry| match (tls_address(&entry.line), &entry.client) {
+            _ if entry.is_local && exact_host(&local).is_some() => Some(entry.connect_address(&local)),
+            (Some(tls), _) => Some(entry.connect_address(&tls)),
             (None, Some(client)) if settings.is_tls_only() => {
-                (is_listed || self.shares_host(entry)).then(|| entry.at(client))
+                (is_listed || self.shares_host(entry)).then(|| entry.connect_address(client))
             }
-            _ => (entry.is_own || !self.shares_host(entry)).then(|| entry.with_port(local.port)),
+            _ => (entry.is_local || !self.shares_host(entry)).then(|| entry.with_port(local.port)),
         })
     }
 
-    fn list(&self, local: &Address, address_of: impl Fn(&Entry) -> Option<String>) -> Vec<String> {
+    fn addresses_or_local(&self, local: &Address, address_of: impl Fn(&Entry) -> Option<String>) -> Vec<String> {
         let found: Vec<String> = self.all.iter().filter_map(address_of).collect();
         if found.is_empty() { vec![address(exact_host(local).unwrap_or("localhost"), local.port)] } else { found }
     }
@@ -151,7 +156,7 @@ impl Entry {
         address(&self.host, port)
     }
 
-    fn at(&self, client: &Address) -> String {
+    fn connect_address(&self, client: &Address) -> String {
         address(exact_host(client).unwrap_or(&self.host), client.port)
     }
 }

@@ -1,11 +1,12 @@
-//! Reads the ensemble from several `server.N` lines: its members, the number of this server, and its timeouts.
+//! Builds and validates the ensemble's configuration: its members, the ID of this server, and its timeouts.
 
-use super::client_address::take_client_address;
-use super::membership::{self, Member};
+use super::client_address::apply_client_address;
+use super::membership::Member;
 use super::peer_sasl::{self, PeerSasl};
 use super::reconfig::{self, Reconfig};
 use super::tls::{self, PeerTls};
-use crate::address::{address, every_address};
+use super::{groups, server_id};
+use crate::address::{address, wildcard_addresses};
 use crate::exit::Status;
 use crate::settings::key_type::{Key, parse_int};
 use crate::settings::problem::{Problem, Problems};
@@ -25,11 +26,11 @@ const READ_ONLY_GRACE: Duration = Duration::from_secs(2);
 pub struct Ensemble {
     /// This server; one of `members`.
     pub id: u8,
-    /// Servers of ensembles with different names refuse each other.
+    /// Servers of ensembles with different names reject each other.
     pub name: String,
     /// All servers, this one included, by rising id; at least one of them votes.
     pub members: Vec<Member>,
-    /// Lines of the groups and weights with which the members are founded; none if a majority of the voters decides.
+    /// The initial `group.N` and `weight.N` entries; empty if a quorum is a simple majority.
     pub groups: String,
     /// Time for which a server without a leader keeps its clients connected.
     pub hold_clients: Duration,
@@ -37,54 +38,54 @@ pub struct Ensemble {
     pub read_only_after: Option<Duration>,
     /// Maximum time between two messages to a peer.
     pub heartbeat: Duration,
-    /// A peer that is silent for less time is never given up; at least two heartbeats.
+    /// Lower bound of the failure-detection timeout; at least two heartbeats.
     pub silence_min: Duration,
-    /// A peer that is silent for more time is always given up; at least `silence_min`.
+    /// Upper bound of the failure-detection timeout; at least `silence_min`.
     pub silence_max: Duration,
-    /// A new leader whose quorum has not caught up in this time gives up.
+    /// A new leader steps down if the catch-up of its quorum makes no progress for this long.
     pub catch_up: Duration,
     /// Bytes of recent transactions kept in memory for servers that must catch up.
     pub history_bytes: u64,
-    /// A formerly standalone server brings its data into the ensemble.
+    /// This server may start a new ensemble with only a majority of the voters (`ensemble.bootstrap`).
     pub bootstrap: bool,
-    /// Damaged data is discarded and fetched again from the other voters; false: the server does not start with it.
+    /// Corrupt data is discarded and fetched again from the other voters; false: the server does not start with it.
     pub repair: bool,
     /// TLS with the other servers; `None`: connections are not encrypted.
     pub tls: Option<PeerTls>,
-    /// Logins between servers; `None`: servers do not log in to each other.
+    /// SASL authentication between servers; `None` if it is disabled.
     pub sasl: Option<PeerSasl>,
-    /// This server has clients while it leads.
+    /// This server accepts clients while it leads.
     pub leader_serves: bool,
-    /// While this server is an observer, a follower sends it what the leader proposes.
+    /// As an observer, this server replicates from a follower instead of the leader.
     pub uses_observer_master: bool,
-    /// File that permits one of two voters to go on without the other.
+    /// Tie-breaker file that lets one of two voters continue without the other.
     pub oracle: Option<PathBuf>,
     /// New sessions are known to this server alone.
     pub local_sessions: bool,
-    /// The first ephemeral node makes such a session one of the ensemble.
+    /// A local session becomes global when it creates its first ephemeral znode.
     pub upgrade_sessions: bool,
     /// Changes of the members while the servers run.
     pub reconfig: Reconfig,
-    /// The server listens for peers on every address of the machine, not only on that of its own line: the configuration says
-    /// so, or the line has several addresses, of which some may be down or without a name.
+    /// The server listens for peers on all local addresses. That is so with `quorumListenOnAllIPs`, and if its entry
+    /// has several addresses, since some of them may be down or unresolvable.
     pub listen_on_all: bool,
 }
 
 impl Ensemble {
-    /// Returns true if this server needs a link to `other`. Observers that follow followers need none to each other: hundreds of
-    /// them would have tens of thousands.
+    /// Returns true if this server needs a link to `other`. Observers that replicate from followers need no links to
+    /// each other, which avoids a quadratic number of connections.
     pub fn is_linked_to(&self, other: &Member) -> bool {
         other.votes || self.me().votes || !self.uses_observer_master
     }
 
-    /// Returns this server's own line.
+    /// Returns this server's entry.
     pub fn me(&self) -> &Member {
         self.members.iter().find(|member| member.id == self.id).expect("the configuration was checked for it")
     }
 
     /// Lists the members in the form in which ZooKeeper shows them, one a line.
     pub fn zookeeper_text(&self) -> String {
-        // ZooKeeper's version is the number of the members' last change; the configured list has none.
+        // The version is the zxid of the last reconfiguration, so it is 0 for the configured members.
         let lines: String = self.members.iter().map(|member| member.zookeeper_line() + "\n").collect();
         format!("{lines}{}version=0", self.groups)
     }
@@ -94,57 +95,58 @@ impl Ensemble {
         self.members.iter().filter(move |member| member.votes == voters).map(|member| member.id)
     }
 
-    /// Resolves the addresses to listen on for peers. Each element is one port of this server's line: socket addresses to try in
-    /// turn until one works.
+    /// Resolves the addresses to listen on for peers. Returns one list for each listener, with the socket addresses to
+    /// try in order.
     pub fn resolve(&self) -> io::Result<Vec<Vec<SocketAddr>>> {
-        let own = &self.me().peer;
+        let local = &self.me().peer;
         if self.listen_on_all {
-            let ports: BTreeSet<u16> = own.iter().map(|(_, port)| *port).collect();
-            return Ok(ports.into_iter().map(every_address).collect());
+            let ports: BTreeSet<u16> = local.iter().map(|(_, port)| *port).collect();
+            return Ok(ports.into_iter().map(wildcard_addresses).collect());
         }
-        own.iter().map(|(host, port)| Ok((host.as_str(), *port).to_socket_addrs()?.collect())).collect()
+        local.iter().map(|(host, port)| Ok((host.as_str(), *port).to_socket_addrs()?.collect())).collect()
     }
 
-    /// Describes this server's role in the ensemble, for the line at start.
+    /// Describes this server's role in the ensemble, for the startup log message.
     pub fn role(&self) -> String {
-        let own = self.me().peer.iter().map(|(host, port)| match self.listen_on_all {
+        let local = self.me().peer.iter().map(|(host, port)| match self.listen_on_all {
             true => format!("*:{port}"),
             false => address(host, *port),
         });
-        let own: BTreeSet<String> = own.collect();
+        let local: BTreeSet<String> = local.collect();
         format!(
             "server {} of ensemble {} (voters {}, observers {}), peers on {}{}",
             self.id,
             self.name,
-            numbers(self.ids(true)),
-            numbers(self.ids(false)),
-            own.into_iter().collect::<Vec<_>>().join(" and "),
+            format_ids(self.ids(true)),
+            format_ids(self.ids(false)),
+            local.into_iter().collect::<Vec<_>>().join(" and "),
             self.tls.as_ref().map_or("", PeerTls::role),
         )
     }
 }
 
-pub fn numbers(ids: impl Iterator<Item = u8>) -> String {
+pub fn format_ids(ids: impl Iterator<Item = u8>) -> String {
     let ids: Vec<String> = ids.map(|id| id.to_string()).collect();
     if ids.is_empty() { "none".to_owned() } else { ids.join(" ") }
 }
 
-type Line = (Setting, Member);
+/// A `server.N` entry as it was given, and as parsed.
+type ServerEntry = (Setting, Member);
 
 /// Reads the `server.N` lines and the settings that depend on them; `None` for a standalone server. A client address in
-/// this server's own line becomes a setting.
+/// this server's entry becomes a setting.
 pub fn build(settings: &mut Settings, data: Option<&Path>, problems: &mut Problems) -> Option<Ensemble> {
     let mut given: Vec<Setting> = settings.members(&keys::SERVER).cloned().collect();
-    let reconfig = Reconfig::of(settings);
+    let reconfig = Reconfig::from_settings(settings);
     if reconfig.enabled {
-        reconfig::check_leftover(settings, problems);
+        reconfig::check_unfinished_reconfig(settings, problems);
         let former = data.and_then(|data| reconfig::entry_of_removed_server(settings, data, &given));
         given.extend(former);
     }
     if given.is_empty() && !reconfig.standalone && settings.given(&keys::DYNAMIC_CONFIG_FILE).is_some() {
-        let wrong = "has no server entries, and standaloneEnabled=false";
+        let reason = "has no server entries, and standaloneEnabled=false";
         let remedy = "add the server.N entries to it, as `ringkeeper cli config` shows them on another server";
-        problems.refuse(settings.problem(&keys::DYNAMIC_CONFIG_FILE, wrong, remedy));
+        problems.reject(settings.problem(&keys::DYNAMIC_CONFIG_FILE, reason, remedy));
     }
     let mut lines = Vec::new();
     for line in &given {
@@ -155,19 +157,19 @@ pub fn build(settings: &mut Settings, data: Option<&Path>, problems: &mut Proble
                 }
                 lines.push((line.clone(), member));
             }
-            Err(wrong) => {
-                let is_large = membership::is_large_id(line.name.trim_start_matches(keys::SERVER.name));
+            Err(reason) => {
+                let is_large = server_id::is_large_id(line.name.trim_start_matches(keys::SERVER.name));
                 let remedy =
-                    if is_large { membership::RENUMBER } else { "for example server.1=localhost:2888:3888;2181" };
-                let example = (wrong.as_str(), remedy);
-                let (wrong, remedy) = reading::foreign_syntax(line).unwrap_or(example);
-                problems.refuse(Problem::new(line, wrong, remedy));
+                    if is_large { server_id::RENUMBER_REMEDY } else { "for example server.1=localhost:2888:3888;2181" };
+                let example = (reason.as_str(), remedy);
+                let (reason, remedy) = reading::find_comment_or_quotes(line).unwrap_or(example);
+                problems.reject(Problem::new(line, reason, remedy));
             }
         }
     }
     lines.sort_by_key(|(_, member)| member.id);
     if given.len() < 2 && (reconfig.standalone || given.is_empty()) {
-        alone(settings, lines.first(), data, reconfig, problems);
+        configure_standalone(settings, lines.first(), data, reconfig, problems);
         return None;
     }
     check_ids(&lines, problems);
@@ -175,23 +177,22 @@ pub fn build(settings: &mut Settings, data: Option<&Path>, problems: &mut Proble
     let voters: Vec<u8> = lines.iter().filter(|(_, member)| member.votes).map(|(_, member)| member.id).collect();
     // A joining server has more lines than the ensemble has members.
     if !reconfig.enabled || voters.is_empty() {
-        check_votes(settings, &lines, voters.len(), problems);
+        check_voter_count(settings, &lines, voters.len(), problems);
     }
-    let groups =
-        reconfig.enabled.then(|| membership::groups(settings, lines.iter().map(|(_, member)| member))).flatten();
+    let groups = reconfig.enabled.then(|| groups::entries(settings, lines.iter().map(|(_, member)| member))).flatten();
     if groups.is_none() {
-        membership::check_voters(settings, &voters, problems);
+        groups::warn_if_ignored(settings, &voters, problems);
     }
-    let id = membership::identify(settings, data, problems);
-    let own = id.and_then(|id| own_line(settings, id, &lines, reconfig, problems));
-    if let Some((line, member)) = own {
+    let id = server_id::resolve_server_id(settings, data, problems);
+    let local = id.and_then(|id| find_local_entry(settings, id, &lines, reconfig, problems));
+    if let Some((line, member)) = local {
         check_peer_type(settings, line, member, problems);
-        take_client_address(settings, line, member.client.as_ref(), reconfig.enabled, problems);
+        apply_client_address(settings, line, member.client.as_ref(), reconfig.enabled, problems);
     }
-    fit_silence(settings);
-    check_times(settings, problems);
+    adjust_default_failure_timeout(settings);
+    check_timeouts(settings, problems);
     let tls = tls::for_servers(settings, problems);
-    let (id, has_alternatives) = own.map(|(_, member)| (member.id, member.peer.len() > 1))?;
+    let (id, has_alternatives) = local.map(|(_, member)| (member.id, member.peer.len() > 1))?;
     Some(Ensemble {
         id,
         name: settings.text(&keys::ENSEMBLE_NAME).unwrap_or_default().to_owned(),
@@ -222,9 +223,9 @@ pub fn build(settings: &mut Settings, data: Option<&Path>, problems: &mut Proble
 
 /// Checks a server with at most one line. As in ZooKeeper it is standalone, even if other settings describe an
 /// ensemble.
-fn alone(
+fn configure_standalone(
     settings: &mut Settings,
-    line: Option<&Line>,
+    line: Option<&ServerEntry>,
     data: Option<&Path>,
     reconfig: Reconfig,
     problems: &mut Problems,
@@ -232,31 +233,32 @@ fn alone(
     if let Some((line, member)) = line {
         if !member.votes {
             let remedy = "make it a participant, or remove the line";
-            problems.refuse(Problem::new(line, "is an observer without an ensemble", remedy));
+            problems.reject(Problem::new(line, "is an observer without an ensemble", remedy));
         }
-        let other = |id: &&Setting| parse_int(&id.value) != Some(i64::from(member.id)) && !membership::is_of_image(id);
+        let other = |id: &&Setting| parse_int(&id.value) != Some(i64::from(member.id)) && !server_id::is_from_image(id);
         if let Some(id) = settings.given(&keys::SERVER_ID).filter(other) {
-            let wrong = format!("does not match the only server entry, server.{}", member.id);
+            let reason = format!("does not match the only server entry, server.{}", member.id);
             let remedy = match parse_int(&id.value).and_then(|id| u8::try_from(id).ok()) {
-                Some(id) if reconfig.enabled => reconfig.own_line_remedy(id),
+                Some(id) if reconfig.enabled => reconfig.missing_entry_remedy(id),
                 _ => "correct whichever is wrong".to_owned(),
             };
-            problems.refuse(Problem::new(id, wrong, remedy).ending(Status::Identity));
+            problems.reject(Problem::new(id, reason, remedy).with_status(Status::Identity));
         } else if reconfig.enabled
-            && let Some(id) = data.and_then(membership::written_id).filter(|id| *id != member.id)
+            && let Some(id) = data.and_then(server_id::id_in_myid).filter(|id| *id != member.id)
         {
             // A server that is to join would otherwise serve clients alone, without data.
-            let wrong = format!("is the only server entry, but myid identifies this server as {id}");
-            problems.refuse(Problem::new(line, wrong, reconfig.own_line_remedy(id)).ending(Status::Identity));
+            let reason = format!("is the only server entry, but myid identifies this server as {id}");
+            problems
+                .reject(Problem::new(line, reason, reconfig.missing_entry_remedy(id)).with_status(Status::Identity));
         }
-        take_client_address(settings, line, member.client.as_ref(), false, problems);
+        apply_client_address(settings, line, member.client.as_ref(), false, problems);
     }
     if !settings.is(&keys::PEER_TYPE, "participant") {
-        let wrong = "has no effect: a standalone server cannot be an observer";
+        let reason = "has no effect: a standalone server cannot be an observer";
         let remedy = "add the server.N entries of all members, or remove peerType";
-        problems.warn(settings.problem(&keys::PEER_TYPE, wrong, remedy));
+        problems.warn(settings.problem(&keys::PEER_TYPE, reason, remedy));
     }
-    let of_ensembles: [&Key; 11] = [
+    let ensemble_only_keys: [&Key; 11] = [
         &keys::SSL_QUORUM,
         &keys::PORT_UNIFICATION,
         &keys::INIT_LIMIT,
@@ -269,29 +271,29 @@ fn alone(
         &keys::READ_ONLY,
         &keys::HISTORY_BYTES,
     ];
-    for key in of_ensembles {
+    for key in ensemble_only_keys {
         if let Some(given) = settings.given(key).filter(|given| !reading::is_default(given, key)) {
             problems.warn(Problem::new(given, "has no effect on a standalone server", ""));
         }
     }
 }
 
-fn check_ids(lines: &[Line], problems: &mut Problems) {
+fn check_ids(lines: &[ServerEntry], problems: &mut Problems) {
     for ((first, a), (second, b)) in lines.iter().zip(lines.iter().skip(1)) {
         if a.id == b.id {
-            let wrong = format!("has the same server ID as {} ({})", first.name, first.source);
-            problems.refuse(Problem::new(second, wrong, "give each server a unique ID"));
+            let reason = format!("has the same server ID as {} ({})", first.name, first.source);
+            problems.reject(Problem::new(second, reason, "give each server a unique ID"));
         }
     }
-    // The number is a byte of session ids. There 255 marks nodes with a time to live, so that server 255 shares the byte of
+    // The server ID is the top byte of its session IDs. There 255 marks TTL znodes, so server 255 uses the same byte as
     // server 0.
     if let (Some((_, first)), Some((line, last))) = (lines.first(), lines.last())
         && (first.id, last.id) == (0, 255)
     {
-        let wrong = "cannot be in the same ensemble as server.0: their session IDs would collide";
+        let reason = "cannot be in the same ensemble as server.0: their session IDs would collide";
         let remedy =
             "change the ID of one of them to a value from 1 to 254, in every configuration file and in its myid file";
-        problems.refuse(Problem::new(line, wrong, remedy));
+        problems.reject(Problem::new(line, reason, remedy));
     }
 }
 
@@ -303,112 +305,117 @@ struct Endpoint {
     is_unique: bool,
 }
 
-/// Refuses port 0, and addresses that only one member can have. `reconfig` has the same rule, so the server can start with every
-/// list that an ensemble has accepted. Warns about members that could not run on one machine.
-fn check_addresses(lines: &[Line], problems: &mut Problems) {
-    let mut taken: Vec<(Endpoint, &Setting)> = Vec::new();
+/// Rejects port 0, and addresses that only one member can have. `reconfig` has the same rule, so the server can start
+/// with every list that an ensemble has accepted. Warns about members that could not run on one machine.
+fn check_addresses(lines: &[ServerEntry], problems: &mut Problems) {
+    let mut used: Vec<(Endpoint, &Setting)> = Vec::new();
     for (line, member) in lines {
         if member.peer.iter().any(|(_, port)| *port == 0) {
-            let wrong = "has port 0, which other servers cannot connect to";
-            problems.refuse(Problem::new(line, wrong, "specify the port that it listens on"));
+            let reason = "has port 0, which other servers cannot connect to";
+            problems.reject(Problem::new(line, reason, "specify the port that it listens on"));
         }
         // One message for each line: an error if there is one, otherwise a warning.
         let mut clash: Option<(bool, String)> = None;
-        for own in endpoints(member) {
-            for (taken, other) in taken.iter().filter(|(other, _)| (&other.host, other.port) == (&own.host, own.port)) {
-                let shown = address(&own.host, own.port);
-                let (is_error, wrong) = match other.name == line.name {
+        for local in endpoints(member) {
+            for (used, other) in used.iter().filter(|(other, _)| (&other.host, other.port) == (&local.host, local.port))
+            {
+                let shown = address(&local.host, local.port);
+                let (is_error, reason) = match other.name == line.name {
                     true => (false, format!("uses {shown} twice")),
                     false => {
-                        let wrong = format!("uses {shown}, which {} ({}) also uses", other.name, other.source);
-                        (own.is_unique && taken.is_unique, wrong)
+                        let reason = format!("uses {shown}, which {} ({}) also uses", other.name, other.source);
+                        (local.is_unique && used.is_unique, reason)
                     }
                 };
                 if clash.as_ref().is_none_or(|(before, _)| is_error && !before) {
-                    clash = Some((is_error, wrong));
+                    clash = Some((is_error, reason));
                 }
             }
-            taken.push((own, line));
+            used.push((local, line));
         }
-        if let Some((is_error, wrong)) = clash {
-            let problem = Problem::new(line, wrong, "use different ports for each server on a machine");
-            if is_error { problems.refuse(problem) } else { problems.warn(problem) }
+        if let Some((is_error, reason)) = clash {
+            let problem = Problem::new(line, reason, "use different ports for each server on a machine");
+            if is_error { problems.reject(problem) } else { problems.warn(problem) }
         }
     }
 }
 
 /// Returns the addresses in a member's line that it listens on.
 fn endpoints(member: &Member) -> Vec<Endpoint> {
-    let every_machine_has = |address: IpAddr| address.is_loopback() || address.is_unspecified();
-    let of = |host: &str, port: u16| match host.to_ascii_lowercase().as_str() {
+    let is_machine_local = |address: IpAddr| address.is_loopback() || address.is_unspecified();
+    let endpoint_at = |host: &str, port: u16| match host.to_ascii_lowercase().as_str() {
         "localhost" | "::1" => Endpoint { host: "127.0.0.1".to_owned(), port, is_unique: false },
-        host => Endpoint { host: host.to_owned(), port, is_unique: !host.parse().is_ok_and(every_machine_has) },
+        host => Endpoint { host: host.to_owned(), port, is_unique: !host.parse().is_ok_and(is_machine_local) },
     };
-    let mut all: Vec<Endpoint> = member.peer.iter().map(|(host, port)| of(host, *port)).collect();
+    let mut all: Vec<Endpoint> = member.peer.iter().map(|(host, port)| endpoint_at(host, *port)).collect();
     if let Some(client) = &member.client {
-        let exact = client.host.as_deref().map(|host| of(host, client.port)).filter(|client| client.is_unique);
+        let exact = client.host.as_deref().map(|host| endpoint_at(host, client.port)).filter(|client| client.is_unique);
         let hosts: BTreeSet<&String> = member.peer.iter().map(|(host, _)| host).collect();
         match exact {
             Some(exact) => all.push(exact),
             // The client port is then open at the hosts for other servers, too.
-            None => all.extend(hosts.into_iter().map(|host| Endpoint { is_unique: false, ..of(host, client.port) })),
+            None => all
+                .extend(hosts.into_iter().map(|host| Endpoint { is_unique: false, ..endpoint_at(host, client.port) })),
         }
     }
     all.retain(|endpoint| endpoint.port != 0);
     all
 }
 
-fn check_votes(settings: &Settings, lines: &[Line], voters: usize, problems: &mut Problems) {
+fn check_voter_count(settings: &Settings, lines: &[ServerEntry], voters: usize, problems: &mut Problems) {
     let has_oracle = settings.given(&keys::ORACLE).is_some();
     if has_oracle && voters != 2 {
-        let wrong =
+        let reason =
             format!("has no effect: an oracle applies only to an ensemble of 2 voters, and this one has {voters}");
-        problems.warn(settings.problem(&keys::ORACLE, wrong, "remove it, since a quorum is a majority of the voters"));
+        problems.warn(settings.problem(&keys::ORACLE, reason, "remove it, since a quorum is a majority of the voters"));
     }
     let Some((last, _)) = lines.last() else { return };
-    let about = |wrong: &str, remedy| Problem::at(last.source.clone(), "the ensemble", wrong, remedy);
+    let ensemble_problem = |reason: &str, remedy| Problem::at(last.source.clone(), "the ensemble", reason, remedy);
     match voters {
-        0 => problems.refuse(about("has only observers and no voters", "make at least one server a participant")),
+        0 => problems
+            .reject(ensemble_problem("has only observers and no voters", "make at least one server a participant")),
         2 if has_oracle => {}
-        2 => problems.warn(about(&Risk::TwoVoters.to_string(), "use 3 voters to tolerate one failure")),
+        2 => problems.warn(ensemble_problem(&Risk::TwoVoters.to_string(), "use 3 voters to tolerate one failure")),
         n if n % 2 == 0 => {
-            let wrong = Risk::EvenVoters(n).to_string();
-            problems.warn(about(&wrong, "make one of them an observer, or add a voter"));
+            let reason = Risk::EvenVoters(n).to_string();
+            problems.warn(ensemble_problem(&reason, "make one of them an observer, or add a voter"));
         }
         _ => {}
     }
 }
 
-fn own_line<'a>(
+fn find_local_entry<'a>(
     settings: &Settings,
     id: u8,
-    lines: &'a [Line],
+    lines: &'a [ServerEntry],
     reconfig: Reconfig,
     problems: &mut Problems,
-) -> Option<&'a Line> {
-    let own = lines.iter().find(|(_, member)| member.id == id);
-    if own.is_none() {
-        let members = numbers(lines.iter().map(|(_, member)| member.id));
-        let wrong = format!("is not among the configured server IDs ({members})");
-        let problem = settings.problem(&keys::SERVER_ID, wrong, reconfig.own_line_remedy(id));
-        problems.refuse(problem.map(|problem| problem.ending(Status::Identity)));
+) -> Option<&'a ServerEntry> {
+    let local = lines.iter().find(|(_, member)| member.id == id);
+    if local.is_none() {
+        let members = format_ids(lines.iter().map(|(_, member)| member.id));
+        let reason = format!("is not among the configured server IDs ({members})");
+        let problem = settings.problem(&keys::SERVER_ID, reason, reconfig.missing_entry_remedy(id));
+        problems.reject(problem.map(|problem| problem.with_status(Status::Identity)));
     }
-    own
+    local
 }
 
-/// Warns if `peerType` differs from the role in the server line. All servers read the same lines, so the line counts.
+/// Warns if `peerType` differs from the role in the server's entry. The entry wins, since all servers read it.
 fn check_peer_type(settings: &Settings, line: &Setting, member: &Member, problems: &mut Problems) {
-    let (role, it) = if member.votes { ("participant", "a participant") } else { ("observer", "an observer") };
+    let (role, description) = if member.votes { ("participant", "a participant") } else { ("observer", "an observer") };
     if !settings.is(&keys::PEER_TYPE, role) {
-        let wrong =
-            format!("has no effect: {} ({}) makes this server {it}, and takes precedence", line.name, line.source);
+        let reason = format!(
+            "has no effect: {} ({}) makes this server {description}, and takes precedence",
+            line.name, line.source
+        );
         let remedy = "set the role at the end of that entry on every server, and remove peerType";
-        problems.warn(settings.problem(&keys::PEER_TYPE, wrong, remedy));
+        problems.warn(settings.problem(&keys::PEER_TYPE, reason, remedy));
     }
 }
 
 /// Raises the default of `ensemble.silence.min.ms` to two heartbeats if the configured heartbeat is too long for it.
-fn fit_silence(settings: &mut Settings) {
+fn adjust_default_failure_timeout(settings: &mut Settings) {
     let two_heartbeats = settings.size(&keys::HEARTBEAT).saturating_mul(2);
     let fits =
         two_heartbeats <= settings.size(&keys::SILENCE_MIN) || two_heartbeats > settings.size(&keys::SILENCE_MAX);
@@ -418,16 +425,16 @@ fn fit_silence(settings: &mut Settings) {
 }
 
 /// Checks heartbeat × 2 ≤ silence.min ≤ silence.max, so that one late message does not cost the connection to a peer.
-fn check_times(settings: &Settings, problems: &mut Problems) {
-    let mut check = |smaller: &'static Key, factor: u64, larger: &'static Key, wrong: &str| {
+fn check_timeouts(settings: &Settings, problems: &mut Problems) {
+    let mut check = |smaller: &'static Key, factor: u64, larger: &'static Key, reason: &str| {
         if settings.size(smaller).saturating_mul(factor) <= settings.size(larger) {
             return;
         }
         // The defaults fit, so one of the two was given.
         if let Some(given) = [larger, smaller].into_iter().find_map(|key| settings.given(key)) {
             let (a, b) = (settings.size(smaller), settings.size(larger));
-            let wrong = format!("{wrong} ({}={a}, {}={b})", smaller.name, larger.name);
-            problems.refuse(Problem::new(given, wrong, "adjust one of the two settings"));
+            let reason = format!("{reason} ({}={a}, {}={b})", smaller.name, larger.name);
+            problems.reject(Problem::new(given, reason, "adjust one of the two settings"));
         }
     };
     check(

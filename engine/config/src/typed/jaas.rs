@@ -53,10 +53,10 @@ impl std::fmt::Debug for Module {
 }
 
 #[derive(Debug, PartialEq, Eq, Error)]
-#[error("line {line}: {wrong}")]
+#[error("line {line}: {reason}")]
 pub(crate) struct SyntaxError {
     line: usize,
-    wrong: String,
+    reason: String,
 }
 
 /// Parses all sections of a file.
@@ -65,19 +65,19 @@ pub fn parse(text: &str) -> Result<Vec<Section>, SyntaxError> {
     let mut sections = Vec::new();
     while let Some(token) = tokens.next()? {
         // A lone semicolon is an empty statement.
-        if token == Token::Sign(';') {
+        if token == Token::Symbol(';') {
             continue;
         }
-        let name = tokens.word(Some(token), "the name of a section")?;
-        tokens.sign('{')?;
+        let name = tokens.expect_word(Some(token), "the name of a section")?;
+        tokens.expect_symbol('{')?;
         let mut modules = Vec::new();
         loop {
             match tokens.next()? {
-                Some(Token::Sign('}')) => break,
-                token => modules.push(tokens.module(token)?),
+                Some(Token::Symbol('}')) => break,
+                token => modules.push(tokens.read_module(token)?),
             }
         }
-        tokens.sign(';')?;
+        tokens.expect_symbol(';')?;
         sections.push(Section { name, modules });
     }
     Ok(sections)
@@ -87,7 +87,7 @@ pub fn parse(text: &str) -> Result<Vec<Section>, SyntaxError> {
 enum Token {
     Word(String),
     /// One of `{};=`.
-    Sign(char),
+    Symbol(char),
 }
 
 struct Tokens<'a> {
@@ -96,9 +96,9 @@ struct Tokens<'a> {
 }
 
 impl Tokens<'_> {
-    fn wrong<T>(&mut self, wrong: String) -> Result<T, SyntaxError> {
+    fn error<T>(&mut self, reason: String) -> Result<T, SyntaxError> {
         let at = self.chars.peek().map_or(self.text.len(), |(at, _)| *at);
-        Err(SyntaxError { line: self.text[..at].lines().count().max(1), wrong })
+        Err(SyntaxError { line: self.text[..at].lines().count().max(1), reason })
     }
 
     fn next(&mut self) -> Result<Option<Token>, SyntaxError> {
@@ -108,16 +108,16 @@ impl Tokens<'_> {
                 '/' if rest.starts_with("//") => while self.chars.next_if(|(_, c)| *c != '\n').is_some() {},
                 '/' if rest.starts_with("/*") => {
                     let Some(end) = rest[2..].find("*/") else {
-                        return self.wrong("a comment is not closed".to_owned());
+                        return self.error("a comment is not closed".to_owned());
                     };
-                    while self.chars.next_if(|(now, _)| *now < at + end + 4).is_some() {}
+                    while self.chars.next_if(|(position, _)| *position < at + end + 4).is_some() {}
                 }
-                '{' | '}' | ';' | '=' => return Ok(Some(Token::Sign(c))),
-                '"' | '\'' => return self.quoted(c).map(Some),
+                '{' | '}' | ';' | '=' => return Ok(Some(Token::Symbol(c))),
+                '"' | '\'' => return self.read_quoted(c).map(Some),
                 _ if c.is_whitespace() => {}
                 _ => {
                     let mut word = String::from(c);
-                    let goes_on = |c: char| !c.is_whitespace() && !matches!(c, '{' | '}' | ';' | '=' | '"' | '\'');
+                    let is_word_char = |c: char| !c.is_whitespace() && !matches!(c, '{' | '}' | ';' | '=' | '"' | '\'');
                     // In Java every slash ends a word. Paths and passwords without quotes stay whole here.
                     let text = self.text;
                     let is_comment = |end: usize| match text.as_bytes()[end..] {
@@ -126,7 +126,7 @@ impl Tokens<'_> {
                         }
                         _ => false,
                     };
-                    while let Some((_, c)) = self.chars.next_if(|(at, c)| goes_on(*c) && !is_comment(*at)) {
+                    while let Some((_, c)) = self.chars.next_if(|(at, c)| is_word_char(*c) && !is_comment(*at)) {
                         word.push(c);
                     }
                     return Ok(Some(Token::Word(word)));
@@ -137,7 +137,7 @@ impl Tokens<'_> {
     }
 
     /// Reads the rest of a quoted text; the opening quote is already read.
-    fn quoted(&mut self, quote: char) -> Result<Token, SyntaxError> {
+    fn read_quoted(&mut self, quote: char) -> Result<Token, SyntaxError> {
         let mut text = String::new();
         loop {
             match self.chars.next().map(|(_, c)| c) {
@@ -150,18 +150,18 @@ impl Tokens<'_> {
                     Some('b') => text.push('\x08'),
                     Some('v') => text.push('\x0b'),
                     Some('f') => text.push('\x0c'),
-                    Some(first @ '0'..='7') => text.push(self.octal(first)),
+                    Some(first @ '0'..='7') => text.push(self.read_octal(first)),
                     Some(c) => text.push(c),
-                    None => return self.wrong("a quoted string is not closed".to_owned()),
+                    None => return self.error("a quoted string is not closed".to_owned()),
                 },
-                Some('\n') | None => return self.wrong("a quoted string is not closed".to_owned()),
+                Some('\n') | None => return self.error("a quoted string is not closed".to_owned()),
                 Some(c) => text.push(c),
             }
         }
     }
 
     /// Reads the rest of an octal escape sequence, which has up to three digits and ends at 255.
-    fn octal(&mut self, first: char) -> char {
+    fn read_octal(&mut self, first: char) -> char {
         let mut code = first as u8 - b'0';
         for _ in 0..if first <= '3' { 2 } else { 1 } {
             let Some((_, digit)) = self.chars.next_if(|(_, c)| c.is_digit(8)) else { break };
@@ -170,27 +170,27 @@ impl Tokens<'_> {
         code.into()
     }
 
-    fn word(&mut self, token: Option<Token>, what: &str) -> Result<String, SyntaxError> {
+    fn expect_word(&mut self, token: Option<Token>, expected: &str) -> Result<String, SyntaxError> {
         match token {
             Some(Token::Word(word)) => Ok(word),
-            Some(Token::Sign(sign)) => self.wrong(format!("{what} is missing before {sign:?}")),
-            None => self.wrong(format!("unexpected end of file, expected {what}")),
+            Some(Token::Symbol(symbol)) => self.error(format!("{expected} is missing before {symbol:?}")),
+            None => self.error(format!("unexpected end of file, expected {expected}")),
         }
     }
 
-    fn sign(&mut self, sign: char) -> Result<(), SyntaxError> {
+    fn expect_symbol(&mut self, symbol: char) -> Result<(), SyntaxError> {
         match self.next()? {
-            Some(Token::Sign(found)) if found == sign => Ok(()),
+            Some(Token::Symbol(found)) if found == symbol => Ok(()),
             // The message does not repeat the unexpected token: it may be a password.
-            _ => self.wrong(format!("{sign:?} is missing")),
+            _ => self.error(format!("{symbol:?} is missing")),
         }
     }
 
     /// Reads a module whose class is this token: its flag and its options.
-    fn module(&mut self, class: Option<Token>) -> Result<Module, SyntaxError> {
-        let class = self.word(class, "the class of a module")?;
+    fn read_module(&mut self, class: Option<Token>) -> Result<Module, SyntaxError> {
+        let class = self.expect_word(class, "the class of a module")?;
         let token = self.next()?;
-        let flag = self.word(token, "required, requisite, sufficient or optional")?;
+        let flag = self.expect_word(token, "required, requisite, sufficient or optional")?;
         let flag = match flag.to_ascii_lowercase().as_str() {
             "required" | "requisite" => ControlFlag::Required,
             "sufficient" => ControlFlag::Sufficient,
@@ -198,19 +198,19 @@ impl Tokens<'_> {
             // After a stray `;`, the class is the rest of a password.
             _ => {
                 return self
-                    .wrong("the control flag (such as required) is missing after the module's class".to_owned());
+                    .error("the control flag (such as required) is missing after the module's class".to_owned());
             }
         };
         let mut options = Vec::new();
         loop {
             match self.next()? {
-                Some(Token::Sign(';')) => return Ok(Module { class, flag, options }),
-                Some(Token::Sign('}')) => return self.wrong("';' is missing after the last option".to_owned()),
+                Some(Token::Symbol(';')) => return Ok(Module { class, flag, options }),
+                Some(Token::Symbol('}')) => return self.error("';' is missing after the last option".to_owned()),
                 token => {
-                    let name = self.word(token, "the name of an option")?;
-                    self.sign('=')?;
+                    let name = self.expect_word(token, "the name of an option")?;
+                    self.expect_symbol('=')?;
                     let value = self.next()?;
-                    options.push((name, self.word(value, "the value of an option")?));
+                    options.push((name, self.expect_word(value, "the value of an option")?));
                 }
             }
         }
@@ -225,7 +225,7 @@ mod tests {
         parse(text).unwrap().remove(0).modules.remove(0).options
     }
 
-    fn wrong(text: &str) -> String {
+    fn reason(text: &str) -> String {
         parse(text).unwrap_err().to_string()
     }
 
@@ -250,19 +250,19 @@ mod tests {
     #[test]
     fn syntax_errors_name_the_line_and_omit_passwords() {
         assert_eq!(
-            wrong("Server {\n a.B required\n user_a=\"secret\"\n};"),
+            reason("Server {\n a.B required\n user_a=\"secret\"\n};"),
             "line 4: ';' is missing after the last option"
         );
-        assert_eq!(wrong("Server {\n a.B required;\n}"), "line 3: ';' is missing");
+        assert_eq!(reason("Server {\n a.B required;\n}"), "line 3: ';' is missing");
         assert_eq!(
-            wrong("Server {\n a.B user_a=\"secret\";\n};"),
+            reason("Server {\n a.B user_a=\"secret\";\n};"),
             "line 2: the control flag (such as required) is missing after the module's class"
         );
-        assert_eq!(wrong("Server {\n a.B required user_a \"secret\";\n};"), "line 2: '=' is missing");
-        assert_eq!(wrong("Server {\n a.B required user_a=\"secret;\n};"), "line 2: a quoted string is not closed");
-        assert_eq!(wrong("Server { a.B required; "), "line 1: unexpected end of file, expected the class of a module");
-        assert_eq!(wrong("{"), "line 1: the name of a section is missing before '{'");
-        assert_eq!(wrong("/* Server"), "line 1: a comment is not closed");
+        assert_eq!(reason("Server {\n a.B required user_a \"secret\";\n};"), "line 2: '=' is missing");
+        assert_eq!(reason("Server {\n a.B required user_a=\"secret;\n};"), "line 2: a quoted string is not closed");
+        assert_eq!(reason("Server { a.B required; "), "line 1: unexpected end of file, expected the class of a module");
+        assert_eq!(reason("{"), "line 1: the name of a section is missing before '{'");
+        assert_eq!(reason("/* Server"), "line 1: a comment is not closed");
     }
 
     #[test]

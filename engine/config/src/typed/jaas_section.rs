@@ -20,14 +20,14 @@ const PASSWORD_MODULES: [&str; 3] = [
     "org.apache.kafka.common.security.scram.ScramLoginModule",
 ];
 /// Prefix of the options that define users.
-const USER: &str = "user_";
+const USER_PREFIX: &str = "user_";
 /// Overrides the option `principal`.
 const PRINCIPAL_PROPERTY: &str = "sun.security.krb5.principal";
 
 const USE_TRACE: &str = "to trace Kerberos, set the environment variable KRB5_TRACE=/dev/stderr";
 const NO_PASSWORDS: &str = "keys come only from a keytab or a ticket cache";
-/// Options of the Kerberos module that are not implemented, with the reason. Those that are neither here nor read
-/// change nothing that a peer could notice.
+/// Options of the Kerberos module that cause a warning, with advice. Other unimplemented options have no visible
+/// effect.
 const IGNORED_OPTIONS: [(&str, &str); 4] = [
     ("debug", USE_TRACE),
     ("renewTGT", "renew the tickets with kinit -R"),
@@ -71,12 +71,24 @@ pub enum TicketCache {
     Named(String),
 }
 
-/// A problem, which continues a sentence that begins with the file's name, and its remedy.
-pub(crate) type JaasError = (String, &'static str);
+/// Why a JAAS file cannot be used.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct JaasError {
+    /// Continues a sentence that begins with the file's name.
+    pub(crate) reason: String,
+    pub(crate) remedy: &'static str,
+}
+
+impl JaasError {
+    fn new(reason: String, remedy: &'static str) -> JaasError {
+        JaasError { reason, remedy }
+    }
+}
 
 /// Returns the path in a value of `java.security.auth.login.config`, which may be a `file:` URL and begin with `=`.
-pub(crate) fn path_of(value: &str, properties: &JavaProperties) -> Result<PathBuf, JaasError> {
-    let value = properties.expand(value.strip_prefix('=').unwrap_or(value)).map_err(|name| unset(&name))?;
+pub(crate) fn parse_jaas_path(value: &str, properties: &JavaProperties) -> Result<PathBuf, JaasError> {
+    let value =
+        properties.expand(value.strip_prefix('=').unwrap_or(value)).map_err(|name| unset_property_error(&name))?;
     Ok(match value.strip_prefix("file://").or_else(|| value.strip_prefix("file:")) {
         Some(url) => url.replace("%20", " ").into(),
         None => value.into(),
@@ -88,27 +100,31 @@ pub(crate) fn default_file(properties: &JavaProperties) -> Option<PathBuf> {
     Some(Path::new(properties.get("user.home")?).join(".java.login.config")).filter(|file| file.is_file())
 }
 
-fn unset(name: &str) -> JaasError {
-    (format!("refers to the system property {name}, which is not set"), "set it with -D, or write its value")
+fn unset_property_error(name: &str) -> JaasError {
+    JaasError::new(
+        format!("refers to the system property {name}, which is not set"),
+        "set it with -D, or write its value",
+    )
 }
 
 impl JaasSection {
     /// Returns `None` if the file has no such section, or an empty one.
-    pub(crate) fn of_file(path: &Path, name: &str, java: &JavaProperties) -> Result<Option<JaasSection>, JaasError> {
-        let unreadable = |error: &dyn std::fmt::Display, remedy| (format!("cannot be read: {error}"), remedy);
+    pub(crate) fn from_file(path: &Path, name: &str, java: &JavaProperties) -> Result<Option<JaasSection>, JaasError> {
+        let unreadable =
+            |error: &dyn std::fmt::Display, remedy| JaasError::new(format!("cannot be read: {error}"), remedy);
         let bytes =
             fs::read(path).map_err(|error| unreadable(&error, "correct the path, or make the file readable"))?;
         let decoded = properties::decode(&bytes).map_err(|error| unreadable(&error, "save it as a text file"))?;
         JaasSection::read(&decoded.text, name, java, true)
     }
 
-    /// As [`JaasSection::of_file`], for text with passwords from elsewhere, in which `${` means nothing.
-    pub(crate) fn of_text(text: &str, name: &str, java: &JavaProperties) -> Result<Option<JaasSection>, JaasError> {
+    /// As [`JaasSection::from_file`], for inline text. `${...}` is not expanded, since it may be part of a password.
+    pub(crate) fn from_text(text: &str, name: &str, java: &JavaProperties) -> Result<Option<JaasSection>, JaasError> {
         JaasSection::read(text, name, java, false)
     }
 
     fn read(text: &str, name: &str, java: &JavaProperties, expands: bool) -> Result<Option<JaasSection>, JaasError> {
-        let invalid = |error| (format!("is not a valid JAAS configuration: {error}"), "fix the syntax");
+        let invalid = |error| JaasError::new(format!("is not a valid JAAS configuration: {error}"), "fix the syntax");
         let mut named = jaas::parse(text).map_err(invalid)?.into_iter().filter(|section| section.name == name);
         let Some(mut modules) = named.next().map(|section| section.modules).filter(|all| !all.is_empty()) else {
             return Ok(None);
@@ -117,7 +133,7 @@ impl JaasSection {
         if expands {
             modules.iter_mut().try_for_each(|module| expand(module, java, &mut warnings))?;
         }
-        let mut section = JaasSection::of_modules(&modules, name, java)?;
+        let mut section = JaasSection::from_modules(&modules, name, java)?;
         section.warnings.extend(warnings);
         if named.next().is_some() {
             section.warnings.push(format!("has the section {name} more than once; only the first one is used"));
@@ -125,58 +141,59 @@ impl JaasSection {
         Ok(Some(section))
     }
 
-    fn of_modules(modules: &[Module], name: &str, java: &JavaProperties) -> Result<JaasSection, JaasError> {
+    fn from_modules(modules: &[Module], name: &str, java: &JavaProperties) -> Result<JaasSection, JaasError> {
         let mut section = JaasSection::default();
         // Java runs no module after a sufficient one that has succeeded.
-        let (mut has_login, mut has_ended) = (false, false);
+        let (mut has_login, mut is_after_sufficient) = (false, false);
         for module in modules {
-            let (class, user) = (&*module.class, |(name, password): &(String, String)| {
-                Some((name.strip_prefix(USER)?.to_owned(), password.as_str().into()))
-            });
+            let class = module.class.as_str();
+            let user = |(name, password): &(String, String)| {
+                Some((name.strip_prefix(USER_PREFIX)?.to_owned(), password.as_str().into()))
+            };
             section.users.extend(module.options.iter().filter_map(user));
             if PASSWORD_MODULES.contains(&class) {
                 section.username = section.username.or_else(|| module.option("username").map(str::to_owned));
                 section.password = section.password.or_else(|| module.option("password").map(Secret::from));
-            } else if class == KERBEROS_MODULE && section.kerberos.is_none() && !has_ended {
-                section.kerberos = Some(kerberos(module, java));
-                section.warnings.extend(ignored_by_kerberos(module, name, java));
-            } else if class == KERBEROS_MODULE || has_ended || module.flag != ControlFlag::Required {
+            } else if class == KERBEROS_MODULE && section.kerberos.is_none() && !is_after_sufficient {
+                section.kerberos = Some(kerberos_client(module, java));
+                section.warnings.extend(kerberos_warnings(module, name, java));
+            } else if class == KERBEROS_MODULE || is_after_sufficient || module.flag != ControlFlag::Required {
                 section.warnings.push(format!("has a module {class} in section {name} that is not used"));
                 continue;
             } else {
-                return Err(unsupported(class));
+                return Err(unsupported_module_error(class));
             }
             has_login = true;
-            has_ended |= module.flag == ControlFlag::Sufficient;
+            is_after_sufficient |= module.flag == ControlFlag::Sufficient;
         }
         if section.kerberos.is_some() && !section.users.is_empty() {
             section
                 .warnings
                 .push(format!("has passwords in section {name}, which are not used because it has Kerberos"));
         }
-        if has_login { Ok(section) } else { Err(unsupported(&modules[0].class)) }
+        if has_login { Ok(section) } else { Err(unsupported_module_error(&modules[0].class)) }
     }
 }
 
-fn unsupported(class: &str) -> JaasError {
+fn unsupported_module_error(class: &str) -> JaasError {
     let remedy =
         "use org.apache.zookeeper.server.auth.DigestLoginModule or com.sun.security.auth.module.Krb5LoginModule";
-    (format!("uses the unsupported login module {class}"), remedy)
+    JaasError::new(format!("uses the unsupported login module {class}"), remedy)
 }
 
 fn expand(module: &mut Module, java: &JavaProperties, warnings: &mut Vec<String>) -> Result<(), JaasError> {
     for (option, value) in &mut module.options {
-        if !option.starts_with(USER) && option != "password" {
-            *value = java.expand(value).map_err(|name| unset(&name))?;
+        if !option.starts_with(USER_PREFIX) && option != "password" {
+            *value = java.expand(value).map_err(|name| unset_property_error(&name))?;
             continue;
         }
-        // A random password may contain `${x}` by chance. No message has that name, which is a part of it.
+        // A random password may contain `${x}` by chance, so messages must not quote the property's name.
         let (expanded, names) = java.expand_known(value);
         if !names.is_empty() {
             let rest = names.iter().fold(expanded.clone(), |text, name| text.replace(&format!("${{{name}}}"), ""));
             let is_guessable = rest.chars().all(|c| " $'\"{}:-".contains(c));
             if is_guessable || names.iter().any(|name| java.is_uncertain(name)) {
-                return Err(unset(&format!("in {option}")));
+                return Err(unset_property_error(&format!("in {option}")));
             }
             warnings.push(format!(
                 "has ${{...}} in {option}, which names no system property and so is a literal part of the password; \
@@ -188,7 +205,7 @@ fn expand(module: &mut Module, java: &JavaProperties, warnings: &mut Vec<String>
     Ok(())
 }
 
-fn kerberos(module: &Module, java: &JavaProperties) -> KerberosClient {
+fn kerberos_client(module: &Module, java: &JavaProperties) -> KerberosClient {
     let without_type = |name: &str| {
         let has = |prefix: &&str| name.get(..prefix.len()).is_some_and(|start| start.eq_ignore_ascii_case(prefix));
         let prefix = ["FILE:", "WRFILE:", "ANY:FILE:", "SRVTAB:"].into_iter().find(has);
@@ -202,7 +219,7 @@ fn kerberos(module: &Module, java: &JavaProperties) -> KerberosClient {
     }
 }
 
-fn ignored_by_kerberos(module: &Module, section: &str, java: &JavaProperties) -> Vec<String> {
+fn kerberos_warnings(module: &Module, section: &str, java: &JavaProperties) -> Vec<String> {
     let options = IGNORED_OPTIONS.iter().filter(|(option, _)| module.is_on(option));
     let options = options.map(|(option, why)| format!("has {option} in section {section}, which has no effect: {why}"));
     let is_read = |name: &&str| [PRINCIPAL_PROPERTY, keys::KERBEROS_FILE.name].contains(name);
@@ -223,7 +240,7 @@ mod tests {
         let mut java = JavaProperties::default();
         flags.iter().for_each(|(name, value)| java.set((*name).to_owned(), (*value).to_owned()));
         let section = JaasSection::read(&format!("S {{ {modules} }};"), "S", &java, true);
-        section.map(Option::unwrap).map_err(|(wrong, _)| wrong)
+        section.map(Option::unwrap).map_err(|error| error.reason)
     }
 
     #[test]
@@ -274,14 +291,14 @@ mod tests {
             let error = read(&format!("{DIGEST} required user_a=\"{whole}\";"), &[]).err().unwrap();
             assert_eq!(error, "refers to the system property in user_a, which is not set");
         }
-        let inline = JaasSection::of_text(&format!("S {{ {modules} }};"), "S", &JavaProperties::default());
+        let inline = JaasSection::from_text(&format!("S {{ {modules} }};"), "S", &JavaProperties::default());
         assert_eq!(inline.unwrap().unwrap().users["a"].expose(), "hun${ter2}");
     }
 
     #[test]
     fn path_may_be_a_file_url() {
         for value in ["/a b/c", "=/a b/c", "file:/a%20b/c", "=file:///a%20b${/}c"] {
-            assert_eq!(path_of(value, &JavaProperties::default()), Ok("/a b/c".into()));
+            assert_eq!(parse_jaas_path(value, &JavaProperties::default()), Ok("/a b/c".into()));
         }
     }
 }

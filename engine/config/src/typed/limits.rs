@@ -59,14 +59,18 @@ pub fn build(settings: &Settings, problems: &mut Problems) -> Limits {
 }
 
 fn check_large_requests(settings: &Settings, problems: &mut Problems) {
-    let (threshold, all) = (settings.int(&keys::LARGE_REQUEST), settings.int(&keys::LARGE_REQUEST_BYTES));
-    let Some(given) = settings.given(&keys::LARGE_REQUEST).filter(|_| threshold > 0) else { return };
-    if all <= threshold {
-        let wrong = format!("would reject every large request, because it is not below largeRequestMaxBytes={all}");
-        problems.refuse(Problem::new(given, wrong, "adjust one of the two settings"));
+    let (threshold, max_total) = (settings.int(&keys::LARGE_REQUEST), settings.int(&keys::LARGE_REQUEST_BYTES));
+    if threshold <= 0 {
+        return;
+    }
+    let Some(given) = settings.given(&keys::LARGE_REQUEST) else { return };
+    if max_total <= threshold {
+        let reason =
+            format!("would reject every large request, because it is not below largeRequestMaxBytes={max_total}");
+        problems.reject(Problem::new(given, reason, "adjust one of the two settings"));
     } else if threshold >= settings.int(&keys::MAX_BUFFER) {
-        let wrong =
+        let reason =
             format!("has no effect: jute.maxbuffer={} already rejects such requests", settings.int(&keys::MAX_BUFFER));
-        problems.warn(Problem::new(given, wrong, "lower it, or remove it"));
+        problems.warn(Problem::new(given, reason, "lower it, or remove it"));
     }
 }

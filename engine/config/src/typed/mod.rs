@@ -5,6 +5,7 @@ mod build;
 mod client_address;
 pub mod client_view;
 pub mod ensemble;
+mod groups;
 mod jaas;
 pub(crate) mod jaas_section;
 pub mod limits;
@@ -13,6 +14,7 @@ pub mod peer_sasl;
 mod ports;
 pub mod reconfig;
 pub mod sasl;
+mod server_id;
 mod takeover;
 pub mod tls;
 
@@ -21,7 +23,7 @@ use crate::four_letter::Whitelist;
 use crate::origin::Origin;
 use crate::secret::Secret;
 use crate::settings::problem::Problems;
-use crate::settings::{Inputs, Settings, key_type};
+use crate::settings::{Inputs, Settings, values};
 use crate::{Key, UnusablePath, keys};
 use admin::Admin;
 use ensemble::Ensemble;
@@ -90,7 +92,7 @@ pub struct Clients {
     pub secure: Option<Address>,
     /// Length of the accept queue; `None` leaves it to the server.
     pub backlog: Option<u32>,
-    /// The kernel probes silent clients (TCP keepalive).
+    /// TCP keepalive is enabled.
     pub keepalive: bool,
     /// Largest request in bytes, without its length prefix.
     pub max_frame: u32,
@@ -123,7 +125,7 @@ pub struct Sessions {
 pub struct TreeRules {
     /// Nodes with a time to live are allowed.
     pub extended_types: bool,
-    /// Hard quotas refuse writes.
+    /// Hard quotas reject writes.
     pub enforce_quota: bool,
     /// Interval between searches for empty containers and expired nodes.
     pub container_check_interval: Duration,
@@ -138,20 +140,21 @@ pub struct Access {
     pub super_digest: Option<Secret>,
     /// Hash for passwords of the scheme `digest`; `None`: the scheme is not available.
     pub digest: Option<DigestAlgorithm>,
-    /// Names of this ensemble that the scheme `ensemble` accepts; empty: every name. `None`: the scheme is not available.
+    /// Names of this ensemble that the scheme `ensemble` accepts; empty: every name. `None`: the scheme is not
+    /// available.
     pub ensemble_names: Option<Vec<String>>,
     /// The name in the super user's certificate.
     pub super_subject: Option<String>,
     /// Alternative name that identifies the owner of a certificate; `None`: the subject does.
     pub alternative_name: Option<AlternativeName>,
     pub skip_acl: bool,
-    /// Clients can log in by SASL.
+    /// SASL authentication of clients; `None` if it is disabled.
     pub sasl: Option<Sasl>,
     /// ACLs may name users of SASL.
     pub names_sasl_users: bool,
     /// Reason why the configured SASL for clients cannot work. A server does not start then, but tools need no SASL.
     pub sasl_failure: Option<UnusablePath>,
-    /// The schemes of which a session needs one; `None` if sessions need none.
+    /// A session must authenticate with one of these schemes; `None` if authentication is optional.
     pub required_schemes: Option<Vec<String>>,
     /// Sessions without a required scheme are served, and only reported.
     pub only_report: bool,
@@ -209,7 +212,7 @@ pub struct Log {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Snapshots {
-    /// Transactions between two snapshots, before the random part.
+    /// Transactions between two snapshots, before jitter is applied.
     pub every_transactions: u32,
     /// Bytes of log between two snapshots; `None` is no limit.
     pub every_log_bytes: Option<u64>,
@@ -251,7 +254,7 @@ pub enum LoggingFormat {
     Json,
 }
 
-/// Messages of the server about itself.
+/// Settings of the server log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Logging {
     pub filter: String,
@@ -271,7 +274,7 @@ pub struct Audit {
 }
 
 impl Config {
-    /// Returns the addresses for clients and for HTTP, each with the setting of its host and with whom it is for.
+    /// Returns the client and HTTP listeners: the setting of the host, a description for messages, and the address.
     pub fn listeners(&self) -> impl Iterator<Item = (&'static Key, &'static str, &Address)> {
         let Admin { listen, metrics, secure_metrics, .. } = &self.admin;
         let all = [
@@ -280,7 +283,7 @@ impl Config {
             (&keys::ADMIN_ADDRESS, "admin commands", listen.as_ref()),
             (&keys::METRICS_HOST, "metrics", metrics.as_ref().or(secure_metrics.as_ref().map(|(address, _)| address))),
         ];
-        all.into_iter().filter_map(|(key, whom, address)| Some((key, whom, address?)))
+        all.into_iter().filter_map(|(key, purpose, address)| Some((key, purpose, address?)))
     }
 
     /// Returns true if the connections to the other servers have an executor of their own.
@@ -316,7 +319,7 @@ impl Config {
         format!(
             "{role}, clients on {}; durability {}; log driver {}, profile {}, client cores {}; data in {}, log in {}",
             self.clients.display_all(),
-            key_type::promise(self.log.durability),
+            values::describe_durability(self.log.durability),
             driver_name(self.log.driver),
             self.executors.profile.name(),
             self.executors.client_cores,

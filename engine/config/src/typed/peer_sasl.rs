@@ -1,21 +1,21 @@
-//! SASL between servers: the logins that this server accepts, and its own login at the others.
+//! SASL between servers: the credentials that this server accepts, and those with which it authenticates.
 
-use super::jaas_section::{JaasSection, KerberosClient};
-use super::sasl::{Logins, place, section};
+use super::jaas_section::{JaasError, JaasSection, KerberosClient};
+use super::sasl::{Logins, jaas_source, read_section};
 use crate::Key;
 use crate::settings::problem::{Problem, Problems};
 use crate::settings::{Settings, keys};
 
-/// SASL settings of an ensemble whose servers log in to each other.
+/// SASL settings of an ensemble whose servers authenticate each other.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PeerSasl {
-    /// Logins that this server accepts from other servers.
+    /// Credentials accepted from other servers.
     pub servers: Logins,
-    /// Login of this server at the others.
+    /// Credentials that this server presents.
     pub own: OwnCredentials,
-    /// This server logs in where it connects to, and refuses servers that ask for no login.
+    /// SASL is required on outgoing connections (`quorum.auth.learnerRequireSasl`).
     pub dial: bool,
-    /// Servers without a login are refused.
+    /// SASL is required on incoming connections (`quorum.auth.serverRequireSasl`).
     pub required: bool,
 }
 
@@ -34,7 +34,7 @@ pub enum OwnCredentials {
 
 impl OwnCredentials {
     /// Returns the credentials in a section. The error continues "the section".
-    pub(crate) fn of(section: JaasSection, service: String) -> Result<OwnCredentials, &'static str> {
+    pub(crate) fn from_section(section: JaasSection, service: String) -> Result<OwnCredentials, &'static str> {
         match section.kerberos {
             Some(KerberosClient { principal: None, ticket_cache: None, .. }) => Err("has no principal option"),
             Some(KerberosClient { key_table: None, ticket_cache: None, .. }) => {
@@ -55,77 +55,82 @@ impl OwnCredentials {
     }
 }
 
-/// Reads the logins between servers; `None` if servers do not log in to each other. If logins are asked for but incomplete, that
-/// is an error and the server does not start.
+/// Reads the SASL settings between servers; `None` if SASL is disabled. Incomplete settings are reported as errors.
 pub fn build(settings: &Settings, problems: &mut Problems) -> Option<PeerSasl> {
     let (dial, required) =
         (settings.is_on(&keys::QUORUM_LEARNER_REQUIRE_SASL), settings.is_on(&keys::QUORUM_SERVER_REQUIRE_SASL));
-    let needs = |key: &'static Key, other: &Key, problems: &mut Problems| {
+    let check_requires = |key: &'static Key, other: &Key, problems: &mut Problems| {
         if settings.is_on(key) && !settings.is_on(other) {
-            let wrong = format!("requires {}", other.name);
-            problems.refuse(settings.problem(key, wrong, format!("also set {}=true", other.name)));
+            let reason = format!("requires {}", other.name);
+            problems.reject(settings.problem(key, reason, format!("also set {}=true", other.name)));
         }
     };
-    needs(&keys::QUORUM_LEARNER_REQUIRE_SASL, &keys::QUORUM_SASL, problems);
-    // A server that requires logins must log in itself: the other servers have the same settings.
-    needs(&keys::QUORUM_SERVER_REQUIRE_SASL, &keys::QUORUM_LEARNER_REQUIRE_SASL, problems);
-    let sasl = settings.is_on(&keys::QUORUM_SASL).then(|| logins(settings, dial, required, problems)).flatten();
+    check_requires(&keys::QUORUM_LEARNER_REQUIRE_SASL, &keys::QUORUM_SASL, problems);
+    // A server that requires SASL must also authenticate itself, since its peers have the same settings.
+    check_requires(&keys::QUORUM_SERVER_REQUIRE_SASL, &keys::QUORUM_LEARNER_REQUIRE_SASL, problems);
+    let sasl =
+        settings.is_on(&keys::QUORUM_SASL).then(|| read_credentials(settings, dial, required, problems)).flatten();
     let has_host = |own: &OwnCredentials| own.principal().is_some_and(|principal| principal.contains('/'));
     let has_names = settings.is_on(&keys::SSL_QUORUM) || dial && sasl.as_ref().is_some_and(|sasl| has_host(&sasl.own));
     if settings.text(&keys::QUORUM_SERVER_NAMES).is_some() && !has_names {
-        let wrong = "requires certificates or per-host Kerberos principals between servers";
+        let reason = "requires certificates or per-host Kerberos principals between servers";
         let remedy = "set sslQuorum=true, or quorum.auth.learnerRequireSasl=true with Kerberos";
-        let problem = settings.problem(&keys::QUORUM_SERVER_NAMES, wrong, remedy);
-        problems.refuse(problem.map(|problem| Problem { depends_on_jaas: dial, ..problem }));
+        let problem = settings.problem(&keys::QUORUM_SERVER_NAMES, reason, remedy);
+        problems.reject(problem.map(|problem| Problem { depends_on_jaas: dial, ..problem }));
     }
     sasl
 }
 
-fn logins(settings: &Settings, dial: bool, required: bool, problems: &mut Problems) -> Option<PeerSasl> {
-    let refuse = |problems: &mut Problems, wrong: String, remedy: &str| {
-        let problem = settings.problem(&keys::QUORUM_SASL, wrong, remedy);
-        problems.refuse(problem.map(|problem| Problem { depends_on_jaas: true, ..problem }));
+fn read_credentials(settings: &Settings, dial: bool, required: bool, problems: &mut Problems) -> Option<PeerSasl> {
+    let reject = |problems: &mut Problems, reason: String, remedy: &str| {
+        let problem = settings.problem(&keys::QUORUM_SASL, reason, remedy);
+        problems.reject(problem.map(|problem| Problem { depends_on_jaas: true, ..problem }));
     };
-    let Some((_, place)) = place(settings) else {
+    let Some((_, source)) = jaas_source(settings) else {
         let remedy = "set java.security.auth.login.config to a file with the sections QuorumServer and QuorumLearner";
-        refuse(problems, "requires a JAAS file with the servers' credentials".to_owned(), remedy);
+        reject(problems, "requires a JAAS file with the servers' credentials".to_owned(), remedy);
         return None;
     };
     let mut read = |key: &Key| {
         let name = settings.text(key).unwrap_or_default();
-        let (wrong, remedy) = match section(settings, name, problems) {
+        let (reason, remedy) = match read_section(settings, name, problems) {
             Ok(Some(section)) => return Some((name, section)),
-            Ok(None) => (format!("is missing in {place}"), "add it"),
-            Err((wrong, remedy)) => (format!("cannot be loaded: {place} {wrong}"), remedy),
+            Ok(None) => (format!("is missing in {source}"), "add it"),
+            Err(JaasError { reason, remedy }) => (format!("cannot be loaded: {source} {reason}"), remedy),
         };
-        refuse(problems, format!("requires the JAAS section {name}, which {wrong}"), remedy);
+        reject(problems, format!("requires the JAAS section {name}, which {reason}"), remedy);
         None
     };
     let (server, learner) = (read(&keys::QUORUM_SERVER_SECTION), read(&keys::QUORUM_LEARNER_SECTION));
     let ((server_name, server), (learner_name, learner)) = (server?, learner?);
     let service = settings.text(&keys::QUORUM_SERVICE).unwrap_or_default();
-    let incomplete = |name, wrong| (format!("requires the JAAS section {name}, which {wrong}"), "fix that section");
-    let (wrong, remedy) = match (servers(server), own(learner, service)) {
-        (Err(wrong), _) => incomplete(server_name, wrong),
-        (_, Err(wrong)) => incomplete(learner_name, wrong),
+    let incomplete = |name, reason| (format!("requires the JAAS section {name}, which {reason}"), "fix that section");
+    let (reason, remedy) = match (accepted_credentials(server), learner_credentials(learner, service)) {
+        (Err(reason), _) => incomplete(server_name, reason),
+        (_, Err(reason)) => incomplete(learner_name, reason),
         (Ok(servers), Ok(own))
             if matches!(servers, Logins::Passwords(_)) == matches!(own, OwnCredentials::Password { .. }) =>
         {
-            let servers = without_clients(servers, &own, settings, problems);
+            let servers = remove_client_users(servers, &own, settings, problems);
             return Some(PeerSasl { servers, own, dial, required });
         }
         _ => {
-            let wrong =
+            let reason =
                 format!("cannot mix passwords and Kerberos in the JAAS sections {server_name} and {learner_name}");
-            (wrong, "use the same mechanism in both")
+            (reason, "use the same mechanism in both")
         }
     };
-    refuse(problems, wrong, remedy);
+    reject(problems, reason, remedy);
     None
 }
 
 /// Removes the users whose passwords clients have too, except for the one as which this server authenticates.
-fn without_clients(mut servers: Logins, own: &OwnCredentials, settings: &Settings, problems: &mut Problems) -> Logins {
+fn remove_client_users(
+    mut servers: Logins,
+    own: &OwnCredentials,
+    settings: &Settings,
+    problems: &mut Problems,
+) -> Logins {
     // Problems with the clients' section are reported where it is read for clients.
     let clients = super::sasl::build(settings, &mut Problems::default()).ok().flatten().map(|sasl| sasl.logins);
     if let (Logins::Passwords(servers), Some(Logins::Passwords(clients)), OwnCredentials::Password { user: own, .. }) =
@@ -136,30 +141,34 @@ fn without_clients(mut servers: Logins, own: &OwnCredentials, settings: &Setting
                 return true;
             }
             let effect = if user == own { "clients with it can join as servers" } else { "it is rejected as a server" };
-            let wrong = format!("has the user {user:?} with the same password for clients and servers, so {effect}");
-            problems.warn(settings.problem(&keys::QUORUM_SASL, wrong, "give servers a user or password of their own"));
+            let reason = format!("has the user {user:?} with the same password for clients and servers, so {effect}");
+            problems.warn(settings.problem(&keys::QUORUM_SASL, reason, "give servers a user or password of their own"));
             user == own
         });
     }
     servers
 }
 
-fn servers(section: JaasSection) -> Result<Logins, &'static str> {
-    if section.kerberos.is_none() && section.users.is_empty() { Err("defines no users") } else { Logins::of(section) }
+fn accepted_credentials(section: JaasSection) -> Result<Logins, &'static str> {
+    if section.kerberos.is_none() && section.users.is_empty() {
+        Err("defines no users")
+    } else {
+        Logins::from_section(section)
+    }
 }
 
-fn own(section: JaasSection, service: &str) -> Result<OwnCredentials, &'static str> {
-    // The principals of the other servers are compared with it.
+fn learner_credentials(section: JaasSection, service: &str) -> Result<OwnCredentials, &'static str> {
+    // The principal is needed even with a ticket cache, because those of the peers are compared with it.
     if section.kerberos.as_ref().is_some_and(|client| client.principal.is_none()) {
         return Err("has no principal option");
     }
-    OwnCredentials::of(section, service.to_owned())
+    OwnCredentials::from_section(section, service.to_owned())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::settings::key_type::server_names;
+    use crate::settings::values::server_names;
     use crate::tests::{refused, valid};
 
     const DIGEST: &str = "org.apache.zookeeper.server.auth.DigestLoginModule required";
@@ -170,8 +179,8 @@ mod tests {
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(file.path(), jaas).unwrap();
         let members = "server.1=a:2888:3888\nserver.2=b:2888:3888\nserver.3=c:2888:3888";
-        let place = file.path().display();
-        then(&format!("dataDir=/d\nserver.id=1\n{members}\njava.security.auth.login.config={place}\n{settings}"));
+        let source = file.path().display();
+        then(&format!("dataDir=/d\nserver.id=1\n{members}\njava.security.auth.login.config={source}\n{settings}"));
     }
 
     #[test]

@@ -12,7 +12,7 @@ struct Listener<'a> {
     address: Address,
     /// The setting of the port, if it was given.
     given: Option<&'a Setting>,
-    /// Continues "is the same as".
+    /// Name of the port in messages.
     name: String,
 }
 
@@ -33,29 +33,29 @@ pub(super) fn check(
     admin: &Admin,
     problems: &mut Problems,
 ) {
-    let of_key = |key: &Key, address: Option<&Address>| {
+    let listener_for = |key: &Key, address: Option<&Address>| {
         Some(Listener { address: address?.clone(), given: settings.given(key), name: key.name.to_owned() })
     };
-    let mut all = Vec::new();
+    let mut listeners = Vec::new();
     if let Some(ensemble) = ensemble {
         let name = format!("the quorum port in server.{}", ensemble.id);
         for (host, port) in &ensemble.me().peer {
             let address = Address { host: (!ensemble.listen_on_all).then(|| host.clone()), port: *port };
-            all.push(Listener { address, given: None, name: name.clone() });
+            listeners.push(Listener { address, given: None, name: name.clone() });
         }
     }
     let others = [
-        of_key(&keys::CLIENT_PORT, clients.plain.then_some(&clients.address)),
-        of_key(&keys::SECURE_CLIENT_PORT, clients.secure.as_ref()),
-        of_key(&keys::ADMIN_PORT, admin.listen.as_ref()),
-        of_key(&keys::METRICS_PORT, admin.metrics.as_ref()),
-        of_key(&keys::METRICS_HTTPS_PORT, admin.secure_metrics.as_ref().map(|(address, _)| address)),
+        listener_for(&keys::CLIENT_PORT, clients.plain.then_some(&clients.address)),
+        listener_for(&keys::SECURE_CLIENT_PORT, clients.secure.as_ref()),
+        listener_for(&keys::ADMIN_PORT, admin.listen.as_ref()),
+        listener_for(&keys::METRICS_PORT, admin.metrics.as_ref()),
+        listener_for(&keys::METRICS_HTTPS_PORT, admin.secure_metrics.as_ref().map(|(address, _)| address)),
     ];
     for listener in others.into_iter().flatten() {
-        if let Some(earlier) = all.iter().find(|earlier| collide(&earlier.address, &listener.address)) {
-            problems.refuse(conflict(&listener, earlier));
+        if let Some(earlier) = listeners.iter().find(|earlier| collide(&earlier.address, &listener.address)) {
+            problems.reject(conflict(&listener, earlier));
         }
-        all.push(listener);
+        listeners.push(listener);
     }
 }
 
@@ -69,9 +69,9 @@ fn conflict(listener: &Listener<'_>, earlier: &Listener<'_>) -> Problem {
         }
         _ => "use a different port",
     };
-    let wrong = format!("is the same as {}", earlier.name);
+    let reason = format!("is the same as {}", earlier.name);
     match listener.given {
-        Some(given) => Problem::new(given, wrong, remedy),
-        None => Problem::at(Source::Default, &format!("{}={}", listener.name, listener.address.port), wrong, remedy),
+        Some(given) => Problem::new(given, reason, remedy),
+        None => Problem::at(Source::Default, &format!("{}={}", listener.name, listener.address.port), reason, remedy),
     }
 }

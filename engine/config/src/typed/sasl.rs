@@ -1,20 +1,20 @@
-//! SASL for clients: their logins, and their names in ACLs.
+//! SASL for clients: the accepted credentials, the names of users in ACLs, and the schemes that sessions must use.
 
-use super::jaas_section::{JaasError, JaasSection, default_file, path_of};
+use super::jaas_section::{JaasError, JaasSection, default_file, parse_jaas_path};
 use crate::secret::Secret;
-use crate::settings::key_type::list;
 use crate::settings::problem::{Problem, Problems};
+use crate::settings::values::list;
 use crate::settings::{Settings, Source, keys};
 use crate::{Key, UnusablePath};
 use ringkeeper_core::sasl::names::NameRules;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-/// SASL settings of a server that clients can log in to.
+/// Settings for the SASL authentication of clients.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Sasl {
     pub logins: Logins,
-    /// Users who may do everything.
+    /// Users who bypass all ACL checks.
     pub super_users: Vec<String>,
     /// Name that stands for every user in ACLs.
     pub any_user: Option<String>,
@@ -26,7 +26,7 @@ pub struct Sasl {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Logins {
     Passwords(Users),
-    /// Kerberos tickets for this principal, whose key is in the key table.
+    /// Kerberos tickets for this principal, whose key is in the keytab.
     Kerberos {
         principal: String,
         key_table: PathBuf,
@@ -46,30 +46,30 @@ impl Users {
 
 impl Logins {
     /// Returns the credentials that a server checks with this section. The error continues "the section".
-    pub(crate) fn of(section: JaasSection) -> Result<Logins, &'static str> {
+    pub(crate) fn from_section(section: JaasSection) -> Result<Logins, &'static str> {
         let Some(kerberos) = section.kerberos else { return Ok(Logins::Passwords(Users(section.users))) };
         let principal = kerberos.principal.ok_or("has no principal option")?;
         Ok(Logins::Kerberos { principal, key_table: kerberos.key_table.ok_or("has no keyTab option")? })
     }
 }
 
-/// Returns the setting that contains the logins or names their file, and its name in messages; `None` if there are no logins.
-pub fn place(settings: &Settings) -> Option<(&'static Key, &str)> {
+/// Returns the setting that supplies the JAAS configuration, and its name in messages; `None` if there is none.
+pub fn jaas_source(settings: &Settings) -> Option<(&'static Key, &str)> {
     let file = settings.text(&keys::JAAS_FILE).map(|path| (&keys::JAAS_FILE, path));
     file.or_else(|| settings.given(&keys::JAAS_TEXT).map(|_| (&keys::JAAS_TEXT, keys::JAAS_TEXT.name)))
 }
 
 /// Returns a section, and warns of its parts that have no effect; `None` if there is no such section.
-pub(crate) fn section(
+pub(crate) fn read_section(
     settings: &Settings,
     name: &str,
     problems: &mut Problems,
 ) -> Result<Option<JaasSection>, JaasError> {
-    let Some((key, _)) = place(settings) else { return Ok(None) };
+    let Some((key, _)) = jaas_source(settings) else { return Ok(None) };
     let java = settings.java_properties();
     let mut section = match (settings.text(&keys::JAAS_FILE), settings.secret(&keys::JAAS_TEXT)) {
-        (Some(path), _) => JaasSection::of_file(&path_of(path, &java)?, name, &java)?,
-        (None, text) => JaasSection::of_text(text.as_ref().map_or("", Secret::expose), name, &java)?,
+        (Some(path), _) => JaasSection::from_file(&parse_jaas_path(path, &java)?, name, &java)?,
+        (None, text) => JaasSection::from_text(text.as_ref().map_or("", Secret::expose), name, &java)?,
     };
     for warning in section.iter_mut().flat_map(|section| section.warnings.drain(..)) {
         problems.warn(settings.problem(key, warning, ""));
@@ -78,42 +78,45 @@ pub(crate) fn section(
 }
 
 /// Looks for a JAAS file that ZooKeeper would use although no setting here names it.
-fn check_unnamed_file(settings: &Settings, problems: &mut Problems) -> Result<(), UnusablePath> {
+fn check_implicit_jaas_file(settings: &Settings, problems: &mut Problems) -> Result<(), UnusablePath> {
     let (java, name) = (settings.java_properties(), keys::JAAS_FILE.name);
     let remedy = "set it in the configuration file";
     if java.is_uncertain(name) {
         return Err(UnusablePath::file(name, "has a value that depends on running a script", remedy));
     }
     if let Some(file) = default_file(&java) {
-        let wrong = format!("is not set, so {} is not used, which ZooKeeper would read", file.display());
-        problems.warn(Problem::at(Source::Default, name, wrong, remedy));
+        let reason = format!("is not set, so {} is not used, which ZooKeeper would read", file.display());
+        problems.warn(Problem::at(Source::Default, name, reason, remedy));
     }
     Ok(())
 }
 
-/// Reads the logins of clients. `None` if none are configured.
+/// Reads the SASL settings for clients; `None` if SASL is not configured.
 ///
 /// # Errors
-/// They are configured, and cannot work.
+/// The JAAS configuration cannot be read, or is incomplete.
 pub fn build(settings: &Settings, problems: &mut Problems) -> Result<Option<Sasl>, UnusablePath> {
-    let Some((key, _)) = place(settings) else { return check_unnamed_file(settings, problems).map(|()| None) };
+    let Some((key, _)) = jaas_source(settings) else {
+        return check_implicit_jaas_file(settings, problems).map(|()| None);
+    };
     let name = settings.text(&keys::SASL_SECTION).unwrap_or("Server");
-    let unusable = |wrong: String, remedy: &str| UnusablePath::file(&settings.named(key), wrong, remedy);
-    let Some(section) = section(settings, name, problems).map_err(|(wrong, remedy)| unusable(wrong, remedy))? else {
-        // ZooKeeper starts, too. The file may be that of a client, or hold only the logins of servers.
+    let unusable = |reason: String, remedy: &str| UnusablePath::file(&settings.named(key), reason, remedy);
+    let Some(section) = read_section(settings, name, problems).map_err(|error| unusable(error.reason, error.remedy))?
+    else {
+        // ZooKeeper also starts in this case. The file may be a client's, or have only the quorum sections.
         if !settings.is_on(&keys::QUORUM_SASL) {
-            let wrong = format!("has no section {name}: SASL authentication is disabled for clients");
-            problems.warn(settings.problem(key, wrong, "add it, or remove the setting"));
+            let reason = format!("has no section {name}: SASL authentication is disabled for clients");
+            problems.warn(settings.problem(key, reason, "add it, or remove the setting"));
         }
         return Ok(None);
     };
-    let incomplete = |wrong| unusable(format!("{wrong} in section {name}"), "add the option");
-    let mut logins = Logins::of(section).map_err(incomplete)?;
+    let incomplete = |reason| unusable(format!("{reason} in section {name}"), "add the option");
+    let mut logins = Logins::from_section(section).map_err(incomplete)?;
     if let Logins::Passwords(Users(users)) = &mut logins {
         users.extend(settings.secret(&keys::SASL_SUPER_PASSWORD).map(|password| ("super".to_owned(), password)));
         if users.is_empty() {
-            let wrong = format!("defines no users in section {name}, so no client can authenticate");
-            problems.warn(settings.problem(key, wrong, "add options such as user_app=\"password\""));
+            let reason = format!("defines no users in section {name}, so no client can authenticate");
+            problems.warn(settings.problem(key, reason, "add options such as user_app=\"password\""));
         }
     }
     let more = settings.members(&keys::SUPER_USERS).map(|setting| setting.value.clone());
@@ -125,7 +128,8 @@ pub fn build(settings: &Settings, problems: &mut Problems) -> Result<Option<Sasl
     }))
 }
 
-/// Returns the rules that turn Kerberos principals into user names. They have a default realm only if a setting gives one.
+/// Returns the rules that turn Kerberos principals into user names. They have a default realm only if a setting gives
+/// one.
 pub fn names(settings: &Settings) -> NameRules {
     let mut rules =
         settings.text(&keys::AUTH_TO_LOCAL).and_then(|text| NameRules::parse(text).ok()).unwrap_or_default();
@@ -135,10 +139,9 @@ pub fn names(settings: &Settings) -> NameRules {
     rules
 }
 
-/// Returns the schemes of which a session needs one; `None` if sessions need none.
+/// Returns the schemes that satisfy mandatory authentication; `None` if authentication is optional.
 pub fn required_schemes(settings: &Settings, sasl: bool, problems: &mut Problems) -> Option<Vec<String>> {
-    let all = settings.is_on(&keys::SESSION_REQUIRE_SASL);
-    let (key, schemes): (_, Vec<String>) = if all {
+    let (key, schemes): (_, Vec<String>) = if settings.is_on(&keys::SESSION_REQUIRE_SASL) {
         (&keys::SESSION_REQUIRE_SASL, vec!["sasl".to_owned()])
     } else if settings.is_on(&keys::ENFORCE_AUTH) {
         let schemes = settings.text(&keys::ENFORCE_AUTH_SCHEMES).unwrap_or_default();
@@ -148,11 +151,11 @@ pub fn required_schemes(settings: &Settings, sasl: bool, problems: &mut Problems
     };
     if schemes.is_empty() {
         let remedy = "set enforce.auth.schemes, for example enforce.auth.schemes=digest";
-        problems.refuse(settings.problem(key, "requires a list of authentication schemes", remedy));
+        problems.reject(settings.problem(key, "requires a list of authentication schemes", remedy));
     }
     if !sasl && schemes.iter().any(|scheme| scheme == "sasl") {
         let remedy = "set java.security.auth.login.config to a JAAS file that defines the users";
-        problems.refuse(settings.problem(
+        problems.reject(settings.problem(
             key,
             "would reject every client, because SASL authentication is not configured",
             remedy,

@@ -9,9 +9,9 @@ use crate::settings::{Settings, keys};
 pub fn build(settings: &Settings, admin: &Admin, problems: &mut Problems) -> Vec<Origin> {
     let from = settings.text(&keys::TAKEOVER_FROM).and_then(|text| parse(text).ok()).unwrap_or_default();
     if !from.is_empty() && admin.listen.is_none() {
-        let wrong = "can copy the data but not complete the takeover: `ringkeeper takeover` needs the admin server, \
+        let reason = "can copy the data but not complete the takeover: `ringkeeper takeover` needs the admin server, \
                      which is disabled";
-        problems.warn(settings.problem(&keys::TAKEOVER_FROM, wrong, "add admin.serverPort=8080"));
+        problems.warn(settings.problem(&keys::TAKEOVER_FROM, reason, "add admin.serverPort=8080"));
     }
     from
 }

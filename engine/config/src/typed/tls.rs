@@ -1,9 +1,10 @@
-//! TLS settings for clients, for other servers and for the HTTP ports: keys, certificates, trusted authorities and protocols.
+//! TLS settings for clients, for other servers and for the HTTP ports: keys, certificates, trusted CAs and protocols.
 
 use super::membership::Member;
 use crate::secret::Secret;
-use crate::settings::key_type::{Kind, list};
+use crate::settings::key_type::Kind;
 use crate::settings::problem::{Problem, Problems};
+use crate::settings::values::list;
 use crate::settings::{Settings, keys, zookeeper};
 use ringkeeper_core::text::Risk;
 use std::path::PathBuf;
@@ -15,9 +16,9 @@ pub struct Tls {
     pub peer_kind: PeerKind,
     /// Key and certificate of the server.
     pub key_store: Store,
-    /// Authorities that sign the peers' certificates; `None` only if peers need no certificate.
+    /// CAs that sign the peers' certificates; `None` only if peers need no certificate.
     pub trust_store: Option<Store>,
-    /// Certificate that a connecting peer must present.
+    /// Whether a connecting peer must present a certificate.
     pub client_auth: ClientAuth,
     /// Check for revoked certificates; `None`: they are accepted.
     pub revocation: Option<Revocation>,
@@ -27,10 +28,10 @@ pub struct Tls {
     pub v13: bool,
     /// Cipher suites by their names in Java; `None`: all that the server supports.
     pub cipher_suites: Option<Vec<String>>,
-    /// The certificate of a connecting peer must name its host: for a client the address that it connects from, for a server the
-    /// host in its server line.
+    /// The certificate of a connecting peer must name its host: for a client the address that it connects from, for a
+    /// server the host in its server entry.
     pub verify_accepted: bool,
-    /// The certificate of a server that this one connects to must name the host in its server line.
+    /// The certificate of a server that this one connects to must name the host in its server entry.
     pub verify_connected: bool,
     /// Key and certificate files are reloaded when they change, not only on SIGHUP.
     pub follow_files: bool,
@@ -38,7 +39,8 @@ pub struct Tls {
     pub handshake_timeout: Duration,
     /// Maximum number of simultaneous handshakes; 0 means no limit.
     pub max_handshakes: u32,
-    /// Hosts in this server's own line, which the other servers expect in its certificate. Empty except for TLS between servers.
+    /// Hosts in this server's entry, which the other servers expect in its certificate. Empty except for TLS between
+    /// servers.
     pub own_hosts: Vec<String>,
     /// Pattern that the other servers expect a name in its certificate to match. Only for TLS between servers.
     pub server_names: Option<String>,
@@ -87,7 +89,7 @@ pub struct PeerTls {
 }
 
 impl PeerTls {
-    /// Describes the use of TLS, for the line at start.
+    /// Describes the use of TLS, for the startup log message.
     pub const fn role(&self) -> &'static str {
         match (self.dial, self.or_plain) {
             (true, false) => " (TLS)",
@@ -100,11 +102,11 @@ impl PeerTls {
 /// Method of checking for revoked certificates.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Revocation {
-    /// Responders of the authorities are asked about single certificates, too (OCSP).
+    /// OCSP is used in addition to revocation lists.
     pub with_responders: bool,
     /// File with revocation lists. Lists are also fetched from the addresses in the certificates.
     pub file: Option<PathBuf>,
-    /// The setting with its place, for messages.
+    /// The setting with its source, for messages.
     pub setting: String,
 }
 
@@ -116,7 +118,7 @@ pub struct Store {
     pub key_path: Option<PathBuf>,
     /// Password of the file, or the path of a file with the password.
     pub password: Password,
-    /// The setting with its place, for messages.
+    /// The setting with its source, for messages.
     pub setting: String,
 }
 
@@ -141,29 +143,33 @@ pub enum ClientAuth {
 
 /// Reads the TLS settings between servers; `None` in the same cases as for [`build`].
 pub(crate) fn for_servers(settings: &mut Settings, problems: &mut Problems) -> Option<PeerTls> {
-    let (both, accepted) = (&keys::QUORUM_VERIFY_NAME, &keys::QUORUM_VERIFY_CLIENT_NAME);
-    if settings.given(accepted).is_none() {
-        settings.derive(accepted, settings.is_on(both).to_string(), both.name);
+    let (verify_outgoing, verify_incoming) = (&keys::QUORUM_VERIFY_NAME, &keys::QUORUM_VERIFY_CLIENT_NAME);
+    if settings.given(verify_incoming).is_none() {
+        settings.derive(verify_incoming, settings.is_on(verify_outgoing).to_string(), verify_outgoing.name);
     }
     let tls = build(settings, PeerKind::Servers, problems)?;
     if tls.client_auth != ClientAuth::Need {
-        let wrong = Risk::Impersonation.to_string();
+        let reason = Risk::Impersonation.to_string();
         problems.warn(settings.problem(
             &keys::QUORUM_CLIENT_AUTH,
-            wrong,
+            reason,
             "give every server a certificate, and set it to need",
         ));
     }
     Some(PeerTls { tls, dial: settings.is_on(&keys::SSL_QUORUM), or_plain: settings.is_on(&keys::PORT_UNIFICATION) })
 }
 
-/// Reads the TLS settings for one kind of peer. `None` if TLS is not enabled for it, or if a required setting is missing, which
-/// is then among the problems.
+/// Reads the TLS settings for one kind of peer. `None` if TLS is not enabled for it, or if a required setting is
+/// missing, which is then among the problems.
 pub fn build(settings: &Settings, peer_kind: PeerKind, problems: &mut Problems) -> Option<Tls> {
-    // As in ZooKeeper, the admin server shares the settings of TLS between servers, except for those about client certificates.
+    // As in ZooKeeper, the admin server shares the settings of TLS between servers, except for those about client
+    // certificates.
     let prefix = peer_kind.prefix();
-    let row = |name: &str| keys::find(&format!("{prefix}{name}")).expect("families are known, too");
-    let asked_for_by = match peer_kind {
+    let key_for = |name: &str| {
+        keys::find(&format!("{prefix}{name}"))
+            .expect("every name with a TLS prefix is in the table, at least as a family")
+    };
+    let enabling_keys = match peer_kind {
         PeerKind::Clients => [&keys::SECURE_CLIENT_PORT, &keys::CLIENT_PORT_UNIFICATION],
         PeerKind::Servers => [&keys::SSL_QUORUM, &keys::PORT_UNIFICATION],
         PeerKind::Admin => [&keys::ADMIN_FORCE_HTTPS, &keys::ADMIN_PORT_UNIFICATION],
@@ -173,7 +179,7 @@ pub fn build(settings: &Settings, peer_kind: PeerKind, problems: &mut Problems) 
         PeerKind::Clients | PeerKind::Metrics => (&keys::CLIENT_CERT_RELOAD, &keys::SSL_HANDSHAKE_TIMEOUT),
         PeerKind::Servers | PeerKind::Admin => (&keys::QUORUM_CERT_RELOAD, &keys::QUORUM_HANDSHAKE_TIMEOUT),
     };
-    let key = asked_for_by.into_iter().find(|key| match key.kind {
+    let key = enabling_keys.into_iter().find(|key| match key.kind {
         Kind::Bool => settings.is_on(key),
         _ => settings.given(key).is_some(),
     })?;
@@ -182,8 +188,8 @@ pub fn build(settings: &Settings, peer_kind: PeerKind, problems: &mut Problems) 
         PeerKind::Metrics if settings.is_on(&keys::METRICS_WANT_AUTH) => ClientAuth::Want,
         PeerKind::Admin if settings.is_on(&keys::ADMIN_NEED_CLIENT_AUTH) => ClientAuth::Need,
         PeerKind::Metrics | PeerKind::Admin => ClientAuth::None,
-        PeerKind::Clients | PeerKind::Servers if settings.is(row("clientAuth"), "none") => ClientAuth::None,
-        PeerKind::Clients | PeerKind::Servers if settings.is(row("clientAuth"), "want") => ClientAuth::Want,
+        PeerKind::Clients | PeerKind::Servers if settings.is(key_for("clientAuth"), "none") => ClientAuth::None,
+        PeerKind::Clients | PeerKind::Servers if settings.is(key_for("clientAuth"), "want") => ClientAuth::Want,
         PeerKind::Clients | PeerKind::Servers => ClientAuth::Need,
     };
     let key_store = store(settings, &format!("{prefix}keyStore"), problems);
@@ -192,14 +198,14 @@ pub fn build(settings: &Settings, peer_kind: PeerKind, problems: &mut Problems) 
             "set {prefix}keyStore.location to a PEM file with the certificate chain (the server's own certificate \
              first) and the private key"
         );
-        problems.refuse(settings.problem(key, "requires the server's key and certificate", remedy));
+        problems.reject(settings.problem(key, "requires the server's key and certificate", remedy));
     }
     let trust_store = store(settings, &format!("{prefix}trustStore"), problems);
     // Each server connects to the others and must verify their certificates.
     if trust_store.is_none() && (client_auth != ClientAuth::None || peer_kind == PeerKind::Servers) {
-        let they = if peer_kind == PeerKind::Servers { "the other servers" } else { peer_kind.name() };
-        let wrong = format!("requires a trust store to verify the certificates of {they}");
-        problems.refuse(settings.problem(key, wrong, trust_store_remedy(peer_kind)));
+        let peers = if peer_kind == PeerKind::Servers { "the other servers" } else { peer_kind.name() };
+        let reason = format!("requires a trust store to verify the certificates of {peers}");
+        problems.reject(settings.problem(key, reason, trust_store_remedy(peer_kind)));
         if peer_kind == PeerKind::Metrics {
             return None;
         }
@@ -207,13 +213,13 @@ pub fn build(settings: &Settings, peer_kind: PeerKind, problems: &mut Problems) 
     let (v12, v13) = protocols(settings, prefix, problems);
     if let Some(key) = zookeeper::reverse_dns(settings)
         && peer_kind == PeerKind::Clients
-        && settings.is_on(row("clientHostnameVerification"))
+        && settings.is_on(key_for("clientHostnameVerification"))
     {
-        let wrong = "is not supported with ssl.clientHostnameVerification: clients whose certificates contain only host \
-                     names would be rejected";
-        problems.refuse(settings.problem(
+        let reason = "is not supported with ssl.clientHostnameVerification: clients whose certificates contain only \
+                     host names would be rejected";
+        problems.reject(settings.problem(
             key,
-            wrong,
+            reason,
             "put the clients' IP addresses in their certificates, and remove it",
         ));
     }
@@ -225,9 +231,9 @@ pub fn build(settings: &Settings, peer_kind: PeerKind, problems: &mut Problems) 
         revocation: revocation(settings, prefix, peer_kind),
         v12,
         v13,
-        cipher_suites: settings.text(row("ciphersuites")).map(|text| list(text).map(str::to_owned).collect()),
+        cipher_suites: settings.text(key_for("ciphersuites")).map(|text| list(text).map(str::to_owned).collect()),
         verify_accepted: matches!(peer_kind, PeerKind::Clients | PeerKind::Servers)
-            && settings.is_on(row("clientHostnameVerification")),
+            && settings.is_on(key_for("clientHostnameVerification")),
         verify_connected: peer_kind == PeerKind::Servers && settings.is_on(&keys::QUORUM_VERIFY_NAME),
         follow_files: settings.is_on(follow_files),
         handshake_timeout: settings.millis(handshake_timeout),
@@ -258,22 +264,22 @@ fn trust_store_remedy(peer_kind: PeerKind) -> String {
 }
 
 fn revocation(settings: &Settings, prefix: &str, peer_kind: PeerKind) -> Option<Revocation> {
-    let (lists, responders, file) = match peer_kind {
+    let (crl, ocsp, file) = match peer_kind {
         PeerKind::Clients => (&keys::SSL_CRL, &keys::SSL_OCSP, &keys::SSL_CRL_FILE),
         PeerKind::Servers | PeerKind::Admin => (&keys::QUORUM_CRL, &keys::QUORUM_OCSP, &keys::QUORUM_CRL_FILE),
         PeerKind::Metrics => return None,
     };
-    debug_assert!(lists.name.starts_with(prefix));
-    let with_responders = settings.is_on(responders);
-    // With OCSP the lists are used, too: they decide if a responder does not answer, as in Java.
-    (settings.is_on(lists) || with_responders).then(|| Revocation {
+    debug_assert!(crl.name.starts_with(prefix));
+    let with_responders = settings.is_on(ocsp);
+    // OCSP also enables CRLs, as the fallback when a responder is unavailable. Java does the same.
+    (settings.is_on(crl) || with_responders).then(|| Revocation {
         with_responders,
         file: settings.text(file).map(PathBuf::from),
         setting: settings.named(file),
     })
 }
 
-/// Returns the hosts in this server's own line.
+/// Returns the hosts in this server's entry.
 fn own_hosts(settings: &Settings) -> Vec<String> {
     let name = format!("{}{}", keys::SERVER.name, settings.text(&keys::SERVER_ID).unwrap_or_default());
     let line = settings.members(&keys::SERVER).find(|line| line.name == name);
@@ -287,26 +293,30 @@ pub const CONVERT: &str =
 
 /// Reads the store whose settings begin with this name.
 pub(super) fn store(settings: &Settings, name: &str, problems: &mut Problems) -> Option<Store> {
-    let row = |what: &str| keys::find(&format!("{name}.{what}")).expect("families are known, too");
-    // The content of the file tells the other formats apart.
-    if settings.is(row("type"), "BCFKS") {
+    let key_for = |what: &str| {
+        keys::find(&format!("{name}.{what}"))
+            .expect("every name with a TLS prefix is in the table, at least as a family")
+    };
+    // The other formats are detected from the file's content.
+    if settings.is(key_for("type"), "BCFKS") {
         let remedy = format!("{CONVERT} -srcstoretype BCFKS, with the options that name its provider");
-        problems.refuse(settings.problem(row("type"), "is a Bouncy Castle format, which is not supported", remedy));
+        problems.reject(settings.problem(key_for("type"), "is a Bouncy Castle format, which is not supported", remedy));
     }
-    let path = PathBuf::from(settings.text(row("location"))?);
-    let file = settings.text(row("passwordPath")).filter(|path| !path.is_empty());
+    let path = PathBuf::from(settings.text(key_for("location"))?);
+    let file = settings.text(key_for("passwordPath")).filter(|path| !path.is_empty());
     // The file has precedence over the setting, as in ZooKeeper.
-    let password = match (file, settings.secret(row("password")).filter(|password| !password.expose().is_empty())) {
+    let password = match (file, settings.secret(key_for("password")).filter(|password| !password.expose().is_empty())) {
         (Some(path), _) => Password::In(path.into()),
         (None, Some(password)) => Password::Is(password),
         (None, None) => Password::None,
     };
     // Only some stores have this setting.
-    let key_path = Some(row("keyPath")).filter(|key| !key.family).and_then(|key| settings.text(key)).map(PathBuf::from);
-    Some(Store { path, key_path, password, setting: settings.named(row("location")) })
+    let key_path =
+        Some(key_for("keyPath")).filter(|key| !key.family).and_then(|key| settings.text(key)).map(PathBuf::from);
+    Some(Store { path, key_path, password, setting: settings.named(key_for("location")) })
 }
 
-/// Returns two flags: TLS 1.2 and TLS 1.3 are enabled.
+/// Returns whether TLS 1.2 and TLS 1.3 are enabled, in that order.
 fn protocols(settings: &Settings, prefix: &str, problems: &mut Problems) -> (bool, bool) {
     let given = |name: &str| keys::find(&format!("{prefix}{name}")).and_then(|key| settings.given(key));
     let (enabled, newest) = (given("enabledProtocols"), given("protocol"));
@@ -316,12 +326,13 @@ fn protocols(settings: &Settings, prefix: &str, problems: &mut Problems) -> (boo
     let is_known = |version: &&str| ["TLSv1.2", "TLSv1.3"].iter().any(|known| known.eq_ignore_ascii_case(version));
     let (known, others): (Vec<&str>, Vec<&str>) = list(&given.value).partition(is_known);
     if !others.is_empty() {
-        let wrong = format!("includes {}, which is ignored: only TLSv1.2 and TLSv1.3 are supported", others.join(", "));
-        problems.warn(Problem::new(given, wrong, ""));
+        let reason =
+            format!("includes {}, which is ignored: only TLSv1.2 and TLSv1.3 are supported", others.join(", "));
+        problems.warn(Problem::new(given, reason, ""));
     }
     if known.is_empty() {
         let remedy = "use TLSv1.3, TLSv1.2 or both: older versions are insecure";
-        problems.refuse(Problem::new(given, "enables no supported TLS version", remedy));
+        problems.reject(Problem::new(given, "enables no supported TLS version", remedy));
     }
     let v13 = known.iter().any(|version| version.ends_with('3'));
     (known.iter().any(|version| version.ends_with('2')) || (v13 && enabled.is_none()), v13)

@@ -4,7 +4,7 @@ use super::listeners::{memory_bound, open_own_entry};
 use crate::error::ServerFailed;
 use crate::takeover::record::Record;
 use ringkeeper_config::four_letter::Word;
-use ringkeeper_config::key_type::parse_ensemble_id;
+use ringkeeper_config::values::parse_ensemble_id;
 use ringkeeper_config::{Config, Ensemble, keys};
 use ringkeeper_core::acl::Schemes;
 use ringkeeper_core::defect::Defects;

@@ -1,7 +1,7 @@
 //! The stored record of a takeover, and the messages with which the `takeover` commands reach a decision.
 
 use ringkeeper_core::takeover::{Acceptor, Ballot, FenceId, Fences, Reply, successor_id};
-use ringkeeper_offline::zookeeper::write_atomically;
+use ringkeeper_offline::directories::write_atomically;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 use std::collections::{BTreeMap, BTreeSet};

@@ -8,7 +8,7 @@ use super::{RECEIPT_PREFIX, Shared, Takeover};
 use anyhow::Context as _;
 use ringkeeper_config::Origin;
 use ringkeeper_core::takeover::Proposal;
-use ringkeeper_offline::zookeeper::write_atomically;
+use ringkeeper_offline::directories::write_atomically;
 use ringkeeper_status::{TakeoverMeasures, TakeoverStage};
 use serde_json::{Value, json};
 use std::fs::File;

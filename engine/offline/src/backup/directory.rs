@@ -2,11 +2,11 @@
 
 use super::Checkpoint;
 use super::frames_file::{self, file_name, read_head};
-use super::inventory::{CORRUPT, Chain, DataFile, Inventory, REACHED};
-use crate::directories::{IGNORED_NAMES, create, names};
+use super::inventory::{CORRUPT_PREFIX, Chain, DataFile, Inventory, REACHED_PREFIX};
+use crate::directories::{IGNORED_NAMES, create, names, write_atomically};
 use crate::reserve::Reserve;
 use crate::source::verify_snapshot;
-use crate::zookeeper::{self, write_atomically};
+use crate::zookeeper;
 use anyhow::Context as _;
 use ringkeeper_core::ids::{WallMs, Zxid};
 use ringkeeper_txnlog::disk::ViewDisk;
@@ -18,7 +18,7 @@ use std::io::{self, Read as _, Write};
 use std::os::unix::fs::{FileExt as _, MetadataExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 
-pub(super) const IDENTITY: &str = "backup.json";
+pub(super) const IDENTITY_FILE: &str = "backup.json";
 const FORMAT: u64 = 1;
 
 pub struct BackupDir {
@@ -33,9 +33,9 @@ pub struct BackupDir {
     pub(super) reserve: Reserve,
 }
 
-/// Facts from the header of a file.
+/// Metadata from the header and length of a file.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) struct FileFacts {
+pub(super) struct FileInfo {
     /// Time of a snapshot, or of the last transaction.
     pub(super) wall: WallMs,
     pub(super) transactions: u64,
@@ -44,25 +44,26 @@ pub(super) struct FileFacts {
     pub(super) is_complete: bool,
 }
 
-/// A file that is intact, but in the wrong place. It is not skipped like a corrupt one: its name would still count.
+/// An intact file that belongs to another backup, or has the wrong name. It cannot be skipped like a corrupt one,
+/// because the inventory is built from file names.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub(super) struct Misplaced(String);
 
 impl BackupDir {
     pub fn is_backup(path: &Path) -> bool {
-        path.join(IDENTITY).exists() || lost_identity(path).is_some()
+        path.join(IDENTITY_FILE).exists() || lost_identity_error(path).is_some()
     }
 
     /// Opens a backup for reading, without a lock.
     pub fn open(path: &Path) -> anyhow::Result<BackupDir> {
-        let file = path.join(IDENTITY);
+        let file = path.join(IDENTITY_FILE);
         let identity = match File::open(&file) {
             Err(e) if e.kind() == io::ErrorKind::NotFound => {
-                let zookeepers = "; it is a ZooKeeper directory: convert it with `ringkeeper import`";
-                let hint = if zookeeper::is_zookeeper_dir(path) { zookeepers } else { "" };
+                let import_hint = "; it is a ZooKeeper directory: convert it with `ringkeeper import`";
+                let hint = if zookeeper::is_zookeeper_dir(path) { import_hint } else { "" };
                 let other = || anyhow::anyhow!("{} does not contain a backup{hint}", path.display());
-                return Err(lost_identity(path).unwrap_or_else(other));
+                return Err(lost_identity_error(path).unwrap_or_else(other));
             }
             opened => opened.with_context(|| format!("opening {}", file.display()))?,
         };
@@ -72,14 +73,14 @@ impl BackupDir {
 
     /// Opens or begins a backup, and locks it against other writers.
     pub(super) fn lock(path: &Path) -> anyhow::Result<BackupDir> {
-        let (file, is_new) = (path.join(IDENTITY), !path.exists());
+        let (file, is_new) = (path.join(IDENTITY_FILE), !path.exists());
         if !file.exists() {
-            lost_identity(path).map_or(Ok(()), Err)?;
+            lost_identity_error(path).map_or(Ok(()), Err)?;
             fs::create_dir_all(path).with_context(|| format!("creating {}", path.display()))?;
             let names = names(path).with_context(|| format!("reading {}", path.display()))?;
             // Release 0.2.0 left `backup.json.tmp` on a full disk.
             if let Some(name) =
-                names.iter().find(|name| !IGNORED_NAMES.contains(&&***name) && !name.starts_with(IDENTITY))
+                names.iter().find(|name| !IGNORED_NAMES.contains(&&***name) && !name.starts_with(IDENTITY_FILE))
             {
                 anyhow::bail!("{} is not empty (it contains {name}): choose another directory", path.display());
             }
@@ -105,17 +106,17 @@ impl BackupDir {
     pub(super) fn remove_if_unused(&self) {
         let is_unused = self.identity.metadata().is_ok_and(|file| file.len() == 0)
             && self.inventory().is_ok_and(|inventory| inventory.reached == Zxid::ZERO);
-        if is_unused && self.remove(IDENTITY).is_ok() && self.is_new {
+        if is_unused && self.remove(IDENTITY_FILE).is_ok() && self.is_new {
             // It stays if it has other files by now.
             let _ = fs::remove_dir(&self.path);
         }
     }
 
-    /// Makes a backup without data that of an ensemble. The file is not replaced, because it holds the lock.
-    pub(super) fn assign(&mut self, ensemble: u64) -> anyhow::Result<()> {
+    /// Assigns an empty backup to an ensemble. The file is written in place, because it holds the lock.
+    pub(super) fn set_ensemble(&mut self, ensemble: u64) -> anyhow::Result<()> {
         let text = format!("{}\n", identity_content(ensemble));
         let written = self.identity.write_all_at(text.as_bytes(), 0).and_then(|()| self.identity.sync_all());
-        written.with_context(|| format!("writing {}", self.path.join(IDENTITY).display()))?;
+        written.with_context(|| format!("writing {}", self.path.join(IDENTITY_FILE).display()))?;
         // The directory itself may be new. Its parent need not be readable.
         let _ = sync_directory(&self.path.join(".."));
         self.ensemble = ensemble;
@@ -140,13 +141,15 @@ impl BackupDir {
     }
 
     /// Reads the headers of all files.
-    /// Errors: a file belongs to another ensemble, its content does not match its name, or the file system fails.
+    ///
+    /// # Errors
+    /// A file belongs to another ensemble, its content does not match its name, or the file system fails.
     pub fn contents(&self) -> anyhow::Result<Contents> {
         let inventory = self.inventory()?;
-        let mut contents = Contents { inventory: inventory.clone(), facts: BTreeMap::new(), damaged: Vec::new() };
+        let mut contents = Contents { inventory: inventory.clone(), file_info: BTreeMap::new(), damaged: Vec::new() };
         for file in inventory.files() {
-            match self.facts(file) {
-                Ok(facts) => drop(contents.facts.insert(file, facts)),
+            match self.file_info(file) {
+                Ok(file_info) => drop(contents.file_info.insert(file, file_info)),
                 Err(error) => contents.exclude(file, error)?,
             }
         }
@@ -154,16 +157,16 @@ impl BackupDir {
     }
 
     /// Reads the header of a file, and checks its end.
-    pub(super) fn facts(&self, file: DataFile) -> anyhow::Result<FileFacts> {
+    pub(super) fn file_info(&self, file: DataFile) -> anyhow::Result<FileInfo> {
         let (name, path) = (file.name(), self.path.join(file.name()));
-        let described = || path.display().to_string();
+        let display_path = || path.display().to_string();
         if let DataFile::Snapshot(_) = file {
             let reader = SnapshotReader::open(&*ViewDisk::new(&self.path), &name)?;
-            let (wall, length) = (reader.head().wall, fs::metadata(&path).with_context(described)?.len());
-            return Ok(FileFacts { wall, transactions: 0, length, is_complete: reader.has_end() });
+            let (wall, length) = (reader.head().wall, fs::metadata(&path).with_context(display_path)?.len());
+            return Ok(FileInfo { wall, transactions: 0, length, is_complete: reader.has_end() });
         }
-        let mut opened = File::open(&path).with_context(described)?;
-        let head = read_head(&mut opened).with_context(described)?;
+        let mut opened = File::open(&path).with_context(display_path)?;
+        let head = read_head(&mut opened).with_context(display_path)?;
         let (path, ensemble) = (path.display(), self.ensemble);
         if head.ensemble != ensemble {
             let ids = format!("{:016x}, not {ensemble:016x}", head.ensemble);
@@ -176,8 +179,8 @@ impl BackupDir {
                 file_name(head)
             )));
         }
-        let length = opened.metadata().with_context(described)?.len();
-        Ok(FileFacts { wall: head.wall, transactions: head.frames, length, is_complete: length >= head.file_length() })
+        let length = opened.metadata().with_context(display_path)?.len();
+        Ok(FileInfo { wall: head.wall, transactions: head.frames, length, is_complete: length >= head.file_length() })
     }
 
     /// Returns the disk space that a file takes; 0 if that is not known.
@@ -185,14 +188,14 @@ impl BackupDir {
         fs::metadata(self.path.join(file.name())).map_or(0, |metadata| metadata.blocks() * 512)
     }
 
-    /// As [`BackupDir::facts`], but a truncated file is an error.
-    pub(super) fn check_length(&self, file: DataFile) -> anyhow::Result<FileFacts> {
-        let facts = self.facts(file)?;
-        anyhow::ensure!(facts.is_complete, "{}: the file is truncated", self.path.join(file.name()).display());
-        Ok(facts)
+    /// As [`BackupDir::file_info`], but a truncated file is an error.
+    pub(super) fn check_length(&self, file: DataFile) -> anyhow::Result<FileInfo> {
+        let file_info = self.file_info(file)?;
+        anyhow::ensure!(file_info.is_complete, "{}: the file is truncated", self.path.join(file.name()).display());
+        Ok(file_info)
     }
 
-    /// Compares every checksum of a file and a snapshot's digest, and leaves the result for the next runs.
+    /// Verifies every checksum of a file and a snapshot's digest, and records the result for later runs.
     pub(super) fn check_content(&self, file: DataFile, progress: &mut dyn FnMut()) -> anyhow::Result<()> {
         let name = file.name();
         let checked = self.check_length(file).and_then(|_| match file {
@@ -202,13 +205,13 @@ impl BackupDir {
                 Ok(true)
             }),
         });
-        self.mark(&name, checked.is_err());
+        self.set_corrupt_marker(&name, checked.is_err());
         checked
     }
 
     /// Records whether a file has failed a verification, unless the backup is read-only.
-    pub(super) fn mark(&self, name: &str, is_corrupt: bool) {
-        let marker = self.path.join(format!("{CORRUPT}{name}"));
+    pub(super) fn set_corrupt_marker(&self, name: &str, is_corrupt: bool) {
+        let marker = self.path.join(format!("{CORRUPT_PREFIX}{name}"));
         let _ = if is_corrupt { create(&marker).map(drop) } else { fs::remove_file(&marker) };
     }
 
@@ -237,7 +240,7 @@ impl BackupDir {
             drop(file);
             verify_snapshot(&*ViewDisk::new(&self.path), &tmp)?;
             fs::rename(&path, self.path.join(&name))?;
-            self.mark(&name, false);
+            self.set_corrupt_marker(&name, false);
             Ok(sync_directory(&self.path)?)
         });
         written.inspect_err(|_| drop(self.remove(&tmp))).with_context(|| format!("writing {}", path.display()))
@@ -250,7 +253,7 @@ impl BackupDir {
             Err(error) if error.kind() != io::ErrorKind::NotFound => {
                 return Err(error).with_context(|| format!("removing {}", path.display()));
             }
-            _ => self.mark(name, false),
+            _ => self.set_corrupt_marker(name, false),
         }
         Ok(())
     }
@@ -263,16 +266,16 @@ fn read_identity(mut file: &File, dir: &Path) -> anyhow::Result<u64> {
     let identity: Value = match serde_json::from_slice(&text) {
         Ok(identity) => identity,
         Err(error) => {
-            lost_identity(dir).map_or(Ok(()), Err)?;
+            lost_identity_error(dir).map_or(Ok(()), Err)?;
             return if text.is_empty() { Ok(0) } else { Err(error.into()) };
         }
     };
     let format = &identity["format"];
     anyhow::ensure!(format.as_u64() == Some(FORMAT), "format {format}, but this release reads format {FORMAT}");
-    hexadecimal(&identity["ensemble"]).context("the ensemble ID is missing or invalid")
+    parse_hex(&identity["ensemble"]).context("the ensemble ID is missing or invalid")
 }
 
-fn hexadecimal(text: &Value) -> Option<u64> {
+fn parse_hex(text: &Value) -> Option<u64> {
     u64::from_str_radix(text.as_str()?, 16).ok()
 }
 
@@ -285,7 +288,7 @@ fn marker_content(Checkpoint { zxid, digest }: Checkpoint) -> Value {
 /// Returns `None` for a marker that is empty or corrupt, which must not prevent a restore.
 fn parse_marker(text: &[u8]) -> Option<Checkpoint> {
     let marker: Value = serde_json::from_slice(text).ok()?;
-    let reported = Checkpoint { zxid: Zxid(hexadecimal(&marker["zxid"])?), digest: hexadecimal(&marker["digest"])? };
+    let reported = Checkpoint { zxid: Zxid(parse_hex(&marker["zxid"])?), digest: parse_hex(&marker["digest"])? };
     (marker["crc"] == marker_content(reported)["crc"]).then_some(reported)
 }
 
@@ -293,16 +296,16 @@ fn identity_content(ensemble: u64) -> Value {
     json!({"format": FORMAT, "ensemble": format!("{ensemble:016x}")})
 }
 
-/// Returns the error for a backup whose `backup.json` is missing or corrupt, if its files tell what it should contain.
-fn lost_identity(dir: &Path) -> Option<anyhow::Error> {
+/// Returns the error for a missing or corrupt `backup.json`, if its content can be derived from the other files.
+fn lost_identity_error(dir: &Path) -> Option<anyhow::Error> {
     let names = names(dir).ok()?.into_iter().filter(|name| matches!(DataFile::parse(name), Some(DataFile::Frames(_))));
     let mut heads = names.filter_map(|name| read_head(&mut File::open(dir.join(name)).ok()?).ok());
-    let (file, content) = (dir.join(IDENTITY), identity_content(heads.next()?.ensemble));
+    let (file, content) = (dir.join(IDENTITY_FILE), identity_content(heads.next()?.ensemble));
     Some(anyhow::anyhow!("{} is missing or corrupt: write this line into it: {content}", file.display()))
 }
 
 fn marker_name(zxid: Zxid) -> String {
-    format!("{REACHED}{:016x}", zxid.0)
+    format!("{REACHED_PREFIX}{:016x}", zxid.0)
 }
 
 /// Makes the names in a directory durable. Some network and FUSE file systems have no such operation, and need none:
@@ -318,7 +321,7 @@ pub fn sync_directory(dir: &Path) -> io::Result<()> {
 #[derive(Clone)]
 pub struct Contents {
     pub(super) inventory: Inventory,
-    facts: BTreeMap<DataFile, FileFacts>,
+    file_info: BTreeMap<DataFile, FileInfo>,
     /// Errors of the files that cannot be read. Nothing is restored from them.
     pub damaged: Vec<String>,
 }
@@ -335,11 +338,11 @@ impl Contents {
 
     /// Also leaves out the files that are truncated, or have failed a verification.
     pub fn without_known_corruption(mut self) -> Contents {
-        for (file, facts) in &self.facts {
+        for (file, file_info) in &self.file_info {
             let name = file.name();
-            if !facts.is_complete || self.inventory.corrupt.contains(&name) {
+            if !file_info.is_complete || self.inventory.corrupt.contains(&name) {
                 self.inventory.exclude(*file);
-                let what = if facts.is_complete { "has failed a verification" } else { "is truncated" };
+                let what = if file_info.is_complete { "has failed a verification" } else { "is truncated" };
                 self.damaged.push(format!("{name} {what}"));
             }
         }
@@ -357,17 +360,17 @@ impl Contents {
     }
 
     pub fn snapshot_wall(&self, zxid: Zxid) -> WallMs {
-        self.facts[&DataFile::Snapshot(zxid)].wall
+        self.file_info[&DataFile::Snapshot(zxid)].wall
     }
 
     /// Returns the time of a chain's newest state.
     pub fn last_wall(&self, chain: &Chain) -> WallMs {
-        chain.files().next_back().map_or(WallMs(0), |file| self.facts[&file].wall)
+        chain.files().next_back().map_or(WallMs(0), |file| self.file_info[&file].wall)
     }
 
     /// Returns the number of transactions in a chain's files.
     pub fn transactions(&self, chain: &Chain) -> u64 {
-        chain.files().map(|file| self.facts[&file].transactions).sum()
+        chain.files().map(|file| self.file_info[&file].transactions).sum()
     }
 }
 
@@ -386,7 +389,7 @@ mod tests {
         let backup = begin(tmp.path(), 9);
         assert!(backup.add_snapshot(Zxid(5), |file| Ok(file.write_all(&[7; 12_288])?)).is_err());
         assert!(backup.add_snapshot(Zxid(5), |_| anyhow::bail!("the connection was closed")).is_err());
-        assert_eq!(names(tmp.path()).unwrap(), [IDENTITY]);
+        assert_eq!(names(tmp.path()).unwrap(), [IDENTITY_FILE]);
     }
 
     #[test]
@@ -394,7 +397,7 @@ mod tests {
         let tmp = tempfile::tempdir().unwrap();
         drop(begin(tmp.path(), 9));
         frames_file(tmp.path(), 9, 0, &[(1, 1000)]);
-        let file = tmp.path().join(IDENTITY);
+        let file = tmp.path().join(IDENTITY_FILE);
         let content = fs::read_to_string(&file).unwrap();
         for damaged in [Some(""), Some(&content[..20]), None] {
             damaged.map_or_else(|| fs::remove_file(&file), |text| fs::write(&file, text)).unwrap();
@@ -429,7 +432,7 @@ mod tests {
         assert!(lock_error(tmp.path()).unwrap().contains("is not empty (it contains notes)"));
         fs::rename(tmp.path().join("notes"), tmp.path().join("backup.json.tmp")).unwrap();
         assert_eq!(lock_error(tmp.path()), None, "the leftover of a failed first run");
-        fs::write(tmp.path().join(IDENTITY), r#"{"format":2,"ensemble":"0000000000000009"}"#).unwrap();
+        fs::write(tmp.path().join(IDENTITY_FILE), r#"{"format":2,"ensemble":"0000000000000009"}"#).unwrap();
         assert!(lock_error(tmp.path()).unwrap().contains("format 2, but this release reads format 1"));
     }
 }

@@ -8,7 +8,7 @@ use std::path::Path;
 
 pub(super) fn begin(dir: &Path, ensemble: u64) -> BackupDir {
     let mut backup = BackupDir::lock(dir).unwrap();
-    backup.assign(ensemble).unwrap();
+    backup.set_ensemble(ensemble).unwrap();
     backup
 }
 

@@ -1,4 +1,5 @@
-//! A backup's file of transactions: a header, then frames end to end as the log has them. See `docs/internals/formats.md`.
+//! A backup's file of transactions: a header, then frames end to end as the log has them. See
+//! `docs/internals/formats.md`.
 
 use super::inventory::Span;
 use super::sync_directory;
@@ -14,8 +15,8 @@ use std::io::{self, BufReader, BufWriter, Read, Write};
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 
-const TEMPORARY: &str = "frames.tmp";
-const BUFFER: usize = 1 << 20;
+const TEMP_FILE: &str = "frames.tmp";
+const BUFFER_BYTES: usize = 1 << 20;
 
 impl From<Head> for Span {
     fn from(head: Head) -> Span {
@@ -63,8 +64,8 @@ impl FramesWriter {
         let file = match &mut self.file {
             Some(file) => file,
             None => {
-                let file = self.reserve.guard(create(&self.dir.join(TEMPORARY))?);
-                let file = self.file.insert(BufWriter::with_capacity(BUFFER, file));
+                let file = self.reserve.guard(create(&self.dir.join(TEMP_FILE))?);
+                let file = self.file.insert(BufWriter::with_capacity(BUFFER_BYTES, file));
                 file.write_all(&[0; HEADER])?;
                 file
             }
@@ -77,9 +78,10 @@ impl FramesWriter {
         Ok(())
     }
 
-    /// Completes the file: once this returns, it is on the disk and has its name. Without transactions there is no file.
+    /// Completes the file: once this returns, it is on the disk and has its name. Without transactions there is no
+    /// file.
     pub(super) fn finish(mut self, ensemble: u64) -> anyhow::Result<Head> {
-        let (head, tmp) = (Head { ensemble, ..self.head }, self.dir.join(TEMPORARY));
+        let (head, tmp) = (Head { ensemble, ..self.head }, self.dir.join(TEMP_FILE));
         let written = self.error.take().map_or(Ok(()), Err).and_then(|()| {
             let Some(file) = &mut self.file else { return Ok(()) };
             file.flush()?;
@@ -98,7 +100,7 @@ impl Drop for FramesWriter {
     fn drop(&mut self) {
         if self.file.take().is_some() {
             // A leftover only takes space until the next run.
-            let _ = fs::remove_file(self.dir.join(TEMPORARY));
+            let _ = fs::remove_file(self.dir.join(TEMP_FILE));
         }
     }
 }
@@ -111,18 +113,22 @@ pub(super) fn read(path: &Path, mut each: impl FnMut(&Frame<'_>) -> anyhow::Resu
 
 /// Passes the transactions in the content of a file to `each` in order, every one verified, until it returns false.
 pub fn read_frames(file: impl Read, each: &mut impl FnMut(&Frame<'_>) -> anyhow::Result<bool>) -> anyhow::Result<()> {
-    let mut file = BufReader::with_capacity(BUFFER, file);
+    let mut file = BufReader::with_capacity(BUFFER_BYTES, file);
     let head = read_head(&mut file)?;
     let (mut last, mut at, mut frame) = (head.prev, HEADER as u64, FrameBuf::new());
     for _ in 0..head.frames {
         let offset = || format!("at offset {at}, after transaction {last}");
         let mut len = [0; 4];
         read_exact(&mut file, &mut len).with_context(offset)?;
-        let whole = u32::from_le_bytes(len) as usize;
-        anyhow::ensure!((4..=MAX_LEN).contains(&whole), "{}: invalid transaction length of {whole} bytes", offset());
+        let frame_len = u32::from_le_bytes(len) as usize;
+        anyhow::ensure!(
+            (4..=MAX_LEN).contains(&frame_len),
+            "{}: invalid transaction length of {frame_len} bytes",
+            offset()
+        );
         frame.clear();
         frame.extend_from_slice(&len);
-        frame.resize(whole, 0);
+        frame.resize(frame_len, 0);
         read_exact(&mut file, &mut frame[4..]).with_context(offset)?;
         let parsed = Frame::parse(&frame).with_context(offset)?;
         let (prev, zxid) = (parsed.prev_zxid(), parsed.zxid());
@@ -131,7 +137,7 @@ pub fn read_frames(file: impl Read, each: &mut impl FnMut(&Frame<'_>) -> anyhow:
             return Ok(());
         }
         last = zxid;
-        at += whole as u64;
+        at += frame_len as u64;
     }
     anyhow::ensure!(last == head.last, "the file ends with transaction {last}, not {}", head.last);
     Ok(())

@@ -1,5 +1,5 @@
 //! The status that a running server writes into its lock file, so that a backup of its directory can tell whether the
-//! server is current. The file is no stored state: it is never synced, and no start reads it.
+//! server is current. The file is not part of the stored state: it is never synced, and no start reads it.
 //!
 //! A backup cannot write to the directory. It asks for a snapshot by holding a record lock on the file.
 
@@ -16,7 +16,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 /// Time between two heartbeats.
 pub const INTERVAL: Duration = Duration::from_secs(1);
-/// The second line of the file, after [`Heartbeat::defers_fsync`]. Earlier releases read only the first.
+/// Prefix of the second line, which holds [`Heartbeat::defers_fsync`]. Earlier releases read only the first line.
 const DEFERS_FSYNC: &str = "defers-fsync=";
 /// The third line, which a graceful shutdown removes. It repeats the checksum of the first line, so it does not apply
 /// to a heartbeat that an earlier release has written since.
@@ -24,7 +24,7 @@ const RUNNING: &str = "running=";
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Heartbeat {
-    /// Time before the server was asked.
+    /// Time just before the server's status was queried.
     pub at: SystemTime,
     /// True if the server leads, or follows a leader and keeps up with it.
     pub serving: bool,
@@ -49,7 +49,9 @@ impl Heartbeat {
     }
 
     /// Returns `None` if the file is empty, as under releases through 0.2.0.
-    /// Errors: the file cannot be read, or is being written.
+    ///
+    /// # Errors
+    /// The file cannot be read, or is being written.
     pub(crate) fn read(data_dir: &Path) -> io::Result<Option<Heartbeat>> {
         let text = fs::read_to_string(data_dir.join(LOCK))?;
         (!text.is_empty()).then(|| parse(&text).ok_or_else(|| io::ErrorKind::InvalidData.into())).transpose()
@@ -57,7 +59,7 @@ impl Heartbeat {
 
     /// As [`Heartbeat::read`], for a running server. It is an error if that has stopped writing heartbeats.
     ///
-    /// One that looks old may only come from another clock, as on a shared volume. Then the next one shows that.
+    /// A heartbeat may look old only because of clock skew, as on a shared volume, so this waits for the next one.
     pub(crate) fn read_current(data_dir: &Path) -> io::Result<Option<Heartbeat>> {
         let (first, started) = (Heartbeat::read(data_dir)?, Instant::now());
         let mut newest = first;
@@ -84,7 +86,7 @@ pub(crate) enum Shutdown {
     /// It left no heartbeat.
     Unknown,
     Crashed,
-    /// So long ago. Earlier releases do not record a crash.
+    /// It shut down this long ago. Earlier releases do not record crashes, so theirs also appear as graceful.
     Graceful(Duration),
 }
 

@@ -6,9 +6,9 @@ use ringkeeper_core::ids::Zxid;
 use ringkeeper_txnlog::snapshot::{snapshot_name, snapshot_zxid};
 
 /// Prefix of the marker of the newest state; the zxid follows.
-pub(super) const REACHED: &str = "reached.";
+pub(super) const REACHED_PREFIX: &str = "reached.";
 /// Prefix of the marker of a file that has failed a verification; the file's name follows.
-pub(super) const CORRUPT: &str = "corrupt.";
+pub(super) const CORRUPT_PREFIX: &str = "corrupt.";
 
 /// The transactions after `prev`, through `last`.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -53,7 +53,10 @@ impl DataFile {
 }
 
 fn parse_zxid(hex: &str) -> Option<Zxid> {
-    u64::from_str_radix(hex, 16).ok().filter(|_| hex.len() == 16).map(Zxid)
+    if hex.len() != 16 {
+        return None;
+    }
+    u64::from_str_radix(hex, 16).ok().map(Zxid)
 }
 
 /// A snapshot, or the empty state, and all transactions that follow it without a gap.
@@ -81,6 +84,7 @@ impl Chain {
     }
 }
 
+/// The files of a backup, classified by their names.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) struct Inventory {
     /// Oldest first.
@@ -107,12 +111,12 @@ impl Inventory {
                 Some(DataFile::Snapshot(zxid)) => inventory.snapshots.push(zxid),
                 Some(DataFile::Frames(span)) => inventory.spans.push(span),
                 None if name.ends_with(".tmp") => {
-                    let is_ours = ["snap.", "frames.", REACHED].iter().any(|prefix| name.starts_with(prefix));
+                    let is_ours = ["snap.", "frames.", REACHED_PREFIX].iter().any(|prefix| name.starts_with(prefix));
                     inventory.temporary.extend(is_ours.then_some(name));
                 }
                 None => {
-                    inventory.markers.extend(name.strip_prefix(REACHED).and_then(parse_zxid));
-                    inventory.corrupt.extend(name.strip_prefix(CORRUPT).map(str::to_owned));
+                    inventory.markers.extend(name.strip_prefix(REACHED_PREFIX).and_then(parse_zxid));
+                    inventory.corrupt.extend(name.strip_prefix(CORRUPT_PREFIX).map(str::to_owned));
                 }
             }
         }
@@ -149,7 +153,7 @@ impl Inventory {
         }
     }
 
-    /// Drops the files that [`Inventory::before`] returns.
+    /// Drops the files that [`Inventory::obsolete_files`] returns.
     pub(super) fn forget_before(&mut self, snapshot: Zxid) {
         self.snapshots.retain(|zxid| *zxid >= snapshot);
         self.spans.retain(|span| span.last >= snapshot);
@@ -162,8 +166,8 @@ impl Inventory {
 
     /// Returns the states at which chains begin, oldest first.
     pub(super) fn bases(&self) -> impl DoubleEndedIterator<Item = Option<Zxid>> {
-        let from_nothing = self.spans.first().is_some_and(|span| span.prev == Zxid::ZERO).then_some(None);
-        from_nothing.into_iter().chain(self.snapshots.iter().copied().map(Some))
+        let empty_base = self.spans.first().is_some_and(|span| span.prev == Zxid::ZERO).then_some(None);
+        empty_base.into_iter().chain(self.snapshots.iter().copied().map(Some))
     }
 
     /// Joins the files that follow a snapshot. They may overlap: the one that reaches furthest comes next.
@@ -197,15 +201,15 @@ impl Inventory {
     }
 
     /// Returns the files of transactions that no chain leads to, because an earlier file is lost.
-    pub(super) fn stranded(&self) -> Vec<Span> {
+    pub(super) fn unreachable_spans(&self) -> Vec<Span> {
         let ranges = self.ranges();
         let is_reached = |span: &Span| ranges.iter().any(|range| (range.first()..=range.last()).contains(&span.last));
         self.spans.iter().copied().filter(|span| !is_reached(span)).collect()
     }
 
-    /// Returns the files that the states from a snapshot on do not need. They are in the order in which to delete them:
-    /// after an interruption, the remaining ones still form chains.
-    pub(super) fn before(&self, snapshot: Zxid) -> Vec<DataFile> {
+    /// Returns the files that only states before `snapshot` need. They are in deletion order, so that the remaining
+    /// ones still form chains after an interruption.
+    pub(super) fn obsolete_files(&self, snapshot: Zxid) -> Vec<DataFile> {
         let mut files: Vec<DataFile> = self.files().filter(|file| file.last() < snapshot).collect();
         files.sort_unstable_by_key(|file| std::cmp::Reverse((file.last(), *file)));
         files
@@ -241,17 +245,17 @@ mod tests {
 
     #[test]
     fn a_lost_file_strands_the_later_ones_but_a_gap_does_not() {
-        assert_eq!(inventory(&[5, 30], &[(5, 9), (29, 30), (30, 40)]).stranded(), []);
+        assert_eq!(inventory(&[5, 30], &[(5, 9), (29, 30), (30, 40)]).unreachable_spans(), []);
         let lost = inventory(&[5, 30], &[(5, 9), (12, 20), (20, 30), (30, 40)]);
-        assert_eq!(lost.stranded(), [Span { prev: Zxid(12), last: Zxid(20) }]);
+        assert_eq!(lost.unreachable_spans(), [Span { prev: Zxid(12), last: Zxid(20) }]);
     }
 
     #[test]
     fn an_interrupted_deletion_strands_nothing_and_keeps_the_newer_states() {
         let mut backup = inventory(&[5, 12, 30], &[(4, 5), (5, 9), (9, 12), (12, 20), (20, 33), (33, 40)]);
-        for file in backup.before(Zxid(30)) {
+        for file in backup.obsolete_files(Zxid(30)) {
             backup.exclude(file);
-            assert_eq!((backup.stranded(), backup.newest().last()), (vec![], Zxid(40)), "after {file:?}");
+            assert_eq!((backup.unreachable_spans(), backup.newest().last()), (vec![], Zxid(40)), "after {file:?}");
         }
         assert_eq!(backup, inventory(&[30], &[(20, 33), (33, 40)]));
     }

@@ -1,4 +1,5 @@
-//! Reads a server's directories for a backup. Snapshots never change and the log only grows, so the server may be running.
+//! Reads a server's directories for a backup. Snapshots never change and the log only grows, so the server may be
+//! running.
 
 use super::frames_file::{FramesWriter, Head};
 use super::heartbeat::{Heartbeat, Shutdown, request_snapshot};
@@ -22,20 +23,22 @@ const SERVING_TIMEOUT: Duration = Duration::from_secs(3);
 /// Longest wait for a requested snapshot. A later run finds one that takes longer.
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(5);
 /// A member that was stopped within this time may have been stopped for the backup.
-const COLD_BACKUP_WITHIN: Duration = Duration::from_secs(600);
+const COLD_BACKUP_WINDOW: Duration = Duration::from_secs(600);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 pub struct LocalSource<'a> {
     pub from: &'a Directories,
     /// Called for each transaction.
     pub progress: &'a mut dyn FnMut(),
-    /// The end of the log that was not copied, if the server is not serving. One that serves is about to commit it.
+    /// The uncommitted tail of the log, which was not copied. Not set for a serving server, which is about to commit
+    /// it.
     pub omitted: Option<Uncommitted>,
 }
 
 impl LocalSource<'_> {
-    /// Returns true if the log is intact after the newest snapshot. A running server is asked for such a snapshot.
-    fn has_snapshot_after_corruption(&self) -> bool {
+    /// Tries to get a snapshot after which the log is intact, and requests one from a running server if necessary.
+    /// Returns true if there is one.
+    fn try_snapshot_past_corruption(&self) -> bool {
         let newest =
             || with_log(self.from, |recovery| Ok(recovery.snapshots().last().map(|(_, zxid)| zxid))).ok().flatten();
         let is_intact_after = |zxid| read_log(self.from, zxid, &mut None, &mut |_| true).1.is_ok();
@@ -54,7 +57,7 @@ impl LocalSource<'_> {
         let not_running = |why: &str| ServerState::Stale(format!("is not running ({why})"));
         match Shutdown::read(&self.from.data) {
             Shutdown::Crashed => not_running("it did not shut down gracefully"),
-            Shutdown::Graceful(ago) if ago > COLD_BACKUP_WITHIN => not_running("for more than ten minutes"),
+            Shutdown::Graceful(ago) if ago > COLD_BACKUP_WINDOW => not_running("for more than ten minutes"),
             Shutdown::Graceful(_) | Shutdown::Unknown => match self.stopped_state() {
                 ServerState::Complete => ServerState::JustStopped,
                 state => state,
@@ -121,7 +124,7 @@ impl Source for LocalSource<'_> {
             each(frame)
         };
         let (ensemble, read) = read_log(self.from, after, &mut self.omitted, &mut counted);
-        if read.as_ref().is_err_and(is_corruption) && self.has_snapshot_after_corruption() {
+        if read.as_ref().is_err_and(is_corruption) && self.try_snapshot_past_corruption() {
             return Ok(Fetched { ensemble, reach: Reach::Gone });
         }
         let reach = read.or_else(|error| Reach::of_error(&format!("{error:#}")).ok_or(error))?;
@@ -146,17 +149,21 @@ impl Source for LocalSource<'_> {
     }
 }
 
-/// Writes a file with the transactions after `after` into a directory, as many as half of its free space holds.
-/// Returns the server's ensemble if it is known, and the file's header, or `None` if the log is not intact back to there.
-/// Errors: `after` is none of the server's transactions, or the file system fails.
+/// Writes a file with the transactions after `after` into a directory, as many as half of its free space holds. Returns
+/// the server's ensemble if it is known, and the file's header, or `None` if the log is not intact back to there.
+///
+/// # Errors
+/// `after` is none of the server's transactions, or the file system fails.
 pub fn take_after(from: &Directories, to: &Path, after: Zxid) -> (Option<u64>, anyhow::Result<Option<Head>>) {
     let reserve = Reserve::minimum(from, to);
-    let (most, mut bytes, mut count) = (reserve.available() / 2, 0, 0);
+    let max_bytes = reserve.available() / 2;
+    let (mut bytes, mut count) = (0, 0);
     let mut writer = FramesWriter::new(to, after, reserve);
     let (ensemble, read) = read_log(from, after, &mut None, &mut |frame| {
-        (bytes, count) = (bytes + frame.as_bytes().len() as u64, count + 1);
-        // A backup asks for its last transaction again, so it takes two to make progress.
-        (bytes <= most || count <= 2) && writer.add(frame)
+        bytes += frame.as_bytes().len() as u64;
+        count += 1;
+        // A backup requests its last transaction again, so it needs at least two to make progress.
+        (bytes <= max_bytes || count <= 2) && writer.add(frame)
     });
     let finish = |reach| (reach == Reach::Continues).then(|| writer.finish(ensemble.unwrap_or(0))).transpose();
     (ensemble, if read.as_ref().is_err_and(is_corruption) { Ok(None) } else { read.and_then(finish) })
@@ -167,10 +174,13 @@ fn is_corruption(error: &anyhow::Error) -> bool {
 }
 
 fn with_log<T>(from: &Directories, mut read: impl FnMut(&Recovery) -> anyhow::Result<T>) -> anyhow::Result<T> {
-    let read = from.patiently(|dirs| read(&Recovery::open(dirs, LogConfig::default(), SnapshotConfig::default())?));
+    let read =
+        from.read_with_retries(|dirs| read(&Recovery::open(dirs, LogConfig::default(), SnapshotConfig::default())?));
     read.with_context(|| from.data.display().to_string())
 }
 
+/// Passes the committed transactions after `after` to `each`. Also returns the ensemble ID, which may be known even if
+/// reading fails.
 fn read_log(
     from: &Directories,
     mut after: Zxid,
@@ -178,14 +188,15 @@ fn read_log(
     each: &mut dyn FnMut(&Frame<'_>) -> bool,
 ) -> (Option<u64>, anyhow::Result<Reach>) {
     let mut ensemble = None;
-    // What a serving server has applied is committed. An idle log records that only after an fsync, which may never come.
+    // What a serving server has applied is committed. An idle log records that only after an fsync, which may never
+    // come.
     let heartbeat = if from.in_use() { Heartbeat::read_current(&from.data).ok().flatten() } else { None };
     let applied = heartbeat.filter(|beat| beat.serving).map_or(Zxid::ZERO, |beat| beat.applied.zxid);
     // A repeated attempt continues after the transactions that `each` already has.
     let read = with_log(from, |recovery| {
         ensemble = Some(recovery.epochs().ensemble);
-        let whole_log = from.is_committed(recovery.epochs());
-        if whole_log {
+        let is_all_committed = from.is_committed(recovery.epochs());
+        if is_all_committed {
             // A killed server may have left transactions unsynced. They must not get lost once the backup has them.
             from.sync_log()?;
         }
@@ -195,7 +206,7 @@ fn read_log(
         *omitted = None;
         let read = recovery.frames(Some(after), |frame, committed| {
             // Transactions that a leader may still truncate are left for the next backup.
-            if committed || whole_log || frame.zxid() <= newest_snapshot.max(applied) {
+            if committed || is_all_committed || frame.zxid() <= newest_snapshot.max(applied) {
                 after = frame.zxid();
                 is_stopped = !each(frame);
             } else if applied == Zxid::ZERO {
@@ -204,10 +215,10 @@ fn read_log(
             if is_stopped { Err(String::new()) } else { Ok(()) }
         });
         let reach = if is_stopped || read?.is_some() { Reach::Continues } else { Reach::Gone };
-        Ok((reach, whole_log))
+        Ok((reach, is_all_committed))
     });
-    let checked = read.and_then(|(reach, whole_log)| {
-        anyhow::ensure!(!whole_log || !from.in_use(), "a server was started on the directory during the backup");
+    let checked = read.and_then(|(reach, is_all_committed)| {
+        anyhow::ensure!(!is_all_committed || !from.in_use(), "a server was started on the directory during the backup");
         Ok(reach)
     });
     (ensemble, checked)

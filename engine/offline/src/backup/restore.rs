@@ -39,8 +39,8 @@ struct TxnBeforeTime {
     contradicting: u64,
 }
 
-/// Finds a time in the history; `None` if it is before the whole history. A corrupt file becomes a gap.
-fn find(
+/// Finds the last transaction at or before a time; `None` if there is none. Corrupt files are excluded from `contents`.
+fn find_txn_at_time(
     from: &BackupDir,
     contents: &mut Contents,
     wanted: WallMs,
@@ -58,17 +58,17 @@ fn find(
         if let Err(error) = read {
             drop(states);
             contents.exclude(DataFile::Frames(span), error)?;
-            return find(from, contents, wanted, progress);
+            return find_txn_at_time(from, contents, wanted, progress);
         }
     }
     states.sort_unstable();
     states.dedup_by_key(|(zxid, _)| *zxid);
-    Ok(divide(&states, wanted))
+    Ok(split_at_time(&states, wanted))
 }
 
-/// Finds the transaction that divides the history at a time with the fewest contradicting times. So a leader whose clock was
-/// wrong for a while is outvoted by the other transactions.
-fn divide(states: &[(Zxid, WallMs)], wanted: WallMs) -> Option<TxnBeforeTime> {
+/// Finds the transaction that divides the history at a time with the fewest contradicting times. So a leader whose
+/// clock was wrong for a while is outvoted by the other transactions.
+fn split_at_time(states: &[(Zxid, WallMs)], wanted: WallMs) -> Option<TxnBeforeTime> {
     let mut contradicting = states.iter().filter(|(_, wall)| *wall <= wanted).count() as u64;
     let mut best = (contradicting, None);
     for (zxid, wall) in states {
@@ -87,7 +87,7 @@ fn divide(states: &[(Zxid, WallMs)], wanted: WallMs) -> Option<TxnBeforeTime> {
 pub struct Restored {
     /// Files of the backup that cannot be read, with the errors.
     pub damaged: Vec<String>,
-    /// Number of transactions whose times contradict that this is the state at the wanted time.
+    /// Number of transactions whose timestamps are on the wrong side of the requested time, because of clock skew.
     pub contradicting: u64,
     /// Newest state that the backup has ever had.
     pub reached: Zxid,
@@ -98,8 +98,10 @@ pub struct Restored {
     pub transactions: u64,
 }
 
-/// Rebuilds a state. Calls `progress` at irregular steps.
-/// Errors: the backup does not have that state, or is damaged, or the file system fails.
+/// Rebuilds a state. Calls `progress` at irregular intervals.
+///
+/// # Errors
+/// The backup does not have that state, or is corrupt, or the file system fails.
 pub fn rebuild(from: &BackupDir, target: Target, progress: &mut dyn FnMut()) -> anyhow::Result<Restored> {
     let all = from.contents()?;
     let intact = all.clone().without_known_corruption();
@@ -117,20 +119,25 @@ fn rebuild_from(
     target: Target,
     progress: &mut dyn FnMut(),
 ) -> anyhow::Result<Restored> {
-    let moment = match target {
-        Target::Time(wanted) => Some(find(from, &mut contents, wanted, progress)?.with_context(|| {
-            let begins = contents.inventory.bases().next() == Some(None);
-            if begins { "at that time there was no transaction yet".to_owned() } else { missing(&contents) }
+    let split = match target {
+        Target::Time(wanted) => Some(find_txn_at_time(from, &mut contents, wanted, progress)?.with_context(|| {
+            let has_full_history = contents.inventory.bases().next() == Some(None);
+            if has_full_history {
+                "at that time there was no transaction yet".to_owned()
+            } else {
+                describe_missing_state(&contents)
+            }
         })?),
         _ => None,
     };
     let wanted = match target {
         Target::Zxid(zxid) => Some(zxid),
-        _ => moment.map(|moment| moment.zxid),
+        _ => split.map(|split| split.zxid),
     };
-    let has_it = |chain: &Chain| wanted.is_none_or(|zxid| (chain.first()..=chain.last()).contains(&zxid));
-    let mut having = contents.inventory.bases().rev().map(|base| contents.inventory.chain(base)).filter(has_it);
-    let chain = having.next().with_context(|| missing(&contents))?;
+    let contains_target = |chain: &Chain| wanted.is_none_or(|zxid| (chain.first()..=chain.last()).contains(&zxid));
+    let mut candidates =
+        contents.inventory.bases().rev().map(|base| contents.inventory.chain(base)).filter(contains_target);
+    let chain = candidates.next().with_context(|| describe_missing_state(&contents))?;
     let (last, last_wall, reached) = (chain.last(), contents.last_wall(&chain), contents.reached());
     let (mut damaged, reported) = (contents.damaged.clone(), contents.inventory.reported);
     // Transactions after the end of the chain may be lost, and may belong to the wanted state.
@@ -141,10 +148,10 @@ fn rebuild_from(
          missing files, or restore what is left with --to-zxid {last}",
         from.path.display(),
         describe::moment(last_wall),
-        among(&damaged)
+        describe_corrupt(&damaged)
     );
-    // If a snapshot is damaged, an older one with the same transactions after it leads to the same state.
-    let same_end = having.filter(|older| older.last() == last);
+    // If a snapshot is corrupt, an older one with the same transactions after it leads to the same state.
+    let same_end = candidates.filter(|older| older.last() == last);
     let mut restored = replay(from, &chain, wanted, reported.as_slice(), progress);
     for older in same_end {
         let Err(error) = &restored else { break };
@@ -164,23 +171,25 @@ fn rebuild_from(
         anyhow::bail!("transaction {wanted} does not exist; the one before it is {zxid}");
     }
     anyhow::ensure!(zxid != Zxid::ZERO, "the backup contains no transactions yet: start with an empty directory");
-    Ok(Restored { contradicting: moment.map_or(0, |moment| moment.contradicting), damaged, reached, ..restored })
+    Ok(Restored { contradicting: split.map_or(0, |split| split.contradicting), damaged, reached, ..restored })
 }
 
-/// Formats the damaged files for a sentence about a missing state.
-fn among(damaged: &[String]) -> String {
+/// Formats the corrupt files for a sentence about a missing state.
+fn describe_corrupt(damaged: &[String]) -> String {
     if damaged.is_empty() { String::new() } else { format!(" (corrupt: {})", damaged.join("; ")) }
 }
 
-fn missing(contents: &Contents) -> String {
+fn describe_missing_state(contents: &Contents) -> String {
     let describe = |chain: &Chain| format!("{} to {}", chain.first(), chain.last());
     let ranges: Vec<String> = contents.ranges().iter().map(describe).collect();
     let ranges = if ranges.is_empty() { "none".to_owned() } else { ranges.join(", ") };
-    format!("the backup does not have that state; it has {ranges}{}", among(&contents.damaged))
+    format!("the backup does not have that state; it has {ranges}{}", describe_corrupt(&contents.damaged))
 }
 
 /// Counts the transactions after a state; `None` if the backup does not have all of them.
-/// Errors: a file is corrupt, or the file system fails.
+///
+/// # Errors
+/// A file is corrupt, or the file system fails.
 pub fn count_after(from: &BackupDir, state: Zxid) -> anyhow::Result<Option<u64>> {
     let (inventory, mut last, mut count) = (from.inventory()?, state, 0);
     for span in inventory.chain(Some(state)).spans {
@@ -210,7 +219,7 @@ pub(super) fn replay(
     let (tree, wall) = match chain.base {
         Some(base) => {
             let tree = read_snapshot(&from.path.join(snapshot_name(base)), progress)?;
-            (tree, Some(from.facts(DataFile::Snapshot(base))?.wall))
+            (tree, Some(from.file_info(DataFile::Snapshot(base))?.wall))
         }
         None => (Tree::new(), None),
     };
@@ -383,7 +392,7 @@ mod tests {
     fn restore_to_a_time_ignores_a_minority_of_wrong_timestamps() {
         let found = |walls: &[i64], wanted: i64| {
             let states: Vec<(Zxid, WallMs)> = (1..).map(Zxid).zip(walls.iter().copied().map(WallMs)).collect();
-            divide(&states, WallMs(wanted)).map_or((0, 0), |moment| (moment.zxid.0, moment.contradicting))
+            split_at_time(&states, WallMs(wanted)).map_or((0, 0), |split| (split.zxid.0, split.contradicting))
         };
         assert_eq!(found(&[10, 20, 30], 25), (2, 0));
         assert_eq!(found(&[10, 20, 30], 5), (0, 0));

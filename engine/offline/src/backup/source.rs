@@ -75,6 +75,8 @@ pub trait Source {
     fn transactions(&mut self, after: Zxid, each: &mut dyn FnMut(&Frame<'_>) -> bool) -> anyhow::Result<Fetched>;
 
     /// Adds a snapshot that is newer than `after` to the backup, and returns its zxid.
-    /// Errors: [`NoNewerSnapshot`], among others.
+    ///
+    /// # Errors
+    /// [`NoNewerSnapshot`], among others.
     fn snapshot(&mut self, after: Zxid, to: &BackupDir) -> anyhow::Result<Zxid>;
 }

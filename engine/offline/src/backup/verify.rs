@@ -1,6 +1,6 @@
 //! Proves that a backup can be restored.
 
-use super::directory::IDENTITY;
+use super::directory::IDENTITY_FILE;
 use super::inventory::{DataFile, Inventory};
 use super::restore::replay;
 use super::{BackupDir, Chain, Checkpoint};
@@ -24,7 +24,9 @@ pub struct Verified {
 
 /// Compares every checksum, replays every transaction, and compares the digests with those of the later snapshots and
 /// with the one that the server has reported. Marks what is corrupt, so that the next run replaces it.
-/// Errors: a file is corrupt or missing, or a digest differs.
+///
+/// # Errors
+/// A file is corrupt or missing, or a digest differs.
 pub fn verify(dir: &BackupDir, progress: &mut dyn FnMut()) -> anyhow::Result<Verified> {
     loop {
         let inventory = dir.inventory()?;
@@ -32,7 +34,7 @@ pub fn verify(dir: &BackupDir, progress: &mut dyn FnMut()) -> anyhow::Result<Ver
             let replayed = replay_all(dir, &inventory, progress);
             // No single file is at fault, so no run can repair the backup.
             if !replayed.as_ref().is_err_and(is_io_error) {
-                dir.mark(IDENTITY, replayed.is_err());
+                dir.set_corrupt_marker(IDENTITY_FILE, replayed.is_err());
             }
             replayed
         });
@@ -52,7 +54,7 @@ pub(super) fn is_io_error(error: &anyhow::Error) -> bool {
 fn check_files(dir: &BackupDir, inventory: &Inventory, progress: &mut dyn FnMut()) -> anyhow::Result<()> {
     let errors = inventory.files().filter_map(|file| dir.check_content(file, progress).err());
     let mut problems: Vec<String> = errors.map(|error| format!("{error:#}")).collect();
-    if let [first, .., last] | [first @ last] = &inventory.stranded()[..] {
+    if let [first, .., last] | [first @ last] = &inventory.unreachable_spans()[..] {
         let (first, last, missing) = (first.name(), last.name(), first.prev);
         problems.push(format!("transactions through {missing} are missing, so {first} to {last} cannot be restored"));
     }
@@ -78,11 +80,12 @@ fn replay_all(dir: &BackupDir, inventory: &Inventory, progress: &mut dyn FnMut()
         // One tree at a time is in memory.
         drop(newest.take());
         let next = bases.peek().copied().flatten();
-        let of_snapshot = |zxid| {
+        let snapshot_checkpoint = |zxid| {
             let reader = SnapshotReader::open(&*ViewDisk::new(&dir.path), &snapshot_name(zxid));
             reader.map(|reader| Checkpoint { zxid, digest: reader.head().digest })
         };
-        let expected: Vec<Checkpoint> = next.map(of_snapshot).transpose()?.into_iter().chain(reported).collect();
+        let expected: Vec<Checkpoint> =
+            next.map(snapshot_checkpoint).transpose()?.into_iter().chain(reported).collect();
         newest = Some(replay(dir, &inventory.chain(base), next, &expected, progress)?.tree);
     }
     let ranges = inventory.ranges();

@@ -296,7 +296,7 @@ fn given(arguments: &ArgMatches) -> Vec<SettingFlag> {
 
 fn flag(key: &'static Key) -> Option<Arg> {
     let arg = Arg::new(key.name).long(key.flag()?).value_name(placeholder(key)).help_heading(key.group.title());
-    Some(arg.hide(key.effect != Effect::Honoured).allow_negative_numbers(true).help(help(key)))
+    Some(arg.hide(key.effect != Effect::Supported).allow_negative_numbers(true).help(help(key)))
 }
 
 /// Shortens the help of a command that lists settings: the common ones get one line each, and the others are hidden.
@@ -417,7 +417,7 @@ mod tests {
                 parse(&["ringkeeper", words[0], words[1]].map(OsString::from)).unwrap_err().to_string()
             };
             let (short, all) = (help([name, "--help"]), help(["help", name]));
-            let shown = keys::all().filter(|key| key.effect == Effect::Honoured);
+            let shown = keys::all().filter(|key| key.effect == Effect::Supported);
             for (key, flag) in shown.filter_map(|key| Some((key, format!("--{} <", key.flag()?)))) {
                 assert!(all.contains(&flag), "help {name} lacks {flag}");
                 assert_eq!(short.contains(&flag), common::summary(key).is_some(), "{flag}: {short}");

@@ -1,8 +1,8 @@
 //! Builds files of ZooKeeper's, and trees. Tests export, unusual snapshots and damaged files.
 
 use crate::load::Files;
-use crate::log::TxnHeader;
-use crate::writer::Output;
+use crate::output::Output;
+use crate::txn::TxnHeader;
 use crate::{DataTree, DigestCheck, FileError, Loaded, into_tree, load, write_snapshot};
 use ringkeeper_base::rng::SplitMix64;
 use ringkeeper_core::acl::{Acl, perms};
@@ -309,7 +309,10 @@ fn snapshot_with_an_orphan_znode_is_skipped_as_corrupt() {
     let snapshot = raw_snapshot(&list(), &[("/a", -1, b""), ("/b/c", -1, b"")]);
     let files = Memory::with(&[("snapshot.0", &first_snapshot()), ("snapshot.5", &snapshot)]);
     let report = files.load().unwrap().report;
-    assert!(report.snapshot == "snapshot.0" && report.passed_over[0].contains("/b/c has no parent"), "{report:?}");
+    assert!(
+        report.snapshot == "snapshot.0" && report.skipped_snapshots[0].contains("/b/c has no parent"),
+        "{report:?}"
+    );
 }
 
 #[test]

@@ -100,7 +100,7 @@ fn load_falls_back_to_an_older_snapshot_if_the_log_reaches_back_to_it() {
     let mut all = files(&[("log.1", log(&nodes(1..4)))]);
     all.0.insert("snapshot.2".to_owned(), b"ZKSN\0\0\0\x02cut".to_vec());
     let loaded = all.load().unwrap();
-    assert_eq!((loaded.tree.last_zxid(), loaded.report.passed_over.len()), (3, 1));
+    assert_eq!((loaded.tree.last_zxid(), loaded.report.skipped_snapshots.len()), (3, 1));
     all.0.insert("snapshot.2".to_owned(), b"ZKSN\0\0\0\x03cut".to_vec());
     assert!(matches!(all.load(), Err(FileError::Version { version: 3, .. })), "a newer format is not damage");
     all.0.remove("snapshot.2");
@@ -145,7 +145,7 @@ fn log_that_ends_before_the_snapshot_is_reported() {
     let beyond = |snapshot: Vec<u8>, log_to: i64| {
         let mut all = files(&[("log.1", log(&nodes(1..log_to + 1)))]);
         all.0.insert("snapshot.2".to_owned(), snapshot);
-        all.load().unwrap().report.beyond_the_log
+        all.load().unwrap().report.fuzzy_through
     };
     let with_digest = snapshot(&tree(&nodes(1..5)));
     assert_eq!([3, 4, 6].map(|log_to| beyond(with_digest.clone(), log_to)), [Some(4), None, None]);
@@ -332,7 +332,7 @@ fn logs_from_the_first_transaction_load_without_a_snapshot() {
     }
     // An empty snapshot file is passed over.
     let emptied = Memory::with(&[("snapshot.3", b""), ("log.1", &log(&nodes(1..=5)))]).load().unwrap();
-    assert_eq!((emptied.tree.last_zxid(), emptied.report.passed_over.len()), (5, 1));
+    assert_eq!((emptied.tree.last_zxid(), emptied.report.skipped_snapshots.len()), (5, 1));
 }
 
 #[test]
@@ -444,7 +444,7 @@ fn unknown_trailing_snapshot_sections_are_skipped() {
 #[test]
 fn a_copy_keeps_ephemeral_znodes_whose_session_is_gone() {
     let with_orphan = || {
-        let mut state = crate::DataTree::before_the_first_transaction();
+        let mut state = crate::DataTree::initial();
         let entry = crate::Entry::read("a test", &payload(1, 1, &create("/orphan", true, -1))).unwrap();
         state.apply(&entry.header, &entry.txn);
         state

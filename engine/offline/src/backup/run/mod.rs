@@ -4,7 +4,7 @@
 mod pruning;
 mod rollback;
 
-use super::directory::{IDENTITY, Misplaced};
+use super::directory::{IDENTITY_FILE, Misplaced};
 use super::frames_file::{self, FramesWriter};
 use super::inventory::{DataFile, Inventory, Span};
 use super::restore::replay;
@@ -23,14 +23,15 @@ use std::io;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-/// A chain gets a new snapshot when it has more files than this: one a minute for a day. A run checks no more.
-const CHAIN_FILES: usize = 1440;
-/// A log of up to so many bytes needs no new snapshot, however small the last one is.
-const SMALL_LOG: u64 = 1 << 20;
-/// Up to these bytes of snapshot and log, the run makes the new snapshot itself: a quiet server rarely takes one. A
-/// larger tree would take too much memory next to the server.
-const REPLAYED_SNAPSHOT: u64 = 4 << 20;
-const REPLAYED_LOG: u64 = 16 << 20;
+/// A chain with more files gets a new snapshot: this is one file a minute for a day. It also bounds the files that a
+/// run checks.
+const MAX_CHAIN_FILES: usize = 1440;
+/// A log up to this size needs no new snapshot, however small the last one is.
+const SMALL_LOG_BYTES: u64 = 1 << 20;
+/// Up to these sizes, the run builds the new snapshot itself, because an idle server rarely takes one. A larger tree
+/// would compete with the server for memory.
+const MAX_REPLAY_SNAPSHOT_BYTES: u64 = 4 << 20;
+const MAX_REPLAY_LOG_BYTES: u64 = 16 << 20;
 /// Longest wait for transactions that the server has applied, but whose commit its log does not record yet.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(5);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -58,7 +59,9 @@ pub struct StaleBackup {
 
 /// Brings a backup up to date. Deletes the files that only states before `keep_from` need, and newer ones if the
 /// server needs their space.
-/// Errors: the server is not current, it has another ensemble or history than the backup, or a file cannot be read or
+///
+/// # Errors
+/// The server is not current, it has another ensemble or history than the backup, or a file cannot be read or
 /// written.
 pub fn take(
     source: &mut dyn Source,
@@ -81,7 +84,7 @@ pub fn take(
         keep_from,
         inventory,
         anchor: None,
-        is_unproven: false,
+        is_unverified: false,
         excluded,
         sizes: Sizes::default(),
         result,
@@ -110,13 +113,16 @@ pub fn take(
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 struct Anchor {
     span: Span,
-    origin: (WallMs, i64, i32, i32),
+    wall: WallMs,
+    session: i64,
+    cxid: i32,
+    txn_type: i32,
 }
 
 impl Anchor {
     fn of(frame: &Frame<'_>) -> Anchor {
         let span = Span { prev: frame.prev_zxid(), last: frame.zxid() };
-        Anchor { span, origin: (frame.wall(), frame.session().0, frame.cxid(), frame.txn_type()) }
+        Anchor { span, wall: frame.wall(), session: frame.session().0, cxid: frame.cxid(), txn_type: frame.txn_type() }
     }
 }
 
@@ -129,7 +135,7 @@ struct Sizes {
 
 struct Run<'a> {
     source: &'a mut dyn Source,
-    /// Its directories, if they may be on this host.
+    /// The server's directories, if they may be on this host.
     server: Option<Directories>,
     dir: BackupDir,
     keep_from: Option<WallMs>,
@@ -138,7 +144,7 @@ struct Run<'a> {
     excluded: Vec<DataFile>,
     anchor: Option<Anchor>,
     /// True if transactions were added to an earlier snapshot without an anchor, so they may be of another history.
-    is_unproven: bool,
+    is_unverified: bool,
     sizes: Sizes,
     result: BackupResult,
     warn: &'a mut dyn FnMut(String),
@@ -150,9 +156,11 @@ impl Run<'_> {
     fn exclude_corrupt_files(&mut self) -> anyhow::Result<()> {
         self.inventory.temporary.iter().try_for_each(|name| self.dir.remove(name))?;
         // The intact part of a corrupt file still shows which history the backup has.
-        while let Some(newest) = self.inventory.newest_span().filter(|_| self.anchor.is_none()) {
+        while self.anchor.is_none()
+            && let Some(newest) = self.inventory.newest_span()
+        {
             let file = DataFile::Frames(newest);
-            let read = self.dir.facts(file).and_then(|_| {
+            let read = self.dir.file_info(file).and_then(|_| {
                 frames_file::read(&self.dir.path.join(newest.name()), |frame| {
                     self.anchor = Some(Anchor::of(frame));
                     Ok(true)
@@ -164,22 +172,22 @@ impl Run<'_> {
         for name in std::mem::take(&mut self.inventory.corrupt) {
             let path = self.dir.path.display();
             anyhow::ensure!(
-                name != IDENTITY,
-                "{path} has failed `ringkeeper restore --verify`: if it fails that again, {NEW_DIRECTORY}"
+                name != IDENTITY_FILE,
+                "{path} has failed `ringkeeper restore --verify`: if it fails that again, {NEW_DIRECTORY_ADVICE}"
             );
             match DataFile::parse(&name).filter(|_| self.dir.path.join(&name).exists()) {
                 Some(file) => self.exclude(file, anyhow::anyhow!("{path}/{name} has failed a verification"))?,
-                None => self.dir.mark(&name, false),
+                None => self.dir.set_corrupt_marker(&name, false),
             }
         }
         loop {
             let (chain, known) = (self.inventory.newest(), self.excluded.len());
             self.sizes = Sizes::default();
-            let recent = chain.spans.iter().rev().take(CHAIN_FILES).copied().map(DataFile::Frames);
+            let recent = chain.spans.iter().rev().take(MAX_CHAIN_FILES).copied().map(DataFile::Frames);
             for file in chain.base.map(DataFile::Snapshot).into_iter().chain(recent) {
                 match (self.dir.check_length(file), file) {
-                    (Ok(facts), DataFile::Snapshot(_)) => self.sizes.snapshot = facts.length,
-                    (Ok(facts), DataFile::Frames(_)) => self.sizes.log += facts.length,
+                    (Ok(file_info), DataFile::Snapshot(_)) => self.sizes.snapshot = file_info.length,
+                    (Ok(file_info), DataFile::Frames(_)) => self.sizes.log += file_info.length,
                     (Err(error), _) => self.exclude(file, error)?,
                 }
             }
@@ -204,11 +212,11 @@ impl Run<'_> {
     }
 
     fn update_within_reserve(&mut self, state: &ServerState) -> anyhow::Result<()> {
-        match self.with_space(|run| run.update(state)) {
+        match self.retry_with_pruning(|run| run.update(state)) {
             Err(error) if is_disk_full(&error) && self.replace_newest_chain()? => self.update(state)?,
             updated => updated?,
         }
-        match self.with_space(Run::renew_snapshot) {
+        match self.retry_with_pruning(Run::renew_snapshot) {
             Err(error) if is_disk_full(&error) => (self.warn)(format!("cannot add a new snapshot: {error:#}")),
             renewed => renewed?,
         }
@@ -232,7 +240,7 @@ impl Run<'_> {
             }
             std::thread::sleep(POLL_INTERVAL);
         };
-        self.dir.mark_reached(&mut self.inventory, reported.filter(|_| is_current))?;
+        self.dir.mark_reached(&mut self.inventory, if is_current { reported } else { None })?;
         let (path, last) = (self.dir.path.display(), self.inventory.reached);
         let stale = |why: &str| {
             format!("the server {why}, so its ensemble may have newer transactions than {path}, which ends at {last}")
@@ -245,7 +253,7 @@ impl Run<'_> {
         anyhow::ensure!(
             is_current || wanted > before,
             "the server is behind the backup {path}, which ends at {before}: use another server, or wait until it has \
-             caught up; if its data was reverted to an earlier state, {NEW_DIRECTORY}"
+             caught up; if its data was reverted to an earlier state, {NEW_DIRECTORY_ADVICE}"
         );
         anyhow::ensure!(is_current, "the server has applied {wanted}, but its log lacks it: use another server");
         anyhow::ensure!(self.dir.ensemble != 0 || last != Zxid::ZERO, "the server has not joined an ensemble yet");
@@ -258,24 +266,26 @@ impl Run<'_> {
     /// Adds what the server has and the newest chain lacks. Returns false if the server is behind the backup.
     fn extend(&mut self) -> anyhow::Result<bool> {
         let base = self.inventory.newest().first();
-        // The end comes first, even if no chain leads there: nothing is added before the histories are compared.
+        // The backup's end is fetched first, even if no chain leads there, so the histories are compared before
+        // anything is added.
         let end = self.anchor.map_or(base, |anchor| anchor.span.last);
         let had_anchor = self.anchor.is_some();
         let mut reach = self.fetch(end, self.anchor)?;
-        // The server must also have a snapshot that the transactions do not lead to.
+        // If the newest snapshot is ahead of the backed-up transactions, the server's log must continue from it, too.
         let needs_base = match reach {
             Reach::Gone => self.anchor.is_some() && base >= end,
             _ => reach == Reach::Continues && self.anchor.is_some_and(|anchor| anchor.span.last < base),
         };
-        let is_unproven = (needs_base || !had_anchor) && base != Zxid::ZERO;
+        let is_unverified = (needs_base || !had_anchor) && base != Zxid::ZERO;
         if needs_base {
             reach = self.fetch(base, None)?;
         }
-        self.is_unproven |= is_unproven && self.result.snapshot.is_none() && self.inventory.newest().last() > base;
+        self.is_unverified |= is_unverified && self.result.snapshot.is_none() && self.inventory.newest().last() > base;
         let chain_end = self.inventory.newest().last();
         let mut after = self.anchor.map_or(base, |anchor| anchor.span.prev.max(base));
         if reach == Reach::Continues && self.anchor.is_some_and(|anchor| anchor.span.last > chain_end) {
-            (reach, after) = (self.fetch(chain_end, None)?, chain_end);
+            reach = self.fetch(chain_end, None)?;
+            after = chain_end;
         }
         if reach == Reach::Gone {
             reach = self.begin_chain(after)?;
@@ -287,7 +297,7 @@ impl Run<'_> {
     fn begin_chain(&mut self, after: Zxid) -> anyhow::Result<Reach> {
         let before = self.inventory.newest().last();
         let zxid = self.source.snapshot(after, &self.dir).context("the backup needs a new snapshot")?;
-        self.added_snapshot(zxid)?;
+        self.record_snapshot(zxid)?;
         if Zxid::ZERO < before && before < zxid {
             (self.warn)(format!(
                 "the transaction log no longer goes back to {before}: a new snapshot was taken, and states between \
@@ -307,7 +317,7 @@ impl Run<'_> {
         Ok(reach)
     }
 
-    fn added_snapshot(&mut self, zxid: Zxid) -> anyhow::Result<()> {
+    fn record_snapshot(&mut self, zxid: Zxid) -> anyhow::Result<()> {
         let file = DataFile::Snapshot(zxid);
         self.inventory.add(file);
         self.excluded.retain(|excluded| *excluded != file);
@@ -316,7 +326,8 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Adds a file with the transactions after `after`. With an anchor, the server must have the same transaction there.
+    /// Adds a file with the transactions after `after`. With an anchor, the server must have the same transaction
+    /// there.
     fn fetch(&mut self, after: Zxid, anchor: Option<Anchor>) -> anyhow::Result<Reach> {
         let mut writer = FramesWriter::new(&self.dir.path, after, self.dir.reserve.clone());
         let (mut compared, mut last) = (None, None);
@@ -329,12 +340,14 @@ impl Run<'_> {
             last = Some(Anchor::of(frame));
             writer.add(frame)
         })?;
-        ensemble.map_or(Ok(()), |ensemble| self.check_ensemble(ensemble))?;
+        if let Some(ensemble) = ensemble {
+            self.adopt_or_check_ensemble(ensemble)?;
+        }
         anyhow::ensure!(
             reach != Reach::Diverged && (compared.is_none() || compared == anchor),
             Discontinued::OtherHistory(format!(
                 "{} is a backup of another history: the server does not have its transaction {after}, as when a disk \
-                 or virtual machine was reverted to an earlier state: {NEW_DIRECTORY}",
+                 or virtual machine was reverted to an earlier state: {NEW_DIRECTORY_ADVICE}",
                 self.dir.path.display()
             ))
         );
@@ -343,7 +356,7 @@ impl Run<'_> {
         }
         let head = writer.finish(self.dir.ensemble)?;
         if let Some(last) = last {
-            self.added_frames(head.into())?;
+            self.record_frames(head.into())?;
             self.anchor = self.anchor.into_iter().chain([last]).max_by_key(|anchor| anchor.span.last);
             if head.last > self.inventory.newest().first() || self.result.snapshot.is_none() {
                 self.sizes.log += head.file_length();
@@ -355,22 +368,22 @@ impl Run<'_> {
     }
 
     /// Notes a new file, and removes the corrupt files that it replaces.
-    fn added_frames(&mut self, new: Span) -> anyhow::Result<()> {
+    fn record_frames(&mut self, new: Span) -> anyhow::Result<()> {
         self.inventory.add(DataFile::Frames(new));
         let is_replaced =
             |file: &mut DataFile| matches!(file, DataFile::Frames(old) if new.prev <= old.prev && old.last <= new.last);
         for file in self.excluded.extract_if(.., is_replaced) {
             match file == DataFile::Frames(new) {
-                true => self.dir.mark(&file.name(), false),
+                true => self.dir.set_corrupt_marker(&file.name(), false),
                 false => self.dir.remove(&file.name())?,
             }
         }
         Ok(())
     }
 
-    fn check_ensemble(&mut self, ensemble: u64) -> anyhow::Result<()> {
+    fn adopt_or_check_ensemble(&mut self, ensemble: u64) -> anyhow::Result<()> {
         if self.inventory.reached == Zxid::ZERO {
-            return self.dir.assign(ensemble);
+            return self.dir.set_ensemble(ensemble);
         }
         anyhow::ensure!(
             ensemble != 0 || self.dir.ensemble == 0,
@@ -388,16 +401,16 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Begins a new chain if the newest one has grown too long. That bounds the time of a restore, and lets old files go.
-    /// A chain of unproven history is replayed, or else replaced in the same way.
+    /// Starts a new chain if the newest one is too long, which bounds the restore time and allows pruning. A chain
+    /// whose history is unverified is replayed to check it, or replaced if it is too large for that.
     fn renew_snapshot(&mut self) -> anyhow::Result<()> {
         let (chain, Sizes { snapshot, log }) = (self.inventory.newest(), self.sizes);
-        let is_long = log > snapshot.max(SMALL_LOG) || chain.spans.len() > CHAIN_FILES;
-        if self.result.snapshot.is_some() || !is_long && !self.is_unproven {
+        let is_long = log > snapshot.max(SMALL_LOG_BYTES) || chain.spans.len() > MAX_CHAIN_FILES;
+        if self.result.snapshot.is_some() || !is_long && !self.is_unverified {
             return Ok(());
         }
         let mut replayed = None;
-        if snapshot <= REPLAYED_SNAPSHOT && log <= REPLAYED_LOG {
+        if snapshot <= MAX_REPLAY_SNAPSHOT_BYTES && log <= MAX_REPLAY_LOG_BYTES {
             let restored = self.replay(&chain)?;
             if !is_long {
                 return Ok(());
@@ -405,7 +418,7 @@ impl Run<'_> {
             replayed = self.add_replayed(restored).ok();
         }
         match replayed.map_or_else(|| self.source.snapshot(chain.first(), &self.dir), Ok) {
-            Ok(zxid) => self.added_snapshot(zxid)?,
+            Ok(zxid) => self.record_snapshot(zxid)?,
             Err(error) if error.is::<NoNewerSnapshot>() => {}
             Err(error) if is_disk_full(&error) => return Err(error),
             // The backup is current without it.
@@ -425,9 +438,9 @@ impl Run<'_> {
             if is_io_error(&error) {
                 return Err(error);
             }
-            self.dir.mark(IDENTITY, true);
+            self.dir.set_corrupt_marker(IDENTITY_FILE, true);
             let path = self.dir.path.display();
-            anyhow::bail!("{path} is a backup of another history ({error:#}): {NEW_DIRECTORY}")
+            anyhow::bail!("{path} is a backup of another history ({error:#}): {NEW_DIRECTORY_ADVICE}")
         })
     }
 
@@ -444,4 +457,4 @@ impl Run<'_> {
     }
 }
 
-const NEW_DIRECTORY: &str = "keep this directory, and begin a backup in a new one";
+const NEW_DIRECTORY_ADVICE: &str = "keep this directory, and begin a backup in a new one";

@@ -4,8 +4,8 @@ use super::{DataFile, Run};
 use crate::reserve::{Reserve, is_disk_full};
 use ringkeeper_core::ids::{WallMs, Zxid};
 
-/// Old chains are not sacrificed for less than this fraction of a shortage, which other files have then caused.
-const WORTHWHILE_FRACTION: u64 = 4;
+/// Old chains are deleted only if that frees at least 1/N of the shortage. Otherwise other files have caused it.
+const MIN_GAIN_DIVISOR: u64 = 4;
 /// Space beyond the reserve that the first retry asks for. Each further one doubles it.
 const FIRST_RETRY_BYTES: u64 = 64 << 10;
 
@@ -18,7 +18,7 @@ impl Run<'_> {
     }
 
     /// Repeats a step that runs into the server's reserve, as long as old chains can be deleted for it.
-    pub(super) fn with_space(&mut self, step: impl Fn(&mut Self) -> anyhow::Result<()>) -> anyhow::Result<()> {
+    pub(super) fn retry_with_pruning(&mut self, step: impl Fn(&mut Self) -> anyhow::Result<()>) -> anyhow::Result<()> {
         let mut wanted = FIRST_RETRY_BYTES;
         loop {
             self.estimate_reserve();
@@ -36,12 +36,12 @@ impl Run<'_> {
         }
     }
 
-    /// Deletes what has expired, and then what keeps `wanted` more bytes from being written. Returns true if there was any.
+    /// Deletes expired chains, and then more until `wanted` bytes can be written. Returns true if anything was deleted.
     pub(super) fn prune(&mut self, wanted: u64) -> anyhow::Result<bool> {
         let Some(keep_from) = self.keep_from else { return Ok(false) };
-        let has_expired = self.newest_taken_by(keep_from).map_or(Ok(false), |kept| self.delete_before(kept))?;
+        let has_expired = self.newest_snapshot_at(keep_from).map_or(Ok(false), |kept| self.delete_before(kept))?;
         self.estimate_reserve();
-        Ok(self.oldest_affordable(wanted).map_or(Ok(false), |kept| self.delete_early(kept))? || has_expired)
+        Ok(self.oldest_snapshot_to_keep(wanted).map_or(Ok(false), |kept| self.delete_early(kept))? || has_expired)
     }
 
     fn delete_early(&mut self, oldest_kept: Zxid) -> anyhow::Result<bool> {
@@ -61,44 +61,46 @@ impl Run<'_> {
     pub(super) fn replace_newest_chain(&mut self) -> anyhow::Result<bool> {
         let (chain, reserve) = (self.inventory.newest(), &self.dir.reserve);
         let may_help = self.keep_from.is_some() && reserve.bytes > 0 && reserve.shortage(0) <= self.sizes.log;
-        let Some(server) = self.server.as_ref().filter(|_| may_help && chain.last() != Zxid::ZERO) else {
+        if !may_help || chain.last() == Zxid::ZERO {
             return Ok(false);
-        };
+        }
+        let Some(server) = &self.server else { return Ok(false) };
         // The old chain is about to be deleted, so it does not count.
         self.dir.reserve = Reserve::for_backups(server, &self.dir.path);
         let Ok(zxid) = self.source.snapshot(chain.first(), &self.dir) else { return Ok(false) };
-        self.added_snapshot(zxid)?;
+        self.record_snapshot(zxid)?;
         let has_deleted = self.delete_early(zxid)?;
         self.anchor.take_if(|anchor| anchor.span.last < zxid);
         Ok(has_deleted)
     }
 
-    fn newest_taken_by(&self, time: WallMs) -> Option<Zxid> {
+    fn newest_snapshot_at(&self, time: WallMs) -> Option<Zxid> {
         let dated = self.inventory.snapshots.iter().filter_map(|zxid| {
-            let facts = self.dir.check_length(DataFile::Snapshot(*zxid)).ok()?;
-            Some((*zxid, facts.wall))
+            let file_info = self.dir.check_length(DataFile::Snapshot(*zxid)).ok()?;
+            Some((*zxid, file_info.wall))
         });
         dated.take_while(|(_, wall)| *wall <= time).last().map(|(zxid, _)| zxid)
     }
 
-    /// Returns the oldest snapshot that can stay, or else the newest, if there is a shortage.
-    fn oldest_affordable(&self, wanted: u64) -> Option<Zxid> {
+    /// Returns the oldest snapshot to keep so that `wanted` bytes fit, or the newest if that is not enough. Returns
+    /// `None` if there is no shortage, or deleting would hardly help.
+    fn oldest_snapshot_to_keep(&self, wanted: u64) -> Option<Zxid> {
         let shortage = Some(self.dir.reserve.shortage(wanted)).filter(|shortage| *shortage > 0)?;
         let newest = *self.inventory.snapshots.last()?;
         let mut freed = 0;
-        for file in self.inventory.before(newest).into_iter().rev() {
-            // A file of one minute's light traffic takes far more space than its length.
+        for file in self.inventory.obsolete_files(newest).into_iter().rev() {
+            // Small files occupy far more disk space than their length.
             freed += self.dir.disk_bytes(file);
             if freed >= shortage {
                 return self.inventory.snapshots.iter().copied().find(|snapshot| *snapshot > file.last());
             }
         }
-        (freed >= self.dir.reserve.shortage(0) / WORTHWHILE_FRACTION).then_some(newest)
+        (freed >= self.dir.reserve.shortage(0) / MIN_GAIN_DIVISOR).then_some(newest)
     }
 
     /// Deletes the files that only states before a snapshot need. Returns true if there were any.
     fn delete_before(&mut self, oldest_kept: Zxid) -> anyhow::Result<bool> {
-        let mut expired = self.inventory.before(oldest_kept);
+        let mut expired = self.inventory.obsolete_files(oldest_kept);
         expired.splice(..0, self.excluded.iter().copied().filter(|file| file.last() < oldest_kept));
         let newest = self.inventory.newest();
         if expired.is_empty() || newest.last() < self.inventory.reached {

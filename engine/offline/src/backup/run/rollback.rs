@@ -1,12 +1,12 @@
 //! Lets a backup continue after its server has dropped transactions in an ordinary way: in a power failure without
 //! fsync, or by joining an ensemble after it had run standalone without data.
 
-use super::{Anchor, DataFile, REPLAYED_LOG, REPLAYED_SNAPSHOT, Reach, Run, Span, frames_file, replay};
+use super::{Anchor, DataFile, MAX_REPLAY_LOG_BYTES, MAX_REPLAY_SNAPSHOT_BYTES, Reach, Run, Span, frames_file, replay};
 use anyhow::Context as _;
 use ringkeeper_core::ids::{WallMs, Zxid};
 use ringkeeper_node::WRITE_BACK;
 
-/// The server does not continue the backup.
+/// The server's history does not continue that of the backup.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Discontinued {
     #[error("{0}")]
@@ -16,15 +16,16 @@ pub(super) enum Discontinued {
 }
 
 impl Run<'_> {
-    /// Returns false, and changes nothing, if no ordinary event explains the error.
+    /// Rolls the backup back to the history that it shares with the server. Returns false, and changes nothing, if
+    /// neither of the two expected events explains the error.
     pub(super) fn roll_back_for(&mut self, error: &anyhow::Error) -> anyhow::Result<bool> {
         match error.downcast_ref() {
             Some(Discontinued::OtherEnsemble(_)) if self.has_only_sessions() => {
-                self.files_after(Zxid::ZERO)?.iter().try_for_each(|name| self.dir.remove(name))?;
+                self.rewind_to(Zxid::ZERO)?.iter().try_for_each(|name| self.dir.remove(name))?;
             }
             Some(Discontinued::OtherHistory(_)) if self.source.defers_fsync() => {
                 let Some(shared) = self.end_before_power_failure()? else { return Ok(false) };
-                for name in self.files_after(shared)? {
+                for name in self.rewind_to(shared)? {
                     let [from, to] = [&name, &format!("lost.{name}")].map(|name| self.dir.path.join(name));
                     std::fs::rename(&from, to).with_context(|| format!("renaming {}", from.display()))?;
                 }
@@ -36,33 +37,35 @@ impl Run<'_> {
             }
             _ => return Ok(false),
         }
-        (self.inventory, self.anchor) = (self.dir.inventory()?, None);
+        self.inventory = self.dir.inventory()?;
+        self.anchor = None;
         self.excluded.clear();
         self.exclude_corrupt_files().map(|()| true)
     }
 
     fn has_only_sessions(&self) -> bool {
         let chain = self.inventory.newest();
-        let is_small = self.sizes.snapshot <= REPLAYED_SNAPSHOT && self.sizes.log <= REPLAYED_LOG;
-        let is_whole =
+        let is_small = self.sizes.snapshot <= MAX_REPLAY_SNAPSHOT_BYTES && self.sizes.log <= MAX_REPLAY_LOG_BYTES;
+        let is_complete =
             self.excluded.is_empty() && chain.last() == self.inventory.reached && self.inventory.ranges().len() == 1;
         is_small
-            && is_whole
+            && is_complete
             && replay(&self.dir, &chain, None, &[], &mut || ())
                 .is_ok_and(|restored| restored.tree.is_unwritten() && !restored.tree.was_restored())
     }
 
-    /// Returns the end of the newest file whose transactions the server still has, unless older ones are missing than a
-    /// power failure can undo.
+    /// Returns the end of the newest file whose transactions the server still has. Returns `None` if it lacks
+    /// transactions that are too old to be lost in a power failure.
     fn end_before_power_failure(&mut self) -> anyhow::Result<Option<Zxid>> {
         let spans =
             self.inventory.files().filter_map(|file| if let DataFile::Frames(span) = file { Some(span) } else { None });
         let spans: Vec<Span> = spans.collect();
         let Some(newest) = spans.last() else { return Ok(None) };
-        let synced_until = WallMs(self.dir.facts(DataFile::Frames(*newest))?.wall.0 - WRITE_BACK.as_millis() as i64);
+        let synced_until =
+            WallMs(self.dir.file_info(DataFile::Frames(*newest))?.wall.0 - WRITE_BACK.as_millis() as i64);
         for span in spans.iter().rev() {
             if !self.server_lacks_last_of(*span, WallMs(i64::MAX))? {
-                return Ok(Some(span.last).filter(|_| span != newest));
+                return Ok((span != newest).then_some(span.last));
             }
             if self.server_lacks_last_of(*span, synced_until)? {
                 return Ok(None);
@@ -73,25 +76,26 @@ impl Run<'_> {
 
     /// Returns true if the server is known to lack a file's last transaction from before a time.
     fn server_lacks_last_of(&mut self, span: Span, before: WallMs) -> anyhow::Result<bool> {
-        let (mut own, mut theirs) = (None, None);
+        let (mut in_backup, mut on_server) = (None, None);
         frames_file::read(&self.dir.path.join(span.name()), |frame| {
-            own = (frame.wall() < before).then(|| Anchor::of(frame)).or(own);
+            in_backup = (frame.wall() < before).then(|| Anchor::of(frame)).or(in_backup);
             Ok(true)
         })?;
-        let Some(own) = own else { return Ok(false) };
-        let fetched = self.source.transactions(own.span.prev, &mut |frame| {
-            theirs = Some(Anchor::of(frame));
+        let Some(in_backup) = in_backup else { return Ok(false) };
+        let fetched = self.source.transactions(in_backup.span.prev, &mut |frame| {
+            on_server = Some(Anchor::of(frame));
             false
         })?;
-        Ok(theirs != Some(own) && fetched.reach != Reach::Gone)
+        Ok(on_server != Some(in_backup) && fetched.reach != Reach::Gone)
     }
 
-    /// Makes `end` the newest state that must be there, and returns the files after it. They must go in this order, newest
-    /// first: an interrupted run then leaves a backup without a gap, in which the next one finds the same.
-    fn files_after(&mut self, end: Zxid) -> anyhow::Result<Vec<String>> {
+    /// Marks `end` as the newest state, and returns the files after it, newest first. Removing them in that order
+    /// leaves no gap if the run is interrupted.
+    fn rewind_to(&mut self, end: Zxid) -> anyhow::Result<Vec<String>> {
         let mut files: Vec<DataFile> = self.dir.inventory()?.files().filter(|file| file.last() > end).collect();
         files.sort_by_key(|file| std::cmp::Reverse(file.last()));
-        (self.inventory.reached, self.inventory.reported) = (end, None);
+        self.inventory.reached = end;
+        self.inventory.reported = None;
         self.dir.mark_reached(&mut self.inventory, None)?;
         Ok(files.into_iter().map(DataFile::name).collect())
     }

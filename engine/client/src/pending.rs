@@ -1,0 +1,148 @@
+//! Matches responses to the requests in flight. A server responds in request order.
+
+use crate::error::Error;
+use crate::watches::{Watch, Watches};
+use ringkeeper_protocol::jute::{OpCode, ReadError, Response};
+use std::collections::VecDeque;
+use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
+use std::time::Duration;
+
+/// A response without error.
+#[derive(Debug)]
+pub(crate) struct Reply {
+    op: OpCode,
+    body: Vec<u8>,
+}
+
+impl Reply {
+    /// Decodes the body as the response to the request.
+    pub(crate) fn response(&self) -> Result<Response<'_>, ReadError> {
+        Response::decode(self.op, &self.body)
+    }
+}
+
+/// A watch that a request leaves if it succeeds.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct Registration {
+    /// The server's path.
+    pub path: String,
+    /// Kind of the watch if the node exists.
+    pub watch: Watch,
+    /// True if a missing node is watched as well, as by exists.
+    pub watches_missing_node: bool,
+}
+
+/// A request in flight.
+#[derive(Debug)]
+struct Waiter {
+    xid: i32,
+    op: OpCode,
+    path: Option<String>,
+    registration: Option<Registration>,
+    reply: SyncSender<Result<Reply, Error>>,
+}
+
+/// A response that has not arrived yet.
+#[derive(Debug)]
+pub(crate) struct PendingReply {
+    receiver: Receiver<Result<Reply, Error>>,
+    path: Option<String>,
+}
+
+impl PendingReply {
+    /// Waits for the response. This cannot hang: the read timeout closes a dead connection and fails its requests.
+    pub(crate) fn wait(self) -> Result<Reply, Error> {
+        self.receiver.recv().unwrap_or(Err(Error::ConnectionLost { path: self.path }))
+    }
+
+    /// Waits at most `time` for the response, and discards it.
+    pub(crate) fn wait_timeout(self, time: Duration) {
+        let _ = self.receiver.recv_timeout(time);
+    }
+}
+
+/// Requests in flight, in order.
+#[derive(Default, Debug)]
+pub(crate) struct PendingRequests {
+    waiters: VecDeque<Waiter>,
+}
+
+impl PendingRequests {
+    /// Adds a request; `path` is the client's.
+    pub(crate) fn push(
+        &mut self,
+        xid: i32,
+        op: OpCode,
+        path: Option<&str>,
+        registration: Option<Registration>,
+    ) -> PendingReply {
+        let (reply, receiver) = sync_channel(1);
+        let path = path.map(str::to_owned);
+        self.waiters.push_back(Waiter { xid, op, path: path.clone(), registration, reply });
+        PendingReply { receiver, path }
+    }
+
+    /// Passes a response to the oldest request, and notes the watch that the request has left. Returns an error if the
+    /// response does not belong to that request.
+    pub(crate) fn complete(&mut self, xid: i32, code: i32, body: &[u8], watches: &mut Watches) -> Result<(), Error> {
+        let waiter = self.waiters.pop_front().filter(|waiter| waiter.xid == xid).ok_or(Error::Mismatch)?;
+        if let Some(Registration { path, watch, watches_missing_node }) = &waiter.registration {
+            match code {
+                0 => watches.add(*watch, path),
+                crate::error::code::NO_NODE if *watches_missing_node => watches.add(Watch::Exist, path),
+                _ => {}
+            }
+        }
+        let reply = match code {
+            0 => Ok(Reply { op: waiter.op, body: body.to_vec() }),
+            code => Err(Error::Refused { code, path: waiter.path }),
+        };
+        // A caller that no longer waits does not need the response.
+        let _ = waiter.reply.send(reply);
+        Ok(())
+    }
+
+    /// Fails all requests after the connection was lost.
+    pub(crate) fn fail(&mut self, error: &Error) {
+        for waiter in self.waiters.drain(..) {
+            let error = match error {
+                Error::ConnectionLost { .. } => Error::ConnectionLost { path: waiter.path },
+                other => other.clone(),
+            };
+            let _ = waiter.reply.send(Err(error));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::watches::Removal;
+
+    fn exists(path: &str) -> Option<Registration> {
+        Some(Registration { path: path.into(), watch: Watch::Data, watches_missing_node: true })
+    }
+
+    #[test]
+    fn responses_complete_the_oldest_pending_request() {
+        let (mut pending, mut watches) = (PendingRequests::default(), Watches::default());
+        let first = pending.push(1, OpCode::Exists, Some("/a"), exists("/root/a"));
+        let second = pending.push(2, OpCode::Exists, Some("/b"), exists("/root/b"));
+        pending.complete(1, 0, &[], &mut watches).unwrap();
+        pending.complete(2, -101, &[], &mut watches).unwrap();
+        assert!(first.wait().is_ok());
+        assert_eq!(second.wait().unwrap_err(), Error::refused(-101, Some("/b")));
+        assert!(watches.has(Removal::Data, "/root/a") && watches.has(Removal::Data, "/root/b"));
+        assert_eq!(pending.complete(3, 0, &[], &mut watches), Err(Error::Mismatch));
+    }
+
+    #[test]
+    fn wrong_xid_is_a_mismatch_and_connection_loss_names_the_path() {
+        let mut pending = PendingRequests::default();
+        let lost = pending.push(7, OpCode::Delete, Some("/a"), None);
+        pending.fail(&Error::ConnectionLost { path: None });
+        assert_eq!(lost.wait().unwrap_err(), Error::ConnectionLost { path: Some("/a".into()) });
+        let _ = pending.push(8, OpCode::Delete, Some("/a"), None);
+        assert_eq!(pending.complete(9, 0, &[], &mut Watches::default()), Err(Error::Mismatch));
+    }
+}

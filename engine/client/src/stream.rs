@@ -1,0 +1,147 @@
+//! A plaintext or TLS stream, which the session's reading thread shares with the callers that write.
+
+use rustls::pki_types::ServerName;
+use rustls::{ClientConfig, ClientConnection};
+use std::fmt;
+use std::io::{self, ErrorKind, Read, Write};
+use std::net::{Shutdown, TcpStream};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+/// TLS settings of a client: its trusted CAs and its certificate. The server's certificate must match the host in the
+/// connect string.
+#[derive(Clone)]
+pub struct Tls(Arc<ClientConfig>);
+
+impl fmt::Debug for Tls {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Tls(..)")
+    }
+}
+
+impl Tls {
+    /// Creates the settings from this configuration.
+    pub fn new(config: Arc<ClientConfig>) -> Tls {
+        Tls(config)
+    }
+}
+
+#[derive(Debug, thiserror::Error)]
+#[error("TLS: {0}")]
+struct TlsError(#[source] rustls::Error);
+
+/// Plain or TLS stream of a connection, shared by its reader and its writers.
+#[derive(Clone)]
+pub(crate) enum Stream {
+    Plain(Arc<TcpStream>),
+    Tls(Arc<TlsStream>),
+}
+
+/// A TLS connection.
+pub(crate) struct TlsStream {
+    tcp: TcpStream,
+    session: Mutex<ClientConnection>,
+    /// Held from encryption until the records are sent, so that they stay in order; never held while waiting to
+    /// receive.
+    sending: Mutex<()>,
+}
+
+impl Stream {
+    /// Wraps a connection to `host`, and completes the TLS handshake if `tls` is given. `timeout` applies to each read.
+    pub(crate) fn establish(
+        mut tcp: TcpStream,
+        tls: Option<&Tls>,
+        host: &str,
+        timeout: Duration,
+    ) -> io::Result<Stream> {
+        let Some(Tls(config)) = tls else { return Ok(Stream::Plain(Arc::new(tcp))) };
+        let name = ServerName::try_from(host.to_owned())
+            .map_err(|_| io::Error::new(ErrorKind::InvalidInput, format!("{host} is not a valid TLS server name")))?;
+        let mut session = ClientConnection::new(Arc::clone(config), name).map_err(io::Error::other)?;
+        tcp.set_read_timeout(Some(timeout))?;
+        session.complete_io(&mut tcp).map_err(|error| match error.kind() {
+            ErrorKind::WouldBlock | ErrorKind::TimedOut => io::Error::new(
+                ErrorKind::TimedOut,
+                "server accepts connections but does not respond to the TLS handshake",
+            ),
+            kind => match error.downcast::<rustls::Error>() {
+                Ok(error) => io::Error::new(kind, TlsError(error)),
+                Err(error) => io::Error::new(kind, format!("TLS: {error}")),
+            },
+        })?;
+        // No limit is needed: the amount of buffered data is bounded elsewhere.
+        session.set_buffer_limit(None);
+        Ok(Stream::Tls(Arc::new(TlsStream { tcp, session: Mutex::new(session), sending: Mutex::new(()) })))
+    }
+
+    pub(crate) fn set_read_timeout(&self, time: Duration) -> io::Result<()> {
+        self.tcp().set_read_timeout(Some(time))
+    }
+
+    /// Ends the connection in both directions.
+    pub(crate) fn shutdown(&self) {
+        // An error means that the connection is closed already.
+        let _ = self.tcp().shutdown(Shutdown::Both);
+    }
+
+    pub(crate) fn write_all(&self, bytes: &[u8]) -> io::Result<()> {
+        match self {
+            Stream::Plain(tcp) => (&**tcp).write_all(bytes),
+            Stream::Tls(stream) => stream.send(bytes),
+        }
+    }
+
+    /// As [`Read::read`]; a timeout may come early.
+    pub(crate) fn read(&self, buffer: &mut [u8]) -> io::Result<usize> {
+        match self {
+            Stream::Plain(tcp) => (&**tcp).read(buffer),
+            Stream::Tls(stream) => stream.receive(buffer),
+        }
+    }
+
+    fn tcp(&self) -> &TcpStream {
+        match self {
+            Stream::Plain(tcp) => tcp,
+            Stream::Tls(stream) => &stream.tcp,
+        }
+    }
+}
+
+impl TlsStream {
+    fn send(&self, bytes: &[u8]) -> io::Result<()> {
+        let _sending = self.sending.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut records = Vec::new();
+        {
+            let mut session = self.session.lock().unwrap_or_else(PoisonError::into_inner);
+            session.writer().write_all(bytes)?;
+            while session.wants_write() {
+                session.write_tls(&mut records)?;
+            }
+        }
+        (&self.tcp).write_all(&records)
+    }
+
+    fn receive(&self, buffer: &mut [u8]) -> io::Result<usize> {
+        let lock = || self.session.lock().unwrap_or_else(PoisonError::into_inner);
+        match lock().reader().read(buffer) {
+            Err(error) if error.kind() == ErrorKind::WouldBlock => {}
+            result => return result,
+        }
+        // This is smaller than rustls' plaintext buffer, so one read cannot overflow that.
+        let mut records = [0; 8 << 10];
+        let received = (&self.tcp).read(&mut records)?;
+        let (mut session, mut records) = (lock(), &records[..received]);
+        if received == 0 {
+            return Ok(0);
+        }
+        while !records.is_empty() && session.read_tls(&mut records)? > 0 {
+            session.process_new_packets().map_err(|error| io::Error::new(ErrorKind::InvalidData, TlsError(error)))?;
+        }
+        let (read, wants_write) = (session.reader().read(buffer), session.wants_write());
+        drop(session);
+        if wants_write {
+            self.send(&[])?;
+        }
+        read
+    }
+}

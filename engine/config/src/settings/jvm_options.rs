@@ -1,0 +1,149 @@
+//! Reads ZooKeeper's settings from JVM options: in the variables of its start scripts, and in the files that those
+//! scripts source from the configuration directory.
+
+use super::java::JavaProperties;
+use super::problem::{Problem, Problems};
+use super::shell::{Origin, Variables, Word};
+use super::zookeeper::{self, SettingLocation};
+use super::{Inputs, Setting, Source, keys};
+use crate::properties;
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
+
+/// Variables whose flags a ZooKeeper server gets, in ascending precedence. Java itself reads the first two and the
+/// last. `KAFKA_OPTS` is for `zookeeper-server-start.sh` of Kafka and for Confluent's image.
+const SERVER_VARIABLES: [&str; 7] = [
+    "JAVA_TOOL_OPTIONS",
+    "JDK_JAVA_OPTIONS",
+    DEBIAN_VARIABLE,
+    "KAFKA_OPTS",
+    "SERVER_JVMFLAGS",
+    "JVMFLAGS",
+    "_JAVA_OPTIONS",
+];
+/// The same for a client. `zkCli.sh` adds `JVMFLAGS` to `CLIENT_JVMFLAGS`.
+const CLIENT_VARIABLES: [&str; 4] = ["JAVA_TOOL_OPTIONS", "JDK_JAVA_OPTIONS", "CLIENT_JVMFLAGS", "_JAVA_OPTIONS"];
+/// Variable of Debian's service. It applies only if one of the scripts sets it, not from the environment.
+const DEBIAN_VARIABLE: &str = "JAVA_OPTS";
+/// If this variable has any value, `zkServer.sh` adds the flag that keeps the server from creating directories.
+const AUTOCREATE_DISABLE_VARIABLE: &str = "ZOO_DATADIR_AUTOCREATE_DISABLE";
+/// Scripts next to the configuration file, in the order in which they are read: Debian's first, then those of
+/// `zkEnv.sh`.
+const SCRIPTS: [&str; 3] = ["environment", "zookeeper-env.sh", "java.env"];
+
+/// Returns ZooKeeper's properties among the JVM options. The other flags tune the virtual machine, which this server
+/// does not have.
+pub fn settings(inputs: &Inputs, problems: &mut Problems) -> Vec<Setting> {
+    let (variables, scripts) = server_variables(inputs, problems);
+    let location = |word: &Word, variable| match word.origin {
+        Origin::Environment => format!("environment {variable}"),
+        Origin::Script(number, line) => format!("{}:{line}", scripts[number].display()),
+    };
+    let mut settings = Vec::new();
+    if let Some(word) = variables.words(AUTOCREATE_DISABLE_VARIABLE).first() {
+        let name = keys::DATADIR_AUTOCREATE.name;
+        let source = Source::Java(format!("{}, -Dzookeeper.{name}", location(word, AUTOCREATE_DISABLE_VARIABLE)));
+        settings.push(Setting { name: name.to_owned(), value: "false".to_owned(), source });
+    }
+    for (variable, word) in server_flags(&variables) {
+        settings.extend(parse_property(&word, &location(&word, variable), problems));
+    }
+    settings
+}
+
+pub(super) fn server_properties(inputs: &Inputs) -> JavaProperties {
+    let (variables, _) = server_variables(inputs, &mut Problems::default());
+    let mut properties = JavaProperties::predefined(&inputs.env);
+    server_flags(&variables).for_each(|(_, word)| properties.add_flag(&word.text, word.certain));
+    properties
+}
+
+pub(crate) fn client_properties(env: &[(String, String)]) -> JavaProperties {
+    let (variables, mut properties) = (Variables::from_env(env), JavaProperties::predefined(env));
+    let words = CLIENT_VARIABLES.into_iter().flat_map(|variable| flags(&variables.words(variable)));
+    words.for_each(|word| properties.add_flag(&word.text, true));
+    properties
+}
+
+/// Returns the variables after the scripts next to the configuration file, and the paths of those scripts.
+fn server_variables(inputs: &Inputs, problems: &mut Problems) -> (Variables, Vec<PathBuf>) {
+    let Some(dir) = inputs.file.as_ref().and_then(|(path, _)| path.parent()) else {
+        return (Variables::from_env(&inputs.env), Vec::new());
+    };
+    // `zkEnv.sh` sets this variable before it reads them.
+    let config_dir = ("ZOOCFGDIR".to_owned(), Path::new(".").join(dir).display().to_string());
+    let mut variables = Variables::from_env(&[&[config_dir], &inputs.env[..]].concat());
+    let scripts = read_scripts(dir, &mut variables, problems);
+    (variables, scripts)
+}
+
+/// Returns each flag with its variable, in ascending precedence.
+fn server_flags(variables: &Variables) -> impl Iterator<Item = (&'static str, Word)> {
+    let flags_of = |variable| flags(&variables.words(variable)).into_iter().map(move |word| (variable, word));
+    let applies = |(variable, word): &(&str, Word)| *variable != DEBIAN_VARIABLE || word.origin != Origin::Environment;
+    SERVER_VARIABLES.into_iter().flat_map(flags_of).filter(applies)
+}
+
+/// Reads the scripts that exist; returns their paths in the order of their numbers in [`Origin::Script`].
+fn read_scripts(dir: &Path, variables: &mut Variables, problems: &mut Problems) -> Vec<PathBuf> {
+    let mut read = Vec::new();
+    for path in SCRIPTS.map(|name| dir.join(name)) {
+        let text = match std::fs::read(&path) {
+            Ok(bytes) => properties::decode(&bytes).map(|decoded| decoded.text).map_err(|error| error.to_string()),
+            Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::IsADirectory) => continue,
+            Err(error) => Err(format!("cannot be read: {error}")),
+        };
+        match text {
+            Ok(text) => {
+                variables.read(&text);
+                read.push(path);
+            }
+            Err(reason) => {
+                let remedy = "make it readable by the server if it contains settings, or remove it";
+                problems.warn(Problem::at(Source::File { path, line: 1 }, "", reason, remedy));
+            }
+        }
+    }
+    read
+}
+
+/// Joins words that quotes keep together. A shell would not do so for a variable, but people expect it.
+fn flags(mut words: &[Word]) -> Vec<Word> {
+    let mut flags = Vec::new();
+    while let Some(first) = words.first() {
+        let unquoted = |count: usize| {
+            let text = words[..count].iter().map(|word| word.text.as_str()).collect::<Vec<_>>().join(" ");
+            Some((count, shlex::split(&text)?.pop()?))
+        };
+        // A word without quotes keeps its backslashes, which rules for Kerberos names are full of.
+        let quoted = first.text.contains(['"', '\'']).then(|| (1..=words.len()).find_map(unquoted)).flatten();
+        let (count, text) = quoted.unwrap_or_else(|| (1, first.text.clone()));
+        flags.push(Word { text, origin: first.origin, certain: words[..count].iter().all(|word| word.certain) });
+        words = &words[count..];
+    }
+    flags
+}
+
+fn parse_property(word: &Word, origin: &str, problems: &mut Problems) -> Option<Setting> {
+    let (name, value) = word.text.strip_prefix("-D")?.split_once('=')?;
+    let location = zookeeper::find(name).map(|(location, _)| location);
+    if !name.starts_with("zookeeper.") && location.is_none() {
+        return None;
+    }
+    let source = Source::Java(format!("{origin}, -D{name}"));
+    let mut warn_ignored = |reason: &str, remedy: &str| {
+        problems.warn(Problem::at(source.clone(), "", reason, remedy));
+        None
+    };
+    if matches!(location, Some(SettingLocation::File | SettingLocation::Property)) {
+        return warn_ignored(
+            "has no effect without the zookeeper. prefix, as in ZooKeeper",
+            &format!("use -Dzookeeper.{name}"),
+        );
+    }
+    if !word.certain {
+        let reason = "is ignored: its value depends on running the script, and scripts are only parsed";
+        return warn_ignored(reason, "use a literal value, or set it in the configuration file");
+    }
+    Some(Setting { name: name.to_owned(), value: value.trim().to_owned(), source })
+}

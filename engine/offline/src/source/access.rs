@@ -1,0 +1,147 @@
+//! Opens and inspects a server's directories, which the server may be using at the same time.
+
+use super::stored::{Stored, read};
+use crate::directories::{Directories, names, sync};
+use crate::unfinished;
+use anyhow::Context as _;
+use ringkeeper_txnlog::disk::{Disk, FsDisk, LOCK, ViewDisk};
+use ringkeeper_txnlog::epochs::{EPOCHS, Epochs};
+use ringkeeper_txnlog::error::OpenError;
+use ringkeeper_txnlog::recovery::{Dirs, Loss};
+use ringkeeper_zookeeper_files::Finding;
+use std::fs::{File, TryLockError};
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Limits the retries of a read that a running server interferes with.
+const MAX_READ_ATTEMPTS: u32 = 10;
+const RETRY_DELAY: Duration = Duration::from_millis(200);
+
+impl Directories {
+    /// `log` defaults to `data`.
+    pub fn new(data: &Path, log: Option<&Path>) -> Directories {
+        Directories { data: data.to_owned(), log: log.unwrap_or(data).to_owned() }
+    }
+
+    /// Returns both paths, or one if they are the same.
+    pub fn each(&self) -> impl Iterator<Item = &Path> {
+        [self.data.as_path()].into_iter().chain(self.separate_log())
+    }
+
+    /// Returns true if one of the directories is at or below a path. One may be inside the other.
+    pub fn is_below(&self, path: &Path) -> bool {
+        self.each().any(|dir| dir.starts_with(path))
+    }
+
+    /// Returns the directory of the log, unless it is the data directory.
+    pub fn separate_log(&self) -> Option<&Path> {
+        Some(self.log.as_path()).filter(|log| *log != self.data)
+    }
+
+    /// Opens the directories for reading, without a lock: a server can use them meanwhile.
+    ///
+    /// # Errors
+    /// They hold no state of a server.
+    pub fn open_read_only(&self) -> anyhow::Result<Dirs> {
+        self.must_exist()?;
+        Ok(Dirs { log: ViewDisk::new(&self.log), data: ViewDisk::new(&self.data) })
+    }
+
+    /// Runs a function that only reads the directories. Files that a running server renames or removes meanwhile can
+    /// look like corruption: then the function runs again.
+    pub(crate) fn read_with_retries<T>(&self, mut attempt: impl FnMut(Dirs) -> anyhow::Result<T>) -> anyhow::Result<T> {
+        for _ in 1..MAX_READ_ATTEMPTS {
+            match attempt(self.open_read_only()?) {
+                Err(_) if self.in_use() => std::thread::sleep(RETRY_DELAY),
+                result => return result,
+            }
+        }
+        attempt(self.open_read_only()?)
+    }
+
+    /// Opens and locks the directories for this process, and creates missing ones. Returns the log's directory a second
+    /// time, as its concrete type.
+    pub(crate) fn open_locked(&self) -> Result<(Dirs, Arc<FsDisk>), OpenError> {
+        let data = FsDisk::open(&self.data)?;
+        let log = if self.log == self.data { Arc::clone(&data) } else { FsDisk::open(&self.log)? };
+        Ok((Dirs { log: Arc::clone(&log) as Arc<dyn Disk>, data }, log))
+    }
+
+    /// Returns true if a server runs on the directories.
+    pub fn in_use(&self) -> bool {
+        let is_locked = |path: &Path| {
+            File::open(path).is_ok_and(|file| matches!(file.try_lock_shared(), Err(TryLockError::WouldBlock)))
+        };
+        // A server also locks the directory, in case the file is removed.
+        is_locked(&self.data.join(LOCK)) || is_locked(&self.data)
+    }
+
+    /// Returns true if every transaction in the log is committed: a standalone server is its own majority. While it
+    /// runs, it may not have synced the last ones.
+    pub fn is_committed(&self, epochs: Epochs) -> bool {
+        !epochs.shared && !self.in_use()
+    }
+
+    /// As [`read`]; the server may be running.
+    pub fn read_committed(&self) -> anyhow::Result<Stored> {
+        self.read_with_retries(|dirs| Ok(read(dirs)?)).with_context(|| self.data.display().to_string())
+    }
+
+    /// Describes what the directories lack, although a state could be read from them.
+    pub fn describe_losses(&self, loss: Option<&Loss>, epochs: Epochs) -> Vec<Finding> {
+        // The files of a running server are read at different times, so its log can appear to be behind.
+        let loss = loss.map(|loss| Finding { text: loss.to_string(), is_defect: !self.in_use() });
+        let recovering = epochs.has_lost_data().then(|| {
+            Finding::warning(
+                "this server has lost data, and has not caught up with a leader since: use another server, or save what \
+                 is left, also in *.damaged files, with `ringkeeper restore DATA_DIR NEW_DIR`"
+                    .to_owned(),
+            )
+        });
+        loss.into_iter().chain(recovering).collect()
+    }
+
+    /// Returns true if the log's directory has a file of the log.
+    pub fn has_log(&self) -> bool {
+        names(&self.log).is_ok_and(|names| names.iter().any(|name| name.starts_with("segment.")))
+    }
+
+    /// Syncs all files of the log.
+    pub(crate) fn sync_log(&self) -> anyhow::Result<()> {
+        let names = names(&self.log).with_context(|| format!("reading {}", self.log.display()))?;
+        for path in names.iter().filter(|name| name.starts_with("segment.")).map(|name| self.log.join(name)) {
+            sync(&path).with_context(|| format!("syncing {}", path.display()))?;
+        }
+        Ok(())
+    }
+
+    /// Fails unless the directories hold the complete state of a server.
+    pub fn must_exist(&self) -> anyhow::Result<()> {
+        anyhow::ensure!(
+            !unfinished::is_unfinished(&self.data),
+            "{} {}; {}",
+            self.data.display(),
+            unfinished::REASON,
+            unfinished::REMEDY
+        );
+        let is_data_file = |name: &String| name == EPOCHS || name.starts_with("snap.");
+        let is_log_file = |name: &String| name.starts_with("segment.");
+        let mut has_data_and_log = Vec::new();
+        for dir in [&self.data, &self.log] {
+            let names = names(dir).map_err(|e| anyhow::anyhow!("reading {}: {e}", dir.display()))?;
+            has_data_and_log.push((names.iter().any(is_data_file), names.iter().any(is_log_file)));
+            if has_data_and_log.last() == Some(&(false, false)) {
+                let is_zookeeper_dir = names.iter().any(|name| name == "version-2");
+                let hint =
+                    if is_zookeeper_dir { "; it is a ZooKeeper directory: `ringkeeper import` reads it" } else { "" };
+                anyhow::bail!("{} contains no Ringkeeper data{hint}", dir.display());
+            }
+        }
+        if has_data_and_log == [(false, true), (true, false)] {
+            let (data, log) = (self.data.display(), self.log.display());
+            anyhow::bail!("the transaction log is in {data} and the data in {log}: swap the two directories");
+        }
+        Ok(())
+    }
+}

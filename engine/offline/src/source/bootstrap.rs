@@ -1,0 +1,200 @@
+//! Creates directories from which a server starts with a given state, as if it had received a snapshot, run standalone
+//! and stopped.
+//!
+//! The state gets a new ensemble ID. The server can run standalone, or seed empty servers (`ensemble.bootstrap`). Any
+//! other ensemble rejects it, even the one that the state came from.
+
+use crate::directories::{Directories, new_identity};
+use crate::unfinished::Unfinished;
+use anyhow::Context as _;
+use ringkeeper_core::ids::{Epoch, Standing, WallMs};
+use ringkeeper_core::tree::Tree;
+use ringkeeper_host::clock::Clock;
+use ringkeeper_node::Clock as _;
+use ringkeeper_txnlog::config::{DriverKind, LogConfig, SnapshotConfig};
+use ringkeeper_txnlog::epochs::Epochs;
+use ringkeeper_txnlog::error::OpenError;
+use ringkeeper_txnlog::recovery::{Ignore, Recovery};
+use ringkeeper_txnlog::snapshot::{Chunk, Origin, SnapshotHead, snapshot_name};
+use ringkeeper_txnlog::{Log, LogEvent};
+use std::path::PathBuf;
+
+/// Nodes that are written between two polls of the log.
+const NODES_PER_POLL: usize = 4096;
+/// Small, since the log gets no transactions: the server creates segments of its own size.
+const SEGMENT_BYTES: u64 = 64 << 10;
+
+/// Writes the state into empty directories, without the membership of its former ensemble. `epoch` is the highest one
+/// in its history.
+pub fn bootstrap(directories: &Directories, tree: &mut Tree, epoch: Epoch) -> anyhow::Result<()> {
+    tree.forget_ensemble();
+    let unfinished = Unfinished::begin(directories)?;
+    let written = write(&unfinished.staging, tree, epoch, Clock::start().wall()).map_err(anyhow::Error::from);
+    let complete = written.and_then(|()| Ok(unfinished.complete()?));
+    complete.with_context(|| {
+        format!("{} is incomplete, and no server will start on it: run this command again", directories.data.display())
+    })
+}
+
+/// Writes a snapshot of the tree into empty temporary directories, and returns its path.
+pub fn write_snapshot(scratch: &Directories, tree: &mut Tree, wall: WallMs) -> anyhow::Result<PathBuf> {
+    write(scratch, tree, tree.last_zxid().epoch(), wall).with_context(|| scratch.data.display().to_string())?;
+    Ok(scratch.data.join(snapshot_name(tree.last_zxid())))
+}
+
+/// Returns the epoch for a restored state, given the newest epoch that its source knows of. Clients may have seen later
+/// ones, from elections after the last backup: their zxids, which also serve as fencing tokens, must stay in the past.
+pub fn epoch_after_restore(known: Epoch) -> Epoch {
+    const UNKNOWN_ELECTIONS: u32 = 1000;
+    // Clients treat zxids as signed.
+    Epoch(known.0.saturating_add(UNKNOWN_ELECTIONS).min(i32::MAX.cast_unsigned() / 2)).max(known)
+}
+
+fn write(directories: &Directories, tree: &mut Tree, epoch: Epoch, wall: WallMs) -> Result<(), OpenError> {
+    let clock = Clock::start();
+    let (dirs, log_disk) = directories.open_locked()?;
+    let log_config = LogConfig { segment_bytes: SEGMENT_BYTES, ..LogConfig::default() };
+    let snapshot_config = SnapshotConfig { rate: 0, ..SnapshotConfig::default() };
+    let mut recovery = Recovery::open(dirs, log_config, snapshot_config)?;
+    recovery.replay(&mut Ignore)?;
+    let mut log = pollster::block_on(Log::go_live(recovery, &log_disk, DriverKind::Thread, clock.now()))?;
+    // Epoch 0 would tell a server that it has no history.
+    let epoch = epoch.max(Epoch(1));
+    let ensemble = new_identity();
+    log.save_epochs(Epochs {
+        accepted: epoch,
+        current: epoch,
+        ensemble,
+        standing: Standing::Member,
+        ..Epochs::default()
+    });
+    poll_until(&mut log, clock, |_| false, |event| matches!(event, LogEvent::EpochsSaved(_)))?;
+    install_snapshot(&mut log, tree, wall, clock)?;
+    let failed = |failure: ringkeeper_txnlog::error::LogFailed| OpenError::Refused(failure.to_string());
+    pollster::block_on(log.close(|| clock.now())).map_err(failed)
+}
+
+fn install_snapshot(log: &mut Log, tree: &mut Tree, wall: WallMs, clock: Clock) -> Result<(), OpenError> {
+    let head = tree.snapshot_begin();
+    let (zxid, digest) = (head.zxid, head.digest);
+    let head = SnapshotHead { zxid, digest, nodes: head.nodes, sessions: head.sessions, wall };
+    log.begin_snapshot(head, Origin::Installed)?;
+    let mut complete = false;
+    let submit_work = |log: &mut Log| {
+        let more = !complete && log.snapshot_wants_more();
+        if more {
+            let mut bytes = log.snapshot_buffer();
+            complete = tree.snapshot_slice(NODES_PER_POLL, &mut bytes);
+            log.snapshot_chunk(Chunk::State(bytes), complete);
+        }
+        more
+    };
+    poll_until(log, clock, submit_work, |event| matches!(event, LogEvent::SnapshotDone { .. }))
+}
+
+/// Runs the log until `is_done` accepts an event. `submit_work` gives the log work, and returns false if it takes no
+/// more for now.
+fn poll_until(
+    log: &mut Log,
+    clock: Clock,
+    mut submit_work: impl FnMut(&mut Log) -> bool,
+    is_done: impl Fn(&LogEvent) -> bool,
+) -> Result<(), OpenError> {
+    let mut events = Vec::new();
+    loop {
+        log.poll(clock.now(), &mut events);
+        for event in events.drain(..) {
+            match event {
+                LogEvent::SnapshotFailed { reason, .. } => return Err(OpenError::Refused(reason)),
+                LogEvent::Failed(failure) => return Err(OpenError::Refused(failure.to_string())),
+                LogEvent::Room(false) => return Err(OpenError::Refused("the disk is full".into())),
+                event if is_done(&event) => return Ok(()),
+                _ => {}
+            }
+        }
+        if !submit_work(log) {
+            pollster::block_on(log.ready());
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::directories::create;
+    use crate::source::read;
+    use ringkeeper_core::ids::Zxid;
+    use ringkeeper_core::tree::{Builder, NodeState};
+    use ringkeeper_txnlog::epochs::EPOCHS;
+    use std::fs;
+    use std::os::unix::fs::PermissionsExt as _;
+
+    #[test]
+    fn data_and_log_directory_must_both_be_empty() {
+        let tmp = tempfile::tempdir().unwrap();
+        let (data, log) = (tmp.path().join("data"), tmp.path().join("log"));
+        let directories = Directories::new(&data, Some(&log));
+        directories.must_be_empty().unwrap();
+        fs::create_dir(&data).unwrap();
+        fs::create_dir(&log).unwrap();
+        fs::write(data.join("myid"), "1").unwrap();
+        directories.must_be_empty().expect("who the server is says nothing of its state");
+        fs::write(log.join("segment.1"), "").unwrap();
+        let said = directories.must_be_empty().unwrap_err().to_string();
+        assert!(said.contains("log is not empty (it contains segment.1)"), "{said}");
+        fs::remove_file(log.join("segment.1")).unwrap();
+        fs::write(data.join("notes.txt"), "").unwrap();
+        assert!(directories.must_be_empty().unwrap_err().to_string().contains("notes.txt"));
+    }
+
+    #[test]
+    fn swapped_data_and_log_directories_are_detected() {
+        let tmp = tempfile::tempdir().unwrap();
+        let (data, log) = (tmp.path().join("data"), tmp.path().join("log"));
+        for (dir, file) in [(&data, EPOCHS), (&log, "segment.1")] {
+            fs::create_dir(dir).unwrap();
+            fs::write(dir.join(file), "something").unwrap();
+        }
+        Directories::new(&data, Some(&log)).must_exist().unwrap();
+        let said = Directories::new(&log, Some(&data)).must_exist().unwrap_err().to_string();
+        assert!(said.ends_with("swap the two directories"), "{said}");
+        Directories::new(&log, None).must_exist().expect("a log alone can be looked at");
+    }
+
+    #[test]
+    fn files_are_created_with_mode_600() {
+        let tmp = tempfile::tempdir().unwrap();
+        let path = tmp.path().join("snapshot");
+        let mode = create(&path).unwrap().metadata().unwrap().permissions().mode();
+        assert_eq!(mode & 0o777, 0o600);
+    }
+
+    fn tree(nodes: u32) -> Tree {
+        let state =
+            |name| NodeState { name, data: Some(b"data"), czxid: 1, mzxid: 1, pzxid: 1, ..NodeState::default() };
+        let mut builder = Builder::default();
+        let root = builder.node(0, &state("")).unwrap();
+        for n in 0..nodes {
+            builder.node(root, &NodeState { name: &format!("node-{n}"), ..state("") }).unwrap();
+        }
+        builder.finish(Zxid(0x5_0000_0007)).unwrap()
+    }
+
+    #[test]
+    fn bootstrapped_directory_loads_as_a_new_ensemble() {
+        let tmp = tempfile::tempdir().unwrap();
+        let directories = Directories::new(&tmp.path().join("data"), Some(&tmp.path().join("log")));
+        directories.must_be_empty().unwrap();
+        let mut tree = tree(20_000);
+        bootstrap(&directories, &mut tree, Epoch(6)).unwrap();
+        let found = read(directories.open_read_only().unwrap()).unwrap();
+        assert_eq!((found.tree.last_zxid(), found.tree.digest()), (Zxid(0x5_0000_0007), tree.digest()));
+        assert_eq!((found.epochs.accepted, found.epochs.current, found.uncommitted), (Epoch(6), Epoch(6), None));
+        assert!(found.epochs.is_member() && !found.epochs.shared && found.epochs.ensemble != 0);
+        assert!(directories.must_be_empty().is_err());
+        let again = Directories::new(&tmp.path().join("again"), None);
+        super::bootstrap(&again, &mut tree, Epoch(6)).unwrap();
+        let other = read(again.open_read_only().unwrap()).unwrap().epochs.ensemble;
+        assert_ne!(found.epochs.ensemble, other, "two ensembles from one state have different IDs");
+    }
+}

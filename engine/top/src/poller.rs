@@ -1,0 +1,68 @@
+//! Polls the servers periodically, each in its own thread, so that a hung server does not delay the others.
+
+use crate::discovery::{Credentials, Discovery};
+use crate::model::PollResult;
+use crate::sample::poll;
+use ringkeeper_client::{HostList, Tls};
+use std::sync::mpsc::Sender;
+use std::time::{Duration, Instant};
+
+pub(crate) enum Update {
+    /// Result of polling the server at index `server`.
+    Polled { server: usize, at: Duration, result: PollResult },
+    /// The known servers, and the present members of the ensemble.
+    Servers(Vec<String>),
+}
+
+/// Polls servers in background threads, until the receiver of the updates is dropped.
+#[derive(Clone)]
+pub(crate) struct Poller {
+    pub(crate) tls: Option<Tls>,
+    pub(crate) started: Instant,
+    pub(crate) interval: Duration,
+    pub(crate) updates: Sender<Update>,
+}
+
+impl Poller {
+    /// Starts polling the server with this index in the model.
+    pub(crate) fn start(&self, number: usize, address: &str) {
+        let Poller { tls, started, interval, updates } = self.clone();
+        let address = address.to_owned();
+        let poll_loop = move || {
+            let mut next = started;
+            loop {
+                let result = poll(&address, tls.as_ref(), interval.max(Duration::from_secs(1)));
+                if updates.send(Update::Polled { server: number, at: started.elapsed(), result }).is_err() {
+                    return;
+                }
+                // A slow server is polled at the next full interval, not at once.
+                while next <= Instant::now() {
+                    next += interval;
+                }
+                std::thread::sleep(next.saturating_duration_since(Instant::now()));
+            }
+        };
+        // If the thread cannot start, the server is shown as "connecting".
+        let _ = std::thread::Builder::new().name("poll".into()).spawn(poll_loop);
+    }
+
+    /// Starts to look for changes of the ensemble's members, which are found through the known servers.
+    pub(crate) fn follow_members(&self, known: &HostList, credentials: Credentials) {
+        let (known, updates) = (known.clone(), self.updates.clone());
+        let discovery_loop = move || {
+            loop {
+                std::thread::sleep(DISCOVERY_INTERVAL);
+                let found = Discovery::run(&known, &credentials);
+                // If no server reports the members, the view keeps its current list.
+                if found.has_members() && updates.send(Update::Servers(found.names())).is_err() {
+                    return;
+                }
+            }
+        };
+        // Without a thread the view keeps the servers that it has.
+        let _ = std::thread::Builder::new().name("members".into()).spawn(discovery_loop);
+    }
+}
+
+/// Interval between checks for membership changes.
+const DISCOVERY_INTERVAL: Duration = Duration::from_secs(5);

@@ -1,0 +1,78 @@
+//! Decompresses snapshots (`snapshot.compression.method`). The file's extension identifies the method.
+
+use flate2::bufread::MultiGzDecoder;
+use std::io::{self, BufRead, BufReader, Cursor, Read};
+
+/// Bytes read at once.
+const BUFFER_BYTES: usize = 256 << 10;
+
+/// Returns the content of a snapshot file, decompressed if its name ends in `.gz` or `.snappy`.
+///
+/// Source: `SnapStream.getInputStream`.
+pub fn decompressed<'a>(name: &str, file: impl Read + 'a) -> Box<dyn BufRead + 'a> {
+    let file = BufReader::with_capacity(BUFFER_BYTES, file);
+    match name.rsplit_once('.') {
+        Some((_, "gz")) => Box::new(BufReader::with_capacity(BUFFER_BYTES, MultiGzDecoder::new(file))),
+        Some((_, "snappy")) => Box::new(BufReader::with_capacity(BUFFER_BYTES, Snappy::new(file))),
+        _ => Box::new(file),
+    }
+}
+
+const SNAPPY_MAGIC: &[u8; 8] = b"\x82SNAPPY\0";
+/// Largest accepted chunk. Java's library writes chunks of 32 KiB, unless its buffer is configured.
+const MAX_CHUNK_BYTES: usize = 64 << 20;
+
+/// The stream format of Java's Snappy library: a header of 16 bytes (magic, version, oldest version that reads it),
+/// then chunks, each a big-endian length and that many bytes of raw Snappy. Not the framing format of Snappy itself.
+///
+/// Source: `SnappyInputStream` (xerial snappy-java).
+struct Snappy<R> {
+    from: R,
+    has_read_header: bool,
+    chunk: Cursor<Vec<u8>>,
+}
+
+impl<R: BufRead> Snappy<R> {
+    fn new(from: R) -> Snappy<R> {
+        Snappy { from, has_read_header: false, chunk: Cursor::default() }
+    }
+
+    /// Reads the next chunk; it is empty at the end of the stream.
+    fn read_chunk(&mut self) -> io::Result<()> {
+        if !self.has_read_header {
+            let mut header = [0; 16];
+            self.from.read_exact(&mut header)?;
+            if header[..8] != *SNAPPY_MAGIC || header[12..16] != [0, 0, 0, 1] {
+                return Err(io::Error::new(io::ErrorKind::InvalidData, "not a snappy stream of a supported version"));
+            }
+            self.has_read_header = true;
+        }
+        self.chunk = Cursor::default();
+        if self.from.fill_buf()?.is_empty() {
+            return Ok(());
+        }
+        let mut len = [0; 4];
+        self.from.read_exact(&mut len)?;
+        let len = u32::from_be_bytes(len) as usize;
+        let mut compressed = Vec::new();
+        self.from.by_ref().take(len as u64).read_to_end(&mut compressed)?;
+        if compressed.len() < len {
+            return Err(io::ErrorKind::UnexpectedEof.into());
+        }
+        let invalid_data = |e: snap::Error| io::Error::new(io::ErrorKind::InvalidData, e.to_string());
+        if snap::raw::decompress_len(&compressed).map_err(invalid_data)? > MAX_CHUNK_BYTES {
+            return Err(io::Error::new(io::ErrorKind::InvalidData, "invalid chunk length"));
+        }
+        self.chunk = Cursor::new(snap::raw::Decoder::new().decompress_vec(&compressed).map_err(invalid_data)?);
+        Ok(())
+    }
+}
+
+impl<R: BufRead> Read for Snappy<R> {
+    fn read(&mut self, buf: &mut [u8]) -> io::Result<usize> {
+        if self.chunk.fill_buf()?.is_empty() {
+            self.read_chunk()?;
+        }
+        self.chunk.read(buf)
+    }
+}

@@ -1,0 +1,166 @@
+//! Replays ZooKeeper's logs over a snapshot, and checks for gaps and for a differing digest.
+
+use crate::compression::decompressed;
+use crate::data_tree::DataTree;
+use crate::digest::TreeDigest;
+use crate::error::FileError;
+use crate::load::{DigestCheck, Files, Loaded, Report, open};
+use crate::log::{LogEnd, LogReader};
+
+/// Replays the logs over a snapshot: every transaction after it, in order, and none missing.
+///
+/// ZooKeeper applies all that it finds. Here a missing transaction is an error: within an epoch zxids have no gaps,
+/// since rejected requests have one, too. Source: `FileTxnSnapLog.fastForwardFromEdits`.
+pub(crate) struct Replay {
+    tree: DataTree,
+    report: Report,
+    /// Zxid in the snapshot's name.
+    base: i64,
+    /// Newest zxid that the fuzzy snapshot reflects.
+    fuzzy_end: i64,
+    through: i64,
+    /// Newest transaction in the logs that were read, also if the snapshot has it.
+    log_end: Option<i64>,
+    /// ZooKeeper's digest after the last transaction that was not rejected, if the log has one.
+    digest: Option<TreeDigest>,
+}
+
+impl Replay {
+    /// Starts from a snapshot that reflects transactions up to `fuzzy_end`, or from an empty tree with an empty name.
+    /// The replay stops after the transaction `through`.
+    pub(crate) fn new(
+        tree: DataTree,
+        snapshot: &str,
+        fuzzy_end: i64,
+        skipped_snapshots: Vec<String>,
+        through: i64,
+    ) -> Replay {
+        let report = Report { snapshot: snapshot.to_owned(), skipped_snapshots, ..Report::default() };
+        let base = tree.last_zxid();
+        Replay { tree, report, base, fuzzy_end, through, log_end: None, digest: None }
+    }
+
+    /// Reports these transactions as missing if the replay does not meet them. The logs alone do not show that the end
+    /// of an epoch is missing.
+    pub(crate) fn expecting<'a>(mut self, named: impl Iterator<Item = (i64, &'a String)>) -> Replay {
+        let replayed = named.filter(|(zxid, _)| self.base < *zxid && *zxid <= self.through);
+        self.report.missing = replayed.map(|(zxid, name)| (zxid, name.clone())).collect();
+        self
+    }
+
+    /// Reads the logs. `snapshot_digest` is the digest in the snapshot, with its zxid.
+    pub(crate) fn run(
+        mut self,
+        files: &impl Files,
+        logs: &[(i64, &str)],
+        progress: &mut dyn FnMut(),
+        snapshot_digest: Option<(i64, TreeDigest)>,
+    ) -> Result<Loaded, FileError> {
+        // The last file that begins before the wanted transactions may contain some of them.
+        let first = logs.partition_point(|(zxid, _)| *zxid <= self.base).saturating_sub(1);
+        for (zxid, name) in &logs[first..] {
+            if self.tree.last_zxid() >= self.through {
+                break;
+            }
+            self.read(files, name, *zxid, progress).map_err(|error| self.add_context(error))?;
+        }
+        Ok(self.finish(snapshot_digest))
+    }
+
+    /// Replays one log, which begins with the transaction `first` according to its name.
+    fn read(
+        &mut self,
+        files: &impl Files,
+        name: &str,
+        first: i64,
+        progress: &mut dyn FnMut(),
+    ) -> Result<(), FileError> {
+        let mut reader = LogReader::open(name, decompressed("", open(files, name)?))?.behind_snapshot(first, self.base);
+        self.report.logs += 1;
+        self.log_end = self.log_end.max(Some(first - 1));
+        // Stops at `through`: corruption after it does not matter.
+        while self.tree.last_zxid() < self.through
+            && let Some(entry) = reader.next_entry()?
+        {
+            let (zxid, last) = (entry.header.zxid, self.tree.last_zxid());
+            self.log_end = self.log_end.max(Some(zxid));
+            if self.report.transactions == 0 && zxid <= self.base {
+                continue;
+            }
+            if zxid > self.through {
+                break;
+            }
+            if zxid <= last {
+                self.report.repeated += 1;
+            } else if !follows(last, zxid) {
+                let what = match last {
+                    0 => format!(
+                        "the logs begin with transaction 0x{zxid:x}, and there is no snapshot of the earlier state"
+                    ),
+                    _ => format!(
+                        "transaction 0x{zxid:x} follows 0x{last:x}: the transactions in between are missing or out of \
+                         order"
+                    ),
+                };
+                return Err(FileError::Damaged { file: name.to_owned(), offset: entry.offset, what });
+            }
+            self.tree.apply(&entry.header, &entry.txn);
+            if let Some(path) = self.tree.take_missing()
+                && self.report.snapshot.is_empty()
+                && zxid > last
+            {
+                let what = format!(
+                    "transaction 0x{zxid:x} refers to {path}, which does not exist: a snapshot of the earlier \
+                     state is missing"
+                );
+                return Err(FileError::Damaged { file: name.to_owned(), offset: entry.offset, what });
+            }
+            if !entry.txn.is_refused() {
+                self.digest = entry.digest;
+            }
+            self.report.transactions += 1;
+            self.report.missing.remove(&zxid);
+            self.report.last_change = Some(entry.header.time);
+            progress();
+        }
+        if let Some(LogEnd::Torn { offset, what }) = reader.end() {
+            self.report.torn.push(format!("{name} at offset {offset}: {what}"));
+        }
+        self.report.harmless.extend_from_slice(reader.harmless());
+        Ok(())
+    }
+
+    /// Adds to an error the last transaction that can be loaded, and the reasons why newer snapshots are of no use.
+    fn add_context(&self, error: FileError) -> FileError {
+        let FileError::Damaged { file, offset, mut what } = error else { return error };
+        if let last @ 1.. = self.tree.last_zxid() {
+            what += &format!("; the data is complete through 0x{last:x}");
+        }
+        if !self.report.skipped_snapshots.is_empty() {
+            what += &format!("; newer snapshots are unusable: {}", self.report.skipped_snapshots.join("; "));
+        }
+        FileError::Damaged { file, offset, what }
+    }
+
+    fn finish(self, snapshot_digest: Option<(i64, TreeDigest)>) -> Loaded {
+        let Replay { tree, mut report, base, fuzzy_end, through, log_end, digest } = self;
+        if report.transactions == 0 {
+            report.last_change = tree.newest_mtime();
+            report.snapshot_only = base < through && log_end < Some(tree.newest_stat_zxid().min(base));
+        }
+        let snapshot_digest = snapshot_digest.filter(|(zxid, _)| *zxid == base && report.transactions == 0);
+        let stated = digest.or(snapshot_digest.map(|(_, digest)| digest)).filter(|digest| digest.is_known());
+        report.digest = stated.map_or(DigestCheck::Absent, |stated| {
+            let found = tree.digest();
+            if found == stated { DigestCheck::Agrees(found) } else { DigestCheck::Differs { stated, found } }
+        });
+        report.fuzzy_through = Some(fuzzy_end).filter(|fuzzy_end| *fuzzy_end > tree.last_zxid());
+        Loaded { tree, report }
+    }
+}
+
+/// Returns true if no transaction is missing between `last` and `zxid`. The last zxid of an epoch is not known, so the
+/// first one of any later epoch may follow.
+pub fn follows(last: i64, zxid: i64) -> bool {
+    zxid == last + 1 || (zxid >> 32 > last >> 32 && zxid & 0xFFFF_FFFF == 1)
+}
