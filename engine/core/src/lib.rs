@@ -34,5 +34,5 @@ pub mod zab;
 
 pub use ringkeeper_base::{fair_queue, histogram, progress, settings, workers};
 pub use ringkeeper_protocol::{
-    checksum, error_code, frame, ids, jute, server_line, shared_bytes, text, voters, zookeeper_settings,
+    checksum, error_code, frame, ids, jute, link_rules, server_line, shared_bytes, text, voters, zookeeper_settings,
 };

@@ -44,7 +44,10 @@ pub(crate) struct PeerCertificate {
 impl PeerCertificate {
     /// Parses a certificate. One that cannot be parsed has no names and no usage.
     pub(crate) fn parse(der: Vec<u8>) -> PeerCertificate {
-        let (mut subject, mut hosts, mut uris, mut has_server_auth) = (String::new(), Vec::new(), Vec::new(), false);
+        let mut subject = String::new();
+        let mut hosts = Vec::new();
+        let mut uris = Vec::new();
+        let mut has_server_auth = false;
         if let Ok((_, certificate)) = parse_x509_certificate(&der) {
             let alternatives = certificate.subject_alternative_name().ok().flatten();
             for name in alternatives.iter().flat_map(|names| &names.value.general_names) {
@@ -131,8 +134,8 @@ impl Credentials {
         }
     }
 
-    /// Checks the certificate's extended key usage. `verified_entry`: the hosts of the peer's entry, if it connects from
-    /// the address in that entry.
+    /// Checks the certificate's extended key usage. `verified_entry`: the hosts of the peer's entry, if it connects
+    /// from the address in that entry.
     pub(crate) fn check_usage(&self, rules: &AdmissionRules, verified_entry: Option<&[String]>) -> Result<(), String> {
         let Some(certificate) = self.certificate.as_ref().filter(|certificate| !certificate.has_server_auth) else {
             return Ok(());

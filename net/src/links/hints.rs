@@ -12,7 +12,7 @@
 //!   27   4  entry_crc    CRC-32C of the sender's entry for that server; 0 for the sender itself
 //! ```
 
-use crate::links::config::{LinkLimits, PeerAddress};
+use crate::links::address::PeerAddress;
 use ringkeeper_protocol::ids::ServerId;
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 use std::time::{Duration, Instant};
@@ -103,10 +103,10 @@ pub(crate) struct HintSchedule {
 }
 
 impl HintSchedule {
-    /// The first attempt has a short delay, so that a resolved address that works is preferred. It is longer if the peer
-    /// should connect to this server.
-    pub(crate) fn new(limits: &LinkLimits, peer_connects: bool, now: Instant) -> HintSchedule {
-        let first_delay = if peer_connects { limits.retry_max } else { limits.retry_max / 2 };
+    /// The first attempt has a short delay, so that a resolved address that works is preferred. It is longer if the
+    /// peer should connect to this server.
+    pub(crate) fn new(retry_max: Duration, peer_connects: bool, now: Instant) -> HintSchedule {
+        let first_delay = if peer_connects { retry_max } else { retry_max / 2 };
         HintSchedule { hints: Vec::new(), attempts: 0, first_delay, next: now }
     }
 
@@ -180,7 +180,7 @@ mod tests {
     fn hints_alternate_with_backoff_and_a_new_one_comes_first() {
         let now = Instant::now();
         let [a, b, c] = ["10.0.0.1:1", "10.0.0.2:1", "10.0.0.3:1"].map(|address| hint(2, address, "zk2:1"));
-        let mut schedule = HintSchedule::new(&LinkLimits::default(), false, now);
+        let mut schedule = HintSchedule::new(Duration::from_millis(250), false, now);
         schedule.replace(&[a, b, a], now);
         assert_eq!(schedule.due(|_| false), None);
         for (expected, delay) in [(b, 125), (a, 250), (b, 500), (a, 1000), (b, 2000), (a, 4000), (b, 4000)] {

@@ -1,14 +1,14 @@
-//! One connection between two servers, from the first packet to the end: its stage, its buffers, the reason for its end.
+//! One connection between two servers, from its first packet until it is closed: its stage and its buffers.
 
+use crate::links::close_reason::CloseReason;
 use crate::links::credentials::Credentials;
-use crate::links::greeting::{GREETING_BYTES, LinkDown};
+use crate::links::greeting::GREETING_BYTES;
 use crate::links::hints::Hint;
-use crate::links::identity::{AcceptedPeer, Mismatch, Origin};
+use crate::links::identity::{AcceptedPeer, Origin};
 use crate::links::inbound::Inbound;
 use crate::links::login::Login;
 use crate::links::outbound::send_output;
-use crate::links::receiving::Transport;
-use crate::links::stream::{Sent, Stream};
+use crate::links::stream::{Sent, Stream, Transport};
 use ringkeeper_protocol::ids::ServerId;
 use socket2::{SockRef, Socket};
 use std::cell::{Cell, RefCell};
@@ -16,15 +16,15 @@ use std::io;
 use std::net::SocketAddr;
 use std::os::fd::BorrowedFd;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 /// Stage of a connection; it only moves forward.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum Stage {
-    /// The kernel makes the connection.
+    /// The TCP handshake is under way.
     Connecting,
-    /// The TLS handshake is under way, or the first byte has not told yet whether there is one.
-    Securing,
+    /// The TLS handshake is under way, or the first byte has yet to show whether there is one.
+    TlsHandshake,
     /// The other side's greeting has not arrived, or only a part of it.
     Greeting,
     /// Both sides have greeted, and the server that connected logs in.
@@ -33,39 +33,11 @@ pub(crate) enum Stage {
     Resolving,
     /// Messages pass.
     Up,
-    /// The connection has ended; its end may not be reported yet.
-    Ended,
+    /// The connection is closed, but that may not be reported yet.
+    Closed,
 }
 
-/// Reason for the end of a connection.
-#[derive(Clone, Debug)]
-pub(crate) enum End {
-    /// The connection was a link, or could have become one.
-    Down(LinkDown),
-    /// The connection cannot become a link.
-    Refused(Mismatch),
-    /// The attempt to connect has timed out.
-    ConnectTimeout,
-}
-
-impl End {
-    /// Returns true if the peer itself has refused an attempt to connect.
-    pub(crate) fn is_answer(&self) -> bool {
-        matches!(self, End::Refused(Mismatch::StaysAway | Mismatch::Refused(_)))
-    }
-}
-
-impl std::fmt::Display for End {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match self {
-            End::Down(down) => down.fmt(f),
-            End::Refused(mismatch) => mismatch.fmt(f),
-            End::ConnectTimeout => f.write_str("connection attempt timed out"),
-        }
-    }
-}
-
-/// One connection.
+/// One connection. It is its peer's link while it is in [`Stage::Up`].
 pub(crate) struct Link {
     /// Token in the readiness set; never used again.
     pub(crate) token: u64,
@@ -88,19 +60,18 @@ pub(crate) struct Link {
     pub(crate) unresolved: Cell<Option<AcceptedPeer>>,
     pub(crate) inbound: RefCell<Inbound>,
     pub(crate) stream: Arc<Stream>,
-    /// The socket has no room; an event will tell when it has.
+    /// The send buffer is full, and the link waits for a writable event.
     pub(crate) blocked: Cell<bool>,
     /// [`crate::links::Links::flush`] will send its messages.
     pub(crate) unflushed: Cell<bool>,
-    /// Number of looks at the link since it last brought something.
-    pub(crate) silent_looks: Cell<u8>,
-    /// Time at which it last brought something.
-    pub(crate) heard: Cell<Instant>,
+    /// Number of idle checks since the last input.
+    idle_checks: Cell<u8>,
+    last_input: Cell<Instant>,
     /// Port on which the peer listens, by its greeting.
     pub(crate) peer_port: Cell<u16>,
     /// The link was reported up, so it has to be reported down.
     pub(crate) was_up: Cell<bool>,
-    pub(crate) end: RefCell<Option<End>>,
+    pub(crate) close_reason: RefCell<Option<CloseReason>>,
     stage: Cell<Stage>,
     /// The transport is [`Transport::Plain`]: receiving needs no lock.
     plain: Cell<bool>,
@@ -114,7 +85,7 @@ pub(crate) struct PartialGreeting {
 
 impl PartialGreeting {
     /// Moves the bytes of the greeting from the chunk. Returns the part received so far.
-    pub(crate) fn complete(&mut self, chunk: &mut &[u8]) -> &[u8] {
+    pub(crate) fn fill(&mut self, chunk: &mut &[u8]) -> &[u8] {
         let take = (GREETING_BYTES - self.len).min(chunk.len());
         let (front, rest) = chunk.split_at(take);
         self.bytes[self.len..self.len + take].copy_from_slice(front);
@@ -126,7 +97,7 @@ impl PartialGreeting {
 
 impl Link {
     pub(crate) fn new(token: u64, socket: Socket, remote: SocketAddr, origin: Origin, deadline: Instant) -> Link {
-        let stage = if origin == Origin::Accepted { Stage::Securing } else { Stage::Connecting };
+        let stage = if origin == Origin::Accepted { Stage::TlsHandshake } else { Stage::Connecting };
         Link {
             token,
             remote,
@@ -144,11 +115,11 @@ impl Link {
             stream: Arc::new(Stream::new(socket.into())),
             blocked: Cell::new(false),
             unflushed: Cell::new(false),
-            silent_looks: Cell::default(),
-            heard: Cell::new(Instant::now()),
+            idle_checks: Cell::default(),
+            last_input: Cell::new(Instant::now()),
             peer_port: Cell::default(),
             was_up: Cell::new(false),
-            end: RefCell::default(),
+            close_reason: RefCell::default(),
             stage: Cell::new(stage),
             plain: Cell::new(true),
         }
@@ -160,6 +131,29 @@ impl Link {
 
     pub(crate) fn stage(&self) -> Stage {
         self.stage.get()
+    }
+
+    /// Returns true if this is a connection to `peer` that this server has dialled, and that is not a link yet.
+    pub(crate) fn is_attempt_to(&self, peer: ServerId) -> bool {
+        self.origin == Origin::Dialled(peer) && self.stage() < Stage::Up
+    }
+
+    pub(crate) fn record_input(&self) {
+        self.idle_checks.set(0);
+        self.last_input.set(Instant::now());
+    }
+
+    pub(crate) fn idle_for(&self) -> Duration {
+        self.last_input.get().elapsed()
+    }
+
+    /// Counts an idle check. Returns the number of earlier ones since the last input.
+    pub(crate) fn count_idle_check(&self) -> u8 {
+        self.idle_checks.replace(self.idle_checks.get().saturating_add(1))
+    }
+
+    pub(crate) fn local_address(&self) -> Option<SocketAddr> {
+        SockRef::from(&self.as_fd()).local_addr().ok()?.as_socket()
     }
 
     /// Moves on to `stage`; a connection that is further already stays there.
@@ -177,7 +171,7 @@ impl Link {
         self.stream.lock().transport = transport;
     }
 
-    pub(crate) fn speaks_tls(&self) -> bool {
+    pub(crate) fn uses_tls(&self) -> bool {
         matches!(self.stream.lock().transport, Transport::Tls(_))
     }
 

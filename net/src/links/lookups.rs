@@ -26,6 +26,7 @@ pub(crate) enum Lookup {
     Busy,
 }
 
+/// The lookups that are running, and recent results with their expiry times.
 pub(crate) struct Lookups {
     running: Vec<Query>,
     results: BTreeMap<Query, (Lookup, Instant)>,
@@ -40,7 +41,7 @@ impl Lookups {
     }
 
     /// Returns the state of the lookup, and starts it if necessary.
-    pub(crate) fn get(&mut self, names: &[String], address: IpAddr, now: Instant) -> Lookup {
+    pub(crate) fn poll(&mut self, names: &[String], address: IpAddr, now: Instant) -> Lookup {
         self.results.retain(|_, (_, expiry)| now < *expiry);
         let query = (names.to_vec(), address);
         match self.results.get(&query) {
@@ -67,7 +68,9 @@ impl Lookups {
     }
 
     fn start(&mut self, query: Query) -> Lookup {
-        let (done, waker, (names, address)) = (Arc::clone(&self.done), Arc::clone(&self.waker), query.clone());
+        let done = Arc::clone(&self.done);
+        let waker = Arc::clone(&self.waker);
+        let (names, address) = query.clone();
         let work = move || {
             let mut found = names.iter().flat_map(|name| (&**name, 0).to_socket_addrs().into_iter().flatten());
             let is_match = found.any(|found| found.ip().to_canonical() == address);
@@ -93,14 +96,14 @@ mod tests {
         let (names, start) = (["127.1".to_owned()], Instant::now());
         let address = |last: usize| IpAddr::from([127, 0, 0, last as u8]);
         for last in (1..=MAX_RUNNING).flat_map(|last| [last; 2]) {
-            assert_eq!(lookups.get(&names, address(last), start), Lookup::Running);
+            assert_eq!(lookups.poll(&names, address(last), start), Lookup::Running);
         }
-        assert_eq!(lookups.get(&names, address(100), start), Lookup::Busy);
+        assert_eq!(lookups.poll(&names, address(100), start), Lookup::Busy);
         while !lookups.running.is_empty() {
             lookups.collect();
             std::thread::yield_now();
         }
-        assert_eq!([1, 2].map(|last| lookups.get(&names, address(last), start)), [Lookup::Match, Lookup::NoMatch]);
-        assert_eq!(lookups.get(&names, address(1), Instant::now() + RESULT_LIFETIME), Lookup::Running);
+        assert_eq!([1, 2].map(|last| lookups.poll(&names, address(last), start)), [Lookup::Match, Lookup::NoMatch]);
+        assert_eq!(lookups.poll(&names, address(1), Instant::now() + RESULT_LIFETIME), Lookup::Running);
     }
 }

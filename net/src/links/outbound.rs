@@ -1,6 +1,6 @@
-//! Unsent output of a link, in pieces: they are sent without a copy, many with one system call.
+//! Unsent output of a link, in chunks: they are sent without a copy, many with one system call.
 
-use crate::links::greeting::{ENVELOPE_BYTES, Envelope};
+use crate::links::envelope::{ENVELOPE_BYTES, Envelope, tail_checksum};
 use crate::nonblocking::send_vectored;
 use crate::tls::Session;
 use ringkeeper_protocol::checksum;
@@ -9,18 +9,18 @@ use ringkeeper_protocol::shared_bytes::{Payload, SharedBytes};
 use std::collections::VecDeque;
 use std::io::{self, IoSlice, Write};
 use std::os::fd::BorrowedFd;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
-/// Maximum number of pieces per system call.
-const SLICES: usize = 64;
-/// Bytes after which a system call gets no further piece.
-const CALL_BYTES: usize = 1 << 20;
-/// Bytes after which no further piece is encrypted before these are sent.
-const SEALED_BYTES: usize = 128 << 10;
-/// Longest tail that is copied behind its head: a piece of its own costs more.
-const COPIED_TAIL: usize = 1 << 10;
-/// Length from which an own piece takes no further message.
-const OWN_BYTES: usize = 64 << 10;
+/// Maximum number of chunks per system call.
+const MAX_SLICES: usize = 64;
+/// Bytes after which a system call gets no further chunk.
+const SYSCALL_BYTES: usize = 1 << 20;
+/// Bytes after which no further chunk is encrypted before these are sent.
+const ENCRYPT_BYTES: usize = 128 << 10;
+/// Longest tail that is copied behind its head: a chunk of its own costs more.
+const MAX_COPIED_TAIL: usize = 1 << 10;
+/// Length from which a buffer chunk takes no further message.
+const BUFFER_BYTES: usize = 64 << 10;
 
 /// Bulk data of a message, if it has any. Only very short tails are copied.
 #[derive(Clone, Debug, Default)]
@@ -28,8 +28,8 @@ pub enum Tail {
     /// No bulk.
     #[default]
     None,
-    /// The frames of a batch, which may be on their way to other peers and to the log at the same time. The link does not
-    /// protect them with a checksum: the receiver must verify those of the frames.
+    /// The frames of a batch, which may be on their way to other peers and to the log at the same time. The link does
+    /// not protect them with a checksum: the receiver must verify those of the frames.
     Batch(Arc<FrameBatch>),
     /// Shared bytes.
     Shared(Arc<[u8]>),
@@ -48,7 +48,7 @@ impl Tail {
 
 enum Chunk {
     /// Envelopes and heads, and short tails.
-    Own(Vec<u8>),
+    Buffer(Vec<u8>),
     Tail(Tail),
     Part(SharedBytes),
 }
@@ -56,7 +56,7 @@ enum Chunk {
 impl Chunk {
     fn bytes(&self) -> &[u8] {
         match self {
-            Chunk::Own(bytes) => bytes,
+            Chunk::Buffer(bytes) => bytes,
             Chunk::Tail(tail) => tail.as_bytes(),
             Chunk::Part(bytes) => bytes,
         }
@@ -66,11 +66,11 @@ impl Chunk {
 /// The unsent output of one link.
 #[derive(Default)]
 pub(crate) struct Outbound {
-    pieces: VecDeque<Chunk>,
-    /// Number of leading bytes of the first piece already sent.
+    chunks: VecDeque<Chunk>,
+    /// Number of leading bytes of the first chunk already sent.
     sent: usize,
     len: usize,
-    /// Buffer of a sent own piece, for the next one.
+    /// Buffer of a chunk that was sent, for the next one.
     spare: Vec<u8>,
 }
 
@@ -82,7 +82,7 @@ impl Outbound {
 
     /// Queues bytes without an envelope.
     pub(crate) fn push_raw(&mut self, bytes: &[u8]) {
-        self.own().extend_from_slice(bytes);
+        self.last_buffer().extend_from_slice(bytes);
         self.len += bytes.len();
     }
 
@@ -91,13 +91,13 @@ impl Outbound {
         let bulk = tail.as_bytes();
         let len = ENVELOPE_BYTES + head.len() + bulk.len();
         let envelope = Envelope::seal(head, bulk.len(), tail_crc);
-        let own = self.own();
-        own.extend_from_slice(&envelope);
-        own.extend_from_slice(head);
-        if bulk.len() <= COPIED_TAIL {
-            own.extend_from_slice(bulk);
+        let buffer = self.last_buffer();
+        buffer.extend_from_slice(&envelope);
+        buffer.extend_from_slice(head);
+        if bulk.len() <= MAX_COPIED_TAIL {
+            buffer.extend_from_slice(bulk);
         } else {
-            self.pieces.push_back(Chunk::Tail(tail));
+            self.chunks.push_back(Chunk::Tail(tail));
         }
         self.len += len;
     }
@@ -108,10 +108,10 @@ impl Outbound {
         self.push_raw(&Envelope::seal(head, tail.len(), Some(crc)));
         self.push_raw(head);
         for part in tail.parts() {
-            if part.len() <= COPIED_TAIL {
+            if part.len() <= MAX_COPIED_TAIL {
                 self.push_raw(part);
             } else {
-                self.pieces.push_back(Chunk::Part(part.clone()));
+                self.chunks.push_back(Chunk::Part(part.clone()));
                 self.len += part.len();
             }
         }
@@ -119,8 +119,8 @@ impl Outbound {
 
     /// Sends as much as one system call takes. Returns false if the socket has no room for more.
     pub(crate) fn send(&mut self, socket: BorrowedFd<'_>) -> io::Result<bool> {
-        let mut slices = [IoSlice::new(&[]); SLICES];
-        let (count, offered) = self.slices(&mut slices, CALL_BYTES);
+        let mut slices = [IoSlice::new(&[]); MAX_SLICES];
+        let (count, offered) = self.slices(&mut slices, SYSCALL_BYTES);
         let taken = send_vectored(socket, &slices[..count])?;
         self.advance(taken);
         Ok(taken == offered)
@@ -128,26 +128,26 @@ impl Outbound {
 
     /// Sends encrypted output; if there is none, first encrypts some of the queue. Returns false if the socket has no
     /// room for more.
-    pub(crate) fn send_sealed(&mut self, session: &mut Session, socket: BorrowedFd<'_>) -> io::Result<bool> {
+    pub(crate) fn send_encrypted(&mut self, session: &mut Session, socket: BorrowedFd<'_>) -> io::Result<bool> {
         if !session.has_output() {
-            let mut slices = [IoSlice::new(&[]); SLICES];
-            let (count, sealed) = self.slices(&mut slices, SEALED_BYTES);
+            let mut slices = [IoSlice::new(&[]); MAX_SLICES];
+            let (count, sealed) = self.slices(&mut slices, ENCRYPT_BYTES);
             session.seal_slices(&slices[..count]);
             self.advance(sealed);
         }
         send_output(session, socket)
     }
 
-    /// Fills `slices` from the front of the queue, until they have `enough` bytes or no more fit. Returns the number of
-    /// slices and of their bytes.
-    fn slices<'a>(&'a self, slices: &mut [IoSlice<'a>; SLICES], enough: usize) -> (usize, usize) {
+    /// Fills `slices` from the front of the queue, until they have `target_bytes` bytes or no more fit. Returns the
+    /// number of slices and of their bytes.
+    fn slices<'a>(&'a self, slices: &mut [IoSlice<'a>; MAX_SLICES], target_bytes: usize) -> (usize, usize) {
         let (mut count, mut offered, mut skip) = (0, 0, self.sent);
-        for (slice, piece) in slices.iter_mut().zip(&self.pieces) {
-            if offered >= enough {
+        for (slice, chunk) in slices.iter_mut().zip(&self.chunks) {
+            if offered >= target_bytes {
                 break;
             }
-            let bytes = &piece.bytes()[std::mem::take(&mut skip)..];
-            *slice = IoSlice::new(&bytes[..bytes.len().min(enough)]);
+            let bytes = &chunk.bytes()[std::mem::take(&mut skip)..];
+            *slice = IoSlice::new(&bytes[..bytes.len().min(target_bytes)]);
             (count, offered) = (count + 1, offered + slice.len());
             if slice.len() < bytes.len() {
                 break;
@@ -160,12 +160,12 @@ impl Outbound {
     fn advance(&mut self, bytes: usize) {
         self.len -= bytes;
         self.sent += bytes;
-        while let Some(first) = self.pieces.front()
+        while let Some(first) = self.chunks.front()
             && self.sent >= first.bytes().len()
         {
             self.sent -= first.bytes().len();
-            if let Some(Chunk::Own(mut memory)) = self.pieces.pop_front()
-                && memory.capacity() <= 2 * OWN_BYTES
+            if let Some(Chunk::Buffer(mut memory)) = self.chunks.pop_front()
+                && memory.capacity() <= 2 * BUFFER_BYTES
             {
                 memory.clear();
                 self.spare = memory;
@@ -173,15 +173,15 @@ impl Outbound {
         }
     }
 
-    /// Returns the last piece if it can take more, or else a new one.
-    fn own(&mut self) -> &mut Vec<u8> {
-        let fits = matches!(self.pieces.back(), Some(Chunk::Own(bytes)) if bytes.len() < OWN_BYTES);
+    /// Returns the last chunk if it can take more, or else a new one.
+    fn last_buffer(&mut self) -> &mut Vec<u8> {
+        let fits = matches!(self.chunks.back(), Some(Chunk::Buffer(bytes)) if bytes.len() < BUFFER_BYTES);
         if !fits {
-            self.pieces.push_back(Chunk::Own(std::mem::take(&mut self.spare)));
+            self.chunks.push_back(Chunk::Buffer(std::mem::take(&mut self.spare)));
         }
-        match self.pieces.back_mut() {
-            Some(Chunk::Own(bytes)) => bytes,
-            _ => unreachable!("the last piece is an own one"),
+        match self.chunks.back_mut() {
+            Some(Chunk::Buffer(bytes)) => bytes,
+            _ => unreachable!("the last chunk is a buffer"),
         }
     }
 }
@@ -213,10 +213,30 @@ impl Write for NonBlocking<'_> {
     }
 }
 
+/// Computes the checksums of tails. It keeps that of the last batch, which often goes to several peers.
+#[derive(Default)]
+pub(crate) struct TailChecksums {
+    last_batch: Weak<FrameBatch>,
+    last_crc: u32,
+}
+
+impl TailChecksums {
+    pub(crate) fn compute(&mut self, tail: &Tail) -> u32 {
+        let Tail::Batch(batch) = tail else {
+            return tail_checksum(tail.as_bytes());
+        };
+        // The address of a batch is not used again while there is a weak reference to it.
+        if !std::ptr::eq(self.last_batch.as_ptr(), Arc::as_ptr(batch)) {
+            self.last_batch = Arc::downgrade(batch);
+            self.last_crc = tail_checksum(batch.as_bytes());
+        }
+        self.last_crc
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::links::greeting::tail_sum;
     use crate::links::inbound::Inbound;
     use std::io::Read;
     use std::os::fd::AsFd;
@@ -234,7 +254,7 @@ mod tests {
                 0 | 1 => Tail::Shared(tail(n).into()),
                 _ => Tail::None,
             };
-            let crc = tail_sum(tail.as_bytes());
+            let crc = tail_checksum(tail.as_bytes());
             outbound.push(&vec![n as u8; n * 2000], tail, Some(crc));
         }
         let (mut got, mut buffer) = (0, vec![0; 50_000]);
@@ -249,6 +269,6 @@ mod tests {
                 got += 1;
             }
         }
-        assert_eq!((outbound.len(), outbound.pieces.len(), outbound.sent), (0, 0, 0));
+        assert_eq!((outbound.len(), outbound.chunks.len(), outbound.sent), (0, 0, 0));
     }
 }

@@ -1,16 +1,19 @@
 //! The part of a connection that another thread may write to, and the handle with which it sends heartbeats.
 //!
-//! A heartbeat joins the same queue and the same TLS session as every other message, so it cannot split one that is partly sent.
+//! A heartbeat joins the same queue and the same TLS session as every other message, so it cannot split one that is
+//! partly sent.
 
-use crate::links::FLUSH_BYTES;
-use crate::links::greeting::tail_sum;
+use crate::links::envelope::tail_checksum;
 use crate::links::outbound::{Outbound, Tail};
-use crate::links::receiving::Transport;
+use crate::tls::Session;
 use std::collections::BTreeMap;
 use std::io;
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+/// Maximum number of bytes that one link sends before the other links are served.
+pub(crate) const FLUSH_BYTES: usize = 4 << 20;
 
 /// A socket with its unsent output. The lock is contended only while [`Heartbeats::send`] runs.
 pub(crate) struct Stream {
@@ -23,6 +26,14 @@ pub(crate) struct StreamState {
     pub(crate) transport: Transport,
     /// The TLS session has failed, and accepts no more messages.
     pub(crate) failed: bool,
+}
+
+/// Transport of one connection.
+pub(crate) enum Transport {
+    Plain,
+    /// TLS or plain; the first byte will decide.
+    Undecided,
+    Tls(Box<Session>),
 }
 
 /// Result of sending queued output.
@@ -53,17 +64,17 @@ impl StreamState {
     /// Sends up to `limit` queued bytes, or as many as the socket takes.
     pub(crate) fn send_queued(&mut self, socket: BorrowedFd<'_>, limit: usize) -> io::Result<Sent> {
         let StreamState { outbound, transport, .. } = self;
-        let enough = outbound.len().saturating_sub(limit);
+        let target_len = outbound.len().saturating_sub(limit);
         loop {
             let has_room = match transport {
-                Transport::Tls(session) => outbound.send_sealed(session, socket)?,
+                Transport::Tls(session) => outbound.send_encrypted(session, socket)?,
                 _ if outbound.len() == 0 => return Ok(Sent::All),
                 _ => outbound.send(socket)?,
             };
             if !has_room {
                 return Ok(Sent::SocketFull);
             }
-            if outbound.len() <= enough {
+            if outbound.len() <= target_len {
                 return Ok(if outbound.len() > 0 { Sent::Limit } else { Sent::All });
             }
         }
@@ -80,13 +91,13 @@ pub struct Heartbeats {
 }
 
 impl Heartbeats {
-    /// Sends a message without a tail over every link that is up, after the output that is queued. Never blocks: a link that the
-    /// executor is using at this moment is skipped, and what a socket has no room for stays queued.
+    /// Sends a message without a tail over every link that is up, after the output that is queued. Never blocks: a link
+    /// that the executor is using at this moment is skipped, and what a socket has no room for stays queued.
     pub fn send(&self, head: &[u8]) {
         let streams: Vec<Arc<Stream>> = self.streams().values().cloned().collect();
         for stream in streams {
             let Some(mut state) = stream.state.try_lock().ok().filter(|state| !state.failed) else { continue };
-            state.outbound.push(head, Tail::None, Some(tail_sum(&[])));
+            state.outbound.push(head, Tail::None, Some(tail_checksum(&[])));
             // The executor finds a broken connection itself, when it reads.
             let _ = state.send_queued(stream.fd(), FLUSH_BYTES);
         }
@@ -98,7 +109,8 @@ impl Heartbeats {
         let poll_for =
             |stream: &Arc<Stream>| libc::pollfd { fd: stream.fd.as_raw_fd(), events: libc::POLLIN, revents: 0 };
         let mut sockets: Vec<libc::pollfd> = self.streams().values().map(poll_for).collect();
-        // SAFETY: pointer and length are those of a live vector. A socket that is closed meanwhile only makes the result wrong.
+        // SAFETY: pointer and length are those of a live vector. A socket that is closed meanwhile only makes the
+        // result wrong.
         let readable = unsafe { libc::poll(sockets.as_mut_ptr(), sockets.len() as libc::nfds_t, 0) };
         // In this order: the flag is set before the sockets are emptied.
         readable > 0 || self.is_reading.load(Ordering::SeqCst)

@@ -1,0 +1,98 @@
+//! The addresses of a peer, as the member list has them.
+
+use rustls::pki_types::ServerName;
+use std::fmt;
+use std::net::SocketAddr;
+use std::str::FromStr;
+use thiserror::Error;
+
+/// Addresses at which a server listens for its peers: one or more `host:port`, separated by `|`, which are tried in
+/// order.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct PeerAddress {
+    hosts: Vec<String>,
+}
+
+/// Text that is not a [`PeerAddress`].
+#[derive(Clone, PartialEq, Eq, Debug, Error)]
+#[error("{0:?} is not a peer address: expected host:port, or several of them separated by |")]
+pub struct BadPeerAddress(String);
+
+impl PeerAddress {
+    /// The addresses, each `host:port`.
+    pub fn hosts(&self) -> &[String] {
+        &self.hosts
+    }
+
+    /// Returns the hosts in the form that certificates have; a host that no certificate could name is left out.
+    pub(crate) fn names(&self) -> Vec<ServerName<'static>> {
+        let host = |address: &String| address.rsplit_once(':').map_or(address.clone(), |(host, _)| host.to_owned());
+        let hosts = self.hosts.iter().map(host);
+        hosts.filter_map(|host| ServerName::try_from(host.trim_matches(['[', ']']).to_owned()).ok()).collect()
+    }
+
+    /// Returns true if at least one `host:port` is in both.
+    pub(crate) fn overlaps(&self, other: &PeerAddress) -> bool {
+        self.hosts.iter().any(|host| other.hosts.contains(host))
+    }
+
+    /// Returns the ports of the addresses that have a host name.
+    pub(crate) fn named_ports(&self) -> impl Iterator<Item = u16> {
+        let named = self.hosts.iter().filter(|host| host.parse::<SocketAddr>().is_err());
+        named.filter_map(|host| host.rsplit_once(':')?.1.parse().ok())
+    }
+
+    /// Returns the addresses that need no name resolution, and true if those are all.
+    pub(crate) fn literals(&self) -> (Vec<SocketAddr>, bool) {
+        let literals: Vec<SocketAddr> = self.hosts.iter().filter_map(|host| host.parse().ok()).collect();
+        let all = literals.len() == self.hosts.len();
+        (literals, all)
+    }
+}
+
+impl FromStr for PeerAddress {
+    type Err = BadPeerAddress;
+
+    fn from_str(text: &str) -> Result<PeerAddress, BadPeerAddress> {
+        let host = |part: &str| {
+            let part = part.trim();
+            let (host, port) = part.rsplit_once(':')?;
+            let has_port = port.parse::<u16>().is_ok_and(|port| port != 0);
+            (has_port && !host.is_empty()).then(|| part.to_owned())
+        };
+        let hosts: Option<Vec<String>> = text.split('|').map(host).collect();
+        hosts.map(|hosts| PeerAddress { hosts }).ok_or_else(|| BadPeerAddress(text.to_owned()))
+    }
+}
+
+impl From<SocketAddr> for PeerAddress {
+    fn from(addr: SocketAddr) -> PeerAddress {
+        PeerAddress { hosts: vec![addr.to_string()] }
+    }
+}
+
+impl fmt::Display for PeerAddress {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.hosts.join("|"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn peer_addresses_are_parsed_and_validated() {
+        let two: PeerAddress = "10.0.0.1:2888|zoo2.example:2889".parse().unwrap();
+        assert_eq!(two.hosts(), ["10.0.0.1:2888", "zoo2.example:2889"]);
+        assert_eq!(two.literals(), (vec!["10.0.0.1:2888".parse().unwrap()], false));
+        assert_eq!(two.to_string(), "10.0.0.1:2888|zoo2.example:2889");
+        assert_eq!(two.names().iter().map(|name| name.to_str()).collect::<Vec<_>>(), ["10.0.0.1", "zoo2.example"]);
+        let six: PeerAddress = "[::1]:2888".parse().unwrap();
+        assert!(six.literals().1);
+        assert_eq!(six.names()[0].to_str(), "::1");
+        for bad in ["", "host", "host:", ":1", "host:0", "host:70000", "a:1|", "a:1||b:2"] {
+            assert_eq!(bad.parse::<PeerAddress>(), Err(BadPeerAddress(bad.to_owned())));
+        }
+    }
+}

@@ -1,0 +1,108 @@
+//! Keeps recent handshake failures for the operator, and limits the rate of warnings about connections.
+
+use crate::accept::Warnings;
+use crate::links::handshake_error::HandshakeError;
+use crate::links::identity::Origin;
+use ringkeeper_protocol::ids::ServerId;
+use std::collections::BTreeMap;
+use std::net::{IpAddr, SocketAddr};
+use std::time::{Duration, Instant};
+
+/// Time after which a contradiction is forgotten unless it recurs. Servers retry more often than that.
+const RETENTION: Duration = Duration::from_secs(20);
+/// Maximum number of source addresses with a contradiction, as connections may come from anywhere.
+const MAX_INBOUND_SOURCES: usize = 8;
+
+#[derive(Default)]
+pub(crate) struct Diagnostics {
+    contradictions: BTreeMap<Source, Contradiction>,
+    inbound_warnings: Warnings,
+    admission_warnings: BTreeMap<ServerId, Warnings>,
+}
+
+/// A handshake that failed although the other side was reachable, usually because of its identity or settings. The
+/// explanation of why there is no leader includes these.
+struct Contradiction {
+    last_seen: Instant,
+    message: String,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+enum Source {
+    Dialled(ServerId),
+    Inbound(IpAddr),
+}
+
+impl Diagnostics {
+    /// Records a failed handshake, unless the other side is a client or a port scanner.
+    pub(crate) fn record(&mut self, origin: Origin, remote: SocketAddr, error: &HandshakeError, now: Instant) {
+        match origin {
+            Origin::Dialled(server) => {
+                self.insert(Source::Dialled(server), format!("server {} at {remote}: {error}", server.0), now)
+            }
+            Origin::Accepted if error.is_from_server() => {
+                self.insert(Source::Inbound(remote.ip()), format!("connection from {}: {error}", remote.ip()), now)
+            }
+            Origin::Accepted => {}
+        }
+    }
+
+    /// Removes the contradiction with a peer that has a link now, or a new entry in the member list.
+    pub(crate) fn clear(&mut self, peer: ServerId) {
+        self.contradictions.remove(&Source::Dialled(peer));
+    }
+
+    pub(crate) fn contradictions(&self, now: Instant) -> Vec<String> {
+        let recent = self.contradictions.values().filter(|contradiction| contradiction.is_recent(now));
+        let mut messages: Vec<String> = recent.map(|contradiction| contradiction.message.clone()).collect();
+        messages.dedup();
+        messages
+    }
+
+    /// Returns the rate limit for warnings about connections that belong to no peer.
+    pub(crate) fn inbound_warnings(&mut self) -> &mut Warnings {
+        &mut self.inbound_warnings
+    }
+
+    /// Returns the rate limit for warnings about an admitted peer. Each ID has its own, so that one peer that keeps
+    /// reconnecting does not hide another.
+    pub(crate) fn admission_warnings(&mut self, peer: ServerId) -> &mut Warnings {
+        self.admission_warnings.entry(peer).or_default()
+    }
+
+    fn insert(&mut self, source: Source, message: String, now: Instant) {
+        self.contradictions.retain(|_, contradiction| contradiction.is_recent(now));
+        let is_inbound = |source: &Source| matches!(source, Source::Inbound(_));
+        let is_full = self.contradictions.keys().copied().filter(is_inbound).count() >= MAX_INBOUND_SOURCES;
+        if is_inbound(&source) && is_full && !self.contradictions.contains_key(&source) {
+            return;
+        }
+        self.contradictions.insert(source, Contradiction { last_seen: now, message });
+    }
+}
+
+impl Contradiction {
+    fn is_recent(&self, now: Instant) -> bool {
+        now.saturating_duration_since(self.last_seen) < RETENTION
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn contradictions_expire_and_those_from_unknown_hosts_are_capped() {
+        let (mut all, now) = (Diagnostics::default(), Instant::now());
+        let inbound = |n: u8| Source::Inbound(IpAddr::from([10, 0, 0, n]));
+        (0..20).for_each(|n| all.insert(inbound(n), "older".to_owned(), now));
+        all.insert(Source::Dialled(ServerId(3)), "odd".to_owned(), now);
+        assert_eq!(all.contradictions.len(), MAX_INBOUND_SOURCES + 1);
+        all.insert(inbound(0), "newer".to_owned(), now);
+        assert_eq!(all.contradictions[&inbound(0)].message, "newer", "the newest counts");
+        all.clear(ServerId(3));
+        assert_eq!(all.contradictions.len(), MAX_INBOUND_SOURCES);
+        all.insert(Source::Dialled(ServerId(1)), "odd".to_owned(), now + RETENTION);
+        assert_eq!(all.contradictions.keys().copied().collect::<Vec<_>>(), [Source::Dialled(ServerId(1))]);
+    }
+}

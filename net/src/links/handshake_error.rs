@@ -1,0 +1,260 @@
+//! Reasons why a handshake between servers fails: their texts for the operator, and their codes for the peer.
+
+use crate::links::greeting::VERSIONS;
+use std::net::SocketAddr;
+use thiserror::Error;
+
+/// Reason why a connection does not become a link. The text tells the operator what is wrong, and what to check.
+#[derive(Clone, PartialEq, Eq, Debug, Error)]
+pub(crate) enum HandshakeError {
+    #[error("the peer does not use Ringkeeper's peer protocol: {0}")]
+    ForeignProtocol(ForeignProtocol),
+    #[error(
+        "the peer closed the connection without a handshake: check whether something else, such as a ZooKeeper \
+         server, listens on that port"
+    )]
+    ClosedWithoutGreeting,
+    #[error("the peer's handshake is corrupt: check whether something on the network path modifies the traffic")]
+    Checksum,
+    #[error("the peer supports versions {min} to {max} of the peer protocol, this server {} to {}: upgrade the older \
+             of the two", VERSIONS.start(), VERSIONS.end())]
+    Versions { min: u16, max: u16 },
+    #[error(
+        "the peer belongs to ensemble \"{theirs}\", this server to \"{ours}\": check the ensemble name and the server \
+         addresses on both"
+    )]
+    Ensemble { theirs: String, ours: String },
+    #[error(
+        "the peer claims to be server {own}, as does this server{}: two servers have the same id; {}: correct \
+         server.id, or the file myid in dataDir, on one of them",
+        address_suffix(.here), same_id_hint(*.own, *.listed, *.accepted)
+    )]
+    SameId { own: u8, listed: u8, accepted: bool, here: Option<SocketAddr> },
+    #[error("the peer is this server itself: its server.N entries also list its own address for another server")]
+    SelfConnection,
+    #[error(
+        "another process that claims to be server {server} is already connected from {linked}: two servers have the \
+         same id: correct server.id, or the file myid in dataDir, on one of them"
+    )]
+    IdInUse { server: u8, linked: SocketAddr },
+    #[error("the peer has a superseded disk of server {0}, and is not at that server's address: stop it")]
+    Superseded(u8),
+    #[error(
+        "the peer expects server {expected} at this address, but this is server {own}: check the IDs and addresses in \
+         its server.N entries"
+    )]
+    WrongReceiver { expected: u8, own: u8 },
+    #[error("server {0} is not in this server's member list: add it, or stop it")]
+    Unknown(u8),
+    #[error(
+        "the server at this address is {sender}, not {expected}: check the IDs and addresses in the server.N entries"
+    )]
+    WrongSender { sender: u8, expected: u8 },
+    #[error("server {0} has a lower ID and is only probing this server: this server opens the connection")]
+    Redundant(u8),
+    #[error(
+        "the peer is running and has the higher ID, so it should connect to this server, but does not: check that its \
+         server.N entries have the right address for this server, and that it can reach that address"
+    )]
+    PeerShouldDial,
+    #[error("the peer rejected this server because {0}: see its log")]
+    RejectedByPeer(&'static str),
+    #[error("timed out waiting for the peer's handshake")]
+    GreetingTimeout,
+    #[error(
+        "the peer does not use TLS, which this server requires: set sslQuorum=true on the peer, or \
+         portUnification=true on this server during the migration to TLS"
+    )]
+    WithoutTls,
+    #[error(
+        "the peer uses TLS, but this server does not: set portUnification=true and configure the certificates on this \
+         server before setting sslQuorum=true on any other"
+    )]
+    UnexpectedTls,
+    #[error("TLS with the peer failed: {0}")]
+    Tls(String),
+    #[error(
+        "the peer closed the connection during the TLS handshake: check that it has sslQuorum=true or \
+         portUnification=true, and see its log"
+    )]
+    ClosedDuringTls,
+    #[error("the TLS handshake with the peer timed out (ssl.quorum.handshakeDetectionTimeoutMillis)")]
+    TlsTimeout,
+    #[error(
+        "the peer's certificate is for {is_for}, but server {server} is at {address}: give it a certificate with that \
+         host as subjectAltName, correct its server.N entry, or see {setting}"
+    )]
+    Certificate { server: u8, address: String, is_for: String, setting: &'static str },
+    #[error(
+        "the peer does not authenticate with SASL, which this server requires (quorum.auth.serverRequireSasl): set \
+         quorum.auth.learnerRequireSasl=true on the peer"
+    )]
+    WithoutLogin,
+    #[error(
+        "the peer tried to authenticate with SASL, which is not enabled on this server: set \
+         quorum.auth.enableSasl=true on this server before setting quorum.auth.learnerRequireSasl=true on any other"
+    )]
+    UnexpectedLogin,
+    #[error(
+        "the peer does not have SASL authentication enabled, which this server requires \
+         (quorum.auth.learnerRequireSasl): set quorum.auth.enableSasl=true on the peer"
+    )]
+    LoginUnsupported,
+    #[error("SASL authentication failed: {0}")]
+    Login(String),
+    #[error("the peer rejected this server's SASL authentication: see its log")]
+    LoginRejected,
+    #[error("SASL authentication timed out")]
+    LoginTimeout,
+    #[error("the peer is not accepted as a server: {0}")]
+    NotAServer(String),
+    #[error("the peer is not a member, and its host names could not be resolved in time: check DNS")]
+    Unresolved,
+    #[error("the peer sent a message before the handshake was complete")]
+    EarlyMessage,
+    #[error("the peer follows an address hint for another process")]
+    WrongHint,
+}
+
+impl HandshakeError {
+    /// Returns the code with which the other side is rejected; 0 if none is sent, as to a program that is not a server.
+    pub(crate) fn code(&self) -> u8 {
+        match self {
+            HandshakeError::ForeignProtocol(_)
+            | HandshakeError::ClosedWithoutGreeting
+            | HandshakeError::Checksum
+            | HandshakeError::GreetingTimeout => 0,
+            HandshakeError::RejectedByPeer(_)
+            | HandshakeError::PeerShouldDial
+            | HandshakeError::EarlyMessage
+            | HandshakeError::WrongHint => 0,
+            HandshakeError::UnexpectedTls
+            | HandshakeError::Tls(_)
+            | HandshakeError::ClosedDuringTls
+            | HandshakeError::TlsTimeout => 0,
+            HandshakeError::LoginUnsupported
+            | HandshakeError::Login(_)
+            | HandshakeError::LoginRejected
+            | HandshakeError::LoginTimeout => 0,
+            HandshakeError::Versions { .. } => 1,
+            HandshakeError::Ensemble { .. } => 2,
+            HandshakeError::SameId { .. } | HandshakeError::SelfConnection | HandshakeError::IdInUse { .. } => 3,
+            HandshakeError::WrongReceiver { .. } | HandshakeError::WrongSender { .. } => 4,
+            HandshakeError::Unknown(_) => 5,
+            HandshakeError::Redundant(_) => 6,
+            HandshakeError::Certificate { .. } => 7,
+            HandshakeError::WithoutTls => 8,
+            HandshakeError::WithoutLogin => 9,
+            HandshakeError::UnexpectedLogin => 10,
+            HandshakeError::Superseded(_) => 11,
+            HandshakeError::NotAServer(_) => 12,
+            HandshakeError::Unresolved => 13,
+        }
+    }
+
+    /// Returns true if the other side is a server, and not a client or scanner that uses the wrong port.
+    pub(crate) fn is_from_server(&self) -> bool {
+        let is_zookeeper = matches!(self, HandshakeError::ForeignProtocol(ForeignProtocol::ZooKeeper));
+        let is_login_error =
+            matches!(self, HandshakeError::LoginUnsupported | HandshakeError::Login(_) | HandshakeError::LoginRejected);
+        is_zookeeper
+            || is_login_error
+            || self.code() != 0
+            || matches!(self, HandshakeError::UnexpectedTls | HandshakeError::Tls(_))
+    }
+}
+
+/// What has connected instead of a Ringkeeper server.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Error)]
+pub(crate) enum ForeignProtocol {
+    #[error(
+        "it is a ZooKeeper server, which cannot be in the same ensemble as this server; migrate its data, or stop it"
+    )]
+    ZooKeeper,
+    #[error("it sent HTTP; use admin.serverPort or metricsProvider.httpPort for that")]
+    Http,
+    #[error("it is a client; clients must connect to clientPort")]
+    Client,
+    #[error("check whether a client, a port scanner or a ZooKeeper server is using the peer port")]
+    Unknown,
+}
+
+/// Identifies the sender of bytes that are not a greeting.
+pub(crate) fn identify_protocol(prefix: &[u8]) -> HandshakeError {
+    // Type and version numbers as ZooKeeper's servers send them first, to follow and to vote.
+    const LEARNERS: [&[u8]; 2] = [&[0, 0, 0, 11], &[0, 0, 0, 16]];
+    const VOTERS: [&[u8]; 2] =
+        [&[0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0, 0], &[0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0, 1]];
+    const HTTP: [&[u8]; 5] = [b"GET ", b"HEAD", b"POST", b"PUT ", b"HTTP"];
+    // Lengths of the first request of a session.
+    const CLIENTS: [&[u8]; 2] = [&[0, 0, 0, 44], &[0, 0, 0, 45]];
+    let starts_with_any = |known: &[&[u8]]| known.iter().any(|known| prefix.starts_with(known));
+    HandshakeError::ForeignProtocol(if starts_with_any(&LEARNERS) || starts_with_any(&VOTERS) {
+        ForeignProtocol::ZooKeeper
+    } else if starts_with_any(&HTTP) {
+        ForeignProtocol::Http
+    } else if starts_with_any(&CLIENTS) {
+        ForeignProtocol::Client
+    } else {
+        ForeignProtocol::Unknown
+    })
+}
+
+fn address_suffix(here: &Option<SocketAddr>) -> String {
+    here.map_or_else(String::new, |here| format!(" ({here})"))
+}
+
+/// Says which of two servers with the same id probably has the wrong one.
+fn same_id_hint(own: u8, listed: u8, accepted: bool) -> String {
+    match (listed == own, accepted) {
+        (true, _) => "one of them needs a different ID".to_owned(),
+        (false, true) => format!("the peer's configuration lists this server as server {listed}"),
+        (false, false) => format!("this server's configuration lists the peer as server {listed}"),
+    }
+}
+
+/// Returns the text for a [`HandshakeError::code`] that a peer has sent.
+pub(crate) fn rejection_reason(code: u8) -> &'static str {
+    match code {
+        1 => "the two have no peer protocol version in common",
+        2 => "it belongs to another ensemble",
+        3 => "two servers have the same id",
+        4 => "it is not the server that this one expected",
+        5 => "this server is not in its member list",
+        6 => "the server with the higher ID must open the connection",
+        7 => "this server's certificate does not match the host that the peer has configured for it",
+        8 => "it requires TLS (sslQuorum=true on the peer), and this server connected without TLS",
+        9 => {
+            "it requires SASL authentication (quorum.auth.serverRequireSasl=true on the peer): set \
+             quorum.auth.learnerRequireSasl=true on this server"
+        }
+        10 => "it does not have SASL authentication enabled: set quorum.auth.enableSasl=true on the peer",
+        11 => {
+            "another disk has replaced this one under its server ID: stop this server, or give it \
+             another ID and an empty data directory"
+        }
+        12 => "it does not accept this server's credentials as those of a server",
+        13 => "it could not resolve this server's host names in time",
+        _ => "of a reason unknown to this version",
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn foreign_protocols_on_the_peer_port_are_identified() {
+        let identify = |bytes: &[u8]| (identify_protocol(bytes).to_string(), identify_protocol(bytes).is_from_server());
+        for (bytes, what, is_from_server) in [
+            (&b"GET / HTTP/1.1"[..], "sent HTTP", false),
+            (&[0, 0, 0, 44, 0, 0, 0, 0], "is a client", false),
+            (&[0, 0, 0, 11, 0, 0], "it is a ZooKeeper server", true),
+            (&[0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0, 1, 0], "it is a ZooKeeper server", true),
+            (b"nonsense", "whether a client, a port scanner", false),
+        ] {
+            let (text, of_a_server) = identify(bytes);
+            assert!(text.contains(what) && of_a_server == is_from_server, "{text}");
+        }
+    }
+}

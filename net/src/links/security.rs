@@ -1,0 +1,111 @@
+//! The TLS, SASL and admission settings of the links, and what they require of a new connection.
+
+use crate::accept::ListenerProtocol;
+use crate::links::config::LinkTls;
+use crate::links::credentials::{AdmissionRules, Credentials};
+use crate::links::handshake_error::HandshakeError;
+use crate::links::identity::Origin;
+use crate::links::link::Link;
+use crate::links::login::LinkSasl;
+use crate::tls::{TlsConfig, TlsEndpoint};
+use std::cell::RefCell;
+use std::sync::{Arc, Mutex, PoisonError};
+
+/// The active [`AdmissionRules`]. Clones share them, so another thread can replace them.
+#[derive(Clone, Debug)]
+pub struct Admission(Arc<Mutex<Arc<AdmissionRules>>>);
+
+impl Admission {
+    pub fn new(rules: AdmissionRules) -> Admission {
+        Admission(Arc::new(Mutex::new(Arc::new(rules))))
+    }
+
+    /// Replaces the rules for new connections.
+    pub fn replace(&self, rules: AdmissionRules) {
+        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Arc::new(rules);
+    }
+
+    pub fn rules(&self) -> Arc<AdmissionRules> {
+        Arc::clone(&self.0.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+}
+
+pub(crate) struct Security {
+    tls: Option<LinkTls>,
+    sasl: Option<LinkSasl>,
+    admission: RefCell<Option<Admission>>,
+}
+
+impl Security {
+    pub(crate) fn new(tls: Option<LinkTls>, sasl: Option<LinkSasl>) -> Security {
+        Security { tls, sasl, admission: RefCell::default() }
+    }
+
+    pub(crate) fn tls(&self) -> Option<&LinkTls> {
+        self.tls.as_ref()
+    }
+
+    pub(crate) fn sasl(&self) -> Option<&LinkSasl> {
+        self.sasl.as_ref()
+    }
+
+    pub(crate) fn set_admission(&self, admission: Admission) {
+        self.admission.replace(Some(admission));
+    }
+
+    pub(crate) fn rules(&self) -> Option<Arc<AdmissionRules>> {
+        self.admission.borrow().as_ref().map(Admission::rules)
+    }
+
+    /// Returns the endpoint for one new session. A session hands out the peer's certificate only if it does not check
+    /// the names itself.
+    pub(crate) fn session_endpoint(&self, endpoint: &TlsEndpoint) -> TlsEndpoint {
+        if self.admission.borrow().is_none() {
+            return endpoint.clone();
+        }
+        let (accept, handshake_timeout) = endpoint.server_config();
+        TlsEndpoint::new(TlsConfig {
+            accept,
+            connect: endpoint.client_config().map(|(connect, _)| connect),
+            handshake_timeout,
+            max_handshakes: 0,
+            verify_accepted: false,
+            verify_connected: false,
+        })
+    }
+
+    /// Checks that an unlisted server authenticates as this one does. Only members get the exceptions for a rolling
+    /// migration to TLS or SASL.
+    pub(crate) fn check_migration(&self, link: &Link, credentials: &Credentials) -> Result<(), HandshakeError> {
+        let missing = if self.tls.as_ref().is_some_and(|tls| tls.dial) && !link.uses_tls() {
+            "TLS: set sslQuorum=true"
+        } else if self.sasl.as_ref().is_some_and(|sasl| sasl.dial) && credentials.principal.is_none() {
+            "SASL: set quorum.auth.learnerRequireSasl=true"
+        } else {
+            return Ok(());
+        };
+        Err(HandshakeError::NotAServer(format!("it is not a member, and does not use {missing} on the peer")))
+    }
+
+    /// Returns the protocol of the connections that other servers make to this one.
+    pub(crate) fn listener_protocol(&self) -> ListenerProtocol {
+        self.tls.as_ref().map_or(ListenerProtocol::Plain, |tls| tls.accept)
+    }
+
+    /// Returns true if the connection needs a login before it becomes a link. `offers`: the other side takes part in
+    /// one.
+    pub(crate) fn must_log_in(&self, origin: Origin, offers: bool) -> Result<bool, HandshakeError> {
+        let sasl = self.sasl.as_ref();
+        match origin {
+            Origin::Accepted => match (sasl, offers) {
+                (None, true) => Err(HandshakeError::UnexpectedLogin),
+                (Some(sasl), false) if sasl.required => Err(HandshakeError::WithoutLogin),
+                _ => Ok(offers),
+            },
+            Origin::Dialled(_) => match (sasl.is_some_and(|sasl| sasl.dial), offers) {
+                (true, false) => Err(HandshakeError::LoginUnsupported),
+                (logs_in, _) => Ok(logs_in),
+            },
+        }
+    }
+}

@@ -1,0 +1,88 @@
+//! What the links report to their owner: events and statistics.
+
+use crate::links::close_reason::LinkDown;
+use ringkeeper_protocol::frame::FrameBuf;
+use ringkeeper_protocol::ids::ServerId;
+use std::cell::Cell;
+use std::net::SocketAddr;
+use std::rc::Rc;
+
+/// Receives the events of links. All calls come from the task of [`crate::links::Links::run`], or from
+/// [`crate::links::Links::receive_now`], and must not block; an implementation may call [`crate::links::Links`] from
+/// within, and may hold `RefCell` borrows over its own calls to it.
+pub trait LinkService {
+    /// The link to the peer is up, and there was none before. `incarnation` is a number of this run of the peer's
+    /// process: if it has changed, the process has restarted.
+    fn up(&self, peer: ServerId, incarnation: u64);
+
+    /// Follows [`LinkService::up`]: the version of the protocol, whether the peer is known to be at its address in the
+    /// list, and whether it has opened the connection.
+    fn handshake(&self, _peer: ServerId, _version: u16, _is_at_listed_address: bool, _is_inbound: bool) {}
+
+    /// A message, in the order in which the peer sent it. The tail is `None` if there is none; it is 16-aligned.
+    fn message(&self, peer: ServerId, head: &[u8], tail: Option<FrameBuf>);
+
+    /// A part of a long message has arrived. The peer's heartbeats wait behind that message, so this takes their place.
+    fn partial_message(&self, _peer: ServerId) {}
+
+    /// The link is down; called once for each [`LinkService::up`]. Messages in flight are lost. No more messages come
+    /// from this link.
+    fn down(&self, peer: ServerId, why: &LinkDown);
+
+    /// Ends a pass over the sockets in which any of the calls above was made. The owner should process them now.
+    fn received(&self);
+
+    /// Returns true while no more messages should be read: those that were handed over still wait for another thread.
+    fn is_congested(&self) -> bool {
+        false
+    }
+}
+
+/// Statistics of the link to one peer, now and since start.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct LinkStats {
+    /// The link that is up, if one is.
+    pub up: Option<UpLink>,
+    /// Number of times that a link came up.
+    pub connects: u64,
+    /// Reason for the last failed attempt to connect, or for the end of the last link.
+    pub last_error: Option<String>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct UpLink {
+    /// The peer's end of the connection.
+    pub remote: SocketAddr,
+    /// Random number of this run of the peer's process.
+    pub incarnation: u64,
+    /// Version of the link protocol in use.
+    pub version: u16,
+}
+
+/// The [`LinkService`], and whether a call of [`LinkService::received`] is due.
+pub(crate) struct ServiceHandle {
+    service: Rc<dyn LinkService>,
+    has_events: Cell<bool>,
+}
+
+impl ServiceHandle {
+    pub(crate) fn new(service: Rc<dyn LinkService>) -> ServiceHandle {
+        ServiceHandle { service, has_events: Cell::new(false) }
+    }
+
+    /// Returns the service, in order to report an event to it.
+    pub(crate) fn notify(&self) -> &dyn LinkService {
+        self.has_events.set(true);
+        &*self.service
+    }
+
+    pub(crate) fn finish_pass(&self) {
+        if self.has_events.take() {
+            self.service.received();
+        }
+    }
+
+    pub(crate) fn is_congested(&self) -> bool {
+        self.service.is_congested()
+    }
+}

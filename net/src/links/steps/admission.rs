@@ -1,0 +1,193 @@
+//! Admits only servers: applies the rules of `credentials.rs` to connections, during the handshake and again when the
+//! peer's entry in the list changes.
+
+use super::links::Links;
+use crate::accept::ListenerProtocol;
+use crate::links::close_reason::CloseReason;
+use crate::links::credentials::{AddressCheck, Credentials};
+use crate::links::entry::Entry;
+use crate::links::handshake_error::HandshakeError;
+use crate::links::identity::{AcceptedPeer, Origin};
+use crate::links::link::{Link, Stage};
+use crate::links::log_target;
+use crate::links::lookups::Lookup;
+use crate::links::security::Admission;
+use crate::links::stream::Transport;
+use ringkeeper_protocol::ids::ServerId;
+use rustls::pki_types::ServerName;
+use std::rc::Rc;
+use std::time::{Duration, Instant};
+
+/// Time limit for resolving the names of an unlisted server.
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(10);
+
+impl Links {
+    /// Checks the credentials of peers by these rules, which replace the host name settings in the TLS config. Without
+    /// rules, every trusted certificate is accepted from an unlisted server. Call it before [`Links::run`].
+    pub fn set_admission(&self, admission: Admission) {
+        self.security.set_admission(admission);
+    }
+
+    /// Completes the handshake of a peer that has presented all its credentials, or waits for DNS.
+    pub(super) fn admit(&self, link: &Rc<Link>, greeted: AcceptedPeer) {
+        let has_login = link.origin == Origin::Accepted && link.login.borrow().is_some();
+        match self.poll_admission(link, greeted.peer) {
+            Ok(true) => {
+                if has_login {
+                    self.accept_login(link);
+                }
+                self.establish(link, greeted);
+                if link.stage() == Stage::Up {
+                    self.warn_of_exception(link, greeted.peer);
+                }
+            }
+            Ok(false) if link.stage() == Stage::Resolving => {}
+            Ok(false) => {
+                link.advance(Stage::Resolving);
+                link.deadline.set(Instant::now() + LOOKUP_TIMEOUT);
+                link.unresolved.set(Some(greeted));
+            }
+            Err(error) if has_login => self.reject_login(link, error),
+            Err(error) if link.origin == Origin::Accepted => self.send_rejection(link, greeted.peer, error),
+            Err(error) => self.close(link, CloseReason::Handshake(error)),
+        }
+    }
+
+    /// Continues the handshakes that wait for DNS.
+    pub(super) fn poll_lookups(&self) {
+        if !self.lookups.borrow_mut().collect() {
+            return;
+        }
+        for link in self.connections.all() {
+            if link.stage() == Stage::Resolving
+                && let Some(greeted) = link.unresolved.get()
+            {
+                self.admit(&link, greeted);
+            }
+        }
+    }
+
+    /// Closes the link of a peer whose credentials do not fit its new entry. It may have connected while its ID was
+    /// unused.
+    pub(super) fn recheck_credentials(&self, id: ServerId) {
+        if self.security.rules().is_some()
+            && let Some(link) = self.peers.link(id)
+            && let Err(error) = self.check_credentials(&link, id)
+        {
+            tracing::warn!(target: log_target::ADMISSION, server = id.0, remote = %link.remote,
+                "disconnecting a peer that does not match its new entry: {error}");
+            self.disconnect(id);
+        }
+    }
+
+    /// Checks that the other side may claim to be server `id`: its certificate must name that server. A connection
+    /// without TLS is accepted, unless this server insists on TLS. The host of a guest is checked at the end of the
+    /// handshake.
+    pub(super) fn authenticate(&self, link: &Link, id: ServerId) -> Result<(), HandshakeError> {
+        self.check_certificate(link, id)?;
+        match &link.stream.lock().transport {
+            Transport::Tls(session) => {
+                let Some(entry) = self.peers.entry(id) else { return Ok(()) };
+                let verified = session.verify_names(&entry.certificate_names());
+                verified.map_err(|is_for| wrong_host_error(id, &entry, is_for, link.origin))
+            }
+            _ if link.origin == Origin::Accepted && self.security.listener_protocol() == ListenerProtocol::Tls => {
+                Err(HandshakeError::WithoutTls)
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Checks that the certificate, if there is one, may belong to server `id`. Needs no DNS.
+    fn check_certificate(&self, link: &Link, id: ServerId) -> Result<(), HandshakeError> {
+        let Some(rules) = self.security.rules() else { return Ok(()) };
+        let credentials = link.credentials.borrow();
+        let peer = self.peers.get(id);
+        let entry = peer.as_ref().and_then(|peer| peer.entry());
+        let hosts = entry.as_ref().map(|entry| to_strings(&entry.certificate_names()));
+        let verifies = if link.origin == Origin::Accepted { rules.verify_accepted } else { rules.verify_connected };
+        if verifies && let (Some(certificate), Some(entry), Some(hosts)) = (&credentials.certificate, &entry, &hosts) {
+            certificate.is_for(hosts).map_err(|is_for| wrong_host_error(id, entry, is_for, link.origin))?;
+        }
+        let is_at_entry = peer.is_some_and(|peer| peer.is_at_listed_address(link, 0));
+        let verified_hosts = if is_at_entry { hosts.as_deref() } else { None };
+        let usage = credentials.check_usage(&rules, verified_hosts);
+        usage.and_then(|()| credentials.check_pattern(&rules)).map_err(HandshakeError::NotAServer)
+    }
+
+    /// Checks all credentials of a peer that claims to be server `id`. Returns the conditions that need DNS.
+    fn check_credentials(&self, link: &Link, id: ServerId) -> Result<Vec<AddressCheck>, HandshakeError> {
+        self.authenticate(link, id)?;
+        let credentials = link.credentials.borrow();
+        let entry = self.peers.entry(id);
+        if let (Some(principal), Some(sasl)) = (&credentials.principal, self.security.sasl()) {
+            let hosts = match &entry {
+                Some(entry) => to_strings(entry.names()),
+                None => credentials.principal_host.iter().cloned().collect(),
+            };
+            let refused = |reason| HandshakeError::Login(format!("the peer authenticated as {principal}, {reason}"));
+            sasl.login.admits(principal, &hosts).map_err(refused)?;
+        }
+        if link.origin != Origin::Accepted {
+            return Ok(Vec::new());
+        }
+        let Some(rules) = self.security.rules() else { return Ok(Vec::new()) };
+        if rules.server_names.is_some() && credentials.certificate.is_none() && credentials.principal_host.is_none() {
+            let reason = "it has presented no certificate or principal with a name for quorum.auth.serverNameRegex";
+            return Err(HandshakeError::NotAServer(reason.to_owned()));
+        }
+        if entry.is_some() {
+            return Ok(Vec::new());
+        }
+        self.security.check_migration(link, &credentials)?;
+        let peers = self.peers.all();
+        let listed = peers.iter().filter_map(|peer| peer.entry()).flat_map(|entry| to_strings(entry.names()));
+        let members: Vec<String> = listed.chain(rules.own_hosts.iter().cloned()).collect();
+        Ok(credentials.address_checks(&rules, link.remote.ip().to_canonical(), &members))
+    }
+
+    /// Returns true if the peer is admitted, and false if that depends on a lookup that it has started or that is still
+    /// running.
+    fn poll_admission(&self, link: &Link, id: ServerId) -> Result<bool, HandshakeError> {
+        let mut is_decided = true;
+        for AddressCheck { names, failure } in self.check_credentials(link, id)? {
+            match self.lookups.borrow_mut().poll(&names, link.remote.ip().to_canonical(), Instant::now()) {
+                Lookup::Match => {}
+                Lookup::Running => is_decided = false,
+                Lookup::NoMatch => return Err(HandshakeError::NotAServer(failure)),
+                Lookup::Busy => return Err(HandshakeError::Unresolved),
+            }
+        }
+        Ok(is_decided)
+    }
+
+    /// Logs who was admitted without an entry, or without serverAuth.
+    fn warn_of_exception(&self, link: &Link, id: ServerId) {
+        let Credentials { certificate, principal, .. } = &*link.credentials.borrow();
+        let subject = certificate.as_ref().map(|certificate| &*certificate.subject);
+        let message = if self.peers.get(id).is_some_and(|peer| peer.entry().is_none()) {
+            "a server that is not a member has connected, and may read all data"
+        } else if certificate.as_ref().is_some_and(|certificate| !certificate.has_server_auth) {
+            "a member's certificate lacks the extended key usage serverAuth: replace it"
+        } else {
+            return;
+        };
+        self.diagnostics.borrow_mut().admission_warnings(id).warn(|| {
+            tracing::warn!(target: log_target::ADMISSION, server = id.0, remote = %link.remote, subject,
+                principal = principal.as_deref(), "{message}");
+        });
+    }
+}
+
+/// Returns the error for a certificate that is for other hosts than those in the server's entry.
+fn wrong_host_error(server: ServerId, entry: &Entry, is_for: String, origin: Origin) -> HandshakeError {
+    let setting = match origin {
+        Origin::Dialled(_) => "ssl.quorum.hostnameVerification",
+        Origin::Accepted => "ssl.quorum.clientHostnameVerification",
+    };
+    HandshakeError::Certificate { server: server.0, address: entry.address().to_string(), is_for, setting }
+}
+
+fn to_strings(names: &[ServerName<'_>]) -> Vec<String> {
+    names.iter().map(|name| name.to_str().into_owned()).collect()
+}

@@ -1,0 +1,156 @@
+//! Exchanges address hints (`hints.rs`) between members, and connects to the hinted addresses.
+//!
+//! Each server announces the address at which it listens. A peer passes that on for as long as their link is up, and
+//! only if it is the link's remote address: behind NAT or a proxy, neither of the two is known to work for others.
+//!
+//! A hint proves nothing. It never counts as a resolved address, the connection passes the usual checks, and only the
+//! process that the hint names accepts it (`greeting.rs`). A failed attempt is not reported: it says nothing about the
+//! configuration.
+
+use super::links::Links;
+use crate::links::entry::Entry;
+use crate::links::envelope::{ADDRESS_HINTS, Envelope, LinkFault};
+use crate::links::greeting::HINTS_SINCE_VERSION;
+use crate::links::hints::{self, Hint};
+use crate::links::identity::Origin;
+use crate::links::inbound::Message;
+use crate::links::link::Link;
+use crate::links::log_target;
+use crate::links::peer::Peer;
+use std::net::SocketAddr;
+use std::rc::Rc;
+use std::time::Instant;
+
+/// A listed peer whose link is up and carries hints.
+struct Neighbour {
+    peer: Rc<Peer>,
+    entry: Rc<Entry>,
+    link: Rc<Link>,
+}
+
+impl Neighbour {
+    fn of(peer: &Rc<Peer>) -> Option<Neighbour> {
+        peer.up_link().filter(|up| up.version >= HINTS_SINCE_VERSION)?;
+        Some(Neighbour { peer: Rc::clone(peer), entry: peer.entry()?, link: peer.link()? })
+    }
+
+    /// Returns the hint about this peer for the others.
+    fn hint(&self) -> Option<Hint> {
+        let announced = *self.link.hints_received.borrow().iter().find(|hint| hint.server == self.peer.id())?;
+        let is_direct = announced.address.ip() == self.link.remote.ip().to_canonical();
+        is_direct.then(|| Hint { entry_crc: hints::entry_crc(self.entry.address()), ..announced })
+    }
+}
+
+impl Links {
+    /// Makes the task update the hints: the links, the list of peers or the received hints have changed.
+    pub(super) fn invalidate_hints(&self) {
+        if !self.hints_outdated.replace(true) {
+            self.waker.wake();
+        }
+    }
+
+    /// Stores the hints that a peer has sent. A malformed list counts as an empty one: the link works without hints.
+    #[cold]
+    pub(super) fn receive_hints(&self, peer: &Peer, link: &Link, message: &Message<'_>) -> Result<(), LinkFault> {
+        if peer.up_link().is_none_or(|up| up.version < HINTS_SINCE_VERSION) {
+            return Err(LinkFault::Flags(ADDRESS_HINTS));
+        }
+        let received = if message.tail.is_none() { hints::decode(message.head) } else { None };
+        if received.is_none() {
+            tracing::debug!(target: log_target::DISCOVERY, server = peer.id().0, remote = %link.remote,
+                "ignoring malformed address hints");
+        }
+        link.hints_received.replace(received.unwrap_or_default());
+        self.invalidate_hints();
+        Ok(())
+    }
+
+    /// Schedules attempts at the received hints, and sends this server's own where they have changed.
+    pub(super) fn update_hints(&self, now: Instant) {
+        if !self.hints_outdated.take() {
+            return;
+        }
+        let neighbours: Vec<Neighbour> = self.peers.all().iter().filter_map(Neighbour::of).collect();
+        let mut has_names = false;
+        for peer in self.peers.all() {
+            let Some(entry) = peer.entry() else { continue };
+            has_names |= entry.address().named_ports().next().is_some();
+            let mut usable = Vec::new();
+            for Neighbour { link, .. } in neighbours.iter().filter(|sender| sender.peer.id() != peer.id()) {
+                let received = link.hints_received.borrow();
+                let hint = received.iter().find(|hint| hint.server == peer.id());
+                usable.extend(hint.filter(|hint| hint.applies_to(entry.address(), link.remote.ip())));
+            }
+            entry.hints().replace(&usable, now);
+        }
+        // A server that awaits its peers may be a copy. It must not attract connections, which it would take as proof
+        // that it is the original.
+        let shares = has_names && self.peers.awaited().is_empty();
+        let others: Vec<Hint> = neighbours.iter().filter_map(Neighbour::hint).collect();
+        for receiver in &neighbours {
+            let others = others.iter().copied().filter(|hint| hint.server != receiver.peer.id());
+            let list =
+                if shares { self.own_hint(&receiver.link).into_iter().chain(others).collect() } else { Vec::new() };
+            self.send_hints(receiver, list);
+        }
+    }
+
+    /// Returns the hint about this server, if it listens at the local address of the link.
+    fn own_hint(&self, link: &Link) -> Option<Hint> {
+        let ip = link.local_address()?.ip().to_canonical();
+        let covers = |bound: &SocketAddr| {
+            bound.ip().to_canonical() == ip || bound.ip().is_unspecified() && (bound.is_ipv6() || ip.is_ipv4())
+        };
+        let address = SocketAddr::new(ip, self.listeners.addresses().into_iter().find(covers)?.port());
+        Some(Hint { server: self.identity.own, address, incarnation: self.identity.incarnation, entry_crc: 0 })
+    }
+
+    fn send_hints(&self, Neighbour { link, .. }: &Neighbour, list: Vec<Hint>) {
+        if *link.hints_sent.borrow() == list {
+            return;
+        }
+        let head = hints::encode(&list);
+        link.hints_sent.replace(list);
+        link.stream.lock().outbound.push_raw(&[&Envelope::seal_hints(&head)[..], &head].concat());
+        if !link.blocked.get() {
+            self.flush_link(link);
+        }
+    }
+
+    /// Returns the time of the next attempt to reach a peer at a hinted address.
+    pub(super) fn hint_due(&self, peer: &Peer) -> Option<Instant> {
+        if peer.up_link().is_some() || self.peers.awaited().contains(peer.id()) {
+            return None;
+        }
+        let entry = peer.entry()?;
+        let due = entry.hints().due(|hint| is_useful(peer, &entry, hint))?;
+        let is_attempt = |link: &Link| link.origin == Origin::Dialled(peer.id()) && link.hinted.get().is_some();
+        (!self.connections.any(is_attempt)).then_some(due)
+    }
+
+    /// Starts the attempts at hinted addresses that are due.
+    pub(super) fn dial_hints(&self, now: Instant) {
+        self.peers.for_each(|peer| {
+            if self.hint_due(peer).is_none_or(|due| due > now) {
+                return;
+            }
+            let Some(entry) = peer.entry() else { return };
+            let Some(hint) = entry.hints().take(|hint| is_useful(peer, &entry, hint)) else { return };
+            match self.start_connect(hint.address) {
+                Ok(socket) => {
+                    let deadline = now + entry.connect_timeout();
+                    let link = self.register(socket, hint.address, Origin::Dialled(peer.id()), deadline);
+                    link.peer.set(Some(peer.id()));
+                    link.hinted.set(Some(hint.incarnation));
+                }
+                Err(error) => peer.record_hint_failure(hint.address, &error, now),
+            }
+        });
+    }
+}
+
+/// Returns false for an address that the dialler tries anyway, and for a process that this server would reject.
+fn is_useful(peer: &Peer, entry: &Entry, hint: &Hint) -> bool {
+    !entry.resolved_addresses().contains(&hint.address) && !peer.claims().is_superseded(hint.incarnation)
+}

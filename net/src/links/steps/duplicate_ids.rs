@@ -1,0 +1,88 @@
+//! Applies the rule for two processes with one server ID, which is in
+//! `engine/protocol/src/link_rules/duplicate_ids.rs`.
+//!
+//! The handshake calls [`Links::check_duplicate_id`] when the greeting arrives. An accepted connection is checked again
+//! just before it becomes the link, as a login or a lookup may have taken time.
+//!
+//! - If the new process loses, its connection is closed, and it keeps retrying with backoff. This server logs the
+//!   reason, and sends it in response to the greeting, so that the other process logs it too.
+//! - If it wins, [`Links::replace_older`] closes the old link. The service sees that go down, and the new one come up.
+//!
+//! The two processes never link with each other: a greeting with the receiver's own ID is always rejected.
+
+use super::links::Links;
+use crate::links::close_reason::{CloseReason, LinkDown};
+use crate::links::handshake_error::HandshakeError;
+use crate::links::identity::{AcceptedPeer, Origin};
+use crate::links::link::Link;
+use crate::links::log_target;
+use crate::links::peer::Peer;
+use ringkeeper_protocol::ids::ServerId;
+use ringkeeper_protocol::link_rules::{Claim, ClaimDecision, Holder};
+
+impl Links {
+    /// Closes the link to a peer whose disk is superseded. While its ID is listed, further connections of that process
+    /// are rejected unless they come from the listed address.
+    pub fn reject(&self, id: ServerId) {
+        if let Some(peer) = self.peers.get(id) {
+            peer.claims().set_superseded(peer.up_link().map(|up| up.incarnation));
+        }
+        self.disconnect(id);
+    }
+
+    /// Checks that the process at the other end of a new connection may have the link of its server ID.
+    pub(super) fn check_duplicate_id(&self, link: &Link, greeted: &AcceptedPeer) -> Result<(), HandshakeError> {
+        let Some(peer) = self.peers.get(greeted.peer) else { return Ok(()) };
+        let claim = Claim {
+            incarnation: greeted.incarnation,
+            is_at_listed_address: peer.is_at_listed_address(link, greeted.port),
+        };
+        let decision = peer.claims().decide(claim, holder(&peer), self.limits.idle_timeout);
+        if matches!(decision, ClaimDecision::ReplaceIdle | ClaimDecision::RejectInUse) {
+            self.refresh_addresses(&peer);
+        }
+        match decision {
+            ClaimDecision::Accept | ClaimDecision::ReplaceIdle => Ok(()),
+            ClaimDecision::RejectSuperseded => Err(HandshakeError::Superseded(peer.id().0)),
+            ClaimDecision::RejectInUse => {
+                let linked = peer.link().expect("an ID that is in use has a link").remote;
+                Err(HandshakeError::IdInUse { server: peer.id().0, linked })
+            }
+        }
+    }
+
+    /// Closes the present link of a peer that has made a new connection.
+    pub(super) fn replace_older(&self, link: &Link, greeted: &AcceptedPeer) {
+        let Some(peer) = self.peers.get(greeted.peer) else { return };
+        let Some(older) = peer.link() else { return };
+        if let Some(up) = peer.up_link().filter(|up| up.incarnation != greeted.incarnation) {
+            peer.claims().record_displaced(up.incarnation);
+            peer.warn_handshake(|| {
+                tracing::warn!(target: log_target::RECEIVING, server = peer.id().0, older = %older.remote,
+                    newer = %link.remote,
+                    "another process connected with this peer's server ID: the peer has restarted, or two servers \
+                     have the same id");
+            });
+        }
+        self.close(&older, CloseReason::Down(LinkDown::Replaced));
+    }
+
+    /// Resolves the peer's names again. That is not done while a link is up, so a process that seems to be elsewhere
+    /// may be at the listed host's new address. Its next attempt then wins.
+    fn refresh_addresses(&self, peer: &Peer) {
+        if let Some(entry) = peer.entry()
+            && entry.try_begin_resolve()
+        {
+            self.resolver.start(peer.id(), entry.address());
+        }
+    }
+}
+
+fn holder(peer: &Peer) -> Option<Holder> {
+    let link = peer.link()?;
+    let claim = Claim {
+        incarnation: peer.up_link()?.incarnation,
+        is_at_listed_address: peer.is_at_listed_address(&link, link.peer_port.get()),
+    };
+    Some(Holder { claim, is_inbound: link.origin == Origin::Accepted, idle_for: link.idle_for() })
+}

@@ -1,0 +1,154 @@
+//! Reads from connections, and passes the bytes to the handshake or, as messages, to the service.
+
+use super::links::Links;
+use crate::links::close_reason::{CloseReason, LinkDown};
+use crate::links::handshake_error::HandshakeError;
+use crate::links::identity::Origin;
+use crate::links::link::{Link, Stage};
+use crate::links::log_target;
+use crate::nonblocking;
+use std::io;
+use std::rc::Rc;
+
+/// Maximum number of reads of one link before the other links are served.
+const MAX_READS_PER_EVENT: usize = 8;
+
+impl Links {
+    /// Reads every link that is up, without waiting for the task. Unlike other calls, this one calls the service: use
+    /// it when the executor has been busy, before peers are declared failed.
+    pub fn receive_now(&self) {
+        for link in self.connections.all() {
+            if link.stage() == Stage::Up {
+                self.read(&link, false);
+            }
+        }
+    }
+
+    /// Reads the bytes that have arrived. If the peer has `ended` the connection, it is read to its end.
+    pub(super) fn read(&self, link: &Rc<Link>, ended: bool) {
+        for _ in 0..MAX_READS_PER_EVENT {
+            if link.stage() == Stage::TlsHandshake && !self.handshakes.try_take() {
+                break;
+            }
+            let (received, wanted) = self.receive(link);
+            match received {
+                Ok(Some(0)) => return self.close_lost(link, LinkDown::Closed),
+                Ok(Some(n)) => {
+                    link.record_input();
+                    if n < wanted && !ended {
+                        return;
+                    }
+                }
+                Ok(None) => return,
+                Err(error) => return self.close_lost(link, error.into()),
+            }
+            if link.stage() == Stage::Closed {
+                return;
+            }
+        }
+        self.rearm(link);
+    }
+
+    /// Closes a lost connection. If this server has made it and the other side has not greeted yet, the reason names
+    /// the step at which the other side hung up.
+    fn close_lost(&self, link: &Rc<Link>, down: LinkDown) {
+        let has_sent_nothing = link.greeting.borrow().len == 0;
+        let reason = match link.stage() {
+            _ if link.origin == Origin::Accepted => CloseReason::Down(down),
+            Stage::TlsHandshake => CloseReason::Handshake(HandshakeError::ClosedDuringTls),
+            Stage::Greeting if has_sent_nothing => CloseReason::Handshake(HandshakeError::ClosedWithoutGreeting),
+            _ => CloseReason::Down(down),
+        };
+        self.close(link, reason);
+    }
+
+    /// Receives once, and hands complete messages over. Returns the result of the system call, and the size of its
+    /// buffer.
+    fn receive(&self, link: &Rc<Link>) -> (io::Result<Option<usize>>, usize) {
+        if !link.is_plain() {
+            return self.receive_tls(link);
+        }
+        if let Some(direct) = self.receive_tail(link) {
+            return direct;
+        }
+        let mut scratch = self.scratch.borrow_mut();
+        let wanted = link.inbound.borrow().read_size(scratch.len());
+        let received = nonblocking::receive(link.as_fd(), &mut scratch[..wanted]);
+        if let Ok(Some(n)) = received {
+            self.handle_bytes(link, &scratch[..n]);
+        }
+        (received, wanted)
+    }
+
+    /// Handles received bytes: greeting, login, messages.
+    pub(super) fn handle_bytes(&self, link: &Rc<Link>, mut chunk: &[u8]) {
+        if link.stage() == Stage::Greeting {
+            self.receive_greeting(link, &mut chunk);
+        }
+        if link.stage() == Stage::LoggingIn {
+            self.receive_login(link, &mut chunk);
+        }
+        if link.stage() == Stage::Resolving && !chunk.is_empty() {
+            self.close(link, CloseReason::Handshake(HandshakeError::EarlyMessage));
+        }
+        if link.stage() == Stage::Up {
+            self.deliver(link, chunk, chunk.len());
+        }
+    }
+
+    /// Receives right into the tail of a long message; `None` if none is arriving.
+    fn receive_tail(&self, link: &Rc<Link>) -> Option<(io::Result<Option<usize>>, usize)> {
+        let (received, wanted) = {
+            let mut inbound = link.inbound.borrow_mut();
+            let spare = inbound.spare()?;
+            let wanted = spare.len();
+            let received = nonblocking::receive(link.as_fd(), spare);
+            if let Ok(Some(n)) = received {
+                // SAFETY: the kernel has filled the first `n` bytes.
+                unsafe { inbound.filled(n) };
+            }
+            (received, wanted)
+        };
+        if let Ok(Some(n)) = received {
+            // The message may be complete now.
+            self.deliver(link, &[], n);
+        }
+        Some((received, wanted))
+    }
+
+    /// Passes complete messages to the service. `received` also counts bytes that went straight into a tail.
+    fn deliver(&self, link: &Rc<Link>, mut chunk: &[u8], received: usize) {
+        let Some(peer) = self.peers.of(link) else {
+            return;
+        };
+        let mut messages = 0;
+        let mut inbound = link.inbound.borrow_mut();
+        let fault = loop {
+            match inbound.next(&mut chunk) {
+                Ok(Some(message)) if message.has_hints => {
+                    messages += 1;
+                    if let Err(fault) = self.receive_hints(&peer, link, &message) {
+                        break Some(fault);
+                    }
+                }
+                Ok(Some(message)) => {
+                    messages += 1;
+                    self.service.notify().message(peer.id(), message.head, message.tail);
+                }
+                Ok(None) => break None,
+                Err(fault) => break Some(fault),
+            }
+            if link.stage() == Stage::Closed {
+                break None;
+            }
+        };
+        if messages == 0 && received > 0 && fault.is_none() {
+            self.service.notify().partial_message(peer.id());
+        }
+        if let Some(fault) = fault {
+            tracing::warn!(target: log_target::RECEIVING, server = peer.id().0, remote = %link.remote, %fault,
+                "a peer sent an invalid message");
+            self.close(link, CloseReason::Down(fault.into()));
+        }
+    }
+}

@@ -1,0 +1,78 @@
+//! Queues messages, and writes them to the sockets.
+
+use super::links::Links;
+use crate::links::close_reason::{CloseReason, LinkDown};
+use crate::links::greeting::UNSUMMED_SINCE_VERSION;
+use crate::links::link::{Link, Stage};
+use crate::links::outbound::{Outbound, Tail};
+use crate::links::stream::FLUSH_BYTES;
+use ringkeeper_protocol::ids::ServerId;
+use ringkeeper_protocol::shared_bytes::Payload;
+use std::rc::Rc;
+
+impl Links {
+    /// Queues a message. Returns true if there is a link to the peer that takes it; only the peer can confirm that it
+    /// arrives. Heads are at most [`crate::links::MAX_HEAD`] long, tails [`crate::links::MAX_TAIL`].
+    ///
+    /// # Panics
+    /// If head or tail are longer.
+    pub fn send(&self, to: ServerId, head: &[u8], tail: Tail) -> bool {
+        self.queue(to, |outbound, version| {
+            let is_unsummed = matches!(tail, Tail::Batch(_)) && version >= UNSUMMED_SINCE_VERSION;
+            let tail_crc = (!is_unsummed).then(|| self.tail_checksums.borrow_mut().compute(&tail));
+            outbound.push(head, tail, tail_crc);
+        })
+    }
+
+    /// As [`Links::send`], for a tail in several parts. The peer receives them as one.
+    pub fn send_parts(&self, to: ServerId, head: &[u8], tail: &Payload) -> bool {
+        self.queue(to, |outbound, _| outbound.push_parts(head, tail))
+    }
+
+    /// Sends queued messages. What a socket does not take follows when it is writable again. Call it at the end of an
+    /// event-loop iteration.
+    pub fn flush(&self) {
+        self.heartbeats.set_reading(false);
+        self.connections.drain_unflushed(|link| {
+            if !link.blocked.get() && link.stage() != Stage::Closed {
+                self.flush_link(link);
+            }
+        });
+    }
+
+    /// Returns the number of bytes that wait to be sent to the peer. A caller with much more to send should wait until
+    /// they are few.
+    pub fn queued_bytes(&self, to: ServerId) -> usize {
+        self.peers.get(to).map_or(0, |peer| peer.queued_bytes())
+    }
+
+    /// Sends queued messages, at most [`FLUSH_BYTES`].
+    pub(super) fn flush_link(&self, link: &Rc<Link>) {
+        match link.send_queued(FLUSH_BYTES) {
+            Ok(false) => {}
+            Ok(true) => {
+                // Continue at the next writable event, after the other links have been served.
+                link.blocked.set(true);
+                self.rearm(link);
+            }
+            Err(error) => self.close(link, CloseReason::Down(error.into())),
+        }
+    }
+
+    /// Lets `push`, which gets the version of the link protocol, queue a message.
+    fn queue(&self, to: ServerId, push: impl FnOnce(&mut Outbound, u16)) -> bool {
+        let Some(peer) = self.peers.get(to) else { return false };
+        let Some(link) = peer.link() else { return false };
+        let queued = {
+            let outbound = &mut link.stream.lock().outbound;
+            push(outbound, peer.up_link().map_or(0, |up| up.version));
+            outbound.len()
+        };
+        self.connections.mark_unflushed(&link);
+        if queued > self.limits.max_queued {
+            self.close(&link, CloseReason::Down(LinkDown::TooSlow { queued }));
+            return false;
+        }
+        true
+    }
+}
