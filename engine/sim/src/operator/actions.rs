@@ -18,7 +18,8 @@ impl Datacenter {
             self.say(|| format!("--- {action:?}"));
             // These actions depend on which servers are running.
             let is_exact =
-                matches!(action, Action::Oracle | Action::AddFullDisk | Action::HangFeeder) || action.diverges();
+                matches!(action, Action::DuplicateId | Action::Oracle | Action::AddFullDisk | Action::HangFeeder)
+                    || action.diverges();
             if !is_exact && self.rng.percent(40) {
                 self.faults_until = self.now + self.rng.below(800) * MS;
             }
@@ -44,6 +45,7 @@ impl Datacenter {
             Action::MoveSeveral => self.move_several(),
             Action::MoveAll => self.move_all(),
             Action::OldCopy => self.start_old_copy(),
+            Action::DuplicateId => self.duplicate_id(),
             Action::LoseMounts => self.lose_mounts(),
             Action::StaleFile => self.use_stale_file(),
             Action::EmptyFile => self.use_empty_file(),
@@ -179,6 +181,31 @@ impl Datacenter {
         self.configure_and_start(copy);
         self.run_for(1_500 * MS);
         machines.iter().filter(|at| **at != behind).for_each(|at| self.switch_on(*at));
+        self.settle(self.production);
+        self.switch_off(copy);
+        Some(())
+    }
+
+    /// A member and its copy run at the same time. The member keeps its links, and gets them back after an outage.
+    fn duplicate_id(&mut self) -> Option<()> {
+        // A copy with the host 0.0.0.0 has the same files as its original.
+        if self.plan.wildcard {
+            return None;
+        }
+        let original = self.dispensable_machine()?;
+        self.insist(&Operation::Finalize);
+        self.settle(self.production);
+        let copy = self.copy_disks(&[self.machines[original].id]).1[0];
+        self.configure_and_start(copy);
+        // A server that may be a copy begins to dial after one second.
+        self.run_for(1_500 * MS);
+        self.switch_off(original);
+        self.wait_until("the copy has joined", |all| all.is_serving(copy));
+        self.switch_on(original);
+        let members = self.current().machines();
+        self.wait_until("the original has taken its links back", |all| {
+            members.iter().all(|at| *at == original || all.has_link(*at, original))
+        });
         self.settle(self.production);
         self.switch_off(copy);
         Some(())

@@ -1,22 +1,17 @@
-//! All machines, the links between them, and time, which passes in equal steps.
-//!
-//! Links follow the rules of `ringkeeper_net::links`: either side dials the address that it has for the other, and a link that
-//! works is taken over only from the listed address. The other modes test how links break; here both ends notice at once.
+//! All machines, the checks on what they serve, and time, which passes in equal steps.
 
 use super::client::{Operation, path_of};
 use super::deployment::Deployment;
-use super::machine::{Link, Machine, Process};
+use super::machine::{Machine, Process};
 use super::plan::Plan;
 use crate::check::check_invariants;
-use crate::server::LinkRequest;
 use crate::trace::{MS, SECOND, Seen, Time, Trace};
 use ringkeeper_core::ids::{ServerId, Zxid};
 use ringkeeper_core::replica::Input;
-use ringkeeper_core::zab::{LinkTraits, RoleChange};
+use ringkeeper_core::zab::RoleChange;
 use ringkeeper_txnlog::sim::{CrashStyle, Rng};
-use std::collections::VecDeque;
 
-const STEP: Time = 2 * MS;
+pub(super) const STEP: Time = 2 * MS;
 /// Steps between two ticks of a process. It dials at each tick, and may write.
 const TICK_STEPS: u64 = 10;
 /// Longest time for anything that an operator waits for. It is much longer than usual, so that chance does not exceed it.
@@ -306,92 +301,6 @@ impl Datacenter {
         deployment.acknowledged.push(write);
         machine.wrote = self.now;
         self.seen.note("acknowledged writes");
-    }
-
-    fn use_link(&mut self, at: usize, peer: ServerId, request: LinkRequest) {
-        let Some(other) = self.process(at).and_then(|process| Some(process.state.links.get(&peer)?.machine)) else {
-            return;
-        };
-        match request {
-            LinkRequest::Send(message) => {
-                let (own, arrives) = (self.machines[at].id, self.now + self.rng.below(2 * STEP));
-                let link = self.machines[other].process.as_mut().and_then(|process| process.state.links.get_mut(&own));
-                link.expect("a link has two ends").incoming.push_back((arrives, message));
-            }
-            LinkRequest::Unlink => self.unlink(at, peer),
-            LinkRequest::Reject => {
-                self.seen.note("superseded disk rejected");
-                let started = self.process(other).map_or(0, |process| process.state.started);
-                self.machines[at].process.iter_mut().for_each(|process| process.state.rejected.push((other, started)));
-                self.unlink(at, peer);
-            }
-        }
-    }
-
-    fn unlink(&mut self, at: usize, peer: ServerId) {
-        let (own, process) = (self.machines[at].id, &mut self.machines[at].process);
-        let Some(link) = process.as_mut().and_then(|process| process.state.links.remove(&peer)) else { return };
-        for (machine, peer) in [(at, peer), (link.machine, own)] {
-            if let Some(process) = &mut self.machines[machine].process {
-                process.state.links.remove(&peer);
-                process.bring(Input::LinkDown(peer));
-            }
-        }
-    }
-
-    /// Dials the listed peers that have no link.
-    fn dial(&mut self, at: usize) {
-        let Some(process) = self.process(at) else { return };
-        let peers = process.cable.state();
-        let lacks_link = |id: ServerId| !peers.awaited.contains(id) && !process.state.links.contains_key(&id);
-        let wanted = peers.listed.iter().filter(|(id, _)| lacks_link(**id));
-        let wanted: Vec<(ServerId, usize)> =
-            wanted.flat_map(|(id, address)| address.iter().map(|other| (*id, *other))).collect();
-        drop(peers);
-        for (id, other) in wanted {
-            let has_link = self.process(at).is_some_and(|process| process.state.links.contains_key(&id));
-            if !has_link && self.machines[other].id == id && self.accepts(other, at) && self.rng.percent(70) {
-                self.link(at, other);
-            }
-        }
-    }
-
-    fn is_listed(&self, by: usize, at: usize) -> bool {
-        let id = self.machines[at].id;
-        self.process(by)
-            .is_some_and(|process| process.cable.state().listed.get(&id).is_some_and(|address| address.contains(&at)))
-    }
-
-    fn accepts(&self, at: usize, caller: usize) -> bool {
-        let (Some(process), Some(calling)) = (self.process(at), self.process(caller)) else { return false };
-        let id = self.machines[caller].id;
-        let is_known = process.state.takes_guests || process.cable.state().listed.contains_key(&id);
-        let is_free = !process.state.links.contains_key(&id)
-            && !process.state.rejected.contains(&(caller, calling.state.started));
-        // A standalone server has no port for peers.
-        self.machines[at].files.entries.is_some() && is_known && (is_free || self.is_listed(at, caller))
-    }
-
-    fn link(&mut self, caller: usize, called: usize) {
-        let [a, b] = [caller, called].map(|at| self.machines[at].deployment);
-        let is_apart = a != b && (self.deployments[a].is_copy || self.deployments[b].is_copy);
-        assert!(!is_apart, "a copy has a link to its original: machine {caller} has dialled machine {called}");
-        self.say(|| format!("machine {caller} connects to machine {called}"));
-        self.unlink(called, self.machines[caller].id);
-        for (at, machine) in [(caller, called), (called, caller)] {
-            let traits = LinkTraits {
-                can_finalize: true,
-                takes_files: true,
-                compares_data: true,
-                is_at_listed_address: self.is_listed(at, machine),
-                is_inbound: at == called,
-            };
-            let peer = self.machines[machine].id;
-            let process = self.machines[at].process.as_mut().expect("both run");
-            process.state.links.insert(peer, Link { machine, incoming: VecDeque::new() });
-            process.bring(Input::LinkUp(peer));
-            process.bring(Input::LinkTraits(peer, traits));
-        }
     }
 
     fn describe(&self) -> String {

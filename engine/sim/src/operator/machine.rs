@@ -1,23 +1,25 @@
 //! One machine: its files, its disk, and the server process that runs on them.
 
 use super::client::{Client, Operation, SESSION_TIMEOUT_MS};
+use super::links::Link;
 use super::plan::Plan;
 use crate::server::{self, ServerClock, Storage, log_config, snapshot_config};
 use crate::trace::{MS, Time};
 use ringkeeper_core::defect::{Defect, Defects};
 use ringkeeper_core::frontend::FrontendConfig;
 use ringkeeper_core::ids::{Epochs, Instant, ServerId, Standing, Zxid};
+use ringkeeper_core::link_rules::{ClaimHistory, Dialler};
 use ringkeeper_core::membership::Membership;
 use ringkeeper_core::prepare::PrepareConfig;
 use ringkeeper_core::replica::{Input, LogSinceSnapshot, ReconfigConfig, ReplicaConfig};
 use ringkeeper_core::tree::Tree;
-use ringkeeper_core::zab::{Message, Quorum, Timing};
+use ringkeeper_core::zab::{Quorum, Timing};
 use ringkeeper_node::{Clock, Halted, REPLICA, Recovered};
 use ringkeeper_txnlog::config::{Durability, LogConfig};
 use ringkeeper_txnlog::sim::{Rng, SimDisk};
 use ringkeeper_txnlog::snapshot::{Origin, SnapshotHead};
 use ringkeeper_txnlog::{Log, LogEvent};
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// Time after which a learner that lags stops serving, and a disk counts as stalled.
@@ -67,8 +69,10 @@ pub(super) struct ProcessState {
     /// The entries of this start, until they are recorded.
     to_record: Option<Membership>,
     pub(super) links: BTreeMap<ServerId, Link>,
-    /// Processes with a superseded disk, by machine and start time.
-    pub(super) rejected: Vec<(usize, Time)>,
+    pub(super) claims: BTreeMap<ServerId, ClaimHistory>,
+    /// One for each listed peer. An address is the number of a machine.
+    pub(super) diallers: BTreeMap<ServerId, Dialler<usize>>,
+    pub(super) incarnation: u64,
     pub(super) started: Time,
     pub(super) client: Client,
     pub(super) is_due: bool,
@@ -78,13 +82,6 @@ pub(super) struct ProcessState {
     pub(super) served: BTreeMap<Zxid, u64>,
     /// A machine that has served another state at one of those zxids, and since when both have been serving.
     pub(super) differs_from: Option<(usize, Time)>,
-}
-
-/// One end of a link.
-pub(super) struct Link {
-    pub(super) machine: usize,
-    /// Messages on their way to this end, with their times of arrival.
-    pub(super) incoming: VecDeque<(Time, Message)>,
 }
 
 /// The clocks of all machines are exact.
@@ -116,7 +113,9 @@ impl Machine {
         let state = ProcessState {
             to_record: entries.cloned(),
             links: BTreeMap::new(),
-            rejected: Vec::new(),
+            claims: BTreeMap::new(),
+            diallers: BTreeMap::new(),
+            incarnation: rng.next_u64(),
             started: now,
             client: Client::default(),
             is_due: true,

@@ -6,6 +6,7 @@
 //! - No ensemble loses an acknowledged write, or shows a write of another one.
 //! - A copy never gets a link to its original, unless its file names a quorum of the original's servers. It looks like a server that
 //!   has moved then.
+//! - Of two processes with one server ID, the one at the listed address gets the link, and keeps it.
 //! - First starts, new addresses and other numbers of servers need no command but the edits, and no empty disk.
 //! - An ensemble that does not serve after an action names a command, and serves after that command.
 //! - No two serving servers have different digests at one zxid for more than two seconds, and none reports a difference where
@@ -16,7 +17,8 @@
 //!   actions     the operator's procedures
 //!   divergence  accidents after which servers have different data
 //!   deployment  an ensemble as its operator sees it: entries, machines, acknowledged writes
-//!   datacenter  all machines, the links between them, and time
+//!   datacenter  all machines, and time
+//!   links       who connects to whom, by the server's own rules
 //!   machine     files, disk and process of one server
 //!   client      the writer that each process has
 //! ```
@@ -26,6 +28,7 @@ mod client;
 mod datacenter;
 mod deployment;
 mod divergence;
+mod links;
 mod machine;
 mod plan;
 

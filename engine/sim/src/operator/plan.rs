@@ -2,6 +2,7 @@
 
 use crate::plan::draw_weighted;
 use ringkeeper_core::defect::{Defect, Defects};
+use ringkeeper_core::link_rules::ClaimDefect;
 use ringkeeper_txnlog::sim::Rng;
 
 #[derive(Clone, Debug)]
@@ -24,6 +25,7 @@ pub struct Plan {
     pub(super) actions: Vec<Action>,
     pub(super) first_start: FirstStart,
     pub(super) defects: Defects,
+    pub(super) claim_defect: Option<ClaimDefect>,
 }
 
 /// How an ensemble of several voters begins.
@@ -48,6 +50,7 @@ pub(super) enum Action {
     MoveSeveral,
     MoveAll,
     OldCopy,
+    DuplicateId,
     LoseMounts,
     StaleFile,
     EmptyFile,
@@ -66,7 +69,7 @@ pub(super) enum Action {
 }
 
 /// Each action with its weight, and the name under which it is counted.
-pub(super) const ACTIONS: [(Action, u64, &str); 23] = [
+pub(super) const ACTIONS: [(Action, u64, &str); 24] = [
     (Action::Clone, 12, "volumes cloned"),
     (Action::RestoreElsewhere, 6, "restored elsewhere"),
     (Action::Wipe, 12, "disk wiped"),
@@ -75,6 +78,7 @@ pub(super) const ACTIONS: [(Action, u64, &str); 23] = [
     (Action::MoveSeveral, 8, "several addresses changed"),
     (Action::MoveAll, 8, "all addresses changed"),
     (Action::OldCopy, 6, "old copy started with the original's peers"),
+    (Action::DuplicateId, 5, "two processes with one ID"),
     (Action::LoseMounts, 3, "majority started without its disks"),
     (Action::StaleFile, 8, "stale file"),
     (Action::EmptyFile, 4, "empty file"),
@@ -143,6 +147,7 @@ impl Plan {
                 FirstStart::Majority,
             ]),
             defects: Defects::default(),
+            claim_defect: None,
         }
     }
 }
@@ -150,24 +155,39 @@ impl Plan {
 /// A mistake, and the action that shows it.
 pub struct Bug {
     pub name: &'static str,
-    defect: Defect,
+    defect: BugDefect,
     action: Action,
+}
+
+enum BugDefect {
+    Core(Defect),
+    LinkRules(ClaimDefect),
 }
 
 impl Bug {
     /// Returns the plan of a seed, with servers that make the mistake.
     pub fn plan(&self, seed: u64) -> Plan {
-        Plan { actions: vec![self.action], defects: Defects::injected(self.defect), ..Plan::of(seed) }
+        let plan = Plan { actions: vec![self.action], ..Plan::of(seed) };
+        match self.defect {
+            BugDefect::Core(defect) => Plan { defects: Defects::injected(defect), ..plan },
+            BugDefect::LinkRules(defect) => Plan { claim_defect: Some(defect), ..plan },
+        }
     }
 }
 
 const fn bug(name: &'static str, defect: Defect, action: Action) -> Bug {
-    Bug { name, defect, action }
+    Bug { name, defect: BugDefect::Core(defect), action }
+}
+
+const fn link_bug(name: &'static str, defect: ClaimDefect, action: Action) -> Bug {
+    Bug { name, defect: BugDefect::LinkRules(defect), action }
 }
 
 pub const BUGS: &[Bug] = &[
     bug("copy dials its original", Defect::CopyDialsOriginal, Action::Clone),
     bug("moved server votes", Defect::MovedServerVotes, Action::OldCopy),
+    link_bug("duplicate ID takes a working link", ClaimDefect::WorkingLinkReplaced, Action::DuplicateId),
+    link_bug("duplicate ID blocks the original", ClaimDefect::ListedAddressIgnored, Action::DuplicateId),
     bug("majority bootstraps by itself", Defect::MajorityBootstraps, Action::LoseMounts),
     bug("restore keeps foreign members", Defect::ForeignMembersKept, Action::RestoreElsewhere),
     bug("new disk bootstraps", Defect::NewDiskBootstraps, Action::Wipe),
