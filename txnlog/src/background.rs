@@ -1,5 +1,4 @@
-//! Work that may wait for a disk, handed out as values: a server runs it on threads, a simulation piece by piece at
-//! moments of its own choice.
+//! Background jobs, which may block on the disk. A server runs them on threads; a simulation steps them itself.
 
 use crate::driver::{Completion, Completions};
 use crate::segment::Pacer;
@@ -12,8 +11,7 @@ use std::time::Instant;
 
 /// Runs the log's jobs beside its writes, such as saving the epoch record, making snapshots and reading back.
 pub trait Background {
-    /// Takes a job, whose [`Job::step`] is to be called until it is done. The waker says that a job that waited has
-    /// something to do again.
+    /// Starts a job, whose [`Job::step`] must be called until it is done. The waker resumes a job after [`Step::Wait`].
     ///
     /// # Errors
     /// If it cannot be run. Then nothing of it was done.
@@ -23,7 +21,7 @@ pub trait Background {
 /// Progress of a job. The last step carries `E`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Step<E = ()> {
-    /// The job can go on at once. `written` is the number of bytes that this step has written, which the job's rate
+    /// The job can continue at once. `written` is the number of bytes that this step has written, which the job's rate
     /// bounds.
     More { written: u64 },
     /// There is nothing to do until it is woken.
@@ -32,13 +30,14 @@ pub enum Step<E = ()> {
     Done(E),
 }
 
+/// A task that runs in steps, and queues a [`Completion`] when it is done.
 pub struct Job {
     pub(crate) name: &'static str,
     /// Bytes per second that it should write at most; 0 for no bound.
     rate: u64,
     /// Lifts that bound, once the job is woken.
     pub(crate) is_urgent: Arc<AtomicBool>,
-    /// Does the next piece of the job. `None` after the last one.
+    /// Runs the next step. `None` after the last one.
     task: Option<Box<dyn FnMut() -> Step<Completion> + Send>>,
     completions: Arc<Completions>,
 }
@@ -53,7 +52,7 @@ impl Job {
         Job { name, rate, is_urgent: Arc::default(), task: Some(task), completions }
     }
 
-    /// A job of one piece.
+    /// Creates a job with a single step.
     pub(crate) fn once(
         name: &'static str,
         completions: Arc<Completions>,
@@ -64,7 +63,7 @@ impl Job {
         Job::new(name, 0, Box::new(step), completions)
     }
 
-    /// Does the next piece of it, which may wait for the disk.
+    /// Runs the next step, which may block on the disk.
     pub fn step(&mut self) -> Step {
         let Some(task) = &mut self.task else { return Step::Done(()) };
         match task() {

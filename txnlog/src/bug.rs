@@ -6,7 +6,7 @@
 pub(crate) enum Bug {
     /// A write is acknowledged when it is done, without a sync.
     AckBeforeSync,
-    /// Recovery believes payloads without comparing checksums.
+    /// Recovery accepts payloads without comparing checksums.
     NoChecksum,
     /// The torn tail is cut but its remains are left on the disk.
     TailNotWiped,
@@ -28,7 +28,7 @@ pub(crate) enum Bug {
     RecoveredTailNotSynced,
     /// A segment is left for the next one while some of its writes are not synced.
     RotateWithoutSync,
-    /// Segments are given up although a kept snapshot still needs them.
+    /// Segments are released although a kept snapshot still needs them.
     ReleaseTooMuch,
     /// With several writes in flight, one is acknowledged before those ahead of it.
     AckOutOfOrder,
@@ -55,9 +55,9 @@ impl InjectedBug {
 /// Runs the code after the arrow if this [`Bug`] is injected. It is a statement of its own, so the code around it reads
 /// as it runs in a release.
 macro_rules! inject_bug {
-    ($injected:expr, $bug:ident => $wrong:expr) => {
+    ($injected:expr, $bug:ident => $faulty_code:expr) => {
         if $injected.is($crate::bug::Bug::$bug) {
-            $wrong;
+            $faulty_code;
         }
     };
 }

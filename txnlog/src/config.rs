@@ -54,23 +54,23 @@ settings! {
         pub batch_delay: Duration = Duration::ZERO,
         /// Time that the drivers add to every sync, to emulate a slower disk in benchmarks.
         pub sync_delay: Duration = Duration::ZERO,
-        /// Writes that may be under way at once. Acknowledgements keep their order with any number.
+        /// Writes that may be in progress at once. Acknowledgements keep their order with any number.
         pub writes_in_flight: usize = 1,
-        /// Segments no longer needed that are kept for reuse, or as many as the log filled between the last two snapshots.
-        /// The rest is removed.
+        /// Segments no longer needed that are kept for reuse, or as many as the log filled between the last two
+        /// snapshots. The rest is removed.
         pub recycle: usize = 2,
-        /// An idle log gets a small closing mark after this long, so that rot of its last transactions cannot be taken
-        /// for a torn write. `None` turns the mark off.
+        /// An idle log gets a seal (an empty batch) after this long, so that corruption of its last transactions cannot
+        /// be mistaken for a torn write. `None` disables it.
         pub seal_after: Option<Duration> = Some(Duration::from_millis(200)),
-        /// Room in the current segment below which, when no next one can be made, [`has_room`] turns false. It should be
-        /// three times the bytes that may still be appended after that.
+        /// If the next segment cannot be created, [`has_room`] turns false when the current one has fewer free bytes
+        /// than this. It should be three times the bytes that may still be appended after that.
         ///
         /// [`has_room`]: crate::writer::LogWriter::has_room
         pub reserve_bytes: u64 = 8 << 20,
         /// Pause between attempts to prepare a segment on a full disk.
         pub retry_after: Duration = Duration::from_secs(1),
-        /// Bytes per second at which a coming segment is filled with zeros in the background, until half of the current one
-        /// is used up. Commits wait for the same disk: at 256 MiB a second the slowest hundredth of them took 50 ms, so 19.
+        /// Bytes per second at which a coming segment is filled with zeros in the background, until half of the current
+        /// one is used up. Commits share the disk: their p99 latency was 50 ms at 256 MiB/s, and 19 ms at this default.
         pub prepare_rate: u64 = 32 << 20,
         /// A write or sync that takes longer is counted and reported.
         pub slow_write: Duration = Duration::from_secs(1),

@@ -12,55 +12,56 @@ use ringkeeper_protocol::voters::VoterSets;
 use std::io;
 
 pub const EPOCHS: &str = "epochs";
-/// Name of its successor while that is being written.
+/// Name of a new record while it is being written.
 pub const EPOCHS_TMP: &str = "epochs.tmp";
 
 /// Name of a copy of the record. The copy is not synced: an older one is of use, too.
 pub const COPY: &str = "epochs.copy";
 
-/// Name of a file that holds a little space. It is given up for a new record when the disk is full: a leader can be
-/// elected all the same.
+/// Name of a file that reserves a little space. It is deleted if a new record does not fit, so that a leader can be
+/// elected even on a full disk.
 const RESERVE: &str = "reserve";
-const RESERVED: usize = 4 * BLOCK;
+const RESERVE_BYTES: usize = 4 * BLOCK;
 
 const MAGIC: &[u8; 8] = b"RK-EPOCH";
 const VERSION: u32 = 1;
-/// Version of a record whose voters have groups or weights: a release that does not know them must not count majorities.
-const WITH_GROUPS: u32 = 2;
+/// Version of a record whose voters have groups or weights: a release that does not know them must not count
+/// majorities.
+const VERSION_WITH_GROUPS: u32 = 2;
 /// Bytes of the voter sets.
 const VOTER_SETS: core::ops::Range<usize> = 64..64 + VoterSets::BYTES;
 /// Bytes of their groups and weights.
 const RULES: core::ops::Range<usize> = VOTER_SETS.end..VOTER_SETS.end + VoterSets::RULE_BYTES;
 
-/// Returns the flaw of a record by itself, if it has one.
-fn flaw(epochs: &Epochs) -> Option<&'static str> {
+/// Returns the invariant that a record violates, if any.
+fn violation(epochs: &Epochs) -> Option<&'static str> {
     if epochs.current > epochs.accepted {
         return Some("the current epoch is greater than the accepted epoch");
     }
     (epochs.is_member() && epochs.ensemble == 0).then_some("the server is marked as a member, but has no ensemble ID")
 }
 
-/// Returns the flaw of a record, by itself or as the successor of `before`, if it has one.
-fn flaw_after(epochs: &Epochs, before: &Epochs) -> Option<&'static str> {
-    if let Some(flaw) = flaw(epochs) {
-        return Some(flaw);
+/// Returns the invariant that a record violates, by itself or as the successor of `before`.
+fn transition_violation(epochs: &Epochs, before: &Epochs) -> Option<&'static str> {
+    if let Some(violation) = violation(epochs) {
+        return Some(violation);
     }
     if epochs.accepted < before.accepted || epochs.current < before.current {
         return Some("an epoch must never decrease");
     }
-    // Leaving is a different matter: it makes no data of one ensemble pass for that of another. Neither does a server
-    // that goes on alone, as an ensemble of its own.
-    let founds = epochs.is_member() && !epochs.shared;
-    let moves = epochs.ensemble != before.ensemble && epochs.ensemble != 0;
-    (before.is_member() && moves && !founds).then_some("a member's data belongs to one ensemble")
+    // A member may leave its ensemble, or continue as a standalone server with a new ID. Neither passes off one
+    // ensemble's data as another's.
+    let becomes_standalone = epochs.is_member() && !epochs.shared;
+    let changes_ensemble = epochs.ensemble != before.ensemble && epochs.ensemble != 0;
+    (before.is_member() && changes_ensemble && !becomes_standalone).then_some("a member's data belongs to one ensemble")
 }
 
 pub(crate) fn assert_follows(epochs: &Epochs, before: &Epochs) {
-    assert_eq!(flaw_after(epochs, before), None, "{epochs:?} after {before:?}");
+    assert_eq!(transition_violation(epochs, before), None, "{epochs:?} after {before:?}");
 }
 
 pub(crate) fn encode(epochs: Epochs) -> BlockBuf {
-    let version = if epochs.voter_sets.are_weighted() { WITH_GROUPS } else { VERSION };
+    let version = if epochs.voter_sets.are_weighted() { VERSION_WITH_GROUPS } else { VERSION };
     head_block(MAGIC, version, BLOCK, |block| {
         block[16..20].copy_from_slice(&epochs.accepted.0.to_le_bytes());
         block[20..24].copy_from_slice(&epochs.current.0.to_le_bytes());
@@ -72,8 +73,8 @@ pub(crate) fn encode(epochs: Epochs) -> BlockBuf {
     })
 }
 
-/// Returns the standing that the flags of a record stand for, or their flaw.
-fn standing(member: bool, lost_data: bool, lost_tail: bool) -> Result<Standing, &'static str> {
+/// Decodes the flags of a record, and rejects invalid combinations.
+fn decode_standing(member: bool, lost_data: bool, lost_tail: bool) -> Result<Standing, &'static str> {
     match (member, lost_data, lost_tail) {
         (false, false, false) => Ok(Standing::Joining),
         (true, false, false) => Ok(Standing::Member),
@@ -91,78 +92,79 @@ fn decode(block: &[u8]) -> Result<Epochs, OpenError> {
     if block.len() != BLOCK {
         return Err(bad("the epoch record is not exactly one block long"));
     }
-    let known = if u32_at(block, 8) == VERSION { VERSION } else { WITH_GROUPS };
+    let known = if u32_at(block, 8) == VERSION { VERSION } else { VERSION_WITH_GROUPS };
     check_head(block, MAGIC, known, EPOCHS, "the epoch record fails its checksum")?;
     let voter_sets = block[VOTER_SETS].first_chunk().zip(block[RULES].first_chunk()).expect("ranges of these lengths");
     let epochs = Epochs {
         accepted: Epoch(u32_at(block, 16)),
         current: Epoch(u32_at(block, 20)),
         ensemble: u64_at(block, 24),
-        standing: standing(block[32] != 0, block[33] != 0, block[35] != 0).map_err(bad)?,
+        standing: decode_standing(block[32] != 0, block[33] != 0, block[35] != 0).map_err(bad)?,
         shared: block[34] != 0,
         voter_sets: VoterSets::from_bytes(voter_sets.0, voter_sets.1)
             .ok_or_else(|| bad("the groups do not match the voter set"))?,
     };
-    flaw(&epochs).map_or(Ok(epochs), |flaw| Err(bad(flaw)))
+    violation(&epochs).map_or(Ok(epochs), |violation| Err(bad(violation)))
 }
 
 #[derive(Debug)]
 pub enum SaveError {
     /// The disk was full, and the old record is there as before.
     NoRoom(String),
-    /// Either record may be found, and the process must not go on as if it knew which.
+    /// Either record may be found, and the process must not continue as if it knew which.
     Failed(String),
 }
 
-/// Replaces the record. When this returns, the new one is durable; before, either may be found.
-/// After an error, too, either may be found, and the process must not go on as if it knew which.
+/// Replaces the record. When this returns, the new one is durable; before, either may be found. After an error, too,
+/// either may be found, and the process must not continue as if it knew which.
 pub fn save(disk: &dyn Disk, epochs: Epochs, bug: InjectedBug) -> io::Result<()> {
     replace(disk, epochs, bug, &mut false)
 }
 
-/// `placing` tells whether the old record may have been replaced.
-fn replace(disk: &dyn Disk, epochs: Epochs, bug: InjectedBug, placing: &mut bool) -> io::Result<()> {
-    assert_eq!(flaw(&epochs), None, "{epochs:?}");
-    match write_successor(disk, epochs, bug) {
+/// Implements [`save`]. Sets `rename_started` once the old record may have been replaced.
+fn replace(disk: &dyn Disk, epochs: Epochs, bug: InjectedBug, rename_started: &mut bool) -> io::Result<()> {
+    assert_eq!(violation(&epochs), None, "{epochs:?}");
+    match write_temporary(disk, epochs, bug) {
         Err(error) if is_full(&error) && disk.remove(RESERVE).is_ok() => {
             sync_dir(disk, bug)?;
-            write_successor(disk, epochs, bug)?;
+            write_temporary(disk, epochs, bug)?;
         }
         written => written?,
     }
-    *placing = true;
+    *rename_started = true;
     disk.rename(EPOCHS_TMP, EPOCHS)?;
     sync_dir(disk, bug)?;
     // The record is safe without these.
     let _ = disk.create(COPY).and_then(|file| file.write_at(0, &encode(epochs)));
-    keep_reserve(disk);
+    ensure_reserve(disk);
     Ok(())
 }
 
-fn write_successor(disk: &dyn Disk, epochs: Epochs, bug: InjectedBug) -> io::Result<()> {
+fn write_temporary(disk: &dyn Disk, epochs: Epochs, bug: InjectedBug) -> io::Result<()> {
     let file = disk.create(EPOCHS_TMP)?;
     file.write_at(0, &encode(epochs))?;
     sync_before_rename(&*file, bug)
 }
 
-/// Makes the reserve if there is none, and room for it.
-fn keep_reserve(disk: &dyn Disk) {
+/// Creates the reserve file if it is missing and there is space for it.
+fn ensure_reserve(disk: &dyn Disk) {
     if disk.open(RESERVE).is_ok() {
         return;
     }
-    let made = disk.create(RESERVE).and_then(|file| file.write_at(0, &zeros(RESERVED)).and_then(|()| file.sync_data()));
+    let made =
+        disk.create(RESERVE).and_then(|file| file.write_at(0, &zeros(RESERVE_BYTES)).and_then(|()| file.sync_data()));
     if made.is_err() {
         let _ = disk.remove(RESERVE);
     }
 }
 
-/// Like [`save`], for a server that goes on when the disk is full. Some file systems find that out only when the new record
-/// is synced; the old one is in its place then, and the next attempt begins again.
-pub(crate) fn save_described(disk: &dyn Disk, epochs: Epochs, bug: InjectedBug) -> Result<(), SaveError> {
-    let mut placing = false;
-    replace(disk, epochs, bug, &mut placing).map_err(|e| {
+/// Like [`save`], but distinguishes a full disk, after which the old record is intact and the caller can retry. Some
+/// file systems report that only when the new record is synced.
+pub(crate) fn try_save(disk: &dyn Disk, epochs: Epochs, bug: InjectedBug) -> Result<(), SaveError> {
+    let mut rename_started = false;
+    replace(disk, epochs, bug, &mut rename_started).map_err(|e| {
         let what = format!("saving {}: {e}", disk.describe(EPOCHS));
-        if is_full(&e) && !placing { SaveError::NoRoom(what) } else { SaveError::Failed(what) }
+        if is_full(&e) && !rename_started { SaveError::NoRoom(what) } else { SaveError::Failed(what) }
     })
 }
 
@@ -230,8 +232,8 @@ mod tests {
             assert_eq!(load(&disk).unwrap(), Some(epochs(n)));
         }
         disk.remove(RESERVE).unwrap();
-        disk.set_capacity(taken as u64 - RESERVED as u64);
-        assert!(matches!(save_described(&disk, epochs(10), InjectedBug::default()), Err(SaveError::NoRoom(_))));
+        disk.set_capacity(taken as u64 - RESERVE_BYTES as u64);
+        assert!(matches!(try_save(&disk, epochs(10), InjectedBug::default()), Err(SaveError::NoRoom(_))));
     }
 
     #[test]
@@ -261,22 +263,25 @@ mod tests {
 
     #[test]
     fn only_valid_epoch_record_transitions_are_allowed() {
-        let flaw = |before: Epochs, after: Epochs| flaw_after(&after, &before).is_some();
+        let violation = |before: Epochs, after: Epochs| transition_violation(&after, &before).is_some();
         let member = epochs(5);
         let guest = Epochs { standing: Standing::Joining, ..member };
-        assert!(!flaw(Epochs::default(), guest) && !flaw(guest, member) && !flaw(member, epochs(6)));
-        assert!(!flaw(member, guest), "a member can be put back");
-        assert!(flaw(member, Epochs { accepted: Epoch(5), ..member }), "accepted falls");
-        assert!(flaw(member, Epochs { current: Epoch(4), ..member }), "current falls");
-        assert!(flaw(guest, Epochs { current: Epoch(7), ..guest }), "current above accepted");
-        assert!(flaw(member, Epochs { ensemble: 9, ..member }), "a member moves");
+        assert!(!violation(Epochs::default(), guest) && !violation(guest, member) && !violation(member, epochs(6)));
+        assert!(!violation(member, guest), "a member can be put back");
+        assert!(violation(member, Epochs { accepted: Epoch(5), ..member }), "accepted falls");
+        assert!(violation(member, Epochs { current: Epoch(4), ..member }), "current falls");
+        assert!(violation(guest, Epochs { current: Epoch(7), ..guest }), "current above accepted");
+        assert!(violation(member, Epochs { ensemble: 9, ..member }), "a member moves");
         let alone = Epochs { ensemble: 9, shared: false, ..member };
-        assert!(!flaw(member, alone) && !flaw(alone, Epochs { ensemble: 10, ..alone }), "it leaves its ensemble");
-        assert!(!flaw(guest, Epochs { ensemble: 9, ..guest }), "a guest may");
-        assert!(flaw(guest, Epochs { ensemble: 0, ..member }), "a member of nothing");
+        assert!(
+            !violation(member, alone) && !violation(alone, Epochs { ensemble: 10, ..alone }),
+            "it leaves its ensemble"
+        );
+        assert!(!violation(guest, Epochs { ensemble: 9, ..guest }), "a guest may");
+        assert!(violation(guest, Epochs { ensemble: 0, ..member }), "a member of nothing");
         let lapsed = Epochs { standing: Standing::LostData, ..guest };
         assert!(
-            !flaw(member, lapsed) && !flaw(lapsed, guest) && !flaw(lapsed, member),
+            !violation(member, lapsed) && !violation(lapsed, guest) && !violation(lapsed, member),
             "until it is brought up to date"
         );
     }

@@ -11,11 +11,11 @@ pub struct Corruption {
     pub offset: u64,
     /// Last transaction before the corruption that is intact, as far as known.
     pub after: Option<Zxid>,
-    /// First transaction (or end of the chain) behind the corruption that is known to have existed.
+    /// First transaction (or end of the chain) after the corruption that is known to have existed.
     pub until: Option<Zxid>,
     /// Description of the corruption, for people.
     pub what: String,
-    /// Reading has failed: that is no proof of corruption, and may pass.
+    /// True for a read error, which may be transient and does not prove corruption.
     pub unreadable: bool,
 }
 
@@ -29,7 +29,8 @@ impl Corruption {
     }
 
     pub(crate) fn between(mut self, after: Option<Zxid>, until: Option<Zxid>) -> Corruption {
-        (self.after, self.until) = (after, until);
+        self.after = after;
+        self.until = until;
         self
     }
 }
@@ -46,7 +47,7 @@ impl fmt::Display for Corruption {
     }
 }
 
-/// Reason for which stored data cannot be used.
+/// Reason why stored data cannot be used.
 #[derive(Debug, Error)]
 pub enum OpenError {
     #[error("stored data is corrupt: {0}")]
@@ -89,18 +90,28 @@ impl From<Corruption> for OpenError {
     }
 }
 
-/// Adds what was attempted to an error of the operating system.
-pub(crate) trait Attempt<T> {
-    fn attempt(self, what: impl FnOnce() -> String) -> Result<T, OpenError>;
+/// Reason why the running log has not stored a snapshot. The log itself is unaffected.
+#[derive(Clone, PartialEq, Eq, Debug, Error)]
+pub enum SnapshotError {
+    /// A received snapshot has failed its [`StateCheck`](crate::snapshot::StateCheck).
+    #[error("the snapshot cannot be loaded ({0}): restart its sender, and test that server's memory")]
+    Unloadable(String),
+    #[error("{0}")]
+    Other(String),
 }
 
-impl<T> Attempt<T> for io::Result<T> {
-    fn attempt(self, what: impl FnOnce() -> String) -> Result<T, OpenError> {
+/// Adds what was attempted to an error of the operating system.
+pub(crate) trait IoContext<T> {
+    fn context(self, what: impl FnOnce() -> String) -> Result<T, OpenError>;
+}
+
+impl<T> IoContext<T> for io::Result<T> {
+    fn context(self, what: impl FnOnce() -> String) -> Result<T, OpenError> {
         self.map_err(|source| OpenError::Io { what: what(), source })
     }
 }
 
-/// The log can no longer promise anything: a write or a sync failed. The process must end. A failed sync is never
+/// The log can no longer guarantee durability: a write or a sync failed. The process must end. A failed sync is never
 /// tried again: the kernel may have dropped the data and would report success.
 #[derive(Clone, PartialEq, Eq, Debug, Error)]
 #[error("the transaction log failed: {what}: {error}; the last durable transaction is {durable}")]

@@ -1,4 +1,5 @@
-//! Bytes of segments: names, the segment header, the batch header. `docs/internals/formats.md` is the reference.
+//! The on-disk format of segments: names, the segment header, the batch header. `docs/internals/formats.md` is the
+//! reference.
 
 use crate::error::{Corruption, OpenError};
 use ringkeeper_protocol::checksum::{append, crc32c};
@@ -23,8 +24,8 @@ pub const fn padded(len: usize) -> usize {
     len.next_multiple_of(BLOCK)
 }
 
-/// Returns true if all bytes are zero. A start looks at every block behind the log's end: a comparison takes a fraction of the time
-/// that a loop over the bytes does.
+/// Returns true if all bytes are zero. Recovery checks every block after the end of the log, and a slice comparison is
+/// much faster than a loop over the bytes.
 fn is_blank(bytes: &[u8]) -> bool {
     static ZEROS: [u8; BLOCK] = [0; BLOCK];
     bytes.chunks(BLOCK).all(|chunk| *chunk == ZEROS[..chunk.len()])
@@ -52,11 +53,17 @@ pub(crate) fn head_crc(block: &[u8], checked: usize) -> u32 {
     append(crc32c(&block[0..12]), &block[16..checked])
 }
 
-/// Checks that `block` is the intact first block of the file `name`, with a checksum over the whole block. `flaw`
+/// Checks that `block` is the intact first block of the file `name`, with a checksum over the whole block. `message`
 /// describes the corruption otherwise.
-pub(crate) fn check_head(block: &[u8], magic: &[u8; 8], known: u32, name: &str, flaw: &str) -> Result<(), OpenError> {
+pub(crate) fn check_head(
+    block: &[u8],
+    magic: &[u8; 8],
+    known: u32,
+    name: &str,
+    message: &str,
+) -> Result<(), OpenError> {
     if block.len() < BLOCK || block[0..8] != *magic || u32_at(block, 12) != head_crc(block, BLOCK) {
-        return Err(Corruption::new(name, 0, flaw).into());
+        return Err(Corruption::new(name, 0, message).into());
     }
     let version = u32_at(block, 8);
     if version == known { Ok(()) } else { Err(OpenError::Version { file: name.into(), version, known }) }
@@ -73,14 +80,14 @@ pub fn segment_tmp_name(sequence: u64) -> String {
 }
 
 /// The number in a name like `segment.000000000000002a`, or `None` if it is another kind of name.
-pub(crate) fn numbered(name: &str, prefix: &str) -> Option<u64> {
+pub(crate) fn parse_numbered_name(name: &str, prefix: &str) -> Option<u64> {
     let digits = name.strip_prefix(prefix)?;
     let canonical = digits.len() == 16 && digits.bytes().all(|b| matches!(b, b'0'..=b'9' | b'a'..=b'f'));
     if canonical { u64::from_str_radix(digits, 16).ok() } else { None }
 }
 
 pub fn segment_sequence(name: &str) -> Option<u64> {
-    numbered(name, "segment.")
+    parse_numbered_name(name, "segment.")
 }
 
 /// First block of a segment file. On the disk before the file gets its final name, and not written again under it.
@@ -88,7 +95,7 @@ pub fn segment_sequence(name: &str) -> Option<u64> {
 pub struct SegmentHeader {
     /// Number of this use of the file: random enough that no client can guess it. Seeds all checksums of batches.
     pub generation: u64,
-    /// Place of the segment in the log; equals the number in the name.
+    /// Position of the segment in the log; equals the number in the name.
     pub sequence: u64,
     pub len: u64,
 }
@@ -139,7 +146,7 @@ impl SegmentHeader {
 pub enum BatchKind {
     /// Transactions.
     Frames = 1,
-    /// Nothing but the statement that everything before it was durable.
+    /// An empty batch, which proves that everything before it was durable.
     #[default]
     Seal = 2,
     /// First in its segment: of the segments before it only transactions through `prev` are valid.
@@ -148,7 +155,7 @@ pub enum BatchKind {
     Restart = 4,
 }
 
-/// The first 64 bytes of a batch. It exists only in the local log; the frames behind it are the same on all servers.
+/// The first 64 bytes of a batch. It exists only in the local log; the frames after it are the same on all servers.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct BatchHeader {
     pub kind: BatchKind,
@@ -171,7 +178,7 @@ pub struct BatchHeader {
     pub payload_crc: u32,
 }
 
-/// Reason for which a block does not start a batch of the segment.
+/// Reason why a block does not start a batch of the segment.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum NoBatch {
     /// Only zeros.

@@ -26,8 +26,8 @@ impl Head {
         header[..8].copy_from_slice(MAGIC);
         header[8..12].copy_from_slice(&VERSION.to_le_bytes());
         let fields = [self.prev.0, self.last.0, self.frames, self.bytes, self.ensemble, self.wall.0 as u64];
-        for (field, place) in fields.iter().zip(header[16..].chunks_exact_mut(8)) {
-            place.copy_from_slice(&field.to_le_bytes());
+        for (field, bytes) in fields.iter().zip(header[16..].chunks_exact_mut(8)) {
+            bytes.copy_from_slice(&field.to_le_bytes());
         }
         let crc = crc(&header);
         header[12..16].copy_from_slice(&crc.to_le_bytes());
@@ -38,22 +38,22 @@ impl Head {
         if header[..8] != *MAGIC {
             return Err("at offset 0: not a backup transaction file".to_owned());
         }
-        let word = |at: usize| u32::from_le_bytes([header[at], header[at + 1], header[at + 2], header[at + 3]]);
-        if word(12) != crc(header) {
+        let u32_at = |at: usize| u32::from_le_bytes([header[at], header[at + 1], header[at + 2], header[at + 3]]);
+        if u32_at(12) != crc(header) {
             return Err("at offset 0: header checksum mismatch".to_owned());
         }
-        let version = word(8);
+        let version = u32_at(8);
         if version != VERSION {
             return Err(format!("has format version {version}, but this release reads version {VERSION}"));
         }
-        let long = |at: usize| u64::from(word(at)) | u64::from(word(at + 4)) << 32;
+        let u64_at = |at: usize| u64::from(u32_at(at)) | u64::from(u32_at(at + 4)) << 32;
         Ok(Head {
-            prev: Zxid(long(16)),
-            last: Zxid(long(24)),
-            frames: long(32),
-            bytes: long(40),
-            ensemble: long(48),
-            wall: WallMs(long(56) as i64),
+            prev: Zxid(u64_at(16)),
+            last: Zxid(u64_at(24)),
+            frames: u64_at(32),
+            bytes: u64_at(40),
+            ensemble: u64_at(48),
+            wall: WallMs(u64_at(56) as i64),
         })
     }
 

@@ -1,9 +1,10 @@
-//! The bytes of everything that the log, snapshots and the epoch record begin with, frozen: they are on disks. A change here is
-//! a new format, not a new expectation.
+//! The bytes of everything that the log, snapshots and the epoch record begin with, frozen: they are on disks. A change
+//! here is a new format, not a new expectation.
 
 use crate::epochs::{self, Epochs};
 use crate::format::{BATCH_HEADER, BatchHeader, BatchKind, SegmentHeader};
-use crate::snapshot::{BlockHeader, Codec, FileHead, Origin, SnapshotHead, Totals};
+use crate::snapshot::block::{BlockHeader, Codec, Totals};
+use crate::snapshot::{FileHead, Origin, SnapshotHead};
 use ringkeeper_protocol::ids::Standing;
 use ringkeeper_protocol::ids::{Epoch, ServerId, WallMs, Zxid};
 use ringkeeper_protocol::voters::{ServerSet, VoterSet, VoterSets};

@@ -1,9 +1,9 @@
-//! Inventory of a server's directories. Jobs that remove old files are common, and the newest files of a log leave no trace
-//! when they are gone: the data directory names them.
+//! Detects deleted files. Cleanup jobs that delete files are common, and the loss of the newest segments leaves no
+//! trace in the log itself. So the data directory has a record of them, and a running server lists its directories.
 
 use crate::disk::Disk;
 use crate::epochs::EPOCHS;
-use crate::error::{Attempt, OpenError};
+use crate::error::{IoContext, OpenError};
 use crate::format::{BLOCK, segment_name, segment_sequence, zeros};
 use crate::snapshot::snapshot_zxid;
 use ringkeeper_protocol::ids::Zxid;
@@ -14,9 +14,9 @@ use std::io;
 /// Name of the record in the data directory: a line of text for each of the log's newest segments.
 pub const SEGMENTS: &str = "segments";
 /// Number of segments that are named. Their lines fit into one block.
-const NAMED: usize = 64;
+const MAX_RECORDED_SEGMENTS: usize = 64;
 
-/// A segment that the log has gone on in, and the last transaction before it.
+/// A segment that the log has started to write, and the last transaction before it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct EnteredSegment {
     pub segment: u64,
@@ -24,13 +24,13 @@ pub struct EnteredSegment {
 }
 
 /// Adds a segment to those that the record names. The oldest one drops out if there are too many.
-pub(crate) fn note(entered: &mut Vec<EnteredSegment>, next: EnteredSegment) {
+pub(crate) fn add_segment(entered: &mut Vec<EnteredSegment>, next: EnteredSegment) {
     entered.retain(|earlier| earlier.segment < next.segment);
     entered.push(next);
-    entered.drain(..entered.len().saturating_sub(NAMED));
+    entered.drain(..entered.len().saturating_sub(MAX_RECORDED_SEGMENTS));
 }
 
-/// Replaces the record. It is not synced: one that is older or gone only means that less is noticed.
+/// Replaces the record, without a sync: a stale or missing record only lets some deletions go undetected.
 pub(crate) fn save(disk: &dyn Disk, entered: &[EnteredSegment]) -> io::Result<()> {
     let mut text = String::with_capacity(BLOCK);
     for EnteredSegment { segment, after } in entered {
@@ -42,13 +42,13 @@ pub(crate) fn save(disk: &dyn Disk, entered: &[EnteredSegment]) -> io::Result<()
     disk.create(SEGMENTS)?.write_at(0, &block)
 }
 
-/// Removes the record, durably: the log's newest segments are given up.
-pub(crate) fn forget(disk: &dyn Disk) -> Result<(), OpenError> {
+/// Removes the record durably, before the newest segments are discarded on purpose.
+pub(crate) fn remove(disk: &dyn Disk) -> Result<(), OpenError> {
     let removed = match disk.remove(SEGMENTS) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
         removed => removed,
     };
-    removed.and_then(|()| disk.sync_dir()).attempt(|| format!("removing {}", disk.describe(SEGMENTS)))
+    removed.and_then(|()| disk.sync_dir()).context(|| format!("removing {}", disk.describe(SEGMENTS)))
 }
 
 /// Reads the record, as far as it can be read.
@@ -63,33 +63,33 @@ pub(crate) fn load(disk: &dyn Disk) -> Vec<EnteredSegment> {
     text.trim_end().lines().filter_map(entered).collect()
 }
 
-/// The files that two directories have.
+/// The files in the log and data directories.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Found {
+pub struct Listing {
     pub(crate) segments: BTreeSet<u64>,
     pub(crate) snapshots: BTreeSet<Zxid>,
     /// The epoch record is there.
     pub(crate) epochs: bool,
 }
 
-impl Found {
-    pub(crate) fn look(log: &dyn Disk, data: &dyn Disk) -> io::Result<Found> {
+impl Listing {
+    pub(crate) fn scan(log: &dyn Disk, data: &dyn Disk) -> io::Result<Listing> {
         let segments = log.list()?.into_iter().filter_map(|entry| segment_sequence(&entry.name)).collect();
         let files = data.list()?;
         let epochs = files.iter().any(|entry| entry.name == EPOCHS);
         let snapshots = files.into_iter().filter_map(|entry| snapshot_zxid(&entry.name)).collect();
-        Ok(Found { segments, snapshots, epochs })
+        Ok(Listing { segments, snapshots, epochs })
     }
 
-    /// Like [`look`](Self::look), but makes directories again that are gone.
-    pub(crate) fn look_or_make(log: &dyn Disk, data: &dyn Disk) -> io::Result<Found> {
-        match Found::look(log, data) {
+    /// Like [`scan`](Self::scan), but recreates missing directories.
+    pub(crate) fn scan_or_recreate(log: &dyn Disk, data: &dyn Disk) -> io::Result<Listing> {
+        match Listing::scan(log, data) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                data.make_again()?;
-                log.make_again()?;
-                Found::look(log, data)
+                data.recreate()?;
+                log.recreate()?;
+                Listing::scan(log, data)
             }
-            looked => looked,
+            result => result,
         }
     }
 }
@@ -105,12 +105,12 @@ mod tests {
         assert_eq!(load(&disk), []);
         let mut entered = Vec::new();
         for segment in 1..=100 {
-            note(&mut entered, EnteredSegment { segment, after: Zxid(u64::MAX - segment) });
+            add_segment(&mut entered, EnteredSegment { segment, after: Zxid(u64::MAX - segment) });
         }
         save(&disk, &entered).unwrap();
-        assert_eq!((load(&disk), entered.len(), entered[0].segment), (entered.clone(), NAMED, 37));
+        assert_eq!((load(&disk), entered.len(), entered[0].segment), (entered.clone(), MAX_RECORDED_SEGMENTS, 37));
         // The log was begun again.
-        note(&mut entered, EnteredSegment { segment: 2, after: Zxid(5) });
+        add_segment(&mut entered, EnteredSegment { segment: 2, after: Zxid(5) });
         assert_eq!(entered, [EnteredSegment { segment: 2, after: Zxid(5) }]);
     }
 

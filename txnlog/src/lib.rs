@@ -2,21 +2,22 @@
 //!
 //! This crate is internal: its API may change in any release.
 //!
-//! Acknowledged transactions survive. Writes torn by a crash are truncated. Any other corruption is reported: a standalone
-//! server then does not start, and a member of an ensemble discards the corrupt part and gets it from the leader.
+//! Acknowledged transactions survive. Writes torn by a crash are truncated. Any other corruption is reported: a
+//! standalone server then does not start, and a member of an ensemble discards the corrupt part and gets it from the
+//! leader.
 //!
 //! ```text
-//!   Recovery  ──replay──►  your state      reads snapshots and segments, judges what it finds
+//!   Recovery  ──replay──►  your state      reads snapshots and segments, and validates them
 //!      │ repair
 //!      ▼
 //!   LogWriter  ◄──────►  LogDevice         decides what to write where and when to acknowledge / carries it out
 //!      └──────── Log ────────┘             ties them together for the server's executor
 //! ```
 //!
-//! [`LogWriter`](writer::LogWriter), [`recovery::decide`], [`snapshot::task::plan`], [`space`] and [`segment::Pacer`] are
-//! pure. Recovery, snapshots, the epoch record and segment preparation see the disk through [`disk::Disk`] alone, so that a
-//! simulated one (`sim`) can stand in for it; what runs beside the writes is handed out as [`background::Job`]s. Only
-//! `driver`, `disk::fs` and [`background::Threads`] know the operating system.
+//! [`LogWriter`](writer::LogWriter), [`recovery::decide`], [`snapshot::purge::plan`], [`space`] and [`segment::Pacer`]
+//! are pure. Recovery, snapshots, the epoch record and segment preparation see the disk through [`disk::Disk`] alone,
+//! so that a simulated one (`sim`) can stand in for it; what runs beside the writes is handed out as
+//! [`background::Job`]s. Only `driver`, `disk::fs` and [`background::Threads`] know the operating system.
 
 pub mod background;
 #[doc(hidden)]

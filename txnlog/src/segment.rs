@@ -1,5 +1,5 @@
-//! Making, wiping and removing segment files. Each function leaves, if it is interrupted anywhere, a directory that
-//! recovery accepts; `docs/internals/formats.md` lists the states.
+//! Creates, wipes and deletes segment files, and limits the rate of such background writes. Each function leaves, if it
+//! is interrupted anywhere, a directory that recovery accepts; `docs/internals/formats.md` lists the states.
 
 use crate::bug::{InjectedBug, inject_bug};
 use crate::disk::{Disk, DiskFile, is_full};
@@ -12,20 +12,20 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// Bytes of zeros written at once. Commits wait for each such write.
-const ZEROS: usize = 256 << 10;
+const ZERO_WRITE_BYTES: usize = 256 << 10;
 
-/// Makes a segment: of zeros, or an old one under a new header. It gets its name when it is whole and on the disk.
-/// `pace` is told the bytes just written and may take its time.
+/// Creates a segment from zeros, or recycles an old one with a new header. It gets its final name when it is complete
+/// and durable. `pace` gets the size of each write, and may sleep.
 pub(crate) fn prepare(
     disk: &dyn Disk,
     op: &PrepareOp,
     bug: InjectedBug,
     pace: &mut dyn FnMut(u64),
 ) -> Result<Arc<dyn DiskFile>, WriteError> {
-    make(disk, op, bug, pace).map_err(|error| {
+    create(disk, op, bug, pace).map_err(|error| {
         // The next attempt starts afresh; a file that stays because even this fails is removed at the next start.
         if !is_full(&error) {
-            keep_from_use(disk, op);
+            quarantine(disk, op);
             return WriteError::Failed(error.to_string());
         }
         let _ = disk.remove(&segment_tmp_name(op.segment));
@@ -34,32 +34,32 @@ pub(crate) fn prepare(
 }
 
 /// Largest number of files with bad blocks that are kept of one segment.
-const BAD_FILES: u32 = 4;
+const MAX_BAD_FILES: u32 = 4;
 
-/// Keeps a file that could not be written: its blocks would be given to the next one. It has no data, so it must not
-/// take the space for that one, or the reserve.
-fn keep_from_use(disk: &dyn Disk, op: &PrepareOp) {
+/// Moves aside a file that could not be written, so that its bad blocks are not allocated to the next one. It is
+/// deleted instead if its space is needed for that one or for the reserve.
+fn quarantine(disk: &dyn Disk, op: &PrepareOp) {
     let (segment, tmp) = (op.segment, segment_tmp_name(op.segment));
     let has_space = disk.space().is_none_or(|space| space.free >= (RESERVE_SEGMENTS + 1) * op.len);
-    let names = (1..=BAD_FILES).map(|n| format!("{}.unusable.{n}.damaged", segment_name(segment)));
+    let names = (1..=MAX_BAD_FILES).map(|n| format!("{}.unusable.{n}.damaged", segment_name(segment)));
     let free = names.into_iter().find(|name| disk.open(name).is_err());
-    let _ = match free.filter(|_| has_space) {
-        Some(name) => disk.rename(&tmp, &name),
-        None => disk.remove(&tmp),
+    let _ = match free {
+        Some(name) if has_space => disk.rename(&tmp, &name),
+        _ => disk.remove(&tmp),
     };
 }
 
-/// Makes a segment again whose file was removed before its first batch.
-pub(crate) fn make_again(disk: &dyn Disk, op: &WriteOp, bug: InjectedBug) -> io::Result<Arc<dyn DiskFile>> {
+/// Recreates a segment whose file was removed before its first batch.
+pub(crate) fn recreate(disk: &dyn Disk, op: &WriteOp, bug: InjectedBug) -> io::Result<Arc<dyn DiskFile>> {
     tracing::error!(
         file = disk.describe(&segment_name(op.segment)),
         "this transaction log file was deleted: creating it again"
     );
     let (segment, generation, len) = (op.segment, op.batch.header.generation, op.segment_len);
-    make(disk, &PrepareOp { segment, generation, len, reuse: None, filled: false, urgent: true }, bug, &mut |_| {})
+    create(disk, &PrepareOp { segment, generation, len, reuse: None, filled: false, urgent: true }, bug, &mut |_| {})
 }
 
-/// Like [`prepare`], at once and for a caller that cannot go on without the segment.
+/// Like [`prepare`], at once and for a caller that cannot continue without the segment.
 pub(crate) fn prepare_now(disk: &dyn Disk, op: &PrepareOp, bug: InjectedBug) -> Result<Arc<dyn DiskFile>, OpenError> {
     prepare(disk, op, bug, &mut |_| {}).map_err(|e| {
         let source = match e {
@@ -70,7 +70,12 @@ pub(crate) fn prepare_now(disk: &dyn Disk, op: &PrepareOp, bug: InjectedBug) -> 
     })
 }
 
-fn make(disk: &dyn Disk, op: &PrepareOp, bug: InjectedBug, pace: &mut dyn FnMut(u64)) -> io::Result<Arc<dyn DiskFile>> {
+fn create(
+    disk: &dyn Disk,
+    op: &PrepareOp,
+    bug: InjectedBug,
+    pace: &mut dyn FnMut(u64),
+) -> io::Result<Arc<dyn DiskFile>> {
     let tmp = segment_tmp_name(op.segment);
     let reused = match op.reuse.map(|old| disk.rename(&segment_name(old), &tmp)) {
         // The old segment was removed from outside.
@@ -110,7 +115,7 @@ pub(crate) fn delete(disk: &dyn Disk, segment: u64, bug: InjectedBug) -> io::Res
 }
 
 pub(crate) fn write_zeros(file: &dyn DiskFile, from: u64, to: u64, pace: &mut dyn FnMut(u64)) -> io::Result<()> {
-    let zeros = zeros(ZEROS.min((to - from) as usize));
+    let zeros = zeros(ZERO_WRITE_BYTES.min((to - from) as usize));
     let mut at = from;
     while at < to {
         let len = zeros.len().min((to - at) as usize);
@@ -138,8 +143,7 @@ pub(crate) fn sync_dir(disk: &dyn Disk, bug: InjectedBug) -> io::Result<()> {
     disk.sync_dir()
 }
 
-/// Time that writing should take: a bound on the rate of background writing. PURE: the caller reads the clock and
-/// sleeps.
+/// A rate limiter for background writes. The caller reads the clock and sleeps.
 #[derive(Clone, Copy, Debug)]
 pub struct Pacer {
     /// Bytes per second; 0 for no bound.

@@ -1,4 +1,5 @@
-//! Decides which files a server deletes, whatever its retention settings, to keep a reserve of disk space. PURE.
+//! Decides which files a server deletes, whatever its retention settings, to keep a reserve of disk space. It does no
+//! I/O.
 //!
 //! Only a snapshot makes the log obsolete. A server that has no space for one can therefore never free any.
 
@@ -16,7 +17,7 @@ pub struct DiskUse {
     pub reserve: u64,
 }
 
-/// Bytes on the log's file system, and on that of the snapshots if it is another one.
+/// Bytes that are missing on the log's file system, and on that of the snapshots if it is another one.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Shortage {
     pub log: u64,
@@ -46,8 +47,8 @@ pub(crate) struct Release {
     pub shortage: Shortage,
 }
 
-/// Chooses among the files that recovery does not need, oldest first, until they cover the shortage. `segments` has their
-/// lengths. A snapshot goes before the log that follows it, without which it is useless.
+/// Chooses among the files that recovery does not need, oldest first, until they cover the shortage. `segments` has
+/// their lengths. A snapshot goes before the log that follows it, without which it is useless.
 pub(crate) fn plan(shortage: Shortage, segments: &[u64], snapshots: impl Iterator<Item = OldSnapshot>) -> Release {
     let (mut release, mut snapshots) = (Release { shortage, ..Release::default() }, snapshots.peekable());
     while release.shortage.total() > 0 {
@@ -75,7 +76,8 @@ pub(crate) fn plan(shortage: Shortage, segments: &[u64], snapshots: impl Iterato
 mod tests {
     use super::*;
 
-    /// Returns segments, snapshots and the remaining shortage, for the files: segment, snapshot, two segments, snapshot.
+    /// Returns segments, snapshots and the remaining shortage, for the files: segment, snapshot, two segments,
+    /// snapshot.
     fn released(log: u64, data: Option<u64>) -> (usize, usize, u64) {
         let snapshots = [1, 3].map(|first_segment| OldSnapshot { len: 10, first_segment });
         let release = plan(Shortage { log, data }, &[100; 3], snapshots.into_iter());

@@ -176,7 +176,7 @@ impl ReplicaIo {
                 }
                 LogEvent::Durable { through, .. } => self.timeline.record_durable(now, *through),
                 LogEvent::SnapshotDone { .. } => self.snapshot_ended(now, None),
-                LogEvent::SnapshotFailed { reason, .. } => self.snapshot_ended(now, Some(reason)),
+                LogEvent::SnapshotFailed { reason, .. } => self.snapshot_ended(now, Some(&reason.to_string())),
                 LogEvent::Read { ticket, outcome }
                     if self.lost_writes.as_ref().is_some_and(|saving| saving.awaits(*ticket)) =>
                 {

@@ -13,7 +13,8 @@ use ringkeeper_core::progress::{Progress, Stage};
 use ringkeeper_core::replica::Input;
 use ringkeeper_core::tree::Tree;
 use ringkeeper_core::zab::SnapshotChunk;
-use ringkeeper_txnlog::snapshot::{Chunk, Origin, SnapshotHead, UNLOADABLE};
+use ringkeeper_txnlog::error::SnapshotError;
+use ringkeeper_txnlog::snapshot::{Chunk, Origin, SnapshotHead};
 use std::collections::VecDeque;
 use std::time::Duration;
 
@@ -144,17 +145,22 @@ impl ReplicaIo {
     pub(crate) fn abort_install(&mut self) {
         match self.install.as_ref().map(|install| &install.step) {
             Some(Step::Receiving { is_writing: true, .. }) => self.log().abort_snapshot(),
-            Some(Step::Receiving { is_writing: false, .. }) => self.install_written(Err("the snapshot was aborted")),
+            Some(Step::Receiving { is_writing: false, .. }) => {
+                self.install_written(Err(&SnapshotError::Other("the snapshot was aborted".into())))
+            }
             _ => {}
         }
     }
 
     /// Notes that the received snapshot is durable, or never will be.
-    pub(crate) fn install_written(&mut self, result: Result<(), &str>) {
+    pub(crate) fn install_written(&mut self, result: Result<(), &SnapshotError>) {
         let Some(install) = &mut self.install else { return };
-        self.unloadable_at = result.is_err_and(|reason| reason.starts_with(UNLOADABLE)).then_some(self.now);
+        self.unloadable_at = matches!(result, Err(SnapshotError::Unloadable(_))).then_some(self.now);
         if let Err(reason) = result {
-            tracing::warn!(reason, "the leader's snapshot was not stored; this server keeps its data");
+            tracing::warn!(
+                reason = reason.to_string(),
+                "the leader's snapshot was not stored; this server keeps its data"
+            );
             if let Some(early_load) = self.install.take().and_then(|install| install.early_load) {
                 early_load.abandon(self.log());
             }

@@ -1,7 +1,7 @@
-//! A real directory.
+//! The [`Disk`] implementation for a real directory: locking, direct I/O, and retries of failed reads.
 
 use super::{Disk, DiskFile, Entry, Space};
-use crate::error::{Attempt, OpenError};
+use crate::error::{IoContext, OpenError};
 use crate::format::{BLOCK, zeros};
 use rustix::fs::{Advice, fadvise, fstatfs, statvfs};
 use std::fs::{File, OpenOptions, TryLockError};
@@ -33,16 +33,17 @@ pub struct FsDisk {
 }
 
 impl FsDisk {
-    /// Opens a directory, which is made if it is missing, and takes it for this process.
+    /// Opens and locks a directory, and creates it if it is missing.
     ///
     /// # Errors
     /// [`OpenError::InUse`] if another process has it; [`OpenError::Io`] otherwise.
     pub fn open(dir: impl Into<PathBuf>) -> Result<Arc<FsDisk>, OpenError> {
         let dir = dir.into();
-        make_dir(&dir).attempt(|| format!("creating directory {}", dir.display()))?;
+        make_dir(&dir).context(|| format!("creating directory {}", dir.display()))?;
         let locks = [lock(&dir)?, lock_directory(&dir)?];
-        let direct = probe(&dir.join(PROBE)).attempt(|| format!("writing a test file in {}", dir.display()))?;
-        File::open(&dir).and_then(|d| d.sync_all()).attempt(|| format!("syncing directory {}", dir.display()))?;
+        let direct =
+            probe_direct_io(&dir.join(PROBE)).context(|| format!("writing a test file in {}", dir.display()))?;
+        File::open(&dir).and_then(|d| d.sync_all()).context(|| format!("syncing directory {}", dir.display()))?;
         if !direct {
             tracing::warn!(
                 dir = %dir.display(),
@@ -82,13 +83,13 @@ impl FsDisk {
     }
 }
 
-/// File systems that sync a direct write with `RWF_DSYNC` before it ends, by the source of Linux. Others may pass the
-/// flag over, as FUSE does (virtiofs, too), and an overlay may lie on any of them.
-const SYNCHRONOUS: [i64; 4] =
+/// File systems that, according to the Linux source, complete a direct write with `RWF_DSYNC` only when it is durable.
+/// Others may ignore the flag, as FUSE and virtiofs do, and overlayfs can be on top of any file system.
+const DSYNC_FILE_SYSTEMS: [i64; 4] =
     [libc::EXT4_SUPER_MAGIC, libc::XFS_SUPER_MAGIC, libc::BTRFS_SUPER_MAGIC, libc::F2FS_SUPER_MAGIC];
 
 fn has_synchronous_writes(dir: &File) -> bool {
-    fstatfs(dir).is_ok_and(|found| SYNCHRONOUS.contains(&found.f_type))
+    fstatfs(dir).is_ok_and(|found| DSYNC_FILE_SYSTEMS.contains(&found.f_type))
 }
 
 /// Makes the directory and, on the way, every missing parent; each new name is synced.
@@ -116,7 +117,7 @@ fn lock(dir: &Path) -> Result<File, OpenError> {
         .write(true)
         .mode(0o600)
         .open(&path)
-        .attempt(|| format!("opening {}", path.display()))?;
+        .context(|| format!("opening {}", path.display()))?;
     match file.try_lock() {
         Ok(()) => Ok(file),
         Err(TryLockError::WouldBlock) => Err(OpenError::InUse(dir.display().to_string())),
@@ -125,17 +126,17 @@ fn lock(dir: &Path) -> Result<File, OpenError> {
 }
 
 /// Locks the directory itself, too: the empty file looks like a remnant, and an operator may remove it. Some network
-/// file systems lock no directories; there the file has to do.
+/// file systems lock no directories; there only the file is locked.
 fn lock_directory(dir: &Path) -> Result<File, OpenError> {
-    let opened = File::open(dir).attempt(|| format!("opening directory {}", dir.display()))?;
+    let opened = File::open(dir).context(|| format!("opening directory {}", dir.display()))?;
     match opened.try_lock() {
         Err(TryLockError::WouldBlock) => Err(OpenError::InUse(dir.display().to_string())),
         Ok(()) | Err(TryLockError::Error(_)) => Ok(opened),
     }
 }
 
-/// Makes sure of the probe file and tells whether it can be read with direct I/O.
-fn probe(path: &Path) -> io::Result<bool> {
+/// Creates the probe file if necessary, and returns true if it supports direct I/O.
+fn probe_direct_io(path: &Path) -> io::Result<bool> {
     let file = OpenOptions::new().create(true).truncate(false).write(true).mode(0o600).open(path)?;
     if file.metadata()?.len() < BLOCK as u64 {
         file.write_all_at(&[0; BLOCK], 0)?;
@@ -147,8 +148,8 @@ fn probe(path: &Path) -> io::Result<bool> {
         Err(e) => return Err(e),
     };
     let mut block = zeros(BLOCK);
-    let tried = direct.read_exact_at(&mut block, 0).and_then(|()| direct.write_all_at(&block, 0));
-    match tried {
+    let result = direct.read_exact_at(&mut block, 0).and_then(|()| direct.write_all_at(&block, 0));
+    match result {
         Ok(()) => Ok(true),
         Err(e) if matches!(e.raw_os_error(), Some(libc::EINVAL | libc::EOPNOTSUPP)) => Ok(false),
         Err(e) => Err(e),
@@ -183,7 +184,7 @@ impl Disk for FsDisk {
     fn open(&self, name: &str) -> io::Result<Arc<dyn DiskFile>> {
         let file = self.options().open(self.dir.join(name))?;
         if !self.direct {
-            // Pages of a write that failed are "clean" but not on the disk: drop them before believing them.
+            // The pages of a failed write are marked clean although they are not on the disk, so they must not be read.
             drop_cache(&file);
         }
         Ok(Arc::new(FsFile::new(file, self.direct)))
@@ -201,7 +202,7 @@ impl Disk for FsDisk {
         File::open(&self.dir)?.sync_all()
     }
 
-    fn make_again(&self) -> io::Result<()> {
+    fn recreate(&self) -> io::Result<()> {
         if self.dir.is_dir() {
             return Ok(());
         }
@@ -213,7 +214,7 @@ impl Disk for FsDisk {
     }
 }
 
-/// The regular files of a directory, sorted by name. One that goes meanwhile is left out.
+/// Lists the regular files of a directory, sorted by name. Files that are deleted meanwhile are skipped.
 pub(super) fn list(dir: &Path) -> io::Result<Vec<Entry>> {
     let mut entries = Vec::new();
     for entry in std::fs::read_dir(dir)? {
@@ -241,13 +242,13 @@ pub(super) struct FsFile {
     /// Turned on by the first failed write or sync: from then on everything fails, so that no later success can hide
     /// it.
     broken: AtomicBool,
-    /// Pauses that are left for reads that fail.
-    pauses: AtomicUsize,
+    /// Number of times that failed reads of this file may still be retried.
+    retries_left: AtomicUsize,
 }
 
 impl FsFile {
     pub(super) fn new(file: File, direct: bool) -> FsFile {
-        FsFile { file, direct, broken: AtomicBool::new(false), pauses: AtomicUsize::new(PAUSES.len()) }
+        FsFile { file, direct, broken: AtomicBool::new(false), retries_left: AtomicUsize::new(READ_RETRY_DELAYS.len()) }
     }
 
     fn read_fully(&self, offset: u64, buf: &mut [u8]) -> io::Result<usize> {
@@ -256,9 +257,10 @@ impl FsFile {
             buf,
             |offset, buf| self.file.read_at(buf, offset),
             || {
-                let left = self.pauses.try_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1));
+                let left =
+                    self.retries_left.try_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1));
                 left.is_ok_and(|left| {
-                    thread::sleep(PAUSES[PAUSES.len() - left]);
+                    thread::sleep(READ_RETRY_DELAYS[READ_RETRY_DELAYS.len() - left]);
                     true
                 })
             },
@@ -269,7 +271,7 @@ impl FsFile {
         self.direct && !((buf.as_ptr() as usize).is_multiple_of(BLOCK) && buf.len().is_multiple_of(BLOCK))
     }
 
-    fn guard(&self, result: io::Result<()>) -> io::Result<()> {
+    fn latch_failure(&self, result: io::Result<()>) -> io::Result<()> {
         if self.broken.load(Ordering::Relaxed) {
             return Err(io::Error::other("an earlier write or fsync of this file failed"));
         }
@@ -296,13 +298,13 @@ impl DiskFile for FsFile {
         if self.must_copy(buf) {
             let mut aligned = zeros(buf.len());
             aligned.copy_from_slice(buf);
-            return self.guard(self.file.write_all_at(&aligned, offset));
+            return self.latch_failure(self.file.write_all_at(&aligned, offset));
         }
-        self.guard(self.file.write_all_at(buf, offset))
+        self.latch_failure(self.file.write_all_at(buf, offset))
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        self.guard(self.file.sync_data())
+        self.latch_failure(self.file.sync_data())
     }
 
     fn reserve(&self, len: u64) -> io::Result<bool> {
@@ -325,7 +327,7 @@ impl DiskFile for FsFile {
 
 /// A read that fails is tried again after these pauses, for each file: the path to the storage may come back, and an
 /// error is no proof of corruption. A longer outage fails the read, and takes a restart of the server.
-const PAUSES: [Duration; 4] =
+const READ_RETRY_DELAYS: [Duration; 4] =
     [Duration::from_millis(30), Duration::from_millis(100), Duration::from_millis(400), Duration::from_secs(1)];
 
 /// Reads until `buf` is full or the file ends. `pause` returns false when there have been enough errors.
@@ -377,7 +379,7 @@ mod tests {
         let disk = FsDisk::open(&dir).unwrap();
         std::fs::remove_dir_all(tmp.path().join("a")).unwrap();
         assert_eq!(disk.list().unwrap_err().kind(), io::ErrorKind::NotFound);
-        disk.make_again().unwrap();
+        disk.recreate().unwrap();
         assert!(matches!(FsDisk::open(&dir), Err(OpenError::InUse(_))));
         disk.create("f").unwrap();
     }
@@ -400,8 +402,8 @@ mod tests {
 
     #[test]
     fn a_read_that_fails_is_tried_again() {
-        let read = |errors: usize, pauses: usize| {
-            let (mut errors, mut pauses) = (errors, pauses);
+        let read = |errors: usize, retries_left: usize| {
+            let (mut errors, mut retries_left) = (errors, retries_left);
             let mut buf = [0; 2 * BLOCK];
             let got = read_fully(
                 0,
@@ -414,8 +416,8 @@ mod tests {
                     }
                 },
                 || {
-                    let left = pauses > 0;
-                    pauses = pauses.saturating_sub(1);
+                    let left = retries_left > 0;
+                    retries_left = retries_left.saturating_sub(1);
                     left
                 },
             );

@@ -1,4 +1,4 @@
-//! The storage boundary: one directory and the files in it, seen through few and simple operations.
+//! The storage interface: the operations on one directory and its files.
 //!
 //! Everything that recovery, snapshots, the epoch record and segment preparation do to a disk passes through [`Disk`]
 //! and [`DiskFile`]. [`FsDisk`] is a real directory, `sim::SimDisk` one that loses power.
@@ -13,6 +13,7 @@ pub use view::ViewDisk;
 use std::io;
 use std::sync::Arc;
 
+/// A regular file in a directory listing.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Entry {
     pub name: String,
@@ -48,7 +49,7 @@ pub trait Disk: Send + Sync {
     fn create(&self, name: &str) -> io::Result<Arc<dyn DiskFile>>;
     /// Opens an existing file for reading and writing.
     fn open(&self, name: &str) -> io::Result<Arc<dyn DiskFile>>;
-    /// Gives a file another name; a file that had that name is gone.
+    /// Renames a file, and replaces any file that has the new name.
     fn rename(&self, from: &str, to: &str) -> io::Result<()>;
     fn remove(&self, name: &str) -> io::Result<()>;
     /// Makes all changes of names durable.
@@ -57,8 +58,8 @@ pub trait Disk: Send + Sync {
     fn space(&self) -> Option<Space> {
         None
     }
-    /// Makes the directory again if it was removed under a running server.
-    fn make_again(&self) -> io::Result<()> {
+    /// Recreates the directory if it was deleted while the server was running.
+    fn recreate(&self) -> io::Result<()> {
         Ok(())
     }
 }
@@ -66,11 +67,10 @@ pub trait Disk: Send + Sync {
 /// An open file. Offsets and lengths of writes are multiples of 4 KiB; so are those of reads, except that a read may
 /// end at the end of the file. Buffers should be 4 KiB-aligned (others are copied on the way).
 pub trait DiskFile: Send + Sync {
-    /// Fills `buf` from `offset` on and returns how much the file had.
+    /// Fills `buf` from `offset` on and returns the number of bytes read.
     fn read_at(&self, offset: u64, buf: &mut [u8]) -> io::Result<usize>;
     fn write_at(&self, offset: u64, buf: &[u8]) -> io::Result<()>;
-    /// Makes everything written so far durable. After an error nothing may be assumed, least of all that another
-    /// attempt could help.
+    /// Makes everything written so far durable. After an error the contents are unknown, and a retry cannot help.
     fn sync_data(&self) -> io::Result<()>;
     /// Reserves space for `len` bytes, so that a full disk shows before the writing starts. Returns true if the file
     /// now has this length, and reads as zeros where nothing was written; if false, nothing has changed.

@@ -1,4 +1,4 @@
-//! A disk that exists only in memory and does everything that a real one may do to its user, from a seed.
+//! A deterministic in-memory disk that simulates the failures of a real one.
 //!
 //! - Writes are *pending* until they are synced; power loss keeps an arbitrary part of them, sector by sector, of later
 //!   writes perhaps and of earlier ones not.
@@ -41,7 +41,7 @@ impl CrashStyle {
         [CrashStyle::None, CrashStyle::All, CrashStyle::Half, CrashStyle::Most, CrashStyle::Writes, CrashStyle::Torn];
 }
 
-/// A fault that hits an operation to come.
+/// A fault that can be injected into a future operation.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Fault {
     /// A file sync fails and drops the pending writes.
@@ -99,18 +99,20 @@ struct State {
     durable_names: Names,
     /// The names after each change since the directory was synced.
     changes: Vec<Names>,
+    /// Incremented by each restart, which invalidates the open files.
     boot: u32,
     powered: bool,
     operations: u64,
     crash_at: Option<u64>,
+    /// For each injected fault, the number of operations to skip, and the number seen so far.
     faults: BTreeMap<Fault, (u64, u64)>,
-    struck: u64,
+    faults_triggered: u64,
     writes: u64,
     capacity: u64,
     /// Overwriting takes free space, too.
-    copies: bool,
+    is_copy_on_write: bool,
     /// Other programs take all free space at once, also space that is given back.
-    crowded: bool,
+    is_permanently_full: bool,
 }
 
 impl SimDisk {
@@ -119,7 +121,7 @@ impl SimDisk {
         SimDisk { state: Arc::new(Mutex::new(state)) }
     }
 
-    /// Another disk with the same durable content and the same future.
+    /// Returns an independent disk with the same durable contents and the same random state.
     pub fn copy(&self) -> SimDisk {
         let state = self.state();
         let files = state.durable_names.values().map(|id| (*id, state.files[id].copy()));
@@ -140,7 +142,7 @@ impl SimDisk {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Operations so far: a crash can be asked for at any later number.
+    /// Returns the number of operations so far.
     pub fn operations(&self) -> u64 {
         self.state().operations
     }
@@ -152,7 +154,7 @@ impl SimDisk {
         state.crash_at = Some(state.operations + operations + 1);
     }
 
-    /// Returns true if an operation has met the crash asked for.
+    /// Returns true if the crash that [`SimDisk::crash_after`] scheduled has happened.
     pub fn has_crashed(&self) -> bool {
         !self.state().powered
     }
@@ -168,7 +170,7 @@ impl SimDisk {
         self.state().reboot();
     }
 
-    /// Lets the operation of this kind fail that comes after `skip` others of the kind, once.
+    /// Makes one operation of this kind fail, after `skip` others have succeeded.
     pub fn inject(&self, fault: Fault, skip: u64) {
         self.state().faults.insert(fault, (skip, 0));
     }
@@ -178,7 +180,7 @@ impl SimDisk {
         let mut state = self.state();
         state.faults.clear();
         state.crash_at = None;
-        state.struck = 0;
+        state.faults_triggered = 0;
     }
 
     pub fn withdraw(&self, fault: Fault) {
@@ -187,7 +189,7 @@ impl SimDisk {
 
     /// Returns the number of faults that have struck since the last [`SimDisk::heal`].
     pub fn faults_struck(&self) -> u64 {
-        self.state().struck
+        self.state().faults_triggered
     }
 
     /// Limits the sum of all file lengths.
@@ -195,17 +197,17 @@ impl SimDisk {
         self.state().capacity = bytes;
     }
 
-    /// With `copies`, overwriting needs as much free space as the write is long, as in a file system that never writes
-    /// in place.
-    pub fn copy_on_write(&self, copies: bool) {
-        self.state().copies = copies;
+    /// With `is_copy_on_write`, overwriting needs as much free space as the write is long,
+    /// as in a file system that never writes in place.
+    pub fn copy_on_write(&self, is_copy_on_write: bool) {
+        self.state().is_copy_on_write = is_copy_on_write;
     }
 
     /// From now on nothing can be written, and removing files does not help: others take the room at once.
     pub fn fill_for_good(&self) {
         let mut state = self.state();
-        state.copies = true;
-        state.crowded = true;
+        state.is_copy_on_write = true;
+        state.is_permanently_full = true;
     }
 
     /// Sum of all file lengths.
@@ -224,7 +226,7 @@ impl SimDisk {
         }
     }
 
-    /// Writes over a part of a file, on the medium: what a device does that loses its way.
+    /// Overwrites a part of a file on the medium, as a misdirected write does.
     pub fn scribble(&self, name: &str, offset: u64, bytes: &[u8]) {
         let mut state = self.state();
         let file = state.file(name);
@@ -258,32 +260,32 @@ impl SimDisk {
     }
 }
 
-fn gone() -> io::Error {
+fn power_loss_error() -> io::Error {
     io::Error::other("simulated power loss")
 }
 
-fn missing(name: &str) -> io::Error {
+fn not_found_error(name: &str) -> io::Error {
     io::Error::new(io::ErrorKind::NotFound, format!("no file {name}"))
 }
 
 impl State {
     /// Counts an operation; an error if the power is off or fails with it.
-    fn operate(&mut self, boot: u32) -> io::Result<()> {
+    fn begin_operation(&mut self, boot: u32) -> io::Result<()> {
         if !self.powered || boot != self.boot {
-            return Err(gone());
+            return Err(power_loss_error());
         }
         self.operations += 1;
         if self.crash_at.is_some_and(|at| self.operations >= at) {
             self.powered = false;
             self.crash_at = None;
-            return Err(gone());
+            return Err(power_loss_error());
         }
         Ok(())
     }
 
-    /// Counts an operation on names, which is always one of the present; returns its boot.
-    fn operate_now(&mut self) -> io::Result<u32> {
-        self.operate(self.boot).map(|()| self.boot)
+    /// Counts a directory operation, and returns the current boot number.
+    fn begin_dir_operation(&mut self) -> io::Result<u32> {
+        self.begin_operation(self.boot).map(|()| self.boot)
     }
 
     fn names_changed(&mut self) {
@@ -291,13 +293,13 @@ impl State {
     }
 
     /// Returns true if the fault strikes this operation of its kind.
-    fn strikes(&mut self, fault: Fault) -> bool {
+    fn should_fail(&mut self, fault: Fault) -> bool {
         let Some((skip, seen)) = self.faults.get_mut(&fault) else { return false };
         *seen += 1;
         let now = *seen > *skip;
         if now {
             self.faults.remove(&fault);
-            self.struck += 1;
+            self.faults_triggered += 1;
         }
         now
     }
@@ -307,7 +309,7 @@ impl State {
     }
 
     fn has_room(&self, more: u64) -> bool {
-        more == 0 || !self.crowded && (self.capacity == u64::MAX || self.used() + more <= self.capacity)
+        more == 0 || !self.is_permanently_full && (self.capacity == u64::MAX || self.used() + more <= self.capacity)
     }
 
     fn used(&self) -> u64 {
@@ -431,7 +433,7 @@ impl Disk for SimDisk {
 
     fn list(&self) -> io::Result<Vec<Entry>> {
         let mut state = self.state();
-        state.operate_now()?;
+        state.begin_dir_operation()?;
         let entry =
             |(name, id): (&Arc<str>, &u64)| Entry { name: name.to_string(), len: state.files[id].current.len() as u64 };
         Ok(state.names.iter().map(entry).collect())
@@ -439,7 +441,7 @@ impl Disk for SimDisk {
 
     fn create(&self, name: &str) -> io::Result<Arc<dyn DiskFile>> {
         let mut state = self.state();
-        let boot = state.operate_now()?;
+        let boot = state.begin_dir_operation()?;
         let id = state.next_file;
         state.next_file += 1;
         state.files.insert(id, Content::default());
@@ -450,8 +452,8 @@ impl Disk for SimDisk {
 
     fn open(&self, name: &str) -> io::Result<Arc<dyn DiskFile>> {
         let mut state = self.state();
-        let boot = state.operate_now()?;
-        let id = *state.names.get(name).ok_or_else(|| missing(name))?;
+        let boot = state.begin_dir_operation()?;
+        let id = *state.names.get(name).ok_or_else(|| not_found_error(name))?;
         if let Some(file) = state.files.get_mut(&id) {
             file.forget_dropped();
         }
@@ -460,8 +462,8 @@ impl Disk for SimDisk {
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
         let mut state = self.state();
-        state.operate_now()?;
-        let id = state.names.remove(from).ok_or_else(|| missing(from))?;
+        state.begin_dir_operation()?;
+        let id = state.names.remove(from).ok_or_else(|| not_found_error(from))?;
         state.names.insert(to.into(), id);
         state.names_changed();
         Ok(())
@@ -469,16 +471,16 @@ impl Disk for SimDisk {
 
     fn remove(&self, name: &str) -> io::Result<()> {
         let mut state = self.state();
-        state.operate_now()?;
-        state.names.remove(name).ok_or_else(|| missing(name))?;
+        state.begin_dir_operation()?;
+        state.names.remove(name).ok_or_else(|| not_found_error(name))?;
         state.names_changed();
         Ok(())
     }
 
     fn sync_dir(&self) -> io::Result<()> {
         let mut state = self.state();
-        state.operate_now()?;
-        if state.strikes(Fault::SyncDir) {
+        state.begin_dir_operation()?;
+        if state.should_fail(Fault::SyncDir) {
             return Err(io::Error::other("simulated directory sync error"));
         }
         state.changes.clear();
@@ -496,11 +498,11 @@ struct SimFile {
 impl DiskFile for SimFile {
     fn read_at(&self, offset: u64, buf: &mut [u8]) -> io::Result<usize> {
         let mut state = self.disk.state();
-        state.operate(self.boot)?;
-        if state.strikes(Fault::Read) {
+        state.begin_operation(self.boot)?;
+        if state.should_fail(Fault::Read) {
             return Err(io::Error::other("simulated read error"));
         }
-        let file = state.files.get(&self.id).ok_or_else(gone)?;
+        let file = state.files.get(&self.id).ok_or_else(power_loss_error)?;
         let start = (offset as usize).min(file.current.len());
         let got = buf.len().min(file.current.len() - start);
         if file.cannot_read(start, start + got) {
@@ -513,17 +515,17 @@ impl DiskFile for SimFile {
     fn write_at(&self, offset: u64, buf: &[u8]) -> io::Result<()> {
         let mut state = self.disk.state();
         let before = state.powered && self.boot == state.boot;
-        let crashes = state.operate(self.boot).is_err();
+        let crashes = state.begin_operation(self.boot).is_err();
         if !before {
-            return Err(gone());
+            return Err(power_loss_error());
         }
         state.writes += 1;
         let write = state.writes;
-        let fails = state.strikes(Fault::Write);
-        let misdirected = state.strikes(Fault::Misdirect);
-        let len = state.files.get(&self.id).ok_or_else(gone)?.current.len() as u64;
+        let fails = state.should_fail(Fault::Write);
+        let misdirected = state.should_fail(Fault::Misdirect);
+        let len = state.files.get(&self.id).ok_or_else(power_loss_error)?.current.len() as u64;
         let end = offset + buf.len() as u64;
-        let more = if state.copies { buf.len() as u64 } else { end.saturating_sub(len) };
+        let more = if state.is_copy_on_write { buf.len() as u64 } else { end.saturating_sub(len) };
         if !state.has_room(more) {
             return Err(io::Error::from(io::ErrorKind::StorageFull));
         }
@@ -531,24 +533,24 @@ impl DiskFile for SimFile {
         if misdirected {
             let block = crate::format::BLOCK;
             let blocks = len as usize / block;
-            // Elsewhere in the file, or behind the beginning of an empty one.
+            // The write lands on another block of the file. A short file counts as four blocks long.
             let step = 1 + state.rng.below(blocks.max(4) as u64 - 1) as usize;
             offset = (offset / block + step) % blocks.max(4) * block;
         }
         let part = if fails { state.rng.below(buf.len() as u64 + 1) as usize } else { buf.len() };
-        let file = state.files.get_mut(&self.id).ok_or_else(gone)?;
+        let file = state.files.get_mut(&self.id).ok_or_else(power_loss_error)?;
         file.write(offset, &buf[..part], write);
         if crashes {
-            return Err(gone());
+            return Err(power_loss_error());
         }
         if fails { Err(io::Error::other("simulated write error")) } else { Ok(()) }
     }
 
     fn sync_data(&self) -> io::Result<()> {
         let mut state = self.disk.state();
-        state.operate(self.boot)?;
-        let fails = state.strikes(Fault::Sync);
-        let file = state.files.get_mut(&self.id).ok_or_else(gone)?;
+        state.begin_operation(self.boot)?;
+        let fails = state.should_fail(Fault::Sync);
+        let file = state.files.get_mut(&self.id).ok_or_else(power_loss_error)?;
         if fails {
             file.pending.clear();
             file.stale = true;
@@ -558,11 +560,11 @@ impl DiskFile for SimFile {
         Ok(())
     }
 
-    /// Only looks whether there is room.
+    /// Checks that there is enough space, but allocates none.
     fn reserve(&self, len: u64) -> io::Result<bool> {
         let mut state = self.disk.state();
-        state.operate(self.boot)?;
-        let have = state.files.get(&self.id).ok_or_else(gone)?.current.len() as u64;
+        state.begin_operation(self.boot)?;
+        let have = state.files.get(&self.id).ok_or_else(power_loss_error)?.current.len() as u64;
         if !state.has_room(len.saturating_sub(have)) {
             return Err(io::Error::from(io::ErrorKind::StorageFull));
         }
@@ -571,8 +573,8 @@ impl DiskFile for SimFile {
 
     fn len(&self) -> io::Result<u64> {
         let mut state = self.disk.state();
-        state.operate(self.boot)?;
-        Ok(state.files.get(&self.id).ok_or_else(gone)?.current.len() as u64)
+        state.begin_operation(self.boot)?;
+        Ok(state.files.get(&self.id).ok_or_else(power_loss_error)?.current.len() as u64)
     }
 }
 

@@ -14,18 +14,18 @@ use std::sync::Arc;
 /// be seen in part, or under another name a moment later.
 pub struct ViewDisk {
     dir: PathBuf,
-    /// Files that were put aside are seen under their former names, in place of those that have these now.
-    with_put_aside: bool,
+    /// If true, `*.damaged` files appear under their original names, and hide the current files of those names.
+    shows_damaged: bool,
 }
 
 impl ViewDisk {
     pub fn new(dir: impl Into<PathBuf>) -> Arc<ViewDisk> {
-        Arc::new(ViewDisk { dir: dir.into(), with_put_aside: false })
+        Arc::new(ViewDisk { dir: dir.into(), shows_damaged: false })
     }
 
-    /// Like [`new`](Self::new), but shows the directory as it was before its server gave up corrupt files.
+    /// Like [`new`](Self::new), but shows the directory as it was before its server moved corrupt files aside.
     pub fn before_repair(dir: impl Into<PathBuf>) -> Arc<ViewDisk> {
-        Arc::new(ViewDisk { dir: dir.into(), with_put_aside: true })
+        Arc::new(ViewDisk { dir: dir.into(), shows_damaged: true })
     }
 
     /// Files by the names under which they are seen.
@@ -33,10 +33,10 @@ impl ViewDisk {
         let entries = fs::list(&self.dir)?;
         let mut files: BTreeMap<String, Entry> =
             entries.iter().map(|entry| (entry.name.clone(), entry.clone())).collect();
-        if self.with_put_aside {
+        if self.shows_damaged {
             let mut aside: Vec<((String, u64), Entry)> =
                 entries.into_iter().filter_map(|entry| Some((former_name(&entry.name)?, entry))).collect();
-            // The file that was put aside first is the one wanted, so it is inserted last.
+            // The file that was moved aside first is the one wanted, so it is inserted last.
             aside.sort_by_key(|((_, time), _)| Reverse(*time));
             files.extend(aside.into_iter().map(|((former, _), entry)| (former, entry)));
         }
@@ -44,8 +44,8 @@ impl ViewDisk {
     }
 }
 
-/// Name that a file had before it was put aside, and which file of that name it is: `(f, 1)` for `f.damaged`, `(f, 2)` for
-/// `f.2.damaged`. A file with bad blocks has nothing to read.
+/// Name that a file had before it was moved aside, and which file of that name it is: `(f, 1)` for `f.damaged`, `(f,
+/// 2)` for `f.2.damaged`. A file with bad blocks has nothing to read.
 fn former_name(name: &str) -> Option<(String, u64)> {
     let name = name.strip_suffix(".damaged").filter(|name| !name.contains(".unusable"))?;
     let numbered = name.rsplit_once('.').and_then(|(former, n)| {
@@ -56,7 +56,7 @@ fn former_name(name: &str) -> Option<(String, u64)> {
     Some(numbered.unwrap_or_else(|| (name.to_owned(), 1)))
 }
 
-fn refused<T>() -> io::Result<T> {
+fn read_only_error<T>() -> io::Result<T> {
     Err(io::Error::new(io::ErrorKind::ReadOnlyFilesystem, "the directory is opened read-only"))
 }
 
@@ -70,13 +70,13 @@ impl Disk for ViewDisk {
     }
 
     fn create(&self, _: &str) -> io::Result<Arc<dyn DiskFile>> {
-        refused()
+        read_only_error()
     }
 
     fn open(&self, name: &str) -> io::Result<Arc<dyn DiskFile>> {
-        let file = if self.with_put_aside { self.files()?.remove(name).map(|entry| entry.name) } else { None };
+        let file = if self.shows_damaged { self.files()?.remove(name).map(|entry| entry.name) } else { None };
         let path = self.dir.join(file.as_deref().unwrap_or(name));
-        // Around the page cache, as the server writes; where the file system has that.
+        // The server's writes bypass the page cache, so reads do too if the file system supports that.
         if let Ok(file) = OpenOptions::new().read(true).custom_flags(libc::O_DIRECT).open(&path) {
             return Ok(Arc::new(FsFile::new(file, true)));
         }
@@ -86,15 +86,15 @@ impl Disk for ViewDisk {
     }
 
     fn rename(&self, _: &str, _: &str) -> io::Result<()> {
-        refused()
+        read_only_error()
     }
 
     fn remove(&self, _: &str) -> io::Result<()> {
-        refused()
+        read_only_error()
     }
 
     fn sync_dir(&self) -> io::Result<()> {
-        refused()
+        read_only_error()
     }
 }
 

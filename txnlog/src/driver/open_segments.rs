@@ -1,7 +1,8 @@
 //! The segment files of the io_uring driver. Threads open, check and close them, because each of these calls can wait
 //! for a stalled file system.
 
-use super::{Completions, Worker};
+use super::Completions;
+use super::threads::Worker;
 use crate::bug::InjectedBug;
 use crate::disk::FsDisk;
 use crate::format::segment_name;
@@ -46,13 +47,12 @@ impl OpenSegments {
         Done::Prepared { segment, result }
     }
 
-    /// Makes the segment again if it was removed since it was opened: its first batch must not go into a file without a
-    /// name.
-    fn ensure_named(&self, first: &WriteOp, bug: InjectedBug) -> io::Result<()> {
+    /// Recreates the segment if it was deleted after it was opened: its first batch must not go into an unlinked file.
+    fn recreate_if_deleted(&self, first: &WriteOp, bug: InjectedBug) -> io::Result<()> {
         if self.get(first.segment).metadata()?.nlink() > 0 {
             return Ok(());
         }
-        segment::make_again(&*self.disk, first, bug)?;
+        segment::recreate(&*self.disk, first, bug)?;
         self.open(first.segment)
     }
 
@@ -76,16 +76,16 @@ impl SegmentSwitch {
         let (sender, ready) = channel();
         let thread = Worker::start("log-switch", move |first: WriteOp| {
             segments.close_before(first.segment);
-            let result = segments.ensure_named(&first, bug);
+            let result = segments.recreate_if_deleted(&first, bug);
             // The receiver outlives this thread.
             let _ = sender.send((first, result));
-            completions.ring();
+            completions.notify();
         })?;
         Ok(SegmentSwitch { thread, ready })
     }
 
     pub(super) fn begin(&self, first: WriteOp) {
-        self.thread.give(first);
+        self.thread.submit(first);
     }
 
     /// Returns the write when its segment is ready, or cannot be.

@@ -1,7 +1,8 @@
-//! A log device of a simulation, which also runs the log's background jobs: everything waits until the simulation has
-//! it carried out, one small part at a time, so that a crash or another server's step can come between any two.
+//! A simulated log device, which also runs the background jobs. The simulation executes requests step by step, so that
+//! a crash or another server's step can come between any two.
 
-use super::{Completion, Completions, Files, LogDevice};
+use super::files::Files;
+use super::{Completion, Completions, LogDevice};
 use crate::background::{Background, Job, Step};
 use crate::bug::InjectedBug;
 use crate::disk::Disk;
@@ -20,11 +21,11 @@ pub enum Waiting {
     Write { header: BatchHeader, segment: u64, offset: u64, written: bool },
     /// A sync of the segment's finished writes.
     Sync { segment: u64 },
-    /// The making of a segment, perhaps of one that is used again.
+    /// The creation of a segment, possibly from a recycled file.
     Prepare { segment: u64, reuse: Option<u64> },
     /// The removal of a segment.
     Delete { segment: u64 },
-    /// A piece of a background job of this name.
+    /// A step of the background job with this name.
     Job(&'static str),
 }
 
@@ -40,7 +41,7 @@ struct Inner {
     files: Files,
     /// Writes, and whether each lacks only its sync.
     writes: Vec<(WriteOp, bool)>,
-    /// Syncs; segments to be made and removed.
+    /// Two FIFO queues: one for syncs, and one for the creation and deletion of segments.
     queues: [VecDeque<LogOp>; 2],
     jobs: Vec<Running>,
 }
@@ -89,13 +90,13 @@ impl SimDevice {
             && !inner.jobs.iter().any(Running::is_awake)
     }
 
-    /// Returns true if the log has been rung for since the last call: its executor would run an iteration now.
+    /// Returns true if the log's executor would have been woken since the last call.
     pub fn has_rung(&self) -> bool {
         self.inner().completions.poll_ready(&mut Context::from_waker(Waker::noop())).is_ready()
     }
 
-    /// Carries out a part of the request or job that [`waiting`](Self::waiting) has at this index. Returns false if it
-    /// failed; the log learns this in its next iteration, as it does of every end.
+    /// Executes one step of the entry of [`waiting`](Self::waiting) at this index. Returns false if it failed. The log
+    /// gets the result in its next iteration.
     pub fn step(&self, index: usize) -> bool {
         let mut inner = self.inner();
         let writes = inner.writes.len();
@@ -104,19 +105,19 @@ impl SimDevice {
             inner.write(index)
         } else if let Some(&queue) = fronts.get(index - writes) {
             let op = inner.queues[queue].pop_front().expect("a request was just seen");
-            Some(inner.files.carry_out(op, &mut |_| {}))
+            Some(inner.files.execute(op, &mut |_| {}))
         } else {
-            inner.job(index - writes - fronts.len());
+            inner.step_job(index - writes - fronts.len());
             None
         };
         let Some(done) = done else { return true };
-        let went_well = went_well(&done);
+        let succeeded = succeeded(&done);
         inner.completions.push(Completion::Log(done));
-        went_well
+        succeeded
     }
 }
 
-fn went_well(done: &Done) -> bool {
+fn succeeded(done: &Done) -> bool {
     match done {
         Done::Write { result, .. } | Done::Prepared { result, .. } => result.is_ok(),
         Done::Sync { result, .. } | Done::Deleted { result, .. } => result.is_ok(),
@@ -141,7 +142,7 @@ impl Inner {
         self.writes.iter().map(write).chain(self.queues.iter().filter_map(front)).chain(jobs).collect()
     }
 
-    /// A write and its sync are two parts.
+    /// Executes a write or its sync, which are separate steps. Returns the result after the last one.
     fn write(&mut self, index: usize) -> Option<Done> {
         let (op, written) = &mut self.writes[index];
         let result = if *written { self.files.sync(op.segment) } else { self.files.write(op) };
@@ -150,10 +151,10 @@ impl Inner {
             return None;
         }
         let (op, _) = self.writes.remove(index);
-        Some(self.files.written(&op, result))
+        Some(self.files.finish_write(&op, result))
     }
 
-    fn job(&mut self, index: usize) {
+    fn step_job(&mut self, index: usize) {
         let awake = self.jobs.iter().enumerate().filter(|(_, r)| r.is_awake()).map(|(i, _)| i).nth(index);
         let index = awake.expect("there is such a job");
         let running = &mut self.jobs[index];

@@ -1,15 +1,15 @@
-//! The log through io_uring: direct I/O. It has a ring of its own, and the executor waits for an eventfd, which signals that
-//! an operation has completed.
+//! The io_uring driver, which uses direct I/O. It has its own ring, and an eventfd signals completions to the executor.
 //!
-//! With synchronous writes a commit is one operation; without, a write and then a fdatasync, which the kernel hands to a
-//! worker thread.
+//! With synchronous writes a commit is one operation; without, a write and then a fdatasync, which the kernel hands to
+//! a worker thread.
 
 use super::open_segments::{OpenSegments, SegmentSwitch};
-use super::write_buffer::{USUAL_BYTES, WriteBuffer};
-use super::{Completion, Completions, LogDevice, Preparer};
+use super::threads::Preparer;
+use super::write_buffer::{DEFAULT_BUFFER_BYTES, WriteBuffer};
+use super::{Completion, Completions, LogDevice};
 use crate::config::{DriverKind, Durability, LogConfig};
 use crate::disk::FsDisk;
-use crate::error::{Attempt, OpenError};
+use crate::error::{IoContext, OpenError};
 use crate::format::segment_name;
 use crate::writer::{Done, LogOp, WriteError, WriteOp};
 use io_uring::{IoUring, opcode, squeue, types};
@@ -25,16 +25,16 @@ use std::rc::{Rc, Weak};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Room for requests that are not submitted yet. Each is submitted at once.
-const ENTRIES: u32 = 16;
+/// Size of the submission queue. It can be small, because each request is submitted at once.
+const SUBMISSION_ENTRIES: u32 = 16;
 /// Buffers of the usual size that are kept for the next writes. A single large transaction may need a longer one.
 const SPARE_BUFFERS: usize = 4;
-/// Pause between two looks at the ring while the process lacks the resources to wait for it.
-const EXHAUSTED_PAUSE: Duration = Duration::from_millis(1);
+/// Interval at which the ring is polled while the process lacks the resources to wait for it.
+const FALLBACK_POLL_INTERVAL: Duration = Duration::from_millis(1);
 
 /// Returns the reason for which the calling executor cannot write a log in this directory through io_uring, if there is
 /// one.
-pub(crate) fn obstacle(disk: &FsDisk) -> Option<String> {
+pub(crate) fn unsupported_reason(disk: &FsDisk) -> Option<String> {
     if Runtime::current().is_none() {
         return Some("the calling thread is not an executor".into());
     }
@@ -69,22 +69,22 @@ impl UringDevice {
         current: u64,
         completions: Arc<Completions>,
     ) -> Result<UringDevice, OpenError> {
-        if let Some(obstacle) = obstacle(&disk) {
+        if let Some(reason) = unsupported_reason(&disk) {
             return Err(OpenError::Config(format!(
-                "{obstacle}, so this log driver cannot be used: use the driver `auto` or `thread`"
+                "{reason}, so this log driver cannot be used: use the driver `auto` or `thread`"
             )));
         }
-        let (uring, ended) = new_ring().attempt(|| "creating an io_uring".into())?;
+        let (uring, completion_signal) = new_ring().context(|| "creating an io_uring".into())?;
         let ring = Rc::new(RefCell::new(Ring {
             sync_delay: (!config.sync_delay.is_zero()).then(|| Box::leak(Box::new(config.sync_delay.into())) as &_),
             uring,
-            under_way: ManuallyDrop::default(),
+            in_flight: ManuallyDrop::default(),
             spare: vec![WriteBuffer::on_huge_page()],
             completions: Arc::clone(&completions),
         }));
-        let reaper = spawn_local(reap(Rc::downgrade(&ring), ended));
+        let reaper = spawn_local(reap(Rc::downgrade(&ring), completion_signal));
         let segments = OpenSegments::new(Arc::clone(&disk));
-        segments.open(current).attempt(|| format!("opening {}", disk.path().join(segment_name(current)).display()))?;
+        segments.open(current).context(|| format!("opening {}", disk.path().join(segment_name(current)).display()))?;
         let switch = SegmentSwitch::start(Arc::clone(&segments), config.bug, Arc::clone(&completions));
         let opener = Arc::clone(&segments);
         let open = move |done| opener.open_prepared(done);
@@ -100,12 +100,12 @@ impl UringDevice {
         Ok(UringDevice {
             dsync: wants_dsync && disk.synchronous_writes(),
             segments,
-            switch: switch.attempt(|| "starting a thread".into())?,
+            switch: switch.context(|| "starting a thread".into())?,
             held: None,
             last_write: LastWrite::default(),
             completions,
             ring,
-            preparer: preparer.attempt(|| "starting a thread".into())?,
+            preparer: preparer.context(|| "starting a thread".into())?,
             _reaper: reaper,
         })
     }
@@ -118,7 +118,7 @@ impl UringDevice {
         let flags = if op.sync && self.dsync { libc::RWF_DSYNC } else { 0 };
         let mut ring = self.ring.borrow_mut();
         let len = op.batch.padded_len();
-        let mut buf = ring.spare.pop_if(|_| len <= USUAL_BYTES).unwrap_or_default();
+        let mut buf = ring.spare.pop_if(|_| len <= DEFAULT_BUFFER_BYTES).unwrap_or_default();
         let bytes = buf.bytes(len);
         op.batch.fill(bytes);
         let (fd, size) = (types::Fd(file.as_raw_fd()), u32::try_from(len).expect("batches are far smaller"));
@@ -163,9 +163,10 @@ impl LogDevice for UringDevice {
 
 /// Segment and coarse time of the last write, which decide whether the next one could block its submission.
 ///
-/// The kernel starts a write on the submitting thread, and updates the file's modification time there. On ext4 that waits
-/// for the journal, even for a non-blocking request. So a kernel worker takes every write that may change that time,
-/// which is the first one in each tick of the kernel's clock. Workers for all writes would cost a tenth more CPU time.
+/// The kernel starts a write on the submitting thread, and updates the file's modification time there. On ext4 that
+/// waits for the journal, even for a non-blocking request. So a kernel worker takes every write that may change that
+/// time, which is the first one in each tick of the kernel's clock. Workers for all writes would cost a tenth more CPU
+/// time.
 #[derive(Default)]
 struct LastWrite(Option<(u64, Timespec)>);
 
@@ -208,29 +209,30 @@ enum Delay {
 }
 
 struct Ring {
-    /// `None` unless a slower disk is emulated. The kernel reads it when a timeout is submitted, perhaps after the log's end.
+    /// `None` unless a slower disk is emulated. The kernel reads it when a timeout is submitted, perhaps after the
+    /// log's end.
     sync_delay: Option<&'static types::Timespec>,
     uring: IoUring,
     /// Operations in flight, by the number under which the kernel knows them.
-    under_way: ManuallyDrop<Vec<Option<Operation>>>,
+    in_flight: ManuallyDrop<Vec<Option<Operation>>>,
     spare: Vec<WriteBuffer>,
     completions: Arc<Completions>,
 }
 
 /// Makes a ring, and the eventfd that becomes readable when an operation has ended.
 fn new_ring() -> io::Result<(IoUring, Arrivals)> {
-    // Not with IORING_SETUP_DEFER_TASKRUN: Linux 7.3 at times leaves a deferred completion pending without signalling the
-    // eventfd, even with one operation in flight, and the log would wait for ever.
-    let uring = IoUring::new(ENTRIES)?;
+    // Not with IORING_SETUP_DEFER_TASKRUN: Linux 7.3 at times leaves a deferred completion pending without signalling
+    // the eventfd, even with one operation in flight, and the log would wait for ever.
+    let uring = IoUring::new(SUBMISSION_ENTRIES)?;
     let eventfd = eventfd(0, EventfdFlags::CLOEXEC | EventfdFlags::NONBLOCK)?;
     uring.submitter().register_eventfd(eventfd.as_raw_fd())?;
-    let ended = Arrivals::new(eventfd)?;
-    Ok((uring, ended))
+    let completion_signal = Arrivals::new(eventfd)?;
+    Ok((uring, completion_signal))
 }
 
 impl Ring {
     fn is_idle(&self) -> bool {
-        self.under_way.iter().all(Option::is_none)
+        self.in_flight.iter().all(Option::is_none)
     }
 
     fn begin_sync(&mut self, operation: Operation) {
@@ -239,13 +241,13 @@ impl Ring {
     }
 
     fn begin(&mut self, entry: squeue::Entry, operation: Operation) {
-        let free = self.under_way.iter().position(Option::is_none);
+        let free = self.in_flight.iter().position(Option::is_none);
         let number = free.unwrap_or_else(|| {
-            self.under_way.push(None);
-            self.under_way.len() - 1
+            self.in_flight.push(None);
+            self.in_flight.len() - 1
         });
-        self.under_way[number] = Some(operation);
-        // SAFETY: the file and the buffer are in `under_way` until the kernel has answered, or for ever.
+        self.in_flight[number] = Some(operation);
+        // SAFETY: the file and the buffer are in `in_flight` until the kernel has answered, or for ever.
         unsafe { self.uring.submission().push(&entry.user_data(number as u64)) }
             .expect("what was asked before is submitted");
         enter(&self.uring);
@@ -260,24 +262,24 @@ impl Ring {
     }
 
     fn completed(&mut self, number: usize, result: i32) {
-        let operation = self.under_way[number].take().expect("the kernel answers once");
+        let operation = self.in_flight[number].take().expect("the kernel answers once");
         match (operation.delay, self.sync_delay) {
-            (Delay::Running(result), _) => self.ended(operation, result),
+            (Delay::Running(result), _) => self.finish(operation, result),
             (Delay::Due, Some(delay)) if operation.step != Step::WriteThenSync => {
                 self.begin(
                     opcode::Timeout::new(delay).build(),
                     Operation { delay: Delay::Running(result), ..operation },
                 );
             }
-            _ => self.ended(operation, result),
+            _ => self.finish(operation, result),
         }
     }
 
-    fn ended(&mut self, operation: Operation, result: i32) {
+    fn finish(&mut self, operation: Operation, result: i32) {
         let written = operation.len;
         let result = match usize::try_from(result) {
             Err(_) => Err(io::Error::from_raw_os_error(-result)),
-            // A file system that has no room for all of it takes a part; asked again it says so.
+            // A short write means that the disk is full; only the next write would return `ENOSPC`.
             Ok(part) if matches!(operation.step, Step::Write | Step::WriteThenSync) && part != written => {
                 Err(io::Error::new(ErrorKind::StorageFull, format!("{part} of {written} bytes were written")))
             }
@@ -288,12 +290,12 @@ impl Ring {
             Step::WriteThenSync if result.is_ok() => {
                 return self.begin_sync(Operation { step: Step::SyncOfWrite, ..operation });
             }
-            // Other writes may be under way that this sync was to cover: it is not known what became of them.
+            // Other writes may be in progress that this sync was to cover: it is not known what became of them.
             Step::SyncOfWrite => Done::Write { id, result: result.map_err(|e| WriteError::Failed(e.to_string())) },
             Step::Write | Step::WriteThenSync => Done::Write { id, result: result.map_err(WriteError::from) },
             Step::Sync => Done::Sync { id, result: result.map_err(|e| e.to_string()) },
         };
-        if step != Step::Sync && self.spare.len() < SPARE_BUFFERS && written <= USUAL_BYTES {
+        if step != Step::Sync && self.spare.len() < SPARE_BUFFERS && written <= DEFAULT_BUFFER_BYTES {
             self.spare.push(operation.buf);
         }
         self.completions.push(Completion::Log(done));
@@ -304,7 +306,7 @@ impl Ring {
 fn enter(uring: &IoUring) {
     loop {
         match uring.submit() {
-            Err(error) if is_passing(&error) => std::thread::yield_now(),
+            Err(error) if is_transient(&error) => std::thread::yield_now(),
             Err(error) => panic!("io_uring_enter failed: {error}"),
             Ok(_) => return,
         }
@@ -312,26 +314,26 @@ fn enter(uring: &IoUring) {
 }
 
 /// Returns true if the kernel may accept the request at the next attempt.
-fn is_passing(error: &io::Error) -> bool {
+fn is_transient(error: &io::Error) -> bool {
     matches!(error.kind(), ErrorKind::Interrupted | ErrorKind::WouldBlock | ErrorKind::ResourceBusy)
 }
 
 impl Drop for Ring {
     fn drop(&mut self) {
-        // A disk that hangs may still come to the operations in flight: their buffers stay allocated.
+        // A hung disk may still execute the operations in flight, so their buffers are leaked.
         if self.is_idle() {
             // SAFETY: it is not used any more.
-            unsafe { ManuallyDrop::drop(&mut self.under_way) };
+            unsafe { ManuallyDrop::drop(&mut self.in_flight) };
         }
     }
 }
 
-async fn reap(ring: Weak<RefCell<Ring>>, ended: Arrivals) {
+async fn reap(ring: Weak<RefCell<Ring>>, completion_signal: Arrivals) {
     loop {
-        if ended.wait().await.is_err() {
-            ringkeeper_runtime::sleep(EXHAUSTED_PAUSE).await;
+        if completion_signal.wait().await.is_err() {
+            ringkeeper_runtime::sleep(FALLBACK_POLL_INTERVAL).await;
         }
-        ended.reset_eventfd();
+        completion_signal.reset_eventfd();
         let Some(ring) = ring.upgrade() else { return };
         ring.borrow_mut().reap();
     }

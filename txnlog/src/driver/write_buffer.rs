@@ -6,8 +6,8 @@
 use memmap2::{Advice, MmapMut};
 
 const HUGE_PAGE: usize = 2 << 20;
-/// Least size of a buffer: that of a full batch by default. Only the pages that are used take memory.
-pub(super) const USUAL_BYTES: usize = 4 << 20;
+/// Minimum size of a buffer: that of a full batch by default. Only the pages that are used take memory.
+pub(super) const DEFAULT_BUFFER_BYTES: usize = 4 << 20;
 
 #[derive(Default)]
 pub(super) struct WriteBuffer {
@@ -20,7 +20,7 @@ impl WriteBuffer {
     /// Returns a buffer that begins with a huge page, if the kernel grants one. It may have to assemble that first, so
     /// this is for the start of a server.
     pub(super) fn on_huge_page() -> WriteBuffer {
-        let mut mapping = map(HUGE_PAGE + USUAL_BYTES);
+        let mut mapping = map(HUGE_PAGE + DEFAULT_BUFFER_BYTES);
         let start = mapping.as_ptr().align_offset(HUGE_PAGE);
         if mapping.advise_range(Advice::HugePage, start, HUGE_PAGE).is_ok() {
             mapping[start] = 1;
@@ -28,12 +28,12 @@ impl WriteBuffer {
         WriteBuffer { mapping: Some(mapping), start }
     }
 
-    /// Returns so many bytes, aligned to a page, with arbitrary contents.
+    /// Returns `len` bytes, aligned to a page, with arbitrary contents.
     pub(super) fn bytes(&mut self, len: usize) -> &mut [u8] {
         if self.mapping.take_if(|mapping| mapping.len() < self.start + len).is_some() {
             self.start = 0;
         }
-        &mut self.mapping.get_or_insert_with(|| map(len.max(USUAL_BYTES)))[self.start..][..len]
+        &mut self.mapping.get_or_insert_with(|| map(len.max(DEFAULT_BUFFER_BYTES)))[self.start..][..len]
     }
 }
 
@@ -51,10 +51,10 @@ mod tests {
         for (mut buffer, alignment) in [(WriteBuffer::on_huge_page(), HUGE_PAGE), (WriteBuffer::default(), BLOCK)] {
             let first = buffer.bytes(BLOCK).as_ptr();
             assert!(first.addr().is_multiple_of(alignment));
-            assert_eq!(buffer.bytes(USUAL_BYTES).as_ptr(), first);
-            let longer = buffer.bytes(3 * USUAL_BYTES);
+            assert_eq!(buffer.bytes(DEFAULT_BUFFER_BYTES).as_ptr(), first);
+            let longer = buffer.bytes(3 * DEFAULT_BUFFER_BYTES);
             longer.fill(7);
-            assert_eq!((longer.len(), longer.as_ptr().addr() % BLOCK), (3 * USUAL_BYTES, 0));
+            assert_eq!((longer.len(), longer.as_ptr().addr() % BLOCK), (3 * DEFAULT_BUFFER_BYTES, 0));
         }
     }
 }

@@ -3,7 +3,7 @@
 use super::{Log, LogEvent};
 use crate::background::Job;
 use crate::driver::Completion;
-use crate::inventory::{self, EnteredSegment, Found};
+use crate::inventory::{self, EnteredSegment, Listing};
 use ringkeeper_protocol::ids::{Instant, Zxid};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -13,11 +13,11 @@ pub(super) struct Files {
     /// The log's newest segments, as the data directory names them.
     entered: Vec<EnteredSegment>,
     /// Number of the last segment in that record, or in the one that is being written.
-    named: u64,
+    last_recorded: u64,
     recording: bool,
-    pub(super) look_at: Instant,
+    pub(super) check_at: Instant,
     /// Files that should exist, while the directories are being listed.
-    expected: Option<Found>,
+    expected: Option<Listing>,
     /// Numbers of segments that were removed, each reported once.
     removed: BTreeSet<u64>,
     /// Newest transaction that the removed segments may have held. A snapshot has to reach it.
@@ -26,7 +26,7 @@ pub(super) struct Files {
 
 impl Files {
     pub(super) fn new(entered: Vec<EnteredSegment>, now: Instant) -> Files {
-        Files { entered, look_at: now, ..Files::default() }
+        Files { entered, check_at: now, ..Files::default() }
     }
 
     /// Returns true if no job is running. A job keeps the directories locked.
@@ -38,14 +38,14 @@ impl Files {
 impl Log {
     /// Records the segment that the log entered last, and lists the directories when that is due.
     pub(super) fn watch_files(&mut self, now: Instant) {
-        if let Some(segment) = self.writer.segments.newest().filter(|newest| newest.segment != self.files.named)
+        if let Some(segment) = self.writer.segments.newest().filter(|newest| newest.segment != self.files.last_recorded)
             && !self.files.recording
         {
-            inventory::note(&mut self.files.entered, segment);
-            self.files.named = segment.segment;
+            inventory::add_segment(&mut self.files.entered, segment);
+            self.files.last_recorded = segment.segment;
             let (disk, entered) = (Arc::clone(&self.dirs.data), self.files.entered.clone());
             let job = Job::once("segments", Arc::clone(&self.completions), move || {
-                // Without the record less is noticed, and nothing is lost.
+                // The record only helps to detect deleted files, so this failure loses no data.
                 if let Err(error) = inventory::save(&*disk, &entered) {
                     tracing::debug!(%error, "cannot write the list of transaction log segments");
                 }
@@ -53,8 +53,11 @@ impl Log {
             });
             self.files.recording = self.background.start(job).is_ok();
         }
-        let Some(every) = self.log_config.look_every.filter(|_| now >= self.files.look_at) else { return };
-        self.files.look_at = now.plus(every);
+        let Some(interval) = self.log_config.look_every else { return };
+        if now < self.files.check_at {
+            return;
+        }
+        self.files.check_at = now.plus(interval);
         if self.files.expected.is_some() {
             return;
         }
@@ -62,17 +65,18 @@ impl Log {
         let snapshots = self.snapshots.iter().copied().collect();
         let (log, data) = (Arc::clone(&self.dirs.log), Arc::clone(&self.dirs.data));
         let job = Job::once("files", Arc::clone(&self.completions), move || {
-            Completion::Found(Found::look_or_make(&*log, &*data).map_err(|error| error.to_string()))
+            Completion::Listing(Listing::scan_or_recreate(&*log, &*data).map_err(|error| error.to_string()))
         });
-        self.files.expected = self.background.start(job).is_ok().then_some(Found { segments, snapshots, epochs: true });
+        self.files.expected =
+            self.background.start(job).is_ok().then_some(Listing { segments, snapshots, epochs: true });
     }
 
-    pub(super) fn recorded(&mut self) {
+    pub(super) fn on_segments_recorded(&mut self) {
         self.files.recording = false;
     }
 
     /// Requests a new snapshot if files were removed that the next start would need.
-    pub(super) fn files_found(&mut self, found: Result<Found, String>, events: &mut Vec<LogEvent>) {
+    pub(super) fn on_listing(&mut self, found: Result<Listing, String>, events: &mut Vec<LogEvent>) {
         let expected = self.files.expected.take().expect("the directories were looked at");
         let found = match found {
             Ok(found) => found,
@@ -85,10 +89,14 @@ impl Log {
         if !found.epochs && self.saving.is_idle() {
             self.start_saving(self.epochs);
         }
-        // Some may have become superfluous meanwhile.
-        let still: BTreeSet<u64> = self.writer.segments.files().collect();
-        let segments: Vec<u64> =
-            expected.segments.difference(&found.segments).copied().filter(|segment| still.contains(segment)).collect();
+        // Some may have become obsolete meanwhile.
+        let still_needed: BTreeSet<u64> = self.writer.segments.files().collect();
+        let segments: Vec<u64> = expected
+            .segments
+            .difference(&found.segments)
+            .copied()
+            .filter(|segment| still_needed.contains(segment))
+            .collect();
         let snapshots: Vec<Zxid> = expected.snapshots.difference(&found.snapshots).copied().collect();
         let snapshots: Vec<Zxid> = snapshots.into_iter().filter(|zxid| self.snapshots.contains(zxid)).collect();
         if segments.is_empty() && snapshots.is_empty() {

@@ -4,29 +4,29 @@
 use super::{Log, LogEvent};
 use crate::background::Job;
 use crate::driver::Completion;
-use crate::error::{Attempt, LogFailed, OpenError};
+use crate::error::{IoContext, LogFailed, OpenError, SnapshotError};
 use crate::segment::sync_dir;
-use crate::snapshot::task::{self, Failure, SnapshotEnd, SnapshotJob, SnapshotTask};
-use crate::snapshot::{Chunk, Origin, SnapshotHead, StateCheck, UNLOADABLE, snapshot_name};
+use crate::snapshot::task::{Failure, SnapshotEnd, SnapshotJob, SnapshotTask};
+use crate::snapshot::{Chunk, Origin, SnapshotHead, StateCheck, purge, snapshot_name};
 use ringkeeper_protocol::ids::{Instant, Zxid};
 use std::sync::Arc;
 
 pub(super) struct Snapshot {
     head: SnapshotHead,
     origin: Origin,
-    /// `None` until it can begin: an installed snapshot waits until the log is still.
+    /// `None` until it can begin: an installed snapshot waits until the log is quiescent.
     task: Option<SnapshotTask>,
     /// All bytes were handed over.
     complete: bool,
-    /// The task was told to finish, or to give up.
+    /// The task was asked to finish or to abort.
     finished: bool,
-    /// The log was cut back before its transaction: should it still get its name, it does not count.
+    /// The log was truncated to before this snapshot, which must be ignored even if it is still published.
     void: bool,
 }
 
 impl Snapshot {
-    /// Returns true if the snapshot may get its name at any moment, and nothing stops it any more.
-    fn is_being_named(&self) -> bool {
+    /// Returns true if the snapshot may get its final name at any moment, and can no longer be aborted.
+    fn is_being_published(&self) -> bool {
         self.finished && self.complete && self.task.is_some()
     }
 }
@@ -49,24 +49,24 @@ impl Log {
     }
 
     /// Cuts the log back to `to`, see [`LogWriter::cut_back`](crate::writer::LogWriter::cut_back). Later
-    /// [`LogEvent::Durable`] carry a new generation. A snapshot that is being made is given up. Snapshots of later
+    /// [`LogEvent::Durable`] carry a new generation. A snapshot that is being made is aborted. Snapshots of later
     /// transactions are removed first, and durably: this call waits for the disk, which is rare and short.
     ///
     /// # Errors
     /// If neither a snapshot nor the log reaches back that far (then the state must come from the leader as a whole),
-    /// if an installed snapshot is just taking the place of the log (wait for its end), or of the disk.
+    /// if an installed snapshot is just taking the place of the log (wait for its end), or if the disk fails.
     ///
     /// # Panics
     /// If that would cut off a [committed](Self::committed) transaction.
     pub fn cut_back(&mut self, to: Zxid) -> Result<(), OpenError> {
         let committed = self.writer.known_committed();
         assert!(to >= committed, "cannot truncate to {to}: {committed} is committed");
-        let based =
+        let has_base =
             self.snapshots.iter().any(|&z| z <= to) || self.writer.segments.reaches_back_to() == Some(Zxid::ZERO);
-        if !based {
+        if !has_base {
             return Err(OpenError::Refused(format!("no snapshot or log segment reaches back to {to}")));
         }
-        if self.snapshot.as_ref().is_some_and(|s| s.origin == Origin::Installed && s.is_being_named()) {
+        if self.snapshot.as_ref().is_some_and(|s| s.origin == Origin::Installed && s.is_being_published()) {
             return Err(OpenError::Refused("the transaction log is being restarted from an installed snapshot".into()));
         }
         self.abort_snapshot();
@@ -77,10 +77,10 @@ impl Log {
         let void: Vec<Zxid> = self.snapshots.iter().copied().filter(|&z| z > to).collect();
         for zxid in &void {
             let name = snapshot_name(*zxid);
-            data.remove(&name).attempt(|| format!("removing {}", data.describe(&name)))?;
+            data.remove(&name).context(|| format!("removing {}", data.describe(&name)))?;
         }
         if !void.is_empty() {
-            sync_dir(data, self.log_config.bug).attempt(|| format!("syncing {}", data.describe("")))?;
+            sync_dir(data, self.log_config.bug).context(|| format!("syncing {}", data.describe("")))?;
         }
         self.snapshots.retain(|&z| z <= to);
         self.generation += 1;
@@ -92,7 +92,7 @@ impl Log {
 
     /// Starts a snapshot. Hand its bytes over while [`snapshot_wants_more`](Self::snapshot_wants_more);
     /// [`LogEvent::SnapshotDone`] or `SnapshotFailed` follows. An [`Origin::Installed`] one takes the place of the
-    /// whole history: the log stands still meanwhile and then restarts at it; nothing may be appended in between.
+    /// whole history: the log is frozen meanwhile and then restarts at it; nothing may be appended in between.
     ///
     /// # Errors
     /// If one is being made already, or the log is just being reset.
@@ -114,13 +114,15 @@ impl Log {
     /// Starts the snapshot's job; for an installed one only when every batch of the log is on stable storage, so
     /// that the number of the next one tells whether the log was restarted.
     fn start_task(&mut self) -> Result<(), OpenError> {
-        let has_space = !self.is_making_space();
-        let Some(snapshot) = self.snapshot.as_mut().filter(|_| has_space) else { return Ok(()) };
-        let local = snapshot.origin == Origin::Local;
-        if snapshot.task.is_some() || snapshot.finished || !(local || self.writer.is_still()) {
+        if self.is_making_space() {
             return Ok(());
         }
-        let making = SnapshotJob {
+        let Some(snapshot) = &mut self.snapshot else { return Ok(()) };
+        let local = snapshot.origin == Origin::Local;
+        if snapshot.task.is_some() || snapshot.finished || !(local || self.writer.is_quiescent()) {
+            return Ok(());
+        }
+        let job = SnapshotJob {
             disk: Arc::clone(&self.dirs.data),
             head: snapshot.head,
             origin: snapshot.origin,
@@ -128,7 +130,7 @@ impl Log {
             config: self.snapshot_config.clone(),
             state_check: self.state_check,
         };
-        match SnapshotTask::start(making, &*self.background, &self.completions) {
+        match SnapshotTask::start(job, &*self.background, &self.completions) {
             Ok(task) => snapshot.task = Some(task),
             Err(source) => {
                 self.snapshot = None;
@@ -144,16 +146,17 @@ impl Log {
         self.state_check = check;
     }
 
-    /// Lifts the rate limit of the snapshot that is being made. It protects the log, which is about to wait for the snapshot.
+    /// Lifts the rate limit of the snapshot that is being made. It protects the log, which is about to wait for the
+    /// snapshot.
     pub(super) fn hurry_snapshot(&self) {
         self.snapshot.iter().flat_map(|snapshot| &snapshot.task).for_each(SnapshotTask::hurry);
     }
 
-    pub(super) fn is_naming_snapshot(&self) -> bool {
-        self.snapshot.as_ref().is_some_and(Snapshot::is_being_named)
+    pub(super) fn is_publishing_snapshot(&self) -> bool {
+        self.snapshot.as_ref().is_some_and(Snapshot::is_being_published)
     }
 
-    /// Returns true if a snapshot of this server's state is under way, and needs no further write to the log.
+    /// Returns true if a snapshot of this server's state is in progress, and needs no further write to the log.
     pub(super) fn can_finish_snapshot(&self) -> bool {
         self.snapshot.as_ref().is_some_and(|s| s.origin == Origin::Local && s.head.zxid <= self.writer.written())
     }
@@ -186,12 +189,12 @@ impl Log {
         snapshot.complete = last;
     }
 
-    /// Gives up the snapshot that is being made. [`LogEvent::SnapshotFailed`] follows, unless it had just ended.
+    /// Aborts the snapshot that is being made. [`LogEvent::SnapshotFailed`] follows, unless it had just ended.
     pub fn abort_snapshot(&mut self) {
         let Some(snapshot) = &mut self.snapshot else { return };
         match &mut snapshot.task {
             Some(task) => task.abandon(),
-            // It was given up already; the answer has not arrived yet.
+            // It was already aborted, and its completion is queued.
             None if snapshot.finished => {}
             None => {
                 let result = Err(Failure::Aborted);
@@ -207,7 +210,7 @@ impl Log {
     pub(super) fn advance_snapshot(&mut self, events: &mut Vec<LogEvent>) {
         let Some(zxid) = self.snapshot.as_ref().map(|s| s.head.zxid) else { return };
         if let Err(e) = self.start_task() {
-            events.push(LogEvent::SnapshotFailed { zxid, reason: e.to_string() });
+            events.push(LogEvent::SnapshotFailed { zxid, reason: SnapshotError::Other(e.to_string()) });
         }
         let Some(snapshot) = &mut self.snapshot else { return };
         let covered = match snapshot.origin {
@@ -218,7 +221,7 @@ impl Log {
             self.writer.request_sync();
         }
         let Some(task) = &mut snapshot.task else { return };
-        // Also hands over the message that had no room before.
+        // This also retries a message that did not fit into the channel.
         let has_room = task.wants_more();
         if snapshot.complete && !snapshot.finished && has_room && covered && !self.reserve.is_releasing() {
             task.finish();
@@ -232,21 +235,22 @@ impl Log {
         let installed = snapshot.origin == Origin::Installed;
         self.review_reserve();
         match result {
-            // The next one removes its file; until then the log itself says that it does not count.
+            // The next snapshot removes the file. Until then, the truncation marker makes recovery ignore it.
             Ok(()) if snapshot.void => {
-                self.snapshot_failed(zxid, "the transaction log was truncated to before the snapshot".into(), events)
+                let reason = "the transaction log was truncated to before the snapshot";
+                self.snapshot_failed(zxid, SnapshotError::Other(reason.into()), events);
             }
-            Ok(()) => self.take_up(now, zxid, installed),
+            Ok(()) => self.adopt_snapshot(now, zxid, installed),
             Err(error) if installed && named => {
-                // The next start may or may not find it; to go on in the old history would contradict it.
+                // The next start may or may not find it; to continue in the old history would contradict it.
                 let what = format!("installing the snapshot of {zxid}");
                 self.fail(LogFailed { what, error: error.to_string(), durable: self.writer.durable() }, events);
             }
             Err(Failure::WrongState(why)) if installed => {
-                let reason = format!("{UNLOADABLE} ({why}): restart its sender, and test that server's memory");
-                self.snapshot_failed(zxid, reason, events);
+                self.snapshot_failed(zxid, SnapshotError::Unloadable(why), events);
             }
-            // Every later snapshot would be as wrong. A restart rebuilds the state from the files, which are all still there.
+            // Every later snapshot would be as wrong. A restart rebuilds the state from the files, which are all still
+            // there.
             Err(error @ Failure::WrongState(_)) => {
                 let what = format!("verifying the snapshot of {zxid}");
                 self.fail(LogFailed { what, error: error.to_string(), durable: self.writer.durable() }, events);
@@ -257,19 +261,19 @@ impl Log {
                     _ if installed => self.reserve.has_refused_install = error.is_disk_full(),
                     _ => self.reserve.pause_snapshots(now, self.log_config.retry_after),
                 }
-                self.snapshot_failed(zxid, error.to_string(), events);
+                self.snapshot_failed(zxid, SnapshotError::Other(error.to_string()), events);
             }
         }
     }
 
-    fn snapshot_failed(&mut self, zxid: Zxid, reason: String, events: &mut Vec<LogEvent>) {
+    fn snapshot_failed(&mut self, zxid: Zxid, reason: SnapshotError, events: &mut Vec<LogEvent>) {
         self.writer.thaw();
         events.push(LogEvent::SnapshotFailed { zxid, reason });
     }
 
-    /// Adopts a new snapshot. Snapshots that it makes superfluous are removed in the background; only then may the log
+    /// Adopts a new snapshot. Snapshots that it makes obsolete are removed in the background; only then may the log
     /// release its segments.
-    fn take_up(&mut self, now: Instant, zxid: Zxid, installed: bool) {
+    fn adopt_snapshot(&mut self, now: Instant, zxid: Zxid, installed: bool) {
         if installed {
             self.snapshots.clear();
             self.retention.unneeded_through = Zxid::ZERO;
@@ -285,13 +289,13 @@ impl Log {
         self.snapshots.retain(|&z| z != zxid);
         self.snapshots.push(zxid);
         self.retention.snapshot_taken(now, &self.snapshot_config, self.reserve.is_half_free());
-        let plan = task::plan(&self.snapshots, self.retention.keep(&self.snapshot_config));
+        let plan = purge::plan(&self.snapshots, self.retention.keep(&self.snapshot_config));
         self.snapshots.retain(|z| !plan.snapshots.contains(z));
         self.purging = Some(zxid);
         let (disk, bug) = (Arc::clone(&self.dirs.data), self.log_config.bug);
         let kept = self.snapshots.clone();
         let job = Job::once("purge", Arc::clone(&self.completions), move || {
-            Completion::Purged(task::purge(&*disk, &kept, bug).map_err(|e| e.to_string()))
+            Completion::Purged(purge::remove_all_except(&*disk, &kept, bug).map_err(|e| e.to_string()))
         });
         if let Err(e) = self.background.start(job) {
             self.completions.push(Completion::Purged(Err(format!("starting a thread: {e}"))));
@@ -300,7 +304,7 @@ impl Log {
 
     /// Releases the part of the log that no kept snapshot needs.
     fn release_unneeded(&mut self) {
-        let plan = task::plan(&self.snapshots, self.retention.keep(&self.snapshot_config));
+        let plan = purge::plan(&self.snapshots, self.retention.keep(&self.snapshot_config));
         self.retention.unneeded_through = plan.log_through;
         self.writer.release_through(self.retention.releasable());
     }
@@ -317,7 +321,7 @@ impl Log {
         self.snapshots.retain(|kept| *kept != zxid);
     }
 
-    pub(super) fn purged(&mut self, result: Result<(), String>, events: &mut Vec<LogEvent>) {
+    pub(super) fn on_purged(&mut self, result: Result<(), String>, events: &mut Vec<LogEvent>) {
         let Some(zxid) = self.purging.take() else { return };
         match result {
             Ok(()) => self.release_unneeded(),

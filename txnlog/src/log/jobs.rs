@@ -77,7 +77,7 @@ impl Log {
             if let Some(work) = work.take() {
                 return Step::More { written: bytes(result.insert(work())) };
             }
-            // The owner may have lost interest.
+            // The owner may have dropped its `Pending`.
             let _ = result.take().map(|result| sender.send(result));
             Step::Done(Completion::Ready)
         };

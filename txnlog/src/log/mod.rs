@@ -22,9 +22,11 @@
 //! # }
 //! ```
 
+mod epoch_record;
 mod files;
 mod history;
 mod jobs;
+mod reads;
 mod reserve;
 mod retention;
 #[cfg(test)]
@@ -33,18 +35,19 @@ mod tests;
 pub use jobs::{Pending, SnapshotFile};
 pub use reserve::{Measurement, ReleaseError};
 
-use crate::background::{Background, Job, Threads};
+use crate::background::{Background, Threads};
 use crate::config::{DriverKind, LogConfig, SnapshotConfig};
 use crate::disk::FsDisk;
 use crate::driver::{self, Completion, Completions, LogDevice, ThreadDevice, UringDevice};
-use crate::epochs::{self, Epochs, SaveError};
-use crate::error::{Attempt, LogFailed, OpenError};
+use crate::epochs::Epochs;
+use crate::error::{IoContext, LogFailed, OpenError, SnapshotError};
 use crate::format::segment_name;
-use crate::reader::{LogReader, ReadOutcome, ReadTicket, Reading};
+use crate::reader::{ReadOutcome, ReadTicket};
 use crate::recovery::{Dirs, Recovery, Repaired};
 use crate::sim::SimDevice;
 use crate::snapshot::StateCheck;
 use crate::writer::{Done, LogMeasures, LogWriter, WriteError};
+use epoch_record::Saving;
 use files::Files;
 use history::Snapshot;
 use ringkeeper_protocol::frame::FrameBatch;
@@ -65,21 +68,22 @@ pub enum LogEvent {
     SpaceLow(bool),
     /// The epoch record holds these.
     EpochsSaved(Epochs),
-    /// A snapshot is durable, verified, and replaces what it makes superfluous.
+    /// A snapshot is durable, verified, and replaces what it makes obsolete.
     SnapshotDone { zxid: Zxid },
-    /// There is no such snapshot. The one before stays, nothing was removed.
-    SnapshotFailed { zxid: Zxid, reason: String },
+    /// The snapshot was not stored. The previous one stays, and nothing was removed.
+    SnapshotFailed { zxid: Zxid, reason: SnapshotError },
     /// A snapshot should be made at once: files were removed that the next start would need, or disk space is low.
     SnapshotNeeded,
     /// The answer to [`Log::read_after`].
     Read { ticket: ReadTicket, outcome: ReadOutcome },
-    /// Nothing can be promised any more: the process must end.
+    /// Durability can no longer be guaranteed: the process must exit.
     Failed(LogFailed),
 }
 
 /// Time without progress of the disk after which closing the log gives up.
-const CLOSE_PATIENCE: Duration = Duration::from_secs(4);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(4);
 
+/// The storage of a running server. It connects the [`LogWriter`] to a driver, and runs the background jobs.
 pub struct Log {
     writer: LogWriter,
     device: Box<dyn LogDevice>,
@@ -97,15 +101,15 @@ pub struct Log {
     state_check: Option<StateCheck>,
     retention: retention::Retention,
     reserve: reserve::Reserve,
-    /// The newest snapshot, while the files that it makes superfluous are being removed.
+    /// The newest snapshot, while the files that it makes obsolete are being removed.
     purging: Option<Zxid>,
     /// Reads in flight, and the number of the newest.
     reads: u32,
     next_ticket: u64,
     generation: u32,
     /// Last [`LogEvent::Durable`]. Invariant: while the generation is the same, the log stays durable through it.
-    told_durable: (Zxid, u32),
-    told_room: bool,
+    reported_durable: (Zxid, u32),
+    reported_room: bool,
     failed: bool,
 }
 
@@ -117,7 +121,7 @@ impl Log {
         kind: DriverKind,
         now: Instant,
     ) -> Result<Log, OpenError> {
-        // Two independent random numbers, each secret enough that no client can guess a generation.
+        // The salt must be unpredictable, so that no client can guess a segment's generation.
         let salt = RandomState::new().hash_one(now.0) ^ u64::from(std::process::id()).rotate_left(32);
         let config = recovery.log_config().clone();
         let completions = Arc::new(Completions::default());
@@ -129,20 +133,21 @@ impl Log {
             Box::new(UringDevice::open(disk, kind, &config, current, Arc::clone(&completions))?)
         } else {
             let device = ThreadDevice::start(recovery.log_disk(), &config, Arc::clone(&completions));
-            Box::new(device.attempt(|| "starting the log thread".into())?)
+            Box::new(device.context(|| "starting the log thread".into())?)
         };
         Ok(Log::new(recovery, repaired, device, Box::new(Threads), completions, salt, now))
     }
 
-    /// Like [`Log::go_live`], in a simulation, which has all that the log asks for carried out by the device. The log itself
-    /// then uses neither threads nor clocks nor random numbers; `salt` must be one that it has not had before.
+    /// Like [`Log::go_live`], for a simulation, which steps the log's requests and jobs through the returned device.
+    /// The log itself then uses neither threads nor clocks nor random numbers; `salt` must be one that it has not had
+    /// before.
     #[doc(hidden)]
     pub fn simulated(mut recovery: Recovery, salt: u64, now: Instant) -> Result<(Log, SimDevice), OpenError> {
         let repaired = recovery.repair(salt)?;
         let completions = Arc::new(Completions::default());
         let device = SimDevice::new(recovery.log_disk(), recovery.log_config().bug, Arc::clone(&completions));
-        let (own, background) = (Box::new(device.clone()), Box::new(device.clone()));
-        Ok((Log::new(recovery, repaired, own, background, completions, salt, now), device))
+        let (driver, background) = (Box::new(device.clone()), Box::new(device.clone()));
+        Ok((Log::new(recovery, repaired, driver, background, completions, salt, now), device))
     }
 
     fn new(
@@ -160,7 +165,7 @@ impl Log {
             writer.restart_at(at);
         }
         writer.release_through(repaired.log_through);
-        let told_durable = (writer.durable(), 0);
+        let reported_durable = (writer.durable(), 0);
         let log = Log {
             writer,
             device,
@@ -181,8 +186,8 @@ impl Log {
             reads: 0,
             next_ticket: 0,
             generation: 0,
-            told_durable,
-            told_room: true,
+            reported_durable,
+            reported_room: true,
             failed: false,
         };
         log.invariants();
@@ -198,9 +203,12 @@ impl Log {
         assert!(snapshots.is_sorted_by(|one, next| one < next), "snapshots {snapshots:?}: oldest first");
         let newest: Option<&Zxid> = snapshots.last();
         assert!(newest <= Some(&written), "a snapshot of {newest:?}, but the log is written only through {written}");
-        let (told, generation): (Zxid, u32) = self.told_durable;
+        let (reported, generation): (Zxid, u32) = self.reported_durable;
         let durable: Zxid = self.writer.durable();
-        assert!(generation != self.generation || told <= durable, "{told} was durable, and now only {durable} is");
+        assert!(
+            generation != self.generation || reported <= durable,
+            "{reported} was durable, and now only {durable} is"
+        );
         self.saving.invariants();
     }
 
@@ -233,13 +241,13 @@ impl Log {
         self.generation
     }
 
-    /// Takes the answers that have come, and submits the requests that are due. Call it after the appends of the
-    /// executor's iteration.
+    /// Processes the completions, and submits the requests that are due. Call it after the appends of the executor's
+    /// iteration.
     pub fn poll(&mut self, now: Instant, events: &mut Vec<LogEvent>) {
         self.writer.tick(now);
         self.device.poll();
         while let Some(completion) = self.completions.pop() {
-            self.completed(now, completion, events);
+            self.on_completion(now, completion, events);
         }
         self.retry_epochs(now);
         self.advance_snapshot(events);
@@ -251,7 +259,7 @@ impl Log {
         if self.writer.needs_segment_soon() {
             self.device.hurry();
         }
-        self.tell(events);
+        self.report_changes(events);
         self.invariants();
     }
 
@@ -261,7 +269,7 @@ impl Log {
         }
     }
 
-    fn completed(&mut self, now: Instant, completion: Completion, events: &mut Vec<LogEvent>) {
+    fn on_completion(&mut self, now: Instant, completion: Completion, events: &mut Vec<LogEvent>) {
         match completion {
             Completion::Log(done) => {
                 self.report_unusable(&done);
@@ -274,11 +282,11 @@ impl Log {
             Completion::Epochs(epochs, result) => self.epochs_ended(now, epochs, result, events),
             Completion::Snapshot(end) => self.snapshot_ended(now, end, events),
             Completion::Ready => {}
-            Completion::Recorded => self.recorded(),
-            Completion::Found(found) => self.files_found(found, events),
-            Completion::Purged(result) => self.purged(result, events),
-            Completion::Space(found) => self.measured(now, &found, events),
-            Completion::Released(result) => self.released(result, events),
+            Completion::Recorded => self.on_segments_recorded(),
+            Completion::Listing(found) => self.on_listing(found, events),
+            Completion::Purged(result) => self.on_purged(result, events),
+            Completion::Space(found) => self.on_measured(now, &found, events),
+            Completion::Released(result) => self.on_released(result, events),
             Completion::Read { ticket, generation, outcome } => self.read_ended(ticket, generation, outcome, events),
         }
     }
@@ -295,7 +303,7 @@ impl Log {
         }
     }
 
-    /// There is one write or a few under way, so such messages cannot come in floods.
+    /// Logs a slow write. Only a few writes are in flight at a time, so this cannot flood the server log.
     fn report_slow(&self) {
         let (ms, log) = (self.log_config.slow_write.as_millis() as u64, self.dirs.log.describe(""));
         let slow = self.writer.measures().slow;
@@ -327,16 +335,16 @@ impl Log {
         }
     }
 
-    fn tell(&mut self, events: &mut Vec<LogEvent>) {
+    fn report_changes(&mut self, events: &mut Vec<LogEvent>) {
         // Until a cut is on stable storage, a crash brings back what it cut off.
         let durable = (self.writer.durable(), self.generation);
-        if durable != self.told_durable && !self.writer.is_resetting() {
-            self.told_durable = durable;
+        if durable != self.reported_durable && !self.writer.is_resetting() {
+            self.reported_durable = durable;
             events.push(LogEvent::Durable { through: durable.0, generation: durable.1 });
         }
         let room = self.writer.has_room();
-        if room != self.told_room {
-            self.told_room = room;
+        if room != self.reported_room {
+            self.reported_room = room;
             let log = self.dirs.log.describe("");
             if room {
                 tracing::info!(log, "disk space is available again: transaction log writes resume");
@@ -358,7 +366,7 @@ impl Log {
     /// Returns the time at which [`poll`](Self::poll) is due even if nothing happens, and the reason.
     pub fn next_deadline(&self) -> Option<(Instant, &'static str)> {
         let retry = self.saving.retry_at.map(|at| (at, "epoch record retry"));
-        let look = self.log_config.look_every.map(|_| (self.files.look_at, "data directory check"));
+        let look = self.log_config.look_every.map(|_| (self.files.check_at, "data directory check"));
         let space = self.reserve_deadline().map(|at| (at, "disk space check"));
         self.writer.next_deadline().into_iter().chain(retry).chain(look).chain(space).min()
     }
@@ -369,7 +377,7 @@ impl Log {
         std::future::poll_fn(move |cx| completions.poll_ready(cx))
     }
 
-    /// From now on everything is written, synced and sealed without delay; a snapshot that is being made is given up.
+    /// From now on everything is written, synced and sealed without delay; a snapshot that is being made is aborted.
     pub fn finish(&mut self) {
         self.abort_snapshot();
         // On a slow disk one check of the directories could follow another, and the log would never be finished.
@@ -394,10 +402,10 @@ impl Log {
     /// Writes, syncs and seals everything, then stops the driver. Events that come up are dropped.
     ///
     /// # Errors
-    /// If the log fails meanwhile, or the disk does nothing at all for a while: nothing that was promised waits for it.
+    /// If the log fails meanwhile, or the disk makes no progress for `CLOSE_TIMEOUT`.
     pub async fn close(mut self, mut now: impl FnMut() -> Instant) -> Result<(), LogFailed> {
         self.finish();
-        remind(&self.completions);
+        wake_periodically(&self.completions);
         let mut events = Vec::new();
         let mut progress = (self.writer.durable_before(), now());
         loop {
@@ -420,7 +428,7 @@ impl Log {
             if self.writer.durable_before() != progress.0 {
                 progress = (self.writer.durable_before(), time);
             }
-            if time.since(progress.1) >= CLOSE_PATIENCE {
+            if time.since(progress.1) >= CLOSE_TIMEOUT {
                 let (what, error) = ("closing the transaction log".into(), "the disk has stopped responding".into());
                 let failure = LogFailed { what, error, durable: self.writer.durable() };
                 // The device's threads wait for the disk, and dropping the device would wait for them.
@@ -438,184 +446,16 @@ impl Log {
 }
 
 /// Wakes the executor that closes the log at regular intervals, also if the disk does not answer.
-fn remind(completions: &Arc<Completions>) {
+fn wake_periodically(completions: &Arc<Completions>) {
     let completions = Arc::downgrade(completions);
-    let ring = move || {
+    let wake = move || {
         while let Some(completions) = completions.upgrade() {
-            completions.ring();
+            completions.notify();
             drop(completions);
-            std::thread::sleep(CLOSE_PATIENCE / 10);
+            std::thread::sleep(CLOSE_TIMEOUT / 10);
         }
     };
-    if let Err(error) = ringkeeper_runtime::spawn_thread("log-close", ring) {
+    if let Err(error) = ringkeeper_runtime::spawn_thread("log-close", wake) {
         tracing::debug!(%error, "the log is closed without a limit of time");
-    }
-}
-
-// Reading the running log back.
-
-impl Log {
-    /// Reads the transactions directly after `after` that are durable now: about `max_bytes` of them, and at least one
-    /// if there is one. [`LogEvent::Read`] follows. `reader` remembers the place for the next read; one reader's reads
-    /// should follow each other.
-    ///
-    /// While a cut or a restart of the log is on its way to the disk, the answer is [`ReadOutcome::Gone`].
-    pub fn read_after(&mut self, reader: &LogReader, after: Zxid, max_bytes: usize) -> ReadTicket {
-        self.next_ticket += 1;
-        let ticket = ReadTicket(self.next_ticket);
-        self.reads += 1;
-        let through = self.writer.durable();
-        let outcome = if self.writer.is_resetting() || after > through {
-            ReadOutcome::Gone
-        } else if after == through {
-            ReadOutcome::End
-        } else {
-            return self.start_reading(ticket, reader, after, max_bytes);
-        };
-        self.completions.push(Completion::Read { ticket, generation: self.generation, outcome });
-        ticket
-    }
-
-    /// Returns about how many bytes [`read_after`](Self::read_after) would have to read to get from `after` to the end:
-    /// those of the segments that hold nothing else.
-    pub fn bytes_behind(&self, after: Zxid) -> u64 {
-        self.writer.segments.bytes_behind(after)
-    }
-
-    fn start_reading(&self, ticket: ReadTicket, reader: &LogReader, after: Zxid, max_bytes: usize) -> ReadTicket {
-        let mut reading = Reading {
-            disk: Arc::clone(&self.dirs.log),
-            bug: self.log_config.bug,
-            ticket,
-            reader: reader.clone(),
-            log_generation: self.generation,
-            stretches: self.writer.segments.stretches(),
-            through: self.writer.durable(),
-            after,
-            max_bytes,
-            progress: None,
-        };
-        let job = Job::new("read", 0, Box::new(move || reading.step()), Arc::clone(&self.completions));
-        if let Err(error) = self.background.start(job) {
-            // The caller can still send a snapshot, or ask again.
-            tracing::warn!(%error, "starting a thread to read the transaction log");
-            let outcome = ReadOutcome::Gone;
-            self.completions.push(Completion::Read { ticket, generation: self.generation, outcome });
-        }
-        ticket
-    }
-
-    fn read_ended(&mut self, ticket: ReadTicket, generation: u32, outcome: ReadOutcome, events: &mut Vec<LogEvent>) {
-        self.reads -= 1;
-        // The transactions that were read may be cut off by now.
-        let outcome = if generation == self.generation { outcome } else { ReadOutcome::Gone };
-        if let ReadOutcome::Damaged(corruption) = &outcome {
-            tracing::error!(log = self.dirs.log.describe(""), %corruption, "cannot read back the transaction log");
-        }
-        events.push(LogEvent::Read { ticket, outcome });
-    }
-}
-
-/// The epoch record, while it is being replaced. Records requested meanwhile are saved next, as one: the newest holds
-/// all that the ones before it promised.
-#[derive(Debug, Default)]
-struct Saving {
-    /// The record that is being written.
-    current: Option<Epochs>,
-    /// The one to be written after it. Invariant: there is none without a current one.
-    next: Option<Epochs>,
-    /// Time of the next attempt at the current record, if the disk was full.
-    retry_at: Option<Instant>,
-}
-
-impl Saving {
-    fn invariants(&self) {
-        let follows: bool = self.next.is_some() || self.retry_at.is_some();
-        assert!(self.current.is_some() || !follows, "{self:?}: no record is being written that these wait for");
-    }
-
-    /// Returns the record requested last, if it is not durable yet.
-    fn newest(&self) -> Option<Epochs> {
-        self.next.or(self.current)
-    }
-
-    fn is_idle(&self) -> bool {
-        self.current.is_none()
-    }
-
-    /// Gives up a record for which the disk had no room. Its promises were never sent.
-    fn give_up_retrying(&mut self) {
-        if self.retry_at.is_some() {
-            *self = Saving::default();
-        }
-    }
-}
-
-impl Log {
-    /// Replaces the epoch record; [`LogEvent::EpochsSaved`] follows when it is durable. Of several that are asked for
-    /// in a row, some may be passed over in favour of later ones. A full disk is tried again until it has room.
-    pub fn save_epochs(&mut self, epochs: Epochs) {
-        epochs::assert_follows(&epochs, &self.saving.newest().unwrap_or(self.epochs));
-        if self.saving.is_idle() {
-            self.start_saving(epochs);
-        } else {
-            self.saving.next = Some(epochs);
-        }
-    }
-
-    fn start_saving(&mut self, epochs: Epochs) {
-        self.saving.current = Some(epochs);
-        let (disk, bug) = (Arc::clone(&self.dirs.data), self.log_config.bug);
-        let job = Job::once("epochs", Arc::clone(&self.completions), move || {
-            let result = epochs::save_described(&*disk, epochs, bug);
-            Completion::Epochs(epochs, result)
-        });
-        if let Err(e) = self.background.start(job) {
-            let failed = SaveError::Failed(format!("starting a thread: {e}"));
-            self.completions.push(Completion::Epochs(epochs, Err(failed)));
-        }
-    }
-
-    fn epochs_ended(
-        &mut self,
-        now: Instant,
-        epochs: Epochs,
-        result: Result<(), SaveError>,
-        events: &mut Vec<LogEvent>,
-    ) {
-        match result {
-            Ok(()) => {
-                self.epochs = epochs;
-                self.saving.current = None;
-                events.push(LogEvent::EpochsSaved(epochs));
-                if let Some(next) = self.saving.next.take() {
-                    self.start_saving(next);
-                }
-            }
-            Err(SaveError::NoRoom(why)) => {
-                tracing::error!(
-                    why,
-                    "no disk space for the epoch record: this server cannot follow a new leader until space is \
-                     available"
-                );
-                self.saving.retry_at = Some(now.plus(self.log_config.retry_after));
-            }
-            Err(SaveError::Failed(error)) => {
-                self.fail(
-                    LogFailed { what: "saving the epoch record".into(), error, durable: self.writer.durable() },
-                    events,
-                );
-            }
-        }
-    }
-
-    /// Saves the newest record again when the pause after a full disk is over.
-    fn retry_epochs(&mut self, now: Instant) {
-        if self.saving.retry_at.take_if(|at| *at <= now).is_some()
-            && let Some(newest) = self.saving.newest()
-        {
-            self.saving.next = None;
-            self.start_saving(newest);
-        }
     }
 }

@@ -1,5 +1,5 @@
-//! Keeps the [reserve of disk space](crate::space) of a running log: measures the disks before each new segment and after
-//! each snapshot, deletes old files, and requests the snapshot that makes more of them obsolete.
+//! Keeps the [reserve of disk space](crate::space) of a running log: measures the disks before each new segment and
+//! after each snapshot, deletes old files, and requests the snapshot that makes more of them obsolete.
 
 use super::{Log, LogEvent};
 use crate::background::Job;
@@ -7,18 +7,19 @@ use crate::disk::Space;
 use crate::driver::Completion;
 use crate::format::BLOCK;
 use crate::recovery::Dirs;
-use crate::snapshot::{snapshot_name, snapshot_zxid, task, verify_copy};
+use crate::snapshot::{purge, snapshot_name, snapshot_zxid, verify_copy};
 use crate::space::{self, DiskUse, OldSnapshot, RESERVE_SEGMENTS, Release, Shortage};
 use ringkeeper_protocol::ids::{Instant, Zxid};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Interval of the measurements of an idle log, and pause after a failed snapshot, in units of `LogConfig::retry_after`.
-const LONG_PAUSE: u32 = 10;
+/// Interval of the measurements of an idle log, and pause after a failed snapshot, in units of
+/// `LogConfig::retry_after`.
+const LONG_PAUSE_FACTOR: u32 = 10;
 const WARNING_INTERVAL: Duration = Duration::from_secs(600);
 
-/// What a job has found on the disks.
+/// The free space and the sizes of the snapshots, as measured by a background job.
 #[derive(Debug, Default)]
 pub struct Measurement {
     log: Option<Space>,
@@ -30,15 +31,15 @@ pub struct Measurement {
 
 impl Measurement {
     fn take(dirs: &Dirs) -> Measurement {
-        let mut found = Measurement::default();
+        let mut measurement = Measurement::default();
         for entry in dirs.data.list().unwrap_or_default() {
             if let Some(zxid) = snapshot_zxid(&entry.name) {
-                found.snapshot_lens.insert(zxid, entry.len);
+                measurement.snapshot_lens.insert(zxid, entry.len);
             } else if entry.name.strip_suffix(".tmp").and_then(snapshot_zxid).is_some() {
-                found.unfinished += entry.len;
+                measurement.unfinished += entry.len;
             }
         }
-        Measurement { log: dirs.log.space(), data: dirs.data.space(), ..found }
+        Measurement { log: dirs.log.space(), data: dirs.data.space(), ..measurement }
     }
 
     fn is_one_disk(&self) -> bool {
@@ -86,13 +87,13 @@ pub(super) struct Reserve {
     incoming: Option<u64>,
     /// True if the last attempt to store that snapshot found the disk full.
     pub(super) has_refused_install: bool,
-    /// The snapshot that this process has loaded or checked last. Files are released only behind it.
+    /// The snapshot that this process has loaded or checked last. Files are released only after it.
     pub(super) verified: Option<Zxid>,
     /// A snapshot of this transaction or a later one would free space that is needed.
     wanted_snapshot: Option<Zxid>,
     has_requested_snapshot: bool,
     snapshots_paused_until: Instant,
-    quiet_until: Instant,
+    next_warning_at: Instant,
 }
 
 impl Reserve {
@@ -114,11 +115,12 @@ impl Reserve {
     }
 
     pub(super) fn caught_up(&mut self) {
-        (self.incoming, self.has_refused_install) = (None, false);
+        self.incoming = None;
+        self.has_refused_install = false;
     }
 
     pub(super) fn pause_snapshots(&mut self, now: Instant, retry_after: Duration) {
-        self.snapshots_paused_until = now.plus(retry_after * LONG_PAUSE);
+        self.snapshots_paused_until = now.plus(retry_after * LONG_PAUSE_FACTOR);
     }
 }
 
@@ -159,12 +161,14 @@ impl Log {
         }
     }
 
-    /// Starts what is due. Returns true if the writer may now make a segment that it had to wait for.
+    /// Starts a measurement or requests a snapshot, if one is due. Returns true if the writer may now make a segment
+    /// that it had to wait for.
     pub(super) fn keep_reserve(&mut self, now: Instant, events: &mut Vec<LogEvent>) -> bool {
         let is_time = self.reserve.measure_at.take_if(|at| *at <= now).is_some();
         self.reserve.is_due |= is_time;
         if self.writer.segments.take_request() {
-            (self.reserve.is_due, self.reserve.held_since) = (true, now);
+            self.reserve.is_due = true;
+            self.reserve.held_since = now;
         }
         let is_closing = self.writer.is_finishing();
         // Files that are about to go would count as used.
@@ -176,13 +180,13 @@ impl Log {
             self.reserve.has_requested_snapshot = true;
             events.push(LogEvent::SnapshotNeeded);
         }
-        let is_futile = self.writer.segments.is_held() && (is_closing || !self.is_worth_waiting(now));
-        if is_futile {
+        let stops_waiting = self.writer.segments.is_held() && (is_closing || !self.is_worth_waiting(now));
+        if stops_waiting {
             self.writer.segments.allow_next();
         } else if self.writer.segments.is_held() && self.reserve.wanted_snapshot.is_some() {
             self.hurry_snapshot();
         }
-        is_futile
+        stops_waiting
     }
 
     /// Returns true if the next segment should still wait for space to be freed.
@@ -216,7 +220,8 @@ impl Log {
 
     /// Notes that a snapshot has ended, with or without success.
     pub(super) fn review_reserve(&mut self) {
-        (self.reserve.is_due, self.reserve.wanted_snapshot) = (true, None);
+        self.reserve.is_due = true;
+        self.reserve.wanted_snapshot = None;
     }
 
     fn measure(&mut self, now: Instant) {
@@ -230,9 +235,9 @@ impl Log {
         }
     }
 
-    pub(super) fn measured(&mut self, now: Instant, found: &Measurement, events: &mut Vec<LogEvent>) {
+    pub(super) fn on_measured(&mut self, now: Instant, measurement: &Measurement, events: &mut Vec<LogEvent>) {
         self.reserve.phase = Phase::Idle;
-        let shortage = self.shortage(found);
+        let shortage = self.shortage(measurement);
         let is_low = self.reserve.disks[0]
             .is_some_and(|disk| disk.space.free.saturating_sub(disk.reserve) < self.log_config.segment_bytes);
         if std::mem::replace(&mut self.reserve.is_low, is_low) != is_low {
@@ -242,52 +247,53 @@ impl Log {
             self.reserve.wanted_snapshot = None;
             self.writer.segments.allow_next();
         } else if !self.reserve.is_due && !self.writer.is_finishing() {
-            self.relieve(now, shortage, found);
+            self.free_space(now, shortage, measurement);
         }
         let pause = match self.writer.segments.is_held() {
             true => Some(self.log_config.retry_after),
-            false => self.log_config.look_every.map(|_| self.log_config.retry_after * LONG_PAUSE),
+            false => self.log_config.look_every.map(|_| self.log_config.retry_after * LONG_PAUSE_FACTOR),
         };
         self.reserve.measure_at = pause.map(|pause| now.plus(pause));
     }
 
     /// Returns an upper bound of the next snapshot's size: the last one has grown by no more than the log.
-    fn next_snapshot_bytes(&self, found: &Measurement) -> u64 {
+    fn next_snapshot_bytes(&self, measurement: &Measurement) -> u64 {
         let newest = self.snapshots.last();
-        let last = newest.map_or(0, |newest| found.len_of(newest));
+        let last = newest.map_or(0, |newest| measurement.len_of(newest));
         let obsolete = newest.map_or(0, |newest| self.writer.segments_before(*newest));
         let logged: u64 = self.writer.segments.lengths().skip(obsolete).map(|(_, len)| len).sum();
-        let own = self.reserve.state_bytes.clamp(last, last + logged);
-        own.max(self.reserve.incoming.unwrap_or(0)).saturating_add(2 * BLOCK as u64)
+        let local = self.reserve.state_bytes.clamp(last, last + logged);
+        local.max(self.reserve.incoming.unwrap_or(0)).saturating_add(2 * BLOCK as u64)
     }
 
     /// Records the disks, and returns what they lack for the reserve and for a segment that is to be made.
-    fn shortage(&mut self, found: &Measurement) -> Shortage {
-        let (snapshot, segment) = (self.next_snapshot_bytes(found), self.log_config.segment_bytes);
+    fn shortage(&mut self, measurement: &Measurement) -> Shortage {
+        let (snapshot, segment) = (self.next_snapshot_bytes(measurement), self.log_config.segment_bytes);
         let both = snapshot.saturating_add(RESERVE_SEGMENTS * segment);
-        let (log, data) = if found.is_one_disk() { (both, both) } else { (RESERVE_SEGMENTS * segment, snapshot) };
+        let (log, data) = if measurement.is_one_disk() { (both, both) } else { (RESERVE_SEGMENTS * segment, snapshot) };
         let disk = |space: Option<Space>, reserve| space.map(|space| DiskUse { space, reserve });
-        self.reserve.disks = [disk(found.log, log), disk(found.data, data)];
+        self.reserve.disks = [disk(measurement.log, log), disk(measurement.data, data)];
         let missing = |space: Option<Space>, needed: u64| space.map_or(0, |space| needed.saturating_sub(space.free));
-        let log = missing(found.log, log.saturating_add(self.writer.segments.bytes_wanted(&self.log_config)));
-        let written = found.unfinished.min(snapshot);
-        match found.is_one_disk() {
+        let log = missing(measurement.log, log.saturating_add(self.writer.segments.bytes_wanted(&self.log_config)));
+        let written = measurement.unfinished.min(snapshot);
+        match measurement.is_one_disk() {
             true => Shortage { log: log.saturating_sub(written), data: None },
-            false => Shortage { log, data: Some(missing(found.data, data - written)) },
+            false => Shortage { log, data: Some(missing(measurement.data, data - written)) },
         }
     }
 
-    /// Deletes what recovery does not need, and wants a snapshot before that runs out.
-    fn relieve(&mut self, now: Instant, shortage: Shortage, found: &Measurement) {
+    /// Deletes files that recovery does not need, and requests a snapshot before there are no such files left.
+    fn free_space(&mut self, now: Instant, shortage: Shortage, measurement: &Measurement) {
         let (numbers, lens): (Vec<u64>, Vec<u64>) = self.writer.segments.lengths().unzip();
         let spare = self.writer.segments.spare();
         let base = self.verified_snapshot();
         let obsolete = base.map_or(spare, |base| self.writer.segments_before(base));
-        // The job that removes snapshots must not meet a new one.
-        let is_blocked = self.is_naming_snapshot() || self.purging.is_some();
+        // The purge job would also delete a snapshot that is published while it runs.
+        let is_blocked = self.is_publishing_snapshot() || self.purging.is_some();
         let older = if base.is_some() && !is_blocked { &self.snapshots[..self.snapshots.len() - 1] } else { &[] };
         let plan = |segments: usize| {
-            let old = |zxid| OldSnapshot { len: found.len_of(zxid), first_segment: self.writer.segments_before(*zxid) };
+            let old =
+                |zxid| OldSnapshot { len: measurement.len_of(zxid), first_segment: self.writer.segments_before(*zxid) };
             space::plan(shortage, &lens[..if is_blocked { spare } else { segments }], older.iter().map(old))
         };
         // A new segment may take the part of the reserve that is meant for segments, but not the snapshot's.
@@ -298,12 +304,15 @@ impl Log {
 
         let cuts_retention = release.segments > spare || release.snapshots > 0 || release.shortage.total() > 0;
         let needs_log = release.segments > spare || release.shortage.log > 0;
-        let (left, gain) = (obsolete - release.segments, lens.len().saturating_sub(obsolete + 1));
-        let wants_snapshot = needs_log && left < gain && now >= self.reserve.snapshots_paused_until;
+        let still_deletable = obsolete - release.segments;
+        let freed_by_snapshot = lens.len().saturating_sub(obsolete + 1);
+        let wants_snapshot =
+            needs_log && still_deletable < freed_by_snapshot && now >= self.reserve.snapshots_paused_until;
         let newer = self.snapshots.last().map_or(Zxid::ZERO, |newest| Zxid(newest.0 + 1));
         let wanted = self.writer.segments.end_of(obsolete).filter(|_| wants_snapshot).map(|end| end.max(newer));
         let allows_segment = leaves_snapshot(&release) || wanted.is_none() && !is_blocked;
-        (self.reserve.wanted_snapshot, self.reserve.has_requested_snapshot) = (wanted, false);
+        self.reserve.wanted_snapshot = wanted;
+        self.reserve.has_requested_snapshot = false;
         if cuts_retention {
             self.warn_of_shortage(now, shortage);
         }
@@ -324,14 +333,17 @@ impl Log {
 
     /// Starts the job that precedes the deletion of segments: it removes the snapshots that are no longer listed.
     fn start_release(&self) {
-        // The newest snapshot may be weeks old. It is read again if it is about to lose a substitute.
-        let has_substitute = !self.reserve.dropped.is_empty() || self.reaches_back_to() == Some(Zxid::ZERO);
-        let base = self.verified_snapshot().filter(|_| has_substitute).map(snapshot_name);
+        // The newest snapshot may be weeks old. It is verified again before files that recovery could fall back on are
+        // deleted.
+        let has_fallback = !self.reserve.dropped.is_empty() || self.reaches_back_to() == Some(Zxid::ZERO);
+        let base = self.verified_snapshot().filter(|_| has_fallback).map(snapshot_name);
         let (disk, kept, bug) = (Arc::clone(&self.dirs.data), self.snapshots.clone(), self.log_config.bug);
         let job = Job::once("purge", Arc::clone(&self.completions), move || {
             let checked = base.map_or(Ok(()), |base| verify_copy(&*disk, &base));
             Completion::Released(match checked {
-                Ok(()) => task::purge(&*disk, &kept, bug).map_err(|e| ReleaseError::NotRemoved(e.to_string())),
+                Ok(()) => {
+                    purge::remove_all_except(&*disk, &kept, bug).map_err(|e| ReleaseError::NotRemoved(e.to_string()))
+                }
                 Err(error) => Err(ReleaseError::UnusableBase(error.to_string())),
             })
         });
@@ -341,7 +353,7 @@ impl Log {
         }
     }
 
-    pub(super) fn released(&mut self, result: Result<(), ReleaseError>, events: &mut Vec<LogEvent>) {
+    pub(super) fn on_released(&mut self, result: Result<(), ReleaseError>, events: &mut Vec<LogEvent>) {
         let Phase::Releasing { through, allows_segment } = std::mem::take(&mut self.reserve.phase) else { return };
         let dropped = std::mem::take(&mut self.reserve.dropped);
         match result {
@@ -357,7 +369,9 @@ impl Log {
                     "the newest snapshot is missing or corrupt: taking a new one before older files are deleted"
                 );
                 self.snapshots.splice(..0, dropped);
-                self.reserve.verified.take().into_iter().for_each(|base| self.forget_snapshot(base));
+                if let Some(base) = self.reserve.verified.take() {
+                    self.forget_snapshot(base);
+                }
                 self.review_reserve();
                 events.push(LogEvent::SnapshotNeeded);
             }
@@ -373,8 +387,11 @@ impl Log {
 
     fn warn_of_shortage(&mut self, now: Instant, shortage: Shortage) {
         let (dir, disk) = if shortage.log > 0 { (&self.dirs.log, 0) } else { (&self.dirs.data, 1) };
-        let Some(disk) = self.reserve.disks[disk].filter(|_| now >= self.reserve.quiet_until) else { return };
-        self.reserve.quiet_until = now.plus(WARNING_INTERVAL);
+        let Some(disk) = self.reserve.disks[disk] else { return };
+        if now < self.reserve.next_warning_at {
+            return;
+        }
+        self.reserve.next_warning_at = now.plus(WARNING_INTERVAL);
         tracing::warn!(
             dir = dir.describe(""),
             free_bytes = disk.space.free,

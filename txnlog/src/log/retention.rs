@@ -1,4 +1,5 @@
-//! Decides when old snapshots and their log are removed. Copies of a running server's files need them to stay for a while.
+//! Decides when old snapshots and their log are removed. Copies of a running server's files need them to stay for a
+//! while.
 
 use crate::config::SnapshotConfig;
 use ringkeeper_protocol::ids::{Instant, Zxid};

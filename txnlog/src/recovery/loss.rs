@@ -1,25 +1,25 @@
-//! Losses with which a server can go on, since everything else is there: the end of its log, and its epoch record.
+//! Data losses that a server can start with: the end of its log, and its epoch record.
 //!
 //! A log ends before what the data directory knows of it if the two were copied one after the other while the server
 //! ran, or if the newest log files were removed.
 
 use super::{Base, Candidate, Outcome, Recovery};
 use crate::epochs::{self, EPOCHS, Epochs};
-use crate::error::{Attempt, Corruption, OpenError};
+use crate::error::{Corruption, IoContext, OpenError};
 use crate::format::{segment_name, segment_tmp_name};
 use crate::inventory::{self, EnteredSegment};
-use crate::snapshot::{snapshot_name, task};
+use crate::snapshot::{mark_as_installed, snapshot_name};
 use ringkeeper_protocol::ids::Standing;
 use ringkeeper_protocol::ids::{Epoch, Zxid};
 use std::fmt;
 
-/// Losses beside a state that is good.
+/// What is missing, although the recovered state is consistent.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Loss {
     pub log: Option<ShortLog>,
     /// Corruption of the epoch record.
     pub epochs: Option<Corruption>,
-    /// Corruption that was passed over in order to save the rest; none at a start.
+    /// Corruption that was skipped in order to save the rest; none at a start.
     pub passed_over: Vec<String>,
 }
 
@@ -30,8 +30,8 @@ pub struct ShortLog {
     pub ends_with: Zxid,
     /// A snapshot that is newer than that, and is the state.
     pub snapshot: Option<Zxid>,
-    /// Numbers of the first and the last log file that are missing, if the log ends exactly where the first one began: they were
-    /// removed. In a copy the log ends elsewhere.
+    /// Numbers of the first and the last log file that are missing, if the log ends exactly where the first one began:
+    /// they were removed. In a copy the log ends elsewhere.
     pub removed: Option<(u64, u64)>,
 }
 
@@ -65,7 +65,7 @@ impl fmt::Display for ShortLog {
 }
 
 impl Recovery {
-    /// Judges the end of a log that was read for a state at `base`.
+    /// Returns what is missing at the end of a log that was replayed onto `base`, if anything.
     pub(super) fn short_log(&self, base: Base, outcome: &Outcome) -> Option<ShortLog> {
         let ends_with = outcome.summary.last;
         let newest = self.segments.last().map_or(0, |segment| segment.sequence());
@@ -81,13 +81,13 @@ impl Recovery {
         Some(ShortLog { ends_with, snapshot, removed: removed.then_some((first.segment, last.segment)) })
     }
 
-    /// Makes the server go on with the data that is there, after [`replay`](Recovery::replay) has found a
+    /// Makes the server continue with the data that is there, after [`replay`](Recovery::replay) has found a
     /// [loss](super::Summary::loss). A server of an ensemble may have promised or acknowledged the lost part: its epoch
-    /// record says that it has lapsed, and that it lacks nothing but the end of its history. Then open the directories
-    /// again.
+    /// record marks the data loss, and whether only the end of its history is missing. Then open the directories again.
     ///
     /// # Errors
-    /// The disk's. Interrupted anywhere, this leaves directories in which the loss is found again, or is made good.
+    /// Any I/O error. Interrupted anywhere, this leaves directories in which the loss is found again, or is fully
+    /// handled.
     ///
     /// # Panics
     /// If nothing was read, or nothing is lost.
@@ -95,9 +95,9 @@ impl Recovery {
         let outcome = self.outcome.as_ref().expect("what is stored was read");
         let loss = outcome.summary.loss.as_ref().expect("something is lost");
         let (data, bug) = (&*self.dirs.data, self.log_config.bug);
-        // First, since without the other steps the loss is found again.
+        // The record is saved first: after a crash before the other steps, the loss is detected again.
         let epochs = self.epochs_after(loss, outcome.summary.last.epoch());
-        epochs::save(data, epochs, bug).attempt(|| format!("saving {}", data.describe(EPOCHS)))?;
+        epochs::save(data, epochs, bug).context(|| format!("saving {}", data.describe(EPOCHS)))?;
         if let Some(zxid) = loss.log.as_ref().and_then(|log| log.snapshot) {
             let next_batch = outcome.end.map_or(0, |(_, expected)| expected.sequence);
             // An older snapshot that was installed after the end of this log would make the new origin void. Those that
@@ -108,11 +108,11 @@ impl Recovery {
             for Candidate { name, .. } in void.into_iter().chain(valid.into_iter().filter(outranks)) {
                 data.remove(name)
                     .and_then(|()| data.sync_dir())
-                    .attempt(|| format!("removing {}", data.describe(name)))?;
+                    .context(|| format!("removing {}", data.describe(name)))?;
             }
-            task::make_origin(data, &snapshot_name(zxid), next_batch, bug)?;
+            mark_as_installed(data, &snapshot_name(zxid), next_batch, bug)?;
         }
-        inventory::forget(data)?;
+        inventory::remove(data)?;
         Ok(epochs)
     }
 
@@ -121,7 +121,7 @@ impl Recovery {
         let known = self.epochs();
         let mut epochs = known;
         if loss.epochs.is_some() {
-            // Of a copy, which may be older.
+            // The epochs come from the record's copy, which may be stale.
             epochs.accepted = known.accepted.max(newest);
             epochs.current = known.current.max(newest);
         }

@@ -5,30 +5,39 @@
 //! dropped silently. A member of an ensemble can decide to give up the corrupt part, and get it again from its peers:
 //! see [`Recovery::discard_after`] and [`start_over`].
 
+mod batch_frames;
+mod contents;
 mod corruption;
+mod decision;
 mod discard;
 mod loss;
+mod pending;
+mod repair;
 mod run;
 pub(crate) mod scan;
+mod snapshots;
 
-pub use corruption::{CorruptRange, Repaired, start_over};
+pub(crate) use batch_frames::BatchFrames;
+pub use corruption::{CorruptRange, start_over};
+pub use decision::{LaterEvidence, RecoveryDecision, Slot, decide};
 pub use discard::{discard_all, finish_discard};
 pub use loss::{Loss, ShortLog};
-pub use run::{LaterEvidence, RecoveryDecision, Slot, decide};
-pub(crate) use scan::BatchFrames;
+pub use repair::Repaired;
 
 use crate::config::{LogConfig, SnapshotConfig};
 use crate::disk::Disk;
 use crate::epochs::{self, EPOCHS, Epochs};
-use crate::error::{Attempt, Corruption, OpenError};
+use crate::error::{Corruption, OpenError};
 use crate::format::{BLOCK, BatchHeader, BatchKind, segment_name};
 use crate::inventory::{self, EnteredSegment};
-use crate::snapshot::{FileHead, Origin, SnapshotHead, SnapshotReader, snapshot_zxid};
+use crate::snapshot::SnapshotHead;
+use pending::Pending;
 use ringkeeper_base::progress::Stage;
 use ringkeeper_protocol::frame::{Frame, FrameBatch};
 use ringkeeper_protocol::ids::Zxid;
-use run::{Pending, Run, SegmentEnd};
+use run::{Run, SegmentEnd};
 use scan::{Expected, Scanner, Segment, open_segments};
+use snapshots::Candidate;
 use std::sync::Arc;
 
 /// The directories of a server. Both may be the same.
@@ -46,8 +55,8 @@ impl Dirs {
     }
 }
 
-/// Receiver of the stored state, which it rebuilds. Errors are sentences: for a snapshot, they mean that it is corrupt;
-/// for a transaction, that the server cannot start. A receiver that needs no state ignores the bytes of snapshots.
+/// Receiver of the stored state, which it rebuilds. For a snapshot, errors mean that it is corrupt; for a transaction,
+/// that the server cannot start. A receiver that needs no state ignores the bytes of snapshots.
 pub trait Rebuild {
     /// A snapshot begins: forget everything given before.
     fn begin(&mut self, _head: &SnapshotHead) {}
@@ -65,7 +74,8 @@ pub trait Rebuild {
     fn covered(&mut self, _frame: &Frame<'_>) {}
     /// The next transaction after the snapshot, which is committed.
     fn frame(&mut self, frame: &Frame<'_>) -> Result<(), String>;
-    /// As [`Rebuild::frame`], for the first of `frames`. The others are intact, and may follow: their data can be prefetched.
+    /// As [`Rebuild::frame`], for the first of `frames`. The others are intact, and may follow: their data can be
+    /// prefetched.
     fn first_of(&mut self, frames: &[u8]) -> Result<(), String> {
         self.frame(&Frame::trusted(frames))
     }
@@ -106,7 +116,7 @@ pub struct Summary {
     pub disk_bytes: u64,
     /// Name and offset of a torn tail that is to be wiped.
     pub torn: Option<(String, u64)>,
-    /// Losses beside this state. The log goes on only after the caller has accepted them: see
+    /// Data that is missing. The log continues only after the caller has accepted them: see
     /// [`Recovery::go_on_without`].
     pub loss: Option<Loss>,
 }
@@ -117,20 +127,20 @@ enum Purpose {
     Start,
     /// Start of a server that has no peers.
     StartAlone,
-    /// To save the good part of corrupt directories.
-    Save,
+    /// Salvage of the intact part of corrupt directories.
+    Salvage,
 }
 
 /// Stored files of a server, opened and checked.
 pub struct Recovery {
     purpose: Purpose,
-    /// Corruption that the reader of what can be saved has passed over.
+    /// Corruption that a salvage has skipped.
     passed_over: Vec<String>,
     dirs: Dirs,
     log_config: LogConfig,
     snapshot_config: SnapshotConfig,
     epochs: Option<Epochs>,
-    /// Corruption of the epoch record, in place of which `epochs` are those of its copy.
+    /// Corruption of the epoch record. If it is set, `epochs` does not come from the record.
     record_corruption: Option<Corruption>,
     /// Segments that the data directory knows of, oldest first.
     entered: Vec<EnteredSegment>,
@@ -146,7 +156,7 @@ pub struct Recovery {
 #[derive(Clone, Default, Debug)]
 struct Outcome {
     summary: Summary,
-    /// Index of the segment that the log ends in, the place of the next batch, and what it must be; `None` for a log
+    /// Index of the segment that the log ends in, the position of the next batch, and what it must be; `None` for a log
     /// that has not begun.
     end: Option<(usize, Expected)>,
     kind: BatchKind,
@@ -156,7 +166,7 @@ struct Outcome {
     damaged: Vec<String>,
     /// Files of snapshots that could not be read.
     unreadable: Vec<String>,
-    /// Place at which reading the valid part of the log has failed: index of the segment, and the place in it.
+    /// Place at which reading the valid part of the log has failed: index of the segment, and the position in it.
     broken: Option<(usize, Expected)>,
 }
 
@@ -172,13 +182,13 @@ impl Recovery {
         Recovery::open_for(Purpose::StartAlone, dirs, log, snapshot)
     }
 
-    /// Opens corrupt directories to take out what can be saved: the newest good snapshot, and the log behind it up to
-    /// the first corruption. [The loss](Summary::loss) names the corruption that was passed over. The directories can then be
-    /// read, and nothing else.
+    /// Opens corrupt directories to take out what can be saved: the newest good snapshot, and the log after it up to
+    /// the first corruption. [The loss](Summary::loss) names the corruption that was skipped. The directories can then
+    /// be read, and nothing else.
     pub fn open_to_save(dirs: Dirs) -> Result<Recovery, OpenError> {
-        let mut recovery = Recovery::open_for(Purpose::Save, dirs, LogConfig::default(), SnapshotConfig::default())?;
+        let mut recovery = Recovery::open_for(Purpose::Salvage, dirs, LogConfig::default(), SnapshotConfig::default())?;
         // Segments behind a gap are of use only with a snapshot that covers it.
-        while let Some(behind) = recovery.behind_gap() {
+        while let Some(behind) = recovery.index_after_gap() {
             let first = recovery.segments[behind..].iter().find_map(|segment| segment.first.as_ref());
             let is_covered = |first: &BatchHeader| {
                 recovery.snapshots.iter().any(|c| !c.void && c.head.is_ok() && c.zxid >= first.prev)
@@ -186,7 +196,7 @@ impl Recovery {
             if first.is_some_and(is_covered) {
                 break;
             }
-            let missing = recovery.missing_before(behind);
+            let missing = recovery.describe_gap(behind);
             recovery.passed_over.push(missing);
             recovery.segments.truncate(behind);
         }
@@ -208,8 +218,8 @@ impl Recovery {
         };
         let entered = inventory::load(&*dirs.data);
         let mut passed_over = Vec::new();
-        let segments = open_segments(&dirs.log, (purpose == Purpose::Save).then_some(&mut passed_over))?;
-        let snapshots = list(&*dirs.data)?;
+        let segments = open_segments(&dirs.log, (purpose == Purpose::Salvage).then_some(&mut passed_over))?;
+        let snapshots = snapshots::list(&*dirs.data)?;
         let mut recovery = Recovery {
             purpose,
             passed_over,
@@ -226,8 +236,8 @@ impl Recovery {
             corrupt_range: None,
         };
         recovery.void_snapshots();
-        recovery.do_without_record()?;
-        if purpose != Purpose::Save {
+        recovery.handle_missing_record()?;
+        if purpose != Purpose::Salvage {
             recovery.check_completeness()?;
         }
         Ok(recovery)
@@ -259,15 +269,16 @@ impl Recovery {
         (self.dirs, self.log_config, self.snapshot_config, epochs, self.entered)
     }
 
-    /// Without the epoch record and its copy, the history that is there tells a standalone server enough.
-    fn do_without_record(&mut self) -> Result<(), OpenError> {
+    /// Handles the loss of both the epoch record and its copy. A standalone server can derive its epochs from its
+    /// history.
+    fn handle_missing_record(&mut self) -> Result<(), OpenError> {
         let has_history = self.segments.iter().any(|segment| segment.first.is_some()) || !self.snapshots.is_empty();
         if self.epochs.is_some() || !has_history && self.record_corruption.is_none() {
             return Ok(());
         }
         let missing = || Corruption::new(EPOCHS, 0, "the epoch record is missing");
         match self.purpose {
-            Purpose::StartAlone | Purpose::Save if has_history => {
+            Purpose::StartAlone | Purpose::Salvage if has_history => {
                 self.record_corruption.get_or_insert_with(missing);
                 self.epochs = Some(Epochs::default());
                 Ok(())
@@ -278,8 +289,8 @@ impl Recovery {
 
     /// A log without any batch is one that has not begun, or one that was lost.
     fn check_completeness(&self) -> Result<(), OpenError> {
-        let begun = self.segments.iter().any(|s| s.first.is_some());
-        if begun {
+        let started = self.segments.iter().any(|s| s.first.is_some());
+        if started {
             return match self.epochs {
                 Some(_) => Ok(()),
                 None => {
@@ -290,7 +301,7 @@ impl Recovery {
         // The record is made before the log is begun, with zeros; a server that starts over has promises, no history.
         let promised = self.epochs.filter(|e| e.current.0 > 0);
         let Some(first) = self.segments.first().filter(|_| promised.is_some() || !self.snapshots.is_empty()) else {
-            return self.check_that_nothing_was(promised);
+            return self.check_no_history(promised);
         };
         let what = "this segment does not begin with a batch, although the epoch record or a snapshot shows that the \
                     log was started";
@@ -299,8 +310,8 @@ impl Recovery {
         Err(Corruption::new(&first.name, BLOCK as u64, what).between(None, until).into())
     }
 
-    /// Without any segment there must be nothing else.
-    fn check_that_nothing_was(&self, promised: Option<Epochs>) -> Result<(), OpenError> {
+    /// Checks that neither a snapshot nor the epoch record shows that there once was a log.
+    fn check_no_history(&self, promised: Option<Epochs>) -> Result<(), OpenError> {
         if let Some(snapshot) = self.snapshots.last() {
             return Err(OpenError::Incomplete(format!(
                 "there is a snapshot at {} but no transaction log in {}",
@@ -330,7 +341,7 @@ impl Recovery {
         outcome.summary.committed = base.zxid;
         let replayed = self.replay_log(base, state, &mut outcome);
         if let (Err(OpenError::Corrupt(corruption)), Some(at)) = (&replayed, outcome.broken) {
-            self.corrupt_range = Some(self.assess(corruption.clone(), at));
+            self.corrupt_range = Some(self.locate_corruption(corruption.clone(), at));
         }
         self.tail = replayed?.into_batches();
         self.check_epochs(outcome.summary.last)?;
@@ -339,7 +350,7 @@ impl Recovery {
         Ok(summary)
     }
 
-    /// The transactions behind the state, if [`replay`](Self::replay) has succeeded: in the log, but not known to be
+    /// The transactions after the state, if [`replay`](Self::replay) has succeeded: in the log, but not known to be
     /// committed. They are chained, the first one directly after the last one that the state was given. A server whose
     /// own disk is the quorum may apply them; any other must hear from a leader whether they are to be kept.
     pub fn take_tail(&mut self) -> Vec<Arc<FrameBatch>> {
@@ -348,7 +359,7 @@ impl Recovery {
 
     fn check_epochs(&self, last: Zxid) -> Result<(), OpenError> {
         let accepted = self.epochs().accepted;
-        if last.epoch() <= accepted || self.record_corruption.is_some() || self.purpose == Purpose::Save {
+        if last.epoch() <= accepted || self.record_corruption.is_some() || self.purpose == Purpose::Salvage {
             return Ok(());
         }
         Err(OpenError::Incomplete(format!(
@@ -358,31 +369,31 @@ impl Recovery {
         )))
     }
 
-    /// Returns the last transaction that counts in the segment `index` and those before it: a cut or restart behind
-    /// them ends their history.
+    /// Returns the last transaction that counts in the segment `index` and those before it: a cut or restart after them
+    /// ends their history.
     fn limit(&self, index: usize) -> Zxid {
         let marks = self.segments[index + 1..].iter().filter_map(|s| s.first.as_ref());
         let cuts = marks.filter(|b| matches!(b.kind, BatchKind::Cut | BatchKind::Restart)).map(|b| b.prev);
         cuts.min().unwrap_or(Zxid(u64::MAX))
     }
 
-    /// Index of the first segment behind the last gap between their numbers, if there is one.
-    fn behind_gap(&self) -> Option<usize> {
+    /// Index of the first segment after the last gap between their numbers, if there is one.
+    fn index_after_gap(&self) -> Option<usize> {
         let gap = self.segments.windows(2).rposition(|pair| pair[0].sequence() + 1 != pair[1].sequence());
         gap.map(|before| before + 1)
     }
 
     /// Names the gap before the segment of this index.
-    fn missing_before(&self, behind: usize) -> String {
+    fn describe_gap(&self, behind: usize) -> String {
         let (before, behind) = (&self.segments[behind - 1], &self.segments[behind]);
         let (first, last) = (segment_name(before.sequence() + 1), segment_name(behind.sequence() - 1));
         format!("transaction log files are missing, {first} to {last}")
     }
 
     /// Index of the segment to start reading in for a state at `base`: the last one that begins at or before it, if
-    /// none is missing behind it.
+    /// none is missing after it.
     fn start_for(&self, base: Zxid) -> Option<usize> {
-        let whole = self.restart_index().max(self.behind_gap().unwrap_or(0));
+        let whole = self.restart_index().max(self.index_after_gap().unwrap_or(0));
         let usable = |(i, s): &(usize, &Segment)| *i >= whole && s.first.as_ref().is_some_and(|b| b.prev <= base);
         self.segments.iter().enumerate().filter(usable).map(|(i, _)| i).next_back()
     }
@@ -393,16 +404,16 @@ impl Recovery {
         self.segments.iter().rposition(restarts).unwrap_or(0)
     }
 
-    /// Replays the transactions behind the base; returns those that are not known to be committed.
+    /// Replays the transactions after the base; returns those that are not known to be committed.
     fn replay_log(&self, base: Base, state: &mut impl Rebuild, outcome: &mut Outcome) -> Result<Pending, OpenError> {
         outcome.summary.last = base.zxid;
         if base.installed && !self.restarted_after(base.log_batch) {
-            self.void_log(base, outcome)?;
+            self.scan_void_log(base, outcome)?;
             return Ok(Pending::default());
         }
         let Some(start) = self.start_for(base.zxid) else {
-            let unbegun = self.segments.iter().all(|s| s.first.is_none());
-            assert!(unbegun || self.purpose == Purpose::Save, "a base was chosen that the log does not reach");
+            let is_unused = self.segments.iter().all(|s| s.first.is_none());
+            assert!(is_unused || self.purpose == Purpose::Salvage, "a base was chosen that the log does not reach");
             return Ok(Pending::default());
         };
         let (joined, pending) = self.read_log(start, base.zxid, state, outcome)?;
@@ -410,7 +421,8 @@ impl Recovery {
             outcome.summary.loss.get_or_insert_default().log = Some(log);
         }
         if outcome.summary.last < base.zxid {
-            (outcome.summary.last, outcome.summary.committed) = (base.zxid, base.zxid);
+            outcome.summary.last = base.zxid;
+            outcome.summary.committed = base.zxid;
         }
         self.check_end(base, joined, outcome.summary.last)?;
         Ok(pending)
@@ -425,12 +437,12 @@ impl Recovery {
     /// Reads a log that an installed snapshot has made void, only to find its end: the next batch goes there. The log
     /// stood still when the snapshot was installed: if there is any later batch, the mark that restarts the log was
     /// there, too.
-    fn void_log(&self, base: Base, outcome: &mut Outcome) -> Result<(), OpenError> {
+    fn scan_void_log(&self, base: Base, outcome: &mut Outcome) -> Result<(), OpenError> {
         let sequence = |s: &Segment| s.first.as_ref().map(|b| b.sequence);
         let before = |s: &Segment| sequence(s).is_some_and(|n| n < base.log_batch);
         let start = self.segments.iter().rposition(before);
-        if let Some(behind) = self.behind_gap().filter(|behind| start.is_none_or(|start| *behind > start)) {
-            return Err(OpenError::Incomplete(self.missing_before(behind)));
+        if let Some(behind) = self.index_after_gap().filter(|behind| start.is_none_or(|start| *behind > start)) {
+            return Err(OpenError::Incomplete(self.describe_gap(behind)));
         }
         if let Some(start) = start {
             // A missing mark shows at the end of the batches before it.
@@ -449,7 +461,8 @@ impl Recovery {
             return Err(found.between(Some(base.zxid), until).into());
         }
         outcome.restart_at = Some(base.zxid);
-        (outcome.summary.last, outcome.summary.committed) = (base.zxid, base.zxid);
+        outcome.summary.last = base.zxid;
+        outcome.summary.committed = base.zxid;
         (outcome.summary.frames, outcome.summary.bytes, outcome.summary.disk_bytes) = (0, 0, 0);
         Ok(())
     }
@@ -465,14 +478,14 @@ impl Recovery {
     ) -> Result<(bool, Pending), OpenError> {
         let mut run = Run::new(self, start, base, state);
         let mut index = start;
-        let begun = |segments: &[Segment]| -> u64 {
+        let started = |segments: &[Segment]| -> u64 {
             segments.iter().filter(|segment| segment.first.is_some()).map(|segment| segment.header.len).sum()
         };
-        let total = begun(&self.segments[start..]);
+        let total = started(&self.segments[start..]);
         let torn = loop {
-            let done = begun(&self.segments[start..index]);
+            let done = started(&self.segments[start..index]);
             self.snapshot_config.recovery_progress.set(Stage::ReplayingLog, (done, total));
-            match run.segment(index) {
+            match run.replay_segment(index) {
                 Ok(SegmentEnd::Next(next)) => index = next,
                 Ok(SegmentEnd::Log { torn }) => break torn,
                 Err(e) => {
@@ -488,7 +501,8 @@ impl Recovery {
         outcome.end = Some((index, run.expected));
         let summary = &mut outcome.summary;
         (summary.frames, summary.bytes, summary.disk_bytes) = (run.frames, run.bytes, run.disk_bytes);
-        (summary.last, summary.committed) = (run.expected.last, run.committed);
+        summary.last = run.expected.last;
+        summary.committed = run.committed;
         summary.torn = torn.then(|| (self.segments[index].name.clone(), run.expected.offset));
         Ok((run.joined, run.pending))
     }
@@ -503,7 +517,7 @@ impl Recovery {
         }
         if let Some(newest) = self.snapshots.iter().filter(|s| !s.void).map(|s| s.zxid).max()
             && last < newest
-            && self.purpose != Purpose::Save
+            && self.purpose != Purpose::Salvage
         {
             return Err(OpenError::Incomplete(format!(
                 "the snapshot at {newest} cannot be used, and the log ends at {last}"
@@ -521,147 +535,4 @@ struct Base {
     installed: bool,
     /// Number of the batch that the log continued with, at the earliest.
     log_batch: u64,
-}
-
-// Choosing the snapshot to start from.
-
-/// A snapshot file under its final name.
-pub(crate) struct Candidate {
-    pub(crate) name: String,
-    pub(crate) zxid: Zxid,
-    /// Its header, or the flaw of that.
-    pub(crate) head: Result<FileHead, OpenError>,
-    /// The log was cut back or restarted below it after it was made: it is of a history that is no more.
-    pub(crate) void: bool,
-}
-
-/// The snapshots of a directory, oldest first.
-pub(crate) fn list(disk: &dyn Disk) -> Result<Vec<Candidate>, OpenError> {
-    let entries = disk.list().attempt(|| format!("listing {}", disk.describe("")))?;
-    let candidate = |name: String| {
-        let zxid = snapshot_zxid(&name)?;
-        let head = SnapshotReader::open(disk, &name).map(|reader| *reader.file_head());
-        Some(Candidate { name, zxid, head, void: false })
-    };
-    Ok(entries.into_iter().filter_map(|e| candidate(e.name)).collect())
-}
-
-impl Recovery {
-    /// Marks the snapshots that the log has made void.
-    fn void_snapshots(&mut self) {
-        for segment in &self.segments {
-            let Some(first) = segment.first.as_ref() else { continue };
-            for candidate in &mut self.snapshots {
-                let Ok(head) = &candidate.head else { continue };
-                if head.log_batch > first.sequence {
-                    continue;
-                }
-                let survives = match first.kind {
-                    BatchKind::Frames | BatchKind::Seal => true,
-                    BatchKind::Cut => candidate.zxid <= first.prev,
-                    BatchKind::Restart => candidate.zxid == first.prev && head.origin == Origin::Installed,
-                };
-                candidate.void |= !survives;
-            }
-        }
-        self.void_before_installed();
-    }
-
-    /// An installed snapshot makes those from before it void at once: the log's mark follows.
-    fn void_before_installed(&mut self) {
-        let head = |c: &Candidate| c.head.as_ref().ok().copied();
-        let installed = self.snapshots.iter().filter(|c| !c.void).filter_map(head);
-        let newest = installed.filter(|h| h.origin == Origin::Installed).map(|h| h.log_batch).max();
-        let Some(newest) = newest else { return };
-        for candidate in &mut self.snapshots {
-            let Some(head) = head(candidate) else { continue };
-            candidate.void |= head.log_batch < newest || head.log_batch == newest && head.origin == Origin::Local;
-        }
-    }
-
-    /// Loads the newest snapshot that is intact and that the log reaches back to.
-    fn load_snapshot(&self, state: &mut impl Rebuild, outcome: &mut Outcome) -> Result<Base, OpenError> {
-        for candidate in self.snapshots.iter().rev().filter(|c| !c.void) {
-            match self.try_load(candidate, state) {
-                Ok(base) => {
-                    outcome.summary.snapshot = Some(base.zxid);
-                    return Ok(base);
-                }
-                Err(UnusableSnapshot::Damaged(e)) => {
-                    tracing::warn!(snapshot = %candidate.name, error = %e, "snapshot cannot be used, trying an older one");
-                    outcome.summary.damaged_snapshots.push(format!("{}: {e}", candidate.name));
-                    outcome.damaged.push(candidate.name.clone());
-                }
-                Err(UnusableSnapshot::Unreadable(e)) => {
-                    tracing::warn!(snapshot = %candidate.name, error = %e, "snapshot cannot be read, trying an older one");
-                    outcome.summary.damaged_snapshots.push(format!("{}: {e}", candidate.name));
-                    outcome.unreadable.push(candidate.name.clone());
-                }
-                Err(UnusableSnapshot::OutOfReach) => outcome
-                    .summary
-                    .damaged_snapshots
-                    .push(format!("{}: the log does not reach back to it", candidate.name)),
-                Err(UnusableSnapshot::Fatal(e)) => return Err(e),
-            }
-        }
-        let begun = self.segments.iter().any(|s| s.first.is_some());
-        if !begun || self.start_for(Zxid::ZERO).is_some() {
-            state.empty();
-            return Ok(Base::default());
-        }
-        let reasons = match &outcome.summary.damaged_snapshots[..] {
-            [] => "there is no snapshot".to_string(),
-            reasons => reasons.join("; "),
-        };
-        let missing = match self.behind_gap() {
-            Some(behind) => self.missing_before(behind),
-            None => "the log does not reach back to the beginning".to_owned(),
-        };
-        Err(OpenError::Incomplete(format!("{missing}, and {reasons}")))
-    }
-
-    fn try_load(&self, candidate: &Candidate, state: &mut impl Rebuild) -> Result<Base, UnusableSnapshot> {
-        let head = match &candidate.head {
-            Ok(head) => head,
-            Err(OpenError::Version { file, version, known }) => {
-                let (file, version, known) = (file.clone(), *version, *known);
-                return Err(UnusableSnapshot::Fatal(OpenError::Version { file, version, known }));
-            }
-            Err(e) => return Err(UnusableSnapshot::from(e)),
-        };
-        let installed = head.origin == Origin::Installed;
-        let base = Base { zxid: candidate.zxid, installed, log_batch: head.log_batch };
-        let begins_log = installed && !self.restarted_after(head.log_batch);
-        if !begins_log && self.start_for(base.zxid).is_none() && self.purpose != Purpose::Save {
-            return Err(UnusableSnapshot::OutOfReach);
-        }
-        let reader = SnapshotReader::open(&*self.dirs.data, &candidate.name).map_err(|e| match e {
-            OpenError::Io { .. } => UnusableSnapshot::Fatal(e),
-            _ => UnusableSnapshot::from(&e),
-        })?;
-        state.begin(reader.head());
-        let read = reader.read_in_parallel(&self.snapshot_config, |piece, position| {
-            self.snapshot_config.recovery_progress.set(Stage::LoadingSnapshot, position);
-            state.chunk(piece)
-        });
-        let crc = read.map_err(|e| UnusableSnapshot::from(&e))?;
-        state.end(crc).map_err(UnusableSnapshot::Damaged)?;
-        Ok(base)
-    }
-}
-
-/// Reason for which a snapshot is not the one to start from.
-enum UnusableSnapshot {
-    Damaged(String),
-    /// It stays where it is: the next start may find it well.
-    Unreadable(String),
-    OutOfReach,
-    Fatal(OpenError),
-}
-
-impl From<&OpenError> for UnusableSnapshot {
-    fn from(error: &OpenError) -> UnusableSnapshot {
-        let text = error.to_string();
-        if error.is_read_error() { UnusableSnapshot::Unreadable(text) } else { UnusableSnapshot::Damaged(text) }
-    }
 }

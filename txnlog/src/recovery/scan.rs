@@ -1,24 +1,20 @@
-//! Reading one segment: batches in order, and the search for evidence behind the last good one.
+//! Opens segment files, reads their batches in order, and searches for batches after the last intact one.
 
-use super::run::{LaterEvidence, Slot};
-use super::{Frames, Outcome, Recovery, Summary};
+use super::decision::{LaterEvidence, Slot};
 use crate::bug::{InjectedBug, inject_bug};
 use crate::disk::{Disk, DiskFile, read_exact_at};
-use crate::error::{Attempt, Corruption, OpenError};
+use crate::error::{Corruption, IoContext, OpenError};
 use crate::format::{
     self, BATCH_HEADER, BLOCK, BatchHeader, BatchKind, BlockBuf, NoBatch, SegmentHeader, segment_name,
     segment_sequence, zeros,
 };
-use crate::snapshot::Origin;
-use ringkeeper_protocol::frame::{Frame, FrameError};
 use ringkeeper_protocol::ids::Zxid;
-use ringkeeper_protocol::text::ErrorPhrase;
 use std::io;
 use std::ops::Deref;
 use std::sync::Arc;
 
 /// Bytes read at once.
-const CHUNK: usize = 1 << 20;
+const READ_AHEAD_BYTES: usize = 1 << 20;
 
 /// A segment file under its final name, with a valid header.
 pub(crate) struct Segment {
@@ -49,7 +45,7 @@ impl Segment {
     /// repeats the generation.
     pub(crate) fn open(disk: &dyn Disk, sequence: u64, len: u64) -> Result<Segment, OpenError> {
         let name = segment_name(sequence);
-        let file = disk.open(&name).attempt(|| format!("opening {}", disk.describe(&name)))?;
+        let file = disk.open(&name).context(|| format!("opening {}", disk.describe(&name)))?;
         let mut blocks = zeros(2 * BLOCK);
         let unreadable = |e: io::Error| Corruption::unreadable(&name, 0, &e);
         let (got, parsed) = match file.read_at(0, &mut blocks).map_err(unreadable) {
@@ -78,9 +74,9 @@ impl Segment {
         }
     }
 
-    /// A segment with a corrupt header that the log has not begun: behind `before` there is no batch in it that is
-    /// newer. What it holds of an earlier use of the file counts for nothing.
-    fn unbegun(disk: &dyn Disk, sequence: u64, len: u64, before: &Segment) -> Option<Segment> {
+    /// Opens a segment with a corrupt header as an unused one, provided that it has no batch newer than the first one
+    /// of `before`. Batches from an earlier use of the file are ignored.
+    fn open_unused(disk: &dyn Disk, sequence: u64, len: u64, before: &Segment) -> Option<Segment> {
         let newest = before.first.as_ref()?.sequence;
         let name = segment_name(sequence);
         let file = disk.open(&name).ok()?;
@@ -94,7 +90,7 @@ impl Segment {
                 Err(_) => return None,
             }
         }
-        // Any generation but that of the remains.
+        // The generation must differ from that of the stale batches.
         let header = SegmentHeader { generation: !old.unwrap_or_default(), sequence, len };
         Some(Segment { name, header, handle: Handle::Open(file), first: None, rebuilt: true })
     }
@@ -104,11 +100,11 @@ impl Segment {
     }
 }
 
-/// A window that moves forward over a file.
+/// A read-ahead buffer for sequential reads of a file.
 pub(crate) struct Window<F> {
     file: F,
     pub(crate) buf: BlockBuf,
-    /// Place in the file at which the buffer begins.
+    /// Offset in the file at which the buffer begins.
     pub(crate) start: u64,
     end: u64,
     file_len: u64,
@@ -134,11 +130,12 @@ impl<F: Deref<Target = dyn DiskFile>> Window<F> {
             let from = (offset - self.start) as usize;
             self.buf.copy_within(from..from + kept, 0);
         }
-        let whole = (CHUNK.max(len) as u64).min(self.file_len - offset) as usize;
+        let whole = (READ_AHEAD_BYTES.max(len) as u64).min(self.file_len - offset) as usize;
         if self.buf.len() < whole {
             self.buf.resize(whole, 0);
         }
-        (self.start, self.end) = (offset, offset + kept as u64);
+        self.start = offset;
+        self.end = offset + kept as u64;
         let mut read = read_exact_at(&*self.file, self.end, &mut self.buf[kept..whole]);
         let mut got = whole;
         if read.is_err() && len < whole {
@@ -152,7 +149,7 @@ impl<F: Deref<Target = dyn DiskFile>> Window<F> {
     }
 }
 
-/// The place of the next batch, and what it must be.
+/// The position of the next batch, and what it must be.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Expected {
     pub(crate) offset: u64,
@@ -164,7 +161,7 @@ pub(crate) enum Found<'b> {
     /// The batch, with its frames' bytes.
     Batch(BatchHeader, &'b [u8]),
     /// Something else, with details for people.
-    Else(Slot, String),
+    NoBatch(Slot, String),
 }
 
 pub(crate) struct Scanner<'a> {
@@ -187,21 +184,21 @@ impl<'a> Scanner<'a> {
     pub(crate) fn read(&mut self, expected: Expected) -> Found<'_> {
         let len = self.segment.header.len;
         if expected.offset + BLOCK as u64 > len {
-            return Found::Else(Slot::End, String::new());
+            return Found::NoBatch(Slot::End, String::new());
         }
         let header = match self.header_at(expected.offset) {
-            Err(e) => return Found::Else(Slot::Unreadable, e.to_string()),
-            Ok(Err(NoBatch::Blank)) => return Found::Else(Slot::Blank, String::new()),
-            Ok(Err(NoBatch::Foreign)) => return Found::Else(Slot::Foreign, String::new()),
+            Err(e) => return Found::NoBatch(Slot::Unreadable, e.to_string()),
+            Ok(Err(NoBatch::Blank)) => return Found::NoBatch(Slot::Blank, String::new()),
+            Ok(Err(NoBatch::Foreign)) => return Found::NoBatch(Slot::Foreign, String::new()),
             Ok(Ok(header)) => header,
         };
-        if let Some(why) = self.misfit(&header, expected) {
-            return Found::Else(Slot::Stray, why);
+        if let Some(why) = self.header_mismatch(&header, expected) {
+            return Found::NoBatch(Slot::Stray, why);
         }
         let (generation, bug) = (header.generation, self.bug);
         let padded = header.padded_len() as usize;
         let batch = match self.slice(expected.offset, padded) {
-            Err(e) => return Found::Else(Slot::Unreadable, e.to_string()),
+            Err(e) => return Found::NoBatch(Slot::Unreadable, e.to_string()),
             Ok(batch) => batch,
         };
         let payload = &batch[BATCH_HEADER..BATCH_HEADER + header.payload as usize];
@@ -209,7 +206,7 @@ impl<'a> Scanner<'a> {
         let crc = crc32c::crc32c_append(format::seed(generation), payload);
         if crc != header.payload_crc {
             let why = format!("payload checksum mismatch: stored {:08x}, computed {crc:08x}", header.payload_crc);
-            return Found::Else(Slot::Torn, why);
+            return Found::NoBatch(Slot::Torn, why);
         }
         Found::Batch(header, payload)
     }
@@ -233,7 +230,7 @@ impl<'a> Scanner<'a> {
     }
 
     /// Returns the reason for which an intact header cannot be that of the batch expected, if there is one.
-    fn misfit(&self, header: &BatchHeader, expected: Expected) -> Option<String> {
+    fn header_mismatch(&self, header: &BatchHeader, expected: Expected) -> Option<String> {
         if !header.is_plausible() {
             return Some(format!("batch header with invalid fields: {header:?}"));
         }
@@ -257,8 +254,8 @@ impl<'a> Scanner<'a> {
         None
     }
 
-    /// Looks for evidence about the expected batch in this segment, from `offset` on. Also returns the chain end that
-    /// the evidence speaks of.
+    /// Looks for evidence about the expected batch in this segment, from `offset` on. Also returns the last transaction
+    /// that the evidence shows to have existed.
     pub(crate) fn search(&mut self, expected: Expected, mut offset: u64) -> (LaterEvidence, Option<Zxid>) {
         let mut result = (LaterEvidence::Nothing, None);
         while offset + BLOCK as u64 <= self.segment.header.len {
@@ -280,7 +277,7 @@ impl<'a> Scanner<'a> {
 }
 
 /// Returns the evidence of a later segment's first batch about the expected one.
-pub(crate) fn judge_later(first: &BatchHeader, expected: Expected) -> LaterEvidence {
+pub(crate) fn classify_later_segment(first: &BatchHeader, expected: Expected) -> LaterEvidence {
     match first.sequence.cmp(&expected.sequence) {
         std::cmp::Ordering::Equal => LaterEvidence::Continues,
         // A segment is left only when all of it is durable.
@@ -295,7 +292,7 @@ pub(super) fn open_segments(
     mut passed_over: Option<&mut Vec<String>>,
 ) -> Result<Vec<Segment>, OpenError> {
     let disk = &**shared;
-    let entries = disk.list().attempt(|| format!("listing {}", disk.describe("")))?;
+    let entries = disk.list().context(|| format!("listing {}", disk.describe("")))?;
     let mut segments: Vec<Segment> = Vec::new();
     for entry in entries {
         let Some(sequence) = segment_sequence(&entry.name) else { continue };
@@ -305,10 +302,10 @@ pub(super) fn open_segments(
         };
         let segment = match (Segment::open(disk, sequence, entry.len), segments.last()) {
             (Ok(segment), Some(before)) if segment.rebuilt && !is_newer(&segment, before) => {
-                Ok(Segment::unbegun(disk, sequence, entry.len, before).unwrap_or(segment))
+                Ok(Segment::open_unused(disk, sequence, entry.len, before).unwrap_or(segment))
             }
             (Err(OpenError::Corrupt(corruption)), Some(before)) => {
-                Segment::unbegun(disk, sequence, entry.len, before).ok_or(corruption.into())
+                Segment::open_unused(disk, sequence, entry.len, before).ok_or(corruption.into())
             }
             (opened, _) => opened,
         };
@@ -328,139 +325,6 @@ pub(super) fn open_segments(
         segments.push(Segment { handle: Handle::Closed(Arc::clone(shared)), ..segment });
     }
     Ok(segments)
-}
-
-// The frames of a batch, each checked by itself and as a link of the chain.
-
-/// A batch whose checksum is valid holds something that it cannot hold.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct BadFrames {
-    /// Last frame that is intact.
-    pub(crate) after: Zxid,
-    pub(crate) why: String,
-}
-
-/// Iterates over the frames of a batch. The first error is also the end.
-pub(crate) struct BatchFrames<'p> {
-    header: BatchHeader,
-    rest: &'p [u8],
-    last: Zxid,
-    count: u32,
-    over: bool,
-    bug: InjectedBug,
-}
-
-impl<'p> BatchFrames<'p> {
-    pub(crate) fn new(header: &BatchHeader, payload: &'p [u8], bug: InjectedBug) -> BatchFrames<'p> {
-        BatchFrames { header: *header, rest: payload, last: header.prev, count: 0, over: false, bug }
-    }
-
-    pub(crate) fn last_zxid(&self) -> Zxid {
-        self.last
-    }
-
-    fn bad(&mut self, why: String) -> Option<Result<Frame<'p>, BadFrames>> {
-        self.over = true;
-        Some(Err(BadFrames { after: self.last, why }))
-    }
-
-    fn end(&mut self) -> Option<Result<Frame<'p>, BadFrames>> {
-        let whole = self.last == self.header.last && self.count == self.header.frames;
-        if self.over || whole {
-            self.over = true;
-            return None;
-        }
-        self.bad("the frames do not match the batch header".into())
-    }
-
-    fn consume(&mut self, frame: Frame<'p>) -> Frame<'p> {
-        self.last = frame.zxid();
-        self.count += 1;
-        self.rest = &self.rest[frame.as_bytes().len()..];
-        frame
-    }
-
-    /// Only for injected bugs, which these checks of each frame would otherwise hide.
-    fn next_unchecked(&mut self) -> Option<Frame<'p>> {
-        match Frame::parse(self.rest) {
-            Ok(frame) => Some(self.consume(frame)),
-            Err(FrameError::Checksum { .. }) => Some(self.consume(Frame::trusted(self.rest))),
-            Err(_) => None,
-        }
-    }
-}
-
-impl<'p> Iterator for BatchFrames<'p> {
-    type Item = Result<Frame<'p>, BadFrames>;
-
-    fn next(&mut self) -> Option<Self::Item> {
-        inject_bug!(self.bug, NoChecksum => return self.next_unchecked().map(Ok));
-        inject_bug!(self.bug, ChainNotChecked => return self.next_unchecked().map(Ok));
-        if self.over || self.rest.is_empty() {
-            return self.end();
-        }
-        let frame = match Frame::parse(self.rest) {
-            Ok(frame) => frame,
-            Err(e) => return self.bad(e.to_string()),
-        };
-        if frame.prev_zxid() != self.last {
-            return self.bad(format!("frame {} follows {}, not {}", frame.zxid(), frame.prev_zxid(), self.last));
-        }
-        Some(Ok(self.consume(frame)))
-    }
-}
-
-// The transactions of a log for callers that build no state of them, or have one already.
-
-impl Recovery {
-    /// Gives `sink` every transaction after `after`, which must be committed, in order, and whether each is known to be
-    /// committed; from the oldest one that is there if `after` is `None`. No snapshot is read.
-    ///
-    /// `None` if the log does not reach back so far: it begins with a later one, or is empty.
-    ///
-    /// # Errors
-    /// [`OpenError`], also if `after` is none of the log's transactions.
-    pub fn frames(
-        &self,
-        after: Option<Zxid>,
-        mut sink: impl FnMut(&Frame<'_>, bool) -> Result<(), String>,
-    ) -> Result<Option<Summary>, OpenError> {
-        let begun = |i: &usize| self.segments[*i].first.is_some();
-        let start = match after {
-            None => (self.restart_index().max(self.behind_gap().unwrap_or(0))..self.segments.len()).find(begun),
-            Some(after) => self.start_for(after),
-        };
-        let Some((start, first)) = start.and_then(|i| Some((i, self.segments[i].first.as_ref()?))) else {
-            return Ok(None);
-        };
-        if self.is_void() {
-            return Ok(None);
-        }
-        let base = after.unwrap_or(first.prev);
-        let mut outcome = Outcome::default();
-        let mut committed = Frames(|frame: &Frame<'_>| sink(frame, true));
-        let (joined, pending) = self.read_log(start, base, &mut committed, &mut outcome)?;
-        let last = outcome.summary.last;
-        if last < base || !joined && last != base {
-            return Err(OpenError::Incomplete(format!("{base} {} {last}", ErrorPhrase::LogBehind)));
-        }
-        for batch in pending.into_batches() {
-            batch.frames().try_for_each(|frame| sink(&frame, false)).map_err(OpenError::Refused)?;
-        }
-        Ok(Some(outcome.summary))
-    }
-
-    /// The names of all snapshots that are of the log's history, oldest first, with their transactions.
-    pub fn snapshots(&self) -> impl Iterator<Item = (&str, Zxid)> {
-        self.snapshots.iter().filter(|candidate| !candidate.void).map(|candidate| (&*candidate.name, candidate.zxid))
-    }
-
-    /// Returns true if an installed snapshot has made the log void, and the log has not been restarted yet.
-    fn is_void(&self) -> bool {
-        let heads = self.snapshots.iter().filter(|c| !c.void).filter_map(|c| c.head.as_ref().ok());
-        let mut installed = heads.filter(|head| head.origin == Origin::Installed);
-        installed.any(|head| !self.restarted_after(head.log_batch))
-    }
 }
 
 #[cfg(test)]
@@ -499,7 +363,7 @@ mod tests {
         write(&disk, 2, 8, 3);
         write(&disk, 3, 9, 11);
         let before = Segment::open(&disk, 1, LEN).unwrap();
-        assert_ne!(Segment::unbegun(&disk, 2, LEN, &before).unwrap().header.generation, 8);
-        assert!(Segment::unbegun(&disk, 3, LEN, &before).is_none(), "it has a newer batch");
+        assert_ne!(Segment::open_unused(&disk, 2, LEN, &before).unwrap().header.generation, 8);
+        assert!(Segment::open_unused(&disk, 3, LEN, &before).is_none(), "it has a newer batch");
     }
 }

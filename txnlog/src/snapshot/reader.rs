@@ -1,9 +1,10 @@
 //! Reading a snapshot file: its state, decompressed in parallel, or its blocks as they are stored.
 
-use super::{BLOCK_HEADER, BlockHeader, Codec, FileHead, MAX_BLOCK, SnapshotHead, TOTALS, Totals, snapshot_name};
+use super::block::{BLOCK_HEADER, BlockHeader, Codec, TOTALS_BYTES, Totals};
+use super::{FileHead, MAX_BLOCK, SnapshotHead, snapshot_name};
 use crate::config::SnapshotConfig;
 use crate::disk::{Disk, DiskFile};
-use crate::error::{Attempt, Corruption, OpenError};
+use crate::error::{Corruption, IoContext, OpenError};
 use crate::format::{BLOCK, zeros};
 use crate::recovery::scan::Window;
 use ringkeeper_base::workers::{Serial, Workers};
@@ -22,8 +23,8 @@ pub struct SnapshotReader {
 
 impl SnapshotReader {
     pub fn open(disk: &dyn Disk, name: &str) -> Result<SnapshotReader, OpenError> {
-        let file = disk.open(name).attempt(|| format!("opening {}", disk.describe(name)))?;
-        let len = file.len().attempt(|| format!("reading {}", disk.describe(name)))?;
+        let file = disk.open(name).context(|| format!("opening {}", disk.describe(name)))?;
+        let len = file.len().context(|| format!("reading {}", disk.describe(name)))?;
         let mut block = zeros(BLOCK);
         let got = file.read_at(0, &mut block).map_err(|e| Corruption::unreadable(name, 0, &e))?;
         let head = FileHead::parse(&block[..got], name)?;
@@ -49,7 +50,7 @@ impl SnapshotReader {
             BlockHeader::parse(header).is_some_and(|header| header.codec == Codec::End)
                 && BlockHeader::check(header, self.head.head.zxid, stored)
         };
-        self.len.is_multiple_of(BLOCK as u64) && read.is_ok() && tail.windows(BLOCK_HEADER + TOTALS).any(is_end)
+        self.len.is_multiple_of(BLOCK as u64) && read.is_ok() && tail.windows(BLOCK_HEADER + TOTALS_BYTES).any(is_end)
     }
 
     /// Reads everything into `sink`, in the calling thread.
@@ -65,25 +66,25 @@ impl SnapshotReader {
         Ok(())
     }
 
-    /// As [`SnapshotReader::read`], in larger pieces, of which workers read the next one while `sink` takes one. It also
-    /// gets the [position](Blocks::position) after the piece. Returns the CRC-32C of the state.
+    /// As [`SnapshotReader::read`], in larger pieces, of which workers read the next one while `sink` takes one. It
+    /// also gets the [position](Blocks::position) after the piece. Returns the CRC-32C of the state.
     pub fn read_in_parallel(
         &self,
         config: &SnapshotConfig,
         mut sink: impl FnMut(&[u8], (u64, u64)) -> Result<(), String>,
     ) -> Result<u32, OpenError> {
-        let (mut blocks, mut piece, mut next) = (self.blocks(), Vec::new(), Vec::new());
-        let (enough, workers) = (config.piece_bytes(), config.workers());
-        blocks.read_state(enough, workers, &mut piece)?;
+        let (mut blocks, mut chunk, mut next) = (self.blocks(), Vec::new(), Vec::new());
+        let (min_bytes, workers) = (config.piece_bytes(), config.workers());
+        blocks.read_state(min_bytes, workers, &mut chunk)?;
         while !blocks.has_ended() {
             let (position, mut taken, mut read) = (blocks.position(), Ok(()), Ok(()));
-            workers.run_beside(&mut || taken = sink(&piece, position), &mut || {
-                read = blocks.read_state(enough, workers, &mut next);
+            workers.run_beside(&mut || taken = sink(&chunk, position), &mut || {
+                read = blocks.read_state(min_bytes, workers, &mut next);
             });
             taken.map_err(OpenError::Refused).and(read)?;
-            std::mem::swap(&mut piece, &mut next);
+            std::mem::swap(&mut chunk, &mut next);
         }
-        sink(&piece, blocks.position()).map(|()| blocks.state_crc()).map_err(OpenError::Refused)
+        sink(&chunk, blocks.position()).map(|()| blocks.state_crc()).map_err(OpenError::Refused)
     }
 
     /// Starts to read the file. That can continue after it was removed.
@@ -158,7 +159,7 @@ impl Blocks {
         !self.has_ended
     }
 
-    /// Returns true if everything was read, and has added up.
+    /// Returns true if everything was read, and matches the totals in the last block.
     pub fn has_ended(&self) -> bool {
         self.has_ended
     }
@@ -173,22 +174,27 @@ impl Blocks {
         self.totals.raw_crc
     }
 
-    /// Returns the next bytes of the file: whole blocks, until there are `enough` bytes.
-    pub fn read_stored(&mut self, enough: usize) -> Result<Vec<u8>, OpenError> {
+    /// Returns the next bytes of the file: whole blocks, until there are `min_bytes` bytes.
+    pub fn read_stored(&mut self, min_bytes: usize) -> Result<Vec<u8>, OpenError> {
         let mut stored = Vec::new();
-        while !self.has_ended && stored.len() < enough {
+        while !self.has_ended && stored.len() < min_bytes {
             self.next(&mut stored)?;
         }
         Ok(stored)
     }
 
-    /// Replaces `state` by the next bytes of the state: those of whole blocks, until there are `enough` or
+    /// Replaces `state` by the next bytes of the state: those of whole blocks, until there are `min_bytes` or
     /// [no more](Blocks::has_more).
-    pub fn read_state(&mut self, enough: usize, workers: &dyn Workers, state: &mut Vec<u8>) -> Result<(), OpenError> {
+    pub fn read_state(
+        &mut self,
+        min_bytes: usize,
+        workers: &dyn Workers,
+        state: &mut Vec<u8>,
+    ) -> Result<(), OpenError> {
         let (start, mut stored) = (self.at, std::mem::take(&mut self.stored));
         stored.clear();
         let (mut headers, mut len) = (Vec::new(), 0);
-        while len < enough && self.has_more() {
+        while len < min_bytes && self.has_more() {
             let at = stored.len();
             let header = self.next(&mut stored)?;
             if header.codec != Codec::End {
@@ -197,30 +203,31 @@ impl Blocks {
             }
         }
         while self.decompressors.len() < workers.count().min(headers.len()) {
-            self.decompressors.push(Decompressor::new().attempt(|| "starting zstd".into())?);
+            self.decompressors.push(Decompressor::new().context(|| "starting zstd".into())?);
         }
         state.resize(len, 0);
         let mut rest = &mut state[..];
-        let place = |(at, header): (usize, BlockHeader)| {
+        let with_output = |(at, header): (usize, BlockHeader)| {
             (at, header, rest.split_off_mut(..header.raw as usize).expect("the lengths were added up"))
         };
-        let mut blocks: Vec<_> = headers.into_iter().map(place).collect();
-        let each = blocks.len().div_ceil(workers.count()).max(1);
-        let results = workers.map(blocks.chunks_mut(each).zip(&mut self.decompressors), |(blocks, decompressor)| {
-            blocks.iter_mut().try_for_each(|(at, header, raw)| {
-                let bytes = &stored[*at + BLOCK_HEADER..][..header.stored as usize];
-                decompress(decompressor, header, bytes, raw).map_err(|what| (start + *at as u64, what))
-            })
-        });
+        let mut blocks: Vec<_> = headers.into_iter().map(with_output).collect();
+        let per_worker = blocks.len().div_ceil(workers.count()).max(1);
+        let results =
+            workers.map(blocks.chunks_mut(per_worker).zip(&mut self.decompressors), |(blocks, decompressor)| {
+                blocks.iter_mut().try_for_each(|(at, header, raw)| {
+                    let bytes = &stored[*at + BLOCK_HEADER..][..header.stored as usize];
+                    decompress(decompressor, header, bytes, raw).map_err(|what| (start + *at as u64, what))
+                })
+            });
         self.stored = stored;
-        results.into_iter().collect::<Result<(), _>>().map_err(|(at, what)| self.bad_at(at, what))
+        results.into_iter().collect::<Result<(), _>>().map_err(|(at, what)| self.corruption_at(at, what))
     }
 
-    fn bad(&self, what: impl Into<String>) -> OpenError {
-        self.bad_at(self.at, what)
+    fn corruption(&self, what: impl Into<String>) -> OpenError {
+        self.corruption_at(self.at, what)
     }
 
-    fn bad_at(&self, at: u64, what: impl Into<String>) -> OpenError {
+    fn corruption_at(&self, at: u64, what: impl Into<String>) -> OpenError {
         Corruption::new(&self.name, at, what).between(None, Some(self.zxid)).into()
     }
 
@@ -246,49 +253,58 @@ impl Blocks {
     /// Appends the next block to `out`, with its header, and the last one with its padding.
     fn next(&mut self, out: &mut Vec<u8>) -> Result<BlockHeader, OpenError> {
         let Some(header) = BlockHeader::parse(self.peek(BLOCK_HEADER)?) else {
-            return Err(self.bad("invalid block header"));
+            return Err(self.corruption("invalid block header"));
         };
         if header.raw as usize > MAX_BLOCK || header.stored as usize > MAX_BLOCK {
-            return Err(self.bad("invalid block length"));
+            return Err(self.corruption("invalid block length"));
         }
         let (len, at) = (BLOCK_HEADER + header.stored as usize, out.len());
         out.extend_from_slice(self.peek(len)?);
         let (head, stored) = out[at..].split_at(BLOCK_HEADER);
         if !BlockHeader::check(head, self.zxid, stored) {
-            return Err(self.bad("a block fails its checksum"));
+            return Err(self.corruption("a block fails its checksum"));
         }
         if header.index != self.totals.blocks {
-            return Err(self.bad(format!("found block {}, expected block {}", header.index, self.totals.blocks)));
+            return Err(self.corruption(format!("found block {}, expected block {}", header.index, self.totals.blocks)));
         }
         if header.codec != Codec::End {
             self.totals.add(&header);
             self.at += len as u64;
             return Ok(header);
         }
-        let totals = (stored.len() == TOTALS).then(|| Totals::decode(stored));
+        let totals = (stored.len() == TOTALS_BYTES).then(|| Totals::decode(stored));
         if totals != Some(self.totals) {
-            return Err(
-                self.bad(format!("the snapshot's totals do not match: expected {totals:?}, read {:?}", self.totals))
-            );
+            return Err(self.corruption(format!(
+                "the snapshot's totals do not match: expected {totals:?}, read {:?}",
+                self.totals
+            )));
         }
         self.at += len as u64;
         if self.at.next_multiple_of(BLOCK as u64) != self.len {
-            return Err(self.bad("trailing bytes after the end of the snapshot"));
+            return Err(self.corruption("trailing bytes after the end of the snapshot"));
         }
         out.resize(out.len() + (self.len - self.at) as usize, 0);
-        (self.at, self.has_ended) = (self.len, true);
+        self.at = self.len;
+        self.has_ended = true;
         Ok(header)
     }
 }
 
 /// Fills `raw`, which has the length that the header states.
-fn decompress(with: &mut Decompressor<'_>, header: &BlockHeader, stored: &[u8], raw: &mut [u8]) -> Result<(), String> {
+fn decompress(
+    decompressor: &mut Decompressor<'_>,
+    header: &BlockHeader,
+    stored: &[u8],
+    raw: &mut [u8],
+) -> Result<(), String> {
     let len = match header.codec {
         Codec::Raw => {
-            raw.get_mut(..stored.len()).into_iter().for_each(|raw| raw.copy_from_slice(stored));
+            if let Some(raw) = raw.get_mut(..stored.len()) {
+                raw.copy_from_slice(stored);
+            }
             stored.len()
         }
-        _ => with.decompress_to_buffer(stored, raw).map_err(|e| format!("cannot decompress a block: {e}"))?,
+        _ => decompressor.decompress_to_buffer(stored, raw).map_err(|e| format!("cannot decompress a block: {e}"))?,
     };
     if len != raw.len() || crc32c::crc32c(raw) != header.raw_crc {
         return Err("a decompressed block does not match its header".to_owned());
@@ -336,8 +352,8 @@ mod tests {
             let (state, disk, name) = written(&config);
             let read = |most: usize| {
                 let mut bytes = Vec::new();
-                let result = SnapshotReader::open(&*disk, &name).unwrap().read_in_parallel(&config, |piece, _| {
-                    bytes.extend_from_slice(piece);
+                let result = SnapshotReader::open(&*disk, &name).unwrap().read_in_parallel(&config, |chunk, _| {
+                    bytes.extend_from_slice(chunk);
                     if bytes.len() > most { Err("enough".to_owned()) } else { Ok(()) }
                 });
                 assert!(state.starts_with(&bytes));
@@ -359,21 +375,21 @@ mod tests {
             (Blocks::of_chunks(Zxid::ZERO, sent.position().1, chunks), sender, sent)
         };
         let (mut received, sender, mut sent) = receiving();
-        let (mut whole, mut piece) = (Vec::new(), Vec::new());
+        let (mut whole, mut chunk) = (Vec::new(), Vec::new());
         while !sent.has_ended() {
             assert!(!received.has_more() && !received.has_ended());
             for _ in 0..2 {
                 sender.send(sent.read_stored(300_000).unwrap().into()).unwrap();
             }
-            received.read_state(usize::MAX, &Serial, &mut piece).unwrap();
-            whole.extend_from_slice(&piece);
+            received.read_state(usize::MAX, &Serial, &mut chunk).unwrap();
+            whole.extend_from_slice(&chunk);
             assert_eq!(received.position(), sent.position());
         }
         assert!(received.has_ended() && whole == state);
 
         let (mut received, sender, mut sent) = receiving();
         sender.send(sent.read_stored(1).unwrap()[..1000].into()).unwrap();
-        assert!(received.read_state(1, &Serial, &mut piece).unwrap_err().is_corruption());
+        assert!(received.read_state(1, &Serial, &mut chunk).unwrap_err().is_corruption());
     }
 
     #[test]

@@ -1,12 +1,16 @@
-//! State machine that writes the log: it places batches in segments, and decides when transactions are durable. PURE:
-//! no file, thread or clock. A device carries out its requests and returns the answers.
+//! State machine that writes the log: it places batches in segments, and decides when transactions are durable. It uses
+//! no files, threads or clocks. A device carries out its requests and returns the answers.
 //!
 //! Group commit needs no timer: transactions that are appended while a write is in flight form the next write.
 
+mod commits;
+mod metrics;
+mod ops;
 mod queue;
 mod segments;
 
-pub use queue::{BatchWrite, Done, LogMeasures, LogOp, PrepareOp, WriteError, WriteOp};
+pub use metrics::LogMeasures;
+pub use ops::{BatchWrite, Done, LogOp, PrepareOp, WriteError, WriteOp};
 pub use segments::{Chain, CurrentSegment, FirstBatch, SegmentStart, ValidSegment};
 
 use crate::bug::inject_bug;
@@ -97,7 +101,8 @@ pub struct LogWriter {
     appended: Zxid,
     /// Last transaction given to the device. Invariant: `written <= appended`, and `queue` holds what is between them.
     written: Zxid,
-    /// Last transaction that is durable under the configured policy, as are all before it. Invariant: `durable <= written`.
+    /// Last transaction that is durable under the configured policy, as are all before it. Invariant: `durable <=
+    /// written`.
     durable: Zxid,
     /// Last transaction on stable storage, whatever the policy, as are all before it. Invariant: `stable <= durable`.
     stable: Zxid,
@@ -107,7 +112,7 @@ pub struct LogWriter {
     committed: Zxid,
     /// Newest committed transaction that the last batch states. Invariant: `stated <= committed` and
     /// `stated <= written`.
-    stated: Zxid,
+    logged_commit: Zxid,
     /// The log is not needed through this transaction: the snapshots that are kept hold it. Invariant:
     /// `released <= written`.
     released: Zxid,
@@ -142,7 +147,7 @@ impl LogWriter {
             stable: tail.last,
             committed: tail.committed,
             // If the log is about to restart at an installed snapshot, only the snapshot reaches `committed`.
-            stated: tail.committed.min(tail.last),
+            logged_commit: tail.committed.min(tail.last),
             kind: tail.kind,
             idle_since: now,
             ..LogWriter::default()
@@ -157,12 +162,12 @@ impl LogWriter {
         if !cfg!(debug_assertions) {
             return;
         }
-        let LogWriter { appended, written, durable, stable, committed, stated, released, .. } = *self;
+        let LogWriter { appended, written, durable, stable, committed, logged_commit, released, .. } = *self;
         assert!(written <= appended, "written through {written}, but appended only through {appended}");
         assert!(durable <= written, "durable through {durable}, but written only through {written}");
         assert!(stable <= durable, "stable through {stable}, but durable only through {durable}");
-        assert!(stated <= committed, "{stated} is stated as committed, but only {committed} is");
-        assert!(stated <= written, "{stated} is stated as committed, but the log ends at {written}");
+        assert!(logged_commit <= committed, "{logged_commit} is stated as committed, but only {committed} is");
+        assert!(logged_commit <= written, "{logged_commit} is stated as committed, but the log ends at {written}");
         assert!(released <= written, "released through {released}, but written only through {written}");
         let all_written: bool = written == appended;
         assert_eq!(self.queue.is_empty(), all_written, "appended through {appended}, written through {written}");
@@ -183,13 +188,13 @@ impl LogWriter {
         self.invariants();
     }
 
-    /// Takes a device's answer. If a write or sync failed nothing can be promised any more: see [`failure`](Self::failure).
+    /// Processes a completion. A failed write or sync is fatal: see [`failure`](Self::failure).
     pub fn done(&mut self, done: Done) {
-        self.take_answer(done);
+        self.on_completion(done);
         self.invariants();
     }
 
-    fn take_answer(&mut self, done: Done) {
+    fn on_completion(&mut self, done: Done) {
         let (what, error) = match done {
             Done::Write { id, result: Ok(()) } => return self.write_done(id),
             Done::Write { id, result: Err(WriteError::NoSpace) } => return self.write_refused(id),
@@ -209,17 +214,17 @@ impl LogWriter {
         self.failed.as_ref()
     }
 
-    /// Returns the write that an answer belongs to.
-    fn written_by(&mut self, id: u64) -> &mut InFlight {
+    /// Returns the write that a completion belongs to.
+    fn in_flight_mut(&mut self, id: u64) -> &mut InFlight {
         self.in_flight.iter_mut().find(|w| w.id == id).expect("an answer to a write that was asked for")
     }
 
     fn write_done(&mut self, id: u64) {
-        let write = self.written_by(id);
+        let write = self.in_flight_mut(id);
         assert!(!write.done, "a write is answered once");
         write.done = true;
         let InFlight { since, synced, last, .. } = *write;
-        self.measures.ended(self.now, since, synced, self.config.slow_write);
+        self.measures.record_latency(self.now, since, synced, self.config.slow_write);
         inject_bug!(self.config.bug, AckOutOfOrder => self.durable = self.durable.max(last));
         while self.in_flight.front().is_some_and(|w| w.done) {
             let write = self.in_flight.pop_front().expect("the front was just seen");
@@ -240,7 +245,7 @@ impl LogWriter {
 
     /// Schedules another attempt at a write for which the disk had no room. Until then nothing else is written.
     fn write_refused(&mut self, id: u64) {
-        self.written_by(id).refused = true;
+        self.in_flight_mut(id).refused = true;
         self.refused_until = Some(self.now.plus(self.config.retry_after));
     }
 
@@ -250,14 +255,15 @@ impl LogWriter {
             return None;
         }
         let write = self.in_flight.iter_mut().find(|w| w.refused)?;
-        (write.refused, write.since) = (false, self.now);
+        write.refused = false;
+        write.since = self.now;
         Some(LogOp::Write(write.op.clone()))
     }
 
     fn sync_done(&mut self, id: u64) {
         let syncing = self.syncing.take().expect("an answer to a sync that was asked for");
         assert_eq!(id, syncing.id, "one sync at a time");
-        self.measures.ended(self.now, syncing.since.plus(syncing.stalled), true, self.config.slow_write);
+        self.measures.record_latency(self.now, syncing.since.plus(syncing.stalled), true, self.config.slow_write);
         self.synced_before = self.synced_before.max(syncing.covers);
         self.stable = self.stable.max(syncing.through.min(self.durable));
         // Batches that still need a sync are acknowledged after this one began.
@@ -283,7 +289,7 @@ impl LogWriter {
         self.measures = LogMeasures::default();
     }
 
-    /// Tells the time. Call it before appending, and when [`next_deadline`](Self::next_deadline) has come.
+    /// Advances the clock. Call it before appending, and when [`next_deadline`](Self::next_deadline) has come.
     pub fn tick(&mut self, now: Instant) {
         self.now = self.now.max(now);
     }
@@ -364,7 +370,7 @@ impl LogWriter {
         self.invariants();
     }
 
-    /// Gives up the whole log: the state is now a snapshot of `at`, which must be installed and durable.
+    /// Discards the whole log: the state is now a snapshot of `at`, which must be installed and durable.
     pub fn restart_at(&mut self, at: Zxid) {
         self.set_mark(Mark { kind: BatchKind::Restart, at });
         self.invariants();
@@ -383,7 +389,7 @@ impl LogWriter {
 
     /// Returns true if no request is in flight and every batch is on stable storage. Appended transactions may still
     /// wait.
-    pub fn is_still(&self) -> bool {
+    pub fn is_quiescent(&self) -> bool {
         self.in_flight.is_empty() && self.syncing.is_none() && self.synced_before == self.next_batch
     }
 
@@ -391,11 +397,13 @@ impl LogWriter {
         self.frozen = false;
         if mark.kind == BatchKind::Restart {
             // Everything in the snapshot is committed. The former values belong to another history.
-            (self.committed, self.stated) = (mark.at, Zxid::ZERO);
+            self.committed = mark.at;
+            self.logged_commit = Zxid::ZERO;
         }
         self.queue = Queue::default();
         self.mark = Some(mark);
-        (self.appended, self.written) = (mark.at, mark.at);
+        self.appended = mark.at;
+        self.written = mark.at;
         // The release relied on snapshots of the old history.
         self.released = Zxid::ZERO;
         // Requests in flight date from before the mark: however they end, they acknowledge nothing.
@@ -504,7 +512,8 @@ impl LogWriter {
     fn seal_due(&self) -> Option<Instant> {
         let wanted = self.kind != BatchKind::Seal || self.committed_moved();
         let due = wanted && !self.frozen && self.is_synced();
-        // If a mark rots before a later batch proves it, the history that it ended comes back.
+        // A mark is sealed at once. If it were corrupted with no batch after it, it would look like a torn write, and
+        // the discarded history would return.
         let marked = matches!(self.kind, BatchKind::Cut | BatchKind::Restart);
         let after = if marked { Some(Duration::ZERO) } else { self.config.seal_after };
         after.filter(|_| due && self.has_room_for_seal()).map(|after| self.idle_since.plus(after))
@@ -515,7 +524,7 @@ impl LogWriter {
             self.sync_wanted &= self.synced_before != self.next_batch;
             return None;
         }
-        // A sync covers the writes that have ended; the ones under way belong to the next.
+        // A sync covers the writes that have ended; the ones in progress belong to the next.
         let covers = self.in_flight.front().map_or(self.next_batch, |w| w.sequence);
         let due = self.sync_due().is_some_and(|at| self.now >= at);
         let wanted = (self.sync_wanted || self.finishing) && self.in_flight.is_empty();
@@ -557,7 +566,7 @@ impl LogWriter {
         if self.queue.is_empty() {
             let due = self.seal_due().is_some_and(|at| self.now >= at);
             let fits = due && (self.segments.room() >= BLOCK as u64 || self.try_rotate(self.written, false));
-            return fits.then(|| self.place(BatchKind::Seal, self.written, None));
+            return fits.then(|| self.start_batch(BatchKind::Seal, self.written, None));
         }
         if self.delay_ends().is_some_and(|at| self.now < at) && self.queue.bytes() < self.config.batch_bytes {
             return None;
@@ -568,14 +577,14 @@ impl LogWriter {
                 return None;
             }
             if !self.fits() {
-                // The segment at hand is too small for this frame: it is passed by, with a mark so that the chain of
+                // The segment at hand is too small for this frame: it is skipped, with a seal so that the chain of
                 // batches leads through it.
-                return Some(self.place(BatchKind::Seal, self.written, None));
+                return Some(self.start_batch(BatchKind::Seal, self.written, None));
             }
         }
         let room = (self.config.batch_bytes as u64).min(self.segments.room()) as usize - BATCH_HEADER;
         let taken = self.queue.take(room);
-        Some(self.place(BatchKind::Frames, self.written, Some(taken)))
+        Some(self.start_batch(BatchKind::Frames, self.written, Some(taken)))
     }
 
     fn write_mark(&mut self) -> Option<LogOp> {
@@ -585,18 +594,18 @@ impl LogWriter {
         }
         self.mark = None;
         self.last_mark = self.next_batch;
-        Some(self.place(mark.kind, mark.at, None))
+        Some(self.start_batch(mark.kind, mark.at, None))
     }
 
     /// Goes to the next segment if it is there and nothing in the current one is unfinished.
     fn try_rotate(&mut self, prev: Zxid, restart: bool) -> bool {
         let mut synced = self.synced_before == self.next_batch;
         inject_bug!(self.config.bug, RotateWithoutSync => synced = true);
-        let may = self.segments.next_is_ready() && self.in_flight.is_empty() && self.syncing.is_none() && synced;
-        if may {
+        let can_rotate = self.segments.next_is_ready() && self.in_flight.is_empty() && self.syncing.is_none() && synced;
+        if can_rotate {
             self.segments.rotate(prev, self.next_batch, restart);
         }
-        may
+        can_rotate
     }
 
     fn take_id(&mut self) -> u64 {
@@ -605,14 +614,17 @@ impl LogWriter {
     }
 
     /// Puts a batch at the end of the current segment.
-    fn place(&mut self, kind: BatchKind, prev: Zxid, taken: Option<queue::TakenFrames>) -> LogOp {
+    fn start_batch(&mut self, kind: BatchKind, prev: Zxid, taken: Option<queue::TakenFrames>) -> LogOp {
         let current = *self.segments.current().expect("a batch is placed in a segment");
         let taken = taken.unwrap_or(queue::TakenFrames { parts: Vec::new(), bytes: 0, frames: 0, last: prev });
         let sequence = self.next_batch;
         let mut committed = self.committed.min(taken.last);
-        let (last, stated) = (taken.last, self.stated);
-        assert!(committed >= stated, "a {kind:?} at {last} does not take back that {stated} is committed");
-        self.stated = committed;
+        let (last, logged_commit) = (taken.last, self.logged_commit);
+        assert!(
+            committed >= logged_commit,
+            "a {kind:?} at {last} does not take back that {logged_commit} is committed"
+        );
+        self.logged_commit = committed;
         inject_bug!(self.config.bug, WatermarkTooHigh => committed = last);
         let unsynced = u32::try_from(sequence - self.synced_before).unwrap_or(u32::MAX);
         let header = BatchHeader {
@@ -640,7 +652,7 @@ impl LogWriter {
         self.queued_since = self.now;
         self.segments.advance(batch.padded_len() as u64);
         self.growth += batch.padded_len() as u64;
-        self.measures.placed(batch.header.frames, batch.padded_len());
+        self.measures.record_batch(batch.header.frames, batch.padded_len());
         // Cuts and restarts are made durable under every policy, before anything follows them.
         let synced =
             self.config.durability == Durability::Always || matches!(kind, BatchKind::Cut | BatchKind::Restart);

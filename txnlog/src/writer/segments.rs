@@ -1,7 +1,7 @@
 //! Segments of the log: those that hold it, the one being written, and the next one.
 
 use super::LogWriter;
-use super::queue::{LogOp, PrepareOp, WriteError};
+use super::ops::{LogOp, PrepareOp, WriteError};
 use crate::bug::{InjectedBug, inject_bug};
 use crate::config::LogConfig;
 use crate::format::{BLOCK, SegmentHeader};
@@ -11,10 +11,9 @@ use ringkeeper_protocol::ids::{Instant, Zxid};
 use std::collections::VecDeque;
 use std::time::Duration;
 
-/// Length from which on batches are written as fast to blocks that are only reserved as to blocks that were first
-/// filled with zeros: three logs on one disk then wrote 160 MB a second each way, with batches of 256 KiB 250 in place
-/// of 190.
-const LARGE_WRITE: u64 = 64 << 10;
+/// Average batch size from which zero-filling a segment no longer pays. Three logs on one disk wrote 160 MB/s either
+/// way at this size; with batches of 256 KiB, they wrote 250 MB/s without it and 190 MB/s with it.
+const LARGE_WRITE_BYTES: u64 = 64 << 10;
 
 /// A segment that holds, or held, a part of the log.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -48,7 +47,7 @@ pub struct ValidSegment {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct CurrentSegment {
     pub header: SegmentHeader,
-    /// Place of the next batch, in bytes.
+    /// Offset of the next batch, in bytes.
     pub offset: u64,
 }
 
@@ -59,7 +58,7 @@ enum Next {
     #[default]
     Wanted,
     /// Being prepared. `full`: the disk had no room for it before.
-    Asked { header: SegmentHeader, full: bool },
+    Preparing { header: SegmentHeader, full: bool },
     /// On the disk and open.
     Ready(SegmentHeader),
     /// The disk is full; to be asked for again at the given time.
@@ -81,9 +80,9 @@ enum Permit {
 }
 
 /// Attempts to make the next segment that may fail while transactions wait for it.
-const ATTEMPTS: u32 = 3;
+const MAX_PREPARE_ATTEMPTS: u32 = 3;
 /// Number of times that the pause before the next attempt doubles while no transaction waits.
-const MOST_DOUBLINGS: u32 = 8;
+const MAX_BACKOFF_DOUBLINGS: u32 = 8;
 
 /// Segments that recovery found, for the writer to continue.
 #[derive(Clone, Debug, Default)]
@@ -93,15 +92,15 @@ pub struct Chain {
     pub current: Option<CurrentSegment>,
     /// Number of the segment that comes next.
     pub next_sequence: u64,
-    /// Length of a segment found at start right behind the current one, never written.
+    /// Length of a segment found at start right after the current one, never written.
     pub blank: Option<u64>,
 }
 
 #[derive(Default)]
 pub(crate) struct Segments {
     chain: Chain,
-    /// Number and length of the segments that no recovery needs any more, oldest first. Invariant: all of them are older
-    /// than the chain.
+    /// Number and length of the segments that no recovery needs any more, oldest first. Invariant: all of them are
+    /// older than the chain.
     retired: VecDeque<(u64, u64)>,
     /// Retired segments through this number are not kept for reuse: their space is needed.
     unwanted_through: u64,
@@ -117,8 +116,9 @@ pub(crate) struct Segments {
     min_len: u64,
     salt: u64,
     prepared: u64,
-    /// Number of attempts to make the next segment that have failed in a row, and the last error.
-    failed: (u32, String),
+    /// Number of attempts to make the next segment that have failed in a row.
+    failures: u32,
+    last_error: String,
 }
 
 impl Segments {
@@ -154,7 +154,7 @@ impl Segments {
     }
 
     pub(crate) fn is_full(&self) -> bool {
-        matches!(self.next, Next::NoSpace { .. } | Next::Asked { full: true, .. })
+        matches!(self.next, Next::NoSpace { .. } | Next::Preparing { full: true, .. })
     }
 
     pub(crate) fn retry_at(&self, urgent: bool) -> Option<Instant> {
@@ -166,9 +166,9 @@ impl Segments {
         }
     }
 
-    /// Returns the last error in making the next segment, once `ATTEMPTS` have failed in a row.
+    /// Returns the last error in making the next segment, once `MAX_PREPARE_ATTEMPTS` have failed in a row.
     pub(crate) fn failure(&self) -> Option<&str> {
-        (self.failed.0 >= ATTEMPTS).then_some(&self.failed.1)
+        (self.failures >= MAX_PREPARE_ATTEMPTS).then_some(&self.last_error)
     }
 
     /// Makes sure that the next segment has room for a batch of this size, also if that is more than usual.
@@ -176,7 +176,7 @@ impl Segments {
         self.min_len = self.min_len.max(batch + BLOCK as u64);
     }
 
-    /// Moves the place of the next batch.
+    /// Moves the position of the next batch.
     pub(crate) fn advance(&mut self, bytes: u64) {
         let current = self.chain.current.as_mut().expect("a batch was just placed in the current segment");
         current.offset += bytes;
@@ -190,7 +190,9 @@ impl Segments {
             return None;
         }
         if self.permit != Permit::Given {
-            self.permit = if self.permit == Permit::None { Permit::Requested } else { self.permit };
+            if self.permit == Permit::None {
+                self.permit = Permit::Requested;
+            }
             return None;
         }
         self.permit = Permit::None;
@@ -201,7 +203,7 @@ impl Segments {
         let reuse = blank.or_else(|| self.reusable(len));
         self.prepared += 1;
         let generation = generation(self.salt, self.prepared);
-        self.next = Next::Asked { header: SegmentHeader { generation, sequence, len }, full: self.is_full() };
+        self.next = Next::Preparing { header: SegmentHeader { generation, sequence, len }, full: self.is_full() };
         Some(LogOp::Prepare(PrepareOp {
             segment: sequence,
             generation,
@@ -244,7 +246,7 @@ impl Segments {
         let (Some(current), Some(before)) = (last.next(), last.next()) else { return false };
         let (Some(end), Some(begin)) = (current.first, before.first) else { return false };
         let batches = end.batch.saturating_sub(begin.batch);
-        before.len >= batches.max(1) * LARGE_WRITE
+        before.len >= batches.max(1) * LARGE_WRITE_BYTES
     }
 
     /// Takes the oldest retired segment, if it has this length.
@@ -260,7 +262,7 @@ impl Segments {
         now: Instant,
         retry_after: Duration,
     ) {
-        let Next::Asked { header, .. } = self.next else {
+        let Next::Preparing { header, .. } = self.next else {
             unreachable!("an answer about segment {segment:016x} that was not asked for");
         };
         assert_eq!(header.sequence, segment, "one segment is prepared at a time");
@@ -268,13 +270,14 @@ impl Segments {
             Ok(()) => Next::Ready(header),
             Err(WriteError::NoSpace) => Next::NoSpace { retry_at: now.plus(retry_after) },
             Err(WriteError::Failed(error)) => {
-                self.failed = (self.failed.0 + 1, error);
-                let later = retry_after * (1 << self.failed.0.min(MOST_DOUBLINGS));
+                self.failures += 1;
+                self.last_error = error;
+                let later = retry_after * (1 << self.failures.min(MAX_BACKOFF_DOUBLINGS));
                 Next::Failed { retry_at: now.plus(later), if_urgent: now.plus(retry_after) }
             }
         };
         if !matches!(self.next, Next::Failed { .. }) {
-            self.failed = Default::default();
+            self.failures = 0;
         }
     }
 
@@ -416,16 +419,16 @@ impl Segments {
         later.filter_map(|segment| Some(segment.first?.prev)).min()
     }
 
-    /// Returns the segments of the valid log, oldest first. While a reset [is under way](LogWriter::is_resetting) they
-    /// are still the former ones.
-    pub(crate) fn stretches(&self) -> Vec<ValidSegment> {
+    /// Returns the segments of the valid log, oldest first. While a reset [is in progress](LogWriter::is_resetting)
+    /// they are still the former ones.
+    pub(crate) fn valid_segments(&self) -> Vec<ValidSegment> {
         let restarts = |s: &SegmentStart| s.first.is_some_and(|f| f.restart);
         let from = self.chain.segments.iter().rposition(restarts).unwrap_or(0);
-        let stretch = |s: &SegmentStart| {
+        let valid = |s: &SegmentStart| {
             let prev = s.first?.prev;
             Some(ValidSegment { sequence: s.sequence, len: s.len, prev })
         };
-        self.chain.segments.iter().skip(from).filter_map(stretch).collect()
+        self.chain.segments.iter().skip(from).filter_map(valid).collect()
     }
 
     /// Returns the bytes of segments that hold only transactions after this one. To read from there to the end takes at
@@ -460,39 +463,6 @@ impl LogWriter {
     }
 }
 
-// The newest committed transaction, as the writer knows it and as the log states it.
-
-impl LogWriter {
-    /// Notes that everything through `zxid` is committed: a quorum has it, and no leader will ever cut it off. Batches
-    /// and seals written from now on state that, as far as they reach, and the next start applies it. Call this before
-    /// each round of [`poll_op`](Self::poll_op); an older `zxid` than before changes nothing.
-    ///
-    /// `zxid` belongs to the history of this log. Calls are ignored while the log [is frozen](Self::freeze), to go on
-    /// in another history; call again afterwards.
-    pub fn committed(&mut self, zxid: Zxid) {
-        if !self.frozen {
-            self.committed = self.committed.max(zxid);
-        }
-        self.invariants();
-    }
-
-    pub fn known_committed(&self) -> Zxid {
-        self.committed
-    }
-
-    /// Returns true if a seal can be written at once. A seal does not wait until a segment is made.
-    pub(crate) fn has_room_for_seal(&self) -> bool {
-        self.segments.room() >= BLOCK as u64 || self.segments.next_is_ready()
-    }
-
-    /// Returns true if a seal would state a newer committed transaction than the last batch does. On a full disk that
-    /// is not worth a block, which transactions may need, except when the log is closed.
-    pub(super) fn committed_moved(&self) -> bool {
-        let moved = self.committed.min(self.written) > self.stated;
-        moved && (self.finishing || !self.segments.is_full())
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -519,6 +489,9 @@ mod tests {
                 other => panic!("{other:?} does not ask for the next segment"),
             }
         };
-        assert_eq!([1, len / LARGE_WRITE, len / LARGE_WRITE + 1, 16_000].map(filled), [false, false, true, true]);
+        assert_eq!(
+            [1, len / LARGE_WRITE_BYTES, len / LARGE_WRITE_BYTES + 1, 16_000].map(filled),
+            [false, false, true, true]
+        );
     }
 }

@@ -105,7 +105,7 @@ fn poll_until(
         log.poll(clock.now(), &mut events);
         for event in events.drain(..) {
             match event {
-                LogEvent::SnapshotFailed { reason, .. } => return Err(OpenError::Refused(reason)),
+                LogEvent::SnapshotFailed { reason, .. } => return Err(OpenError::Refused(reason.to_string())),
                 LogEvent::Failed(failure) => return Err(OpenError::Refused(failure.to_string())),
                 LogEvent::Room(false) => return Err(OpenError::Refused("the disk is full".into())),
                 event if is_done(&event) => return Ok(()),

@@ -1,0 +1,75 @@
+//! The queue through which drivers and background jobs, on any thread, return their results and wake the executor.
+
+use crate::epochs::{Epochs, SaveError};
+use crate::inventory::Listing;
+use crate::log::{Measurement, ReleaseError};
+use crate::reader::{ReadOutcome, ReadTicket};
+use crate::snapshot::task::SnapshotEnd;
+use crate::writer::Done;
+use crossbeam::queue::SegQueue;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Mutex, PoisonError};
+use std::task::{Context, Poll, Waker};
+
+/// Result of a request or background job that has ended.
+#[derive(Debug)]
+pub enum Completion {
+    /// A request of the log's writer.
+    Log(Done),
+    /// The epoch record was replaced, or not.
+    Epochs(Epochs, Result<(), SaveError>),
+    /// A snapshot has its name, or failed.
+    Snapshot(SnapshotEnd),
+    /// The result of a job for the log's owner is [ready](crate::log::Pending::take).
+    Ready,
+    /// The record of the log's segments was replaced.
+    Recorded,
+    /// The directories were listed.
+    Listing(Result<Listing, String>),
+    /// The files that a snapshot made obsolete were removed, or not.
+    Purged(Result<(), String>),
+    /// The disks were measured.
+    Space(Measurement),
+    /// Snapshots were removed for lack of space, or not.
+    Released(Result<(), ReleaseError>),
+    /// The log was read, as it was when it had been cut back or restarted `generation` times.
+    Read { ticket: ReadTicket, generation: u32, outcome: ReadOutcome },
+}
+
+#[derive(Default)]
+pub struct Completions {
+    queue: SegQueue<Completion>,
+    is_notified: AtomicBool,
+    waker: Mutex<Option<Waker>>,
+}
+
+impl Completions {
+    /// Queues a completion, and wakes the executor.
+    pub fn push(&self, completion: Completion) {
+        self.queue.push(completion);
+        self.notify();
+    }
+
+    /// Wakes the executor, so that it polls the log.
+    pub fn notify(&self) {
+        self.is_notified.store(true, Ordering::Release);
+        let waker = self.waker.lock().unwrap_or_else(PoisonError::into_inner).take();
+        if let Some(waker) = waker {
+            waker.wake();
+        }
+    }
+
+    pub fn pop(&self) -> Option<Completion> {
+        self.queue.pop()
+    }
+
+    /// Returns `Ready` if [`notify`](Self::notify) was called since it last did so.
+    pub fn poll_ready(&self, cx: &mut Context<'_>) -> Poll<()> {
+        if self.is_notified.swap(false, Ordering::AcqRel) {
+            return Poll::Ready(());
+        }
+        *self.waker.lock().unwrap_or_else(PoisonError::into_inner) = Some(cx.waker().clone());
+        // A notification may have arrived between the first check and the registration of the waker.
+        if self.is_notified.swap(false, Ordering::AcqRel) { Poll::Ready(()) } else { Poll::Pending }
+    }
+}

@@ -1,0 +1,90 @@
+//! Executes the writer's requests with blocking calls on any [`Disk`], for the drivers' threads and the simulator.
+
+use super::write_buffer::WriteBuffer;
+use crate::bug::{InjectedBug, inject_bug};
+use crate::disk::{Disk, DiskFile};
+use crate::format::segment_name;
+use crate::segment::{self, sync_file};
+use crate::writer::{Done, LogOp, WriteError, WriteOp};
+use std::collections::BTreeMap;
+use std::io;
+use std::sync::Arc;
+
+/// The segments that are open for writing.
+pub(super) struct Files {
+    disk: Arc<dyn Disk>,
+    open: BTreeMap<u64, Arc<dyn DiskFile>>,
+    buf: WriteBuffer,
+    bug: InjectedBug,
+}
+
+impl Files {
+    pub(super) fn new(disk: Arc<dyn Disk>, bug: InjectedBug) -> Files {
+        Files { disk, open: BTreeMap::new(), buf: WriteBuffer::default(), bug }
+    }
+
+    pub(super) fn with_huge_page(self) -> Files {
+        Files { buf: WriteBuffer::on_huge_page(), ..self }
+    }
+
+    /// Executes a request. While a segment is zero-filled, `pace` gets the size of each write, and may sleep.
+    pub(super) fn execute(&mut self, op: LogOp, pace: &mut dyn FnMut(u64)) -> Done {
+        match op {
+            LogOp::Write(op) => {
+                let result = self.write(&op).and_then(|()| if op.sync { self.sync(op.segment) } else { Ok(()) });
+                self.finish_write(&op, result)
+            }
+            LogOp::Sync { id, segment } => Done::Sync { id, result: self.sync(segment).map_err(|e| e.to_string()) },
+            LogOp::Prepare(op) => {
+                let result = segment::prepare(&*self.disk, &op, self.bug, pace).map(drop);
+                Done::Prepared { segment: op.segment, result }
+            }
+            LogOp::Delete { segment } => {
+                let result = segment::delete(&*self.disk, segment, self.bug).map_err(|e| e.to_string());
+                Done::Deleted { segment, result }
+            }
+        }
+    }
+
+    fn file(&mut self, segment: u64) -> io::Result<Arc<dyn DiskFile>> {
+        if let Some(file) = self.open.get(&segment) {
+            return Ok(Arc::clone(file));
+        }
+        let file = self.disk.open(&segment_name(segment))?;
+        self.open.insert(segment, Arc::clone(&file));
+        Ok(file)
+    }
+
+    /// Writes a batch, without the sync that belongs to it.
+    pub(super) fn write(&mut self, op: &WriteOp) -> io::Result<()> {
+        let file = match self.file(op.segment) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound && op.is_first() => {
+                let file = segment::recreate(&*self.disk, op, self.bug)?;
+                self.open.insert(op.segment, Arc::clone(&file));
+                file
+            }
+            opened => opened?,
+        };
+        // A segment is entered only when the ones before it are finished.
+        self.open.retain(|&segment, _| segment >= op.segment);
+        let bytes = self.buf.bytes(op.batch.padded_len());
+        op.batch.fill(bytes);
+        file.write_at(op.offset, bytes)
+    }
+
+    pub(super) fn sync(&mut self, segment: u64) -> io::Result<()> {
+        let result = self.file(segment).and_then(|file| sync_file(&*file, self.bug));
+        inject_bug!(self.bug, SyncErrorIgnored => return Ok(()));
+        result
+    }
+
+    /// Returns the completion of a write. If the disk was full, the file is closed: a handle stays failed after an
+    /// error, so the retry needs a new one. Data that was synced earlier is unaffected.
+    pub(super) fn finish_write(&mut self, op: &WriteOp, result: io::Result<()>) -> Done {
+        let result = result.map_err(WriteError::from);
+        if result == Err(WriteError::NoSpace) {
+            self.open.remove(&op.segment);
+        }
+        Done::Write { id: op.id, result }
+    }
+}

@@ -1,0 +1,82 @@
+//! Starts background reads of the running log, and reports their results.
+
+use super::{Log, LogEvent};
+use crate::background::Job;
+use crate::driver::Completion;
+use crate::reader::{LogReader, ReadOutcome, ReadTicket, Reading};
+use ringkeeper_protocol::ids::Zxid;
+use std::sync::Arc;
+
+/// Operators name this target in `logging.level`, so it does not follow the name of the module.
+const LOG_TARGET: &str = "ringkeeper_txnlog::log";
+
+impl Log {
+    /// Reads the transactions directly after `after` that are durable now: about `max_bytes` of them, and at least one
+    /// if there is one. [`LogEvent::Read`] follows. `reader` remembers the place for the next read; one reader's reads
+    /// should follow each other.
+    ///
+    /// While a cut or a restart of the log is on its way to the disk, the answer is [`ReadOutcome::Gone`].
+    pub fn read_after(&mut self, reader: &LogReader, after: Zxid, max_bytes: usize) -> ReadTicket {
+        self.next_ticket += 1;
+        let ticket = ReadTicket(self.next_ticket);
+        self.reads += 1;
+        let through = self.writer.durable();
+        let outcome = if self.writer.is_resetting() || after > through {
+            ReadOutcome::Gone
+        } else if after == through {
+            ReadOutcome::End
+        } else {
+            return self.start_reading(ticket, reader, after, max_bytes);
+        };
+        self.completions.push(Completion::Read { ticket, generation: self.generation, outcome });
+        ticket
+    }
+
+    /// Returns about how many bytes [`read_after`](Self::read_after) would have to read to get from `after` to the end:
+    /// those of the segments that hold nothing else.
+    pub fn bytes_behind(&self, after: Zxid) -> u64 {
+        self.writer.segments.bytes_behind(after)
+    }
+
+    fn start_reading(&self, ticket: ReadTicket, reader: &LogReader, after: Zxid, max_bytes: usize) -> ReadTicket {
+        let mut reading = Reading {
+            disk: Arc::clone(&self.dirs.log),
+            bug: self.log_config.bug,
+            ticket,
+            reader: reader.clone(),
+            log_generation: self.generation,
+            segments: self.writer.segments.valid_segments(),
+            through: self.writer.durable(),
+            after,
+            max_bytes,
+            progress: None,
+        };
+        let job = Job::new("read", 0, Box::new(move || reading.step()), Arc::clone(&self.completions));
+        if let Err(error) = self.background.start(job) {
+            // The caller can still send a snapshot, or ask again.
+            tracing::warn!(target: LOG_TARGET, %error, "starting a thread to read the transaction log");
+            let outcome = ReadOutcome::Gone;
+            self.completions.push(Completion::Read { ticket, generation: self.generation, outcome });
+        }
+        ticket
+    }
+
+    pub(super) fn read_ended(
+        &mut self,
+        ticket: ReadTicket,
+        generation: u32,
+        outcome: ReadOutcome,
+        events: &mut Vec<LogEvent>,
+    ) {
+        self.reads -= 1;
+        // The transactions that were read may be cut off by now.
+        let outcome = if generation == self.generation { outcome } else { ReadOutcome::Gone };
+        if let ReadOutcome::Damaged(corruption) = &outcome {
+            tracing::error!(
+                target: LOG_TARGET, log = self.dirs.log.describe(""), %corruption,
+                "cannot read back the transaction log"
+            );
+        }
+        events.push(LogEvent::Read { ticket, outcome });
+    }
+}

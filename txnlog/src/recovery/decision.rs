@@ -1,0 +1,121 @@
+//! Decides what it means that the next batch of the log is missing. It does no I/O, so every case can be tested.
+
+/// Content at the position of the next batch, if that batch is not there.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Slot {
+    /// The header of the batch, but not all of its payload.
+    Torn,
+    /// An intact header of this segment that does not belong here: another batch's, or one that breaks the chain.
+    Stray,
+    Blank,
+    /// Bytes that are no batch of this segment: an earlier use of the file, or a batch whose header is torn.
+    Foreign,
+    Unreadable,
+    End,
+}
+
+/// Evidence after that position, in this segment and in the later ones.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum LaterEvidence {
+    Nothing,
+    /// The next segment starts with the very batch that is sought: this segment was left here.
+    Continues,
+    /// Later batches, none of which says that the batch sought was durable when it was written.
+    Unproven,
+    /// A later batch that says that the batch sought was durable.
+    Proven,
+    /// A batch where no crash could have put it.
+    Stray,
+    Unreadable,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum RecoveryDecision {
+    /// The log continues in the next segment.
+    NextSegment,
+    End,
+    /// The log ends here; remains of writes that were never acknowledged stand here and must go.
+    CutAndWipe,
+    /// The log is corrupt, for this reason.
+    Corrupt(&'static str),
+}
+
+/// Distinguishes the end of a segment, the end of the log, a torn write and corruption.
+pub fn decide(slot: Slot, later: LaterEvidence) -> RecoveryDecision {
+    match (slot, later) {
+        // Nothing is missing: this is the unused end of a segment, with any content.
+        (Slot::Blank | Slot::Foreign | Slot::Unreadable | Slot::End, LaterEvidence::Continues) => {
+            RecoveryDecision::NextSegment
+        }
+        // A torn tail is wiped before anything else is written: the log never continues behind one.
+        (Slot::Torn, LaterEvidence::Continues) => {
+            RecoveryDecision::Corrupt("a torn batch before a segment that continues the log")
+        }
+        (Slot::Stray, _) => RecoveryDecision::Corrupt("a batch is out of sequence"),
+        (Slot::Unreadable, _) => RecoveryDecision::Corrupt("unreadable"),
+        (_, LaterEvidence::Unreadable) => {
+            RecoveryDecision::Corrupt("the log may end here, but what follows is unreadable")
+        }
+        (_, LaterEvidence::Stray) => {
+            RecoveryDecision::Corrupt("a batch is missing, and a later one is out of sequence")
+        }
+        (Slot::Torn, LaterEvidence::Proven) => {
+            RecoveryDecision::Corrupt("the payload of a durable batch fails its checksum")
+        }
+        (Slot::Blank, LaterEvidence::Proven) => {
+            RecoveryDecision::Corrupt("a durable batch is missing: its position contains zeros")
+        }
+        (Slot::Foreign, LaterEvidence::Proven) => RecoveryDecision::Corrupt("the header of a durable batch is corrupt"),
+        (Slot::End, LaterEvidence::Proven) => {
+            RecoveryDecision::Corrupt("the batches at the end of the segment are missing")
+        }
+        (Slot::Blank | Slot::Foreign | Slot::End, LaterEvidence::Nothing) => RecoveryDecision::End,
+        (Slot::Torn, LaterEvidence::Nothing) => RecoveryDecision::CutAndWipe,
+        // With `Slot::End`, the later batches are in the next segment, whose first batch did not reach the disk.
+        (Slot::Torn | Slot::Blank | Slot::Foreign | Slot::End, LaterEvidence::Unproven) => RecoveryDecision::CutAndWipe,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const SLOTS: [Slot; 6] = [Slot::Torn, Slot::Stray, Slot::Blank, Slot::Foreign, Slot::Unreadable, Slot::End];
+    const BEHIND: [LaterEvidence; 6] = [
+        LaterEvidence::Nothing,
+        LaterEvidence::Continues,
+        LaterEvidence::Unproven,
+        LaterEvidence::Proven,
+        LaterEvidence::Stray,
+        LaterEvidence::Unreadable,
+    ];
+
+    /// A durable batch (`proven`) is never cut. One letter per case, rows by slot, columns by evidence after it: N next
+    /// segment, E end, W cut and wipe, C corrupt.
+    const EXPECTED: [(&str, &str); 6] = [
+        // nothing, continues, unproven, proven, stray, unreadable
+        ("Torn", "WCWCCC"),
+        ("Stray", "CCCCCC"),
+        ("Blank", "ENWCCC"),
+        ("Foreign", "ENWCCC"),
+        ("Unreadable", "CNCCCC"),
+        ("End", "ENWCCC"),
+    ];
+
+    #[test]
+    fn every_slot_state_has_the_expected_recovery_decision() {
+        for (slot, (name, row)) in SLOTS.into_iter().zip(EXPECTED) {
+            assert_eq!(format!("{slot:?}"), name);
+            let verdicts: String = BEHIND
+                .into_iter()
+                .map(|kind| match decide(slot, kind) {
+                    RecoveryDecision::NextSegment => 'N',
+                    RecoveryDecision::End => 'E',
+                    RecoveryDecision::CutAndWipe => 'W',
+                    RecoveryDecision::Corrupt(_) => 'C',
+                })
+                .collect();
+            assert_eq!(verdicts, row, "{name}");
+        }
+    }
+}

@@ -1,0 +1,224 @@
+//! Prepares the directories for writing after a replay: removes leftovers, wipes a torn tail, or creates a new log. A
+//! crash at any point leaves them recoverable.
+
+use super::corruption::{delete_redundant, move_aside};
+use super::scan::Segment;
+use super::{Outcome, Recovery};
+use crate::bug::inject_bug;
+use crate::config::LogConfig;
+use crate::epochs::{self, EPOCHS, Epochs};
+use crate::error::{IoContext, OpenError};
+use crate::format::{BATCH_HEADER, BLOCK, BatchHeader, BatchKind, SegmentHeader, seed, segment_name, zeros};
+use crate::inventory;
+use crate::segment::{self, sync_dir, sync_file, write_zeros};
+use crate::snapshot::purge;
+use crate::space::RESERVE_SEGMENTS;
+use crate::writer::{Chain, CurrentSegment, FirstBatch, PrepareOp, SegmentStart, Tail};
+use ringkeeper_base::rng::SplitMix64;
+use ringkeeper_protocol::ids::Zxid;
+use std::collections::VecDeque;
+
+/// Repaired data from which the log continues.
+pub struct Repaired {
+    /// For the writer.
+    pub tail: Tail,
+    /// The log must be given up for this installed snapshot before anything is appended.
+    pub restart_at: Option<Zxid>,
+    /// Snapshots that exist, can be relied on and are to be kept, oldest first.
+    pub snapshots: Vec<Zxid>,
+    /// The snapshot that the state was loaded from.
+    pub loaded: Option<Zxid>,
+    /// With these snapshots, the log is not needed through this transaction.
+    pub log_through: Zxid,
+}
+
+impl From<&Segment> for SegmentStart {
+    fn from(segment: &Segment) -> SegmentStart {
+        let first = segment.first.as_ref();
+        let first = first.map(|b| FirstBatch { batch: 0, prev: b.prev, restart: b.kind == BatchKind::Restart });
+        SegmentStart { sequence: segment.sequence(), len: segment.header.len, first }
+    }
+}
+
+impl Recovery {
+    /// Cleans up after the crash, if there was one, and makes sure that everything read is on stable storage, so that
+    /// it can be served.
+    pub fn repair(&mut self, salt: u64) -> Result<Repaired, OpenError> {
+        let outcome = self.outcome.clone().expect("replay comes before repair");
+        assert_eq!(outcome.summary.loss, None, "a loss is decided on before the log goes on");
+        self.forget_unwritten(&outcome)?;
+        self.remove_leftovers(&outcome)?;
+        let blank = self.remove_trailing_segments(&outcome)?;
+        self.repair_headers()?;
+        self.clean_tail(&outcome)?;
+        for disk in [&self.dirs.log, &self.dirs.data] {
+            sync_dir(&**disk, self.log_config.bug).context(|| format!("syncing {}", disk.describe("")))?;
+        }
+        let tail = match &outcome.end {
+            Some(_) => self.tail(&outcome, blank),
+            None => self.create_log(salt)?,
+        };
+        let usable = |c: &&super::Candidate| {
+            !c.void && !outcome.damaged.contains(&c.name) && !outcome.unreadable.contains(&c.name)
+        };
+        let mut snapshots: Vec<Zxid> = self.snapshots.iter().filter(usable).map(|c| c.zxid).collect();
+        let purge = purge::plan(&snapshots, self.snapshot_config.keep);
+        snapshots.retain(|zxid| !purge.snapshots.contains(zxid));
+        if !purge.snapshots.is_empty() && outcome.summary.snapshot == snapshots.last().copied() {
+            // The newest snapshot has just been loaded. Surplus ones are deleted before their part of the log, so that
+            // a later recovery does not report them as unusable.
+            purge::remove_all_except(&*self.dirs.data, &snapshots, self.log_config.bug)?;
+        }
+        Ok(Repaired {
+            tail,
+            restart_at: outcome.restart_at,
+            snapshots,
+            loaded: outcome.summary.snapshot,
+            log_through: purge.log_through,
+        })
+    }
+
+    /// Drops segments after the end of the log from the record that names them. They were never written to, so nothing
+    /// is missed when their files get other names or go. That is durable before any of them does.
+    fn forget_unwritten(&mut self, outcome: &Outcome) -> Result<(), OpenError> {
+        let end = outcome.end.as_ref().map_or(0, |(index, _)| self.segments[*index].sequence());
+        if self.entered.iter().any(|entered| entered.segment > end) {
+            inventory::remove(&*self.dirs.data)?;
+            self.entered.retain(|entered| entered.segment <= end);
+        }
+        Ok(())
+    }
+
+    /// Removes unfinished files and void snapshots; corrupt snapshots are moved aside if there is ample space.
+    fn remove_leftovers(&self, outcome: &Outcome) -> Result<(), OpenError> {
+        for disk in [&self.dirs.log, &self.dirs.data] {
+            let entries = disk.list().context(|| format!("listing {}", disk.describe("")))?;
+            let is_temporary = |n: &str| {
+                n.ends_with(".tmp")
+                    && ["segment.", "snap.", "epochs.", "epoch-starts.", "lost."].iter().any(|p| n.starts_with(p))
+            };
+            for entry in entries.iter().filter(|e| is_temporary(&e.name)) {
+                disk.remove(&entry.name).context(|| format!("removing {}", disk.describe(&entry.name)))?;
+            }
+        }
+        let data = &self.dirs.data;
+        for candidate in self.snapshots.iter().filter(|c| c.void) {
+            data.remove(&candidate.name).context(|| format!("removing {}", data.describe(&candidate.name)))?;
+        }
+        let lengths = outcome.damaged.iter().filter_map(|name| data.open(name).and_then(|file| file.len()).ok());
+        let reserve = lengths.max().unwrap_or(0) + RESERVE_SEGMENTS * self.log_config.segment_bytes;
+        if data.space().is_none_or(|space| space.free >= 2 * reserve) {
+            return move_aside(&**data, outcome.damaged.iter().map(|n| &**n), self.log_config.bug);
+        }
+        // The state was recovered without them, so deleting them loses nothing.
+        outcome.damaged.iter().try_for_each(|name| delete_redundant(&**data, name))
+    }
+
+    /// Segments after the end of the log hold no batch that counts. One is kept as the next segment, if it is clean;
+    /// its length is returned.
+    fn remove_trailing_segments(&mut self, outcome: &Outcome) -> Result<Option<u64>, OpenError> {
+        let end = outcome.end.as_ref().map_or(0, |(index, _)| index + 1);
+        // With a torn tail there may be remains of unacknowledged batches in these, too.
+        let clean = outcome.summary.torn.is_none();
+        let keep =
+            self.segments.get(end).filter(|s| clean && !s.rebuilt && s.header.len == self.log_config.segment_bytes);
+        let keep = keep.map(|s| s.header.len);
+        let first_to_go = end + usize::from(keep.is_some());
+        let disk = &*self.dirs.log;
+        // From the last one on, so that a crash leaves no gap.
+        for segment in self.segments.drain(first_to_go..).rev() {
+            segment::delete(disk, segment.sequence(), self.log_config.bug)
+                .context(|| format!("removing {}", disk.describe(&segment.name)))?;
+        }
+        Ok(keep)
+    }
+
+    /// Rewrites headers that were corrupt.
+    fn repair_headers(&self) -> Result<(), OpenError> {
+        for segment in self.segments.iter().filter(|segment| segment.rebuilt) {
+            let synced = segment.file().and_then(|file| {
+                file.write_at(0, &segment.header.encode())?;
+                sync_file(&*file, self.log_config.bug)
+            });
+            synced.context(|| format!("repairing {}", self.dirs.log.describe(&segment.name)))?;
+        }
+        Ok(())
+    }
+
+    /// Wipes a torn tail, and syncs the segment: the bytes read from it may have been in a cache.
+    fn clean_tail(&self, outcome: &Outcome) -> Result<(), OpenError> {
+        let Some((index, expected)) = &outcome.end else { return Ok(()) };
+        let segment = &self.segments[*index];
+        let describe = |what: &str| format!("{what} {}", self.dirs.log.describe(&segment.name));
+        let file = segment.file().context(|| describe("opening"))?;
+        let mut must_wipe = outcome.summary.torn.is_some();
+        inject_bug!(self.log_config.bug, TailNotWiped => must_wipe = false);
+        if must_wipe {
+            write_zeros(&*file, expected.offset, segment.header.len, &mut |_| {}).context(|| describe("wiping"))?;
+        }
+        inject_bug!(self.log_config.bug, RecoveredTailNotSynced => return Ok(()));
+        sync_file(&*file, self.log_config.bug).context(|| describe("syncing"))
+    }
+
+    fn tail(&self, outcome: &Outcome, blank: Option<u64>) -> Tail {
+        let (index, expected) = outcome.end.as_ref().expect("a tail was found");
+        let mut segments: VecDeque<SegmentStart> = self.segments[..=*index].iter().map(SegmentStart::from).collect();
+        if expected.offset == BLOCK as u64 {
+            // The torn batch that it began with is wiped.
+            segments[*index].first = None;
+        }
+        let header = self.segments[*index].header;
+        let current = Some(CurrentSegment { header, offset: expected.offset });
+        let chain = Chain { segments, current, next_sequence: header.sequence + 1, blank };
+        Tail {
+            chain,
+            last: expected.last,
+            next_batch: expected.sequence,
+            kind: outcome.kind,
+            committed: outcome.summary.committed,
+        }
+    }
+
+    /// Begins a log: the first segment, with a first batch that only says that the log has begun. Without it, a log
+    /// that was lost could not be told from one that never was.
+    fn create_log(&mut self, salt: u64) -> Result<Tail, OpenError> {
+        let disk = &*self.dirs.log;
+        inventory::remove(&*self.dirs.data)?;
+        self.entered.clear();
+        for segment in self.segments.iter().rev() {
+            segment::delete(disk, segment.sequence(), self.log_config.bug)
+                .context(|| format!("removing {}", disk.describe(&segment.name)))?;
+        }
+        let LogConfig { segment_bytes: len, bug, .. } = self.log_config;
+        if self.epochs.is_none() {
+            // Before the log: a log without a record then means that the record was lost.
+            let data = &*self.dirs.data;
+            epochs::save(data, Epochs::default(), bug).context(|| format!("saving {}", data.describe(EPOCHS)))?;
+        }
+        let sequence = 1;
+        let generation = SplitMix64::new(salt ^ 1).next_u64();
+        let op = PrepareOp { segment: sequence, generation, len, reuse: None, filled: true, urgent: true };
+        let file = segment::prepare_now(disk, &op, bug)?;
+        let header = BatchHeader {
+            kind: BatchKind::Seal,
+            generation,
+            sequence: 1,
+            unsynced: 0,
+            prev: Zxid::ZERO,
+            last: Zxid::ZERO,
+            committed: Zxid::ZERO,
+            frames: 0,
+            payload: 0,
+            payload_crc: seed(generation),
+        };
+        let mut block = zeros(BLOCK);
+        header.encode(&mut block[..BATCH_HEADER]);
+        let started = file.write_at(BLOCK as u64, &block).and_then(|()| sync_file(&*file, bug));
+        started.context(|| format!("writing {}", disk.describe(&segment_name(sequence))))?;
+        let segments = [SegmentStart { sequence, len, first: Some(FirstBatch::default()) }].into();
+        let header = SegmentHeader { generation, sequence, len };
+        let current = Some(CurrentSegment { header, offset: 2 * BLOCK as u64 });
+        let chain = Chain { segments, current, next_sequence: 2, blank: None };
+        Ok(Tail { chain, next_batch: 2, ..Tail::default() })
+    }
+}

@@ -1,0 +1,159 @@
+//! Chooses and loads the snapshot that recovery starts from.
+
+use super::{Base, Outcome, Purpose, Rebuild, Recovery};
+use crate::disk::Disk;
+use crate::error::{IoContext, OpenError};
+use crate::format::BatchKind;
+use crate::snapshot::{FileHead, Origin, SnapshotReader, snapshot_zxid};
+use ringkeeper_base::progress::Stage;
+use ringkeeper_protocol::ids::Zxid;
+
+/// Operators name this target in `logging.level`, so it does not follow the name of the module.
+const LOG_TARGET: &str = "ringkeeper_txnlog::recovery";
+
+/// A snapshot file under its final name.
+pub(crate) struct Candidate {
+    pub(crate) name: String,
+    pub(crate) zxid: Zxid,
+    /// The file's header, or the error from reading it.
+    pub(crate) head: Result<FileHead, OpenError>,
+    /// The log was cut back or restarted below it after it was made: it belongs to a discarded history.
+    pub(crate) void: bool,
+}
+
+/// The snapshots of a directory, oldest first.
+pub(crate) fn list(disk: &dyn Disk) -> Result<Vec<Candidate>, OpenError> {
+    let entries = disk.list().context(|| format!("listing {}", disk.describe("")))?;
+    let candidate = |name: String| {
+        let zxid = snapshot_zxid(&name)?;
+        let head = SnapshotReader::open(disk, &name).map(|reader| *reader.file_head());
+        Some(Candidate { name, zxid, head, void: false })
+    };
+    Ok(entries.into_iter().filter_map(|e| candidate(e.name)).collect())
+}
+
+impl Recovery {
+    /// Marks the snapshots that the log has made void.
+    pub(super) fn void_snapshots(&mut self) {
+        for segment in &self.segments {
+            let Some(first) = segment.first.as_ref() else { continue };
+            for candidate in &mut self.snapshots {
+                let Ok(head) = &candidate.head else { continue };
+                if head.log_batch > first.sequence {
+                    continue;
+                }
+                let survives = match first.kind {
+                    BatchKind::Frames | BatchKind::Seal => true,
+                    BatchKind::Cut => candidate.zxid <= first.prev,
+                    BatchKind::Restart => candidate.zxid == first.prev && head.origin == Origin::Installed,
+                };
+                candidate.void |= !survives;
+            }
+        }
+        self.void_before_installed();
+    }
+
+    /// An installed snapshot makes those from before it void at once: the log's mark follows.
+    fn void_before_installed(&mut self) {
+        let head = |c: &Candidate| c.head.as_ref().ok().copied();
+        let installed = self.snapshots.iter().filter(|c| !c.void).filter_map(head);
+        let newest = installed.filter(|h| h.origin == Origin::Installed).map(|h| h.log_batch).max();
+        let Some(newest) = newest else { return };
+        for candidate in &mut self.snapshots {
+            let Some(head) = head(candidate) else { continue };
+            candidate.void |= head.log_batch < newest || head.log_batch == newest && head.origin == Origin::Local;
+        }
+    }
+
+    /// Loads the newest snapshot that is intact and that the log reaches back to.
+    pub(super) fn load_snapshot(&self, state: &mut impl Rebuild, outcome: &mut Outcome) -> Result<Base, OpenError> {
+        for candidate in self.snapshots.iter().rev().filter(|c| !c.void) {
+            match self.try_load(candidate, state) {
+                Ok(base) => {
+                    outcome.summary.snapshot = Some(base.zxid);
+                    return Ok(base);
+                }
+                Err(UnusableSnapshot::Damaged(e)) => {
+                    tracing::warn!(
+                        target: LOG_TARGET, snapshot = %candidate.name, error = %e,
+                        "snapshot cannot be used, trying an older one"
+                    );
+                    outcome.summary.damaged_snapshots.push(format!("{}: {e}", candidate.name));
+                    outcome.damaged.push(candidate.name.clone());
+                }
+                Err(UnusableSnapshot::Unreadable(e)) => {
+                    tracing::warn!(
+                        target: LOG_TARGET, snapshot = %candidate.name, error = %e,
+                        "snapshot cannot be read, trying an older one"
+                    );
+                    outcome.summary.damaged_snapshots.push(format!("{}: {e}", candidate.name));
+                    outcome.unreadable.push(candidate.name.clone());
+                }
+                Err(UnusableSnapshot::OutOfReach) => outcome
+                    .summary
+                    .damaged_snapshots
+                    .push(format!("{}: the log does not reach back to it", candidate.name)),
+                Err(UnusableSnapshot::Fatal(e)) => return Err(e),
+            }
+        }
+        let started = self.segments.iter().any(|s| s.first.is_some());
+        if !started || self.start_for(Zxid::ZERO).is_some() {
+            state.empty();
+            return Ok(Base::default());
+        }
+        let reasons = match &outcome.summary.damaged_snapshots[..] {
+            [] => "there is no snapshot".to_string(),
+            reasons => reasons.join("; "),
+        };
+        let missing = match self.index_after_gap() {
+            Some(behind) => self.describe_gap(behind),
+            None => "the log does not reach back to the beginning".to_owned(),
+        };
+        Err(OpenError::Incomplete(format!("{missing}, and {reasons}")))
+    }
+
+    fn try_load(&self, candidate: &Candidate, state: &mut impl Rebuild) -> Result<Base, UnusableSnapshot> {
+        let head = match &candidate.head {
+            Ok(head) => head,
+            Err(OpenError::Version { file, version, known }) => {
+                let (file, version, known) = (file.clone(), *version, *known);
+                return Err(UnusableSnapshot::Fatal(OpenError::Version { file, version, known }));
+            }
+            Err(e) => return Err(UnusableSnapshot::from(e)),
+        };
+        let installed = head.origin == Origin::Installed;
+        let base = Base { zxid: candidate.zxid, installed, log_batch: head.log_batch };
+        let begins_log = installed && !self.restarted_after(head.log_batch);
+        if !begins_log && self.start_for(base.zxid).is_none() && self.purpose != Purpose::Salvage {
+            return Err(UnusableSnapshot::OutOfReach);
+        }
+        let reader = SnapshotReader::open(&*self.dirs.data, &candidate.name).map_err(|e| match e {
+            OpenError::Io { .. } => UnusableSnapshot::Fatal(e),
+            _ => UnusableSnapshot::from(&e),
+        })?;
+        state.begin(reader.head());
+        let read = reader.read_in_parallel(&self.snapshot_config, |piece, position| {
+            self.snapshot_config.recovery_progress.set(Stage::LoadingSnapshot, position);
+            state.chunk(piece)
+        });
+        let crc = read.map_err(|e| UnusableSnapshot::from(&e))?;
+        state.end(crc).map_err(UnusableSnapshot::Damaged)?;
+        Ok(base)
+    }
+}
+
+/// Reason why a snapshot is not the one to start from.
+enum UnusableSnapshot {
+    Damaged(String),
+    /// The file is kept, because the read error may be transient.
+    Unreadable(String),
+    OutOfReach,
+    Fatal(OpenError),
+}
+
+impl From<&OpenError> for UnusableSnapshot {
+    fn from(error: &OpenError) -> UnusableSnapshot {
+        let text = error.to_string();
+        if error.is_read_error() { UnusableSnapshot::Unreadable(text) } else { UnusableSnapshot::Damaged(text) }
+    }
+}

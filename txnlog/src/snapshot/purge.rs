@@ -1,0 +1,62 @@
+//! Decides which snapshots and which part of the log are obsolete, and removes those snapshots.
+
+use super::snapshot_zxid;
+use crate::bug::InjectedBug;
+use crate::disk::Disk;
+use crate::error::{IoContext, OpenError};
+use crate::segment::sync_dir;
+use ringkeeper_protocol::ids::Zxid;
+
+/// Removes all snapshots but those kept, which are durable and verified: older ones, and those of a history that was
+/// cut off, because the mark that says so is in the part of the log that may go next. Oldest first.
+pub(crate) fn remove_all_except(disk: &dyn Disk, kept: &[Zxid], bug: InjectedBug) -> Result<(), OpenError> {
+    for entry in disk.list().context(|| format!("listing {}", disk.describe("")))? {
+        if snapshot_zxid(&entry.name).is_some_and(|zxid| !kept.contains(&zxid)) {
+            disk.remove(&entry.name).context(|| format!("removing {}", disk.describe(&entry.name)))?;
+        }
+    }
+    sync_dir(disk, bug).context(|| format!("syncing {}", disk.describe("")))
+}
+
+/// The snapshots and the part of the log that are no longer needed.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Purge {
+    /// Snapshots to remove, oldest first.
+    pub snapshots: Vec<Zxid>,
+    /// The log is not needed through this transaction. Zero while there are fewer snapshots than are to be kept: until
+    /// then the whole log stands in for the missing ones.
+    pub log_through: Zxid,
+}
+
+/// Returns the snapshots and the part of the log that may go when these snapshots exist, all of them verified, and
+/// `keep` (at least 1) are to stay.
+pub fn plan(snapshots: &[Zxid], keep: usize) -> Purge {
+    let mut sorted = snapshots.to_vec();
+    sorted.sort_unstable();
+    sorted.dedup();
+    let excess = sorted.len().saturating_sub(keep.max(1));
+    let log_through = if sorted.len() >= keep.max(1) { sorted[excess] } else { Zxid::ZERO };
+    sorted.truncate(excess);
+    Purge { snapshots: sorted, log_through }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn planned(snapshots: &[u64], keep: usize) -> (Vec<u64>, u64) {
+        let purge = plan(&snapshots.iter().map(|&z| Zxid(z)).collect::<Vec<_>>(), keep);
+        (purge.snapshots.iter().map(|z| z.0).collect(), purge.log_through.0)
+    }
+
+    #[test]
+    fn retention_keeps_the_newest_snapshots_and_the_log_for_the_oldest_of_them() {
+        assert_eq!(planned(&[], 3), (vec![], 0));
+        assert_eq!(planned(&[5], 3), (vec![], 0));
+        assert_eq!(planned(&[5, 9], 3), (vec![], 0));
+        assert_eq!(planned(&[9, 5, 12], 3), (vec![], 5));
+        assert_eq!(planned(&[9, 5, 12, 20, 17], 3), (vec![5, 9], 12));
+        assert_eq!(planned(&[9, 5], 1), (vec![5], 9));
+        assert_eq!(planned(&[9, 5], 0), (vec![5], 9), "one always stays");
+    }
+}

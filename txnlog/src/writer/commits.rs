@@ -1,0 +1,36 @@
+//! Tracks the newest committed transaction, and decides whether a seal should record it in the log.
+
+use super::LogWriter;
+use crate::format::BLOCK;
+use ringkeeper_protocol::ids::Zxid;
+
+impl LogWriter {
+    /// Notes that everything through `zxid` is committed: a quorum has it, and no leader will ever cut it off. Batches
+    /// and seals written from now on state that, as far as they reach, and the next start applies it. Call this before
+    /// each round of [`poll_op`](Self::poll_op); an older `zxid` than before changes nothing.
+    ///
+    /// `zxid` belongs to the history of this log. Calls are ignored while the log [is frozen](Self::freeze), to
+    /// continue in another history; call again afterwards.
+    pub fn committed(&mut self, zxid: Zxid) {
+        if !self.frozen {
+            self.committed = self.committed.max(zxid);
+        }
+        self.invariants();
+    }
+
+    pub fn known_committed(&self) -> Zxid {
+        self.committed
+    }
+
+    /// Returns true if a seal can be written at once. A seal does not wait until a segment is made.
+    pub(crate) fn has_room_for_seal(&self) -> bool {
+        self.segments.room() >= BLOCK as u64 || self.segments.next_is_ready()
+    }
+
+    /// Returns true if a seal would state a newer committed transaction than the last batch does. On a full disk that
+    /// is not worth a block, which transactions may need, except when the log is closed.
+    pub(super) fn committed_moved(&self) -> bool {
+        let moved = self.committed.min(self.written) > self.logged_commit;
+        moved && (self.finishing || !self.segments.is_full())
+    }
+}

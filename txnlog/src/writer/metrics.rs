@@ -1,0 +1,36 @@
+//! Metrics of the log: the latency of writes and syncs, and the size of batches.
+
+use ringkeeper_base::histogram::Histogram;
+use ringkeeper_protocol::ids::Instant;
+use std::time::Duration;
+
+/// Counters since start or the last reset. Times are in nanoseconds, from the iteration that submits a request to the
+/// iteration that takes its answer: that is how long a commit waits for the log.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct LogMeasures {
+    /// Writes that are on stable storage when they end, and syncs of earlier writes.
+    pub synced: Histogram,
+    /// Writes that are not synced by themselves (`log.durability` other than `always`).
+    pub unsynced: Histogram,
+    pub batch_frames: Histogram,
+    /// Bytes of each write, as they are on disk.
+    pub batch_bytes: Histogram,
+    /// Writes and syncs that took longer than [`LogConfig::slow_write`](crate::config::LogConfig::slow_write).
+    pub slow: u64,
+}
+
+impl LogMeasures {
+    pub(super) fn record_latency(&mut self, now: Instant, since: Instant, synced: bool, slow: Duration) {
+        let took = now.since(since);
+        self.slow += u64::from(took > slow);
+        (if synced { &mut self.synced } else { &mut self.unsynced }).record_time(took);
+    }
+
+    /// Counts a batch that is given to the device, unless it holds no transactions.
+    pub(super) fn record_batch(&mut self, frames: u32, bytes: usize) {
+        if frames > 0 {
+            self.batch_frames.record(u64::from(frames));
+            self.batch_bytes.record(bytes as u64);
+        }
+    }
+}

@@ -1,0 +1,124 @@
+//! The writer's requests to a device, and their results.
+
+use crate::disk::is_full;
+use crate::format::{self, BATCH_HEADER, BLOCK, BatchHeader, padded};
+use ringkeeper_protocol::frame::FrameBatch;
+use std::io;
+use std::ops::Range;
+use std::sync::Arc;
+
+/// One request to a device; `id` or `segment` comes back with the answer. Requests are carried out in order where they
+/// concern the same file.
+#[derive(Debug)]
+pub enum LogOp {
+    /// Write a batch.
+    Write(WriteOp),
+    /// Make all finished writes to a segment durable.
+    Sync { id: u64, segment: u64 },
+    /// In the background: make a segment ready to be written.
+    Prepare(PrepareOp),
+    /// In the background: remove a segment that is no longer needed. Removals are durable in the order of requests.
+    Delete { segment: u64 },
+}
+
+/// A batch to be written in one piece.
+#[derive(Clone, Debug)]
+pub struct WriteOp {
+    pub id: u64,
+    pub segment: u64,
+    /// Bytes of its file.
+    pub segment_len: u64,
+    /// Offset in the segment, in bytes; a multiple of 4 KiB.
+    pub offset: u64,
+    /// The write must be durable before it is answered.
+    pub sync: bool,
+    pub batch: BatchWrite,
+}
+
+impl WriteOp {
+    /// Returns true for the first batch of its segment.
+    pub(crate) fn is_first(&self) -> bool {
+        self.offset == BLOCK as u64
+    }
+}
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct PrepareOp {
+    pub segment: u64,
+    pub generation: u64,
+    pub len: u64,
+    /// A segment of that length that is no longer needed and may be overwritten.
+    pub reuse: Option<u64>,
+    /// Fill the segment with zeros first, because small writes are to come: each write to a block that was never
+    /// written would also change the file system's metadata.
+    pub filled: bool,
+    /// The log waits for the segment: no limit on the rate.
+    pub urgent: bool,
+}
+
+/// A range of an appended batch.
+#[derive(Clone, Debug)]
+pub(crate) struct Part {
+    pub(crate) batch: Arc<FrameBatch>,
+    pub(crate) range: Range<usize>,
+}
+
+/// The content of one write: a header and frames, still where they were appended.
+#[derive(Clone, Debug)]
+pub struct BatchWrite {
+    /// Its payload checksum is not known before [`BatchWrite::fill`].
+    pub(crate) header: BatchHeader,
+    pub(crate) parts: Vec<Part>,
+}
+
+impl BatchWrite {
+    /// Bytes of the write, a multiple of 4 KiB.
+    pub fn padded_len(&self) -> usize {
+        padded(BATCH_HEADER + self.header.payload as usize)
+    }
+
+    /// Lays the batch out in a buffer of [`BatchWrite::padded_len`] bytes.
+    pub fn fill(&self, out: &mut [u8]) {
+        assert_eq!(out.len(), self.padded_len(), "a batch fills its buffer exactly");
+        let mut at = BATCH_HEADER;
+        let mut crc = format::seed(self.header.generation);
+        for part in &self.parts {
+            let bytes = &part.batch.as_bytes()[part.range.clone()];
+            out[at..at + bytes.len()].copy_from_slice(bytes);
+            crc = part.batch.append_checksum(crc, part.range.clone());
+            at += bytes.len();
+        }
+        assert_eq!(at, BATCH_HEADER + self.header.payload as usize, "the header states the payload's length");
+        out[at..].fill(0);
+        BatchHeader { payload_crc: crc, ..self.header }.encode(out);
+    }
+}
+
+/// Reason why a batch was not written, or a segment not made.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum WriteError {
+    /// There is no room for it. That can happen to a batch even if its segment was filled with zeros: some file systems
+    /// never write in place. Nothing that was written before is affected. It is tried again, from its beginning.
+    NoSpace,
+    /// Anything else ends the log.
+    Failed(String),
+}
+
+impl From<io::Error> for WriteError {
+    fn from(error: io::Error) -> WriteError {
+        if is_full(&error) { WriteError::NoSpace } else { WriteError::Failed(error.to_string()) }
+    }
+}
+
+/// The result of a [`LogOp`].
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Done {
+    /// To [`LogOp::Write`].
+    Write { id: u64, result: Result<(), WriteError> },
+    /// To [`LogOp::Sync`].
+    Sync { id: u64, result: Result<(), String> },
+    /// To [`LogOp::Prepare`]: the segment is on the disk under its name, and open.
+    Prepared { segment: u64, result: Result<(), WriteError> },
+    /// To [`LogOp::Delete`].
+    Deleted { segment: u64, result: Result<(), String> },
+}
