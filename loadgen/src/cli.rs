@@ -25,15 +25,15 @@ pub struct Cli {
     pub command: AnyCommand,
 }
 
-/// Names `-s` if a command that has that option got a bare word, as `ringkeeper status` takes it.
+/// Suggests `-s` for an unexpected positional argument, which is how `ringkeeper status` takes its servers.
 fn with_server_tip(mut error: clap::Error) -> clap::Error {
-    let is_word =
+    let is_positional =
         matches!(error.get(ContextKind::InvalidArg), Some(ContextValue::String(word)) if !word.starts_with('-'));
     let command = std::env::args_os().nth(1).and_then(|name| Cli::command().find_subcommand(name).cloned());
     let has_option = command.is_some_and(|command| {
         command.get_arguments().any(|option| option.get_id() == "servers" && option.get_short() == Some('s'))
     });
-    if error.kind() == ErrorKind::UnknownArgument && is_word && has_option {
+    if error.kind() == ErrorKind::UnknownArgument && is_positional && has_option {
         let tip = "to name a server, use '-s HOST'";
         error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![tip.into()]));
     }
@@ -41,7 +41,7 @@ fn with_server_tip(mut error: clap::Error) -> clap::Error {
 }
 
 impl Cli {
-    /// Reads the command line; ends the process if it is wrong, or asks for help.
+    /// Returns the command to run. Exits the process if the command line is invalid or requests help.
     pub fn read() -> Box<dyn Command> {
         // clap would wrap the examples to the terminal, in the middle of commands, so they are printed here.
         let without_examples = Cli::command().mut_subcommands(|command| command.after_long_help(""));

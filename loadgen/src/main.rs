@@ -53,8 +53,8 @@ fn main() -> ExitCode {
     let command = Cli::read();
     let stop = Stop::default();
     for signal in [SIGINT, SIGTERM] {
-        // The first signal asks loadgen to end and report, the second one ends it. The order matters: the condition is read
-        // before it is set.
+        // The first signal makes the command stop and report; the second one exits the process. The shutdown handler is
+        // registered first, so that it reads the flag before the same signal sets it.
         let registered = flag::register_conditional_shutdown(signal, i32::from(INTERRUPTED), Arc::clone(&stop.0))
             .and_then(|_| flag::register(signal, Arc::clone(&stop.0)));
         if let Err(error) = registered {

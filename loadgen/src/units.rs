@@ -6,7 +6,7 @@ use std::time::Duration;
 /// Reads `500us`, `250ms`, `10s`, `2m`, `1h`; a bare number is seconds.
 pub fn parse_duration(text: &str) -> Result<Duration, String> {
     ringkeeper_config::units::duration(text, "s")
-        .map_err(|wrong| format!("{text:?} {wrong}: expected a value such as 250ms, 10s or 2m"))
+        .map_err(|reason| format!("{text:?} {reason}: expected a value such as 250ms, 10s or 2m"))
 }
 
 #[cfg(test)]

@@ -37,18 +37,18 @@ fn write_latency_includes_the_trip_to_the_leader_and_a_partitioned_region_recove
     let (ran, logged) = logged_by(&line);
     let system = &ran.result()["systems"][0];
     let run = &system["runs"][0];
-    let places = run["places"].as_array().unwrap();
+    let regions = run["places"].as_array().unwrap();
     assert_eq!(
-        places.iter().map(|scratch| scratch["place"].as_str().unwrap()).collect::<Vec<_>>(),
+        regions.iter().map(|region| region["place"].as_str().unwrap()).collect::<Vec<_>>(),
         ["eu", "us", "asia"]
     );
-    let leader = places.iter().position(|scratch| scratch["place"] == run["leader"]).unwrap();
-    let ways = [[10.0, 10.0, 40.0], [10.0, 10.0, 30.0], [40.0, 30.0, 30.0]][leader];
-    for (scratch, way) in places.iter().zip(ways) {
-        assert_eq!(number(scratch, "round_trip_ms"), way, "{run:#}");
+    let leader = regions.iter().position(|region| region["place"] == run["leader"]).unwrap();
+    let round_trips = [[10.0, 10.0, 40.0], [10.0, 10.0, 30.0], [40.0, 30.0, 30.0]][leader];
+    for (region, round_trip) in regions.iter().zip(round_trips) {
+        assert_eq!(number(region, "round_trip_ms"), round_trip, "{run:#}");
         // The histogram may round a value down by a thousandth.
-        assert!(number(scratch, "writes_us/min") >= way * 998.0, "no write is quicker than light: {scratch:#}");
-        assert!(number(scratch, "write_round_trips") >= 0.99 && number(scratch, "reads_us/p50") > 0.0, "{scratch:#}");
+        assert!(number(region, "writes_us/min") >= round_trip * 998.0, "write latency is below the RTT: {region:#}");
+        assert!(number(region, "write_round_trips") >= 0.99 && number(region, "reads_us/p50") > 0.0, "{region:#}");
     }
     let cuts = run["cuts"].as_array().unwrap();
     assert_eq!(cuts.iter().map(|cut| cut["led"].as_bool().unwrap()).collect::<Vec<_>>(), [true, false], "{run:#}");
@@ -88,8 +88,8 @@ fn packet_level_partition_makes_servers_open_new_links() {
     );
     let ran = loadgen(&line).expect(0);
     let run = &ran.result()["systems"][0]["runs"][0];
-    for scratch in run["places"].as_array().unwrap() {
-        assert!(number(scratch, "writes_us/min") >= 9_980.0, "no write is quicker than light: {scratch:#}");
+    for region in run["places"].as_array().unwrap() {
+        assert!(number(region, "writes_us/min") >= 9_980.0, "write latency is below the RTT: {region:#}");
     }
     assert_eq!(run["cuts"].as_array().map(Vec::len), Some(2), "{run:#}");
     let texts = fs::read_dir(logs.path()).unwrap().map(|log| fs::read_to_string(log.unwrap().path()).unwrap());

@@ -18,15 +18,15 @@ pub fn resolve_one(server: &str) -> Result<SocketAddr> {
         bail!("server {server:?}: a chroot is not supported here; use --prefix /{path}");
     }
     let (host, port) = host_and_port(server)?;
-    let mut found = (host.as_str(), port).to_socket_addrs().with_context(|| format!("server {server:?}"))?;
-    found.next().with_context(|| format!("server {server:?} does not resolve to an address"))
+    let mut addresses = (host.as_str(), port).to_socket_addrs().with_context(|| format!("server {server:?}"))?;
+    addresses.next().with_context(|| format!("server {server:?} does not resolve to an address"))
 }
 
-/// Splits a server's name: with a port, or a bare name, a bare IPv4 or IPv6 address.
+/// Splits `HOST:PORT`. A host name or an IP address without a port gets the default port.
 pub fn host_and_port(server: &str) -> Result<(String, u16)> {
-    let bare = !server.contains(':') || server.parse::<std::net::Ipv6Addr>().is_ok() || server.ends_with(']');
+    let lacks_port = !server.contains(':') || server.parse::<std::net::Ipv6Addr>().is_ok() || server.ends_with(']');
     let (host, port) = match server.rsplit_once(':') {
-        Some((host, port)) if !bare => {
+        Some((host, port)) if !lacks_port => {
             (host, port.parse().with_context(|| format!("server {server:?}: invalid port"))?)
         }
         _ => (server, DEFAULT_PORT),
@@ -34,8 +34,8 @@ pub fn host_and_port(server: &str) -> Result<(String, u16)> {
     Ok((host.trim_matches(['[', ']']).to_owned(), port))
 }
 
-/// Returns the server of each of `count` connections, in turn.
-pub fn spread(servers: &[SocketAddr], count: usize) -> Vec<SocketAddr> {
+/// Returns the server of each of `count` connections, round-robin.
+pub fn round_robin(servers: &[SocketAddr], count: usize) -> Vec<SocketAddr> {
     servers.iter().copied().cycle().take(count).collect()
 }
 

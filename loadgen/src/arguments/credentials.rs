@@ -40,8 +40,8 @@ pub struct Credentials {
 }
 
 impl Credentials {
-    /// Reads the credentials. Replaces `servers` by those of the `zoo.cfg` that it names; if it is empty, by those of the
-    /// variable, or else by `default`.
+    /// Reads the credentials. Replaces `servers` by those of the `zoo.cfg` that it names; if it is empty, by those of
+    /// the variable, or else by `default`.
     pub fn load(
         &mut self,
         servers: &mut Vec<String>,
@@ -62,7 +62,7 @@ impl Credentials {
         } else if servers.is_empty() {
             servers.push(default.ok_or("name the servers with --servers HOST:PORT,... (RINGKEEPER_SERVERS)")?.into());
         }
-        self.security = security(&connection, servers)?;
+        self.security = load_security(&connection, servers)?;
         self.config_file =
             connection.config_file().filter(|_| self.security.tls.is_some()).map(|(path, _)| path.into());
         self.flags = connection.effective_credentials()?;
@@ -81,8 +81,8 @@ impl Credentials {
         self.values().iter().all(Option::is_none)
     }
 
-    /// Returns the options with which a worker connects in the same way. They may contain a password, so they are for its
-    /// standard input only.
+    /// Returns the options with which a worker connects in the same way. They may contain a password, so they are for
+    /// its standard input only.
     pub fn worker_options(&self, servers: &[String]) -> Vec<String> {
         let servers = self.config_file.as_ref().map_or_else(|| servers.join(","), |file| file.display().to_string());
         let given = FLAGS[1..].iter().zip(self.values());
@@ -115,7 +115,8 @@ impl Serialize for Credentials {
     }
 }
 
-/// The variables describe the user's ensemble, not the servers that loadgen starts.
+/// Removes the connection variables from a child's environment: they describe the user's ensemble, not the servers that
+/// loadgen starts.
 pub fn remove_variables(child: &mut Command) {
     for name in VARIABLES {
         child.env_remove(name);
@@ -131,10 +132,10 @@ pub fn without_variable(option: Arg) -> Arg {
     }
 }
 
-fn security(connection: &Connection, servers: &[String]) -> Result<Security, String> {
+fn load_security(connection: &Connection, servers: &[String]) -> Result<Security, String> {
     let mut tls = connection.tls()?;
     if let Some(config) = &mut tls {
-        // Each handshake is a full one, as of a new client.
+        // Every connection stands for a new client, so it must pay for a full handshake.
         Arc::make_mut(config).resumption = Resumption::disabled();
     }
     let login = connection.login()?;

@@ -14,8 +14,8 @@ use std::str::FromStr;
 /// The servers of a command that treats each one separately.
 #[derive(Clone, Debug, Args, Serialize)]
 pub struct ServerList {
-    /// All servers of the ensemble, or the path of a zoo.cfg. Fault commands can use the ID as {id}; by default, servers
-    /// are numbered from 1. [env: RINGKEEPER_SERVERS]
+    /// All servers of the ensemble, or the path of a zoo.cfg. Fault commands can use the ID as {id}; by default,
+    /// servers are numbered from 1. [env: RINGKEEPER_SERVERS]
     #[arg(id = "servers", short = 's', long = "servers", visible_alias = "server", help_heading = HEADING)]
     #[arg(value_name = "[ID=]HOST:PORT,...", value_delimiter = ',')]
     #[serde(skip)]
@@ -72,12 +72,12 @@ pub struct Server {
 impl FromStr for Server {
     type Err = String;
 
-    /// Reads `HOST:PORT` or `ID=HOST:PORT`. Without an id, it stays empty until [`with_default_ids`].
+    /// Parses `HOST:PORT` or `ID=HOST:PORT`. A missing ID stays empty until [`with_default_ids`].
     fn from_str(text: &str) -> Result<Server, String> {
-        let (id, place) = text.trim().split_once('=').unwrap_or(("", text.trim()));
-        let address = resolve_one(place).map_err(|error| format!("{error:#}"))?;
+        let (id, name) = text.trim().split_once('=').unwrap_or(("", text.trim()));
+        let address = resolve_one(name).map_err(|error| format!("{error:#}"))?;
         let port = format!(":{}", address.port());
-        let host = place.strip_suffix(&port).unwrap_or(place).trim_matches(['[', ']']);
+        let host = name.strip_suffix(&port).unwrap_or(name).trim_matches(['[', ']']);
         Ok(Server { id: id.to_owned(), host: host.to_owned(), address, security: Security::default() })
     }
 }
@@ -104,14 +104,14 @@ pub fn addresses(servers: &[Server]) -> Vec<SocketAddr> {
     servers.iter().map(|server| server.address).collect()
 }
 
-/// Lists the servers for people.
+/// Formats the servers' addresses as a comma-separated list.
 pub fn names(servers: &[Server]) -> String {
     servers.iter().map(ToString::to_string).collect::<Vec<_>>().join(",")
 }
 
 impl Server {
     /// Replaces the placeholders of a command by the server's values.
-    pub fn fill_in(&self, template: &str, pid: Option<u32>) -> String {
+    pub fn expand_placeholders(&self, template: &str, pid: Option<u32>) -> String {
         let pid = pid.map_or_else(String::new, |pid| pid.to_string());
         template
             .replace("{id}", &self.id)
@@ -142,7 +142,7 @@ mod tests {
     #[test]
     fn command_placeholders_are_substituted() {
         let server: Server = "7=127.1:99".parse().unwrap();
-        let filled = server.fill_in("ssh {host} kill {pid} # {id} {port} {server} {other}", Some(5));
+        let filled = server.expand_placeholders("ssh {host} kill {pid} # {id} {port} {server} {other}", Some(5));
         assert!(filled.starts_with("ssh 127.1 kill 5 # 7 99 ") && filled.ends_with(":99 {other}"), "{filled}");
     }
 }

@@ -6,6 +6,7 @@ use loadgen_driver::keyspace::check_prefix;
 use serde::{Serialize, Serializer};
 use std::time::Duration;
 
+/// For `serialize_with`: writes a duration as a number of seconds.
 pub fn seconds<S: Serializer>(d: &Duration, s: S) -> Result<S::Ok, S::Error> {
     s.serialize_f64(d.as_secs_f64())
 }
@@ -22,6 +23,7 @@ pub fn threads(text: &str) -> Result<usize, String> {
     count_in_range(text, 1, 1_024)
 }
 
+/// Parses a count such as `10k`. Both bounds are inclusive.
 pub fn count_in_range(text: &str, low: u64, high: u64) -> Result<usize, String> {
     let n = parse_count(text)?;
     if (low..=high).contains(&n) { Ok(n as usize) } else { Err(format!("it must be between {low} and {high}")) }
@@ -43,6 +45,7 @@ pub fn prefix(text: &str) -> Result<String, String> {
     check_prefix(text).map(|()| text.to_owned())
 }
 
+/// Parses a positive rate: a count such as `10k`, or a decimal number.
 pub fn rate(text: &str) -> Result<f64, String> {
     let rate: f64 = match parse_count(text) {
         Ok(n) => n as f64,
@@ -51,7 +54,7 @@ pub fn rate(text: &str) -> Result<f64, String> {
     if rate.is_finite() && rate > 0.0 { Ok(rate) } else { Err("it must be greater than 0".into()) }
 }
 
-/// Returns clap's message without its hints on the command line.
+/// Returns clap's message without the usage text, for options that did not come from the command line.
 pub fn error_message(error: &clap::Error) -> String {
     let text = error.to_string();
     let text = text.strip_prefix("error: ").unwrap_or(&text);

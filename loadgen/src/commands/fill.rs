@@ -1,6 +1,6 @@
 //! `loadgen fill`: creates many znodes, or deletes those that earlier commands left.
 
-use crate::arguments::addresses::{resolve, spread};
+use crate::arguments::addresses::{resolve, round_robin};
 use crate::arguments::credentials::Variables;
 use crate::arguments::output::OutputArgs;
 use crate::arguments::target::TargetArgs;
@@ -14,7 +14,7 @@ use crate::measurement::setup::{check_resources, seed_from};
 use crate::results::document::Document;
 use crate::results::measured::{FillResult, Measured};
 use crate::results::status::{Exit, Status};
-use crate::results::summary::conclude;
+use crate::results::summary::publish_load;
 use crate::results::threshold::Thresholds;
 use crate::units::{count, value_size};
 use anyhow::Result;
@@ -42,16 +42,17 @@ fn fill(args: &FillArgs, stop: &Stop) -> Result<Exit> {
     let keys = KeySpace::new(&args.prefix, args.count, args.keys_per_parent)?;
     let servers = resolve(&args.target.servers)?;
     check_resources(args.connections, &args.output)?;
-    let (clock, quiet) = (Clock::start(), args.output.quiet);
-    let bench = TreeSetup { target: &args.target, servers: &servers, keys: &keys, clock, quiet };
+    let clock = Clock::start();
+    let quiet = args.output.quiet;
+    let setup = TreeSetup { target: &args.target, servers: &servers, keys: &keys, clock, quiet };
     if args.remove {
-        let removed = bench.prepare(stop, |tree| tree.remove_all())?;
+        let removed = setup.prepare(stop, |tree| tree.remove_all())?;
         println!("{} znodes deleted under {}", count(removed as f64), args.prefix);
         return Ok(Exit::Success);
     }
-    bench.prepare(stop, |tree| tree.make_parents())?;
+    setup.prepare(stop, |tree| tree.create_parents())?;
     let load_spec = LoadSpec {
-        servers: spread(&servers, args.connections),
+        servers: round_robin(&servers, args.connections),
         threads: 1,
         options: args.target.options(args.depth),
         kinds: vec![OpKind::Create],
@@ -67,27 +68,28 @@ fn fill(args: &FillArgs, stop: &Stop) -> Result<Exit> {
         stop: stop.clone(),
     };
     let mut live = LiveLine::new(quiet, args.output.report_every);
-    let outcome = load_spec.execute(&mut live, |_, _| Creation::new(keys.clone(), args.value_size, load_spec.seed));
+    let outcome = load_spec.execute(&mut live, |_, _| CreateJob::new(keys.clone(), args.value_size, load_spec.seed));
     let mut measured = Measured::new(&outcome, &load_spec);
-    let found = result(&measured);
-    let only_existed = measured.status == Status::Complete && measured.error_replies() == found.existed;
-    measured.fill = Some(found);
+    let counts = fill_result(&measured);
+    let only_existed = measured.status == Status::Complete && measured.error_replies() == counts.existed;
+    measured.fill = Some(counts);
     let title = format!("{} znodes of {} bytes under {}", count(args.count as f64), args.value_size, args.prefix);
     let document = Document::new("fill", started, args, measured);
-    Ok(match conclude(&title, &args.output, &args.limits, &document, &outcome.totals)? {
+    Ok(match publish_load(&title, &args.output, &args.limits, &document, &outcome.totals)? {
         Exit::ErrorReplies if only_existed => Exit::Success,
         exit => exit,
     })
 }
 
-fn result(measured: &Measured) -> FillResult {
+fn fill_result(measured: &Measured) -> FillResult {
     let existed = measured.all.errors.get(&error_name(NODE_EXISTS)).copied().unwrap_or(0);
     let created = measured.operations - measured.error_replies();
     let growth = measured.server.as_ref().map(|s| s.rss_bytes_after as f64 - s.rss_bytes_before as f64);
     FillResult { created, existed, rss_bytes_per_node: growth.filter(|_| created > 0).map(|b| b / created as f64) }
 }
 
-struct Creation {
+/// Creates every key of the key space once, in order.
+struct CreateJob {
     keys: KeySpace,
     values: Values,
     random: Random,
@@ -95,15 +97,15 @@ struct Creation {
     path: String,
 }
 
-impl Creation {
-    fn new(keys: KeySpace, value_size: usize, seed: u64) -> Creation {
+impl CreateJob {
+    fn new(keys: KeySpace, value_size: usize, seed: u64) -> CreateJob {
         let mut random = Random::new(seed);
         let values = Values::new(&Sizes::fixed(value_size), &mut random);
-        Creation { keys, values, random, next: 0, path: String::new() }
+        CreateJob { keys, values, random, next: 0, path: String::new() }
     }
 }
 
-impl Job for Creation {
+impl Job for CreateJob {
     fn next(&mut self, _: usize, out: &mut Vec<u8>, xid: i32) -> Next {
         if self.next == self.keys.keys() {
             return Next::NoMore;
@@ -119,7 +121,7 @@ impl Job for Creation {
     }
 }
 
-const FILL_EXAMPLES: &str = "\
+const EXAMPLES: &str = "\
 Examples:
   Create a million znodes of 100 bytes, and report the server memory that they use:
       loadgen fill -s 127.0.0.1:2181 --count 1m --value-size 100 \\
@@ -137,7 +139,7 @@ An interrupted fill can be repeated: znodes that already exist are left unchange
 ///
 /// The znodes are those that `run` uses with the same prefix, keys and keys per parent.
 #[derive(Clone, Debug, Args, Serialize)]
-#[command(after_long_help = FILL_EXAMPLES, after_help = "See `loadgen fill --help` for examples.")]
+#[command(after_long_help = EXAMPLES, after_help = "See `loadgen fill --help` for examples.")]
 pub struct FillArgs {
     #[command(flatten)]
     #[serde(flatten)]

@@ -61,7 +61,7 @@ mod tests {
     use crate::results::threshold::Metrics;
     use clap::CommandFactory;
 
-    /// Checks the units of a command's metrics, and that other names are refused.
+    /// Checks the units of a command's metrics, and that other names are rejected.
     fn check_names<F: Metrics>(times: &str, numbers: &str, others: &str) {
         let find = |name: &str| F::metrics().into_iter().find(|metric| metric.key == name);
         let is_time = |name: &str| find(name).map(|metric| matches!(metric.unit, Unit::Time(_)));

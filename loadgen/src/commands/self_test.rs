@@ -1,7 +1,7 @@
-//! `loadgen self-test`: measures the cost of loadgen itself, and the error of its latencies.
+//! `loadgen self-test`: measures loadgen's own CPU cost, and the latency that it adds to its results.
 //!
-//! The null server answers at once, from a process of its own, so that the kernel counts the CPU time of both apart. The
-//! remaining latency is that of the kernel, there and back, and loadgen's own lateness.
+//! The null server replies immediately. It runs in a separate process, so that its CPU time is accounted separately.
+//! The latency that remains is the loopback round trip and loadgen's delay in sending.
 
 use crate::arguments::credentials::Credentials;
 use crate::arguments::output::SummaryArgs;
@@ -60,9 +60,9 @@ p99.9 and max (at half that rate, from the scheduled time); service.p50, service
 and service.max (from the send time).";
 
 const KEYS: u64 = 10_000;
-/// Maximum number of wake-ups by a timer; one second of them, if that is less.
-const FLOOR: u64 = 20_000;
-const TRIPS: u32 = 5_000;
+/// Maximum number of timer wake-ups that are measured. At lower rates, the measurement takes one second.
+const MAX_TIMER_SAMPLES: u64 = 20_000;
+const LOOPBACK_ROUND_TRIPS: u32 = 5_000;
 
 /// Measures loadgen's own CPU cost and latency overhead
 #[derive(Clone, Debug, Args, Serialize)]
@@ -127,42 +127,44 @@ fn self_test(args: &SelfTestArgs, stop: &Stop) -> Result<Exit> {
         return serve();
     }
     let started = SystemTime::now();
-    let (found, totals) = measure(args, stop)?;
-    let document = Document::new("self-test", started, args, found);
-    let found = &document.result;
-    let each = ["maximum", "half"].into_iter().zip(&totals);
+    let (results, totals) = measure(args, stop)?;
+    let document = Document::new("self-test", started, args, results);
+    let results = &document.result;
+    let runs = ["maximum", "half"].into_iter().zip(&totals);
     let named =
-        each.flat_map(|(when, of)| of.named().into_iter().map(move |(n, times)| (format!("{when}.{n}"), times)));
-    document.publish(&args.output.files, &summary(found), started, &named.collect::<Vec<_>>())?;
-    Ok(args.limits.check(found.half.as_ref().unwrap_or(&found.maximum).status, found))
+        runs.flat_map(|(run, totals)| totals.named().into_iter().map(move |(n, times)| (format!("{run}.{n}"), times)));
+    document.publish(&args.output.files, &summary(results), started, &named.collect::<Vec<_>>())?;
+    Ok(args.limits.check(results.half.as_ref().unwrap_or(&results.maximum).status, results))
 }
 
 /// Runs the measurements. Returns the results, and the totals of each measurement.
 fn measure(args: &SelfTestArgs, stop: &Stop) -> Result<(SelfTestResults, Vec<Totals>)> {
-    let server = Server::start()?;
+    let server = NullServerProcess::start()?;
     let (maximum, totals) = server.measure(args, None, stop)?;
-    let (mut half, mut floor, mut totals) = (None, None, vec![totals]);
+    let mut half = None;
+    let mut floor = None;
+    let mut totals = vec![totals];
     let rate = args.rate.unwrap_or(maximum.rate / 2.0);
     if maximum.status == Status::Complete && rate >= 1.0 {
-        let (measured, more) = server.measure(args, Some(rate), stop)?;
+        let (measured, half_totals) = server.measure(args, Some(rate), stop)?;
         half = Some(measured);
-        totals.push(more);
+        totals.push(half_totals);
         floor = Some(BaselineLatency {
-            timer_us: lateness(FLOOR.min(rate as u64), rate, stop).context("timer")?,
-            loopback_us: over_loopback(TRIPS, stop)?.latency_us,
+            timer_us: lateness(MAX_TIMER_SAMPLES.min(rate as u64), rate, stop).context("timer")?,
+            loopback_us: over_loopback(LOOPBACK_ROUND_TRIPS, stop)?.latency_us,
         });
     }
     Ok((SelfTestResults { maximum, half, floor }, totals))
 }
 
-/// The null server in a process of its own, which ends with its standard input.
-struct Server {
+/// The null server in a separate process, which ends with its standard input.
+struct NullServerProcess {
     process: Child,
     address: SocketAddr,
 }
 
-impl Server {
-    fn start() -> Result<Server> {
+impl NullServerProcess {
+    fn start() -> Result<NullServerProcess> {
         let program = std::env::current_exe().context("cannot find the loadgen executable")?;
         let mut process = process::Command::new(program)
             .args(["self-test", "--serve"])
@@ -175,12 +177,14 @@ impl Server {
             BufReader::new(stdout).read_line(&mut line)?;
         }
         let Ok(address) = line.trim().parse() else { bail!("the null server did not start") };
-        Ok(Server { process, address })
+        Ok(NullServerProcess { process, address })
     }
 
     fn measure(&self, args: &SelfTestArgs, rate: Option<f64>, stop: &Stop) -> Result<(Measured, Totals)> {
         let (connections, depth) = (usize::from(args.connections), usize::from(args.depth));
-        let (mix, keys, sizes) = (Mix::reads(0.5), KeySpace::new("/loadgen", KEYS, 100)?, Sizes::fixed(100));
+        let mix = Mix::reads(0.5);
+        let keys = KeySpace::new("/loadgen", KEYS, 100)?;
+        let sizes = Sizes::fixed(100);
         let target =
             TargetArgs::new(&[self.address], Credentials::default(), Duration::from_secs(30), Duration::from_secs(10));
         let load_spec = LoadSpec {
@@ -200,15 +204,15 @@ impl Server {
             stop: stop.clone(),
         };
         let mut live = LiveLine::new(args.output.quiet, None);
-        let outcome = load_spec.execute(&mut live, |_, mine| {
-            let nodes = mine.map(|connection| Nodes::new("/loadgen", 0, connection)).collect();
+        let outcome = load_spec.execute(&mut live, |_, connections| {
+            let nodes = connections.map(|connection| Nodes::new("/loadgen", 0, connection)).collect();
             Workload::new(&mix, keys.clone(), (Distribution::Uniform, &sizes), Random::new(1), nodes)
         });
         Ok((Measured::new(&outcome, &load_spec), outcome.totals))
     }
 }
 
-impl Drop for Server {
+impl Drop for NullServerProcess {
     fn drop(&mut self) {
         drop(self.process.stdin.take());
         let _ = self.process.wait();
@@ -216,7 +220,7 @@ impl Drop for Server {
 }
 
 fn serve() -> Result<Exit> {
-    let server = NullServer::begin(Behaviour::default()).context("null server")?;
+    let server = NullServer::spawn(Behaviour::default()).context("null server")?;
     println!("{}", server.address);
     std::io::stdout().flush()?;
     // The end of the input or an error: in either case the server is no longer needed.
@@ -232,20 +236,20 @@ impl Metrics for SelfTestResults {
     }
 }
 
-fn summary(found: &SelfTestResults) -> String {
-    let mut text = format!("maximum rate, pipelined: {}/s", count(found.maximum.rate));
-    if let Some(us) = found.maximum.loadgen.cpu_us_per_op {
+fn summary(results: &SelfTestResults) -> String {
+    let mut text = format!("maximum rate, pipelined: {}/s", count(results.maximum.rate));
+    if let Some(us) = results.maximum.loadgen.cpu_us_per_op {
         text += &format!("\nCPU time per operation at that rate: {us:.2} µs");
     }
-    if let Some(server) = found.maximum.server.as_ref().and_then(|server| server.cost.cpu_us_per_op) {
+    if let Some(server) = results.maximum.server.as_ref().and_then(|server| server.cost.cpu_us_per_op) {
         text += &format!(" (null server: {server:.2} µs)");
     }
     text.push('\n');
-    if let Some(half) = &found.half {
+    if let Some(half) = &results.half {
         text +=
             &format!("open loop of {}/s, {}/s completed:\n", count(half.offered_rate.unwrap_or(0.0)), count(half.rate));
         let floor =
-            |times: fn(&BaselineLatency) -> &Times| found.floor.as_ref().and_then(|floor| times(floor).percentiles());
+            |times: fn(&BaselineLatency) -> &Times| results.floor.as_ref().and_then(|floor| times(floor).percentiles());
         for (name, times) in [
             ("from the scheduled time", half.all.latency_us),
             ("from the send time", half.all.service_us),
@@ -257,6 +261,6 @@ fn summary(found: &SelfTestResults) -> String {
             }
         }
     }
-    let failures = [&found.maximum].into_iter().chain(&found.half).flat_map(|measured| measured.failures.clone());
+    let failures = [&results.maximum].into_iter().chain(&results.half).flat_map(|measured| measured.failures.clone());
     text + &footer(Status::Complete, &failures.collect::<Vec<_>>())
 }

@@ -28,7 +28,8 @@ pub struct FaultArgs {
     /// Another program (systemd, Kubernetes) restarts the server: loadgen only waits for it.
     #[arg(long, conflicts_with = "start_command")]
     pub restarts_itself: bool,
-    /// Accept a fault command without a visible effect, such as one that only adds latency. Otherwise that is a failure.
+    /// Accept a fault command without a visible effect, such as one that only adds latency. Otherwise that is a
+    /// failure.
     #[arg(long, requires = "fault_command")]
     pub allow_no_effect: bool,
     /// Server to inject the fault into.

@@ -10,27 +10,27 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 /// Time between two checks of the server. One that lags by more than this counts as affected.
-const POLL: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const ADVICE: &str = "check the fault command; if it takes effect late, raise --downtime; if it is not meant to \
                       interrupt the server, add --allow-no-effect";
 
-/// What `srvr` says of a server.
+/// A server's state, as `srvr` reports it.
 #[derive(Clone, PartialEq, Eq, Debug)]
-struct State {
+struct ServerState {
     role: Role,
     zxid: Option<u64>,
     /// Packets received since the process started.
     received: Option<u64>,
 }
 
-impl State {
-    fn of(server: &Server) -> State {
-        State::parse(&send_command(server.address, &server.security, "srvr").unwrap_or_default())
+impl ServerState {
+    fn of(server: &Server) -> ServerState {
+        ServerState::parse(&send_command(server.address, &server.security, "srvr").unwrap_or_default())
     }
 
-    fn parse(srvr: &str) -> State {
+    fn parse(srvr: &str) -> ServerState {
         let fields = Fields::from_srvr(srvr);
-        State { role: Role::parse(srvr), zxid: fields.zxid(), received: fields.number("Received") }
+        ServerState { role: Role::parse(srvr), zxid: fields.zxid(), received: fields.number("Received") }
     }
 
     fn epoch(&self) -> Option<u64> {
@@ -44,13 +44,13 @@ pub struct StateBeforeFault {
     servers: Vec<Server>,
     leader: usize,
     target: usize,
-    states: Vec<State>,
+    states: Vec<ServerState>,
 }
 
 impl StateBeforeFault {
     pub fn take(servers: &[Server], leader: usize, target: usize) -> StateBeforeFault {
         let servers = servers.to_vec();
-        let states = servers.iter().map(State::of).collect();
+        let states = servers.iter().map(ServerState::of).collect();
         StateBeforeFault { servers, leader, target, states }
     }
 
@@ -58,27 +58,30 @@ impl StateBeforeFault {
     pub fn require_new_leader(&self) -> Result<()> {
         let others = self.servers.iter().enumerate().filter(|(at, _)| *at != self.leader);
         // A busy server may miss the timeout of one query.
-        if others.cycle().take(3 * (self.servers.len() - 1)).any(|(_, server)| self.shows_election(&State::of(server)))
+        if others
+            .cycle()
+            .take(3 * (self.servers.len() - 1))
+            .any(|(_, server)| self.shows_election(&ServerState::of(server)))
         {
             return Ok(());
         }
         bail!("no failover happened: {} is still the leader, in the same epoch; {ADVICE}", self.servers[self.leader])
     }
 
-    fn shows_election(&self, other: &State) -> bool {
-        let before = self.states.iter().filter_map(State::epoch).max();
+    fn shows_election(&self, other: &ServerState) -> bool {
+        let before = self.states.iter().filter_map(ServerState::epoch).max();
         other.role == Role::Leader || before.is_some() && other.epoch() > before
     }
 
     /// Returns true if the target is down, has restarted, has a new leader, or lacks what the leader had one poll ago.
-    fn shows_effect(&self, target: &State, leader_zxid: Option<u64>) -> bool {
+    fn shows_effect(&self, target: &ServerState, leader_zxid: Option<u64>) -> bool {
         let before = &self.states[self.target];
-        let less = |now: Option<u64>, then: Option<u64>| now.zip(then).is_some_and(|(now, then)| now < then);
-        let elected = less(self.states.iter().filter_map(State::epoch).max(), target.epoch());
-        let stalled = less(target.zxid, leader_zxid);
+        let has_decreased = |now: Option<u64>, then: Option<u64>| now.zip(then).is_some_and(|(now, then)| now < then);
+        let elected = has_decreased(self.states.iter().filter_map(ServerState::epoch).max(), target.epoch());
+        let stalled = has_decreased(target.zxid, leader_zxid);
         !target.role.serves()
             || target.role != before.role
-            || less(target.received, before.received)
+            || has_decreased(target.received, before.received)
             || elected
             || stalled
     }
@@ -90,13 +93,14 @@ impl StateBeforeFault {
         let thread = std::thread::spawn(move || {
             let mut leader_zxid = None;
             loop {
-                let last = finished.recv_timeout(POLL) != Err(RecvTimeoutError::Timeout);
+                let is_last_poll = finished.recv_timeout(POLL_INTERVAL) != Err(RecvTimeoutError::Timeout);
                 // A last poll may come early: then some lag is normal.
-                let affected = self.shows_effect(&State::of(&self.servers[self.target]), leader_zxid.filter(|_| !last));
-                if affected || last {
+                let affected = self
+                    .shows_effect(&ServerState::of(&self.servers[self.target]), leader_zxid.filter(|_| !is_last_poll));
+                if affected || is_last_poll {
                     return affected || self.require_new_leader().is_ok();
                 }
-                leader_zxid = State::of(&self.servers[self.leader]).zxid;
+                leader_zxid = ServerState::of(&self.servers[self.leader]).zxid;
             }
         });
         EffectWatch { target, running, thread }
@@ -129,8 +133,8 @@ impl EffectWatch {
 mod tests {
     use super::*;
 
-    fn state(mode: &str, zxid: &str, received: u32) -> State {
-        State::parse(&format!("Received: {received}\nZxid: 0x{zxid}\nMode: {mode}\n"))
+    fn state(mode: &str, zxid: &str, received: u32) -> ServerState {
+        ServerState::parse(&format!("Received: {received}\nZxid: 0x{zxid}\nMode: {mode}\n"))
     }
 
     fn before() -> StateBeforeFault {
@@ -143,14 +147,14 @@ mod tests {
         assert!(before().shows_election(&state("leader", "200000005", 60)), "ClickHouse Keeper has no epochs");
         assert!(before().shows_election(&state("follower", "300000001", 60)), "the same server may win again");
         assert!(!before().shows_election(&state("follower", "200000099", 60)));
-        assert!(!before().shows_election(&State::parse("")));
+        assert!(!before().shows_election(&ServerState::parse("")));
     }
 
     #[test]
     fn a_follower_is_affected_if_it_is_down_restarted_or_stalled() {
-        let affected = |target: State| before().shows_effect(&target, Some(0x2_0000_0020));
+        let affected = |target: ServerState| before().shows_effect(&target, Some(0x2_0000_0020));
         assert!(!affected(state("follower", "200000030", 60)));
-        assert!(affected(State::parse("")));
+        assert!(affected(ServerState::parse("")));
         assert!(affected(state("follower", "200000030", 3)));
         assert!(affected(state("follower", "200000010", 60)));
     }

@@ -1,4 +1,4 @@
-//! Faults of a server: injection and undoing.
+//! Injects one fault into one server, and undoes it.
 
 use super::args::{FaultArgs, Kind};
 use super::task::Task;
@@ -19,40 +19,40 @@ pub struct Fault {
     args: FaultArgs,
     server: Server,
     pid: Option<u32>,
-    start: Option<LaunchCommand>,
+    launch: Option<LaunchCommand>,
     /// The fault was injected, and not undone since.
-    inject: bool,
+    is_injected: bool,
 }
 
 impl Fault {
-    /// Prepares the fault for a server. Returns an error if the server's process cannot be found, or could not be started
-    /// again.
+    /// Prepares the fault for a server. Returns an error if the server's process cannot be found, or could not be
+    /// started again.
     pub fn prepare(args: &FaultArgs, server: &Server) -> Result<Fault> {
-        let (mut pid, mut start) = (None, None);
+        let (mut pid, mut launch) = (None, None);
         // Signals reach only processes on this machine.
         if args.fault_command.is_none() {
-            let elsewhere = "for servers on other machines, use --fault-command and --start-command (see --help)";
-            let found = process::listening_on(server.address).map_err(|error| anyhow!("{error:#}; {elsewhere}"))?;
-            pid = Some(found);
+            let hint = "for servers on other machines, use --fault-command and --start-command (see --help)";
+            let listener = process::listening_on(server.address).map_err(|error| anyhow!("{error:#}; {hint}"))?;
+            pid = Some(listener);
             if args.kind() != Kind::Pause && args.start_command.is_none() && !args.restarts_itself {
-                start = Some(LaunchCommand::of(found).map_err(|error| anyhow!("{error:#}; use --start-command"))?);
+                launch = Some(LaunchCommand::of(listener).map_err(|error| anyhow!("{error:#}; use --start-command"))?);
             }
         } else if args.fault_command.iter().chain(&args.start_command).any(|command| command.contains("{pid}")) {
             pid = Some(process::listening_on(server.address).context("{pid} needs a server on this machine")?);
         }
-        Ok(Fault { args: args.clone(), server: server.clone(), pid, start, inject: false })
+        Ok(Fault { args: args.clone(), server: server.clone(), pid, launch, is_injected: false })
     }
 
     /// Injects the fault. The task ends when the fault has taken effect.
     pub fn inject(&mut self) -> Result<Task<()>> {
-        self.inject = true;
+        self.is_injected = true;
         let (kind, timeout) = (self.args.kind(), self.args.timeout);
         if let (Some(signal), Some(pid)) = (kind.signal(), self.pid) {
             process::signal(pid, signal)?;
-            return Ok(spawn(move || if kind == Kind::Pause { Ok(()) } else { await_end(pid, timeout) }));
+            return Ok(spawn(move || if kind == Kind::Pause { Ok(()) } else { await_exit(pid, timeout) }));
         }
-        let command = self.server.fill_in(self.args.fault_command.as_deref().unwrap_or_default(), self.pid);
-        Ok(spawn(move || run_to_its_end(&command, timeout)))
+        let command = self.server.expand_placeholders(self.args.fault_command.as_deref().unwrap_or_default(), self.pid);
+        Ok(spawn(move || run_to_completion(&command, timeout)))
     }
 
     /// Undoes the fault. The task ends when the server is serving again; it returns the server's process if loadgen
@@ -63,25 +63,28 @@ impl Fault {
         {
             process::signal(pid, Signal::CONT)?;
         }
-        self.inject = false;
+        self.is_injected = false;
         Ok(spawn(move || self.restore(&stop)))
     }
 
     /// Waits until the server is serving. Returns its process if loadgen started it.
     fn restore(&self, stop: &Stop) -> Result<Option<Child>> {
-        let (began, address) = (Instant::now(), self.server.address);
-        let is_somebody_there = || process::listening_on(address).is_ok();
-        let command = self.args.start_command.as_deref().map(|template| self.server.fill_in(template, self.pid));
-        // The command may be the server itself, which must not hold loadgen's standard error open after loadgen has ended.
-        let mut child = command.as_ref().map(|command| shell(command, Stdio::null())).transpose()?;
-        let mut said = 0;
+        let began = Instant::now();
+        let address = self.server.address;
+        let is_port_in_use = || process::listening_on(address).is_ok();
+        let command =
+            self.args.start_command.as_deref().map(|template| self.server.expand_placeholders(template, self.pid));
+        // The command may be the server itself, which must not hold loadgen's standard error open after loadgen has
+        // ended.
+        let mut child = command.as_ref().map(|command| spawn_shell(command, Stdio::null())).transpose()?;
+        let mut log_offset = 0;
         while !role(address, &self.server.security).serves() {
             if let Some(status) = child.as_mut().and_then(|child| child.try_wait().ok().flatten())
                 && !status.success()
             {
-                if self.start.is_none() || !is_somebody_there() {
+                if self.launch.is_none() || !is_port_in_use() {
                     let what = command.as_deref().unwrap_or("its original command line");
-                    let last = self.start.as_ref().and_then(|start| start.said_since(said));
+                    let last = self.launch.as_ref().and_then(|launch| launch.last_log_line_since(log_offset));
                     let last = last.map_or_else(String::new, |last| format!("; last output: {last}"));
                     bail!("{address} was not restarted: {what} exited with {status}{last}");
                 }
@@ -89,12 +92,12 @@ impl Fault {
                 child = None;
             }
             if child.is_none()
-                && let Some(start) = &self.start
-                && !(start.is_supervised() && began.elapsed() < SUPERVISOR_TIMEOUT)
-                && !is_somebody_there()
+                && let Some(launch) = &self.launch
+                && !(launch.is_supervised() && began.elapsed() < SUPERVISOR_TIMEOUT)
+                && !is_port_in_use()
             {
-                said = start.said();
-                child = Some(start.again()?);
+                log_offset = launch.log_len();
+                child = Some(launch.spawn()?);
             }
             let limit = if stop.is_set() { self.args.timeout.min(INTERRUPTED_TIMEOUT) } else { self.args.timeout };
             if began.elapsed() > limit {
@@ -109,7 +112,7 @@ impl Fault {
 impl Drop for Fault {
     /// Resumes the server: loadgen never leaves one paused.
     fn drop(&mut self) {
-        if let (true, Kind::Pause, Some(pid)) = (self.inject, self.args.kind(), self.pid) {
+        if let (true, Kind::Pause, Some(pid)) = (self.is_injected, self.args.kind(), self.pid) {
             let _ = process::signal(pid, Signal::CONT);
         }
     }
@@ -122,9 +125,9 @@ const INTERRUPTED_TIMEOUT: Duration = Duration::from_secs(10);
 /// Time for a parent that restarts its servers to do so. (`ringkeeper dev` waits a second.)
 const SUPERVISOR_TIMEOUT: Duration = Duration::from_secs(15);
 
-fn await_end(pid: u32, timeout: Duration) -> Result<()> {
+fn await_exit(pid: u32, timeout: Duration) -> Result<()> {
     let deadline = Instant::now() + timeout;
-    while !process::is_gone(pid) {
+    while !process::has_exited(pid) {
         if Instant::now() > deadline {
             bail!("process {pid} is still running {} s after it was signalled to exit", timeout.as_secs());
         }
@@ -133,15 +136,16 @@ fn await_end(pid: u32, timeout: Duration) -> Result<()> {
     Ok(())
 }
 
-/// Starts a command in a process group of its own, so that an interrupt from the terminal does not reach it or its children.
-fn shell(command: &str, stderr: Stdio) -> Result<Child> {
+/// Starts a command in a separate process group, so that an interrupt from the terminal does not reach it or its
+/// children.
+fn spawn_shell(command: &str, stderr: Stdio) -> Result<Child> {
     let mut sh = Command::new("sh");
     sh.args(["-c", command]).stdin(Stdio::null()).stdout(Stdio::null()).stderr(stderr).process_group(0);
     sh.spawn().with_context(|| format!("cannot run {command:?}"))
 }
 
-fn run_to_its_end(command: &str, timeout: Duration) -> Result<()> {
-    let mut child = shell(command, Stdio::inherit())?;
+fn run_to_completion(command: &str, timeout: Duration) -> Result<()> {
+    let mut child = spawn_shell(command, Stdio::inherit())?;
     let deadline = Instant::now() + timeout;
     loop {
         match child.try_wait()? {

@@ -11,12 +11,12 @@ use anyhow::{Context, Result};
 use loadgen_driver::engine::{Clock, Nanos, Stop, nanos};
 use loadgen_driver::keyspace::Random;
 
-/// Tells the user which servers were started by loadgen: they continue when loadgen has ended, and their former supervisor does
-/// not know of them.
+/// Prints the servers that loadgen restarted: they keep running after it exits, and their former supervisor does not
+/// know of them.
 pub fn report_restarted_servers(servers: &[Server]) {
-    let ours = |pid: &u32| process::parent(*pid) == Some(std::process::id());
+    let is_child = |pid: &u32| process::parent(*pid) == Some(std::process::id());
     for server in servers {
-        if let Some(pid) = process::listening_on(server.address).ok().filter(ours) {
+        if let Some(pid) = process::listening_on(server.address).ok().filter(is_child) {
             eprintln!("loadgen: restarted {server}; it keeps running as process {pid}");
         }
     }
@@ -33,12 +33,15 @@ pub fn check_injectable(servers: &[Server], args: &FaultArgs, stop: &Stop) -> Re
 #[derive(Debug)]
 pub struct InjectedFault {
     pub target: usize,
+    /// Whether the target was the leader.
     pub led: bool,
+    /// Time of the injection.
     pub at: Nanos,
+    /// Time at which the target was serving again.
     pub back: Nanos,
 }
 
-/// Runs faults from injection to undoing, in a thread beside a load.
+/// Injects and undoes faults in a background thread.
 #[derive(Clone, Debug)]
 pub struct FaultInjector {
     servers: Vec<Server>,
@@ -69,22 +72,21 @@ impl FaultInjector {
         let watch =
             self.args.needs_effect_watch().then(|| StateBeforeFault::take(&self.servers, leader, target).watch());
         let at = self.clock.now();
-        let effective = join(fault.inject()?).context("injecting the fault");
+        let injected = join(fault.inject()?).context("injecting the fault");
         let until = at + nanos(self.args.downtime);
-        while self.clock.now() < until && !self.stop.is_set() && effective.is_ok() {
+        while self.clock.now() < until && !self.stop.is_set() && injected.is_ok() {
             std::thread::sleep(POLL_INTERVAL);
         }
-        let seen = watch.map_or(Ok(()), EffectWatch::finish);
+        let effect = watch.map_or(Ok(()), EffectWatch::finish);
         // A fault that failed is undone, too: it may have had an effect.
         if let Some(mut process) = join(fault.undo(self.stop.clone())?)? {
-            // The server continues after loadgen. Until then loadgen waits for it, so that it does not stay as a zombie when it
-            // is killed again.
+            // The server may outlive loadgen. This thread reaps it if a later fault kills it.
             std::thread::spawn(move || process.wait());
         }
-        effective?;
+        injected?;
         // An interrupt may have ended the fault before it could show.
         if !self.stop.is_set() {
-            seen?;
+            effect?;
         }
         Ok(InjectedFault { target, led: target == leader, at, back: self.clock.now() })
     }

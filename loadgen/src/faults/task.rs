@@ -3,7 +3,7 @@
 use anyhow::{Result, anyhow};
 use std::thread::JoinHandle;
 
-/// A slow task that runs beside the load.
+/// A thread that runs a slow step while the load continues.
 pub type Task<T> = JoinHandle<Result<T>>;
 
 /// Waits for the end of a task, and returns its result.

@@ -1,7 +1,7 @@
 //! CPU time and memory of processes, from the kernel's accounting.
 //!
-//! A process's times cover all its threads, including ended ones and io_uring's workers. Work that the kernel does for a
-//! process in threads of its own (kworker, softirq) is not included.
+//! A process's times cover all its threads, including ended ones and io_uring's workers. Work that the kernel does for
+//! a process in threads of its own (kworker, softirq) is not included.
 
 use anyhow::{Context, Result, bail};
 use serde::{Deserialize, Serialize};
@@ -23,7 +23,7 @@ impl CpuTime {
         CpuTime { user_us: self.user_us - earlier.user_us, system_us: self.system_us - earlier.system_us }
     }
 
-    /// Returns `total_us`, divided into user and system time as this is.
+    /// Splits `total_us` into user and system time, in the same proportion as `self`.
     fn scaled_to(&self, total_us: f64) -> CpuTime {
         let user = if self.total_us() > 0.0 { self.user_us / self.total_us() } else { 1.0 };
         CpuTime { user_us: total_us * user, system_us: total_us * (1.0 - user) }
@@ -42,33 +42,34 @@ pub struct Usage {
     pub threads: u64,
 }
 
-/// Returns the resources that the processes with these ids have used so far.
+/// Returns the resources that the processes with these IDs have used so far.
 pub fn of_processes(pids: &[u32]) -> Result<Usage> {
     let mut sum = Usage::default();
     for &pid in pids {
-        let one = of_process(pid)?;
-        sum.cpu.add(&one.cpu);
-        sum.rss_bytes += one.rss_bytes;
-        sum.threads += one.threads;
+        let process = of_process(pid)?;
+        sum.cpu.add(&process.cpu);
+        sum.rss_bytes += process.rss_bytes;
+        sum.threads += process.threads;
     }
     Ok(sum)
 }
 
 fn of_process(pid: u32) -> Result<Usage> {
-    let read = |what: &str| {
-        fs::read_to_string(format!("/proc/{pid}/{what}"))
+    let read = |file: &str| {
+        fs::read_to_string(format!("/proc/{pid}/{file}"))
             .with_context(|| format!("cannot measure process {pid}: no such process"))
     };
     let (cpu, threads) = parse_stat(&read("stat")?).with_context(|| format!("/proc/{pid}/stat"))?;
     let status = read("status")?;
-    // A process that ended but was not waited for has no memory.
+    // A zombie process has no `VmRSS` line.
     let rss = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).map_or(Ok(0), parse_kib)?;
     Ok(Usage { cpu: exact_total_us(pid).map_or(cpu, |total| cpu.scaled_to(total)), rss_bytes: rss, threads })
 }
 
 /// Reads the CPU clock of a process: `/proc` counts in ticks of 10 ms, too coarse for a short window.
 fn exact_total_us(pid: u32) -> Option<f64> {
-    let (mut clock, mut time) = (0, libc::timespec { tv_sec: 0, tv_nsec: 0 });
+    let mut clock = 0;
+    let mut time = libc::timespec { tv_sec: 0, tv_nsec: 0 };
     // SAFETY: both pointers are to live values of our own.
     let read = unsafe {
         libc::clock_getcpuclockid(pid.try_into().ok()?, &raw mut clock) == 0
@@ -96,7 +97,8 @@ fn parse_kib(text: &str) -> Result<u64> {
     Ok(number.parse::<u64>().with_context(|| format!("invalid memory size {text:?}"))? * 1024)
 }
 
-pub fn own() -> CpuTime {
+/// Returns the CPU time that loadgen has used so far.
+pub fn of_self() -> CpuTime {
     resource_usage(libc::RUSAGE_SELF)
 }
 
@@ -105,11 +107,11 @@ pub fn of_children() -> CpuTime {
     resource_usage(libc::RUSAGE_CHILDREN)
 }
 
-fn resource_usage(whose: i32) -> CpuTime {
+fn resource_usage(who: i32) -> CpuTime {
     // SAFETY: `rusage` consists of integers, for which zero is a value.
     let mut usage: libc::rusage = unsafe { std::mem::zeroed() };
     // SAFETY: the pointer is to a live `rusage` of our own. The call cannot fail with these arguments.
-    unsafe { libc::getrusage(whose, &raw mut usage) };
+    unsafe { libc::getrusage(who, &raw mut usage) };
     let us = |t: libc::timeval| t.tv_sec as f64 * 1e6 + t.tv_usec as f64;
     CpuTime { user_us: us(usage.ru_utime), system_us: us(usage.ru_stime) }
 }
@@ -129,13 +131,13 @@ mod tests {
 
     #[test]
     fn own_cpu_time_agrees_with_proc_stat() {
-        let started = own().total_us();
-        while own().total_us() < started + 60_000.0 {}
-        // Other tests of this process use time, too: only the order of the readings is certain. The kernel reports whole ticks
-        // of 10 ms, for each mode.
-        let before = own().total_us();
+        let started = of_self().total_us();
+        while of_self().total_us() < started + 60_000.0 {}
+        // Other tests of this process use time, too: only the order of the readings is certain. The kernel reports
+        // whole ticks of 10 ms, for each mode.
+        let before = of_self().total_us();
         let kernels = of_processes(&[std::process::id()]).unwrap();
-        let after = own().total_us();
+        let after = of_self().total_us();
         let view = kernels.cpu.total_us();
         assert!(before - 30_000.0 <= view && view <= after + 30_000.0, "{before} {kernels:?} {after}");
         assert!(kernels.rss_bytes > 100_000 && kernels.threads >= 1);

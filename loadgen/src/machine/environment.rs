@@ -47,6 +47,7 @@ impl Environment {
     }
 }
 
+/// Returns the value of a `name: value` line in a file of `/proc`.
 fn field<'t>(text: &'t str, name: &str) -> Option<&'t str> {
     text.lines().find_map(|line| Some(line.strip_prefix(name)?.split_once(':')?.1.trim()))
 }

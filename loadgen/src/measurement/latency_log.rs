@@ -29,7 +29,8 @@ struct Entry {
 }
 
 impl LatencyLog {
-    /// Makes a log of one interval, for series that are not parts of one total: the first one is also written untagged.
+    /// Creates a log with a single interval. The series have no meaningful total, so the first one is also written
+    /// untagged.
     pub fn of_whole_run(length: Duration, series: &[(String, &Times)]) -> LatencyLog {
         let mut log = LatencyLog::default();
         if let Some((_, first)) = series.first() {

@@ -1,5 +1,5 @@
-//! Measurement with one or several threads: opens the sessions, starts all threads at the same instant, collects their counts
-//! every second, and samples CPU time at both ends of the measured window.
+//! Measurement with one or several threads: opens the sessions, starts all threads at the same instant, collects their
+//! counts every second, and samples CPU time at both ends of the measured window.
 
 use super::latency_log::LatencyLog;
 use super::prepare::CatchUp;
@@ -19,9 +19,9 @@ use std::thread::{Scope, scope};
 use std::time::Duration;
 
 /// Time from the readiness of all threads to the first operation: threads need time to wake up.
-const LEAD: Nanos = SECOND / 50;
-/// Intervals that each thread has beside the one being filled.
-const SPARE: usize = 2;
+const START_DELAY: Nanos = SECOND / 50;
+/// Empty intervals that each thread has in reserve, in addition to the one that it is filling.
+const SPARE_INTERVALS: usize = 2;
 
 /// Length of the measured window.
 #[derive(Clone, Copy, PartialEq, Debug)]
@@ -31,6 +31,7 @@ pub enum Span {
     Operations(u64),
 }
 
+/// Everything that defines one measurement, except for the requests themselves.
 #[derive(Clone, Debug)]
 pub struct LoadSpec {
     /// Server of each connection.
@@ -59,28 +60,29 @@ pub struct LoadSpec {
 #[derive(Debug)]
 pub struct Outcome {
     pub totals: Totals,
-    /// Resources that the servers had used at the start and at the end of the measured window; `None` if no process ids were
-    /// given or a process has ended.
+    /// Resources that the servers had used at the start and at the end of the measured window; `None` if no process IDs
+    /// were given or a process has ended.
     pub servers: Option<(Usage, Usage)>,
     /// The servers' metrics at both ends of the measured window, or why they could not be read; `None` without sources.
     pub scrapes: Option<Result<Scrapes, String>>,
     /// CPU time that loadgen used in the window.
-    pub own: CpuTime,
-    /// Sum of the ends of all threads. It is interrupted only if the user interrupted it, not by a failure.
+    pub loadgen_cpu: CpuTime,
+    /// The final counts of all threads. `interrupted` is set only by the user's interrupt, not by a failure.
     pub ended: LoadEnd,
     pub failures: Vec<Failure>,
 }
 
 /// Channels to a thread.
-pub struct Thread {
-    pub begin: Sender<Window>,
+pub struct ThreadChannels {
+    pub start_signal: Sender<Window>,
+    /// Returns emptied intervals to the thread, which reuses their histograms.
     refill: Sender<Box<Interval>>,
 }
 
 /// Resources used up to one end of the measured window.
-struct Sample {
+struct ResourceSample {
     servers: Option<Usage>,
-    own: CpuTime,
+    loadgen_cpu: CpuTime,
     scrapes: Result<Vec<Scrape>, String>,
 }
 
@@ -89,16 +91,16 @@ impl LoadSpec {
     pub fn execute<J: Job>(&self, live: &mut LiveLine, job: impl Fn(usize, Range<usize>) -> J + Sync) -> Outcome {
         let (out, messages) = channel();
         scope(|scope| {
-            let threads: Vec<Thread> =
+            let threads: Vec<ThreadChannels> =
                 (0..self.threads).map(|number| self.spawn(scope, number, out.clone(), &job)).collect();
             drop(out);
-            self.conduct(&threads, &messages, live)
+            self.coordinate(&threads, &messages, live)
         })
     }
 
-    /// Runs the measurement with load threads in other processes. `relay` stands in for the thread with the given number, and
-    /// returns the CPU time that it used in the measured window.
-    pub fn execute_elsewhere(
+    /// Runs the measurement with load threads in other processes. `relay` stands in for the thread with the given
+    /// number, and returns the CPU time that it used in the measured window.
+    pub fn execute_remote(
         &self,
         live: &mut LiveLine,
         relay: impl Fn(usize, &Sender<Message>, &Receiver<Window>) -> Result<CpuTime, Failure> + Sync,
@@ -106,22 +108,23 @@ impl LoadSpec {
         let (out, messages) = channel();
         scope(|scope| {
             let start = |number: usize| {
-                let ((begin, window), out, relay) = (channel(), out.clone(), &relay);
-                let task = scope.spawn(move || relay(number, &out, &window).map_err(|e| self.fail(number, &out, e)));
-                (Thread { begin, refill: channel().0 }, task)
+                let ((start_signal, window), out, relay) = (channel(), out.clone(), &relay);
+                let task =
+                    scope.spawn(move || relay(number, &out, &window).map_err(|e| self.send_failure(number, &out, e)));
+                (ThreadChannels { start_signal, refill: channel().0 }, task)
             };
             let (threads, tasks): (Vec<_>, Vec<_>) = (0..self.threads).map(start).unzip();
             drop(out);
-            let mut outcome = self.conduct(&threads, &messages, live);
+            let mut outcome = self.coordinate(&threads, &messages, live);
             drop(threads);
-            for own in tasks.into_iter().filter_map(|task| task.join().ok()?.ok()) {
-                outcome.own.add(&own);
+            for loadgen_cpu in tasks.into_iter().filter_map(|task| task.join().ok()?.ok()) {
+                outcome.loadgen_cpu.add(&loadgen_cpu);
             }
             outcome
         })
     }
 
-    fn fail(&self, thread: usize, out: &Sender<Message>, failure: Failure) {
+    fn send_failure(&self, thread: usize, out: &Sender<Message>, failure: Failure) {
         // Without a receiver the measurement has failed already.
         let _ = out.send(Message::Done { thread, ended: Err(failure), last_reply: self.clock.now() });
     }
@@ -138,22 +141,22 @@ impl LoadSpec {
         number: usize,
         out: Sender<Message>,
         job: &'s (impl Fn(usize, Range<usize>) -> J + Sync),
-    ) -> Thread {
-        let (begin, window) = channel();
+    ) -> ThreadChannels {
+        let (start_signal, window) = channel();
         let (refill, emptied) = channel();
-        for _ in 0..SPARE {
+        for _ in 0..SPARE_INTERVALS {
             // The receiving end still exists here.
             let _ = refill.send(Box::new(Interval::new(self.kinds.len(), self.rate.is_some())));
         }
         scope.spawn(move || {
-            if let Err(failure) = self.work(number, &out, &window, emptied, job) {
-                self.fail(number, &out, failure);
+            if let Err(failure) = self.run_thread(number, &out, &window, emptied, job) {
+                self.send_failure(number, &out, failure);
             }
         });
-        Thread { begin, refill }
+        ThreadChannels { start_signal, refill }
     }
 
-    fn work<J: Job>(
+    fn run_thread<J: Job>(
         &self,
         number: usize,
         out: &Sender<Message>,
@@ -161,14 +164,14 @@ impl LoadSpec {
         emptied: Receiver<Box<Interval>>,
         job: &impl Fn(usize, Range<usize>) -> J,
     ) -> Result<(), Failure> {
-        let mine = self.connections_of(number);
+        let connections = self.connections_of(number);
         let opened = |n| drop(out.send(Message::Opened(n)));
-        let servers = &self.servers[mine.clone()];
+        let servers = &self.servers[connections.clone()];
         let mut engine = Engine::open(servers, self.options.clone(), self.clock, self.stop.clone(), opened)?;
         if let Some(path) = &self.catch_up {
             engine.drive(Drive::all(&mut CatchUp::new(servers.len(), path)), None)?;
         }
-        let mut job = job(number, mine);
+        let mut job = job(number, connections);
         let _ = out.send(Message::Ready);
         if let Ok(window) = window.recv() {
             let open_loop = self.rate.is_some();
@@ -202,7 +205,7 @@ impl LoadSpec {
     }
 
     fn window(&self) -> Window {
-        let start = self.clock.now() + LEAD;
+        let start = self.clock.now() + START_DELAY;
         let from = start + nanos(self.warmup);
         let until = match self.span {
             Span::Time(time) => from + nanos(time),
@@ -212,7 +215,7 @@ impl LoadSpec {
     }
 
     /// Returns the outcome of a measurement that was interrupted before it began.
-    pub fn not_begun(&self) -> Outcome {
+    pub fn interrupted_outcome(&self) -> Outcome {
         self.empty_outcome(self.window())
     }
 
@@ -220,14 +223,14 @@ impl LoadSpec {
         let mut totals = Totals::new(&self.kinds, self.threads, window);
         totals.log = self.keeps_log.then(LatencyLog::default);
         let ended = LoadEnd { interrupted: true, ..LoadEnd::default() };
-        Outcome { totals, servers: None, scrapes: None, own: CpuTime::default(), ended, failures: Vec::new() }
+        Outcome { totals, servers: None, scrapes: None, loadgen_cpu: CpuTime::default(), ended, failures: Vec::new() }
     }
 
     /// Starts the threads together, and collects their messages.
-    fn conduct(&self, threads: &[Thread], messages: &Receiver<Message>, live: &mut LiveLine) -> Outcome {
+    fn coordinate(&self, threads: &[ThreadChannels], messages: &Receiver<Message>, live: &mut LiveLine) -> Outcome {
         let (failures, ready) = match self.await_sessions(threads.len(), messages, live.quiet) {
-            Ok(()) => (Vec::new(), !self.stop.is_set()),
-            Err(failure) => (failure.into_iter().collect(), false),
+            Ok(all_open) => (Vec::new(), all_open && !self.stop.is_set()),
+            Err(failure) => (vec![failure], false),
         };
         let window = self.window();
         let mut outcome = Outcome { failures, ..self.empty_outcome(window) };
@@ -235,9 +238,9 @@ impl LoadSpec {
         if ready {
             for thread in threads {
                 // A thread that has ended has sent the reason.
-                let _ = thread.begin.send(window);
+                let _ = thread.start_signal.send(window);
             }
-            self.gather(&mut outcome, window, threads, messages, live);
+            self.collect_messages(&mut outcome, window, threads, messages, live);
         } else {
             self.stop.now();
         }
@@ -245,52 +248,54 @@ impl LoadSpec {
         outcome
     }
 
-    /// Waits for all sessions. Returns the failure if some could not be opened.
-    fn await_sessions(&self, threads: usize, messages: &Receiver<Message>, quiet: bool) -> Result<(), Option<Failure>> {
+    /// Waits until all sessions are open. Returns false if the threads exited without reporting a failure.
+    fn await_sessions(&self, threads: usize, messages: &Receiver<Message>, quiet: bool) -> Result<bool, Failure> {
         let mut progress = Progress::new("opening sessions", self.servers.len() as u64, quiet);
         let mut ready = 0;
         while ready < threads {
-            match messages.recv().map_err(|_| None)? {
+            let Ok(message) = messages.recv() else { return Ok(false) };
+            match message {
                 Message::Ready => ready += 1,
                 Message::Opened(n) => progress.advance(n as u64),
-                Message::Done { ended: Err(failure), .. } => return Err(Some(failure)),
+                Message::Done { ended: Err(failure), .. } => return Err(failure),
                 Message::Done { .. } | Message::Interval { .. } => {}
             }
         }
         progress.finish();
-        Ok(())
+        Ok(true)
     }
 
-    fn gather(
+    fn collect_messages(
         &self,
         outcome: &mut Outcome,
         window: Window,
-        threads: &[Thread],
+        threads: &[ThreadChannels],
         messages: &Receiver<Message>,
         live: &mut LiveLine,
     ) {
         // Samples at both ends of the measured window.
-        let mut samples: Vec<Sample> = Vec::new();
+        let mut samples: Vec<ResourceSample> = Vec::new();
         let mut done = 0;
         while done < threads.len() {
-            let (now, edges) = (self.clock.now(), [window.from, window.until, Nanos::MAX]);
+            let now = self.clock.now();
+            let edges = [window.from, window.until, Nanos::MAX];
             if now >= edges[samples.len()] {
                 samples.push(self.sample());
             }
             let timeout = self.clock.until(edges[samples.len()].min(now + SECOND));
             match messages.recv_timeout(timeout) {
                 Ok(Message::Interval { thread, mut interval }) => {
-                    let told = outcome.totals.timeline.len();
+                    let shown = outcome.totals.timeline.len();
                     outcome.totals.add(thread, &interval);
-                    outcome.totals.timeline[told..].iter().for_each(|second| live.show(second, &outcome.totals));
+                    outcome.totals.timeline[shown..].iter().for_each(|second| live.show(second, &outcome.totals));
                     interval.clear();
                     // A thread that has ended needs no empty intervals.
                     let _ = threads[thread].refill.send(interval);
                 }
                 Ok(Message::Done { thread, ended, last_reply }) => {
                     done += 1;
-                    outcome.totals.ended(thread, last_reply);
-                    self.note(ended, outcome);
+                    outcome.totals.finish_thread(thread, last_reply);
+                    self.record_thread_end(ended, outcome);
                 }
                 Ok(Message::Ready | Message::Opened(_)) | Err(RecvTimeoutError::Timeout) => {}
                 Err(RecvTimeoutError::Disconnected) => break,
@@ -299,15 +304,15 @@ impl LoadSpec {
         if samples.len() < 2 {
             samples.push(self.sample());
         }
-        if let Ok([before, after]) = <[Sample; 2]>::try_from(samples) {
+        if let Ok([before, after]) = <[ResourceSample; 2]>::try_from(samples) {
             outcome.servers = before.servers.zip(after.servers);
-            outcome.own = after.own.since(&before.own);
-            let both = before.scrapes.and_then(|before| Ok(Scrapes { before, after: after.scrapes? }));
-            outcome.scrapes = (!self.metrics.is_empty()).then_some(both);
+            outcome.loadgen_cpu = after.loadgen_cpu.since(&before.loadgen_cpu);
+            let scrapes = before.scrapes.and_then(|before| Ok(Scrapes { before, after: after.scrapes? }));
+            outcome.scrapes = (!self.metrics.is_empty()).then_some(scrapes);
         }
     }
 
-    fn note(&self, ended: Result<LoadEnd, Failure>, outcome: &mut Outcome) {
+    fn record_thread_end(&self, ended: Result<LoadEnd, Failure>, outcome: &mut Outcome) {
         match ended {
             Ok(ended) => {
                 outcome.ended.held_back += ended.held_back;
@@ -324,12 +329,12 @@ impl LoadSpec {
         }
     }
 
-    fn sample(&self) -> Sample {
+    fn sample(&self) -> ResourceSample {
         let servers = if self.pids.is_empty() { None } else { cpu::of_processes(&self.pids).ok() };
         let security = &self.options.connect_options.security;
-        Sample {
+        ResourceSample {
             servers,
-            own: cpu::own(),
+            loadgen_cpu: cpu::of_self(),
             scrapes: scrape_all(&self.metrics, security).map_err(|error| format!("{error:#}")),
         }
     }

@@ -1,8 +1,8 @@
-//! Preparation and cleanup of the tree: creates keys before a measurement, removes nodes after it.
+//! Preparation and cleanup of the tree: creates keys before a measurement, removes znodes after it.
 
 use super::error_codes::{NO_NODE, NODE_EXISTS, NOT_EMPTY, error_name};
 use super::progress::Progress;
-use crate::arguments::addresses::spread;
+use crate::arguments::addresses::round_robin;
 use crate::arguments::target::TargetArgs;
 use loadgen_driver::engine::{CheckResult, Clock, Drive, Engine, Failure, Job, Next, OpKind, Result, Stop};
 use loadgen_driver::keyspace::{KeySpace, Random};
@@ -12,10 +12,10 @@ use std::borrow::Cow;
 use std::net::SocketAddr;
 
 /// Minimum number of sessions that work on the tree, and operations in flight on each.
-const SESSIONS: usize = 4;
+const MIN_SESSIONS: usize = 4;
 const DEPTH: usize = 64;
 
-/// Requests of one kind, numbered `0..total`, pipelined over all connections, with a check of each answer.
+/// Requests of one kind, numbered `0..total`, pipelined over all connections, with a check of each reply.
 struct Batch<'v, Path, Check> {
     kind: OpKind,
     total: u64,
@@ -25,11 +25,11 @@ struct Batch<'v, Path, Check> {
     path_buffer: String,
     /// Source of the data of creates and sets; without it, the data is empty.
     values: Option<(&'v Values, &'v mut Random)>,
-    /// Checks the answer to the request with this number. Returns a description of the request if the answer is an error.
+    /// Checks the reply to the request with this number. Returns a description of the request if the reply is an error.
     check: Check,
     progress: Progress,
-    /// First refused request, with its error code.
-    refused: Option<(String, i32)>,
+    /// First rejected request, with its error code.
+    rejected: Option<(String, i32)>,
 }
 
 impl<Path, Check> Job for Batch<'_, Path, Check>
@@ -38,7 +38,7 @@ where
     Check: FnMut(u64, i32, &[u8]) -> Option<String>,
 {
     fn next(&mut self, _: usize, out: &mut Vec<u8>, xid: i32) -> Next {
-        if self.sent == self.total || self.refused.is_some() {
+        if self.sent == self.total || self.rejected.is_some() {
             return Next::NoMore;
         }
         let number = self.sent;
@@ -60,14 +60,14 @@ where
     fn check_reply(&mut self, kind: OpKind, tag: u32, err: i32, body: &[u8]) -> CheckResult {
         check_body(kind, err, body)?;
         if let Some(what) = (self.check)(u64::from(tag), err, body) {
-            self.refused.get_or_insert((what, err));
+            self.rejected.get_or_insert((what, err));
         }
         self.progress.advance(1);
         Ok(())
     }
 }
 
-/// Servers, key space and settings for work on the tree.
+/// The servers and the key space for setup and cleanup.
 pub struct TreeSetup<'a> {
     pub target: &'a TargetArgs,
     pub servers: &'a [SocketAddr],
@@ -77,82 +77,92 @@ pub struct TreeSetup<'a> {
 }
 
 impl TreeSetup<'_> {
-    /// Runs work on the tree through a few sessions, and closes them afterwards.
+    /// Opens a few sessions, runs `work` with them, and closes them.
     pub fn prepare<T>(&self, stop: &Stop, work: impl FnOnce(&mut Preparation<'_>) -> Result<T>) -> Result<T> {
-        let servers = spread(self.servers, SESSIONS.max(self.servers.len()));
+        let servers = round_robin(self.servers, MIN_SESSIONS.max(self.servers.len()));
         let mut engine = Engine::open(&servers, self.target.options(DEPTH), self.clock, stop.clone(), |_| {})?;
-        let tree = &mut Preparation { engine: &mut engine, sessions: servers.len(), bench: self };
-        let done = if stop.is_set() { Err(Failure::Interrupted) } else { work(tree) };
+        let tree = &mut Preparation { engine: &mut engine, sessions: servers.len(), setup: self };
+        let result = if stop.is_set() { Err(Failure::Interrupted) } else { work(tree) };
         engine.close();
-        done
+        result
     }
 }
 
-/// Work on the tree through a few sessions of its own. It ends with an interrupt, and with any refusal, unless that means that
-/// the work was done before.
+/// Creates and deletes znodes through a few dedicated sessions. An operation fails on an interrupt or an error reply,
+/// except for errors which show that there was nothing to do.
 pub struct Preparation<'e> {
     engine: &'e mut Engine,
     sessions: usize,
-    bench: &'e TreeSetup<'e>,
+    setup: &'e TreeSetup<'e>,
 }
 
 impl Preparation<'_> {
-    fn batch(
+    fn run_batch(
         &mut self,
-        (kind, total, title): (OpKind, u64, &str),
+        kind: OpKind,
+        total: u64,
+        title: &str,
         path: impl Fn(u64, &mut String),
         values: Option<(&Values, &mut Random)>,
         check: impl FnMut(u64, i32, &[u8]) -> Option<String>,
     ) -> Result<()> {
-        let progress = Progress::new(title, total, self.bench.quiet);
+        let progress = Progress::new(title, total, self.setup.quiet);
         let mut batch =
-            Batch { kind, total, sent: 0, path, path_buffer: String::new(), values, check, progress, refused: None };
+            Batch { kind, total, sent: 0, path, path_buffer: String::new(), values, check, progress, rejected: None };
         let ended = self.engine.drive(Drive::all(&mut batch), None)?;
         batch.progress.finish();
-        match batch.refused {
+        match batch.rejected {
             _ if ended.interrupted => Err(Failure::Interrupted),
             Some((what, code)) => {
-                Err(Failure::ErrorReply { server: self.bench.target.servers.join(","), what, code: error_name(code) })
+                Err(Failure::ErrorReply { server: self.setup.target.servers.join(","), what, code: error_name(code) })
             }
             None => Ok(()),
         }
     }
 
-    /// Creates or deletes `total` nodes; `path` writes the path of each.
-    fn each(
+    /// Creates or deletes `total` znodes; `path` writes the path of each.
+    fn create_or_delete(
         &mut self,
-        (kind, total, title): (OpKind, u64, &str),
+        kind: OpKind,
+        total: u64,
+        title: &str,
         path: impl Fn(u64, &mut String),
         accepted: &[i32],
     ) -> Result<()> {
         let check = |number, err, _: &[u8]| {
-            let mut refused = String::new();
-            unless(accepted, err, || {
-                path(number, &mut refused);
-                format!("{} {refused}", kind.name())
+            let mut rejected = String::new();
+            describe_unexpected(accepted, err, || {
+                path(number, &mut rejected);
+                format!("{} {rejected}", kind.name())
             })
         };
-        self.batch((kind, total, title), &path, None, check)
+        self.run_batch(kind, total, title, &path, None, check)
     }
 
-    /// Creates nodes without data. Their parents must exist.
-    pub fn make(&mut self, paths: &[String]) -> Result<()> {
-        self.each((OpKind::Create, paths.len() as u64, ""), listed(paths), &[NODE_EXISTS])
+    /// Creates znodes without data. Their parents must exist.
+    pub fn create(&mut self, paths: &[String]) -> Result<()> {
+        self.create_or_delete(OpKind::Create, paths.len() as u64, "", paths_from(paths), &[NODE_EXISTS])
     }
 
-    /// Removes nodes, except those that have children.
+    /// Removes znodes, except those that have children.
     pub fn remove(&mut self, paths: &[String], title: &str) -> Result<()> {
-        self.each((OpKind::Delete, paths.len() as u64, title), listed(paths), &[NO_NODE, NOT_EMPTY])
+        self.create_or_delete(OpKind::Delete, paths.len() as u64, title, paths_from(paths), &[NO_NODE, NOT_EMPTY])
     }
 
-    pub fn make_prefix(&mut self) -> Result<()> {
-        self.bench.keys.ancestry().into_iter().try_for_each(|ancestor| self.make(&[ancestor]))
+    pub fn create_prefix(&mut self) -> Result<()> {
+        self.setup.keys.ancestry().into_iter().try_for_each(|ancestor| self.create(&[ancestor]))
     }
 
-    pub fn make_parents(&mut self) -> Result<()> {
-        self.make_prefix()?;
-        let keys = self.bench.keys;
-        self.each((OpKind::Create, keys.parents(), ""), |number, path| keys.parent(number, path), &[NODE_EXISTS])
+    pub fn create_parents(&mut self) -> Result<()> {
+        self.create_prefix()?;
+        let keys = self.setup.keys;
+        self.create_or_delete(
+            OpKind::Create,
+            keys.parents(),
+            "",
+            |number, path| keys.parent(number, path),
+            &[NODE_EXISTS],
+        )
     }
 
     /// Waits until the server of every session has applied all changes.
@@ -161,60 +171,60 @@ impl Preparation<'_> {
     }
 
     /// Creates all missing keys, and writes a new value to keys whose size is not among `sizes`.
-    pub fn make_keys(&mut self, sizes: &Sizes, mut random: Random) -> Result<()> {
-        self.make_parents()?;
-        let (missing, other) = self.survey(sizes)?;
+    pub fn create_keys(&mut self, sizes: &Sizes, mut random: Random) -> Result<()> {
+        self.create_parents()?;
+        let (missing, missized) = self.find_missing_and_missized(sizes)?;
         let values = Values::new(sizes, &mut random);
         self.write_keys(OpKind::Create, &missing, &values, &mut random)?;
-        self.write_keys(OpKind::Set, &other, &values, &mut random)
+        self.write_keys(OpKind::Set, &missized, &values, &mut random)
     }
 
     /// Returns the missing keys, and the keys whose size is not among `sizes`.
-    fn survey(&mut self, sizes: &Sizes) -> Result<(Vec<u32>, Vec<u32>)> {
-        let keys = self.bench.keys;
-        let (mut missing, mut other) = (Vec::new(), Vec::new());
+    fn find_missing_and_missized(&mut self, sizes: &Sizes) -> Result<(Vec<u32>, Vec<u32>)> {
+        let keys = self.setup.keys;
+        let (mut missing, mut missized) = (Vec::new(), Vec::new());
         let check = |number, err, body: &[u8]| {
             match Response::decode(OpCode::Exists, body) {
                 _ if err == NO_NODE => missing.push(number as u32),
-                Ok(Response::Stat(stat)) if !sizes.admit(stat.data_length as usize) => other.push(number as u32),
+                Ok(Response::Stat(stat)) if !sizes.admit(stat.data_length as usize) => missized.push(number as u32),
                 _ => {}
             }
-            unless(&[NO_NODE], err, || "exists".into())
+            describe_unexpected(&[NO_NODE], err, || "exists".into())
         };
-        self.batch((OpKind::Exists, keys.keys(), ""), |number, path| keys.key(number, path), None, check)?;
-        Ok((missing, other))
+        self.run_batch(OpKind::Exists, keys.keys(), "", |number, path| keys.key(number, path), None, check)?;
+        Ok((missing, missized))
     }
 
-    fn write_keys(&mut self, kind: OpKind, which: &[u32], values: &Values, random: &mut Random) -> Result<()> {
+    fn write_keys(&mut self, kind: OpKind, key_numbers: &[u32], values: &Values, random: &mut Random) -> Result<()> {
         let title = if kind == OpKind::Create { "creating keys" } else { "resizing keys" };
-        let keys = self.bench.keys;
-        let path = |number: u64, path: &mut String| keys.key(u64::from(which[number as usize]), path);
+        let keys = self.setup.keys;
+        let path = |number: u64, path: &mut String| keys.key(u64::from(key_numbers[number as usize]), path);
         // `NodeExists` is accepted: the server that was asked for missing keys may have been behind.
-        let check = |_, err, _: &[u8]| unless(&[NODE_EXISTS], err, || format!("{} a key", kind.name()));
-        self.batch((kind, which.len() as u64, title), path, Some((values, random)), check)
+        let check = |_, err, _: &[u8]| describe_unexpected(&[NODE_EXISTS], err, || format!("{} a key", kind.name()));
+        self.run_batch(kind, key_numbers.len() as u64, title, path, Some((values, random)), check)
     }
 
-    /// Removes all nodes that loadgen made under the prefix, and the prefix if it is empty then. Returns the number of removed
-    /// nodes.
+    /// Removes all znodes that loadgen made under the prefix, and the prefix if it is empty then. Returns the number of
+    /// removed znodes.
     pub fn remove_all(&mut self) -> Result<u64> {
         let removed = self.remove_children(KeySpace::is_ours)?;
-        self.remove(&[self.bench.keys.prefix().to_owned()], "")?;
+        self.remove(&[self.setup.keys.prefix().to_owned()], "")?;
         Ok(removed)
     }
 
-    /// Removes the children of the prefix with the given names, and their children. Returns the number of nodes.
-    pub fn remove_children(&mut self, is_named: impl Fn(&str) -> bool) -> Result<u64> {
-        let prefix = self.bench.keys.prefix().to_owned();
-        let ours = |path: &String| path.rsplit('/').next().is_some_and(&is_named);
-        let parents: Vec<String> = self.list(std::slice::from_ref(&prefix))?.into_iter().filter(ours).collect();
-        let mut progress = Progress::new("deleting znodes", 0, self.bench.quiet);
+    /// Removes the children of the prefix with the given names, and their children. Returns the number of znodes.
+    pub fn remove_children(&mut self, matches_name: impl Fn(&str) -> bool) -> Result<u64> {
+        let prefix = self.setup.keys.prefix().to_owned();
+        let is_selected = |path: &String| path.rsplit('/').next().is_some_and(&matches_name);
+        let parents: Vec<String> = self.list(std::slice::from_ref(&prefix))?.into_iter().filter(is_selected).collect();
+        let mut progress = Progress::new("deleting znodes", 0, self.setup.quiet);
         let mut removed = 0;
         // A few parents at a time, because the names of their children are held in memory.
-        for some in parents.chunks(16) {
-            let children = self.list(some)?;
+        for chunk in parents.chunks(16) {
+            let children = self.list(chunk)?;
             self.remove(&children, "")?;
-            self.remove(some, "")?;
-            let step = (children.len() + some.len()) as u64;
+            self.remove(chunk, "")?;
+            let step = (children.len() + chunk.len()) as u64;
             removed += step;
             progress.advance(step);
         }
@@ -222,30 +232,30 @@ impl Preparation<'_> {
         Ok(removed)
     }
 
-    /// Returns the paths of all children of the given nodes.
+    /// Returns the paths of all children of the given znodes.
     fn list(&mut self, parents: &[String]) -> Result<Vec<String>> {
-        let mut found = Vec::new();
+        let mut children = Vec::new();
         let check = |number: u64, err, body: &[u8]| {
             let parent = &parents[number as usize];
             if err == 0
                 && let Ok(Response::Strings(names)) = Response::decode(OpCode::GetChildren, body)
             {
-                found.extend(names.iter().map(|name| format!("{parent}/{name}")));
+                children.extend(names.iter().map(|name| format!("{parent}/{name}")));
             }
-            unless(&[NO_NODE], err, || format!("list {parent}"))
+            describe_unexpected(&[NO_NODE], err, || format!("list {parent}"))
         };
-        self.batch((OpKind::Children, parents.len() as u64, ""), listed(parents), None, check)?;
-        Ok(found)
+        self.run_batch(OpKind::Children, parents.len() as u64, "", paths_from(parents), None, check)?;
+        Ok(children)
     }
 }
 
 /// Returns the function that writes the paths of a batch from a list.
-fn listed(paths: &[String]) -> impl Fn(u64, &mut String) {
+fn paths_from(paths: &[String]) -> impl Fn(u64, &mut String) {
     |number, path| path.clone_from(&paths[number as usize])
 }
 
-/// Returns a description of the refused request, unless the error code is accepted.
-fn unless(accepted: &[i32], err: i32, what: impl FnOnce() -> String) -> Option<String> {
+/// Returns a description of the rejected request, unless the error code is accepted.
+fn describe_unexpected(accepted: &[i32], err: i32, what: impl FnOnce() -> String) -> Option<String> {
     (err != 0 && !accepted.contains(&err)).then(what)
 }
 

@@ -15,23 +15,23 @@ use std::time::{Duration, Instant};
 /// Current leader, if it is known.
 type Leader = Arc<Mutex<Option<SocketAddr>>>;
 
-/// Progress line: its output and its interval.
+/// The line that shows a running load's throughput, latency and errors.
 #[derive(Debug)]
 pub struct LiveLine {
     terminal: bool,
     pub quiet: bool,
-    every: u64,
-    seen: u64,
+    interval: u64,
+    seconds_seen: u64,
     shown: bool,
     leader: Leader,
 }
 
 impl LiveLine {
-    /// Shows a line every `every` seconds; by default every second on a terminal, and every five seconds elsewhere.
-    pub fn new(quiet: bool, every: Option<u64>) -> LiveLine {
+    /// Shows a line every `interval` seconds; by default every second on a terminal, and every five seconds elsewhere.
+    pub fn new(quiet: bool, interval: Option<u64>) -> LiveLine {
         let terminal = std::io::stderr().is_terminal();
-        let every = every.unwrap_or(if terminal { 1 } else { 5 }).max(1);
-        LiveLine { terminal, quiet, every, seen: 0, shown: false, leader: Leader::default() }
+        let interval = interval.unwrap_or(if terminal { 1 } else { 5 }).max(1);
+        LiveLine { terminal, quiet, interval, seconds_seen: 0, shown: false, leader: Leader::default() }
     }
 
     /// Adds the leader among these servers to the line, if they report it.
@@ -44,8 +44,8 @@ impl LiveLine {
 
     /// Shows one second of a measurement.
     pub fn show(&mut self, second: &Point, totals: &Totals) {
-        self.seen += 1;
-        if self.quiet || !self.seen.is_multiple_of(self.every) {
+        self.seconds_seen += 1;
+        if self.quiet || !self.seconds_seen.is_multiple_of(self.interval) {
             return;
         }
         let mut text = describe(second, totals);
@@ -65,7 +65,7 @@ impl LiveLine {
 }
 
 fn describe(second: &Point, totals: &Totals) -> String {
-    let of = totals.planned().map_or_else(String::new, |planned| format!("/{planned:.0}"));
+    let planned_suffix = totals.planned().map_or_else(String::new, |planned| format!("/{planned:.0}"));
     let phase = match second.phase {
         Phase::Warmup => "  warming up",
         Phase::Measure => "",
@@ -76,7 +76,12 @@ fn describe(second: &Point, totals: &Totals) -> String {
     } else {
         String::new()
     };
-    format!("{:4.0}{of} s  {}/s{latency}  {}{phase}", second.at_s, count(second.rate), errors(&totals.errors))
+    format!(
+        "{:4.0}{planned_suffix} s  {}/s{latency}  {}{phase}",
+        second.at_s,
+        count(second.rate),
+        errors(&totals.errors)
+    )
 }
 
 /// Progress of work of a known length, shown only if the work takes long enough.
@@ -85,14 +90,14 @@ pub struct Progress {
     title: String,
     total: u64,
     done: u64,
-    unlooked: u64,
+    steps_since_clock_read: u64,
     began: Instant,
-    last: Instant,
+    last_shown: Instant,
     terminal: bool,
     shown: bool,
 }
 
-const SHOW_AFTER: Duration = Duration::from_millis(700);
+const INITIAL_DELAY: Duration = Duration::from_millis(700);
 
 impl Progress {
     /// Shows progress over `total` steps; 0 if the number is not known. Without a title, nothing is shown.
@@ -100,21 +105,30 @@ impl Progress {
         let now = Instant::now();
         let title = if quiet { String::new() } else { title.to_owned() };
         let terminal = std::io::stderr().is_terminal();
-        Progress { title, total, done: 0, unlooked: 0, began: now, last: now, terminal, shown: false }
+        Progress {
+            title,
+            total,
+            done: 0,
+            steps_since_clock_read: 0,
+            began: now,
+            last_shown: now,
+            terminal,
+            shown: false,
+        }
     }
 
     pub fn advance(&mut self, steps: u64) {
         self.done += steps;
-        self.unlooked += steps;
+        self.steps_since_clock_read += steps;
         // Reading the clock at every step would cost too much.
-        if self.title.is_empty() || self.unlooked < 64 {
+        if self.title.is_empty() || self.steps_since_clock_read < 64 {
             return;
         }
-        self.unlooked = 0;
+        self.steps_since_clock_read = 0;
         let now = Instant::now();
-        let every = if self.terminal { SHOW_AFTER / 4 } else { SHOW_AFTER * 4 };
-        if now - self.began > SHOW_AFTER && now - self.last > every {
-            self.last = now;
+        let interval = if self.terminal { INITIAL_DELAY / 4 } else { INITIAL_DELAY * 4 };
+        if now - self.began > INITIAL_DELAY && now - self.last_shown > interval {
+            self.last_shown = now;
             self.show();
         }
     }
@@ -143,7 +157,7 @@ impl Progress {
     }
 }
 
-/// On a terminal: carriage return, text, erase to the end of the line, which does not flicker.
+/// On a terminal, overwrites the previous line and then erases its remainder, which avoids flicker.
 fn show_line(text: &str, is_terminal: bool) {
     write_all(&if is_terminal { format!("\r{text}\x1b[K") } else { format!("{text}\n") });
 }
@@ -153,24 +167,25 @@ fn write_all(text: &str) {
     let _ = std::io::stderr().lock().write_all(text.as_bytes());
 }
 
-/// Asks the servers once a second whether they lead, in a thread beside the load. The thread ends when `leader` is dropped. If
-/// no thread can be started, the leader stays unknown.
+/// Polls the servers for the leader once a second, in a background thread that exits when `leader` is dropped. If the
+/// thread cannot be started, the leader stays unknown.
 fn track_leader(servers: &[SocketAddr], security: &Security, leader: &Leader) {
-    let (servers, leader) = (BTreeSet::from_iter(servers.iter().copied()), Arc::downgrade(leader));
+    let servers = BTreeSet::from_iter(servers.iter().copied());
+    let leader = Arc::downgrade(leader);
     let security = security.clone();
     let _ = std::thread::Builder::new().name("lookout".into()).spawn(move || {
         while let Some(roles) = roles_if_discoverable(&servers, &security) {
             let Some(leader) = leader.upgrade() else { return };
-            let leads = servers.iter().zip(roles).find(|(_, role)| *role == Role::Leader);
-            *leader.lock().unwrap_or_else(PoisonError::into_inner) = leads.map(|(server, _)| *server);
+            let current = servers.iter().zip(roles).find(|(_, role)| *role == Role::Leader);
+            *leader.lock().unwrap_or_else(PoisonError::into_inner) = current.map(|(server, _)| *server);
             drop(leader);
             std::thread::sleep(Duration::from_secs(1));
         }
     });
 }
 
-/// Returns the roles of the servers; `None` if no leader can be found, because each server is standalone or does not allow
-/// `srvr`.
+/// Returns the roles of the servers; `None` if no leader can be found, because each server is standalone or does not
+/// allow `srvr`.
 fn roles_if_discoverable(servers: &BTreeSet<SocketAddr>, security: &Security) -> Option<Vec<Role>> {
     let roles: Vec<Role> = servers.iter().map(|server| role(*server, security)).collect();
     (!roles.iter().all(|role| matches!(role, Role::Forbidden | Role::Standalone))).then_some(roles)
@@ -183,7 +198,7 @@ mod tests {
     use std::net::TcpListener;
 
     /// Starts a server that gives this answer to every word.
-    fn saying(answer: &'static str) -> SocketAddr {
+    fn server_replying(answer: &'static str) -> SocketAddr {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = listener.local_addr().unwrap();
         std::thread::spawn(move || {
@@ -198,7 +213,7 @@ mod tests {
 
     #[test]
     fn leader_is_tracked_and_polling_stops_if_srvr_is_not_whitelisted() {
-        let (follower, leader) = (saying("Mode: follower\n"), saying("Mode: leader\n"));
+        let (follower, leader) = (server_replying("Mode: follower\n"), server_replying("Mode: leader\n"));
         let (found, began) = (Leader::default(), Instant::now());
         track_leader(&[follower, leader, leader], &Security::default(), &found);
         while found.lock().unwrap().is_none() {
@@ -206,7 +221,7 @@ mod tests {
             std::thread::sleep(Duration::from_millis(5));
         }
         assert_eq!(*found.lock().unwrap(), Some(leader));
-        let forbidden = saying("srvr is not executed because it is not in the whitelist.\n");
+        let forbidden = server_replying("srvr is not executed because it is not in the whitelist.\n");
         while roles_if_discoverable(&[forbidden].into(), &Security::default()).is_some() {
             assert!(began.elapsed() < Duration::from_secs(60), "in vain");
         }

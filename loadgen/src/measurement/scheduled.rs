@@ -22,7 +22,7 @@ pub struct Sample {
 /// Results of all clients of a pool.
 #[derive(Clone, Debug, Default)]
 pub struct Observations {
-    /// Operations that succeeded, in the order of their answers.
+    /// Operations that succeeded, in the order of their replies.
     pub samples: Vec<Sample>,
     pub errors: BTreeMap<String, u64>,
     /// Group and time of each lost connection.
@@ -34,10 +34,10 @@ pub struct Observations {
 }
 
 impl Observations {
-    /// Returns the latencies of some samples, from their scheduled time.
-    pub fn latencies(&self, counts: impl Fn(&Sample) -> bool) -> Times {
+    /// Returns the latencies of the selected samples, counted from their scheduled time.
+    pub fn latencies(&self, is_selected: impl Fn(&Sample) -> bool) -> Times {
         let mut times = Times::default();
-        let samples = self.samples.iter().filter(|sample| counts(sample));
+        let samples = self.samples.iter().filter(|sample| is_selected(sample));
         samples.for_each(|sample| times.record(sample.answered.saturating_sub(sample.intended)));
         times
     }
@@ -56,8 +56,9 @@ pub struct ScheduledClient {
     pub due: VecDeque<Nanos>,
 }
 
-/// Gives each client the requests that are due by its pacer. Returns the time of the next one.
-pub fn hand_out(pool: &mut SessionPool<ScheduledClient>, pacers: &mut [Pacer]) -> Nanos {
+/// Queues the requests that are due, for each client according to its pacer. Returns the time at which the next one is
+/// due.
+pub fn enqueue_due(pool: &mut SessionPool<ScheduledClient>, pacers: &mut [Pacer]) -> Nanos {
     let now = pool.now();
     for (client, pacer) in pool.clients.iter_mut().zip(&mut *pacers) {
         while pacer.next() <= now {
@@ -81,8 +82,8 @@ impl SessionHandler for ScheduledClient {
         }
     }
 
-    fn received(&mut self, arrived: ConnectionEvent<'_>, now: Nanos, observations: &mut Observations) -> CheckResult {
-        match arrived {
+    fn received(&mut self, event: ConnectionEvent<'_>, now: Nanos, observations: &mut Observations) -> CheckResult {
+        match event {
             ConnectionEvent::Reply { op: InFlight { kind, intended, .. }, zxid, err, body } => {
                 observations.epoch = observations.epoch.max(zxid >> 32);
                 match err {
@@ -100,7 +101,11 @@ impl SessionHandler for ScheduledClient {
         if connection.state != State::Closing && !matches!(failure, Failure::Abandoned) {
             observations.losses.push((self.group, now));
         }
-        connection.in_flight.iter().rev().filter(|_| self.resends).for_each(|op| self.due.push_front(op.intended));
+        if self.resends {
+            for op in connection.in_flight.iter().rev() {
+                self.due.push_front(op.intended);
+            }
+        }
     }
 
     fn expired(&mut self, now: Nanos, observations: &mut Observations) {

@@ -13,10 +13,12 @@ pub fn check_resources(connections: usize, output: &OutputArgs) -> Result<()> {
     Ok(())
 }
 
+/// Fails with [`Failure::Interrupted`] after SIGINT or SIGTERM.
 pub fn check_interrupt(stop: &Stop) -> Result<(), Failure> {
     if stop.is_set() { Err(Failure::Interrupted) } else { Ok(()) }
 }
 
+/// Derives a seed from the wall clock, so that runs differ unless `--seed` is given.
 pub fn seed_from(time: SystemTime) -> u64 {
     time.duration_since(SystemTime::UNIX_EPOCH).map_or(1, |d| d.as_nanos() as u64)
 }

@@ -20,7 +20,7 @@ struct Second {
     kinds: Vec<(OpKind, Counts)>,
 }
 
-/// Sum of all intervals of all threads, and its timeline over time.
+/// The sum of all intervals of all threads, with a timeline second by second.
 #[derive(Clone, Debug)]
 pub struct Totals {
     /// Counts by kind, in the order of the mix.
@@ -40,7 +40,9 @@ pub struct Totals {
     window: Window,
     measured_to: Nanos,
     last_reply: Nanos,
+    /// Seconds that not all threads have reported yet, by phase and index.
     pending: BTreeMap<(Phase, u32), Second>,
+    /// For each thread, the first second that it has not reported.
     watermarks: Vec<(Phase, u32)>,
 }
 
@@ -92,23 +94,26 @@ impl Totals {
         self.complete_seconds();
     }
 
-    pub fn ended(&mut self, thread: usize, last_reply: Nanos) {
+    pub fn finish_thread(&mut self, thread: usize, last_reply: Nanos) {
         self.watermarks[thread] = (Phase::Drain, u32::MAX);
         self.last_reply = self.last_reply.max(last_reply);
         self.complete_seconds();
     }
 
     fn complete_seconds(&mut self) {
-        let passed = self.watermarks.iter().min().copied().unwrap_or_default();
-        while let Some(entry) = self.pending.first_entry().filter(|entry| *entry.key() < passed) {
+        let watermark = self.watermarks.iter().min().copied().unwrap_or_default();
+        while let Some(entry) = self.pending.first_entry().filter(|entry| *entry.key() < watermark) {
             let ((phase, _), second) = entry.remove_entry();
             let length = second.to.saturating_sub(second.from);
-            let is_empty_rest = phase == Phase::Drain && second.latency.0.is_empty();
-            if let Some(log) = self.log.as_mut().filter(|_| phase != Phase::Warmup && !is_empty_rest) {
+            let is_empty_drain = phase == Phase::Drain && second.latency.0.is_empty();
+            if let Some(log) = &mut self.log
+                && phase != Phase::Warmup
+                && !is_empty_drain
+            {
                 let [start, length] = [second.from.saturating_sub(self.window.from), length].map(Duration::from_nanos);
                 log.add_interval(start, length, &second.latency, &named(&second.kinds));
             }
-            // A short rest at the end of a phase gives no reliable rate.
+            // The last interval of a phase can be too short for a reliable rate.
             if length > SECOND / 20 {
                 let at_s = seconds(second.to.saturating_sub(self.window.start));
                 let rate = second.completed as f64 * SECOND as f64 / length as f64;
@@ -122,14 +127,15 @@ impl Totals {
         (self.window.until != Nanos::MAX).then(|| seconds(self.window.until - self.window.start))
     }
 
-    /// Returns the length of the measured window in seconds: to its planned end, to the last reply if a number of operations
-    /// ends it, or to the interruption.
+    /// Returns the length of the measured window in seconds: to its planned end, to the last reply if a number of
+    /// operations ends it, or to the interruption.
     pub fn seconds(&self) -> f64 {
         let end = if self.window.until == Nanos::MAX { self.last_reply } else { self.measured_to };
         seconds(end.saturating_sub(self.window.from))
     }
 
-    /// Returns the latencies with the names of their kinds; those from sending are separate.
+    /// Returns one latency series for each kind of operation, and in an open loop a `.service` series that counts from
+    /// the send time.
     pub fn named(&self) -> Vec<(String, &Times)> {
         named(&self.kinds)
     }
@@ -154,13 +160,14 @@ fn seconds(ns: Nanos) -> f64 {
     ns as f64 / SECOND as f64
 }
 
+/// One second of the timeline.
 #[derive(Clone, Debug, Serialize)]
 pub struct Point {
     pub phase: Phase,
     /// Time from the start of the load to the end of this second.
     pub at_s: f64,
     pub rate: f64,
-    /// Median latency; 0 if there were no answers.
+    /// Median latency; 0 if there were no replies.
     pub p50_us: f64,
     p90_us: f64,
     pub p99_us: f64,

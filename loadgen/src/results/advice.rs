@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Advice {
-    /// The answer for all disks.
+    /// The overall recommendation, which covers all disks.
     pub recommendation: String,
     pub disks: Vec<DiskAdvice>,
 }

@@ -53,8 +53,8 @@ impl<Settings: Serialize, Results: Serialize> Document<Settings, Results> {
         self.publish_log(files, summary, since, &LatencyLog::of_whole_run(since.elapsed().unwrap_or_default(), series))
     }
 
-    /// Prints the summary, and writes the requested files. If the document goes to standard output, the summary is left out.
-    /// The latencies were recorded from `since` on.
+    /// Prints the summary, and writes the requested files. If the document goes to standard output, the summary is left
+    /// out. The latencies were recorded from `since` on.
     pub fn publish_log(&self, files: &FileArgs, summary: &str, since: SystemTime, log: &LatencyLog) -> Result<()> {
         if files.json.as_deref() != Some(Path::new("-")) {
             print_unless_closed(summary.strip_suffix('\n').unwrap_or(summary));

@@ -102,7 +102,7 @@ impl Measured {
             server: server.or_else(|| ServerCost::of_metrics(scrapes?, totals)),
             fsync: scrapes.and_then(Scrapes::fsyncs),
             warm_up: None,
-            loadgen: Cost::new(outcome.own, totals),
+            loadgen: Cost::new(outcome.loadgen_cpu, totals),
             saturation: None,
             fill: None,
             timeline: totals.timeline.clone(),
@@ -112,8 +112,8 @@ impl Measured {
         if sources > 0 && sources < servers {
             measured.warnings.push(format!("--server-metrics covers only {sources} of the {servers} servers"));
         }
-        let about_schedule = measured.schedule_warnings(load_spec.servers.len(), load_spec.options.depth);
-        measured.warnings.extend(about_schedule);
+        let schedule_warnings = measured.schedule_warnings(load_spec.servers.len(), load_spec.options.depth);
+        measured.warnings.extend(schedule_warnings);
         measured
     }
 
@@ -128,17 +128,18 @@ impl Measured {
     }
 
     fn schedule_warnings(&self, connections: usize, depth: usize) -> Vec<String> {
-        /// Share of delayed operations from which the limit can decide the p99.
-        const NOTICEABLE: f64 = 0.01;
+        /// Above this share of delayed operations, the in-flight limit can determine the p99.
+        const MAX_DELAYED_SHARE: f64 = 0.01;
         let Some(offered) = self.offered_rate.filter(|_| self.status == Status::Complete) else { return Vec::new() };
         let mut warnings = Vec::new();
         if !self.keeps_up() {
-            let (achieved, offered) = (count(self.rate), exact(offered));
+            let achieved = count(self.rate);
+            let offered = exact(offered);
             warnings
                 .push(format!("the achieved rate, {achieved}/s, did not keep up with the offered rate, {offered}/s"));
         }
         let delayed = (self.held_back + self.unsent) as f64;
-        if delayed > NOTICEABLE * self.scheduled() as f64 {
+        if delayed > MAX_DELAYED_SHARE * self.scheduled() as f64 {
             warnings.push(format!(
                 "{} operations waited in loadgen for the in-flight limit (--connections {connections} x --depth {depth}): \
                  raise it; if the achieved rate then stays the same, the servers or loadgen are saturated",
@@ -177,8 +178,8 @@ pub struct KindResult {
     pub errors: BTreeMap<String, u64>,
     /// Latency from the intended time to the reply; `None` if no operation succeeded.
     pub latency_us: Option<Percentiles>,
-    /// Latency from sending to the reply: shorter than `latency_us` by the time that an operation of an open loop waited to be
-    /// sent. `None` in a closed loop, where the two are the same.
+    /// Latency from sending to the reply: shorter than `latency_us` by the time that an operation of an open loop
+    /// waited to be sent. `None` in a closed loop, where the two are the same.
     pub service_us: Option<Percentiles>,
     /// Distribution of `latency_us`: pairs of a quantile and its value in microseconds.
     #[serde(serialize_with = "on_one_line")]
@@ -245,32 +246,33 @@ impl ServerCost {
 pub struct FillResult {
     pub created: u64,
     pub existed: u64,
-    /// Growth of the servers' resident memory for each node.
+    /// Growth of the servers' resident memory for each znode.
     pub rss_bytes_per_node: Option<f64>,
 }
 
-/// Operations that are due at the end of a window may be completed after it.
+/// Returns true if nearly all scheduled operations completed within the window. Some slack is needed, because those
+/// that are due at its end complete after it.
 pub fn keeps_up(completed: u64, scheduled: u64, seconds: f64) -> bool {
     /// Share of the schedule that may be late.
-    const LATE: f64 = 0.03;
+    const MAX_LATE_SHARE: f64 = 0.03;
     /// Minimum of that share, in seconds of the schedule: in a short window the share alone would be almost nothing.
-    const LATE_SECONDS: f64 = 0.15;
-    let late = LATE.max(LATE_SECONDS / seconds).min(1.0);
+    const MIN_GRACE_SECONDS: f64 = 0.15;
+    let late = MAX_LATE_SHARE.max(MIN_GRACE_SECONDS / seconds).min(1.0);
     completed as f64 >= scheduled as f64 * (1.0 - late) - 1.0
 }
 
-/// Returns a distribution in few points, which get closer towards the last one, at 1. Quantiles that less than one value
-/// exceeds are left out: the maximum says as much. A million values make some fifty points.
+/// Samples a histogram at quantiles that get denser towards 1, and ends with the maximum. Quantiles that are too fine
+/// for the number of values are left out. A million values give about fifty points.
 fn distribution(histogram: &Histogram<u64>) -> Vec<(f64, f64)> {
     /// Points for each factor of ten in the distance from 1.
-    const PER_DECADE: f64 = 8.0;
+    const POINTS_PER_DECADE: f64 = 8.0;
     if histogram.is_empty() {
         return Vec::new();
     }
-    let beyond = |step: i32| 10_f64.powf(-f64::from(step) / PER_DECADE);
-    let steps = (0..).take_while(|step| beyond(*step) * histogram.len() as f64 >= 1.0);
+    let tail_share = |step: i32| 10_f64.powf(-f64::from(step) / POINTS_PER_DECADE);
+    let steps = (0..).take_while(|step| tail_share(*step) * histogram.len() as f64 >= 1.0);
     let point = |q: f64| ((q * 1e10).round() / 1e10, histogram.value_at_quantile(q) as f64 / 1e3);
-    steps.map(|step| point(1.0 - beyond(step))).chain([(1.0, histogram.max() as f64 / 1e3)]).collect()
+    steps.map(|step| point(1.0 - tail_share(step))).chain([(1.0, histogram.max() as f64 / 1e3)]).collect()
 }
 
 #[cfg(test)]

@@ -4,10 +4,8 @@ use super::spread::Quantiles;
 use serde::{Serialize, Serializer};
 use serde_json::Value;
 
-/// Phases of a gap, by their names in documents and for people. After the fault, they end when the present leader noticed that
-/// it had no leader, when a quorum elected it, when a quorum had its history, when the first transaction of the new epoch was
-/// committed (if a client had to wait for that: transactions left by the former leader are answered before), and when a client
-/// received the answer to a write.
+/// The JSON key and the label of each phase of the write downtime. `first_commit` counts only as far as clients waited
+/// for it: transactions that the former leader left are acknowledged before the first commit of the new epoch.
 pub const PHASE_NAMES: [(&str, &str); 8] = [
     ("whole", "during the leader change"),
     ("before", "last write to fault"),

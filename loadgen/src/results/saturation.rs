@@ -6,20 +6,24 @@ use serde::Serialize;
 
 #[derive(Clone, Debug, Serialize)]
 pub struct Saturation {
+    /// The condition, as it was given on the command line.
     pub bound: String,
+    /// The highest offered rate at which the bound held.
     pub rate: Option<f64>,
+    /// The lowest offered rate at which it did not hold.
     pub broke_at: Option<f64>,
     pub steps: Vec<Step>,
 }
 
 impl Saturation {
-    /// Returns the result in words.
+    /// Returns the result as text.
     pub fn describe(&self) -> String {
         let rate = |rate: f64| format!("{}/s offered", exact(rate));
         match (self.rate, self.broke_at) {
-            (Some(held), Some(broke)) => {
-                let why = self.steps.iter().find(|step| step.offered_rate == broke).map_or("", |step| &step.verdict);
-                format!("{} holds up to {}; at {}: {why}", self.bound, rate(held), rate(broke))
+            (Some(held), Some(failed)) => {
+                let reason =
+                    self.steps.iter().find(|step| step.offered_rate == failed).map_or("", |step| &step.verdict);
+                format!("{} holds up to {}; at {}: {reason}", self.bound, rate(held), rate(failed))
             }
             (Some(held), None) => format!("{} holds at {}, the highest rate that was tried", self.bound, rate(held)),
             (None, _) => format!("{} does not hold at any rate that was tried", self.bound),
@@ -27,6 +31,7 @@ impl Saturation {
     }
 }
 
+/// The measurement at one offered rate.
 #[derive(Clone, Debug, Serialize)]
 pub struct Step {
     pub offered_rate: f64,

@@ -36,8 +36,8 @@ pub struct Quantiles {
 
 impl Quantiles {
     /// Returns the percentiles of these values; all zero if there are none.
-    pub fn of(metrics: impl IntoIterator<Item = f64>) -> Quantiles {
-        let mut sorted: Vec<f64> = metrics.into_iter().collect();
+    pub fn of(values: impl IntoIterator<Item = f64>) -> Quantiles {
+        let mut sorted: Vec<f64> = values.into_iter().collect();
         sorted.sort_by(f64::total_cmp);
         let rank = |share: f64| ((share * sorted.len() as f64).ceil() as usize).max(1) - 1;
         let at = |share: f64| sorted.get(rank(share)).copied().unwrap_or(0.0);

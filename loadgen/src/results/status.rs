@@ -26,18 +26,19 @@ impl Status {
 pub enum Exit {
     Success,
     Failed,
+    /// The measurement completed, but some operations returned an error code.
     ErrorReplies,
     ThresholdViolated,
     Interrupted,
 }
 
 impl Exit {
-    /// Returns the exit status for the status of a measurement; `passed` means that a value was past a threshold.
-    pub fn of(status: Status, passed: bool) -> Exit {
+    /// Returns the exit status of a measurement. A failure or an interrupt takes precedence over a violated threshold.
+    pub fn of(status: Status, threshold_violated: bool) -> Exit {
         match status {
             Status::Failed => Exit::Failed,
             Status::Interrupted => Exit::Interrupted,
-            Status::Complete if passed => Exit::ThresholdViolated,
+            Status::Complete if threshold_violated => Exit::ThresholdViolated,
             Status::Complete => Exit::Success,
         }
     }

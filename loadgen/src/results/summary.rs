@@ -51,12 +51,12 @@ fn push_rows(text: &mut String, name: &str, kind: &KindResult, measured: &Measur
     }
     let operations = kind.operations as f64;
     let rate = if measured.seconds > 0.0 { count(kind.rate) } else { "-".into() };
-    let none = || [const { "-" }; 6].map(str::to_owned);
+    let dashes = || [const { "-" }; 6].map(str::to_owned);
     let _ = write!(text, "{name:<17}{:>11}{rate:>11}", count(operations));
-    *text += &cells(kind.latency_us.map_or_else(none, |times| times.cells(PERCENTILES)));
+    *text += &cells(kind.latency_us.map_or_else(dashes, |times| times.cells(PERCENTILES)));
     if measured.offered_rate.is_some() {
         let _ = write!(text, "{:<39}", "  from send time");
-        *text += &cells(kind.service_us.map_or_else(none, |times| times.cells(PERCENTILES)));
+        *text += &cells(kind.service_us.map_or_else(dashes, |times| times.cells(PERCENTILES)));
     }
 }
 
@@ -74,10 +74,10 @@ fn remarks(measured: &Measured) -> impl Iterator<Item = String> {
         measured.saturation.as_ref().map(|saturation| saturation.describe()),
         if_any(measured.events).map(|n| n + " watch events received"),
         measured.fill.map(fill_line),
-        server.and_then(|server| cost(&server.cost)).map(|cost| format!("server CPU time: {cost}")),
+        server.and_then(|server| format_cost(&server.cost)).map(|cost| format!("server CPU time: {cost}")),
         server.map(memory_line),
         measured.fsync.map(fsync_line),
-        cost(&measured.loadgen).map(|cost| format!("loadgen's own CPU time: {cost}")),
+        format_cost(&measured.loadgen).map(|cost| format!("loadgen's own CPU time: {cost}")),
     ];
     lines.into_iter().flatten()
 }
@@ -101,7 +101,7 @@ fn memory_line(server: &ServerCost) -> String {
     format!("server memory: {resident} resident ({sign}{growth} in the window){threads}")
 }
 
-fn cost(cost: &Cost) -> Option<String> {
+fn format_cost(cost: &Cost) -> Option<String> {
     let modes = cost.user_us_per_op.zip(cost.system_us_per_op);
     let modes = modes.map_or_else(String::new, |(user, system)| format!(" (user {user:.2}, system {system:.2})"));
     Some(format!("{:.2} µs per operation{modes}, {:.2} cores", cost.cpu_us_per_op?, cost.cores))
@@ -120,15 +120,17 @@ pub fn footer(status: Status, failures: &[String]) -> String {
     [interrupted.to_owned()].into_iter().chain(failures).collect()
 }
 
-/// Prints the summary, writes the files, and returns the exit status. A threshold for errors permits the errors below it.
-pub fn conclude<S: Serialize>(
+/// Prints the summary, writes the files, and returns the exit status. A threshold for errors permits the errors below
+/// it.
+pub fn publish_load<S: Serialize>(
     title: &str,
     output: &OutputArgs,
     limits: &Thresholds<Measured>,
     document: &Document<S, Measured>,
     totals: &Totals,
 ) -> Result<Exit> {
-    let (measured, empty) = (&document.result, LatencyLog::default());
+    let measured = &document.result;
+    let empty = LatencyLog::default();
     document.publish_log(
         &output.files,
         &summary(title, measured),

@@ -17,7 +17,7 @@ pub trait Metrics: Clone + fmt::Debug + Serialize + 'static {
 
 type Comparison = fn(&f64, &f64) -> bool;
 
-/// Comparison signs. A sign that begins with another one comes before it.
+/// The comparison operators. Longer ones come first, so that `>=` is not parsed as `>`.
 const COMPARISONS: [(&str, Comparison); 4] = [(">=", f64::ge), ("<=", f64::le), (">", f64::gt), ("<", f64::lt)];
 
 /// Condition on a metric. In a document it keeps its original text.
@@ -39,31 +39,33 @@ impl Threshold {
     pub fn parse<F: Metrics>(text: &str) -> Result<Threshold, String> {
         let text = text.trim();
         let at = text.find(['<', '>']).ok_or("expected METRIC > BOUND or METRIC < BOUND, such as 'p99 > 5ms'")?;
-        let (name, rest) = (text[..at].trim(), &text[at..]);
+        let name = text[..at].trim();
+        let rest = &text[at..];
         let metric = F::metrics().into_iter().find(|metric| metric.key == name.trim_start_matches('.'));
         let metric =
             metric.ok_or_else(|| format!("unknown metric {name:?}; the metrics are {}", names(&F::metrics())))?;
-        let found = COMPARISONS.into_iter().find_map(|(sign, comparison)| Some((comparison, rest.strip_prefix(sign)?)));
-        let (comparison, bound) = found.ok_or("expected >, <, >= or <=")?;
-        let bound = parse_bound(bound.trim(), metric.unit).map_err(|why| format!("{name}: {why}"))?;
+        let operator =
+            COMPARISONS.into_iter().find_map(|(sign, comparison)| Some((comparison, rest.strip_prefix(sign)?)));
+        let (comparison, bound) = operator.ok_or("expected >, <, >= or <=")?;
+        let bound = parse_bound(bound.trim(), metric.unit).map_err(|reason| format!("{name}: {reason}"))?;
         Ok(Threshold { text: text.to_owned(), metric, comparison, bound })
     }
 
-    fn value(&self, found: &impl Metrics) -> Option<f64> {
-        // Through the text of a document: a second serializer for every result would lengthen the build.
-        self.metric.of(&serde_json::from_str(&serde_json::to_string_pretty(found).ok()?).ok()?)
+    fn value(&self, results: &impl Metrics) -> Option<f64> {
+        // This reuses the serializer of the documents. `to_value` would compile a second one for every result type.
+        self.metric.of(&serde_json::from_str(&serde_json::to_string_pretty(results).ok()?).ok()?)
     }
 
     /// Returns true if the condition holds; `None` if the results lack the metric.
-    pub fn holds(&self, found: &impl Metrics) -> Option<bool> {
+    pub fn holds(&self, results: &impl Metrics) -> Option<bool> {
         let scale = if let Unit::Time(ns) = self.metric.unit { ns } else { 1.0 };
-        self.value(found).map(|value| (self.comparison)(&(value * scale), &self.bound))
+        self.value(results).map(|value| (self.comparison)(&(value * scale), &self.bound))
     }
 
-    /// Returns the value of the metric in words. A number is not rounded to three digits: it might then equal its bound.
-    pub fn describe(&self, found: &impl Metrics) -> String {
+    /// Returns the value of the metric as text. A number is not rounded to three digits: it might then equal its bound.
+    pub fn describe(&self, results: &impl Metrics) -> String {
         let Metric { key, unit, .. } = &self.metric;
-        match (self.value(found), unit) {
+        match (self.value(results), unit) {
             (None, _) => format!("{key} was not measured"),
             (Some(time), Unit::Time(_)) => format!("{key} is {}", unit.show(time)),
             (Some(number), _) if number.fract() == 0.0 => format!("{key} is {}", count(number)),
@@ -80,7 +82,7 @@ fn parse_bound(text: &str, unit: Unit) -> Result<f64, String> {
     }
 }
 
-/// Lists the names of metrics, and those with percentiles in short.
+/// Lists the names of the metrics for an error message. The percentile suffixes are listed only once.
 fn names(metrics: &[Metric]) -> String {
     let keys = || metrics.iter().map(|metric| metric.key.as_str());
     let timed = keys().filter_map(|key| key.strip_suffix(".max")).collect_vec();
@@ -110,12 +112,17 @@ pub struct Thresholds<F: Metrics> {
 }
 
 impl<F: Metrics> Thresholds<F> {
-    /// Returns the exit status for the status of a measurement, and reports all thresholds that were passed. A threshold whose
-    /// metric is missing counts as passed: a check must not succeed without checking anything.
-    pub fn check(&self, status: Status, found: &F) -> Exit {
-        let passed = self.fail_if.iter().filter(|threshold| threshold.holds(found).unwrap_or(true));
-        let told = passed.inspect(|limit| eprintln!("loadgen: threshold violated: {limit}: {}", limit.describe(found)));
-        Exit::of(status, told.count() > 0)
+    /// Prints all violated thresholds, and returns the exit status. A threshold whose metric is missing counts as
+    /// violated: a check must not succeed without checking anything.
+    pub fn check(&self, status: Status, results: &F) -> Exit {
+        let mut any_violated = false;
+        for threshold in &self.fail_if {
+            if threshold.holds(results).unwrap_or(true) {
+                eprintln!("loadgen: threshold violated: {threshold}: {}", threshold.describe(results));
+                any_violated = true;
+            }
+        }
+        Exit::of(status, any_violated)
     }
 
     /// Returns true if there is a threshold for the metric. Values below it are then accepted.

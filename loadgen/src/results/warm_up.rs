@@ -13,6 +13,7 @@ pub struct WarmUp {
     pub cost_us: Vec<f64>,
 }
 
+/// The metric that stands for the cost of an operation.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Basis {

@@ -1,9 +1,9 @@
-//! The servers of a variant while they run.
+//! Starts the servers of a variant, queries them while they run, and stops them.
 
 use super::launch::Plan;
 use super::metrics::{Source, scrape_all};
-use super::process::{is_gone, listening_on, signal};
-use super::role::{Role, check_accepted, role, send_command};
+use super::process::{has_exited, listening_on, signal};
+use super::role::{Role, check_tls_accepted, role, send_command};
 use super::variant::{Commands, System, Variant};
 use crate::arguments::addresses::resolve;
 use crate::arguments::credentials::{Credentials, remove_variables};
@@ -26,9 +26,9 @@ const START_TIMEOUT: Duration = Duration::from_secs(90);
 const STOP_TIMEOUT: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Lines of a failed server's log that an error message shows.
-const LAST_LINES: usize = 12;
+const LOG_TAIL_LINES: usize = 12;
 
-/// Running servers and their directory. Dropping this ends the servers.
+/// Running servers and their directory. Dropping this stops the servers.
 #[derive(Debug)]
 pub struct Ensemble<'a> {
     variant: &'a Variant,
@@ -47,33 +47,36 @@ impl<'a> Ensemble<'a> {
             let child = spawn(&variant.system, line, log).with_context(|| format!("cannot start {}", variant.name))?;
             ensemble.children.push(child);
         }
-        ensemble.await_all(stop)?;
+        ensemble.await_serving(stop)?;
         Ok(ensemble)
     }
 
-    fn await_all(&mut self, stop: &Stop) -> Result<()> {
-        let (began, name) = (Instant::now(), &self.variant.name);
+    fn await_serving(&mut self, stop: &Stop) -> Result<()> {
+        let began = Instant::now();
+        let name = &self.variant.name;
         loop {
             let roles: Vec<Role> =
                 self.servers.iter().map(|server| role(*server, &self.credentials.security)).collect();
             if roles.iter().all(|role| role.serves() || *role == Role::Forbidden) {
                 return Ok(());
             }
-            check_accepted(self.servers.iter().copied(), &roles).with_context(|| name.clone())?;
+            check_tls_accepted(self.servers.iter().copied(), &roles).with_context(|| name.clone())?;
             ensure!(!stop.is_set(), Failure::Interrupted);
-            ensure!(!self.some_ended(), "{name} did not start: a server exited\n{}", self.log_tail());
+            ensure!(!self.poll_for_failure(), "{name} did not start: a server exited\n{}", self.log_tail());
             if began.elapsed() > START_TIMEOUT {
-                let said = self.servers.iter().zip(&roles).map(|(server, role)| format!("{server} {role}")).join("; ");
-                bail!("{name} did not start within {} s: {said}\n{}", START_TIMEOUT.as_secs(), self.log_tail());
+                let states =
+                    self.servers.iter().zip(&roles).map(|(server, role)| format!("{server} {role}")).join("; ");
+                bail!("{name} did not start within {} s: {states}\n{}", START_TIMEOUT.as_secs(), self.log_tail());
             }
             std::thread::sleep(POLL_INTERVAL);
         }
     }
 
-    /// Returns true if one of our processes ended with an error. A command may end successfully after it has started others.
-    fn some_ended(&mut self) -> bool {
+    /// Returns true if one of our processes ended with an error. A command may end successfully after it has started
+    /// others.
+    fn poll_for_failure(&mut self) -> bool {
         let failed =
-            |child: &mut Child| child.try_wait().is_ok_and(|ended| ended.is_some_and(|status| !status.success()));
+            |child: &mut Child| child.try_wait().is_ok_and(|result| result.is_some_and(|status| !status.success()));
         self.children.iter_mut().any(failed)
     }
 
@@ -81,7 +84,7 @@ impl<'a> Ensemble<'a> {
         let mut tails = self.plan.commands.iter().filter_map(|(_, log)| {
             let text = String::from_utf8_lossy(&fs::read(log).unwrap_or_default()).into_owned();
             let lines: Vec<&str> = text.lines().collect();
-            let last = &lines[lines.len().saturating_sub(LAST_LINES)..];
+            let last = &lines[lines.len().saturating_sub(LOG_TAIL_LINES)..];
             (!last.is_empty()).then(|| format!("--- {}\n{}", log.display(), last.join("\n")))
         });
         tails.join("\n")
@@ -109,10 +112,10 @@ impl<'a> Ensemble<'a> {
         Ok(())
     }
 
-    /// Returns the current process ids of the servers: `failover` restarts servers. Empty if they cannot be determined.
+    /// Returns the current process IDs of the servers: `failover` restarts servers. Empty if they cannot be determined.
     pub fn pids(&self) -> Vec<u32> {
         if let System::Command(Commands { pids: Some(command), .. }) = &self.variant.system {
-            let command = self.plan.fill_in(command);
+            let command = self.plan.expand_placeholders(command);
             let printed = Command::new("sh").args(["-c", &command]).stdin(Stdio::null()).stderr(Stdio::null()).output();
             let text = printed.map(|output| String::from_utf8_lossy(&output.stdout).into_owned()).unwrap_or_default();
             return text.split_ascii_whitespace().filter_map(|word| word.parse().ok()).collect();
@@ -121,9 +124,9 @@ impl<'a> Ensemble<'a> {
         if matches!(&self.variant.system, System::Command(Commands { metrics: Some(_), .. })) {
             return Vec::new();
         }
-        let found: Result<Vec<u32>> = self.servers.iter().map(|server| listening_on(*server)).collect();
+        let pids: Result<Vec<u32>> = self.servers.iter().map(|server| listening_on(*server)).collect();
         // Several servers may be one process.
-        found.unwrap_or_default().into_iter().sorted().dedup().collect()
+        pids.unwrap_or_default().into_iter().sorted().dedup().collect()
     }
 
     /// Returns the sources of the servers' metrics: the configured ones, or else `mntr` if all servers allow it.
@@ -153,54 +156,56 @@ impl<'a> Ensemble<'a> {
     }
 
     /// Returns all processes that have a file in our directory on their command line, whichever process started them.
-    fn ours(&self) -> Vec<u32> {
-        let mark = [self.plan.dir.as_os_str().as_bytes(), b"/"].concat();
+    fn owned_pids(&self) -> Vec<u32> {
+        let dir_prefix = [self.plan.dir.as_os_str().as_bytes(), b"/"].concat();
         let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
         let pids = entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
-        pids.filter(|pid: &u32| *pid != std::process::id() && !is_gone(*pid))
+        pids.filter(|pid: &u32| *pid != std::process::id() && !has_exited(*pid))
             .filter(|pid| {
                 let line = fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
-                line.windows(mark.len()).any(|part| part == mark)
+                line.windows(dir_prefix.len()).any(|part| part == dir_prefix)
             })
             .collect()
     }
 
-    fn send(&mut self, what: Signal) {
-        for pid in self.ours() {
+    fn signal_all(&mut self, kind: Signal) {
+        for pid in self.owned_pids() {
             // A process that ended meanwhile needs no signal.
-            let _ = signal(pid, what);
+            let _ = signal(pid, kind);
         }
         for child in &mut self.children {
             if matches!(child.try_wait(), Ok(None)) {
                 // The child leads a group of its own and was not waited for, so the ID is still that of its group.
-                let _ = kill_process_group(Pid::from_child(child), what);
+                let _ = kill_process_group(Pid::from_child(child), kind);
             }
         }
     }
 
-    fn running(&mut self) -> bool {
+    fn poll_running(&mut self) -> bool {
         let alive = self.children.iter_mut().any(|child| matches!(child.try_wait(), Ok(None)));
-        alive || !self.ours().is_empty()
+        alive || !self.owned_pids().is_empty()
     }
 }
 
 impl Drop for Ensemble<'_> {
     fn drop(&mut self) {
         for command in &self.plan.stop_commands {
-            let ended = Command::new("sh").args(["-c", command]).stdin(Stdio::null()).stdout(Stdio::null()).status();
-            if !ended.is_ok_and(|status| status.success()) {
+            let result = Command::new("sh").args(["-c", command]).stdin(Stdio::null()).stdout(Stdio::null()).status();
+            if !result.is_ok_and(|status| status.success()) {
                 eprintln!("loadgen: {}: the stop command failed: {command}", self.variant.name);
             }
         }
         let began = Instant::now();
         // A stopped process handles no other signal before SIGCONT.
-        self.send(Signal::CONT);
-        self.send(Signal::TERM);
-        wait_while(began + STOP_TIMEOUT, || self.running());
-        self.send(Signal::KILL);
-        wait_while(began + 2 * STOP_TIMEOUT, || self.running());
+        self.signal_all(Signal::CONT);
+        self.signal_all(Signal::TERM);
+        wait_while(began + STOP_TIMEOUT, || self.poll_running());
+        self.signal_all(Signal::KILL);
+        wait_while(began + 2 * STOP_TIMEOUT, || self.poll_running());
         // A stop command may return before its server has exited.
-        wait_while(began + STOP_TIMEOUT, || !self.plan.stop_commands.is_empty() && check_vacant(self.variant).is_err());
+        wait_while(began + STOP_TIMEOUT, || {
+            !self.plan.stop_commands.is_empty() && check_addresses_free(self.variant).is_err()
+        });
     }
 }
 
@@ -210,11 +215,11 @@ fn wait_while(deadline: Instant, mut condition: impl FnMut() -> bool) {
     }
 }
 
-/// Checks that the variant's addresses are free. (Ports that we choose are.)
-pub fn check_vacant(variant: &Variant) -> Result<()> {
+/// Checks that nothing listens on the addresses of a command variant. For other variants, loadgen picks free ports.
+pub fn check_addresses_free(variant: &Variant) -> Result<()> {
     let System::Command(Commands { addresses, .. }) = &variant.system else { return Ok(()) };
-    let taken = |server: &SocketAddr| TcpStream::connect_timeout(server, Duration::from_secs(1)).is_ok();
-    match resolve(addresses)?.into_iter().find(taken) {
+    let is_in_use = |server: &SocketAddr| TcpStream::connect_timeout(server, Duration::from_secs(1)).is_ok();
+    match resolve(addresses)?.into_iter().find(is_in_use) {
         Some(server) => bail!("{}: another process is already listening on {server}", variant.name),
         None => Ok(()),
     }
@@ -237,8 +242,8 @@ fn spawn(system: &System, line: &[String], log: &Path) -> Result<Child> {
     command.spawn().with_context(|| line.join(" "))
 }
 
-/// Returns a command that appends its output to `log`. It has a process group of its own, so Ctrl-C goes only to
-/// loadgen, which passes it on to a run once (the run then ends with its metrics) and ends servers when it is done.
+/// Returns a command that appends its output to `log`. It runs in a separate process group, so that Ctrl-C reaches only
+/// loadgen, which then stops its children in order.
 pub fn logged_command(program: impl AsRef<OsStr>, arguments: &[String], log: &Path) -> Result<Command> {
     let cannot = || format!("cannot write {}", log.display());
     let out = File::options().create(true).append(true).open(log).with_context(cannot)?;

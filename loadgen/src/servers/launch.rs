@@ -9,8 +9,9 @@ use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU32, Ordering};
 
-/// Settings of all systems unless the user sets others: many clients connect from loopback, and loadgen uses four-letter words.
-const COMMON: [(&str, &str); 5] = [
+/// Settings of all systems unless the user sets others: many clients connect from loopback, and loadgen uses
+/// four-letter words.
+const DEFAULT_SETTINGS: [(&str, &str); 5] = [
     ("tickTime", "2000"),
     ("initLimit", "10"),
     ("syncLimit", "5"),
@@ -18,13 +19,13 @@ const COMMON: [(&str, &str); 5] = [
     ("4lw.commands.whitelist", "*"),
 ];
 /// ZooKeeper's own HTTP server has a fixed port, which several on one machine cannot share.
-const OF_ZOOKEEPER: [(&str, &str); 1] = [("admin.enableServer", "false")];
+const ZOOKEEPER_SETTINGS: [(&str, &str); 1] = [("admin.enableServer", "false")];
 const PROMETHEUS: &str = "org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider";
 const MAIN_CLASS: &str = "org.apache.zookeeper.server.quorum.QuorumPeerMain";
 
-/// Makes a fresh directory below this one.
-pub fn fresh_dir(below: &Path, name: &str) -> Result<PathBuf> {
-    let dir = below.join(format!("{name}-{}", std::process::id()));
+/// Creates the directory `NAME-PID` in `parent`, replacing one that exists. Returns its absolute path.
+pub fn create_empty_dir(parent: &Path, name: &str) -> Result<PathBuf> {
+    let dir = parent.join(format!("{name}-{}", std::process::id()));
     if dir.exists() {
         fs::remove_dir_all(&dir).with_context(|| format!("cannot empty {}", dir.display()))?;
     }
@@ -32,7 +33,7 @@ pub fn fresh_dir(below: &Path, name: &str) -> Result<PathBuf> {
     fs::canonicalize(&dir).with_context(|| format!("cannot create {}", dir.display()))
 }
 
-/// Dropping this removes the directories.
+/// The prepared start of an ensemble. Dropping it removes the servers' directories.
 #[derive(Debug, Default)]
 pub struct Plan {
     pub dir: PathBuf,
@@ -49,17 +50,18 @@ pub struct Plan {
 impl Plan {
     /// Writes the configuration of a variant's servers into `dir`. Their logs will be `log-N.log`.
     pub fn new(variant: &Variant, servers: usize, dir: &Path, log: &Path) -> Result<Plan> {
-        Plan::wired(variant, servers, dir, log, |_, _, port| Ok((Ipv4Addr::LOCALHOST, port).into()))
+        Plan::with_routes(variant, servers, dir, log, |_, _, port| Ok((Ipv4Addr::LOCALHOST, port).into()))
     }
 
-    /// As [`Plan::new`], for servers that reach each other through a simulated network: `way` returns the address at which the first
-    /// server reaches the given port of the second. For the same server twice, it is the one on which that server listens.
-    pub fn wired(
+    /// As [`Plan::new`], for servers that reach each other through a simulated network: `route` returns the address at
+    /// which the first server reaches the given port of the second. For the same server twice, it is the one on which
+    /// that server listens.
+    pub fn with_routes(
         variant: &Variant,
         servers: usize,
         dir: &Path,
         log: &Path,
-        mut way: impl FnMut(usize, usize, u16) -> Result<SocketAddr>,
+        mut route: impl FnMut(usize, usize, u16) -> Result<SocketAddr>,
     ) -> Result<Plan> {
         let mut plan = Plan::default();
         plan.dir = dir.into();
@@ -71,21 +73,23 @@ impl Plan {
         let (clients, others) = ports.split_at(servers);
         let (metrics, peers) = others.split_at(servers);
         for (at, (client, metrics)) in clients.iter().zip(metrics).enumerate() {
-            let mut settings = plan.add_server(variant, at + 1, (*client, *metrics))?;
-            for (peer, pair) in peers.chunks(2).enumerate().filter(|_| servers > 1) {
-                let [quorum, election] = [way(at, peer, pair[0])?, way(at, peer, pair[1])?];
+            let mut settings = plan.add_server(variant, at + 1, *client, *metrics)?;
+            // A standalone server has no `server.N` entries.
+            let peers = if servers > 1 { peers } else { &[] };
+            for (peer, pair) in peers.chunks(2).enumerate() {
+                let [quorum, election] = [route(at, peer, pair[0])?, route(at, peer, pair[1])?];
                 settings.0.insert(format!("server.{}", peer + 1), format!("{quorum}:{}", election.port()));
             }
             let config = dir.join(format!("{}.cfg", at + 1));
             fs::write(&config, settings.file())?;
-            let line = command(&variant.system, config.display().to_string());
-            plan.commands.push((line, log_of(log, &(at + 1).to_string())));
+            let line = command_line(&variant.system, config.display().to_string());
+            plan.commands.push((line, log_path(log, &(at + 1).to_string())));
         }
         Ok(plan)
     }
 
-    /// Makes the directories of a server on this machine. Returns its settings, without the `server.N` entries.
-    fn add_server(&mut self, variant: &Variant, id: usize, (client, metrics): (u16, u16)) -> Result<Settings> {
+    /// Creates the directories of a server on this machine. Returns its settings, without the `server.N` entries.
+    fn add_server(&mut self, variant: &Variant, id: usize, client: u16, metrics: u16) -> Result<Settings> {
         let mut settings = configuration(variant);
         let mut set = |key: &str, value: String| settings.0.insert(key.into(), value);
         let data = self.dir.join(format!("data{id}"));
@@ -95,9 +99,9 @@ impl Plan {
         if let Some(parent) = variant.settings.0.get("dataLogDir") {
             // Each server and each repetition needs an empty directory, and the user's own files there must stay.
             let name = format!("{}-log{id}", self.dir.file_name().unwrap_or_default().to_string_lossy());
-            let own = fresh_dir(Path::new(parent), &name).context("dataLogDir")?;
-            set("dataLogDir", own.display().to_string());
-            self.log_dirs.push(own);
+            let log_dir = create_empty_dir(Path::new(parent), &name).context("dataLogDir")?;
+            set("dataLogDir", log_dir.display().to_string());
+            self.log_dirs.push(log_dir);
         }
         set("clientPort", client.to_string());
         set("clientPortAddress", "127.0.0.1".into());
@@ -113,7 +117,8 @@ impl Plan {
     }
 
     fn add_commands(&mut self, variant: &Variant, commands: &Commands, log: &Path) -> Result<()> {
-        (self.addresses, self.metrics) = (commands.addresses.clone(), commands.metrics_sources()?);
+        self.addresses = commands.addresses.clone();
+        self.metrics = commands.metrics_sources()?;
         let config = self.dir.join("zoo.cfg");
         if variant.system.takes_settings() {
             fs::write(&config, configuration(variant).file())?;
@@ -126,20 +131,20 @@ impl Plan {
         let (start_each, stop_each) = (each(&commands.start_each)?, each(&commands.stop_each)?);
         // The settings come last, so that nothing in their values is taken for a placeholder.
         let filled = |command: &String| {
-            let with_config = split_at_placeholder(&self.fill_in(command), CONFIG).join(&config);
+            let with_config = split_at_placeholder(&self.expand_placeholders(command), CONFIG).join(&config);
             split_at_placeholder(&with_config, SETTINGS).join(&flags)
         };
         let starts: Vec<String> = commands.start.iter().chain(&start_each).map(filled).collect();
         self.stop_commands = stop_each.iter().chain(&commands.stop).map(filled).collect();
         for (at, start) in starts.into_iter().enumerate() {
             let name = if commands.start.is_some() { "command".into() } else { (at + 1).to_string() };
-            self.commands.push((vec!["sh".into(), "-c".into(), start], log_of(log, &name)));
+            self.commands.push((vec!["sh".into(), "-c".into(), start], log_path(log, &name)));
         }
         Ok(())
     }
 
-    /// Returns a command of the user's with the directory put in.
-    pub fn fill_in(&self, command: &str) -> String {
+    /// Replaces `{dir}` in a user's command.
+    pub fn expand_placeholders(&self, command: &str) -> String {
         command.replace("{dir}", &self.dir.display().to_string())
     }
 }
@@ -154,17 +159,18 @@ impl Drop for Plan {
     }
 }
 
-fn log_of(log: &Path, name: &str) -> PathBuf {
+fn log_path(log: &Path, name: &str) -> PathBuf {
     log.with_file_name(format!("{}-{name}.log", log.file_name().unwrap_or_default().to_string_lossy()))
 }
 
 fn configuration(variant: &Variant) -> Settings {
     let zookeeper = matches!(variant.system, System::ZooKeeper { .. });
-    let defaults = COMMON.iter().chain(OF_ZOOKEEPER.iter().filter(|_| zookeeper));
+    let specific: &[_] = if zookeeper { &ZOOKEEPER_SETTINGS } else { &[] };
+    let defaults = DEFAULT_SETTINGS.iter().chain(specific);
     Settings(defaults.map(|(key, value)| ((*key).into(), (*value).into())).collect()).with(&variant.settings)
 }
 
-fn command(system: &System, config: String) -> Vec<String> {
+fn command_line(system: &System, config: String) -> Vec<String> {
     match system {
         System::Ringkeeper { binary } => vec![binary.display().to_string(), "serve".into(), config],
         System::ZooKeeper { java, class_path, jvm } => {
@@ -178,23 +184,23 @@ fn command(system: &System, config: String) -> Vec<String> {
     }
 }
 
-/// Returns free ports below the range that the kernel gives to clients: a client could take one of those before the server
-/// listens.
+/// Returns free ports below the range that the kernel gives to clients: a client could take one of those before the
+/// server listens.
 fn free_ports(count: usize) -> Result<Vec<u16>> {
-    static TRIED: AtomicU32 = AtomicU32::new(0);
-    const FIRST: u32 = 10_000;
-    const RANGE: u32 = 22_000;
-    let mut held = Vec::new();
-    for _ in 0..RANGE {
-        let n = std::process::id().wrapping_mul(7919).wrapping_add(TRIED.fetch_add(1, Ordering::Relaxed));
+    static ATTEMPTS: AtomicU32 = AtomicU32::new(0);
+    const FIRST_PORT: u32 = 10_000;
+    const PORT_COUNT: u32 = 22_000;
+    let mut listeners = Vec::new();
+    for _ in 0..PORT_COUNT {
+        let n = std::process::id().wrapping_mul(7919).wrapping_add(ATTEMPTS.fetch_add(1, Ordering::Relaxed));
         // All listeners are held until the last port is found, so the ports differ.
-        if let Ok(port) = u16::try_from(FIRST + n % RANGE)
+        if let Ok(port) = u16::try_from(FIRST_PORT + n % PORT_COUNT)
             && let Ok(listener) = TcpListener::bind(("127.0.0.1", port))
         {
-            held.push((port, listener));
+            listeners.push((port, listener));
         }
-        if held.len() == count {
-            return Ok(held.into_iter().map(|(port, _)| port).collect());
+        if listeners.len() == count {
+            return Ok(listeners.into_iter().map(|(port, _)| port).collect());
         }
     }
     bail!("cannot find {count} free ports on loopback")

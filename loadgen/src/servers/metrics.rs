@@ -24,7 +24,7 @@ use ureq::unversioned::transport::{Connector, TcpConnector};
 
 const TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum length of a response.
-const LONGEST: u64 = 8 << 20;
+const MAX_RESPONSE_BYTES: u64 = 8 << 20;
 const FSYNC_BUCKET: &str = "ringkeeper_log_sync_seconds_bucket";
 
 /// Where one server's metrics are read.
@@ -111,7 +111,8 @@ impl Source {
     }
 }
 
-/// A port that gets no load may be a plaintext one even if the load uses TLS. The request contains no secret.
+/// Sends `mntr`. A port that gets no load may be plaintext even if the load uses TLS, so plaintext is tried first
+/// there. That is safe, because the request contains no secret.
 fn mntr(server: &str, security: &Security) -> Result<String> {
     let address = resolve_one(server)?;
     if security.tls.is_some() && security.hosts.contains_key(&address) {
@@ -140,7 +141,7 @@ fn get(url: &str, security: &Security) -> Result<String> {
     })?;
     ensure!(response.status() == StatusCode::OK, "{:?} {}", response.version(), response.status());
     let mut body = Vec::new();
-    response.into_body().into_reader().take(LONGEST).read_to_end(&mut body)?;
+    response.into_body().into_reader().take(MAX_RESPONSE_BYTES).read_to_end(&mut body)?;
     Ok(String::from_utf8_lossy(&body).into_owned())
 }
 
@@ -169,7 +170,8 @@ pub struct Scrape {
 impl Scrape {
     /// Reads Prometheus' text format, or the output of `mntr`.
     fn parse(text: &str, at: Instant) -> Scrape {
-        let (mut values, mut fsync_buckets) = (HashMap::new(), Vec::new());
+        let mut values = HashMap::new();
+        let mut fsync_buckets = Vec::new();
         for line in text.lines().filter(|line| !line.starts_with('#')) {
             let Some((series, value)) = line.trim_end().rsplit_once([' ', '\t']) else { continue };
             let Ok(value) = value.parse::<f64>() else { continue };
@@ -216,8 +218,8 @@ pub struct Scrapes {
 }
 
 impl Scrapes {
-    /// Returns the increase of a counter, and that per second, summed over the servers. `None` if a server lacks the counter,
-    /// or has reset it.
+    /// Returns a counter's increase and its rate per second, each summed over the servers; `None` if a server lacks the
+    /// counter or has reset it.
     fn increase(&self, counter: fn(&Scrape) -> Option<f64>) -> Option<(f64, f64)> {
         self.before.iter().zip(&self.after).try_fold((0.0, 0.0), |(sum, rate), (before, after)| {
             let increase = counter(after)? - counter(before)?;

@@ -22,30 +22,30 @@ pub fn listening_on(server: SocketAddr) -> Result<u32> {
     let mut inodes = BTreeSet::new();
     for table in ["tcp", "tcp6"] {
         let text = fs::read_to_string(format!("/proc/net/{table}")).unwrap_or_default();
-        inodes.extend(text.lines().filter_map(|line| listener(line, server)));
+        inodes.extend(text.lines().filter_map(|line| listening_inode(line, server)));
     }
     if inodes.is_empty() {
         bail!("nothing is listening on {server} in this network namespace");
     }
-    let listens = |pid: &u32| sockets(*pid).any(|inode| inodes.contains(&inode));
+    let listens = |pid: &u32| socket_inodes(*pid).any(|inode| inodes.contains(&inode));
     let found = processes()?.into_iter().find(listens);
     found.with_context(|| format!("the process that listens on {server} is not visible to this user"))
 }
 
 /// Returns the inode from a line of `/proc/net/tcp`, if it is a socket that listens on this address or on all.
-fn listener(line: &str, server: SocketAddr) -> Option<u64> {
+fn listening_inode(line: &str, server: SocketAddr) -> Option<u64> {
     const LISTEN: &str = "0A";
     let fields: Vec<&str> = line.split_ascii_whitespace().collect();
     let (local, state, inode) = (fields.get(1)?, fields.get(3)?, fields.get(9)?);
     let (ip, port) = local.split_once(':')?;
-    let ip = address(ip)?;
-    let here = ip == server.ip().to_canonical() || ip.is_unspecified();
-    let fits = *state == LISTEN && here && u16::from_str_radix(port, 16).ok()? == server.port();
-    if fits { inode.parse().ok() } else { None }
+    let ip = parse_address(ip)?;
+    let matches_ip = ip == server.ip().to_canonical() || ip.is_unspecified();
+    let is_match = *state == LISTEN && matches_ip && u16::from_str_radix(port, 16).ok()? == server.port();
+    if is_match { inode.parse().ok() } else { None }
 }
 
 /// Reads an address as `/proc/net` prints it: words of four bytes, each in the byte order of the machine.
-fn address(hex: &str) -> Option<IpAddr> {
+fn parse_address(hex: &str) -> Option<IpAddr> {
     let word = |at: usize| Some(u32::from_str_radix(hex.get(at * 8..at * 8 + 8)?, 16).ok()?.to_ne_bytes());
     match hex.len() {
         8 => Some(Ipv4Addr::from(word(0)?).into()),
@@ -63,7 +63,7 @@ fn processes() -> Result<Vec<u32>> {
 }
 
 /// Returns the inodes of a process's sockets; none if it is gone, or another user's.
-fn sockets(pid: u32) -> impl Iterator<Item = u64> {
+fn socket_inodes(pid: u32) -> impl Iterator<Item = u64> {
     let links = fs::read_dir(format!("/proc/{pid}/fd")).into_iter().flatten();
     links.filter_map(|entry| {
         let link = fs::read_link(entry.ok()?.path()).ok()?;
@@ -72,12 +72,12 @@ fn sockets(pid: u32) -> impl Iterator<Item = u64> {
 }
 
 /// Returns true if a process has ended, even if its parent has not waited for it yet.
-pub fn is_gone(pid: u32) -> bool {
+pub fn has_exited(pid: u32) -> bool {
     let Ok(stat) = fs::read_to_string(format!("/proc/{pid}/stat")) else { return true };
     // The state follows the name, which is in brackets and may contain any character.
-    let ended = stat.rsplit_once(')').is_some_and(|(_, rest)| rest.trim_start().starts_with(['Z', 'X']));
+    let is_zombie = stat.rsplit_once(')').is_some_and(|(_, rest)| rest.trim_start().starts_with(['Z', 'X']));
     // The state is that of the first thread. Other threads may still hold the sockets and the files.
-    ended && fs::read_dir(format!("/proc/{pid}/task")).map_or(0, Iterator::count) <= 1
+    is_zombie && fs::read_dir(format!("/proc/{pid}/task")).map_or(0, Iterator::count) <= 1
 }
 
 pub fn signal(pid: u32, signal: Signal) -> Result<()> {
@@ -90,23 +90,24 @@ pub fn parent(pid: u32) -> Option<u32> {
     stat.rsplit_once(')')?.1.split_ascii_whitespace().nth(1)?.parse().ok()
 }
 
-/// Returns the parent, if it runs the same program: such a parent is no shell and no test, but looks after its servers.
+/// Returns the parent if it runs the same executable, as `ringkeeper dev` does. Such a parent restarts its servers.
 fn supervisor(pid: u32) -> Option<u32> {
     let program = |pid: u32| fs::read_link(format!("/proc/{pid}/exe")).ok();
     let parent = parent(pid)?;
     (program(parent)? == program(pid)?).then_some(parent)
 }
 
-/// Maximum of bytes that are read from the messages of a server that ended.
-const LONGEST_MESSAGES: u64 = 64 << 10;
+/// Maximum number of bytes that are read from the log of a server that has exited.
+const MAX_LOG_BYTES: u64 = 64 << 10;
 
-/// Program, arguments and surroundings of a process, from which it can be started again.
+/// The command line, environment and working directory with which a process can be restarted.
 #[derive(Debug)]
 pub struct LaunchCommand {
     program: PathBuf,
     arguments: Vec<OsString>,
     environment: Vec<(OsString, OsString)>,
     directory: PathBuf,
+    /// The files that receive standard output and standard error.
     output: [Option<File>; 2],
     supervisor: Option<u32>,
 }
@@ -114,18 +115,18 @@ pub struct LaunchCommand {
 impl LaunchCommand {
     pub fn of(pid: u32) -> Result<LaunchCommand> {
         let at = |what: &str| format!("/proc/{pid}/{what}");
-        let unseen = || format!("cannot read how process {pid} was started");
-        let program = fs::read_link(at("exe")).with_context(unseen)?;
+        let unreadable = || format!("cannot read how process {pid} was started");
+        let program = fs::read_link(at("exe")).with_context(unreadable)?;
         if program.to_string_lossy().ends_with(" (deleted)") {
             bail!("the executable of process {pid} was replaced after it started: {}", program.display());
         }
-        let arguments = fs::read(at("cmdline")).with_context(unseen)?;
-        let environment = fs::read(at("environ")).with_context(unseen)?;
+        let arguments = fs::read(at("cmdline")).with_context(unreadable)?;
+        let environment = fs::read(at("environ")).with_context(unreadable)?;
         Ok(LaunchCommand {
             program,
-            arguments: strings(&arguments),
-            environment: strings(&environment).into_iter().filter_map(variable).collect(),
-            directory: fs::read_link(at("cwd")).with_context(unseen)?,
+            arguments: split_at_nul(&arguments),
+            environment: split_at_nul(&environment).into_iter().filter_map(parse_variable).collect(),
+            directory: fs::read_link(at("cwd")).with_context(unreadable)?,
             output: [1, 2].map(|fd| log_file(pid, fd)),
             supervisor: supervisor(pid),
         })
@@ -133,26 +134,26 @@ impl LaunchCommand {
 
     /// Returns true if the server's parent restarts it, as `ringkeeper dev` does.
     pub fn is_supervised(&self) -> bool {
-        self.supervisor.is_some_and(|supervisor| !is_gone(supervisor))
+        self.supervisor.is_some_and(|supervisor| !has_exited(supervisor))
     }
 
-    /// Returns the present end of the server's log; [`Self::said_since`] returns a later message.
-    pub fn said(&self) -> u64 {
+    /// Returns the length of the file that receives the server's standard error; 0 if there is none.
+    pub fn log_len(&self) -> u64 {
         self.output[1].as_ref().and_then(|log| log.metadata().ok()).map_or(0, |found| found.len())
     }
 
-    /// Returns the last message behind that place, if the server writes its messages to a file.
-    pub fn said_since(&self, place: u64) -> Option<String> {
+    /// Returns the last line that the server logged after `offset`, if its standard error is a file.
+    pub fn last_log_line_since(&self, offset: u64) -> Option<String> {
         let mut log = self.output[1].as_ref()?.try_clone().ok()?;
-        log.seek(SeekFrom::Start(place)).ok()?;
+        log.seek(SeekFrom::Start(offset)).ok()?;
         let mut text = Vec::new();
-        log.take(LONGEST_MESSAGES).read_to_end(&mut text).ok()?;
+        log.take(MAX_LOG_BYTES).read_to_end(&mut text).ok()?;
         let text = String::from_utf8_lossy(&text);
         text.lines().rev().map(str::trim).find(|line| !line.is_empty()).map(str::to_owned)
     }
 
-    /// Starts the server again, in a process group of its own, so that an interrupt from the terminal does not reach it.
-    pub fn again(&self) -> Result<Child> {
+    /// Starts the server again, in a separate process group, so that an interrupt from the terminal does not reach it.
+    pub fn spawn(&self) -> Result<Child> {
         let mut command = Command::new(&self.program);
         if let Some((name, arguments)) = self.arguments.split_first() {
             command.arg0(name).args(arguments);
@@ -167,19 +168,19 @@ impl LaunchCommand {
 }
 
 /// Splits a list from `/proc`, whose items are separated by zero bytes.
-fn strings(bytes: &[u8]) -> Vec<OsString> {
+fn split_at_nul(bytes: &[u8]) -> Vec<OsString> {
     let bytes = bytes.strip_suffix(&[0]).unwrap_or(bytes);
     bytes.split(|byte| *byte == 0).map(|part| OsString::from_vec(part.to_vec())).collect()
 }
 
-fn variable(text: OsString) -> Option<(OsString, OsString)> {
+fn parse_variable(text: OsString) -> Option<(OsString, OsString)> {
     let bytes = text.into_vec();
     let equals = bytes.iter().position(|byte| *byte == b'=')?;
     Some((OsString::from_vec(bytes[..equals].to_vec()), OsString::from_vec(bytes[equals + 1..].to_vec())))
 }
 
-/// Opens the file to which a process writes its output, so that its successor can continue it. Pipes and terminals are left
-/// out: they belong to their readers.
+/// Opens the file to which a process writes its output, so that its successor can continue it. Pipes and terminals are
+/// left out: they belong to their readers.
 fn log_file(pid: u32, fd: u32) -> Option<File> {
     let path = format!("/proc/{pid}/fd/{fd}");
     let regular = fs::metadata(&path).ok()?.is_file();
@@ -218,13 +219,13 @@ mod tests {
         let loopback = u32::from_ne_bytes([127, 0, 0, 1]);
         let server: SocketAddr = "127.0.0.1:2181".parse().unwrap();
         let local = |ip: u32, port: u16| format!("{ip:08X}:{port:04X}");
-        assert_eq!(listener(&line(&local(loopback, 2181), "0A"), server), Some(4711));
-        assert_eq!(listener(&line(&local(0, 2181), "0A"), server), Some(4711));
-        assert_eq!(listener(&line(&local(loopback, 2182), "0A"), server), None, "another port");
-        assert_eq!(listener(&line(&local(loopback, 2181), "01"), server), None, "a connection");
+        assert_eq!(listening_inode(&line(&local(loopback, 2181), "0A"), server), Some(4711));
+        assert_eq!(listening_inode(&line(&local(0, 2181), "0A"), server), Some(4711));
+        assert_eq!(listening_inode(&line(&local(loopback, 2182), "0A"), server), None, "another port");
+        assert_eq!(listening_inode(&line(&local(loopback, 2181), "01"), server), None, "a connection");
         let other = u32::from_ne_bytes([10, 0, 0, 1]);
-        assert_eq!(listener(&line(&local(other, 2181), "0A"), server), None, "another address");
-        assert_eq!(listener("  sl  local_address rem_address   st", server), None, "the heading");
+        assert_eq!(listening_inode(&line(&local(other, 2181), "0A"), server), None, "another address");
+        assert_eq!(listening_inode("  sl  local_address rem_address   st", server), None, "the heading");
     }
 
     #[test]
@@ -250,7 +251,7 @@ mod tests {
         }
         let start = LaunchCommand::of(first.id()).unwrap();
         signal(first.id(), Signal::KILL).unwrap();
-        while !is_gone(first.id()) {
+        while !has_exited(first.id()) {
             std::thread::yield_now();
         }
         first.wait().unwrap();
@@ -259,7 +260,7 @@ mod tests {
             arguments: ["sh", "-c", script, "name", "two words"].map(OsString::from).into(),
             ..start
         };
-        let mut second = again.again().unwrap();
+        let mut second = again.spawn().unwrap();
         wait_for(2);
         second.kill().unwrap();
         second.wait().unwrap();

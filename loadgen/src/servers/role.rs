@@ -17,7 +17,7 @@ const COMMAND_TIMEOUT: Duration = Duration::from_millis(1000);
 /// Time before all servers are asked again.
 const RETRY_INTERVAL: Duration = Duration::from_millis(20);
 /// Maximum length of a response.
-const MAX_RESPONSE: u64 = 64 << 10;
+const MAX_RESPONSE_BYTES: u64 = 64 << 10;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Role {
@@ -27,12 +27,12 @@ pub enum Role {
     Standalone,
     /// Responds, but serves no clients.
     NotServing,
-    /// The server does not allow the word.
+    /// The server does not allow `srvr`.
     Forbidden,
     /// The server runs, but TLS is missing or has failed; with the reason and the fix.
     Rejected(String),
     Unresponsive(String),
-    Unclear(String),
+    Unrecognized(String),
 }
 
 impl Role {
@@ -41,13 +41,13 @@ impl Role {
             Some("leader") => Role::Leader,
             Some("follower" | "observer") => Role::Follower,
             Some("standalone") => Role::Standalone,
-            Some(mode) => Role::Unclear(format!("mode {mode:?}")),
+            Some(mode) => Role::Unrecognized(format!("mode {mode:?}")),
             None if response.is_empty() || four_letter::is_not_serving(response) => Role::NotServing,
             None if four_letter::is_not_allowed(response) => Role::Forbidden,
             None if ProbeError::from_srvr(response) == Some(ProbeError::Tls) => {
                 Role::Rejected("it requires TLS; pass --tls-ca FILE (RINGKEEPER_TLS_CA)".into())
             }
-            None => Role::Unclear(response.chars().take(60).collect()),
+            None => Role::Unrecognized(response.chars().take(60).collect()),
         }
     }
 
@@ -64,9 +64,9 @@ impl fmt::Display for Role {
             Role::Standalone => f.write_str("is a standalone server, so there is nothing to fail over to"),
             Role::NotServing => f.write_str("is not serving clients"),
             Role::Forbidden => f.write_str("does not allow srvr (add it to 4lw.commands.whitelist)"),
-            Role::Rejected(why) => write!(f, "cannot be queried: {why}"),
-            Role::Unresponsive(why) => write!(f, "does not respond: {why}"),
-            Role::Unclear(what) => write!(f, "responds to srvr with {what}"),
+            Role::Rejected(reason) => write!(f, "cannot be queried: {reason}"),
+            Role::Unresponsive(reason) => write!(f, "does not respond: {reason}"),
+            Role::Unrecognized(what) => write!(f, "responds to srvr with {what}"),
         }
     }
 }
@@ -77,7 +77,7 @@ pub fn role(server: SocketAddr, security: &Security) -> Role {
     match send_command(server, security, "srvr") {
         Ok(response) => Role::parse(&response),
         Err(e) if let Some(failure) = HandshakeFailure::of(&e) => Role::Rejected(format!("{e}; {}", failure.advice())),
-        // A server that is exiting does the same, so this is not final.
+        // A server that is exiting also closes connections, so this does not count as a rejection.
         Err(e) if security.tls.is_some() && is_closed(e.kind()) => Role::Unresponsive(format!(
             "{e} (it may not accept TLS (--tls-ca) on this port, or require another certificate (--tls-cert))"
         )),
@@ -93,7 +93,7 @@ pub fn send_command(server: SocketAddr, security: &Security, command: &str) -> i
     }
     let stream = TcpStream::connect_timeout(&server, COMMAND_TIMEOUT)?;
     stream.set_read_timeout(Some(COMMAND_TIMEOUT))?;
-    four_letter::send_command_on(stream, command, MAX_RESPONSE)
+    four_letter::send_command_on(stream, command, MAX_RESPONSE_BYTES)
 }
 
 /// Waits until one server leads and all others follow. Returns the index of the leader.
@@ -101,17 +101,17 @@ pub fn await_leader(servers: &[Server], timeout: Duration, stop: &Stop) -> Resul
     let began = Instant::now();
     loop {
         let roles: Vec<Role> = servers.iter().map(|server| role(server.address, &server.security)).collect();
-        check_accepted(servers.iter().map(|server| server.address), &roles)?;
+        check_tls_accepted(servers.iter().map(|server| server.address), &roles)?;
         match leader_of(servers, &roles) {
             Ok(leader) => return Ok(leader),
-            Err(said) if began.elapsed() > timeout || stop.is_set() => bail!("no healthy ensemble: {said}"),
+            Err(states) if began.elapsed() > timeout || stop.is_set() => bail!("no healthy ensemble: {states}"),
             Err(_) => std::thread::sleep(RETRY_INTERVAL),
         }
     }
 }
 
 /// Fails if a server rejects loadgen's TLS options: waiting does not help then.
-pub fn check_accepted(servers: impl Iterator<Item = SocketAddr>, roles: &[Role]) -> Result<()> {
+pub fn check_tls_accepted(servers: impl Iterator<Item = SocketAddr>, roles: &[Role]) -> Result<()> {
     match servers.zip(roles).find(|(_, role)| matches!(role, Role::Rejected(_))) {
         Some((server, role)) => bail!("{server} {role}"),
         None => Ok(()),
@@ -124,8 +124,8 @@ fn leader_of(servers: &[Server], roles: &[Role]) -> Result<usize, String> {
     if leaders.len() == 1 && roles.iter().all(Role::serves) {
         return Ok(leaders[0]);
     }
-    let said: Vec<String> = servers.iter().zip(roles).map(|(server, role)| format!("{server} {role}")).collect();
-    Err(said.join("; "))
+    let states: Vec<String> = servers.iter().zip(roles).map(|(server, role)| format!("{server} {role}")).collect();
+    Err(states.join("; "))
 }
 
 /// Time for an ensemble to show that it is healthy, before a command begins.
@@ -145,8 +145,8 @@ mod tests {
             ("This ZooKeeper instance is not currently serving requests\n", Role::NotServing),
             ("", Role::NotServing),
             ("srvr is not executed because it is not in the whitelist.\n", Role::Forbidden),
-            ("Mode: read-only\n", Role::Unclear("mode \"read-only\"".into())),
-            ("HTTP/1.1 400 Bad Request", Role::Unclear("HTTP/1.1 400 Bad Request".into())),
+            ("Mode: read-only\n", Role::Unrecognized("mode \"read-only\"".into())),
+            ("HTTP/1.1 400 Bad Request", Role::Unrecognized("HTTP/1.1 400 Bad Request".into())),
         ] {
             assert_eq!(Role::parse(response), role, "{response:?}");
         }

@@ -7,6 +7,7 @@ use serde::{Serialize, Serializer};
 use std::collections::BTreeMap;
 use toml::{Table, Value};
 
+/// Keys and values of a `zoo.cfg`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Settings(pub BTreeMap<String, String>);
 
@@ -21,6 +22,7 @@ impl Settings {
         Ok(settings)
     }
 
+    /// Returns these settings, overridden by `others`.
     pub fn with(&self, others: &Settings) -> Settings {
         Settings(self.0.iter().chain(&others.0).map(|(key, value)| (key.clone(), value.clone())).collect())
     }
@@ -30,7 +32,7 @@ impl Settings {
         self.0.iter().map(|(key, value)| format!("{key}={value}\n")).collect()
     }
 
-    /// Returns the settings for people, without passwords.
+    /// Returns the settings as text, without passwords.
     pub fn line(&self) -> String {
         self.redacted().map(|(key, value)| format!("{key}={value}")).join(" ")
     }
@@ -59,26 +61,28 @@ pub fn jvm_without_passwords<S: Serializer>(flags: &[String], serializer: S) -> 
     serializer.collect_seq(flags.iter().map(|flag| redact(flag)))
 }
 
-/// A server would read other keys as comments, or split them.
+/// Rejects keys that a server would read as a comment, or split in two.
 pub fn check_key(key: &str) -> Result<()> {
     let is_allowed = |c: char| c.is_alphanumeric() || "._-".contains(c);
     ensure!(!key.is_empty() && key.chars().all(is_allowed), "{key:?} is not the name of a setting");
     Ok(())
 }
 
+/// Returns the values of nested tables, with their dotted keys.
 pub fn leaves(table: &Table) -> Vec<(String, &Value)> {
-    let mut found = Vec::new();
+    let mut entries = Vec::new();
     for (key, value) in table {
         match value {
             Value::Table(inner) => {
-                found.extend(leaves(inner).into_iter().map(|(rest, value)| (format!("{key}.{rest}"), value)));
+                entries.extend(leaves(inner).into_iter().map(|(rest, value)| (format!("{key}.{rest}"), value)));
             }
-            value => found.push((key.clone(), value)),
+            value => entries.push((key.clone(), value)),
         }
     }
-    found
+    entries
 }
 
+/// Converts a TOML value to the text of a setting.
 pub fn scalar(value: &Value) -> Result<String> {
     match value {
         Value::String(text) if text.contains('\n') => bail!("the value must be a single line"),

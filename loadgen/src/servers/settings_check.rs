@@ -3,7 +3,7 @@
 //! Servers only warn about most of these, and a comparison of such variants would compare nothing.
 
 use super::settings::Settings;
-use super::variant::{Software, System, Variant, find, own_build};
+use super::variant::{Software, System, Variant, check_program_exists, default_binary};
 use crate::arguments::credentials::remove_variables;
 use anyhow::{Context, Result, bail, ensure};
 use ringkeeper_protocol::text::Risk;
@@ -12,11 +12,11 @@ use std::io::Write;
 use std::process::{Command, Stdio};
 
 /// Servers on one machine cannot share these.
-const PORTS: [&str; 4] =
+const PORT_KEYS: [&str; 4] =
     ["admin.serverPort", "secureClientPort", "metricsProvider.httpPort", "metricsProvider.httpsPort"];
-const BUSY_POLL: &str = "executor.busy.poll.us";
+const BUSY_POLL_KEY: &str = "executor.busy.poll.us";
 /// System properties that ZooKeeper's scripts and logging use.
-const OF_LOGGING: [&str; 5] = ["log.", "root.logger", "jmx.", "auditlog.", "console."];
+const LOGGING_PROPERTIES: [&str; 5] = ["log.", "root.logger", "jmx.", "auditlog.", "console."];
 
 /// What is wrong with a setting.
 #[derive(PartialEq, Eq, Debug)]
@@ -25,30 +25,38 @@ enum Problem {
     NoEffect(String),
 }
 
-/// Checks all variants. A setting in `common` must have an effect on one of them at least: returns the variants that ignore one,
-/// each with the key and the reason.
-pub fn check_settings(variants: &[Variant], common: &Settings, servers: usize) -> Result<Vec<(usize, String, String)>> {
+/// A common setting that has no effect on one variant.
+pub struct IgnoredSetting {
+    /// Index of the variant.
+    pub variant: usize,
+    pub key: String,
+    pub reason: String,
+}
+
+/// Checks the settings of all variants. A setting in `common` must affect at least one variant; the result lists those
+/// that ignore it.
+pub fn check_settings(variants: &[Variant], common: &Settings, servers: usize) -> Result<Vec<IgnoredSetting>> {
     let (mut messages, mut ignored) = (Vec::new(), Vec::new());
     for (at, variant) in variants.iter().enumerate() {
         for (key, problem) in problems(variant, servers).with_context(|| format!("variant {:?}", variant.name))? {
             let is_common = common.0.contains_key(&key) && common.0.get(&key) == variant.settings.0.get(&key);
             match problem {
-                Problem::NoEffect(why) if is_common && !variant.axes.1.0.contains_key(&key) => {
-                    ignored.push((at, key, why))
+                Problem::NoEffect(reason) if is_common && !variant.axes.0.contains_key(&key) => {
+                    ignored.push(IgnoredSetting { variant: at, key, reason })
                 }
-                Problem::NoEffect(why) | Problem::Invalid(why) => {
-                    messages.push(format!("variant {:?}: {why}", variant.name));
+                Problem::NoEffect(reason) | Problem::Invalid(reason) => {
+                    messages.push(format!("variant {:?}: {reason}", variant.name));
                 }
             }
         }
     }
-    let takers = variants.iter().filter(|variant| variant.system.takes_settings()).count();
+    let configurable = variants.iter().filter(|variant| variant.system.takes_settings()).count();
     for key in common.0.keys() {
         let reasons: Vec<&String> =
-            ignored.iter().filter(|(_, known, _)| known == key).map(|(_, _, why)| why).collect();
-        if takers == 0 {
+            ignored.iter().filter(|setting| setting.key == *key).map(|setting| &setting.reason).collect();
+        if configurable == 0 {
             messages.push(format!("[settings]: {key} has no effect: no command takes settings"));
-        } else if reasons.len() >= takers {
+        } else if reasons.len() >= configurable {
             messages.push(format!("[settings]: {}", reasons[0]));
         }
     }
@@ -57,26 +65,30 @@ pub fn check_settings(variants: &[Variant], common: &Settings, servers: usize) -
 }
 
 fn problems(variant: &Variant, servers: usize) -> Result<Vec<(String, Problem)>> {
-    let mut found = match variant.system.software() {
+    let mut problems = match variant.system.software() {
         Software::Ringkeeper if variant.settings.0.is_empty() => Vec::new(),
         Software::Ringkeeper => query_ringkeeper(variant, servers)?,
-        Software::ZooKeeper => of_zookeeper(variant),
+        Software::ZooKeeper => zookeeper_problems(variant),
         Software::Other => Vec::new(),
     };
     // The server does not warn of this one, because `--strict` would then reject a configuration that works.
     let setting = |key: &str| variant.settings.0.get(key).map(String::as_str);
-    if matches!(setting("runtime"), Some("glommio" | "io_uring")) && setting(BUSY_POLL).is_some_and(|time| time != "0")
+    if matches!(setting("runtime"), Some("glommio" | "io_uring"))
+        && setting(BUSY_POLL_KEY).is_some_and(|time| time != "0")
     {
-        found.push((BUSY_POLL.into(), Problem::NoEffect(format!("{BUSY_POLL} has no effect with this runtime"))));
+        problems.push((
+            BUSY_POLL_KEY.into(),
+            Problem::NoEffect(format!("{BUSY_POLL_KEY} has no effect with this runtime")),
+        ));
     }
     let shares_machine = servers > 1 && !matches!(variant.system, System::Command(_));
     for key in
-        PORTS.iter().filter(|key| shares_machine && variant.settings.0.get(**key).is_some_and(|port| port != "0"))
+        PORT_KEYS.iter().filter(|key| shares_machine && variant.settings.0.get(**key).is_some_and(|port| port != "0"))
     {
-        let why = format!("{key}: {servers} servers on one machine cannot share a port");
-        found.push(((*key).to_owned(), Problem::Invalid(why)));
+        let reason = format!("{key}: {servers} servers on one machine cannot share a port");
+        problems.push(((*key).to_owned(), Problem::Invalid(reason)));
     }
-    Ok(found)
+    Ok(problems)
 }
 
 /// Has `ringkeeper config` read the settings, so that the variant's own build decides what it knows.
@@ -84,10 +96,11 @@ fn query_ringkeeper(variant: &Variant, servers: usize) -> Result<Vec<(String, Pr
     const FILE: &str = "/dev/stdin";
     let (binary, servers) = match &variant.system {
         System::Ringkeeper { binary } => (binary.clone(), servers),
-        System::Command(commands) => (own_build(), commands.addresses.len()),
+        System::Command(commands) => (default_binary(), commands.addresses.len()),
         System::ZooKeeper { .. } => return Ok(Vec::new()),
     };
-    find(&binary).context("it is needed to check the settings, unless the variant has software = \"other\"")?;
+    check_program_exists(&binary)
+        .context("it is needed to check the settings, unless the variant has software = \"other\"")?;
     let settings = &variant.settings.0;
     let mut text = variant.settings.file();
     if !settings.contains_key("dataDir") {
@@ -103,39 +116,41 @@ fn query_ringkeeper(variant: &Variant, servers: usize) -> Result<Vec<(String, Pr
         command.args(["--id", "1"]);
     }
     let mut process = command.spawn().with_context(|| format!("cannot run {}", binary.display()))?;
-    // A program that does not read its input says why.
+    // If the program exits without reading its input, its standard error has the reason.
     let _ = process.stdin.take().context("no input")?.write_all(text.as_bytes());
     let output = process.wait_with_output()?;
     let messages = String::from_utf8_lossy(&output.stderr);
     let keys: Vec<&String> = settings.keys().collect();
     let problem = |line: &str| {
         let (level, rest) = line.split_once(&format!(": {FILE}:"))?;
-        let (number, why) = rest.split_once(": ")?;
+        let (number, reason) = rest.split_once(": ")?;
         let key = *keys.get(number.parse::<usize>().ok()?.checked_sub(1)?)?;
         // Files of other hosts cannot be checked from here.
         let is_remote_file = matches!(variant.system, System::Command(_)) && settings[key].starts_with('/');
         match level {
-            "error" if !is_remote_file => Some((key.clone(), Problem::Invalid(why.into()))),
-            "warning" if !Risk::is_any_in(why) => Some((key.clone(), Problem::NoEffect(why.into()))),
+            "error" if !is_remote_file => Some((key.clone(), Problem::Invalid(reason.into()))),
+            "warning" if !Risk::is_any_in(reason) => Some((key.clone(), Problem::NoEffect(reason.into()))),
             _ => None,
         }
     };
-    let found: Vec<_> = messages.lines().filter_map(problem).collect();
-    if found.is_empty() && !output.status.success() && !matches!(variant.system, System::Command(_)) {
+    let problems: Vec<_> = messages.lines().filter_map(problem).collect();
+    if problems.is_empty() && !output.status.success() && !matches!(variant.system, System::Command(_)) {
         bail!("{} rejects the settings ({}): {}", binary.display(), output.status, messages.trim());
     }
-    Ok(found)
+    Ok(problems)
 }
 
-/// ZooKeeper ignores unknown names and most invalid values without a word.
-fn of_zookeeper(variant: &Variant) -> Vec<(String, Problem)> {
-    let in_file = variant.settings.0.iter().filter_map(|(key, value)| Some((key.clone(), in_zoo_cfg(key, value)?)));
+/// Checks the settings against loadgen's own list, because ZooKeeper silently ignores unknown names and most invalid
+/// values.
+fn zookeeper_problems(variant: &Variant) -> Vec<(String, Problem)> {
+    let in_file =
+        variant.settings.0.iter().filter_map(|(key, value)| Some((key.clone(), zoo_cfg_problem(key, value)?)));
     let flags = match &variant.system {
         System::ZooKeeper { jvm, .. } => jvm.as_slice(),
         _ => &[],
     };
-    let properties = flags.iter().filter_map(|flag| Some((flag.clone(), as_property(flag)?)));
-    in_file.chain(properties).map(|(key, why)| (key, Problem::NoEffect(why))).collect()
+    let properties = flags.iter().filter_map(|flag| Some((flag.clone(), property_problem(flag)?)));
+    in_file.chain(properties).map(|(key, reason)| (key, Problem::NoEffect(reason))).collect()
 }
 
 fn zookeeper_setting(name: &str) -> Option<(SettingLocation, ValueSyntax)> {
@@ -143,31 +158,31 @@ fn zookeeper_setting(name: &str) -> Option<(SettingLocation, ValueSyntax)> {
     zookeeper_settings::find(name).or_else(of_family)
 }
 
-fn in_zoo_cfg(key: &str, value: &str) -> Option<String> {
+fn zoo_cfg_problem(key: &str, value: &str) -> Option<String> {
     match zookeeper_setting(key) {
         None => Some(format!("{key} is not a setting of ZooKeeper")),
         Some((SettingLocation::Bare, _)) => {
             Some(format!("{key} has no effect in zoo.cfg: put -D{key}={value} into jvm"))
         }
-        Some((_, takes)) => unreadable(key, value, takes),
+        Some((_, syntax)) => syntax_problem(key, value, syntax),
     }
 }
 
-fn as_property(flag: &str) -> Option<String> {
+fn property_problem(flag: &str) -> Option<String> {
     let property = flag.strip_prefix("-Dzookeeper.")?;
     let (name, value) = property.split_once('=').unwrap_or((property, ""));
     match zookeeper_setting(name) {
-        _ if OF_LOGGING.iter().any(|prefix| name.starts_with(prefix)) => None,
+        _ if LOGGING_PROPERTIES.iter().any(|prefix| name.starts_with(prefix)) => None,
         None => Some(format!("{flag} is not a setting of ZooKeeper")),
         Some((SettingLocation::File, _)) => Some(format!("{flag} has no effect: put {name} into settings")),
         Some((SettingLocation::Bare, _)) => Some(format!("{flag} has no effect: write -D{property}")),
-        Some((_, takes)) => unreadable(name, value, takes),
+        Some((_, syntax)) => syntax_problem(name, value, syntax),
     }
 }
 
-fn unreadable(name: &str, value: &str, takes: ValueSyntax) -> Option<String> {
+fn syntax_problem(name: &str, value: &str, syntax: ValueSyntax) -> Option<String> {
     let is_boolean = ["true", "false"].iter().any(|word| value.eq_ignore_ascii_case(word));
-    let (is_read, form) = match takes {
+    let (is_valid, form) = match syntax {
         ValueSyntax::Text => (true, ""),
         ValueSyntax::Decimal => (value.parse::<i64>().is_ok(), "an integer"),
         ValueSyntax::Number => (value.parse::<i64>().is_ok() || value.starts_with("0x"), "an integer"),
@@ -175,7 +190,7 @@ fn unreadable(name: &str, value: &str, takes: ValueSyntax) -> Option<String> {
         ValueSyntax::Word("yes" | "no") => (["yes", "no"].contains(&value), "yes or no"),
         ValueSyntax::Word(_) => (["true", "false"].contains(&value), "true or false"),
     };
-    (!is_read).then(|| format!("{name}={value} has no effect on ZooKeeper, which expects {form}"))
+    (!is_valid).then(|| format!("{name}={value} has no effect on ZooKeeper, which expects {form}"))
 }
 
 #[cfg(test)]
@@ -185,7 +200,7 @@ mod tests {
     #[test]
     fn settings_that_zookeeper_would_ignore_are_named() {
         for (key, value) in [("flushDelay", "10"), ("forceSync", "no"), ("authProvider.1", "x"), ("snapCount", "9")] {
-            assert_eq!(in_zoo_cfg(key, value), None);
+            assert_eq!(zoo_cfg_problem(key, value), None);
         }
         for (key, value, says) in [
             ("log.durability", "os", "not a setting of ZooKeeper"),
@@ -194,13 +209,13 @@ mod tests {
             ("snapCount", "500k", "an integer"),
             ("jute.maxbuffer", "9", "-Djute.maxbuffer=9"),
         ] {
-            assert!(in_zoo_cfg(key, value).is_some_and(|why| why.contains(says)), "{key}={value}");
+            assert!(zoo_cfg_problem(key, value).is_some_and(|reason| reason.contains(says)), "{key}={value}");
         }
         for flag in ["-Xmx2g", "-Dzookeeper.forceSync=no", "-Dzookeeper.log.dir=/x"] {
-            assert_eq!(as_property(flag), None);
+            assert_eq!(property_problem(flag), None);
         }
         for flag in ["-Dzookeeper.forcesync=no", "-Dzookeeper.tickTime=200", "-Dzookeeper.jute.maxbuffer=9"] {
-            assert!(as_property(flag).is_some(), "{flag}");
+            assert!(property_problem(flag).is_some(), "{flag}");
         }
     }
 }

@@ -19,7 +19,7 @@ const CLASS_PATH_VARIABLE: &str = "ZOOKEEPER_CLASS_PATH";
 #[serde(tag = "kind", rename_all = "lowercase", deny_unknown_fields)]
 pub enum System {
     Ringkeeper {
-        #[serde(default = "own_build")]
+        #[serde(default = "default_binary")]
         binary: PathBuf,
     },
     ZooKeeper {
@@ -37,15 +37,15 @@ pub enum System {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Commands {
-    /// Command that starts the servers. It may end when they are started, or stay.
+    /// Command that starts the servers. It may exit afterwards, or run them in the foreground.
     pub start: Option<String>,
-    /// The same for one server.
+    /// Command that starts one server. It runs once for each address.
     pub start_each: Option<String>,
     /// Command that undoes the start. Not needed if ending the started processes is enough.
     pub stop: Option<String>,
     pub stop_each: Option<String>,
     pub addresses: Vec<String>,
-    /// Command that prints the process ids of the servers.
+    /// Command that prints the process IDs of the servers.
     pub pids: Option<String>,
     /// URL of a server's metrics, with the placeholders of `start_each`.
     pub metrics: Option<String>,
@@ -95,7 +95,7 @@ impl Commands {
     pub fn for_each_server(&self, template: &str) -> Result<Vec<String>> {
         let servers: Result<Vec<_>, String> = self.addresses.iter().map(|address| address.parse()).collect();
         let servers = crate::arguments::server_list::with_default_ids(&servers.map_err(anyhow::Error::msg)?);
-        Ok(servers.iter().map(|server| server.fill_in(template, None)).collect())
+        Ok(servers.iter().map(|server| server.expand_placeholders(template, None)).collect())
     }
 
     /// Returns the sources that `metrics` names.
@@ -113,9 +113,12 @@ pub struct Variant {
     #[serde(flatten)]
     pub system: System,
     pub settings: Settings,
-    /// Name of the variant with the matrix, and the settings that come from it.
+    /// Name of the entry in the file from which this variant was expanded.
     #[serde(skip)]
-    pub axes: (String, Settings),
+    pub entry_name: String,
+    /// The settings that come from that entry's matrix.
+    #[serde(skip)]
+    pub axes: Settings,
 }
 
 /// A variant in a file.
@@ -139,12 +142,12 @@ pub fn expand(file: VariantFile, common: &Settings) -> Result<Vec<Variant>> {
 
 fn expand_named(file: VariantFile, common: &Settings) -> Result<Vec<Variant>> {
     ensure!(!file.name.trim().is_empty(), "it needs a name");
-    let own = Settings::flatten(&file.settings).context("settings")?;
+    let specific = Settings::flatten(&file.settings).context("settings")?;
     let mut combinations = vec![Settings::default()];
     for (key, value) in leaves(&file.matrix) {
         check_key(&key)?;
         let Value::Array(values) = value else { bail!("matrix: {key}: a list is needed") };
-        if values.is_empty() || own.0.contains_key(&key) {
+        if values.is_empty() || specific.0.contains_key(&key) {
             bail!("matrix: {key}: it needs at least one value, and must not be in settings too");
         }
         let values: Result<Vec<String>> = values.iter().map(scalar).collect();
@@ -156,37 +159,40 @@ fn expand_named(file: VariantFile, common: &Settings) -> Result<Vec<Variant>> {
     let VariantFile { name, matrix, mut system, .. } = file;
     system.entry("kind").or_insert_with(|| "ringkeeper".into());
     let system: System = system.try_into()?;
-    let has_settings = !matrix.is_empty() || !own.0.is_empty();
+    let has_settings = !matrix.is_empty() || !specific.0.is_empty();
     if has_settings && !system.takes_settings() {
         bail!("its settings would have no effect: put {SETTINGS} or {CONFIG} into the start command");
     }
     let is_command = matches!(system, System::Command(_));
     let axes = combinations.first().map(|one| one.0.keys()).into_iter().flatten();
-    if let Some(key) = own.0.keys().chain(common.0.keys()).chain(axes).find(|key| !is_command && is_ours(key)) {
+    if let Some(key) = specific.0.keys().chain(common.0.keys()).chain(axes).find(|key| !is_command && is_reserved(key))
+    {
         bail!("{key} cannot be set: loadgen chooses it for each server");
     }
     let common = if system.takes_settings() { common } else { &Settings::default() };
     let variant = |axes: Settings| Variant {
         name: format!("{name} {}", axes.line()).trim_end().to_owned(),
         system: system.clone(),
-        settings: common.with(&own).with(&axes),
-        axes: (name.clone(), axes),
+        settings: common.with(&specific).with(&axes),
+        entry_name: name.clone(),
+        axes,
     };
     Ok(combinations.into_iter().map(variant).collect())
 }
 
 /// Returns true for keys that differ between servers: loadgen sets them itself.
-fn is_ours(key: &str) -> bool {
+fn is_reserved(key: &str) -> bool {
     ["dataDir", "clientPort", "clientPortAddress"].contains(&key) || key.starts_with("server.")
 }
 
 impl VariantFile {
-    /// Reads a flag, `[NAME=]KIND[:PROGRAM] [KEY=VALUE ...]`. Settings alone are those of a Ringkeeper that is named after them.
-    pub fn of_flag(text: &str) -> Result<VariantFile> {
+    /// Reads a flag, `[NAME=]KIND[:PROGRAM] [KEY=VALUE ...]`. Settings alone are those of a Ringkeeper that is named
+    /// after them.
+    pub fn from_flag(text: &str) -> Result<VariantFile> {
         let mut words = text.split_ascii_whitespace();
         let head = words.next().unwrap_or_default();
-        let (name, what) = head.split_once('=').unwrap_or(("", head));
-        let (kind, program) = what.split_once(':').map_or((what, None), |(kind, program)| (kind, Some(program)));
+        let (name, system) = head.split_once('=').unwrap_or(("", head));
+        let (kind, program) = system.split_once(':').map_or((system, None), |(kind, program)| (kind, Some(program)));
         let mut file = VariantFile { name: if name.is_empty() { kind } else { name }.to_owned(), ..Default::default() };
         let key = match kind {
             "ringkeeper" => "binary",
@@ -198,7 +204,7 @@ impl VariantFile {
             {
                 return Ok(VariantFile {
                     name: redact_words(text.trim()),
-                    ..VariantFile::of_flag(&format!("ringkeeper {text}"))?
+                    ..VariantFile::from_flag(&format!("ringkeeper {text}"))?
                 });
             }
             _ => bail!("the kind must be ringkeeper or zookeeper, not {kind:?}"),
@@ -223,9 +229,9 @@ fn class_path() -> String {
 }
 
 /// Returns the server program of the same build as this one, or else the one on the PATH.
-pub fn own_build() -> PathBuf {
-    let beside = std::env::current_exe().map(|own| own.with_file_name("ringkeeper"));
-    beside.ok().filter(|program| program.exists()).unwrap_or_else(|| "ringkeeper".into())
+pub fn default_binary() -> PathBuf {
+    let sibling = std::env::current_exe().map(|loadgen| loadgen.with_file_name("ringkeeper"));
+    sibling.ok().filter(|program| program.exists()).unwrap_or_else(|| "ringkeeper".into())
 }
 
 impl System {
@@ -244,11 +250,11 @@ impl System {
 
     fn check(&self) -> Result<()> {
         match self {
-            System::Ringkeeper { binary } => find(binary),
+            System::Ringkeeper { binary } => check_program_exists(binary),
             System::ZooKeeper { java, class_path, .. } => {
-                find(java)?;
-                let there = |part: &str| Path::new(part.trim_end_matches('*')).exists();
-                let Some(part) = class_path.split(':').find(|part| !there(part)) else { return Ok(()) };
+                check_program_exists(java)?;
+                let exists = |part: &str| Path::new(part.trim_end_matches('*')).exists();
+                let Some(part) = class_path.split(':').find(|part| !exists(part)) else { return Ok(()) };
                 bail!(
                     "class path entry {part} does not exist: install Debian's libzookeeper-java, or set class_path or \
                      {CLASS_PATH_VARIABLE}"
@@ -266,11 +272,11 @@ impl Variant {
         commands.start.iter().chain(&commands.start_each).any(|command| command.contains("{dir}"))
     }
 
-    /// Returns the number of servers: `usual`, unless a command's addresses determine it.
-    pub fn servers(&self, usual: u8) -> usize {
+    /// Returns the number of servers: `default_count`, unless a command's addresses determine it.
+    pub fn servers(&self, default_count: u8) -> usize {
         match &self.system {
             System::Command(commands) => commands.addresses.len(),
-            _ => usize::from(usual),
+            _ => usize::from(default_count),
         }
     }
 
@@ -280,7 +286,7 @@ impl Variant {
 }
 
 /// Checks that the program exists, by its path or on the PATH.
-pub fn find(program: &Path) -> Result<()> {
+pub fn check_program_exists(program: &Path) -> Result<()> {
     if program.components().count() > 1 {
         ensure!(program.is_file(), "cannot find the program {}", program.display());
     } else {
@@ -297,10 +303,11 @@ pub fn file_name(name: &str) -> String {
     name.chars().map(plain).collect::<String>().trim_matches(['-', '.']).to_lowercase()
 }
 
-/// Returns the order of `count` variants in a repetition (from 1). It rotates, so that a drift of the machine within a repetition
-/// does not always favour the same variant.
+/// Returns the order of `count` variants in a repetition (from 1). It rotates, so that a drift of the machine within a
+/// repetition does not always favour the same variant.
 pub fn rotation(count: usize, repetition: u32, repetitions: u32) -> impl Iterator<Item = usize> {
-    let (done, repetitions) = (repetition as usize - 1, repetitions as usize);
+    let done = repetition as usize - 1;
+    let repetitions = repetitions as usize;
     // With few repetitions, longer steps still take every variant all the way round.
     let first = if repetitions < count { done * count / repetitions } else { done };
     (0..count).map(move |at| (first + at) % count)

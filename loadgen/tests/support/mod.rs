@@ -24,7 +24,7 @@ use std::sync::atomic::Ordering;
 
 impl null_server::NullServer {
     pub fn start(behaviour: null_server::behaviour::Behaviour) -> null_server::NullServer {
-        null_server::NullServer::begin(behaviour).unwrap()
+        null_server::NullServer::spawn(behaviour).unwrap()
     }
 
     /// Returns the number of setData so far.

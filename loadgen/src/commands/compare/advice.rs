@@ -1,4 +1,4 @@
-//! Answers the question behind a comparison of durability and batching settings: what durability costs on each disk, what can
+//! Derives advice from a comparison of durability and batching settings: what durability costs on each disk, what can
 //! be lost without it, and what to put into `zoo.cfg`.
 
 use super::cells::Cell;
@@ -13,10 +13,11 @@ use ringkeeper_connect::redact;
 const DURABILITY: &str = "log.durability";
 const FORCE_SYNC: &str = "forceSync";
 /// An undecided difference that cannot be larger than this is still worth stating by its bound.
-const SMALL: f64 = 0.25;
+const MAX_SMALL_DIFFERENCE: f64 = 0.25;
 
-/// Names the acknowledged writes that a variant loses if a quorum loses power, and the setting; `None` if it is durable.
-fn loss(variant: &Variant) -> Option<String> {
+/// Names the acknowledged writes that a variant loses if a quorum loses power, and the setting; `None` if it is
+/// durable.
+fn data_at_risk(variant: &Variant) -> Option<String> {
     let (key, value) = [DURABILITY, FORCE_SYNC].into_iter().find_map(|key| variant.settings.0.get_key_value(key))?;
     let lost = match value.strip_prefix("interval:") {
         Some(millis) if millis.parse::<u32>().is_ok() => format!("those of the last {millis} ms"),
@@ -30,20 +31,20 @@ fn loss(variant: &Variant) -> Option<String> {
 /// A finding on the primary metric under each load, with the name of the load.
 type Effects<'c> = Vec<(&'c str, Finding<'static>)>;
 
-fn in_words(effects: &Effects<'_>) -> String {
-    let mut sentences = effects.iter().map(|(load, found)| {
-        let label = &found.metric.label;
-        match (found.outcome(), found.ratio) {
+fn describe_effects(effects: &Effects<'_>) -> String {
+    let mut sentences = effects.iter().map(|(load, finding)| {
+        let label = &finding.metric.label;
+        match (finding.outcome(), finding.ratio) {
             (Outcome::Better | Outcome::Worse, Some(ratio)) => {
                 let direction = if ratio.estimate > 1.0 { "higher" } else { "lower" };
-                format!("{load}: {label} is {direction}, {}.", found.numbers())
+                format!("{load}: {label} is {direction}, {}.", finding.numbers())
             }
-            (Outcome::Equivalent, _) => format!("{load}: {label} is equivalent{}.", found.interval()),
-            (_, Some(Ratio { low, high, .. })) if (high - 1.0).max(1.0 - low) < SMALL => {
+            (Outcome::Equivalent, _) => format!("{load}: {label} is equivalent{}.", finding.interval()),
+            (_, Some(Ratio { low, high, .. })) if (high - 1.0).max(1.0 - low) < MAX_SMALL_DIFFERENCE => {
                 let percent = (100.0 * (high - 1.0).max(1.0 - low)).ceil();
-                format!("{load}: {label} differs by at most {percent} %, if at all{}.", found.interval())
+                format!("{load}: {label} differs by at most {percent} %, if at all{}.", finding.interval())
             }
-            _ => format!("{load}: cannot tell whether {label} differs{}.", found.interval()),
+            _ => format!("{load}: cannot tell whether {label} differs{}.", finding.interval()),
         }
     });
     sentences.join(" ")
@@ -61,13 +62,16 @@ struct Adviser<'c> {
 
 /// Returns `None` unless a durable baseline is compared with a variant that is not durable.
 pub fn advise(cells: &[Cell], definition: &Definition, is_reliable: bool) -> Option<Advice> {
-    let (variants, baseline) = (&definition.variants, definition.baseline?);
+    let variants = &definition.variants;
+    let baseline = definition.baseline?;
     let other_settings =
         |at: usize| variants[at].settings.0.iter().filter(|(key, _)| *key != DURABILITY && *key != FORCE_SYNC);
-    let rivals = (0..variants.len()).filter(|at| *at != baseline && variants[*at].system == variants[baseline].system);
-    let (durable, mut not_durable): (Vec<usize>, Vec<usize>) = rivals.partition(|at| loss(&variants[*at]).is_none());
+    let alternatives =
+        (0..variants.len()).filter(|at| *at != baseline && variants[*at].system == variants[baseline].system);
+    let (durable, mut not_durable): (Vec<usize>, Vec<usize>) =
+        alternatives.partition(|at| data_at_risk(&variants[*at]).is_none());
     not_durable.retain(|at| other_settings(*at).eq(other_settings(baseline)));
-    if not_durable.is_empty() || loss(&variants[baseline]).is_some() {
+    if not_durable.is_empty() || data_at_risk(&variants[baseline]).is_some() {
         return None;
     }
     if !is_reliable {
@@ -84,11 +88,14 @@ impl<'c> Adviser<'c> {
     /// Compares one variant on a disk with another.
     fn effects(&self, first: (usize, Option<u64>), second: (usize, Option<u64>)) -> Effects<'c> {
         let cells = |(variant, disk): (usize, Option<u64>)| {
-            let (workloads, cells) = (&self.definition.workloads, self.cells);
+            let workloads = &self.definition.workloads;
+            let cells = self.cells;
             let of_variant = cells[variant * workloads.len()..].iter().zip(workloads);
             of_variant.filter(move |(_, workload)| workload.sync_delay_us == disk).map(|(cell, _)| cell)
         };
-        let compare = |(own, other): (&'c Cell, &Cell)| Some((own.load.as_str(), own.against(other, own.primary())?));
+        let compare = |(subject, other): (&'c Cell, &Cell)| {
+            Some((subject.load.as_str(), subject.compare_with(other, subject.primary())?))
+        };
         cells(first).zip(cells(second)).filter_map(compare).collect()
     }
 
@@ -96,12 +103,13 @@ impl<'c> Adviser<'c> {
         self.effects((variant, disk), (self.baseline, disk))
     }
 
-    /// Returns the best of the durable variants that are better under one load, and better or equivalent under all others.
+    /// Returns the best of the durable variants that are better under one load, and better or equivalent under all
+    /// others.
     fn winner(&self, disk: Option<u64>) -> Option<usize> {
         // The product of the factors by which a variant is better.
         let gain = |variant: usize| {
-            self.against_baseline(variant, disk).iter().try_fold(1.0, |gain, (_, found)| match found.outcome() {
-                Outcome::Better => found.ratio.map(|ratio| gain * ratio.estimate.max(1.0 / ratio.estimate)),
+            self.against_baseline(variant, disk).iter().try_fold(1.0, |gain, (_, finding)| match finding.outcome() {
+                Outcome::Better => finding.ratio.map(|ratio| gain * ratio.estimate.max(1.0 / ratio.estimate)),
                 outcome => (outcome == Outcome::Equivalent).then_some(gain),
             })
         };
@@ -115,16 +123,17 @@ impl<'c> Adviser<'c> {
     }
 
     /// Returns the settings of a variant that are not common to all.
-    fn lines(&self, variant: usize) -> Vec<String> {
-        let (own, common) = (&self.definition.variants[variant].settings.0, &self.definition.common.0);
-        own.iter()
+    fn config_lines(&self, variant: usize) -> Vec<String> {
+        let (subject, common) = (&self.definition.variants[variant].settings.0, &self.definition.common.0);
+        subject
+            .iter()
             .filter(|(key, value)| common.get(*key) != Some(value))
             .map(|(key, value)| redact(&format!("{key}={value}")).into_owned())
             .collect()
     }
 
-    fn keep(&self) -> String {
-        match self.lines(self.baseline).is_empty() {
+    fn keep_baseline_text(&self) -> String {
+        match self.config_lines(self.baseline).is_empty() {
             true => "Keep the default settings".into(),
             false => format!("Keep the settings of {}", self.name(self.baseline)),
         }
@@ -135,23 +144,29 @@ impl<'c> Adviser<'c> {
         let mut winners =
             disks.filter_map(|disk| Some(format!("{}: use {}.", disk_name(disk), self.name(self.winner(disk)?))));
         match winners.join(" ") {
-            _ if self.durable.is_empty() => format!("{} unless you can rebuild the data.", self.keep()),
-            winners if winners.is_empty() => format!("{}: no durable alternative was shown to be better.", self.keep()),
+            _ if self.durable.is_empty() => format!("{} unless you can rebuild the data.", self.keep_baseline_text()),
+            winners if winners.is_empty() => {
+                format!("{}: no durable alternative was shown to be better.", self.keep_baseline_text())
+            }
             winners => winners,
         }
     }
 
     fn items(&self, disk: Option<u64>) -> Vec<Item> {
-        let (own, reference) = ((self.baseline, disk), self.not_durable[0]);
+        let subject = (self.baseline, disk);
+        let reference = self.not_durable[0];
         let heading = format!("Cost of durability, compared with {}", self.name(reference));
-        let mut items = vec![Item::new(heading, in_words(&self.effects(own, (reference, disk))))];
+        let mut items = vec![Item::new(heading, describe_effects(&self.effects(subject, (reference, disk))))];
         if let Some(fastest) = self.definition.disks().into_iter().min().filter(|fastest| *fastest != disk) {
-            items.push(Item::new("Cost of the slower disk", in_words(&self.effects(own, (self.baseline, fastest)))));
+            items.push(Item::new(
+                "Cost of the slower disk",
+                describe_effects(&self.effects(subject, (self.baseline, fastest))),
+            ));
         }
         for &variant in &self.durable {
             let mut effects = self.against_baseline(variant, disk);
-            effects.retain(|(_, found)| matches!(found.outcome(), Outcome::Better | Outcome::Worse));
-            items.push(Item::new(self.name(variant), in_words(&effects)));
+            effects.retain(|(_, finding)| matches!(finding.outcome(), Outcome::Better | Outcome::Worse));
+            items.push(Item::new(self.name(variant), describe_effects(&effects)));
         }
         // Nothing was measured, or nothing differs.
         items.retain(|item| !item.text.is_empty());
@@ -160,7 +175,7 @@ impl<'c> Adviser<'c> {
     }
 
     fn risk(&self) -> Item {
-        let losses = self.not_durable.iter().filter_map(|at| loss(&self.definition.variants[*at])).join("; ");
+        let losses = self.not_durable.iter().filter_map(|at| data_at_risk(&self.definition.variants[*at])).join("; ");
         let advice = "Use that only for data that you can rebuild.";
         Item::new(
             "Without durability",
@@ -171,9 +186,9 @@ impl<'c> Adviser<'c> {
     fn configuration(&self, disk: Option<u64>) -> Item {
         let (text, variant) = match self.winner(disk) {
             Some(winner) => (format!("Use {}:", self.name(winner)), winner),
-            None => (self.keep() + ":", self.baseline),
+            None => (self.keep_baseline_text() + ":", self.baseline),
         };
-        let mut lines = self.lines(variant);
+        let mut lines = self.config_lines(variant);
         if lines.is_empty() {
             let is_zookeeper = self.definition.variants[variant].system.software() == Software::ZooKeeper;
             lines.push(if is_zookeeper { format!("{FORCE_SYNC}=yes") } else { format!("{DURABILITY}=always") });
@@ -190,9 +205,9 @@ mod tests {
     use serde_json::json;
     use std::time::Duration;
 
-    /// Advises on the default, a batch delay, periodic fsync and none, with one client and saturated, on two disks. `of_delay`
-    /// has the latency and the throughput with the batch delay, and the throughput with a shorter one, as multiples
-    /// of the default's.
+    /// Advises on the default, a batch delay, periodic fsync and none, with one client and saturated, on two disks.
+    /// `of_delay` has the latency and the throughput with the batch delay, and the throughput with a shorter one, as
+    /// multiples of the default's.
     fn advice(of_delay: [f64; 3], is_reliable: bool) -> Advice {
         let variants = vec![
             variant("default", &[]),
@@ -201,11 +216,11 @@ mod tests {
             Variant { name: "shorter delay".into(), ..variant("", &[("log.batch.max.delay.us", "9")]) },
             Variant { name: "os".into(), ..variant("", &[(FORCE_SYNC, "no")]) },
         ];
-        let load = |name: &str, is_single| Workload {
+        let load = |name: &str, is_single_client| Workload {
             name: name.into(),
             load: name.into(),
             command: "run",
-            is_single,
+            is_single_client,
             ..Workload::default()
         };
         let on_disk = |ms| {
@@ -256,18 +271,18 @@ mod tests {
 
     #[test]
     fn an_undecided_difference_is_stated_by_its_bound_if_that_is_small() {
-        let said = |rates: [f64; 3]| {
+        let describe = |rates: [f64; 3]| {
             let ratio = Ratio::paired(rates.map(|rate| (rate, 100.0)), crate::results::metric::Summary::Median);
-            in_words(&vec![(
+            describe_effects(&vec![(
                 "w",
                 Finding { metric: &crate::results::metric::of_command("run")[0], values: [97.0, 100.0], ratio },
             )])
         };
         assert_eq!(
-            said([93.0, 97.0, 101.0]),
+            describe([93.0, 97.0, 101.0]),
             "w: throughput differs by at most 13 %, if at all (0.97×, 0.88 to 1.07)."
         );
-        assert!(said([60.0, 97.0, 140.0]).starts_with("w: cannot tell whether throughput differs ("));
+        assert!(describe([60.0, 97.0, 140.0]).starts_with("w: cannot tell whether throughput differs ("));
     }
 
     #[test]

@@ -103,7 +103,8 @@ of every run, logs/ with the server logs.";
 
 /// Compares settings or systems: runs them interleaved under the same load, and separates differences from noise
 ///
-/// Ensembles run on this machine or are started by your commands, each with fresh data. Keep the machines otherwise idle.
+/// Ensembles run on this machine or are started by your commands, each with fresh data. Keep the machines otherwise
+/// idle.
 #[derive(Clone, Debug, Args, Serialize)]
 #[command(after_long_help = EXAMPLES, after_help = "See `loadgen compare --help` for examples and the file format.")]
 #[command(mut_args(without_variable))]
@@ -114,8 +115,8 @@ pub struct CompareArgs {
     /// Directory for all results. It is created if it is missing, and must not contain results already.
     #[arg(short, long, value_name = "DIR")]
     pub output: PathBuf,
-    /// A variant: KIND, KIND:PROGRAM, NAME=KIND or NAME=KIND:PROGRAM, and settings; or only settings, for Ringkeeper. Added
-    /// to those of the file.
+    /// A variant: KIND, KIND:PROGRAM, NAME=KIND or NAME=KIND:PROGRAM, and settings; or only settings, for Ringkeeper.
+    /// Added to those of the file.
     #[arg(long, value_name = "[NAME=]KIND [KEY=VALUE ...]")]
     pub variant: Vec<String>,
     /// A workload of `loadgen run` with these options. Added to those of the file.
@@ -130,8 +131,8 @@ pub struct CompareArgs {
     /// Repetitions of each variant. [default: from the file, or 3]
     #[arg(short = 'n', long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=1_000))]
     pub repetitions: Option<u32>,
-    /// Add repetitions, to ten or more, until the primary metric of every comparison is different or equivalent, or until this
-    /// time has passed since the start.
+    /// Add repetitions, to ten or more, until the primary metric of every comparison is different or equivalent, or
+    /// until this time has passed since the start.
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     #[serde(skip)]
     pub until_decided: Option<Duration>,

@@ -34,7 +34,8 @@ pub struct Cell {
     pub median: BTreeMap<&'static str, f64>,
     /// Number of values, minimum and maximum of each metric.
     pub spread: BTreeMap<&'static str, Spread>,
-    /// The value that tables show: the maximum of a maximum, the median of all rounds of a failover, otherwise the median.
+    /// The value that tables show: the maximum of a maximum, the median of all rounds of a failover, otherwise the
+    /// median.
     pub overall: BTreeMap<&'static str, f64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub curve: Option<CurvePosition>,
@@ -80,7 +81,7 @@ impl Cell {
     }
 
     /// Compares a metric with another cell's; `None` if one of them lacks it.
-    pub fn against<'m>(&self, other: &Cell, metric: &'m Metric) -> Option<Finding<'m>> {
+    pub fn compare_with<'m>(&self, other: &Cell, metric: &'m Metric) -> Option<Finding<'m>> {
         let values = [self.overall(metric)?, other.overall(metric)?];
         Some(Finding { metric, values, ratio: Ratio::paired(self.pairs_with(other, metric), metric.summary) })
     }

@@ -1,6 +1,6 @@
-//! One run of loadgen itself, in a process of its own, so that its CPU time is counted apart.
+//! Runs one workload in a loadgen child process, so that its CPU time is accounted separately.
 
-use super::workload::{Setting, Workload};
+use super::workload::{RunContext, Workload};
 use crate::arguments::credentials::Credentials;
 use crate::results::document::write_output;
 use crate::servers::ensemble::logged_command;
@@ -27,36 +27,36 @@ pub enum Outcome {
 /// Runs a workload. Its output goes to `PATH.txt`, its result to `PATH.json`, its latencies to `PATH.hlog`.
 pub fn run(
     workload: &Workload,
-    setting: &Setting<'_>,
+    context: &RunContext<'_>,
     credentials: &Credentials,
     path: &Path,
     stop: &Stop,
 ) -> Result<Outcome> {
-    let arguments = workload.arguments(setting);
+    let arguments = workload.arguments(context);
     let program = std::env::current_exe().context("cannot find the loadgen executable")?;
-    let said = path.with_extension("txt");
+    let log_path = path.with_extension("txt");
     let line = shlex::try_join(arguments.iter().map(String::as_str)).unwrap_or_else(|_| arguments.join(" "));
-    write_output(&said, &format!("$ loadgen {line}\n"))?;
-    let mut command = logged_command(program, &arguments, &said)?;
+    write_output(&log_path, &format!("$ loadgen {line}\n"))?;
+    let mut command = logged_command(program, &arguments, &log_path)?;
     credentials.pass_to(&mut command);
     let child = command.spawn().context("cannot start a loadgen child process")?;
     let status = wait(child, stop)?;
     Ok(match status.code() {
         // Error replies and thresholds are findings, not failures of the measurement.
-        Some(0 | 3 | 4) => Outcome::Measured(result(Path::new(setting.json))?),
+        Some(0 | 3 | 4) => Outcome::Measured(read_result(Path::new(context.json))?),
         _ if stop.is_set() => Outcome::Interrupted,
-        _ => Outcome::Failed(last_line(&fs::read_to_string(&said).unwrap_or_default())),
+        _ => Outcome::Failed(error_line(&fs::read_to_string(&log_path).unwrap_or_default())),
     })
 }
 
 fn wait(mut child: Child, stop: &Stop) -> Result<ExitStatus> {
-    let mut told = false;
+    let mut is_signalled = false;
     loop {
         if let Some(status) = child.try_wait().context("cannot wait for the loadgen child process")? {
             return Ok(status);
         }
-        if stop.is_set() && !told {
-            told = true;
+        if stop.is_set() && !is_signalled {
+            is_signalled = true;
             // The run may have ended just now; then it needs no signal.
             let _ = signal(child.id(), Signal::INT);
         }
@@ -64,7 +64,7 @@ fn wait(mut child: Child, stop: &Stop) -> Result<ExitStatus> {
     }
 }
 
-fn result(path: &Path) -> Result<Value> {
+fn read_result(path: &Path) -> Result<Value> {
     let text = fs::read_to_string(path).with_context(|| format!("cannot read {}", path.display()))?;
     let mut document: Value =
         serde_json::from_str(&text).with_context(|| format!("{} is not a loadgen result", path.display()))?;
@@ -72,12 +72,12 @@ fn result(path: &Path) -> Result<Value> {
 }
 
 /// Returns the line with the error message.
-fn last_line(text: &str) -> String {
+fn error_line(text: &str) -> String {
     let lines = || text.lines().map(str::trim).filter(|line| !line.is_empty());
-    let telling = lines()
+    let error = lines()
         .rev()
         .find(|line| line.starts_with("FAILED") || line.starts_with("loadgen: ") || line.starts_with("error: "));
-    telling.or_else(|| lines().next_back()).unwrap_or("no error message").to_owned()
+    error.or_else(|| lines().next_back()).unwrap_or("no error message").to_owned()
 }
 
 #[cfg(test)]
@@ -86,8 +86,8 @@ mod tests {
 
     #[test]
     fn error_line_is_extracted_from_child_output() {
-        assert_eq!(last_line("$ loadgen run\nFAILED: lost\nserver memory: 5\n\n"), "FAILED: lost");
-        assert_eq!(last_line("a\nb\n"), "b");
-        assert_eq!(last_line(""), "no error message");
+        assert_eq!(error_line("$ loadgen run\nFAILED: lost\nserver memory: 5\n\n"), "FAILED: lost");
+        assert_eq!(error_line("a\nb\n"), "b");
+        assert_eq!(error_line(""), "no error message");
     }
 }

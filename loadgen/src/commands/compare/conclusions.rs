@@ -1,4 +1,4 @@
-//! Conclusions from the cells: the verdict on each comparison, and sentences that say so. Nothing is measured here.
+//! Derives the verdict on each comparison from the cells, and describes it in sentences.
 
 use super::cells::Cell;
 use super::definition::Definition;
@@ -33,7 +33,7 @@ pub struct Conclusions {
     pub best: Vec<String>,
     /// Comparison of each metric of each pair.
     pub comparisons: Vec<Comparison>,
-    /// The comparisons in words: a sentence for each pair under each workload.
+    /// The comparisons as text: a sentence for each pair under each workload.
     pub findings: Vec<String>,
     /// Number of comparisons of a primary metric that are undecided.
     pub undecided: usize,
@@ -41,7 +41,8 @@ pub struct Conclusions {
 
 /// Draws the conclusions, and notes the primary metric in the cells.
 pub fn conclude(cells: &mut [Cell], definition: &Definition) -> Conclusions {
-    let (mut found, pairs) = (Conclusions::default(), pairs(definition));
+    let mut found = Conclusions::default();
+    let pairs = pairs(definition);
     for workload in &definition.workloads {
         let mut cells: Vec<&mut Cell> = cells.iter_mut().filter(|cell| cell.workload == workload.name).collect();
         let behind = cells.iter().filter(|cell| cell.fell_behind()).map(|cell| cell.label.clone()).collect_vec();
@@ -49,7 +50,7 @@ pub fn conclude(cells: &mut [Cell], definition: &Definition) -> Conclusions {
             cells[at].primary_metric = workload.primary_metric(behind.is_empty());
             let baseline = definition.baseline.filter(|baseline| *baseline != at);
             cells[at].baseline_ratio =
-                baseline.and_then(|baseline| cells[at].against(cells[baseline], cells[at].primary())?.ratio);
+                baseline.and_then(|baseline| cells[at].compare_with(cells[baseline], cells[at].primary())?.ratio);
         }
         let cells: Vec<&Cell> = cells.into_iter().map(|cell| &*cell).collect();
         let named = |text: String| format!("{}: {text}", workload.name);
@@ -61,8 +62,9 @@ pub fn conclude(cells: &mut [Cell], definition: &Definition) -> Conclusions {
         let of_best = best(&cells).filter(|_| cells.len() > 2).and_then(|best| short_verdict(&cells, best));
         found.best.extend(of_best.map(|text| named(format!("best {text}"))));
         for (first, second) in pairs.iter().map(|&(first, second)| (cells[first], cells[second])) {
-            let judged = of_command(workload.command).iter().filter(|metric| metric.better != Better::Neither);
-            let findings = judged.filter_map(|metric| first.against(second, metric)).collect_vec();
+            let comparable_metrics =
+                of_command(workload.command).iter().filter(|metric| metric.better != Better::Neither);
+            let findings = comparable_metrics.filter_map(|metric| first.compare_with(second, metric)).collect_vec();
             for comparison in findings.iter().map(|finding| comparison(first, second, finding)) {
                 let is_primary = comparison.metric == first.primary_metric;
                 found.undecided += usize::from(is_primary && comparison.conclusion == Verdict::Undecided);
@@ -74,17 +76,17 @@ pub fn conclude(cells: &mut [Cell], definition: &Definition) -> Conclusions {
     found
 }
 
-/// Returns the pairs of variants to compare. With a baseline, each variant is compared with it; without one, each pair is
-/// compared. Variants of one matrix are compared only if they differ in a single setting: with two, the effect of neither could
-/// be told.
+/// Returns the pairs of variants to compare: each with the baseline if there is one, and otherwise all pairs. Without a
+/// baseline, variants of one matrix must differ in exactly one setting, so that a difference can be attributed to it.
 fn pairs(definition: &Definition) -> Vec<(usize, usize)> {
     let count = definition.variants.len();
     if let Some(baseline) = definition.baseline {
         return (0..count).filter(|&one| one != baseline).map(|one| (one, baseline)).collect();
     }
     let comparable = |&(one, other): &(usize, usize)| {
-        let ((_, a), (_, b)) = (&definition.variants[one].axes, &definition.variants[other].axes);
-        let same_matrix = !a.0.is_empty() && definition.variants[one].axes.0 == definition.variants[other].axes.0;
+        let (a, b) = (&definition.variants[one].axes, &definition.variants[other].axes);
+        let same_matrix =
+            !a.0.is_empty() && definition.variants[one].entry_name == definition.variants[other].entry_name;
         !same_matrix || a.0.iter().filter(|(key, value)| b.0.get(*key) != Some(value)).count() == 1
     };
     (0..count).tuple_combinations().filter(comparable).collect()
@@ -118,7 +120,7 @@ fn best<'c>(cells: &[&'c Cell]) -> Option<&'c Cell> {
 fn short_verdict(cells: &[&Cell], reference: &Cell) -> Option<String> {
     let metric = reference.primary();
     let others = cells.iter().filter(|cell| cell.label != reference.label);
-    let findings = others.filter_map(|cell| Some((cell, cell.against(reference, metric)?)));
+    let findings = others.filter_map(|cell| Some((cell, cell.compare_with(reference, metric)?)));
     let others =
         Outcome::group(findings.map(|(cell, found)| (found.outcome(), cell.label.clone() + &found.interval())));
     let value = metric.unit.show(reference.overall(metric)?);
@@ -138,7 +140,7 @@ pub mod tests {
         let axes = Settings(axes.iter().map(|(key, value)| ((*key).into(), (*value).into())).collect());
         let system = System::Ringkeeper { binary: "/bin/sh".into() };
         let name = format!("{origin} {}", axes.line()).trim().to_owned();
-        Variant { name, system, settings: axes.clone(), axes: (origin.into(), axes) }
+        Variant { name, system, settings: axes.clone(), entry_name: origin.into(), axes }
     }
 
     /// Concludes from three repetitions; `result` gets the indices of the variant and the workload, and the repetition.

@@ -12,14 +12,15 @@ use itertools::Itertools;
 use std::path::Path;
 
 /// Share of the CPU time that the hypervisor may take. Less is usual on a shared host, and only widens the intervals.
-const STOLEN: f64 = 0.1;
-/// Share of the cores that other processes may use, and the most cores on a large machine. The kernel's own threads work for
-/// the servers, but count as other processes.
-const OTHERS: (f64, f64) = (0.2, 1.5);
+const MAX_STEAL_SHARE: f64 = 0.1;
+/// Share of the cores that other processes may use. Kernel threads count among them, even if they work for the servers.
+const MAX_OTHER_SHARE: f64 = 0.2;
+/// Upper limit of that allowance on a large machine, in cores.
+const MAX_OTHER_CORES: f64 = 1.5;
 /// Utilisation from which loadgen's threads count as saturated.
-const SATURATED: f64 = 0.9;
-/// `/proc/stat` counts in ticks of 10 ms, so a shorter time says little. In microseconds.
-const SHORTEST: f64 = 2e6;
+const SATURATED_UTILISATION: f64 = 0.9;
+/// Shortest period that is evaluated: `/proc/stat` counts in ticks of 10 ms.
+const MIN_SAMPLE_US: f64 = 2e6;
 
 /// Use of the cores on which loadgen and its servers may run, in microseconds.
 #[derive(Clone, Copy, PartialEq, Debug, Default)]
@@ -35,11 +36,11 @@ impl CpuUse {
     /// Reads the use since the machine started. `servers` are their process IDs.
     pub fn read(servers: &[u32]) -> CpuUse {
         let servers = cpu::of_processes(servers).ok().filter(|_| !servers.is_empty());
-        let ours = servers.map(|servers| servers.cpu.total_us() + cpu::of_children().total_us());
-        CpuUse::parse(&std::fs::read_to_string("/proc/stat").unwrap_or_default(), &allowed_cores(), ours)
+        let benchmark_us = servers.map(|servers| servers.cpu.total_us() + cpu::of_children().total_us());
+        CpuUse::parse(&std::fs::read_to_string("/proc/stat").unwrap_or_default(), &allowed_cores(), benchmark_us)
     }
 
-    fn parse(stat: &str, cores: &[usize], ours: Option<f64>) -> CpuUse {
+    fn parse(stat: &str, cores: &[usize], benchmark_us: Option<f64>) -> CpuUse {
         let tick = 1e6 / rustix::param::clock_ticks_per_second() as f64;
         let mut times = [0.0; 8];
         for mut fields in stat.lines().filter_map(|line| line.strip_prefix("cpu")).map(|line| line.split(' ')) {
@@ -48,7 +49,7 @@ impl CpuUse {
             }
         }
         let [user, nice, system, _idle, _iowait, irq, softirq, stolen] = times;
-        let others = ours.map(|ours| user + nice + system + irq + softirq - ours);
+        let others = benchmark_us.map(|benchmark_us| user + nice + system + irq + softirq - benchmark_us);
         CpuUse { cores: cores.len(), total: times.iter().sum(), stolen, others }
     }
 
@@ -66,29 +67,30 @@ impl CpuUse {
         let (cores, stolen) = (self.cores as f64, self.stolen / self.total);
         let others = self.others.unwrap_or(0.0) / self.total * cores;
         let mut warnings = Vec::new();
-        if others > (OTHERS.0 * cores).min(OTHERS.1) {
+        if others > (MAX_OTHER_SHARE * cores).min(MAX_OTHER_CORES) {
             warnings.push(format!(
                 "The machine was busy: other processes used {others:.1} of its {cores} cores. Stop them."
             ));
         }
-        if stolen > STOLEN {
+        if stolen > MAX_STEAL_SHARE {
             let percent = stolen * 100.0;
             warnings.push(format!(
                 "The host was busy: CPU steal time was {percent:.0} %. Use a machine with dedicated cores."
             ));
         }
-        if self.total < SHORTEST * cores { Vec::new() } else { warnings }
+        if self.total < MIN_SAMPLE_US * cores { Vec::new() } else { warnings }
     }
 }
 
-/// Returns the reasons why the results may not show what the variants would do in production. `dir` has the servers' data.
+/// Returns the reasons why the results may not show what the variants would do in production. `dir` has the servers'
+/// data.
 pub fn warnings(used: &CpuUse, cells: &[Cell], definition: &Definition, dir: &Path) -> Vec<String> {
     let mut warnings = used.warnings();
     warnings.extend(saturated_generator(cells, definition));
     let local = definition.variants.iter().filter(|variant| variant.uses_local_disk());
     let log_dirs = local.map(|variant| match (&variant.system, variant.settings.0.get("dataLogDir")) {
         (System::Command(_), _) | (_, None) => dir,
-        (_, Some(own)) => Path::new(own),
+        (_, Some(log_dir)) => Path::new(log_dir),
     });
     for dir in log_dirs.unique() {
         let kind = Machine::probe(dir).mount.map(|mount| mount.file_system);
@@ -106,7 +108,7 @@ fn saturated_generator(cells: &[Cell], definition: &Definition) -> Option<String
     let loads = cells.iter().zip(definition.workloads.iter().cycle()).filter(|(_, workload)| workload.threads > 0);
     let mut saturated = loads.filter(|(cell, workload)| {
         let cores = Spread::of(cell.repetitions.iter().flat_map(|result| select(result, "/loadgen/cores")));
-        cores.is_some_and(|cores| cores.median > SATURATED * workload.threads as f64)
+        cores.is_some_and(|cores| cores.median > SATURATED_UTILISATION * workload.threads as f64)
     });
     let (cell, _) = saturated.next()?;
     Some(format!(

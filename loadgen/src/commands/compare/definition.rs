@@ -11,11 +11,11 @@ use itertools::Itertools;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
-const SERVERS: u8 = 3;
-const REPETITIONS: u32 = 3;
+const DEFAULT_SERVERS: u8 = 3;
+const DEFAULT_REPETITIONS: u32 = 3;
 /// Ringkeeper's setting that emulates a slower disk, and its maximum.
 pub const SYNC_DELAY: &str = "log.sync.delay.us";
-const LONGEST_SYNC_DELAY: Duration = Duration::from_millis(100);
+const MAX_SYNC_DELAY: Duration = Duration::from_millis(100);
 
 /// A checked definition.
 #[derive(Debug, Default, Serialize)]
@@ -65,22 +65,22 @@ impl Definition {
             Some(path) => std::fs::read_to_string(path).with_context(|| format!("cannot read {}", path.display()))?,
             None => String::new(),
         };
-        let place = args.definition.as_ref().map_or_else(|| "the flags".into(), |path| path.display().to_string());
-        Definition::parse(&text, args).with_context(|| place)
+        let source = args.definition.as_ref().map_or_else(|| "the flags".into(), |path| path.display().to_string());
+        Definition::parse(&text, args).with_context(|| source)
     }
 
     fn parse(text: &str, args: &CompareArgs) -> Result<Definition> {
         let file: File = toml::from_str(text)?;
         let common = Settings::flatten(&file.settings).context("[settings]")?;
         let flags =
-            args.variant.iter().map(|text| VariantFile::of_flag(text).with_context(|| format!("--variant {text:?}")));
+            args.variant.iter().map(|text| VariantFile::from_flag(text).with_context(|| format!("--variant {text:?}")));
         let mut variants = Vec::new();
         for variant in file.variant.into_iter().map(Ok).chain(flags) {
             variants.extend(expand(variant?, &common)?);
         }
-        shorten(&mut variants);
-        let flags = args.run.iter().map(|options| WorkloadFile::of_flag("run", options));
-        let flags = flags.chain(args.failover.iter().map(|options| WorkloadFile::of_flag("failover", options)));
+        shorten_names(&mut variants);
+        let flags = args.run.iter().map(|options| WorkloadFile::from_flag("run", options));
+        let flags = flags.chain(args.failover.iter().map(|options| WorkloadFile::from_flag("failover", options)));
         let mut workloads = Vec::new();
         for workload in file.workload.into_iter().chain(flags) {
             workloads.extend(workload.expand(&file.generators)?);
@@ -94,12 +94,12 @@ impl Definition {
             workloads = delays.iter().flat_map(|delay| workloads.iter().map(|w| w.with_sync_delay(*delay))).collect();
         }
         let baseline = args.baseline.as_ref().or(file.baseline.as_ref());
-        let baseline = baseline.map(|name| position(&variants, name)).transpose()?;
+        let baseline = baseline.map(|name| baseline_index(&variants, name)).transpose()?;
         ensure!(!args.fail_if_worse || baseline.is_some(), "--fail-if-worse needs a --baseline");
         let mut definition = Definition {
             title: file.title.unwrap_or_else(|| "Comparison".into()),
-            servers: args.servers.or(file.servers).unwrap_or(SERVERS),
-            repetitions: args.repetitions.or(file.repetitions).unwrap_or(REPETITIONS),
+            servers: args.servers.or(file.servers).unwrap_or(DEFAULT_SERVERS),
+            repetitions: args.repetitions.or(file.repetitions).unwrap_or(DEFAULT_REPETITIONS),
             baseline,
             variants,
             workloads,
@@ -154,8 +154,8 @@ impl Definition {
         if self.repetitions == 0 || !(1..=9).contains(&self.servers) {
             bail!("servers must be between 1 and 9, and repetitions at least 1");
         }
-        distinct("variants", self.variants.iter().map(|variant| variant.name.as_str()))?;
-        distinct("workloads", self.workloads.iter().map(|workload| workload.name.as_str()))?;
+        check_distinct("variants", self.variants.iter().map(|variant| variant.name.as_str()))?;
+        check_distinct("workloads", self.workloads.iter().map(|workload| workload.name.as_str()))?;
         for variant in &self.variants {
             variant.check()?;
             let can_emulate = variant.system.software() == Software::Ringkeeper && variant.system.takes_settings();
@@ -166,8 +166,11 @@ impl Definition {
                     variant.name
                 );
             }
-            let (name, servers) = (&variant.name, variant.servers(self.servers));
-            if let Some(Workload { name: workload, .. }) = self.workloads.iter().find(|workload| workload.breaks) {
+            let name = &variant.name;
+            let servers = variant.servers(self.servers);
+            if let Some(Workload { name: workload, .. }) =
+                self.workloads.iter().find(|workload| workload.injects_faults)
+            {
                 ensure!(servers >= 3, "{workload}: a failover needs at least three servers, but {name} has {servers}");
             }
         }
@@ -177,30 +180,30 @@ impl Definition {
 
 fn sync_delay(text: &str) -> Result<Duration> {
     let delay = parse_duration(text.trim()).map_err(anyhow::Error::msg).context("sync delay")?;
-    if delay > LONGEST_SYNC_DELAY {
+    if delay > MAX_SYNC_DELAY {
         bail!("a sync delay of {text:?} is above 100ms; a number without a unit is seconds");
     }
     Ok(delay)
 }
 
 /// Names variants by the settings in which they differ, if all of them come from one matrix.
-fn shorten(variants: &mut [Variant]) {
-    let Some((first, _)) = variants.first().map(|variant| variant.axes.clone()) else { return };
-    if variants.iter().all(|variant| variant.axes.0 == first && !variant.axes.1.0.is_empty()) {
+fn shorten_names(variants: &mut [Variant]) {
+    let Some(first) = variants.first().map(|variant| variant.entry_name.clone()) else { return };
+    if variants.iter().all(|variant| variant.entry_name == first && !variant.axes.0.is_empty()) {
         for variant in variants {
-            variant.name = variant.axes.1.line();
+            variant.name = variant.axes.line();
         }
     }
 }
 
-fn position(variants: &[Variant], name: &str) -> Result<usize> {
+fn baseline_index(variants: &[Variant], name: &str) -> Result<usize> {
     let names = || variants.iter().map(|variant| &variant.name).join("; ");
     let found = variants.iter().position(|variant| variant.name == name);
     found.with_context(|| format!("the baseline {name:?} is not one of the variants: {}", names()))
 }
 
 /// Checks that names stay distinct as parts of file names.
-fn distinct<'a>(what: &str, names: impl Iterator<Item = &'a str>) -> Result<()> {
+fn check_distinct<'a>(what: &str, names: impl Iterator<Item = &'a str>) -> Result<()> {
     let Some(name) = names.duplicates_by(|name| file_name(name)).next() else { return Ok(()) };
     bail!("two {what} are named {name:?}, or nearly so: their file names would collide")
 }
@@ -264,11 +267,11 @@ mod tests {
 
     #[test]
     fn a_variant_of_settings_alone_is_a_ringkeeper_named_after_them() {
-        let flag = VariantFile::of_flag("log.durability=interval:10 tickTime=500").unwrap();
+        let flag = VariantFile::from_flag("log.durability=interval:10 tickTime=500").unwrap();
         let variant = expand(flag, &Settings::default()).unwrap().remove(0);
         assert_eq!((variant.system.software(), variant.settings.line()), (Software::Ringkeeper, variant.name));
-        assert!(VariantFile::of_flag("forceSync=no").is_ok());
-        assert!(VariantFile::of_flag("zk=zookeper").unwrap_err().to_string().contains("the kind must be"));
+        assert!(VariantFile::from_flag("forceSync=no").is_ok());
+        assert!(VariantFile::from_flag("zk=zookeper").unwrap_err().to_string().contains("the kind must be"));
     }
 
     #[test]

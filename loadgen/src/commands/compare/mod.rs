@@ -23,7 +23,7 @@ use crate::commands::report::{ReportArgs, report_with_markdown};
 use crate::results::document::{Document, print_unless_closed, write_output};
 use crate::results::status::Exit;
 use crate::results::verdict;
-use crate::servers::settings_check::check_settings;
+use crate::servers::settings_check::{IgnoredSetting, check_settings};
 use crate::servers::variant::Variant;
 use anyhow::{Context, Result, ensure};
 use args::CompareArgs;
@@ -37,9 +37,9 @@ use std::fs;
 use std::time::SystemTime;
 
 /// Name of the document in the directory that a comparison writes.
-const DOCUMENT: &str = "compare.json";
-/// Writes by each method, to measure the floor of the machine.
-const FLOOR_WRITES: u32 = 500;
+const DOCUMENT_NAME: &str = "compare.json";
+/// Number of writes per method with which the disk's baseline latency is measured.
+const PROBE_WRITES: u32 = 500;
 
 impl Command for CompareArgs {
     fn run(&self, stop: &Stop) -> Result<Exit> {
@@ -53,11 +53,15 @@ fn compare(args: &CompareArgs, stop: &Stop) -> Result<Exit> {
     let longest_delay = definition.disks().into_iter().max().flatten();
     let started_as: Vec<Variant> =
         (0..definition.variants.len()).map(|at| definition.on_disk(at, longest_delay)).collect();
-    for (variant, key, why) in check_settings(&started_as, &definition.common, definition.servers.into())? {
+    for IgnoredSetting { variant, key, reason } in
+        check_settings(&started_as, &definition.common, definition.servers.into())?
+    {
         let variant = &mut definition.variants[variant];
         variant.settings.0.remove(&key);
-        let warning =
-            format!("[settings]: {key} is omitted for {}, so the variants differ in this setting: {why}", variant.name);
+        let warning = format!(
+            "[settings]: {key} is omitted for {}, so the variants differ in this setting: {reason}",
+            variant.name
+        );
         eprintln!("loadgen: warning: {warning}");
         definition.warnings.push(warning);
     }
@@ -66,40 +70,40 @@ fn compare(args: &CompareArgs, stop: &Stop) -> Result<Exit> {
         return Ok(Exit::Success);
     }
     let output = &args.output;
-    let is_unused = !output.join(DOCUMENT).exists();
+    let is_unused = !output.join(DOCUMENT_NAME).exists();
     ensure!(is_unused, "{} already contains results: choose another directory", output.display());
     for dir in [&output.join("runs"), &output.join("logs"), &args.dir] {
         fs::create_dir_all(dir).with_context(|| format!("cannot create {}", dir.display()))?;
     }
-    let found = CompareResults { cells: cells::cells(&definition), ..CompareResults::default() };
+    let results = CompareResults { cells: cells::cells(&definition), ..CompareResults::default() };
     let mut comparison = ComparisonRun {
         args,
         definition: &definition,
         stop,
-        found,
+        results,
         progress: Progress::new(&definition),
         cpu_use: CpuUse::default(),
     };
     let is_local = definition.variants.iter().any(Variant::uses_local_disk);
-    let floor = is_local.then(|| probe::measure(&args.dir, FLOOR_WRITES, stop)).transpose();
-    let ended = comparison.repetitions();
-    let found = comparison.conclude(ended, floor)?;
-    publish(args, &definition, started, found)
+    let floor = is_local.then(|| probe::measure(&args.dir, PROBE_WRITES, stop)).transpose();
+    let outcome = comparison.repetitions();
+    let results = comparison.conclude(outcome, floor)?;
+    publish(args, &definition, started, results)
 }
 
-fn publish(args: &CompareArgs, definition: &Definition, started: SystemTime, found: CompareResults) -> Result<Exit> {
-    let mut document = Document::new("compare", started, definition, found);
+fn publish(args: &CompareArgs, definition: &Definition, started: SystemTime, results: CompareResults) -> Result<Exit> {
+    let mut document = Document::new("compare", started, definition, results);
     if definition.variants.iter().any(Variant::uses_local_disk) {
         document = document.on_disk_of(&args.dir);
     }
-    let found = &document.result;
-    for failure in &found.failures {
+    let results = &document.result;
+    for failure in &results.failures {
         eprintln!("loadgen: {failure}");
     }
-    // In each pair that is compared with one, the baseline comes second.
+    // The baseline is the second variant of each pair, so `Worse` means worse than the baseline.
     let worse =
-        found.conclusions.comparisons.iter().any(|comparison| comparison.likely == Some(verdict::Outcome::Worse));
-    let (json, html) = (args.output.join(DOCUMENT), args.output.join("report.html"));
+        results.conclusions.comparisons.iter().any(|comparison| comparison.likely == Some(verdict::Outcome::Worse));
+    let (json, html) = (args.output.join(DOCUMENT_NAME), args.output.join("report.html"));
     document.write(&json)?;
     let report = ReportArgs {
         files: vec![json],
@@ -110,14 +114,14 @@ fn publish(args: &CompareArgs, definition: &Definition, started: SystemTime, fou
     };
     // The results are complete without a report.
     let tables = report_with_markdown(&report).inspect_err(|error| eprintln!("loadgen: no report: {error:#}"));
-    let page = tables.unwrap_or_default() + &setup::setup(definition, found, &document.environment);
+    let page = tables.unwrap_or_default() + &setup::setup(definition, results, &document.environment);
     write_output(&args.output.join("compare.md"), &page)?;
     print_unless_closed(&page);
     if !args.quiet {
-        // The answer has scrolled away behind the tables.
-        found.warnings.iter().for_each(|warning| eprintln!("loadgen: warning: {warning}"));
-        found.advice.iter().for_each(|advice| eprintln!("loadgen: {}", advice.recommendation));
+        // These are repeated, because the tables have pushed them off the screen.
+        results.warnings.iter().for_each(|warning| eprintln!("loadgen: warning: {warning}"));
+        results.advice.iter().for_each(|advice| eprintln!("loadgen: {}", advice.recommendation));
         eprintln!("loadgen: results are in {}; open {}", args.output.display(), html.display());
     }
-    Ok(Exit::of(found.status, args.fail_if_worse && worse))
+    Ok(Exit::of(results.status, args.fail_if_worse && worse))
 }

@@ -16,7 +16,7 @@ pub struct CompareResults {
     pub failures: Vec<String>,
     /// Reasons why all results may be unreliable.
     pub warnings: Vec<String>,
-    /// Repetitions that were begun.
+    /// Number of repetitions that were started.
     pub repetitions: u32,
     pub advice: Option<Advice>,
     /// Version that the servers report, by variant.
@@ -27,6 +27,7 @@ pub struct CompareResults {
     pub cells: Vec<Cell>,
     #[serde(flatten)]
     pub conclusions: Conclusions,
+    /// Baseline latencies of the machine, if a variant uses its disk.
     pub floor: Option<probe::ProbeResults>,
 }
 

@@ -6,14 +6,14 @@ use super::contention::{self, CpuUse};
 use super::definition::Definition;
 use super::results::{CompareResults, InitialWarmUp};
 use super::schedule::{Progress, WarmUpTimes};
-use super::workload::{Setting, Workload, WorkloadFile};
+use super::workload::{RunContext, Workload, WorkloadFile};
 use super::{advice, conclusions};
 use crate::commands::probe;
 use crate::results::metric::{self, Metric};
 use crate::results::status::Status;
 use crate::results::verdict;
 use crate::servers::ensemble::{self, Ensemble};
-use crate::servers::launch::{Plan, fresh_dir};
+use crate::servers::launch::{Plan, create_empty_dir};
 use crate::servers::variant::{System, Variant, file_name, rotation};
 use crate::units::duration;
 use anyhow::{Context, Result};
@@ -26,14 +26,14 @@ use std::time::{Duration, Instant};
 
 /// The load of the initial warm-up: saturating, on the paths of reads and writes, and within ZooKeeper's default of 60
 /// connections.
-const WARM_UP: &str =
+const WARM_UP_OPTIONS: &str =
     "-c 48 -d 16 --mix set=50,get=40,create=4,delete=6 --prefix /loadgen-warm-up --keys 1000 -w 0s -t 100ms --cleanup";
 
 pub struct ComparisonRun<'a> {
     pub args: &'a CompareArgs,
     pub definition: &'a Definition,
     pub stop: &'a Stop,
-    pub found: CompareResults,
+    pub results: CompareResults,
     pub progress: Progress,
     /// Use of the machine during all runs.
     pub cpu_use: CpuUse,
@@ -42,11 +42,11 @@ pub struct ComparisonRun<'a> {
 impl ComparisonRun<'_> {
     pub fn repetitions(&mut self) -> Result<()> {
         let (Definition { repetitions, variants, .. }, began) = (self.definition, Instant::now());
-        while self.found.repetitions < *repetitions || self.adds_repetition(began.elapsed()) {
-            self.found.repetitions += 1;
+        while self.results.repetitions < *repetitions || self.try_add_repetition(began.elapsed()) {
+            self.results.repetitions += 1;
             for disk in self.definition.disks() {
-                for variant in rotation(variants.len(), self.found.repetitions, *repetitions) {
-                    self.measure(self.found.repetitions, variant, disk)?;
+                for variant in rotation(variants.len(), self.results.repetitions, *repetitions) {
+                    self.measure(self.results.repetitions, variant, disk)?;
                 }
             }
         }
@@ -54,17 +54,17 @@ impl ComparisonRun<'_> {
     }
 
     /// Plans another repetition if `--until-decided` needs one, and it should end within the time limit.
-    fn adds_repetition(&mut self, elapsed: Duration) -> bool {
+    fn try_add_repetition(&mut self, elapsed: Duration) -> bool {
         let Some(limit) = self.args.until_decided else { return false };
-        let (conclusions, done) =
-            (conclusions::conclude(&mut self.found.cells, self.definition), self.found.repetitions);
+        let conclusions = conclusions::conclude(&mut self.results.cells, self.definition);
+        let done = self.results.repetitions;
         let undecided = conclusions.undecided;
         if conclusions.comparisons.is_empty() || undecided == 0 && done >= verdict::FEWEST_TO_STOP {
             return false;
         }
         let has_time = elapsed + elapsed / done <= limit;
         let next = if has_time { "adding one" } else { "the time limit is reached" };
-        self.say(&format!("undecided comparisons after repetition {done}: {undecided}; {next}"));
+        self.print_progress(&format!("undecided comparisons after repetition {done}: {undecided}; {next}"));
         self.progress.add_repetition(self.definition.disks().len());
         has_time
     }
@@ -76,20 +76,20 @@ impl ComparisonRun<'_> {
         self.progress.begin();
         let on_disk = disk.map_or_else(String::new, |us| format!("-fsync-{us}us"));
         let name = format!("{}{on_disk}-{repetition}", file_name(&variant.name));
-        ensemble::check_vacant(variant)?;
-        let dir = fresh_dir(&self.args.dir, &name)?;
+        ensemble::check_addresses_free(variant)?;
+        let dir = create_empty_dir(&self.args.dir, &name)?;
         let log = self.args.output.join("logs").join(&name);
         let plan = Plan::new(variant, variant.servers(definition.servers), &dir, &log)?;
         let ensemble = Ensemble::start(variant, plan, definition.credentials_for(variant), self.stop)?;
-        let times = self.identify(variant, &ensemble);
+        let times = self.record_server_info(variant, &ensemble);
         let mut is_cold = true;
         let workloads = definition.workloads.iter().enumerate().filter(|(_, workload)| workload.sync_delay_us == disk);
         for (number, (load, workload)) in workloads.enumerate() {
             let cell = at * definition.workloads.len() + load;
-            // A fault restarts servers in every round, so only the first round can find them all warm. Ringkeeper needs no
-            // more than the warm-up that `run` does itself.
+            // A fault restarts servers in every round, so only the first round can find them all warm. Ringkeeper needs
+            // no more than the warm-up that `run` does itself.
             let is_needed =
-                (number == 0 || !workload.breaks) && (times == WarmUpTimes::OTHER || workload.command != "run");
+                (number == 0 || !workload.injects_faults) && (times == WarmUpTimes::OTHER || workload.command != "run");
             if definition.steady_warmup && is_cold && is_needed {
                 is_cold = !self.warm_up(&ensemble, cell, repetition, times.initial)?;
             }
@@ -97,45 +97,52 @@ impl ComparisonRun<'_> {
                 self.progress.done((at, None));
             }
             let minimum = definition.steady_warmup.then_some(if is_cold { times.initial } else { times.each });
-            self.say(&format!("{} repetition {repetition}: {}: {}", self.progress.mark(), variant.name, workload.name));
+            self.print_progress(&format!(
+                "{} repetition {repetition}: {}: {}",
+                self.progress.prefix(),
+                variant.name,
+                workload.name
+            ));
             self.progress.begin();
             let name = format!("{}-{}-{repetition}", file_name(&variant.name), file_name(&workload.name));
             let outcome = self.run(&ensemble, workload, ("runs", &name), repetition, minimum)?;
             self.progress.done((at, Some(load)));
-            self.take(cell, repetition, outcome)?;
-            is_cold = workload.breaks || is_cold && workload.command != "run";
+            self.record_outcome(cell, repetition, outcome)?;
+            is_cold = workload.injects_faults || is_cold && workload.command != "run";
         }
         Ok(())
     }
 
     /// Notes the servers' version and hosts. Returns the warm-up that they need.
-    fn identify(&mut self, variant: &Variant, ensemble: &Ensemble<'_>) -> WarmUpTimes {
+    fn record_server_info(&mut self, variant: &Variant, ensemble: &Ensemble<'_>) -> WarmUpTimes {
         let version = ensemble.version();
         let mut is_ringkeeper = matches!(variant.system, System::Ringkeeper { .. });
         if let System::Command(_) = variant.system {
-            self.found.hosts.insert(variant.name.clone(), ensemble.hosts());
+            self.results.hosts.insert(variant.name.clone(), ensemble.hosts());
             is_ringkeeper = version.as_ref().is_some_and(|version| version.contains(PRODUCT));
         }
-        self.found.versions.extend(version.map(|version| (variant.name.clone(), version)));
+        self.results.versions.extend(version.map(|version| (variant.name.clone(), version)));
         if is_ringkeeper { WarmUpTimes::RINGKEEPER } else { WarmUpTimes::OTHER }
     }
 
-    /// Warms freshly started servers up with a mixed load, before the workload of `cell`. Returns false if the load failed.
+    /// Warms freshly started servers up with a mixed load, before the workload of `cell`. Returns false if the load
+    /// failed.
     fn warm_up(&mut self, ensemble: &Ensemble<'_>, cell: usize, repetition: u32, minimum: Duration) -> Result<bool> {
-        let (variant, before) = (self.found.cells[cell].label.clone(), &self.found.cells[cell].workload);
+        let variant = self.results.cells[cell].label.clone();
+        let before = &self.results.cells[cell].workload;
         let at_least = duration(minimum.as_nanos() as f64);
-        self.say(&format!("{} warming up {variant}, for at least {at_least}", self.progress.mark()));
+        self.print_progress(&format!("{} warming up {variant}, for at least {at_least}", self.progress.prefix()));
         let name = format!("{}-warm-up-for-{}-{repetition}", file_name(&variant), file_name(before));
-        let workload = WorkloadFile::of_flag("run", WARM_UP).expand(&[])?.remove(0);
+        let workload = WorkloadFile::from_flag("run", WARM_UP_OPTIONS).expand(&[])?.remove(0);
         match self.run(ensemble, &workload, ("logs", &name), repetition, Some(minimum))? {
             Outcome::Measured(mut result) => {
                 let warnings = result["warnings"].as_array().into_iter().flatten().filter_map(Value::as_str);
-                self.found.cells[cell].warnings.extend(warnings.map(str::to_owned));
-                self.found.warm_ups.push(InitialWarmUp { variant, repetition, result: result["warm_up"].take() });
+                self.results.cells[cell].warnings.extend(warnings.map(str::to_owned));
+                self.results.warm_ups.push(InitialWarmUp { variant, repetition, result: result["warm_up"].take() });
                 Ok(true)
             }
-            Outcome::Failed(why) => {
-                self.found.cells[cell].warnings.push(format!("the initial warm-up failed: {why}"));
+            Outcome::Failed(reason) => {
+                self.results.cells[cell].warnings.push(format!("the initial warm-up failed: {reason}"));
                 Ok(false)
             }
             Outcome::Interrupted => Err(Failure::Interrupted.into()),
@@ -160,23 +167,23 @@ impl ComparisonRun<'_> {
         // `with_extension` would take a dot in the name for the beginning of an extension.
         let path = self.args.output.join(folder).join(name.replace('.', "_"));
         let (json, hdr_log) = (path.with_extension("json"), path.with_extension("hlog"));
-        let setting = Setting {
+        let context = RunContext {
             addresses: ensemble.addresses(),
             pids: &ensemble.pids(),
             metrics: &ensemble.metrics(),
             steady_warmup,
-            json: as_text(&json)?,
-            hdr_log: as_text(&hdr_log)?,
+            json: path_as_str(&json)?,
+            hdr_log: path_as_str(&hdr_log)?,
             seed: repetition,
         };
-        let before = CpuUse::read(setting.pids);
-        let outcome = child::run(workload, &setting, &ensemble.credentials, &path, self.stop);
-        self.cpu_use.add(before, CpuUse::read(setting.pids));
+        let before = CpuUse::read(context.pids);
+        let outcome = child::run(workload, &context, &ensemble.credentials, &path, self.stop);
+        self.cpu_use.add(before, CpuUse::read(context.pids));
         outcome
     }
 
-    fn take(&mut self, cell: usize, repetition: u32, outcome: Outcome) -> Result<()> {
-        let cell = &mut self.found.cells[cell];
+    fn record_outcome(&mut self, cell: usize, repetition: u32, outcome: Outcome) -> Result<()> {
+        let cell = &mut self.results.cells[cell];
         match outcome {
             Outcome::Measured(result) => {
                 let show =
@@ -187,53 +194,53 @@ impl ComparisonRun<'_> {
                     .filter_map(show)
                     .join(", ");
                 cell.add(repetition, result);
-                self.say(&format!("    {shown}"));
+                self.print_progress(&format!("    {shown}"));
             }
-            Outcome::Failed(why) => {
-                cell.failures.push(why.clone());
-                self.say(&format!("    failed: {why}"));
+            Outcome::Failed(reason) => {
+                cell.failures.push(reason.clone());
+                self.print_progress(&format!("    failed: {reason}"));
             }
             Outcome::Interrupted => return Err(Failure::Interrupted.into()),
         }
         Ok(())
     }
 
-    fn say(&self, line: &str) {
+    fn print_progress(&self, line: &str) {
         if !self.args.quiet {
             eprintln!("{line}");
         }
     }
 
     /// Draws the conclusions from the completed cells.
-    pub fn conclude(self, ended: Result<()>, floor: Result<Option<probe::ProbeResults>>) -> Result<CompareResults> {
+    pub fn conclude(self, outcome: Result<()>, floor: Result<Option<probe::ProbeResults>>) -> Result<CompareResults> {
         let interrupted = self.stop.is_set();
-        let mut found = self.found;
-        found.warnings = contention::warnings(&self.cpu_use, &found.cells, self.definition, &self.args.dir);
-        found.conclusions = conclusions::conclude(&mut found.cells, self.definition);
-        let measured = found.cells.iter().any(|cell| !cell.repetitions.is_empty());
-        match ended {
+        let mut results = self.results;
+        results.warnings = contention::warnings(&self.cpu_use, &results.cells, self.definition, &self.args.dir);
+        results.conclusions = conclusions::conclude(&mut results.cells, self.definition);
+        let measured = results.cells.iter().any(|cell| !cell.repetitions.is_empty());
+        match outcome {
             Err(error) if !measured => return Err(error),
             // The interrupt is the cause of this error.
             Err(_) if interrupted => {}
-            Err(error) => found.failures.push(format!("{error:#}")),
+            Err(error) => results.failures.push(format!("{error:#}")),
             Ok(()) => {}
         }
         match floor {
-            Ok(floor) => found.floor = floor,
-            Err(error) => found.failures.push(format!("cannot measure the machine's baseline latencies: {error:#}")),
+            Ok(floor) => results.floor = floor,
+            Err(error) => results.failures.push(format!("cannot measure the machine's baseline latencies: {error:#}")),
         }
-        let failed = !found.failures.is_empty() || found.cells.iter().any(|cell| !cell.failures.is_empty());
-        let is_reliable = found.warnings.is_empty() && !failed && !interrupted && found.repetitions > 1;
-        found.advice = advice::advise(&found.cells, self.definition, is_reliable);
-        found.status = match (interrupted, failed) {
+        let failed = !results.failures.is_empty() || results.cells.iter().any(|cell| !cell.failures.is_empty());
+        let is_reliable = results.warnings.is_empty() && !failed && !interrupted && results.repetitions > 1;
+        results.advice = advice::advise(&results.cells, self.definition, is_reliable);
+        results.status = match (interrupted, failed) {
             (true, _) => Status::Interrupted,
             (false, true) => Status::Failed,
             (false, false) => Status::Complete,
         };
-        Ok(found)
+        Ok(results)
     }
 }
 
-fn as_text(path: &Path) -> Result<&str> {
+fn path_as_str(path: &Path) -> Result<&str> {
     path.to_str().context("the name of the output directory must be valid UTF-8")
 }

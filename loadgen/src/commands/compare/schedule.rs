@@ -24,7 +24,7 @@ impl WarmUpTimes {
 }
 
 /// Estimated time to start and end an ensemble.
-const TURNAROUND: Duration = Duration::from_millis(300);
+const START_STOP_TIME: Duration = Duration::from_millis(300);
 
 /// A part of the work: a workload of a variant, or (without one) its start and end.
 type Part = (usize, Option<usize>);
@@ -34,18 +34,19 @@ type Part = (usize, Option<usize>);
 pub struct Progress {
     parts: BTreeMap<Part, (Duration, u32)>,
     repetitions: u32,
-    since: Instant,
+    part_started: Instant,
 }
 
 impl Progress {
     pub fn new(definition: &Definition) -> Progress {
-        let (mut parts, repetitions) = (BTreeMap::new(), definition.repetitions);
+        let mut parts = BTreeMap::new();
+        let repetitions = definition.repetitions;
         for (variant, system) in definition.variants.iter().map(|variant| &variant.system).enumerate() {
             let is_jvm = matches!(system, System::ZooKeeper { .. });
             let times = if is_jvm { WarmUpTimes::OTHER } else { WarmUpTimes::RINGKEEPER };
             let warm_up = |time: Duration, applies: bool| time * u32::from(applies && definition.steady_warmup);
             let starts = repetitions * definition.disks().len() as u32;
-            parts.insert((variant, None), (TURNAROUND + warm_up(times.initial, is_jvm), starts));
+            parts.insert((variant, None), (START_STOP_TIME + warm_up(times.initial, is_jvm), starts));
             for (at, workload) in definition.workloads.iter().enumerate() {
                 parts.insert(
                     (variant, Some(at)),
@@ -53,16 +54,16 @@ impl Progress {
                 );
             }
         }
-        Progress { parts, repetitions, since: Instant::now() }
+        Progress { parts, repetitions, part_started: Instant::now() }
     }
 
     pub fn begin(&mut self) {
-        self.since = Instant::now();
+        self.part_started = Instant::now();
     }
 
     pub fn done(&mut self, part: Part) {
         if let Some((time, left)) = self.parts.get_mut(&part) {
-            (*time, *left) = (self.since.elapsed(), left.saturating_sub(1));
+            (*time, *left) = (self.part_started.elapsed(), left.saturating_sub(1));
         }
     }
 
@@ -80,16 +81,16 @@ impl Progress {
     }
 
     /// Returns the progress in brackets: the current measurement, the number of all, the remaining time.
-    pub fn mark(&self) -> String {
+    pub fn prefix(&self) -> String {
         let workloads = || self.parts.iter().filter(|((_, workload), _)| workload.is_some());
         let all = workloads().count() as u32 * self.repetitions;
         let left: u32 = workloads().map(|(_, (_, left))| left).sum();
-        format!("[{}/{all}, {} left]", all - left + 1, rough(self.remaining()))
+        format!("[{}/{all}, {} left]", all - left + 1, format_estimate(self.remaining()))
     }
 }
 
 /// Formats an estimated time, without false precision.
-pub fn rough(time: Duration) -> String {
+pub fn format_estimate(time: Duration) -> String {
     match time.as_secs() {
         seconds if seconds < 90 => format!("{seconds} s"),
         seconds => format!("{} min", (seconds + 30) / 60),
@@ -98,7 +99,8 @@ pub fn rough(time: Duration) -> String {
 
 pub fn plan(definition: &Definition) -> String {
     let Definition { title, repetitions, variants, servers, .. } = definition;
-    let (variants, time) = (variants.len(), rough(Progress::new(definition).remaining()));
+    let variants = variants.len();
+    let time = format_estimate(Progress::new(definition).remaining());
     let mut text = format!("{title}\n\n{repetitions} repetitions of {variants} variants with {servers} servers each; ");
     let _ = writeln!(text, "estimated total time: {time}");
     text.push_str(
@@ -121,20 +123,20 @@ mod tests {
     #[test]
     fn remaining_time_is_rounded() {
         assert_eq!(
-            [0, 89, 90, 149, 150].map(|s| rough(Duration::from_secs(s))),
+            [0, 89, 90, 149, 150].map(|s| format_estimate(Duration::from_secs(s))),
             ["0 s", "89 s", "2 min", "2 min", "3 min"]
         );
     }
 
     #[test]
     fn time_estimate_prefers_measured_durations_to_planned_ones() {
-        let parts = BTreeMap::from([((0, None), (TURNAROUND, 2)), ((0, Some(0)), (Duration::from_secs(100), 2))]);
-        let mut progress = Progress { parts, repetitions: 2, since: Instant::now() };
-        assert_eq!(progress.remaining(), 2 * TURNAROUND + Duration::from_secs(200));
-        assert_eq!(progress.mark(), "[1/2, 3 min left]");
+        let parts = BTreeMap::from([((0, None), (START_STOP_TIME, 2)), ((0, Some(0)), (Duration::from_secs(100), 2))]);
+        let mut progress = Progress { parts, repetitions: 2, part_started: Instant::now() };
+        assert_eq!(progress.remaining(), 2 * START_STOP_TIME + Duration::from_secs(200));
+        assert_eq!(progress.prefix(), "[1/2, 3 min left]");
         progress.begin();
         progress.done((0, Some(0)));
         assert!(progress.remaining() < Duration::from_secs(100), "it took no time at all");
-        assert!(progress.mark().starts_with("[2/2, "), "{}", progress.mark());
+        assert!(progress.prefix().starts_with("[2/2, "), "{}", progress.prefix());
     }
 }

@@ -10,17 +10,18 @@ use crate::units::bytes;
 use itertools::Itertools;
 use ringkeeper_connect::redact;
 
-pub fn setup(definition: &Definition, found: &CompareResults, environment: &Environment) -> String {
+pub fn setup(definition: &Definition, results: &CompareResults, environment: &Environment) -> String {
     let Environment { cpu, cores, kernel, loadgen, .. } = environment;
-    let (repetitions, memory) = (found.repetitions, bytes(environment.memory_bytes as f64));
+    let repetitions = results.repetitions;
+    let memory = bytes(environment.memory_bytes as f64);
     let warm_up = if definition.steady_warmup { "until steady" } else { "only as configured in the workloads" };
     let mut facts = vec![
         format!("{repetitions} repetitions in rotating order; warm-up {warm_up}."),
         format!("loadgen {loadgen} ran on: {cpu}, {cores} cores, {memory}, kernel {kernel}."),
     ];
-    if let (Some(floor), Some(directory)) = (&found.floor, &environment.data_directory) {
-        let (directory, mount) =
-            (directory.display(), environment.file_system.as_deref().unwrap_or("unknown file system"));
+    if let (Some(floor), Some(directory)) = (&results.floor, &environment.data_directory) {
+        let directory = directory.display();
+        let mount = environment.file_system.as_deref().unwrap_or("unknown file system");
         facts.push(format!(
             "Data directory: {directory} ({mount}). Baseline without a server: {}.",
             probe::floor(floor)
@@ -35,16 +36,16 @@ pub fn setup(definition: &Definition, found: &CompareResults, environment: &Envi
         } else {
             String::new()
         };
-        let place = match found.hosts.get(&variant.name) {
+        let location = match results.hosts.get(&variant.name) {
             Some(hosts) if hosts.is_empty() => "started by a command".into(),
             Some(hosts) => format!("on {}", hosts.join(", ")),
             None => "on loadgen's machine".into(),
         };
-        let version = found.versions.get(&variant.name).cloned().unwrap_or_default();
+        let version = results.versions.get(&variant.name).cloned().unwrap_or_default();
         let settings = format!("{} {jvm}", variant.settings.line()).trim().to_owned();
-        vec![variant.name.clone(), version, settings, format!("{} {place}", variant.servers(definition.servers))]
+        vec![variant.name.clone(), version, settings, format!("{} {location}", variant.servers(definition.servers))]
     };
-    let (head, rows) =
-        (["variant", "version", "settings", "servers"].map(String::from), definition.variants.iter().map(row));
+    let head = ["variant", "version", "settings", "servers"].map(String::from);
+    let rows = definition.variants.iter().map(row);
     Markdown.part(false, "Setup", &(Markdown.list(&facts) + &Markdown.table("", &head, &rows.collect::<Vec<_>>())))
 }

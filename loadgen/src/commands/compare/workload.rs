@@ -21,7 +21,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// Estimated time to prepare a run.
-const PREPARING: Duration = Duration::from_millis(100);
+const SETUP_TIME: Duration = Duration::from_millis(100);
 
 #[derive(Clone, Debug, Default, Serialize)]
 pub struct Workload {
@@ -40,7 +40,7 @@ pub struct Workload {
     pub threads: usize,
     /// One client waits for each reply.
     #[serde(skip)]
-    pub is_single: bool,
+    pub is_single_client: bool,
     #[serde(skip)]
     pub curve: Option<CurvePosition>,
     #[serde(skip)]
@@ -49,7 +49,7 @@ pub struct Workload {
     pub planned: Duration,
     /// Injects faults, and so needs an ensemble that survives them.
     #[serde(skip)]
-    pub breaks: bool,
+    pub injects_faults: bool,
 }
 
 /// A workload in a file: a name, and a command with its options.
@@ -64,7 +64,7 @@ pub struct WorkloadFile {
 
 /// Arguments of a run in addition to the workload's own options.
 #[derive(Debug, Default)]
-pub struct Setting<'a> {
+pub struct RunContext<'a> {
     pub addresses: &'a [String],
     pub pids: &'a [u32],
     pub metrics: &'a [Source],
@@ -77,7 +77,7 @@ pub struct Setting<'a> {
 }
 
 impl WorkloadFile {
-    pub fn of_flag(command: &str, options: &str) -> WorkloadFile {
+    pub fn from_flag(command: &str, options: &str) -> WorkloadFile {
         let commands = BTreeMap::from([(command.to_owned(), options.to_owned())]);
         WorkloadFile { name: format!("{command} {options}"), rates: None, commands }
     }
@@ -107,31 +107,35 @@ impl WorkloadFile {
 }
 
 impl Workload {
-    /// `of_run` are further options if the command is `run`.
-    fn new(file: WorkloadFile, of_run: &[String]) -> Result<Workload> {
+    /// `run_options` are further options if the command is `run`.
+    fn new(file: WorkloadFile, run_options: &[String]) -> Result<Workload> {
         let known = |command: &String| COMMANDS.into_iter().find(|known| known == command);
         let given = file.commands.iter().map(|(command, options)| Some((known(command)?, options)));
-        let [(command, options)] = given.collect::<Option<Vec<_>>>().context(ONE_COMMAND)?[..] else {
-            bail!(ONE_COMMAND);
+        let [(command, options)] = given.collect::<Option<Vec<_>>>().context(EXPECTED_ONE_COMMAND)?[..] else {
+            bail!(EXPECTED_ONE_COMMAND);
         };
         let mut options = shlex::split(options).context("unterminated quote")?;
-        options.extend(of_run.iter().filter(|_| command == "run").cloned());
+        if command == "run" {
+            options.extend_from_slice(run_options);
+        }
         let mut workload =
             Workload { load: file.name.clone(), name: file.name, command, options, ..Workload::default() };
         let addresses = ["127.0.0.1:1", "127.0.0.1:2", "127.0.0.1:3"].map(str::to_owned);
-        let setting =
-            Setting { addresses: &addresses, pids: &[1], json: "-", hdr_log: "-", seed: 1, ..Setting::default() };
-        let line = std::iter::once("loadgen".to_owned()).chain(workload.arguments(&setting));
+        let context =
+            RunContext { addresses: &addresses, pids: &[1], json: "-", hdr_log: "-", seed: 1, ..RunContext::default() };
+        let line = std::iter::once("loadgen".to_owned()).chain(workload.arguments(&context));
         let mut parsed =
             WorkloadCommand::try_parse_from(line).map_err(|error| anyhow::anyhow!("{}", error_message(&error)))?;
         parsed.load().map_err(anyhow::Error::msg)?;
-        let (servers, planned, breaks) = scope(&parsed)?;
+        let Scope { servers, planned, injects_faults } = scope(&parsed)?;
         ensure!(servers == addresses.len(), "remove -s: the variants determine the servers");
-        (workload.planned, workload.breaks) = (planned + PREPARING, breaks);
+        workload.planned = planned + SETUP_TIME;
+        workload.injects_faults = injects_faults;
         if let WorkloadCommand::Run(args) = &parsed {
             let plan = args.plan().map_err(anyhow::Error::msg)?;
-            (workload.is_open_loop, workload.threads) = (plan.rate.is_some(), plan.all_threads());
-            workload.is_single = !workload.is_open_loop && plan.connections * plan.depth == 1;
+            workload.is_open_loop = plan.rate.is_some();
+            workload.threads = plan.all_threads();
+            workload.is_single_client = !workload.is_open_loop && plan.connections * plan.depth == 1;
             workload.curve = serde_json::to_value(&plan)?.as_object().map(CurvePosition::of);
         }
         Ok(workload)
@@ -148,9 +152,10 @@ impl Workload {
     /// Returns the key of the metric by which the verdict is made.
     pub fn primary_metric(&self, all_kept_up: bool) -> &'static str {
         match self.command {
-            // The rate is given. Under overload, though, latency only tells how long the run was.
+            // At a fixed rate only latency can differ. Under overload, however, latency only reflects the length of the
+            // run.
             "run" if self.is_open_loop && all_kept_up => "p99_us",
-            "run" if self.is_single => "p50_us",
+            "run" if self.is_single_client => "p50_us",
             "neighbours" => "read_p99_us",
             command => &of_command(command)[0].key,
         }
@@ -161,23 +166,25 @@ impl Workload {
     }
 
     /// Returns the command line, without the program.
-    pub fn arguments(&self, setting: &Setting<'_>) -> Vec<String> {
-        let mut line = vec![self.command.to_owned(), "-s".into(), setting.addresses.join(",")];
+    pub fn arguments(&self, context: &RunContext<'_>) -> Vec<String> {
+        let mut line = vec![self.command.to_owned(), "-s".into(), context.addresses.join(",")];
         line.extend(self.options.iter().cloned());
-        if ["run", "watch", "sessions"].contains(&self.command) && !setting.pids.is_empty() {
-            line.extend(["--server-pid".into(), setting.pids.iter().join(",")]);
+        if ["run", "watch", "sessions"].contains(&self.command) && !context.pids.is_empty() {
+            line.extend(["--server-pid".into(), context.pids.iter().join(",")]);
         }
         if self.command == "run" {
-            let sources = setting.metrics.iter().filter(|_| !self.has_option("--server-metrics"));
-            line.extend(sources.map(|source| format!("--server-metrics={}", source.argument())));
-            let minimum = setting.steady_warmup.filter(|_| !self.has_option("--steady-warmup"));
-            line.extend(minimum.map(|time| format!("--steady-warmup={}s", time.as_secs_f64())));
+            if !self.has_option("--server-metrics") {
+                line.extend(context.metrics.iter().map(|source| format!("--server-metrics={}", source.argument())));
+            }
+            if !self.has_option("--steady-warmup") {
+                line.extend(context.steady_warmup.map(|time| format!("--steady-warmup={}s", time.as_secs_f64())));
+            }
         }
         if ["run", "failover", "verify"].contains(&self.command) && !self.has_option("--seed") {
-            line.extend(["--seed".into(), setting.seed.to_string()]);
+            line.extend(["--seed".into(), context.seed.to_string()]);
         }
-        line.extend(["--quiet".into(), "--json".into(), setting.json.into()]);
-        line.extend(["--hdr-log".into(), setting.hdr_log.into()]);
+        line.extend(["--quiet".into(), "--json".into(), context.json.into()]);
+        line.extend(["--hdr-log".into(), context.hdr_log.into()]);
         line
     }
 }
@@ -220,31 +227,51 @@ impl WorkloadCommand {
 }
 
 const COMMANDS: [&str; 6] = ["run", "failover", "watch", "sessions", "verify", "neighbours"];
-const ONE_COMMAND: &str =
+const EXPECTED_ONE_COMMAND: &str =
     "either `run`, `failover`, `watch`, `sessions`, `verify` or `neighbours` is needed, with options";
 
-/// Returns the number of servers that a command names, its estimated duration, and whether it injects faults.
-fn scope(command: &WorkloadCommand) -> Result<(usize, Duration, bool)> {
+/// What a comparison must know about a command before it runs.
+struct Scope {
+    /// Number of servers on the command line.
+    servers: usize,
+    /// Estimated duration.
+    planned: Duration,
+    injects_faults: bool,
+}
+
+fn scope(command: &WorkloadCommand) -> Result<Scope> {
     Ok(match command {
         WorkloadCommand::Run(args) => {
             let plan = args.plan().map_err(anyhow::Error::msg)?;
-            (plan.target.servers.len(), plan.warmup + plan.duration, false)
+            Scope { servers: plan.target.servers.len(), planned: plan.warmup + plan.duration, injects_faults: false }
         }
         WorkloadCommand::Failover(args) => {
             args.faults.check(&args.servers).map_err(anyhow::Error::msg)?;
-            let round = args.lead.mul_f64(1.5) + args.faults.downtime + args.settle + 5 * PREPARING;
-            (args.servers.len(), round * args.rounds, true)
+            let round = args.lead.mul_f64(1.5) + args.faults.downtime + args.settle + 5 * SETUP_TIME;
+            Scope { servers: args.servers.len(), planned: round * args.rounds, injects_faults: true }
         }
-        WorkloadCommand::Watch(args) => (args.target.servers.len(), PREPARING, false),
+        WorkloadCommand::Watch(args) => {
+            Scope { servers: args.target.servers.len(), planned: SETUP_TIME, injects_faults: false }
+        }
         WorkloadCommand::Sessions(args) => {
             args.faults.check_if_chosen(&args.servers).map_err(anyhow::Error::msg)?;
-            (args.servers.len(), args.duration + args.faults.downtime, args.faults.chosen().is_some())
+            Scope {
+                servers: args.servers.len(),
+                planned: args.duration + args.faults.downtime,
+                injects_faults: args.faults.chosen().is_some(),
+            }
         }
         WorkloadCommand::Verify(args) => {
             args.faults.check_if_chosen(&args.servers).map_err(anyhow::Error::msg)?;
-            (args.servers.len(), args.duration, args.faults.chosen().is_some())
+            Scope {
+                servers: args.servers.len(),
+                planned: args.duration,
+                injects_faults: args.faults.chosen().is_some(),
+            }
         }
-        WorkloadCommand::Neighbours(args) if args.loads().len() == 1 => (args.servers.len(), args.planned(), false),
+        WorkloadCommand::Neighbours(args) if args.loads().len() == 1 => {
+            Scope { servers: args.servers.len(), planned: args.planned(), injects_faults: false }
+        }
         WorkloadCommand::Neighbours(_) => {
             bail!("each load of neighbours is a workload of its own: select one with --load")
         }

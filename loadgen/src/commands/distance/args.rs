@@ -144,11 +144,11 @@ impl DistanceArgs {
     }
 
     pub fn variants(&self) -> Result<Vec<Variant>> {
-        let own = ["ringkeeper".to_owned()];
-        let named = if self.variant.is_empty() { &own } else { self.variant.as_slice() };
+        let default = ["ringkeeper".to_owned()];
+        let named = if self.variant.is_empty() { &default } else { self.variant.as_slice() };
         let mut variants: Vec<Variant> = Vec::new();
         for text in named {
-            let file = VariantFile::of_flag(text).with_context(|| format!("--variant {text:?}"))?;
+            let file = VariantFile::from_flag(text).with_context(|| format!("--variant {text:?}"))?;
             for variant in expand(file, &Settings::default())? {
                 variant.check()?;
                 if variants.iter().any(|other| other.name == variant.name) {

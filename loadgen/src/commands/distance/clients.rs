@@ -1,6 +1,6 @@
 //! Clients at each region: one that writes and one that reads, both connected to their own server and to no other.
 
-use crate::measurement::scheduled::{Observations, ScheduledClient, hand_out};
+use crate::measurement::scheduled::{Observations, ScheduledClient, enqueue_due};
 use loadgen_driver::engine::pool::{ReconnectingSession, SessionPool};
 use loadgen_driver::engine::{Arrival, Clock, ConnectOptions, Nanos, OpKind, Pacer, Result, SECOND, Stop};
 use loadgen_driver::keyspace::Random;
@@ -8,11 +8,11 @@ use loadgen_driver::security::Security;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-/// Limit for a server on the same machine. Opening a session takes as long as a write, though.
+/// Generous for a local server, because opening a session is a write that crosses the emulated WAN.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 const VALUE: [u8; 100] = [b'x'; 100];
 
-/// The node that the clients of a region write and read.
+/// The znode that the clients of a region write and read.
 pub fn node(region: usize) -> String {
     format!("{PREFIX}/{region}")
 }
@@ -29,7 +29,8 @@ impl Clients {
     pub fn new(servers: Vec<SocketAddr>, session_timeout: Duration, clock: Clock) -> Result<Clients> {
         let regions = servers.len();
         let client = |number: usize| {
-            let (region, kind) = (number / 2, [OpKind::Set, OpKind::Get][number % 2]);
+            let region = number / 2;
+            let kind = [OpKind::Set, OpKind::Get][number % 2];
             let client = ScheduledClient {
                 group: region,
                 kind,
@@ -46,7 +47,7 @@ impl Clients {
     }
 
     /// Starts the load: from now on each client writes, or reads, `rate` times a second.
-    pub fn begin_load(&mut self, rate: f64) {
+    pub fn start_load(&mut self, rate: f64) {
         let (clients, now) = (self.pool.clients.len(), self.pool.now());
         let pacer = |number| Pacer::new(Arrival::Fixed, rate * clients as f64, number, clients, now, Random::new(0));
         self.pacers = (0..clients).map(pacer).collect();
@@ -54,21 +55,21 @@ impl Clients {
 
     /// Lets the clients work until the condition holds, `deadline` has passed or an interrupt came. Returns true if the
     /// condition holds.
-    pub fn work_until(
+    pub fn run_until(
         &mut self,
         deadline: Nanos,
         stop: &Stop,
-        so: impl Fn(&Observations, Nanos) -> bool,
+        condition: impl Fn(&Observations, Nanos) -> bool,
     ) -> Result<bool> {
         loop {
             let now = self.pool.now();
-            if so(&self.pool.observations, now) {
+            if condition(&self.pool.observations, now) {
                 return Ok(true);
             }
             if now >= deadline || stop.is_set() {
                 return Ok(false);
             }
-            let next = hand_out(&mut self.pool, &mut self.pacers);
+            let next = enqueue_due(&mut self.pool, &mut self.pacers);
             self.pool.pass(next.min(deadline).min(now + SECOND / 100))?;
         }
     }

@@ -1,8 +1,8 @@
-//! `loadgen distance`: measures client latencies with servers in several regions, and the effect of cutting a region off.
+//! `loadgen distance`: measures client latency with servers in several regions, and the effect of partitioning a
+//! region.
 //!
-//! [`network`] delays bytes as distances do, [`packets`] IP packets. [`topology`] has the distances, [`clients`] write
-//! and read, [`run`] is one run of a system. Pure, and tested alone: [`results`], the results over several runs of
-//! several systems.
+//! [`topology`] has the round-trip times. [`network`] emulates them with TCP proxies, and [`packets`] by delaying IP
+//! packets. [`run`] measures one system once with the [`clients`], and [`results`] combines the runs.
 
 pub mod args;
 mod clients;
@@ -55,13 +55,14 @@ fn distance(args: &DistanceArgs, stop: &Stop) -> Result<Exit> {
     let mut failures = Vec::new();
     'all: for repetition in 1..=args.repetitions {
         for at in rotation(variants.len(), repetition, args.repetitions) {
-            let (variant, system) = (&variants[at], &mut systems[at]);
+            let variant = &variants[at];
+            let system = &mut systems[at];
             if !args.output.quiet {
                 eprintln!("run {repetition}/{} of {}", args.repetitions, variant.name);
             }
             match run::run(args, &topology, variant, repetition, stop) {
                 Ok((result, version)) => {
-                    failures.extend(result.failure.iter().map(|why| format!("{}: {why}", variant.name)));
+                    failures.extend(result.failure.iter().map(|reason| format!("{}: {reason}", variant.name)));
                     system.add(result, version);
                 }
                 Err(_) if stop.is_set() => break 'all,
@@ -78,11 +79,11 @@ fn distance(args: &DistanceArgs, stop: &Stop) -> Result<Exit> {
         }
         bail!("{}", failures.join("\n"));
     }
-    let found = DistanceResults::new(systems, failures, stop.is_set());
-    let document = Document::new("distance", started, args, found).on_disk_of(&args.dir);
-    let found = &document.result;
-    let latencies = found.latencies();
+    let results = DistanceResults::new(systems, failures, stop.is_set());
+    let document = Document::new("distance", started, args, results).on_disk_of(&args.dir);
+    let results = &document.result;
+    let latencies = results.latencies();
     let latencies: Vec<_> = latencies.iter().map(|(name, times)| (name.clone(), times)).collect();
-    document.publish(&args.output.files, &summary::summary(args, found), started, &latencies)?;
-    Ok(args.limits.check(found.status, found))
+    document.publish(&args.output.files, &summary::summary(args, results), started, &latencies)?;
+    Ok(args.limits.check(results.status, results))
 }

@@ -1,11 +1,11 @@
-//! Simulated network that delays IP packets. The kernel's TCP works as over a real distance: it has a congestion window, and sends
-//! again what was lost.
+//! Simulated network that delays IP packets. The kernel's TCP works as over a real distance: it has a congestion
+//! window, and sends again what was lost.
 //!
-//! All servers are in a network namespace of this process and share one address there. Each of them reaches each other one at an
-//! address that leads to a TUN device. The network's thread reads the packets from this device, and returns them in time, with
-//! addresses at which the receiver can answer.
+//! All servers are in a network namespace of this process and share one address there. Each of them reaches each other
+//! one at an address that leads to a TUN device. The network's thread reads the packets from this device, and returns
+//! them in time, with addresses at which the receiver can answer.
 
-use super::network::{Carrier, LinkProperties, Network};
+use super::network::{EventLoop, LinkProperties, Network};
 use anyhow::{Context, Result, bail};
 use loadgen_driver::engine::{Clock, Nanos};
 use mio::unix::SourceFd;
@@ -20,22 +20,22 @@ use std::process::{Command, Stdio};
 
 const DEVICE: &str = "places";
 /// Address of all servers, in the range that is reserved for benchmarks.
-pub const OWN: Ipv4Addr = Ipv4Addr::new(198, 18, 0, 1);
-/// Second byte of addresses that servers connect to, and of those that they answer to.
-const CALLS: u8 = 18;
-const ANSWERS: u8 = 19;
-/// Packets that wait in the device: a burst must not exceed them.
-const QUEUE: &str = "10000";
+pub const SERVER_ADDRESS: Ipv4Addr = Ipv4Addr::new(198, 18, 0, 1);
+/// Second octet of the addresses that servers connect to, and of those to which the return traffic goes.
+const OUTBOUND_OCTET: u8 = 18;
+const RETURN_OCTET: u8 = 19;
+/// Length of the device's queue in packets. A longer burst would lose packets.
+const DEVICE_QUEUE_LEN: &str = "10000";
 const TCP: u8 = 6;
 const TCP_HEADER: usize = 20;
-const LARGEST: usize = 1 << 16;
+const MAX_PACKET_BYTES: usize = 1 << 16;
 
 /// Returns the address at which a server reaches another one.
 pub fn address(from: usize, to: usize) -> Ipv4Addr {
-    Ipv4Addr::new(198, CALLS, number(from), number(to))
+    Ipv4Addr::new(198, OUTBOUND_OCTET, region_octet(from), region_octet(to))
 }
 
-fn number(region: usize) -> u8 {
+fn region_octet(region: usize) -> u8 {
     u8::try_from(region + 1).expect("at most nine regions are supported")
 }
 
@@ -44,7 +44,8 @@ fn number(region: usize) -> u8 {
 pub struct Device(File);
 
 impl Device {
-    /// Moves this thread, and so all processes and threads that it starts from now on, to a new network namespace with a device.
+    /// Moves this thread, and so all processes and threads that it starts from now on, to a new network namespace with
+    /// a device.
     pub fn open() -> Result<Device> {
         // SAFETY: no pointers are passed.
         if unsafe { libc::unshare(libc::CLONE_NEWNET) } != 0 {
@@ -56,25 +57,26 @@ impl Device {
         let options = OpenOptions::new().read(true).write(true).custom_flags(libc::O_NONBLOCK).open("/dev/net/tun");
         let file = options.context("--packets needs /dev/net/tun")?;
         attach(&file).context("--packets needs a TUN device")?;
-        let address = format!("{OWN}/15");
+        let address = format!("{SERVER_ADDRESS}/15");
         ip(&["link", "set", "lo", "up"])?;
         ip(&["address", "add", &address, "dev", DEVICE])?;
-        ip(&["link", "set", DEVICE, "txqueuelen", QUEUE, "up"])?;
+        ip(&["link", "set", DEVICE, "txqueuelen", DEVICE_QUEUE_LEN, "up"])?;
         Ok(Device(file))
     }
 
     /// Starts to carry packets.
-    pub fn carry(self, properties: LinkProperties, clock: Clock, seed: u64) -> Result<Network> {
-        let (regions, device) = (properties.topology.regions.len(), self.0);
-        let carrier = Carrier::new(properties, clock, seed)?;
-        let registry = carrier.poll.registry();
+    pub fn forward(self, properties: LinkProperties, clock: Clock, seed: u64) -> Result<Network> {
+        let regions = properties.topology.regions.len();
+        let device = self.0;
+        let event_loop = EventLoop::new(properties, clock, seed)?;
+        let registry = event_loop.poll.registry();
         registry.register(&mut SourceFd(&device.as_raw_fd()), Token(0), Interest::READABLE).context("epoll")?;
-        let lanes = Lanes { regions, queues: vec![VecDeque::new(); regions * regions] };
-        carrier.start(|carrier| Forwarder { carrier, device, lanes }.carry())
+        let in_transit = DelayQueues { regions, queues: vec![VecDeque::new(); regions * regions] };
+        event_loop.start(|event_loop| Forwarder { event_loop, device, in_transit }.forward())
     }
 }
 
-/// Makes the device of this open file.
+/// Creates the TUN device, and attaches it to an open `/dev/net/tun`.
 fn attach(file: &File) -> io::Result<()> {
     // SAFETY: zeros are valid for this structure.
     let mut request: libc::ifreq = unsafe { std::mem::zeroed() };
@@ -90,21 +92,21 @@ fn attach(file: &File) -> io::Result<()> {
 }
 
 fn ip(arguments: &[&str]) -> Result<()> {
-    let ran = Command::new("ip").args(arguments).stdin(Stdio::null()).output();
-    let ran = ran.context("--packets needs the ip command (package iproute2)")?;
-    if !ran.status.success() {
-        bail!("ip {}: {}", arguments.join(" "), String::from_utf8_lossy(&ran.stderr).trim());
+    let output = Command::new("ip").args(arguments).stdin(Stdio::null()).output();
+    let output = output.context("--packets needs the ip command (package iproute2)")?;
+    if !output.status.success() {
+        bail!("ip {}: {}", arguments.join(" "), String::from_utf8_lossy(&output.stderr).trim());
     }
     Ok(())
 }
 
 /// Packets in transit between each two regions, with their arrival times.
-struct Lanes {
+struct DelayQueues {
     regions: usize,
     queues: Vec<VecDeque<(Nanos, Vec<u8>)>>,
 }
 
-impl Lanes {
+impl DelayQueues {
     /// Queues a packet. It does not overtake earlier ones.
     fn send(&mut self, (from, to): (usize, usize), arrival: Nanos, packet: &[u8]) {
         let queue = &mut self.queues[from * self.regions + to];
@@ -113,7 +115,7 @@ impl Lanes {
     }
 
     /// Removes and returns a packet that has arrived.
-    fn arrived(&mut self, now: Nanos) -> Option<Vec<u8>> {
+    fn pop_arrived(&mut self, now: Nanos) -> Option<Vec<u8>> {
         let queue = self.queues.iter_mut().find(|queue| queue.front().is_some_and(|(arrival, _)| *arrival <= now))?;
         queue.pop_front().map(|(_, packet)| packet)
     }
@@ -126,28 +128,29 @@ impl Lanes {
 
 /// State of the network's thread.
 struct Forwarder {
-    carrier: Carrier,
+    event_loop: EventLoop,
     device: File,
-    lanes: Lanes,
+    in_transit: DelayQueues,
 }
 
 impl Forwarder {
-    fn carry(&mut self) -> Result<()> {
-        let (mut events, mut packet) = (Events::with_capacity(8), vec![0; LARGEST]);
-        while !self.carrier.commands.has_ended() {
-            self.take(&mut packet).context("read from the TUN device")?;
-            while let Some(packet) = self.lanes.arrived(self.carrier.clock.now()) {
+    fn forward(&mut self) -> Result<()> {
+        let (mut events, mut packet) = (Events::with_capacity(8), vec![0; MAX_PACKET_BYTES]);
+        while !self.event_loop.control.is_stopped() {
+            self.read_packets(&mut packet).context("read from the TUN device")?;
+            while let Some(packet) = self.in_transit.pop_arrived(self.event_loop.clock.now()) {
                 self.device.write_all(&packet).context("write to the TUN device")?;
             }
-            self.carrier.wait(&mut events, self.lanes.next())?;
+            self.event_loop.wait(&mut events, self.in_transit.next())?;
         }
         Ok(())
     }
 
-    /// Reads the packets that servers have sent. Those of a region that is cut off are lost, and some others.
-    fn take(&mut self, packet: &mut [u8]) -> io::Result<()> {
-        let Carrier { clock, properties, commands, random, .. } = &mut self.carrier;
-        let cut_off = commands.cut_off();
+    /// Reads and queues the packets that servers have sent. Drops those of a partitioned region, and others at the loss
+    /// rate.
+    fn read_packets(&mut self, packet: &mut [u8]) -> io::Result<()> {
+        let EventLoop { clock, properties, control, random, .. } = &mut self.event_loop;
+        let partitioned = control.partitioned_region();
         loop {
             let length = match self.device.read(packet) {
                 Ok(length) => length,
@@ -157,10 +160,10 @@ impl Forwarder {
             };
             let packet = &mut packet[..length];
             let Some((from, to)) = redirect(packet) else { continue };
-            let is_cut_off = cut_off.is_some_and(|region| [from, to].contains(&region));
-            if !is_cut_off && !properties.loses(random) {
-                let arrival = clock.now() + properties.route(from, to, random);
-                self.lanes.send((from, to), arrival, packet);
+            let is_partitioned = partitioned.is_some_and(|region| [from, to].contains(&region));
+            if !is_partitioned && !properties.draw_loss(random) {
+                let arrival = clock.now() + properties.draw_delay(from, to, random);
+                self.in_transit.send((from, to), arrival, packet);
             }
         }
     }
@@ -173,12 +176,14 @@ fn redirect(packet: &mut [u8]) -> Option<(usize, usize)> {
     if packet[0] >> 4 != 4 || packet.len() < header + TCP_HEADER || packet[9] != TCP {
         return None;
     }
-    let [198, kind @ (CALLS | ANSWERS), caller @ 1..=9, called @ 1..=9] = packet[16..20] else { return None };
-    packet[12..16].copy_from_slice(&[198, CALLS + ANSWERS - kind, caller, called]);
-    packet[16..20].copy_from_slice(&OWN.octets());
+    let [198, kind @ (OUTBOUND_OCTET | RETURN_OCTET), caller @ 1..=9, called @ 1..=9] = packet[16..20] else {
+        return None;
+    };
+    packet[12..16].copy_from_slice(&[198, OUTBOUND_OCTET + RETURN_OCTET - kind, caller, called]);
+    packet[16..20].copy_from_slice(&SERVER_ADDRESS.octets());
     let (caller, called) = (usize::from(caller) - 1, usize::from(called) - 1);
-    let (from, to) = if kind == CALLS { (caller, called) } else { (called, caller) };
-    announce(&mut packet[header..], from, to);
+    let (from, to) = if kind == OUTBOUND_OCTET { (caller, called) } else { (called, caller) };
+    rewrite_announced_address(&mut packet[header..], from, to);
     packet[10..12].fill(0);
     let sum = checksum(&[&packet[..header]]);
     packet[10..12].copy_from_slice(&sum.to_be_bytes());
@@ -189,12 +194,12 @@ fn redirect(packet: &mut [u8]) -> Option<(usize, usize)> {
     Some((from, to))
 }
 
-/// Replaces the address that a server announces for itself by the one at which the other server reaches it: ZooKeeper's servers are
-/// called back there when they begin an election. All addresses have the same length.
-fn announce(segment: &mut [u8], from: usize, to: usize) {
-    let (told, meant) = (format!("{OWN}:"), format!("{}:", address(to, from)));
-    if let Some(at) = segment.windows(told.len()).position(|part| part == told.as_bytes()) {
-        segment[at..at + told.len()].copy_from_slice(meant.as_bytes());
+/// Replaces the address that a server announces for itself by the one at which the other server reaches it: ZooKeeper's
+/// servers are called back there when they begin an election. All addresses have the same length.
+fn rewrite_announced_address(segment: &mut [u8], from: usize, to: usize) {
+    let (announced, replacement) = (format!("{SERVER_ADDRESS}:"), format!("{}:", address(to, from)));
+    if let Some(at) = segment.windows(announced.len()).position(|part| part == announced.as_bytes()) {
+        segment[at..at + announced.len()].copy_from_slice(replacement.as_bytes());
     }
 }
 
@@ -214,7 +219,7 @@ mod tests {
     fn packet(to: Ipv4Addr, text: &[u8]) -> Vec<u8> {
         let length = u16::try_from(20 + TCP_HEADER + text.len()).unwrap().to_be_bytes();
         let mut packet = vec![0x45, 0, length[0], length[1], 0, 0, 0x40, 0, 64, TCP, 0, 0];
-        packet.extend(OWN.octets());
+        packet.extend(SERVER_ADDRESS.octets());
         packet.extend(to.octets());
         packet.extend([0x9c, 0x40, 0x0b, 0x48, 0, 0, 0, 1, 0, 0, 0, 2, 0x50, 0x18, 1, 0, 0, 0, 0, 0]);
         packet.extend(text);
@@ -230,10 +235,10 @@ mod tests {
         let mut there = packet(address(0, 2), b"odd");
         assert_eq!(redirect(&mut there), Some((0, 2)));
         let [caller, called] = addresses(&there);
-        assert_eq!((caller.to_string().as_str(), called), ("198.19.1.3", OWN));
+        assert_eq!((caller.to_string().as_str(), called), ("198.19.1.3", SERVER_ADDRESS));
         let mut back = packet(caller, b"");
         assert_eq!(redirect(&mut back), Some((2, 0)));
-        assert_eq!(addresses(&back), [address(0, 2), OWN]);
+        assert_eq!(addresses(&back), [address(0, 2), SERVER_ADDRESS]);
         for packet in [there, back] {
             assert_eq!(checksum(&[&packet[..20]]), 0);
             let length = (packet.len() as u16 - 20).to_be_bytes();
@@ -262,14 +267,17 @@ mod tests {
 
     #[test]
     fn packets_keep_their_order_per_direction() {
-        let mut lanes = Lanes { regions: 2, queues: vec![VecDeque::new(); 4] };
-        lanes.send((0, 1), 100, b"first");
-        lanes.send((0, 1), 50, b"second");
-        lanes.send((1, 0), 80, b"other way");
-        assert_eq!((lanes.next(), lanes.arrived(79)), (80, None));
-        assert_eq!(lanes.arrived(80).unwrap(), b"other way");
-        assert_eq!(lanes.next(), 100);
-        assert_eq!([lanes.arrived(100).unwrap(), lanes.arrived(100).unwrap()], [b"first".to_vec(), b"second".to_vec()]);
-        assert_eq!(lanes.next(), Nanos::MAX);
+        let mut in_transit = DelayQueues { regions: 2, queues: vec![VecDeque::new(); 4] };
+        in_transit.send((0, 1), 100, b"first");
+        in_transit.send((0, 1), 50, b"second");
+        in_transit.send((1, 0), 80, b"other way");
+        assert_eq!((in_transit.next(), in_transit.pop_arrived(79)), (80, None));
+        assert_eq!(in_transit.pop_arrived(80).unwrap(), b"other way");
+        assert_eq!(in_transit.next(), 100);
+        assert_eq!(
+            [in_transit.pop_arrived(100).unwrap(), in_transit.pop_arrived(100).unwrap()],
+            [b"first".to_vec(), b"second".to_vec()]
+        );
+        assert_eq!(in_transit.next(), Nanos::MAX);
     }
 }

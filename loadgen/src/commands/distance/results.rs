@@ -59,7 +59,7 @@ impl System {
         }
     }
 
-    pub fn cuts(&self, of_leader: bool) -> Vec<&Partition> {
+    pub fn partitions(&self, of_leader: bool) -> Vec<&Partition> {
         self.runs.iter().flat_map(|run| &run.cuts).filter(|cut| cut.led == of_leader).collect()
     }
 }
@@ -99,7 +99,7 @@ impl DistanceResults {
                 for (kind, of) in [("writes", writes as fn(&RegionResult) -> &Times), ("reads", reads)] {
                     let mut times = Times::default();
                     system.runs.iter().for_each(|run| times.add(of(&run.regions[at])));
-                    // A tag of the log has neither blanks nor commas.
+                    // A tag of the log must contain neither spaces nor commas.
                     series.push((format!("{}.{}.{kind}", system.name, region.region).replace([' ', ','], "-"), times));
                 }
             }
@@ -156,7 +156,7 @@ impl Metrics for DistanceResults {
 /// Results of one run of a system.
 #[derive(Clone, Debug, Serialize)]
 pub struct RunResult {
-    /// The region that led while nothing was cut off.
+    /// The region that led while nothing was partitioned.
     pub leader: String,
     /// Changes of the leader during the undisturbed load.
     pub leader_changes: i64,
@@ -165,7 +165,7 @@ pub struct RunResult {
     pub cuts: Vec<Partition>,
     /// Operations that were answered with an error, from the beginning to the end.
     pub errors: BTreeMap<String, u64>,
-    /// Reason for missing cuts.
+    /// Why the partitions were not completed.
     pub failure: Option<String>,
 }
 
@@ -181,7 +181,7 @@ pub struct RegionResult {
     pub reads_us: Times,
 }
 
-/// Cut of a region from all others, and its return.
+/// One network partition of a region, and its recovery.
 #[derive(Clone, Debug, Serialize)]
 pub struct Partition {
     #[serde(rename = "place")]
@@ -189,14 +189,15 @@ pub struct Partition {
     /// The region had the leader.
     pub led: bool,
     pub lasted_ms: f64,
-    /// The longest time in which no client of any other region had a write answered.
+    /// The longest time in which no client of any other region had a write acknowledged.
     pub others_without_write_ms: f64,
     /// Time in which clients at that region could read their server's state.
     pub reads_for_ms: f64,
     /// Connections that clients at that region lost, and sessions that they found expired.
     pub connections_lost: usize,
     pub sessions_expired: usize,
-    /// Time from the end of the cut until a client at that region had a write answered: its server is up to date then.
+    /// Time from the end of the partition until a client at that region had a write acknowledged: its server is up to
+    /// date then.
     pub back_ms: f64,
     /// The region that led afterwards.
     pub leader_afterwards: String,

@@ -1,4 +1,5 @@
-//! One run of a system: servers at all regions with their clients, an undisturbed load, and two cuts.
+//! One run of a system: starts a server and clients in each region, measures an undisturbed load, and then two network
+//! partitions.
 
 use super::args::DistanceArgs;
 use super::clients::{Clients, PREFIX, node};
@@ -14,7 +15,7 @@ use crate::measurement::prepare::TreeSetup;
 use crate::measurement::scheduled::{Observations, Sample};
 use crate::measurement::setup::check_interrupt;
 use crate::servers::ensemble::Ensemble;
-use crate::servers::launch::{Plan, fresh_dir};
+use crate::servers::launch::{Plan, create_empty_dir};
 use crate::servers::role::await_leader;
 use crate::servers::variant::{Variant, file_name};
 use anyhow::{Result, bail};
@@ -26,7 +27,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 /// Load between two disturbances.
-const SETTLED: Duration = Duration::from_millis(500);
+const SETTLE_TIME: Duration = Duration::from_millis(500);
 
 /// Runs a system once. Returns the results and the system's version.
 pub fn run(
@@ -36,21 +37,23 @@ pub fn run(
     repetition: u32,
     stop: &Stop,
 ) -> Result<(RunResult, String)> {
-    let (clock, regions) = (Clock::start(), topology.regions.len());
+    let clock = Clock::start();
+    let regions = topology.regions.len();
     let name = format!("{}-{repetition}", file_name(&variant.name));
-    let dir = fresh_dir(&args.dir, &name)?;
+    let dir = create_empty_dir(&args.dir, &name)?;
     let log = args.logs.as_ref().unwrap_or(&dir).join(&name);
     let properties = LinkProperties { topology: topology.clone(), jitter: args.jitter.clone(), loss: args.loss };
     let (plan, network) = if args.packets {
         let device = Device::open()?;
-        let address = |from, to| if from == to { packets::OWN } else { packets::address(from, to) };
-        let plan = Plan::wired(variant, regions, &dir, &log, |from, to, port| Ok((address(from, to), port).into()))?;
-        (plan, device.carry(properties, clock, u64::from(repetition))?)
+        let address = |from, to| if from == to { packets::SERVER_ADDRESS } else { packets::address(from, to) };
+        let plan =
+            Plan::with_routes(variant, regions, &dir, &log, |from, to, port| Ok((address(from, to), port).into()))?;
+        (plan, device.forward(properties, clock, u64::from(repetition))?)
     } else {
         let mut routes = Routes::default();
-        let plan = Plan::wired(variant, regions, &dir, &log, |from, to, port| {
-            let entrance = if from == to { port } else { routes.add(from, to, port)? };
-            Ok((Ipv4Addr::LOCALHOST, entrance).into())
+        let plan = Plan::with_routes(variant, regions, &dir, &log, |from, to, port| {
+            let proxy_port = if from == to { port } else { routes.add(from, to, port)? };
+            Ok((Ipv4Addr::LOCALHOST, proxy_port).into())
         })?;
         (plan, Network::open(routes, properties, clock, u64::from(repetition))?)
     };
@@ -59,24 +62,24 @@ pub fn run(
     let servers = with_default_ids(&servers.map_err(anyhow::Error::msg)?);
     let version = ensemble.version().unwrap_or_default();
     let leader = await_leader(&servers, args.timeout, stop)?;
-    make_nodes(args, &servers, clock, stop)?;
+    create_znodes(args, &servers, clock, stop)?;
     let clients = Clients::new(server_list::addresses(&servers), args.session_timeout, clock)?;
     let mut experiment = Experiment { args, topology, servers, network, clients, clock, stop };
     let result = experiment.run(leader)?;
-    // Errors of a session that is being given up do not count.
+    // Errors of a session that is being closed do not matter.
     let _ = experiment.clients.pool.close(SECOND);
     Ok((result, version))
 }
 
-/// Makes the nodes that clients write and read, and waits until all servers have them.
-fn make_nodes(args: &DistanceArgs, servers: &[Server], clock: Clock, stop: &Stop) -> Result<()> {
+/// Creates the znodes that clients write and read, and waits until all servers have them.
+fn create_znodes(args: &DistanceArgs, servers: &[Server], clock: Clock, stop: &Stop) -> Result<()> {
     let addresses = server_list::addresses(servers);
     let target = TargetArgs::new(&addresses, Credentials::default(), args.session_timeout, args.timeout);
     let keys = KeySpace::new(PREFIX, 1, 1)?;
-    let bench = TreeSetup { target: &target, servers: &addresses, keys: &keys, clock, quiet: true };
-    bench.prepare(stop, |tree| {
-        tree.make_prefix()?;
-        tree.make(&(0..servers.len()).map(node).collect::<Vec<_>>())?;
+    let setup = TreeSetup { target: &target, servers: &addresses, keys: &keys, clock, quiet: true };
+    setup.prepare(stop, |tree| {
+        tree.create_prefix()?;
+        tree.create(&(0..servers.len()).map(node).collect::<Vec<_>>())?;
         tree.sync(PREFIX)
     })?;
     Ok(())
@@ -95,22 +98,23 @@ struct Experiment<'a> {
 impl Experiment<'_> {
     fn run(&mut self, leader: usize) -> Result<RunResult> {
         self.clients.pool.connect_all(nanos(self.args.timeout), usize::MAX, self.stop, |_| {})?;
-        self.clients.begin_load(self.args.rate);
-        self.work_for(self.args.warmup)?;
-        // Without a warm-up there may be no answer yet, and so no epoch.
+        self.clients.start_load(self.args.rate);
+        self.run_for(self.args.warmup)?;
+        // Without a warm-up there may be no reply yet, and so no epoch.
         let deadline = self.clock.now() + nanos(self.args.timeout);
-        self.clients.work_until(deadline, self.stop, |observations, _| observations.epoch > 0)?;
+        self.clients.run_until(deadline, self.stop, |observations, _| observations.epoch > 0)?;
         let (from, epoch) = (self.clock.now(), self.clients.pool.observations.epoch);
-        self.work_for(self.args.duration)?;
+        self.run_for(self.args.duration)?;
         let measured = from..self.clock.now();
         self.settle()?;
         let regions = (0..self.topology.regions.len()).map(|region| self.region_result(region, leader, &measured));
-        let (regions, leader_changes) = (regions.collect(), self.clients.pool.observations.epoch - epoch);
+        let regions = regions.collect();
+        let leader_changes = self.clients.pool.observations.epoch - epoch;
         let leader = self.name(leader);
         let mut result =
             RunResult { leader, leader_changes, regions, cuts: Vec::new(), errors: BTreeMap::new(), failure: None };
         let cuts = [true, false].into_iter().filter(|_| !self.args.cut.is_zero());
-        for cut in cuts.map(|of_leader| self.cut_off(of_leader)) {
+        for cut in cuts.map(|of_leader| self.partition(of_leader)) {
             match cut {
                 Ok(cut) => result.cuts.push(cut),
                 Err(error) => {
@@ -128,19 +132,21 @@ impl Experiment<'_> {
         self.topology.regions[region].clone()
     }
 
-    fn work_for(&mut self, time: Duration) -> Result<()> {
+    fn run_for(&mut self, time: Duration) -> Result<()> {
         let deadline = self.clock.now() + nanos(time);
-        self.clients.work_until(deadline, self.stop, |_, _| false)?;
+        self.clients.run_until(deadline, self.stop, |_, _| false)?;
         Ok(check_interrupt(self.stop)?)
     }
 
     /// Continues the load until all operations that are due by now are answered, and a little longer.
     fn settle(&mut self) -> Result<()> {
-        let (now, regions, timeout) = (self.clock.now(), 0..self.topology.regions.len(), self.args.timeout);
-        let answered = self.clients.work_until(now + nanos(timeout), self.stop, |observations, _| {
-            regions
-                .clone()
-                .all(|region| [OpKind::Set, OpKind::Get].iter().all(|kind| observations.has_answer(region, *kind, now)))
+        let now = self.clock.now();
+        let regions = 0..self.topology.regions.len();
+        let timeout = self.args.timeout;
+        let answered = self.clients.run_until(now + nanos(timeout), self.stop, |observations, _| {
+            regions.clone().all(|region| {
+                [OpKind::Set, OpKind::Get].iter().all(|kind| observations.has_reply_since(region, *kind, now))
+            })
         })?;
         check_interrupt(self.stop)?;
         if !answered {
@@ -149,18 +155,20 @@ impl Experiment<'_> {
                 timeout.as_secs()
             );
         }
-        self.work_for(SETTLED)
+        self.run_for(SETTLE_TIME)
     }
 
     fn region_result(&self, region: usize, leader: usize, period: &Range<Nanos>) -> RegionResult {
         let observations = &self.clients.pool.observations;
-        let times =
-            |kind| observations.latencies(|of| (of.group, of.kind) == (region, kind) && period.contains(&of.intended));
+        let times = |kind| {
+            observations
+                .latencies(|sample| (sample.group, sample.kind) == (region, kind) && period.contains(&sample.intended))
+        };
         let round_trip =
             if region == leader { self.topology.to_quorum(leader) } else { self.topology.round_trip(region, leader) };
         let (writes_us, reads_us) = (times(OpKind::Set), times(OpKind::Get));
         let write_round_trips =
-            writes_us.percentiles().filter(|_| round_trip > 0).map(|found| found.p50 * 1e3 / round_trip as f64);
+            writes_us.percentiles().filter(|_| round_trip > 0).map(|latency| latency.p50 * 1e3 / round_trip as f64);
         RegionResult {
             region: self.name(region),
             round_trip_ms: millis(round_trip),
@@ -173,25 +181,27 @@ impl Experiment<'_> {
     /// Returns the leader. The clients continue meanwhile.
     fn leader(&mut self) -> Result<usize> {
         let (servers, timeout, stop) = (self.servers.clone(), self.args.timeout, self.stop.clone());
-        let asked = std::thread::spawn(move || await_leader(&servers, timeout, &stop));
-        while !asked.is_finished() {
+        let query = std::thread::spawn(move || await_leader(&servers, timeout, &stop));
+        while !query.is_finished() {
             let soon = self.clock.now() + SECOND / 100;
-            self.clients.work_until(soon, &Stop::default(), |_, _| false)?;
+            self.clients.run_until(soon, &Stop::default(), |_, _| false)?;
         }
         check_interrupt(self.stop)?;
-        join(asked)
+        join(query)
     }
 
-    /// Cuts off the leader's region, or the region nearest to it: then the others need an answer from farther away.
-    fn cut_off(&mut self, of_leader: bool) -> Result<Partition> {
+    /// Partitions the leader's region, or the region nearest to it, so that the quorum must include a more distant
+    /// server.
+    fn partition(&mut self, of_leader: bool) -> Result<Partition> {
         let leader = self.leader()?;
         let region = if of_leader { leader } else { self.topology.nearest(leader) };
-        let (at, timeout) = (self.clock.now(), nanos(self.args.timeout));
-        self.network.cut_off(region)?;
+        let at = self.clock.now();
+        let timeout = nanos(self.args.timeout);
+        self.network.partition(region)?;
         let others: Vec<usize> = (0..self.topology.regions.len()).filter(|other| *other != region).collect();
         let long_enough = at + nanos(self.args.cut);
-        let others_write = self.clients.work_until(at + timeout, self.stop, |observations, now| {
-            now >= long_enough && others.iter().all(|other| observations.has_answer(*other, OpKind::Set, at))
+        let others_write = self.clients.run_until(at + timeout, self.stop, |observations, now| {
+            now >= long_enough && others.iter().all(|other| observations.has_reply_since(*other, OpKind::Set, at))
         })?;
         let healed = self.clock.now();
         self.network.heal()?;
@@ -201,7 +211,7 @@ impl Experiment<'_> {
             bail!("{name} was partitioned, and not all other regions could write within {seconds} s");
         }
         let is_back = |observations: &Observations, _| observations.written_at(region, healed).is_some();
-        self.clients.work_until(healed + timeout, self.stop, is_back)?;
+        self.clients.run_until(healed + timeout, self.stop, is_back)?;
         check_interrupt(self.stop)?;
         let Some(back) = self.clients.pool.observations.written_at(region, healed) else {
             bail!("{name} could not write within {seconds} s after its network partition was healed");
@@ -212,8 +222,8 @@ impl Experiment<'_> {
         let last_read = observations.samples.iter().rev().find(|sample| {
             (sample.group, sample.kind) == (region, OpKind::Get) && (at..healed).contains(&sample.answered)
         });
-        let there = |events: &[(usize, Nanos)]| {
-            events.iter().filter(|(whose, when)| *whose == region && (at..back).contains(when)).count()
+        let count_in_region = |events: &[(usize, Nanos)]| {
+            events.iter().filter(|(group, when)| *group == region && (at..back).contains(when)).count()
         };
         Ok(Partition {
             region: name,
@@ -221,8 +231,8 @@ impl Experiment<'_> {
             lasted_ms: millis(healed - at),
             others_without_write_ms: millis(longest_gap(&observations.samples, region, at, healed)),
             reads_for_ms: millis(last_read.map_or(0, |sample| sample.answered - at)),
-            connections_lost: there(&observations.losses),
-            sessions_expired: there(&observations.expired),
+            connections_lost: count_in_region(&observations.losses),
+            sessions_expired: count_in_region(&observations.expired),
             back_ms: millis(back - healed),
             leader_afterwards: self.name(leader_afterwards),
         })
@@ -231,7 +241,7 @@ impl Experiment<'_> {
 
 impl Observations {
     /// Returns true if an operation at this region that was scheduled after `since` was answered.
-    fn has_answer(&self, region: usize, kind: OpKind, since: Nanos) -> bool {
+    fn has_reply_since(&self, region: usize, kind: OpKind, since: Nanos) -> bool {
         let newest = self.samples.iter().rev().find(|sample| (sample.group, sample.kind) == (region, kind));
         newest.is_some_and(|sample| sample.intended > since)
     }
@@ -244,9 +254,10 @@ impl Observations {
     }
 }
 
-/// Returns the longest time between two answered writes of the other regions, where the second came during the cut.
-fn longest_gap(samples: &[Sample], cut_off: usize, at: Nanos, healed: Nanos) -> Nanos {
-    let writes = samples.iter().filter(|sample| sample.group != cut_off && sample.kind == OpKind::Set);
+/// Returns the longest time between two answered writes of the other regions, where the second came during the
+/// partition.
+fn longest_gap(samples: &[Sample], partitioned: usize, at: Nanos, healed: Nanos) -> Nanos {
+    let writes = samples.iter().filter(|sample| sample.group != partitioned && sample.kind == OpKind::Set);
     let answers: Vec<Nanos> = writes.map(|sample| sample.answered).collect();
     let gaps = answers.windows(2).filter(|pair| (at..=healed).contains(&pair[1]));
     gaps.map(|pair| pair[1] - pair[0]).max().unwrap_or(healed - at)
@@ -279,9 +290,9 @@ mod tests {
     #[test]
     fn region_counts_as_written_only_after_a_newer_response() {
         let observations = Observations { samples: samples(&[(0, 10), (1, 20), (0, 30)]), ..Observations::default() };
-        let has_written = |region, since| observations.has_answer(region, OpKind::Set, since);
+        let has_written = |region, since| observations.has_reply_since(region, OpKind::Set, since);
         assert!(has_written(0, 24) && !has_written(0, 25) && !has_written(2, 0));
-        assert!(!observations.has_answer(0, OpKind::Get, 0));
+        assert!(!observations.has_reply_since(0, OpKind::Get, 0));
         assert_eq!(
             [0, 10, 29, 30].map(|since| observations.written_at(0, since)),
             [Some(10), Some(30), Some(30), None]

@@ -18,9 +18,11 @@ fn format_median(spread: Option<Spread>, show: impl Fn(f64) -> String) -> String
     }
 }
 
-pub fn summary(args: &DistanceArgs, found: &DistanceResults) -> String {
-    let (rtt, jitter, loss, rate) =
-        (args.rtt.describe(), &args.jitter.text, exact(args.loss * 100.0), exact(args.rate));
+pub fn summary(args: &DistanceArgs, results: &DistanceResults) -> String {
+    let rtt = args.rtt.describe();
+    let jitter = &args.jitter.text;
+    let loss = exact(args.loss * 100.0);
+    let rate = exact(args.rate);
     let mut text = format!(
         "round-trip times: {rtt}; jitter {jitter}, {loss}% packet loss; {rate} writes and reads per second offered \
          in each region"
@@ -29,13 +31,13 @@ pub fn summary(args: &DistanceArgs, found: &DistanceResults) -> String {
         let _ = write!(text, "; median of {} runs (range)", count(f64::from(args.repetitions)));
     }
     text.push('\n');
-    for system in found.systems.iter().filter(|system| !system.runs.is_empty()) {
+    for system in results.systems.iter().filter(|system| !system.runs.is_empty()) {
         // The date of the build follows the version.
         let version = system.version.split(',').next().unwrap_or_default();
         let _ = writeln!(text, "\n{} ({version})", system.name);
         table(&mut text, system);
         for of_leader in [true, false] {
-            push_cuts(&mut text, system, of_leader);
+            push_partitions(&mut text, system, of_leader);
         }
         let mut codes = BTreeMap::new();
         for (code, n) in system.runs.iter().flat_map(|run| &run.errors) {
@@ -43,9 +45,9 @@ pub fn summary(args: &DistanceArgs, found: &DistanceResults) -> String {
         }
         let _ = writeln!(text, "  {}", errors(&codes));
     }
-    push_ratios(&mut text, found);
+    push_ratios(&mut text, results);
     text.push('\n');
-    text + &footer(found.status, &found.failures)
+    text + &footer(results.status, &results.failures)
 }
 
 fn table(text: &mut String, system: &System) {
@@ -81,8 +83,8 @@ fn table(text: &mut String, system: &System) {
     }
 }
 
-fn push_cuts(text: &mut String, system: &System, of_leader: bool) {
-    let cuts = system.cuts(of_leader);
+fn push_partitions(text: &mut String, system: &System, of_leader: bool) {
+    let cuts = system.partitions(of_leader);
     if cuts.is_empty() {
         return;
     }
@@ -102,9 +104,9 @@ fn push_cuts(text: &mut String, system: &System, of_leader: bool) {
     );
 }
 
-fn push_ratios(text: &mut String, found: &DistanceResults) {
-    for other in found.systems.iter().skip(1) {
-        let ratios: Vec<&Ratio> = found.ratios.iter().filter(|ratio| ratio.to == other.name).collect();
+fn push_ratios(text: &mut String, results: &DistanceResults) {
+    for other in results.systems.iter().skip(1) {
+        let ratios: Vec<&Ratio> = results.ratios.iter().filter(|ratio| ratio.to == other.name).collect();
         let Some(first) = ratios.first() else { continue };
         let each: Vec<String> =
             ratios.iter().map(|ratio| format!("{} {:.2}", ratio.region, ratio.writes_p50)).collect();

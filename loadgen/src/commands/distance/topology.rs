@@ -6,8 +6,8 @@ use serde::Serialize;
 use std::time::Duration;
 
 /// Number of regions: enough to lose one, up to the largest ensemble of voters in practice.
-const REGIONS: std::ops::RangeInclusive<usize> = 3..=9;
-const FARTHEST: Duration = Duration::from_secs(10);
+const REGION_COUNTS: std::ops::RangeInclusive<usize> = 3..=9;
+const MAX_ROUND_TRIP: Duration = Duration::from_secs(10);
 
 /// Round trips from the command line: one for all pairs, or one for each pair.
 #[derive(Clone, Debug, Serialize)]
@@ -21,7 +21,15 @@ pub struct RoundTrips {
 #[derive(Clone, Debug)]
 enum Table {
     Same(Nanos),
-    Pairs(Vec<(String, String, Nanos)>),
+    Pairs(Vec<Pair>),
+}
+
+/// The round-trip time between two regions, in either order.
+#[derive(Clone, Debug)]
+struct Pair {
+    one: String,
+    other: String,
+    time: Nanos,
 }
 
 /// Regions from the command line: their number, or their names.
@@ -50,7 +58,7 @@ enum Amount {
 }
 
 /// Reads a time that must have a unit: elsewhere a bare number is seconds, and here most people mean milliseconds.
-fn time(text: &str) -> Result<Nanos, String> {
+fn parse_time(text: &str) -> Result<Nanos, String> {
     let text = text.trim();
     if text.parse::<f64>().is_ok_and(|number| number > 0.0) {
         return Err(format!("{text:?} has no unit: use {text}ms"));
@@ -59,7 +67,9 @@ fn time(text: &str) -> Result<Nanos, String> {
         return Err(format!("{text:?} is not a duration: expected a value such as 80ms"));
     }
     match parse_duration(text)? {
-        time if time > FARTHEST => Err(format!("{text} is too long: the maximum is {} s", FARTHEST.as_secs())),
+        time if time > MAX_ROUND_TRIP => {
+            Err(format!("{text} is too long: the maximum is {} s", MAX_ROUND_TRIP.as_secs()))
+        }
         time => Ok(nanos(time)),
     }
 }
@@ -69,30 +79,31 @@ impl RoundTrips {
     pub fn parse(text: &str) -> Result<RoundTrips, String> {
         let table = if text.contains('=') {
             let pairs = text.split(',').map(str::trim).filter(|entry| !entry.is_empty());
-            Table::Pairs(pairs.map(pair).collect::<Result<_, String>>()?)
+            Table::Pairs(pairs.map(parse_pair).collect::<Result<_, String>>()?)
         } else if text.contains(',') {
             return Err(
                 "several round-trip times need region names, such as eu-us=80ms,eu-asia=200ms,us-asia=150ms".into()
             );
         } else {
-            Table::Same(time(text)?)
+            Table::Same(parse_time(text)?)
         };
         Ok(RoundTrips { text: text.to_owned(), table })
     }
 
-    /// Formats the round trips for people.
+    /// Formats the round trips as text.
     pub fn describe(&self) -> String {
         match &self.table {
             Table::Same(time) => format!("{} between any two regions", duration(*time as f64)),
             Table::Pairs(pairs) => {
-                let told = pairs.iter().map(|(one, other, time)| format!("{one}-{other} {}", duration(*time as f64)));
-                told.collect::<Vec<_>>().join(", ")
+                let entries =
+                    pairs.iter().map(|Pair { one, other, time }| format!("{one}-{other} {}", duration(*time as f64)));
+                entries.collect::<Vec<_>>().join(", ")
             }
         }
     }
 }
 
-fn pair(entry: &str) -> Result<(String, String, Nanos), String> {
+fn parse_pair(entry: &str) -> Result<Pair, String> {
     let (names, distance) = entry.split_once('=').ok_or_else(|| {
         format!("{entry:?} is not a pair of regions with a time: expected a value such as eu-us=80ms")
     })?;
@@ -102,17 +113,18 @@ fn pair(entry: &str) -> Result<(String, String, Nanos), String> {
         true => format!("{names:?} is ambiguous: separate the regions with a slash, as in us-east/eu-west=80ms"),
         false => format!("{names:?} is not a pair of regions: expected a value such as eu-us=80ms"),
     })?;
-    let (one, other) = (name(one)?, name(other)?);
+    let (one, other) = (parse_name(one)?, parse_name(other)?);
     if one == other {
         return Err(format!("{names:?} names the same region twice"));
     }
-    Ok((one, other, time(distance).map_err(|why| format!("{names}: {why}"))?))
+    let time = parse_time(distance).map_err(|reason| format!("{names}: {reason}"))?;
+    Ok(Pair { one, other, time })
 }
 
-fn name(text: &str) -> Result<String, String> {
+fn parse_name(text: &str) -> Result<String, String> {
     let text = text.trim();
-    let fits = |c: char| c.is_alphanumeric() || ['-', '_', '.'].contains(&c);
-    match text.is_empty() || !text.chars().all(fits) {
+    let matches = |c: char| c.is_alphanumeric() || ['-', '_', '.'].contains(&c);
+    match text.is_empty() || !text.chars().all(matches) {
         true => Err(format!("{text:?} is not a valid region name: use letters, digits, dashes, dots and underscores")),
         false => Ok(text.to_owned()),
     }
@@ -124,7 +136,7 @@ impl Regions {
         if let Ok(count) = text.trim().parse() {
             return check_count(count).map(|()| Regions::Count(count));
         }
-        let names: Vec<String> = text.split(',').map(name).collect::<Result<_, String>>()?;
+        let names: Vec<String> = text.split(',').map(parse_name).collect::<Result<_, String>>()?;
         check_count(names.len())?;
         match names.iter().enumerate().find(|(at, name)| names[..*at].contains(name)) {
             Some((_, twice)) => Err(format!("{twice:?} is named twice")),
@@ -134,28 +146,28 @@ impl Regions {
 }
 
 fn check_count(count: usize) -> Result<(), String> {
-    match REGIONS.contains(&count) {
+    match REGION_COUNTS.contains(&count) {
         true => Ok(()),
         false => Err(format!(
             "{count} regions: there must be {} to {}, with one server each, so that a quorum remains when one is \
              partitioned",
-            REGIONS.start(),
-            REGIONS.end()
+            REGION_COUNTS.start(),
+            REGION_COUNTS.end()
         )),
     }
 }
 
 /// Reads `25%`. Returns `None` if there is no percent sign.
-fn share(text: &str, most: f64) -> Option<Result<f64, String>> {
+fn parse_percentage(text: &str, max_percent: f64) -> Option<Result<f64, String>> {
     let percent = text.trim().strip_suffix('%')?.trim().parse().ok();
-    let share = percent.filter(|percent| (0.0..=most).contains(percent)).map(|percent: f64| percent / 100.0);
-    Some(share.ok_or_else(|| format!("{text:?} is not a percentage between 0% and {most}%")))
+    let share = percent.filter(|percent| (0.0..=max_percent).contains(percent)).map(|percent: f64| percent / 100.0);
+    Some(share.ok_or_else(|| format!("{text:?} is not a percentage between 0% and {max_percent}%")))
 }
 
 /// Reads the share of lost data: `0.1%`.
 pub fn loss(text: &str) -> Result<f64, String> {
-    const MOST: f64 = 50.0;
-    match share(text, MOST) {
+    const MAX_PERCENT: f64 = 50.0;
+    match parse_percentage(text, MAX_PERCENT) {
         Some(share) => share,
         None if text.trim() == "0" => Ok(0.0),
         None => Err(format!("{text:?} is not a percentage: expected a value such as 0.1%")),
@@ -165,18 +177,18 @@ pub fn loss(text: &str) -> Result<f64, String> {
 impl Jitter {
     /// Reads `25%` or `20ms`.
     pub fn parse(text: &str) -> Result<Jitter, String> {
-        let amount = match share(text, 1_000.0) {
+        let amount = match parse_percentage(text, 1_000.0) {
             Some(share) => Amount::Share(share?),
             None if text.trim().parse::<f64>().is_ok_and(|number| number != 0.0) => {
                 return Err(format!("{text:?} has no unit: expected a value such as 25% or 20ms"));
             }
-            None => Amount::Time(time(text)?),
+            None => Amount::Time(parse_time(text)?),
         };
         Ok(Jitter { text: text.trim().to_owned(), amount })
     }
 
     /// Returns the largest delay that is added to this one-way delay.
-    pub fn most(&self, one_way: Nanos) -> Nanos {
+    pub fn max_delay(&self, one_way: Nanos) -> Nanos {
         match self.amount {
             Amount::Share(share) => (one_way as f64 * share) as Nanos,
             Amount::Time(time) => time / 2,
@@ -192,14 +204,14 @@ pub struct Topology {
 }
 
 impl Topology {
-    /// Combines the flags. Names come from --rtt, unless --regions gives them and their order.
+    /// Combines the flags. Names come from --rtt, unless --places gives them and their order.
     pub fn new(round_trips: &RoundTrips, regions: Option<&Regions>) -> Result<Topology, String> {
         let (pairs, same) = match &round_trips.table {
             Table::Pairs(pairs) => (pairs.as_slice(), None),
             Table::Same(time) => (&[][..], Some(*time)),
         };
         let mut named: Vec<String> = Vec::new();
-        for name in pairs.iter().flat_map(|(one, other, _)| [one, other]) {
+        for name in pairs.iter().flat_map(|pair| [&pair.one, &pair.other]) {
             if !named.contains(name) {
                 named.push(name.clone());
             }
@@ -211,17 +223,16 @@ impl Topology {
             }
             _ if same.is_none() => named.clone(),
             Some(Regions::Count(count)) => (1..=*count).map(|number| number.to_string()).collect(),
-            None => (1..=*REGIONS.start()).map(|number| number.to_string()).collect(),
+            None => (1..=*REGION_COUNTS.start()).map(|number| number.to_string()).collect(),
         };
         if let Some(missing) = named.iter().find(|name| !regions.contains(name)) {
             return Err(format!("--rtt names {missing:?}, but --places does not"));
         }
         check_count(regions.len())?;
         let distance = |one: &String, other: &String| {
-            let fits = |pair: &&(String, String, Nanos)| {
-                (&pair.0, &pair.1) == (one, other) || (&pair.0, &pair.1) == (other, one)
-            };
-            let mut found = pairs.iter().filter(fits).map(|pair| pair.2);
+            let matches =
+                |pair: &&Pair| (&pair.one, &pair.other) == (one, other) || (&pair.one, &pair.other) == (other, one);
+            let mut found = pairs.iter().filter(matches).map(|pair| pair.time);
             match (found.next(), found.next()) {
                 _ if one == other => Ok(0),
                 (None, _) => same.ok_or_else(|| format!("--rtt is missing a pair: add {one}/{other}=TIME")),
@@ -323,8 +334,8 @@ mod tests {
 
     #[test]
     fn jitter_is_a_percentage_of_the_delay_or_a_duration() {
-        let most = |text: &str| Jitter::parse(text).unwrap().most(40 * MS);
-        assert_eq!(["25%", "0", "20ms", "0%"].map(most), [10 * MS, 0, 10 * MS, 0]);
+        let max_percent = |text: &str| Jitter::parse(text).unwrap().max_delay(40 * MS);
+        assert_eq!(["25%", "0", "20ms", "0%"].map(max_percent), [10 * MS, 0, 10 * MS, 0]);
         for (text, says) in [
             ("0.25", "25% or 20ms"),
             ("x%", "not a percentage"),

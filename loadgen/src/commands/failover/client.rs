@@ -1,5 +1,5 @@
-//! Clients of `failover`: sessions that survive their servers, with writes and reads on a schedule that does not wait for
-//! replies.
+//! Clients of `failover`: sessions that survive their servers, with writes and reads on a schedule that does not wait
+//! for replies.
 
 use super::history::{WriteHistory, WriteId, WriteOutcome};
 use crate::measurement::error_codes::error_name;
@@ -13,7 +13,7 @@ use ringkeeper_protocol::jute::{Request, append_request};
 use std::borrow::Cow;
 use std::collections::VecDeque;
 
-/// Tag of a read whose node was not made by a write.
+/// Tag of a read whose znode was not made by a write.
 const NO_WRITE: u32 = u32::MAX;
 
 /// Record of the clients' writes and observations.
@@ -24,7 +24,7 @@ pub struct Observations {
 }
 
 #[derive(Debug)]
-pub struct Worker {
+pub struct FailoverClient {
     number: usize,
     /// Operations that are due but cannot be sent without a connection, with their intended times.
     waiting: VecDeque<(OpKind, Nanos)>,
@@ -32,9 +32,9 @@ pub struct Worker {
     newest: Option<(u32, Nanos)>,
 }
 
-impl Worker {
-    pub fn new(number: usize) -> Worker {
-        Worker { number, waiting: VecDeque::new(), newest: None }
+impl FailoverClient {
+    pub fn new(number: usize) -> FailoverClient {
+        FailoverClient { number, waiting: VecDeque::new(), newest: None }
     }
 
     /// Returns true if a write that was sent after `when` was acknowledged.
@@ -42,37 +42,41 @@ impl Worker {
         self.newest.is_some_and(|(_, sent)| sent > when)
     }
 
-    fn answered(&mut self, op: InFlight, err: i32, body: &[u8], now: Nanos, observations: &mut Observations) {
-        let (client, recording) = (self.number, &mut observations.recording);
+    fn handle_reply(&mut self, op: InFlight, err: i32, body: &[u8], now: Nanos, observations: &mut Observations) {
+        let client = self.number;
+        let recording = &mut observations.recording;
         let id = WriteId { client, number: op.tag };
         match op.kind {
             OpKind::Create => {
-                let outcome = if err == 0 { WriteOutcome::Acknowledged } else { WriteOutcome::Refused(err) };
-                observations.history.settle(id, outcome);
+                let outcome = if err == 0 { WriteOutcome::Acknowledged } else { WriteOutcome::Rejected(err) };
+                observations.history.set_outcome(id, outcome);
                 if err == 0 {
                     self.newest = Some((op.tag, op.sent));
                 }
             }
             _ if op.tag != NO_WRITE && !observations.history.is_found(id, err, body) => {
-                let (number, code) = (id.number, error_name(err));
+                let number = id.number;
+                let code = error_name(err);
                 recording.stale_reads.push(format!("client {client} could not read its own write {number}: {code}"));
             }
             _ => {}
         }
         if err == 0 {
-            recording.samples.push(Sample { client, kind: op.kind, intended: op.intended, answered: now });
+            recording.samples.push(Sample { client, kind: op.kind, intended: op.intended, replied_at: now });
         } else {
-            recording.refusals.push(ErrorReply { client, kind: op.kind, code: err });
+            recording.error_replies.push(ErrorReply { client, kind: op.kind, code: err });
         }
     }
 }
 
-impl SessionHandler for Worker {
+impl SessionHandler for FailoverClient {
     type Observations = Observations;
 
-    /// Sends the waiting operations. A read is of the newest acknowledged write, or of a node that exists from the beginning.
+    /// Sends the waiting operations. A read is of the newest acknowledged write, or of a znode that exists from the
+    /// beginning.
     fn send_requests(&mut self, connection: &mut Connection, now: Nanos, observations: &mut Observations) {
-        let (client, history) = (self.number, &mut observations.history);
+        let client = self.number;
+        let history = &mut observations.history;
         while let Some((kind, intended)) = self.waiting.pop_front() {
             let (out, xid) = connection.request();
             let tag = if kind == OpKind::Create {
@@ -90,11 +94,11 @@ impl SessionHandler for Worker {
         }
     }
 
-    fn received(&mut self, arrived: ConnectionEvent<'_>, now: Nanos, observations: &mut Observations) -> CheckResult {
-        match arrived {
+    fn received(&mut self, event: ConnectionEvent<'_>, now: Nanos, observations: &mut Observations) -> CheckResult {
+        match event {
             ConnectionEvent::Reply { op, err, body, .. } => {
                 check_body(op.kind, err, body)?;
-                self.answered(op, err, body, now, observations);
+                self.handle_reply(op, err, body, now, observations);
                 Ok(())
             }
             ConnectionEvent::Event { .. } => Err("received an event for a watch that was not set".into()),
@@ -106,9 +110,10 @@ impl SessionHandler for Worker {
         if connection.state == State::Closing {
             return;
         }
-        let (client, mut unknown_writes) = (self.number, 0);
+        let client = self.number;
+        let mut unknown_writes = 0;
         for op in connection.in_flight.iter().filter(|op| op.kind == OpKind::Create) {
-            observations.history.settle(WriteId { client, number: op.tag }, WriteOutcome::Unknown);
+            observations.history.set_outcome(WriteId { client, number: op.tag }, WriteOutcome::Unknown);
             unknown_writes += 1;
         }
         let unanswered_reads = connection.in_flight.len() as u64 - unknown_writes;
@@ -125,7 +130,7 @@ pub struct Sample {
     pub client: usize,
     pub kind: OpKind,
     pub intended: Nanos,
-    pub answered: Nanos,
+    pub replied_at: Nanos,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -149,7 +154,7 @@ pub struct ErrorReply {
 pub struct Recording {
     pub samples: Vec<Sample>,
     pub losses: Vec<Loss>,
-    pub refusals: Vec<ErrorReply>,
+    pub error_replies: Vec<ErrorReply>,
     /// Clients whose session had expired, with one entry for each time.
     pub expired: Vec<usize>,
     /// Reads that did not find a value that was acknowledged to the same client before.
@@ -158,32 +163,33 @@ pub struct Recording {
     pub late: Nanos,
 }
 
-/// Schedule of one kind of operation: equal intervals, the clients in turn. (Random arrivals would cause gaps of their own.)
+/// Schedule of one kind of operation: equal intervals, the clients round-robin. (Random arrivals would cause gaps of
+/// their own.)
 struct Schedule {
     kind: OpKind,
     pacer: Pacer,
-    turn_of: usize,
+    next_client: usize,
 }
 
 /// Clients and their schedules.
 pub struct Fleet {
-    pub pool: SessionPool<Worker>,
+    pub pool: SessionPool<FailoverClient>,
     schedules: Vec<Schedule>,
 }
 
 impl Fleet {
-    pub fn new(pool: SessionPool<Worker>) -> Fleet {
+    pub fn new(pool: SessionPool<FailoverClient>) -> Fleet {
         Fleet { pool, schedules: Vec::new() }
     }
 
     /// Starts the load at `origin`, with these rates per second over all clients.
-    pub fn begin_load(&mut self, writes: f64, reads: f64, origin: Nanos) {
+    pub fn start_load(&mut self, writes: f64, reads: f64, origin: Nanos) {
         let pacer = |rate, origin| Pacer::new(Arrival::Fixed, rate, 0, 1, origin, Random::new(0));
-        self.schedules = vec![Schedule { kind: OpKind::Create, pacer: pacer(writes, origin), turn_of: 0 }];
+        self.schedules = vec![Schedule { kind: OpKind::Create, pacer: pacer(writes, origin), next_client: 0 }];
         if reads > 0.0 {
             // Reads fall between the writes.
             let origin = origin + (SECOND as f64 / reads / 2.0) as Nanos;
-            self.schedules.push(Schedule { kind: OpKind::Get, pacer: pacer(reads, origin), turn_of: 0 });
+            self.schedules.push(Schedule { kind: OpKind::Get, pacer: pacer(reads, origin), next_client: 0 });
         }
     }
 
@@ -210,14 +216,15 @@ impl Fleet {
 
     /// Hands operations that are due to their clients, connected or not, and runs the clients, at most until `until`.
     pub fn pass(&mut self, until: Nanos) -> Result<()> {
-        let (now, mut wake) = (self.pool.now(), until);
+        let now = self.pool.now();
+        let mut wake = until;
         for schedule in &mut self.schedules {
             while schedule.pacer.next() <= now {
                 let intended = schedule.pacer.take();
                 let late = &mut self.pool.observations.recording.late;
                 *late = now.saturating_sub(intended).max(*late);
-                self.pool.clients[schedule.turn_of].handler.waiting.push_back((schedule.kind, intended));
-                schedule.turn_of = (schedule.turn_of + 1) % self.pool.clients.len();
+                self.pool.clients[schedule.next_client].handler.waiting.push_back((schedule.kind, intended));
+                schedule.next_client = (schedule.next_client + 1) % self.pool.clients.len();
             }
             wake = wake.min(schedule.pacer.next());
         }

@@ -7,9 +7,9 @@ use loadgen_driver::engine::Nanos;
 use ringkeeper_client::four_letter::Fields;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-/// Tolerance for clocks that differ slightly, in microseconds: a change of leaders that was noticed at most this long before
-/// the fault counts as its consequence.
-const SLACK_US: f64 = 100_000.0;
+/// Tolerance for clocks that differ slightly, in microseconds: a leader change that was noticed at most this long
+/// before the fault counts as its consequence.
+const CLOCK_TOLERANCE_US: f64 = 100_000.0;
 
 /// Microseconds since 1970, by this machine's clock.
 pub fn wall_us() -> f64 {
@@ -17,7 +17,7 @@ pub fn wall_us() -> f64 {
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
-pub struct Reading {
+pub struct ElectionMetrics {
     leads: bool,
     /// Number of elections since the server was started, and their total duration in milliseconds.
     elections: Option<(f64, f64)>,
@@ -29,9 +29,9 @@ pub struct Reading {
     first_commit: Option<f64>,
 }
 
-/// Change of leaders after a fault, as the present leader reports it. Times are in milliseconds.
+/// Leader change after a fault, as the current leader reports it. Times are in milliseconds.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub struct Change {
+pub struct LeaderChange {
     pub elect: f64,
     /// Phases before and after the election, if they are reported.
     pub phase_times: Option<PhaseTimes>,
@@ -48,9 +48,8 @@ pub struct PhaseTimes {
     pub first_commit: Option<f64>,
 }
 
-impl Change {
-    /// Returns the time at which the new leader was established, by the clock that showed `fault` at the fault. Never before
-    /// the fault.
+impl LeaderChange {
+    /// Returns the time at which the new leader was established, on the same clock as `fault`, and never before it.
     pub fn established(&self, fault: Nanos) -> Option<Nanos> {
         let phase_times = self.phase_times.as_ref()?;
         let after = (phase_times.noticed + self.elect + phase_times.synchronise).max(0.0);
@@ -58,58 +57,58 @@ impl Change {
     }
 }
 
-/// Asks all servers. A server that does not answer, or may not, gives an empty reading.
-pub fn query_all(servers: &[Server]) -> Vec<Reading> {
+/// Queries all servers. One that does not respond or does not allow `mntr` gives empty metrics.
+pub fn query_all(servers: &[Server]) -> Vec<ElectionMetrics> {
     let query = |server: &Server| {
         let sent = wall_us();
         // Each attempt takes at most a second; a server may be busy.
-        let answer =
+        let response =
             (0..3).find_map(|_| send_command(server.address, &server.security, "mntr").ok()).unwrap_or_default();
-        Reading::parse(&answer, sent, wall_us())
+        ElectionMetrics::parse(&response, sent, wall_us())
     };
     servers.iter().map(query).collect()
 }
 
-impl Reading {
-    /// Reads the answer to `mntr`, which was requested at `sent_us` and received at `heard_us` by our clock.
-    fn parse(mntr: &str, sent_us: f64, heard_us: f64) -> Reading {
+impl ElectionMetrics {
+    /// Reads the reply to `mntr`, which was requested at `sent_us` and received at `received_us` by our clock.
+    fn parse(mntr: &str, sent_us: f64, received_us: f64) -> ElectionMetrics {
         let fields = Fields::from_mntr(mntr);
         let number = |name: &str| fields.number::<f64>(name);
         let millis = |name: &str| number(name).map(|us| us / 1e3);
-        let ahead = number("zk_clock_us").map_or(0.0, |theirs| ahead(theirs, sent_us, heard_us));
-        Reading {
+        let clock_offset = number("zk_clock_us").map_or(0.0, |remote| clock_offset(remote, sent_us, received_us));
+        ElectionMetrics {
             leads: fields.mode() == Some("leader"),
             elections: number("zk_cnt_election_time").zip(number("zk_sum_election_time")),
-            noticed_us: number("zk_leader_change_noticed_us").map(|us| us - ahead),
+            noticed_us: number("zk_leader_change_noticed_us").map(|us| us - clock_offset),
             elect: millis("zk_leader_change_elect_us"),
             synchronise: millis("zk_leader_change_synchronise_us"),
             first_commit: millis("zk_leader_change_first_commit_us"),
         }
     }
 
-    /// Returns the reported change of leaders, if it followed the fault.
-    fn change(&self, fault_us: f64) -> Option<Change> {
+    /// Returns the reported leader change, if it followed the fault.
+    fn change(&self, fault_us: f64) -> Option<LeaderChange> {
         let (noticed_us, elect, synchronise) = (self.noticed_us?, self.elect?, self.synchronise?);
         let noticed = (noticed_us - fault_us) / 1e3;
         let phase_times = PhaseTimes { noticed, synchronise, first_commit: self.first_commit };
-        (noticed_us > fault_us - SLACK_US).then_some(Change { elect, phase_times: Some(phase_times) })
+        (noticed_us > fault_us - CLOCK_TOLERANCE_US).then_some(LeaderChange { elect, phase_times: Some(phase_times) })
     }
 
     /// Returns the election since `before`, if there was exactly one.
-    fn election_since(&self, before: &Reading) -> Option<Change> {
+    fn election_since(&self, before: &ElectionMetrics) -> Option<LeaderChange> {
         let ((count, sum), (count_before, sum_before)) = (self.elections?, before.elections?);
-        (count - count_before == 1.0).then_some(Change { elect: sum - sum_before, phase_times: None })
+        (count - count_before == 1.0).then_some(LeaderChange { elect: sum - sum_before, phase_times: None })
     }
 }
 
-/// Returns the time by which another clock is ahead of ours, if it showed `theirs` between our readings `sent` and `heard`. A
-/// time between these two counts as no clock offset.
-fn ahead(theirs: f64, sent: f64, heard: f64) -> f64 {
-    if (sent..=heard).contains(&theirs) { 0.0 } else { theirs - sent.midpoint(heard) }
+/// Returns the time by which another clock is ahead of ours, if it showed `remote` between our readings `sent` and
+/// `received`. A time between these two counts as no clock offset.
+fn clock_offset(remote: f64, sent: f64, received: f64) -> f64 {
+    if (sent..=received).contains(&remote) { 0.0 } else { remote - sent.midpoint(received) }
 }
 
-/// Returns the change of leaders after a fault; `None` if there was none, or the new leader does not report it.
-pub fn change(before: &[Reading], after: &[Reading], fault_us: f64) -> Option<Change> {
+/// Returns the leader change after a fault; `None` if there was none, or the new leader does not report it.
+pub fn change(before: &[ElectionMetrics], after: &[ElectionMetrics], fault_us: f64) -> Option<LeaderChange> {
     let (leader, before) = after.iter().zip(before).find(|(reading, _)| reading.leads)?;
     if leader.noticed_us.is_some() { leader.change(fault_us) } else { leader.election_since(before) }
 }
@@ -122,33 +121,34 @@ mod tests {
         zk_clock_us\t5000500\nzk_leader_change_noticed_us\t4002000\nzk_leader_change_elect_us\t1500\n\
         zk_leader_change_synchronise_us\t2500\nzk_leader_change_first_commit_us\t700\n";
 
-    fn zookeeper(state: &str, count: u32, sum: u32) -> Reading {
+    fn zookeeper(state: &str, count: u32, sum: u32) -> ElectionMetrics {
         let text = format!("zk_server_state\t{state}\nzk_cnt_election_time\t{count}\nzk_sum_election_time\t{sum}\n");
-        Reading::parse(&text, 0.0, 1.0)
+        ElectionMetrics::parse(&text, 0.0, 1.0)
     }
 
     #[test]
     fn phase_times_are_read_from_the_new_leader() {
-        let after = [Reading::default(), Reading::parse(RINGKEEPER, 5_000_000.0, 5_001_000.0)];
+        let after = [ElectionMetrics::default(), ElectionMetrics::parse(RINGKEEPER, 5_000_000.0, 5_001_000.0)];
         let phase_times = PhaseTimes { noticed: 2.0, synchronise: 2.5, first_commit: Some(0.7) };
-        let told = Change { elect: 1.5, phase_times: Some(phase_times) };
-        assert_eq!(change(&[Reading::default(); 2], &after, 4_000_000.0), Some(told));
-        assert_eq!(change(&[Reading::default(); 2], &after, 4_900_000.0), None, "it was before the fault");
+        let times = LeaderChange { elect: 1.5, phase_times: Some(phase_times) };
+        assert_eq!(change(&[ElectionMetrics::default(); 2], &after, 4_000_000.0), Some(times));
+        assert_eq!(change(&[ElectionMetrics::default(); 2], &after, 4_900_000.0), None, "it was before the fault");
     }
 
     #[test]
     fn remote_clock_offset_is_corrected() {
         // Its clock is a second ahead of ours.
-        let reading = Reading::parse(RINGKEEPER, 4_000_000.0, 4_001_000.0);
+        let reading = ElectionMetrics::parse(RINGKEEPER, 4_000_000.0, 4_001_000.0);
         assert_eq!(reading.noticed_us, Some(3_002_000.0));
-        assert_eq!([4.0, 5.0, 6.0, 7.0].map(|theirs| ahead(theirs, 5.0, 6.0)), [-1.5, 0.0, 0.0, 1.5]);
+        assert_eq!([4.0, 5.0, 6.0, 7.0].map(|remote| clock_offset(remote, 5.0, 6.0)), [-1.5, 0.0, 0.0, 1.5]);
     }
 
     #[test]
     fn election_time_is_read_from_zookeepers_mntr() {
         let before = [zookeeper("leader", 1, 200), zookeeper("follower", 1, 230), zookeeper("follower", 2, 300)];
-        let after = |count, sum| [Reading::default(), zookeeper("leader", count, sum), zookeeper("follower", 3, 320)];
-        let election = Change { elect: 25.0, phase_times: None };
+        let after =
+            |count, sum| [ElectionMetrics::default(), zookeeper("leader", count, sum), zookeeper("follower", 3, 320)];
+        let election = LeaderChange { elect: 25.0, phase_times: None };
         assert_eq!(change(&before, &after(2, 255), 0.0), Some(election));
         assert_eq!(change(&before, &after(1, 230), 0.0), None, "there was none");
         assert_eq!(change(&before, &after(3, 270), 0.0), None, "of several it does not tell the last");
@@ -156,9 +156,10 @@ mod tests {
 
     #[test]
     fn server_without_election_metrics_yields_no_phases() {
-        for answer in ["", "mntr is not executed because it is not in the whitelist.\n", "zk_server_state\tleader\n"] {
-            let reading = Reading::parse(answer, 0.0, 0.0);
-            assert_eq!(change(&[reading], &[reading], 0.0), None, "{answer}");
+        for response in ["", "mntr is not executed because it is not in the whitelist.\n", "zk_server_state\tleader\n"]
+        {
+            let reading = ElectionMetrics::parse(response, 0.0, 0.0);
+            assert_eq!(change(&[reading], &[reading], 0.0), None, "{response}");
         }
     }
 }

@@ -46,7 +46,7 @@ mod tests {
     #[test]
     fn longest_gap_overlapping_the_window_counts_in_full() {
         let acks = [10, 20, 29, 75, 80, 90];
-        for (acks, span, window, gap, why) in [
+        for (acks, span, window, gap, reason) in [
             (&acks[..], 0..100, 30..95, (29, 75, false), "that of a fault begins before it"),
             // The fault is at 30; the server's last acknowledgements arrive at 31 and 32.
             (&[28, 31, 32, 70, 72], 0..80, 30..80, (32, 70, false), "replies that were on their way do not hide it"),
@@ -57,7 +57,7 @@ mod tests {
             (&[1, 2, 50, 98, 99], 10..60, 10..60, (10, 50, false), "what is outside the span is none"),
         ] {
             let (from, to, open) = gap;
-            assert_eq!(longest(acks.iter().copied(), &span, &window), Some(Gap { from, to, open }), "{why}");
+            assert_eq!(longest(acks.iter().copied(), &span, &window), Some(Gap { from, to, open }), "{reason}");
         }
     }
 }

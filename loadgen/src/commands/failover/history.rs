@@ -12,8 +12,8 @@ use ringkeeper_protocol::jute::{OpCode, Response};
 pub enum WriteOutcome {
     InFlight,
     Acknowledged,
-    /// The server refused the write with this error code.
-    Refused(i32),
+    /// The server rejected the write with this error code.
+    Rejected(i32),
     /// The connection was lost before a reply: the write may be done or not, now or later.
     Unknown,
 }
@@ -34,13 +34,13 @@ pub struct WriteHistory {
 }
 
 impl WriteHistory {
-    /// Makes the history of `clients` clients, which make nodes under `prefix`; `run` distinguishes runs.
+    /// Creates the history of `clients` clients, which make znodes under `prefix`; `run` distinguishes runs.
     pub fn new(prefix: &str, run: u32, clients: usize, value_size: usize) -> WriteHistory {
         let root = format!("{prefix}/failover-{run:08x}");
         WriteHistory { root, run, value_size, outcomes: vec![Vec::new(); clients] }
     }
 
-    /// Returns the root of all nodes.
+    /// Returns the root of all znodes.
     pub fn root(&self) -> &str {
         &self.root
     }
@@ -63,7 +63,7 @@ impl WriteHistory {
         stamp.bytes().cycle().take(self.value_size.max(stamp.len())).collect()
     }
 
-    /// Returns true if the reply to a read of a write's node has the value that was written.
+    /// Returns true if the reply to a read of a write's znode has the value that was written.
     pub fn is_found(&self, id: WriteId, err: i32, body: &[u8]) -> bool {
         match Response::decode(OpCode::GetData, body) {
             Ok(Response::Data { data, .. }) => err == 0 && data == Some(self.value(id).as_slice()),
@@ -78,7 +78,7 @@ impl WriteHistory {
         WriteId { client, number: (outcomes.len() - 1) as u32 }
     }
 
-    pub fn settle(&mut self, id: WriteId, outcome: WriteOutcome) {
+    pub fn set_outcome(&mut self, id: WriteId, outcome: WriteOutcome) {
         let known = &mut self.outcomes[id.client][id.number as usize];
         debug_assert_eq!(*known, WriteOutcome::InFlight, "{id:?} is settled once");
         *known = outcome;

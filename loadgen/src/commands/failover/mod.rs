@@ -46,13 +46,14 @@ impl Command for FailoverArgs {
 fn failover(args: &FailoverArgs, stop: &Stop) -> Result<Exit> {
     let started = SystemTime::now();
     let seed = args.seed.unwrap_or_else(|| seed_from(started));
-    let run = (seed_from(started) >> 8) as u32;
-    let mut run = FailoverRun::begin(args, run, seed, stop)?;
+    let run_id = (seed_from(started) >> 8) as u32;
+    let mut run = FailoverRun::new(args, run_id, seed, stop)?;
     let began = SystemTime::now() - Duration::from_nanos(run.clock.now());
-    let failures: Vec<String> = run.rounds().err().iter().map(|error| format!("{error:#}")).collect();
-    let found = run.end(failures);
-    let document = Document::new("failover", started, Settings { args, fault: Some(args.faults.kind()), seed }, found);
-    let found = &document.result;
-    document.publish_log(&args.output.files, &summary::summary(args, found), began, &found.log)?;
-    Ok(args.limits.check(found.status, found))
+    let failures: Vec<String> = run.run_rounds().err().iter().map(|error| format!("{error:#}")).collect();
+    let results = run.finish(failures);
+    let document =
+        Document::new("failover", started, Settings { args, fault: Some(args.faults.kind()), seed }, results);
+    let results = &document.result;
+    document.publish_log(&args.output.files, &summary::summary(args, results), began, &results.log)?;
+    Ok(args.limits.check(results.status, results))
 }

@@ -1,4 +1,4 @@
-//! Phases of a failover: the write downtime around the change of leaders, divided by the times that the new leader
+//! Phases of a failover: the write downtime around the leader change, divided by the times that the new leader
 //! reports. (On a busy machine, another gap may be longer, long after the new leader was elected.)
 //!
 //! ```text
@@ -6,34 +6,35 @@
 //!       ├─before───┼─detect──┼──elect──┼─synchronise─┼─first commit─┼───answer───┤
 //! ```
 //!
-//! The outer times are a client's, by loadgen's clock; the inner ones are the server's. Phases that the server does not report
-//! remain unexplained. The phases of elections are the server's own values, not remainders: they can exceed the gap that
-//! clients saw, and then the unexplained rest is negative.
+//! The outer times are a client's, by loadgen's clock; the inner ones are the server's. Phases that the server does not
+//! report remain unexplained. The phases of elections are the server's own values, not remainders: they can exceed the
+//! gap that clients saw, and then the unexplained rest is negative.
 
-use super::election::Change;
+use super::election::LeaderChange;
 use super::gap::Gap;
 use crate::results::phases::Phases;
 use loadgen_driver::engine::Nanos;
 
 impl Phases<f64> {
-    /// Divides the gap around the change of leaders into phases, in milliseconds. `fault` and the ends of the gap are by
+    /// Divides the gap around the leader change into phases, in milliseconds. `fault` and the ends of the gap are by
     /// loadgen's clock.
-    pub fn of(gap: &Gap, fault: Nanos, change: &Change) -> Phases<f64> {
+    pub fn of(gap: &Gap, fault: Nanos, change: &LeaderChange) -> Phases<f64> {
         // Milliseconds from the fault.
         let from_fault = |at: Nanos| (at as f64 - fault as f64) / 1e6;
         let (from, to) = (from_fault(gap.from), from_fault(gap.to));
         let (mut detect, mut synchronise, mut first_commit, mut answer) = (None, None, None, None);
-        if let Some(told) = &change.phase_times {
-            // Answers that were in transit at the fault may come a little later.
-            detect = Some((told.noticed - from.max(0.0)).max(0.0));
-            synchronise = Some(told.synchronise);
-            let established = told.noticed + change.elect + told.synchronise;
+        if let Some(times) = &change.phase_times {
+            // Replies that were in transit at the fault may come a little later.
+            detect = Some((times.noticed - from.max(0.0)).max(0.0));
+            synchronise = Some(times.synchronise);
+            let established = times.noticed + change.elect + times.synchronise;
             let end = to.max(established);
-            let committed = told.first_commit.map(|took| (established + took).min(end));
+            let committed = times.first_commit.map(|took| (established + took).min(end));
             first_commit = committed.map(|committed| committed - established);
             answer = committed.map(|committed| end - committed);
         }
-        // The length of the gap itself: the difference of its rounded ends can exceed the gap that is reported elsewhere.
+        // The length of the gap itself: the difference of its rounded ends can exceed the gap that is reported
+        // elsewhere.
         let whole = gap.length() as f64 / 1e6;
         let parts = [Some((-from).max(0.0)), detect, Some(change.elect), synchronise, first_commit, answer];
         let explained: f64 = parts.iter().flatten().sum();
@@ -55,8 +56,8 @@ mod tests {
         Gap { from: from * MS, to: to * MS, open: false }
     }
 
-    fn tells(noticed: f64, first_commit: Option<f64>) -> Change {
-        Change { elect: 3.0, phase_times: Some(PhaseTimes { noticed, synchronise: 4.0, first_commit }) }
+    fn leader_change(noticed: f64, first_commit: Option<f64>) -> LeaderChange {
+        LeaderChange { elect: 3.0, phase_times: Some(PhaseTimes { noticed, synchronise: 4.0, first_commit }) }
     }
 
     fn parts(phases: &Phases<f64>) -> &[Option<f64>] {
@@ -65,11 +66,11 @@ mod tests {
 
     #[test]
     fn phases_add_up_to_the_write_gap() {
-        // The fault is at 1,000 ms; noticed after 2, elected at 5, established at 9, a commit at 10, an answer at 12.
-        let phases = Phases::of(&gap(998, 1_012), 1_000 * MS, &tells(2.0, Some(1.0)));
+        // The fault is at 1,000 ms; noticed after 2, elected at 5, established at 9, a commit at 10, a reply at 12.
+        let phases = Phases::of(&gap(998, 1_012), 1_000 * MS, &leader_change(2.0, Some(1.0)));
         assert_eq!(parts(&phases), [2.0, 2.0, 3.0, 4.0, 1.0, 2.0, 0.0].map(Some));
         // Answers came until 1 ms after the fault.
-        let phases = Phases::of(&gap(1_001, 1_012), 1_000 * MS, &tells(2.0, Some(1.0)));
+        let phases = Phases::of(&gap(1_001, 1_012), 1_000 * MS, &leader_change(2.0, Some(1.0)));
         assert_eq!(parts(&phases), [0.0, 1.0, 3.0, 4.0, 1.0, 2.0, 0.0].map(Some));
     }
 
@@ -77,28 +78,28 @@ mod tests {
     fn total_equals_the_gap_without_rounding_error() {
         // 21.353293 + 12.730155 is 34.083448000000004 in floating point.
         let gap = Gap { from: 987_269_845, to: 1_021_353_293, open: false };
-        let phases = Phases::of(&gap, 1_000 * MS, &tells(2.0, Some(1.0)));
+        let phases = Phases::of(&gap, 1_000 * MS, &leader_change(2.0, Some(1.0)));
         assert_eq!(phases.0[0], Some(34.083_448));
     }
 
     #[test]
     fn a_write_of_the_former_leader_is_answered_before_the_first_commit() {
-        let phases = Phases::of(&gap(998, 1_010), 1_000 * MS, &tells(2.0, Some(500.0)));
+        let phases = Phases::of(&gap(998, 1_010), 1_000 * MS, &leader_change(2.0, Some(500.0)));
         assert_eq!(parts(&phases), [2.0, 2.0, 3.0, 4.0, 1.0, 0.0, 0.0].map(Some));
-        let phases = Phases::of(&gap(998, 1_010), 1_000 * MS, &tells(2.0, None));
+        let phases = Phases::of(&gap(998, 1_010), 1_000 * MS, &leader_change(2.0, None));
         let expected = [Some(2.0), Some(2.0), Some(3.0), Some(4.0), None, None, Some(1.0)];
         assert_eq!(parts(&phases), expected, "what is not told is unexplained");
     }
 
     #[test]
     fn server_times_that_contradict_the_clients_leave_a_negative_remainder() {
-        let phases = Phases::of(&gap(998, 1_006), 1_000 * MS, &tells(2.0, Some(1.0)));
+        let phases = Phases::of(&gap(998, 1_006), 1_000 * MS, &leader_change(2.0, Some(1.0)));
         assert_eq!(parts(&phases), [2.0, 2.0, 3.0, 4.0, 0.0, 0.0, -3.0].map(Some), "a write before it was established");
     }
 
     #[test]
     fn remainder_is_unexplained_if_only_the_election_time_is_known() {
-        let phases = Phases::of(&gap(990, 1_200), 1_000 * MS, &Change { elect: 30.0, phase_times: None });
+        let phases = Phases::of(&gap(990, 1_200), 1_000 * MS, &LeaderChange { elect: 30.0, phase_times: None });
         let expected = [Some(10.0), None, Some(30.0), None, None, None, Some(170.0)];
         assert_eq!(parts(&phases), expected);
     }

@@ -1,6 +1,6 @@
-//! Results of `failover`. They are computed from [`Record`]s; nothing is measured here.
+//! Computes the results of `failover` from the [`Record`]s of its rounds, and defines their metrics for `--fail-if`.
 //!
-//! Clients of the faulty server are *displaced*, the others are *survivors'*.
+//! Clients of the failed server are called *displaced*, and all others *survivors*.
 
 #[cfg(test)]
 mod tests;
@@ -30,7 +30,7 @@ pub struct FailoverResults {
     pub failures: Vec<String>,
     /// Time without any acknowledged write, over all clients, around the fault; one value for each round.
     pub write_gap_ms: Quantiles,
-    /// Phases of the gap around the change of leaders, in rounds whose new leader reports them.
+    /// Phases of the gap around the leader change, in rounds whose new leader reports them.
     pub phases_ms: Phases<Quantiles>,
     /// Time without any acknowledged write before the fault: the effect of the schedule and of an undisturbed ensemble.
     pub steady_gap_ms: Quantiles,
@@ -67,12 +67,13 @@ pub struct RoundResults {
     pub server: String,
     pub led: bool,
     pub lead_ms: f64,
-    /// Time from the injection of the fault until it had taken effect (the process had ended, the command had returned).
+    /// Time from the injection of the fault until it had taken effect (the process had ended, the command had
+    /// returned).
     pub effect_ms: f64,
     pub write_gap_ms: f64,
     pub write_gap_open: bool,
-    /// Phases of the time without any acknowledged write around the change of leaders; `None` if the leader stayed, or servers
-    /// do not report them.
+    /// Phases of the time without any acknowledged write around the leader change; `None` if the leader stayed, or
+    /// servers do not report them.
     pub phases_ms: Option<Phases<f64>>,
     /// Time from the fault to the first acknowledgement after the gap.
     pub first_write_after_ms: f64,
@@ -100,9 +101,9 @@ pub struct ClientErrors {
     /// Lost connections by the way in which the client noticed the loss.
     pub losses: BTreeMap<&'static str, u64>,
     pub sessions_expired: u64,
-    /// Writes whose outcome is unknown: their connection was lost before the answer.
+    /// Writes whose outcome is unknown: their connection was lost before the reply.
     pub unknown_writes: u64,
-    /// Reads whose connection was lost before the answer.
+    /// Reads whose connection was lost before the reply.
     pub unanswered_reads: u64,
     pub errors: BTreeMap<String, u64>,
 }
@@ -138,7 +139,7 @@ impl RoundResults {
         let steady = longest(acks(None), &before, &before);
         let back = record.returned.map(|at| millis(at - record.undone));
         let gaps_of = |survivors: bool| -> Vec<f64> {
-            let clients = (0..record.placed.len()).filter(|&client| record.survives(client) == survivors);
+            let clients = (0..record.client_servers.len()).filter(|&client| record.is_survivor(client) == survivors);
             clients.filter_map(|client| Some(millis(longest(acks(Some(client)), &span, &window)?.length()))).collect()
         };
         RoundResults {
@@ -165,8 +166,8 @@ impl RoundResults {
 }
 
 impl Record {
-    /// Returns the phases of the gap around the change of leaders. Only the new leader knows the time of the change; without
-    /// it, the longest gap is taken.
+    /// Returns the phases of the gap around the leader change. Only the new leader knows the time of the change;
+    /// without it, the longest gap is taken.
     fn phases(&self) -> Option<Phases<f64>> {
         let change = self.change.as_ref()?;
         let end = change.established(self.fault).map_or(self.undone, |established| established.max(self.fault + 1));
@@ -175,19 +176,19 @@ impl Record {
     }
 
     /// Returns true if the client was connected to another server than the faulty one.
-    fn survives(&self, client: usize) -> bool {
-        self.placed[client] != self.target
+    fn is_survivor(&self, client: usize) -> bool {
+        self.client_servers[client] != self.target
     }
 
     fn client_errors(&self, survivors: bool) -> ClientErrors {
-        let of_group = |client: usize| self.survives(client) == survivors;
+        let of_group = |client: usize| self.is_survivor(client) == survivors;
         let losses = || self.recording.losses.iter().filter(|loss| of_group(loss.client));
         let (mut by_kind, mut errors) = (BTreeMap::new(), BTreeMap::new());
         for loss in losses() {
             *by_kind.entry(loss.kind).or_insert(0) += 1;
         }
-        for refusal in self.recording.refusals.iter().filter(|refusal| of_group(refusal.client)) {
-            *errors.entry(format!("{}: {}", refusal.kind.name(), error_name(refusal.code))).or_insert(0) += 1;
+        for reply in self.recording.error_replies.iter().filter(|reply| of_group(reply.client)) {
+            *errors.entry(format!("{}: {}", reply.kind.name(), error_name(reply.code))).or_insert(0) += 1;
         }
         ClientErrors {
             connections_lost: losses().count() as u64,
@@ -199,10 +200,10 @@ impl Record {
         }
     }
 
-    /// Returns the series of an answer: before the fault, or around it, until the server was started.
+    /// Returns the series of a reply: before the fault, or around it, until the server was started.
     fn series(&self, sample: &Sample) -> Option<&'static str> {
-        let first = match self.survives(sample.client) {
-            _ if sample.answered <= self.fault => 0,
+        let first = match self.is_survivor(sample.client) {
+            _ if sample.replied_at <= self.fault => 0,
             _ if sample.intended >= self.undone => return None,
             true => 2,
             false => 4,
@@ -228,7 +229,7 @@ impl Default for Accumulator {
 
 impl Accumulator {
     pub fn add(&mut self, record: &Record, servers: &[Server]) -> &RoundResults {
-        for second in record.recording.samples.chunk_by(|a, b| a.answered / SECOND == b.answered / SECOND) {
+        for second in record.recording.samples.chunk_by(|a, b| a.replied_at / SECOND == b.replied_at / SECOND) {
             self.add_second(record, second);
         }
         self.stale_reads.extend(record.recording.stale_reads.iter().cloned());
@@ -236,24 +237,29 @@ impl Accumulator {
         &self.rounds[self.rounds.len() - 1]
     }
 
-    /// Records the replies of one second. The log's total includes those while the server returned, which have no series.
+    /// Records the replies of one second. The log's total includes those while the server returned, which have no
+    /// series.
     fn add_second(&mut self, record: &Record, samples: &[Sample]) {
-        let (mut total, mut series) = (Times::default(), SERIES.map(|name| (name, Times::default())));
+        let mut total = Times::default();
+        let mut series = SERIES.map(|name| (name, Times::default()));
         for sample in samples {
-            let latency = sample.answered.saturating_sub(sample.intended);
+            let latency = sample.replied_at.saturating_sub(sample.intended);
             total.record(latency);
-            let own = record.series(sample);
-            series.iter_mut().filter(|(name, _)| Some(*name) == own).for_each(|(_, times)| times.record(latency));
+            let sample_series = record.series(sample);
+            series
+                .iter_mut()
+                .filter(|(name, _)| Some(*name) == sample_series)
+                .for_each(|(_, times)| times.record(latency));
         }
         for (name, times) in &series {
             self.latencies.entry(name).or_default().add(times);
         }
-        let start = Duration::from_secs(samples.first().map_or(0, |sample| sample.answered / SECOND));
+        let start = Duration::from_secs(samples.first().map_or(0, |sample| sample.replied_at / SECOND));
         let series = series.each_ref().map(|(name, times)| ((*name).to_owned(), times));
         self.log.add_interval(start, Duration::from_secs(1), &total, &series);
     }
 
-    /// Draws the conclusions from all rounds. A lost write and a stale read are failures.
+    /// Combines all rounds. Lost writes and stale reads count as failures.
     pub fn conclude(
         self,
         mut failures: Vec<String>,
@@ -267,7 +273,7 @@ impl Accumulator {
         }));
         let rounds = &self.rounds;
         let each = |metric: fn(&RoundResults) -> f64| Quantiles::of(rounds.iter().map(metric));
-        let some = |metric: fn(&RoundResults) -> Option<f64>| Quantiles::of(rounds.iter().filter_map(metric));
+        let optional = |metric: fn(&RoundResults) -> Option<f64>| Quantiles::of(rounds.iter().filter_map(metric));
         let all = |metrics: fn(&RoundResults) -> &Vec<f64>| Quantiles::of(rounds.iter().flat_map(metrics).copied());
         let sum = |group: fn(&RoundResults) -> &ClientErrors| {
             rounds.iter().map(group).fold(ClientErrors::default(), |sum, client_errors| sum.with(client_errors))
@@ -278,10 +284,10 @@ impl Accumulator {
             write_gap_ms: each(|round| round.write_gap_ms),
             phases_ms: Phases::of_rounds(&rounds.iter().filter_map(|round| round.phases_ms).collect::<Vec<_>>()),
             steady_gap_ms: each(|round| round.steady_gap_ms),
-            return_gap_ms: some(|round| round.return_gap_ms),
+            return_gap_ms: optional(|round| round.return_gap_ms),
             survivor_gap_ms: all(|round| &round.survivor_gap_ms),
             displaced_gap_ms: all(|round| &round.displaced_gap_ms),
-            back_ms: some(|round| round.back_ms),
+            back_ms: optional(|round| round.back_ms),
             survivors: sum(|round| &round.survivors),
             displaced: sum(|round| &round.displaced),
             lost_between: rounds.iter().map(|round| round.lost_between).sum(),

@@ -1,7 +1,7 @@
 //! One round: load, a fault at a random moment, recovery, the server's return.
 
-use super::client::Worker;
-use super::election::{self, Reading, wall_us};
+use super::client::FailoverClient;
+use super::election::{self, ElectionMetrics, wall_us};
 use super::record::Record;
 use super::runner::FailoverRun;
 use crate::faults::effect::{EffectWatch, StateBeforeFault};
@@ -17,47 +17,55 @@ use std::thread::spawn;
 const START_DELAY: Nanos = SECOND / 50;
 /// Time to wait for the last replies after the load.
 const DRAIN_TIMEOUT: Nanos = 5 * SECOND;
-/// Time between two checks of the tasks that run beside the clients.
+/// Time between two checks of the tasks that run alongside the clients.
 const POLL_INTERVAL: Nanos = SECOND / 200;
 
+pub struct FinishedRound {
+    pub record: Record,
+    /// Why the clients or the server did not recover. The record still counts.
+    pub failure: Option<Error>,
+}
+
 impl FailoverRun<'_> {
-    /// Runs a round. Returns its record, with the error if it failed; `None` if it was interrupted, because gaps that were cut
-    /// short say nothing.
-    pub fn round(&mut self) -> Result<Option<(Record, Option<Error>)>> {
+    /// Runs a round. Returns `None` if it was interrupted, because its gaps would be too short.
+    pub fn round(&mut self) -> Result<Option<FinishedRound>> {
         // Servers that were killed again must be waited for, or they stay as zombies.
         self.processes.retain_mut(|process| matches!(process.try_wait(), Ok(None)));
         let leader = self.await_leader()?;
-        let before = self.readings()?;
+        let before = self.election_metrics()?;
         let target = self.args.faults.target.choose(leader, self.servers.len(), &mut self.random);
         let mut fault = Fault::prepare(&self.args.faults, &self.servers[target])?;
         let servers = self.servers.clone();
-        let ensemble = self.meanwhile(spawn(move || Ok(StateBeforeFault::take(&servers, leader, target))))?;
-        self.gather()?;
+        let ensemble = self.poll_until_done(spawn(move || Ok(StateBeforeFault::take(&servers, leader, target))))?;
+        self.connect_to_home_servers()?;
         let lost_between = self.fleet.take_recording().losses.len() as u64;
         let began = self.clock.now() + START_DELAY;
-        self.fleet.begin_load(self.args.write_rate, self.args.read_rate, began);
+        self.fleet.start_load(self.args.write_rate, self.args.read_rate, began);
         let lead = nanos(self.args.lead);
         let lead = lead + self.random.below(lead.max(1));
-        self.pass_until(began + lead)?;
+        self.poll_until(began + lead)?;
         if self.stop.is_set() {
             self.fleet.end_load(self.clock.now() + DRAIN_TIMEOUT)?;
             return Ok(None);
         }
         let mut record = Record { target, leader, began, lost_between, ..Record::default() };
-        record.placed = self.fleet.pool.clients.iter().map(ReconnectingSession::at).collect();
-        (record.fault, record.fault_us) = (self.clock.now(), wall_us());
+        record.client_servers = self.fleet.pool.clients.iter().map(ReconnectingSession::at).collect();
+        record.fault = self.clock.now();
+        record.fault_us = wall_us();
         let watch = (target != leader && self.args.faults.needs_effect_watch()).then(|| ensemble.clone().watch());
-        let under_way = fault.inject()?;
-        let mut failure = self.recover(under_way, &mut record).err();
-        let cut_short = self.stop.is_set();
+        let injection = fault.inject()?;
+        let mut failure = self.await_recovery(injection, &mut record).err();
+        let interrupted = self.stop.is_set();
         let needs_election = target == leader && !self.args.faults.allow_no_effect;
         let effect = match failure {
-            None if !cut_short && needs_election => self.meanwhile(spawn(move || ensemble.require_new_leader())),
-            None if !cut_short => self.meanwhile(spawn(move || watch.map_or(Ok(()), EffectWatch::finish))),
+            None if !interrupted && needs_election => {
+                self.poll_until_done(spawn(move || ensemble.require_new_leader()))
+            }
+            None if !interrupted => self.poll_until_done(spawn(move || watch.map_or(Ok(()), EffectWatch::finish))),
             _ => Ok(()),
         };
         record.undone = self.clock.now();
-        match fault.undo(self.stop.clone()).and_then(|returning| self.meanwhile(returning)) {
+        match fault.undo(self.stop.clone()).and_then(|returning| self.poll_until_done(returning)) {
             Ok(process) => {
                 self.processes.extend(process);
                 // A leader that was paused or partitioned claims to serve until it learns of its successor.
@@ -70,27 +78,27 @@ impl FailoverRun<'_> {
             Err(error) => failure = failure.or(Some(error)),
         }
         if failure.is_none() {
-            self.pass_until(self.clock.now() + nanos(self.args.settle))?;
+            self.poll_until(self.clock.now() + nanos(self.args.settle))?;
         }
         record.ended = self.clock.now();
         self.fleet.end_load(record.ended + DRAIN_TIMEOUT)?;
         record.recording = self.fleet.take_recording();
-        if cut_short && failure.is_none() {
+        if interrupted && failure.is_none() {
             return Ok(None);
         }
-        // The gaps of such a round must not reach the results.
+        // A fault without an effect would look like a fast failover, so its round is not recorded.
         effect?;
-        record.change = election::change(&before, &self.readings()?, record.fault_us);
-        Ok(Some((record, failure)))
+        record.change = election::change(&before, &self.election_metrics()?, record.fault_us);
+        Ok(Some(FinishedRound { record, failure }))
     }
 
     /// Waits until one server leads and all others follow.
     fn await_leader(&mut self) -> Result<usize> {
         let (servers, timeout, stop) = (self.servers.clone(), self.args.faults.timeout, self.stop.clone());
-        self.meanwhile(spawn(move || await_leader(&servers, timeout, &stop)))
+        self.poll_until_done(spawn(move || await_leader(&servers, timeout, &stop)))
     }
 
-    fn gather(&mut self) -> Result<()> {
+    fn connect_to_home_servers(&mut self) -> Result<()> {
         self.fleet.pool.clients.iter_mut().for_each(ReconnectingSession::pin_to_home);
         let connected = self.fleet.pool.connect_all(nanos(self.args.faults.timeout), usize::MAX, self.stop, |_| {});
         if !self.stop.is_set() {
@@ -100,7 +108,7 @@ impl FailoverRun<'_> {
         Ok(())
     }
 
-    fn pass_until(&mut self, when: Nanos) -> Result<()> {
+    fn poll_until(&mut self, when: Nanos) -> Result<()> {
         while self.clock.now() < when && !self.stop.is_set() {
             self.fleet.pass(when)?;
         }
@@ -108,30 +116,30 @@ impl FailoverRun<'_> {
     }
 
     /// Keeps the sessions alive until a task is done.
-    fn meanwhile<T>(&mut self, task: Task<T>) -> Result<T> {
+    fn poll_until_done<T>(&mut self, task: Task<T>) -> Result<T> {
         while !task.is_finished() {
             self.fleet.pass(self.clock.now() + POLL_INTERVAL)?;
         }
         task::join(task)
     }
 
-    fn readings(&mut self) -> Result<Vec<Reading>> {
+    fn election_metrics(&mut self) -> Result<Vec<ElectionMetrics>> {
         let servers = self.servers.clone();
-        self.meanwhile(spawn(move || Ok(election::query_all(&servers))))
+        self.poll_until_done(spawn(move || Ok(election::query_all(&servers))))
     }
 
     /// Waits until the fault has taken effect, and every client has had a write acknowledged that it sent after that.
-    fn recover(&mut self, under_way: Task<()>, record: &mut Record) -> Result<()> {
-        while !under_way.is_finished() {
+    fn await_recovery(&mut self, injection: Task<()>, record: &mut Record) -> Result<()> {
+        while !injection.is_finished() {
             if self.stop.is_set() {
                 return Ok(());
             }
             self.fleet.pass(self.clock.now() + POLL_INTERVAL)?;
         }
-        task::join(under_way).context("injecting the fault")?;
+        task::join(injection).context("injecting the fault")?;
         record.effective = self.clock.now();
         let since = record.effective;
-        let recovered = |client: &ReconnectingSession<Worker>| client.handler.has_written_since(since);
+        let recovered = |client: &ReconnectingSession<FailoverClient>| client.handler.has_written_since(since);
         let back_at = record.fault + nanos(self.args.faults.downtime);
         while !self.fleet.pool.all(recovered) || self.clock.now() < back_at {
             if self.stop.is_set() {
@@ -140,12 +148,14 @@ impl FailoverRun<'_> {
             if self.clock.now() > record.fault + nanos(self.args.faults.timeout) {
                 let clients = &self.fleet.pool.clients;
                 let lost: Vec<_> = clients.iter().filter(|client| !recovered(client)).collect();
-                let apart = lost.first().filter(|client| !client.is_connected());
-                let why = apart.map_or("connected, but no response", |client| client.last_error());
-                let (n, all, seconds) = (lost.len(), clients.len(), self.args.faults.timeout.as_secs());
+                let disconnected = lost.first().filter(|client| !client.is_connected());
+                let reason = disconnected.map_or("connected, but no response", |client| client.last_error());
+                let n = lost.len();
+                let all = clients.len();
+                let seconds = self.args.faults.timeout.as_secs();
                 bail!(
                     "{n} of {all} clients had no write acknowledged within {seconds} s of the fault; first client: \
-                     {why}"
+                     {reason}"
                 );
             }
             self.fleet.pass(self.clock.now() + POLL_INTERVAL)?;

@@ -1,7 +1,7 @@
 //! A whole run of `failover`: setup, the rounds, verification of the writes, and cleanup.
 
 use super::args::FailoverArgs;
-use super::client::{Fleet, Observations, Recording, Worker};
+use super::client::{FailoverClient, Fleet, Observations, Recording};
 use super::history::WriteHistory;
 use super::results::{Accumulator, FailoverResults};
 use super::summary;
@@ -19,7 +19,7 @@ use std::process::Child;
 use std::time::Duration;
 
 /// Operations in flight while writes are read back.
-const DEPTH: usize = 64;
+const READ_BACK_DEPTH: usize = 64;
 
 pub struct FailoverRun<'a> {
     pub args: &'a FailoverArgs,
@@ -35,90 +35,114 @@ pub struct FailoverRun<'a> {
     /// Servers that loadgen started. They continue after loadgen has ended.
     pub processes: Vec<Child>,
     /// CPU time and clock when the load began.
-    pub since: (f64, u64),
+    cpu_us_at_start: f64,
+    started_at: u64,
 }
 
 impl<'a> FailoverRun<'a> {
-    /// Checks the ensemble and makes the nodes.
-    pub fn begin(args: &'a FailoverArgs, run: u32, seed: u64, stop: &'a Stop) -> Result<FailoverRun<'a>> {
+    /// Checks the ensemble and makes the znodes.
+    pub fn new(args: &'a FailoverArgs, run_id: u32, seed: u64, stop: &'a Stop) -> Result<FailoverRun<'a>> {
         let servers = server_list::with_default_ids(&args.servers);
         let keys = KeySpace::new(&args.prefix, 1, 1)?;
         // A fault that cannot be injected is reported before anything is written.
         let leader = check_injectable(&servers, &args.faults, stop)?;
         let clock = Clock::start();
         let clients = args.clients * servers.len();
-        let history = WriteHistory::new(&args.prefix, run, clients, args.value_size);
-        let (addresses, timeout) = (server_list::addresses(&servers), Duration::from_secs(10));
+        let history = WriteHistory::new(&args.prefix, run_id, clients, args.value_size);
+        let addresses = server_list::addresses(&servers);
+        let timeout = Duration::from_secs(10);
         let credentials = args.servers.credentials().clone();
         let target = TargetArgs::new(&addresses, credentials, args.session_timeout.max(timeout), timeout);
         let leader = &[servers[leader].address];
-        let bench = TreeSetup { target: &target, servers: leader, keys: &keys, clock, quiet: args.output.quiet };
-        bench.prepare(&Stop::default(), |tree| {
-            tree.make_prefix()?;
-            tree.make(&[history.root().to_owned()])?;
-            tree.make(&history.parents())
+        let setup = TreeSetup { target: &target, servers: leader, keys: &keys, clock, quiet: args.output.quiet };
+        setup.prepare(&Stop::default(), |tree| {
+            tree.create_prefix()?;
+            tree.create(&[history.root().to_owned()])?;
+            tree.create(&history.parents())
         })?;
         let connect_options =
             ConnectOptions::new(addresses, args.servers.security(), args.session_timeout, args.connect_timeout);
         let client = |number: usize| {
-            ReconnectingSession::new(Worker::new(number), number % servers.len(), Random::of_party(seed, number as u64))
+            ReconnectingSession::new(
+                FailoverClient::new(number),
+                number % servers.len(),
+                Random::of_party(seed, number as u64),
+            )
         };
         let observations = Observations { history, recording: Recording::default() };
         let fleet = Fleet::new(SessionPool::new(connect_options, (0..clients).map(client), observations, clock)?);
-        let since = (cpu::own().total_us(), clock.now());
-        let (random, accumulator, processes) = (Random::new(seed), Accumulator::default(), Vec::new());
-        Ok(FailoverRun { args, servers, target, keys, clock, stop, fleet, random, accumulator, processes, since })
+        let cpu_us_at_start = cpu::of_self().total_us();
+        let started_at = clock.now();
+        let random = Random::new(seed);
+        let accumulator = Accumulator::default();
+        let processes = Vec::new();
+        Ok(FailoverRun {
+            args,
+            servers,
+            target,
+            keys,
+            clock,
+            stop,
+            fleet,
+            random,
+            accumulator,
+            processes,
+            cpu_us_at_start,
+            started_at,
+        })
     }
 
-    pub fn rounds(&mut self) -> Result<()> {
+    pub fn run_rounds(&mut self) -> Result<()> {
         for number in 1..=self.args.rounds {
             if self.stop.is_set() {
                 break;
             }
-            let (record, failure) = match self.round() {
-                Ok(Some(played)) => played,
+            let round = match self.round() {
+                Ok(Some(finished)) => finished,
                 Ok(None) => break,
                 // An interrupted round is no failure of the servers.
                 Err(_) if self.stop.is_set() => break,
                 Err(error) => return Err(error.context(format!("round {number}"))),
             };
-            let line = summary::line(number, self.args.rounds, self.accumulator.add(&record, &self.servers));
+            let line = summary::line(number, self.args.rounds, self.accumulator.add(&round.record, &self.servers));
             if !self.args.output.quiet {
                 eprintln!("{line}");
             }
-            if let Some(failure) = failure {
+            if let Some(failure) = round.failure {
                 return Err(failure.context(format!("round {number}")));
             }
         }
         Ok(())
     }
 
-    /// Reads all writes back, removes them, and draws the conclusions.
-    pub fn end(mut self, mut failures: Vec<String>) -> FailoverResults {
+    /// Verifies all writes, deletes them, and returns the results.
+    pub fn finish(mut self, mut failures: Vec<String>) -> FailoverResults {
         let interrupted = self.stop.is_set();
-        let (cpu_us, began) = self.since;
-        let busy = (cpu::own().total_us() - cpu_us) * 1e3 / (self.clock.now() - began).max(1) as f64;
+
+        let loadgen_cores = (cpu::of_self().total_us() - self.cpu_us_at_start) * 1e3
+            / (self.clock.now() - self.started_at).max(1) as f64;
         // Errors of a session that is being closed do not matter.
         let _ = self.fleet.pool.close(loadgen_driver::engine::SECOND);
         let history = &self.fleet.pool.observations.history;
         let verification = self.verify(history, &mut failures);
         report_restarted_servers(&self.servers);
-        // After a failure the nodes stay, for inspection.
-        let fine = failures.is_empty() && verification.as_ref().is_some_and(|found| found.breaches.is_empty());
-        if self.args.keep || !fine {
+        // After a failure the znodes stay, for inspection.
+        let succeeded =
+            failures.is_empty() && verification.as_ref().is_some_and(|verification| verification.breaches.is_empty());
+        if self.args.keep || !succeeded {
             eprintln!("loadgen: the znodes under {} were not deleted", history.root());
-        } else if let Err(failure) = self.clear(history) {
+        } else if let Err(failure) = self.delete_znodes(history) {
             eprintln!("loadgen: deleting znodes: {failure}");
         }
-        self.accumulator.conclude(failures, interrupted, verification, busy)
+        self.accumulator.conclude(failures, interrupted, verification, loadgen_cores)
     }
 
     /// Reads every write back from every server; `None` if no server could be read.
     fn verify(&self, history: &WriteHistory, failures: &mut Vec<String>) -> Option<Verification> {
         let mut stored = Vec::new();
         for server in &self.servers {
-            match verify::read_back(history, server.address, &self.target.options(DEPTH), self.clock) {
-                Ok(held) => stored.push((server.to_string(), held)),
+            match verify::read_back(history, server.address, &self.target.options(READ_BACK_DEPTH), self.clock) {
+                Ok(writes) => stored.push((server.to_string(), writes)),
                 Err(failure) => failures.push(format!("cannot read back: {failure}")),
             }
         }
@@ -126,12 +150,13 @@ impl<'a> FailoverRun<'a> {
     }
 
     /// Removes all writes and their parents, and the prefix if nothing else is under it.
-    fn clear(&self, history: &WriteHistory) -> Result<(), Failure> {
-        let (servers, quiet) = ([self.servers[0].address], self.args.output.quiet);
-        let bench = TreeSetup { target: &self.target, servers: &servers, keys: &self.keys, clock: self.clock, quiet };
+    fn delete_znodes(&self, history: &WriteHistory) -> Result<(), Failure> {
+        let servers = [self.servers[0].address];
+        let quiet = self.args.output.quiet;
+        let setup = TreeSetup { target: &self.target, servers: &servers, keys: &self.keys, clock: self.clock, quiet };
         let writes: Vec<String> = history.writes().map(|(id, _)| history.path(id)).collect();
         // An interrupt that ended the load must not stop the cleanup.
-        bench.prepare(&Stop::default(), |tree| {
+        setup.prepare(&Stop::default(), |tree| {
             tree.remove(&writes, "deleting znodes")?;
             tree.remove(&history.parents(), "")?;
             tree.remove(&[history.root().to_owned()], "")?;

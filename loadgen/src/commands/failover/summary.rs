@@ -1,4 +1,4 @@
-//! Output of `failover` for people: a line for each round, and the summary.
+//! Output of `failover` as text: a line for each round, and the summary.
 
 use super::args::FailoverArgs;
 use super::results::{ClientErrors, FailoverResults, RoundResults};
@@ -9,7 +9,7 @@ use crate::results::summary::footer;
 use crate::units::{count, duration, duration_ms};
 use std::fmt::Write as _;
 
-pub fn line(number: u32, of: u32, round: &RoundResults) -> String {
+pub fn line(number: u32, rounds: u32, round: &RoundResults) -> String {
     let led = if round.led { "leader" } else { "follower" };
     let worst = |gaps: &[f64]| duration_ms(gaps.iter().copied().fold(0.0, f64::max));
     let until = if round.write_gap_open { ", until the round ended" } else { "" };
@@ -18,7 +18,7 @@ pub fn line(number: u32, of: u32, round: &RoundResults) -> String {
         .back_ms
         .map_or("server not recovered".into(), |back| format!("server recovered after {}", duration_ms(back)));
     format!(
-        "round {number:>3}/{of}  {} ({led}): {gap}; clients of surviving servers: max {}, {}; clients of the \
+        "round {number:>3}/{rounds}  {} ({led}): {gap}; clients of surviving servers: max {}, {}; clients of the \
          failed server: max {}; {back}",
         round.server,
         worst(&round.survivor_gap_ms),
@@ -37,7 +37,8 @@ fn losses(client_errors: &ClientErrors) -> String {
 
 fn title(args: &FailoverArgs) -> String {
     let (fault, target) = (args.faults.kind().noun(), args.faults.target.noun());
-    let (servers, clients) = (names(&args.servers), args.clients * args.servers.len());
+    let servers = names(&args.servers);
+    let clients = args.clients * args.servers.len();
     let (writes, reads) = (count(args.write_rate), count(args.read_rate));
     let timeout = duration(args.session_timeout.as_secs_f64() * 1e9);
     format!(
@@ -45,58 +46,58 @@ fn title(args: &FailoverArgs) -> String {
     )
 }
 
-pub fn summary(args: &FailoverArgs, found: &FailoverResults) -> String {
+pub fn summary(args: &FailoverArgs, results: &FailoverResults) -> String {
     let mut text = format!("{}\n\n", title(args));
-    gaps(&mut text, found);
+    push_gaps(&mut text, results);
     text.push('\n');
-    latencies(&mut text, found);
+    push_latencies(&mut text, results);
     text.push('\n');
-    client_errors(&mut text, "clients of surviving servers", &found.survivors);
-    client_errors(&mut text, "clients of the failed server", &found.displaced);
-    if found.lost_between > 0 {
-        let _ = writeln!(text, "between rounds: {} connections lost", count(found.lost_between as f64));
+    push_client_errors(&mut text, "clients of surviving servers", &results.survivors);
+    push_client_errors(&mut text, "clients of the failed server", &results.displaced);
+    if results.lost_between > 0 {
+        let _ = writeln!(text, "between rounds: {} connections lost", count(results.lost_between as f64));
     }
-    verification(&mut text, found);
-    let late = duration_ms(found.late_ms);
-    let _ = writeln!(text, "loadgen issued operations at most {late} late; it used {:.2} cores", found.own_cores);
-    text + &footer(found.status, &found.failures)
+    push_verification(&mut text, results);
+    let late = duration_ms(results.late_ms);
+    let _ = writeln!(text, "loadgen issued operations at most {late} late; it used {:.2} cores", results.own_cores);
+    text + &footer(results.status, &results.failures)
 }
 
-fn row(text: &mut String, name: &str, cells: [String; 5]) {
+fn push_row(text: &mut String, name: &str, cells: [String; 5]) {
     let _ = writeln!(text, "{name:<38}{}", cells.map(|cell| format!("{cell:>10}")).concat());
 }
 
-fn gaps(text: &mut String, found: &FailoverResults) {
-    row(text, "", ["samples", "p50", "p90", "p99", "max"].map(str::to_owned));
-    if found.write_gap_ms.count > 0 {
-        row(text, "write downtime, around the fault", quantiles(&found.write_gap_ms));
-        phases(text, found);
+fn push_gaps(text: &mut String, results: &FailoverResults) {
+    push_row(text, "", ["samples", "p50", "p90", "p99", "max"].map(str::to_owned));
+    if results.write_gap_ms.count > 0 {
+        push_row(text, "write downtime, around the fault", quantiles(&results.write_gap_ms));
+        push_phases(text, results);
     }
     for (name, q) in [
-        ("  before the fault", &found.steady_gap_ms),
-        ("  while the server rejoined", &found.return_gap_ms),
-        ("a client of a surviving server", &found.survivor_gap_ms),
-        ("a client of the failed server", &found.displaced_gap_ms),
-        ("server recovery time", &found.back_ms),
+        ("  before the fault", &results.steady_gap_ms),
+        ("  while the server rejoined", &results.return_gap_ms),
+        ("a client of a surviving server", &results.survivor_gap_ms),
+        ("a client of the failed server", &results.displaced_gap_ms),
+        ("server recovery time", &results.back_ms),
     ] {
         if q.count > 0 {
-            row(text, name, quantiles(q));
+            push_row(text, name, quantiles(q));
         }
     }
 }
 
 /// Appends the phases of the write downtime; `-` stands for a phase that no server reports.
-fn phases(text: &mut String, found: &FailoverResults) {
-    if found.phases_ms.get("elect").is_none() {
-        if found.rounds.iter().any(|round| round.led) {
+fn push_phases(text: &mut String, results: &FailoverResults) {
+    if results.phases_ms.get("elect").is_none() {
+        if results.rounds.iter().any(|round| round.led) {
             text.push_str("  (no phases: there was no election, or the servers do not allow mntr)\n");
         }
         return;
     }
-    for ((key, name), quantiles) in PHASE_NAMES.iter().zip(&found.phases_ms.0) {
+    for ((key, name), quantiles) in PHASE_NAMES.iter().zip(&results.phases_ms.0) {
         let cells = quantiles.as_ref().map_or_else(|| [const { "-" }; 5].map(str::to_owned), self::quantiles);
         let indent = if *key == "whole" { "  " } else { "    " };
-        row(text, &format!("{indent}{name}"), cells);
+        push_row(text, &format!("{indent}{name}"), cells);
     }
 }
 
@@ -104,8 +105,8 @@ fn quantiles(q: &Quantiles) -> [String; 5] {
     [count(q.count as f64), duration_ms(q.p50), duration_ms(q.p90), duration_ms(q.p99), duration_ms(q.max)]
 }
 
-fn latencies(text: &mut String, found: &FailoverResults) {
-    row(text, "latency from the scheduled time", ["", "p50", "p90", "p99", "max"].map(str::to_owned));
+fn push_latencies(text: &mut String, results: &FailoverResults) {
+    push_row(text, "latency from the scheduled time", ["", "p50", "p90", "p99", "max"].map(str::to_owned));
     for (name, series) in [
         ("writes before the fault", "steady_writes"),
         ("reads before the fault", "steady_reads"),
@@ -114,40 +115,47 @@ fn latencies(text: &mut String, found: &FailoverResults) {
         ("writes near fault, failed server", "displaced_writes"),
         ("reads near fault, failed server", "displaced_reads"),
     ] {
-        if let Some(times) = found.latency_us[series].percentiles() {
+        if let Some(times) = results.latency_us[series].percentiles() {
             let [p50, p90, p99, max] = times.cells(["p50", "p90", "p99", "max"]);
-            row(text, name, [String::new(), p50, p90, p99, max]);
+            push_row(text, name, [String::new(), p50, p90, p99, max]);
         }
     }
-    if found.survivors.with(&found.displaced).unknown_writes > 0 {
+    if results.survivors.with(&results.displaced).unknown_writes > 0 {
         text.push_str("(operations with a response only; those in flight on a lost connection have no latency)\n");
     }
 }
 
-fn client_errors(text: &mut String, whose: &str, t: &ClientErrors) {
-    let [lost, unknown, reads] = [t.connections_lost, t.unknown_writes, t.unanswered_reads].map(|n| count(n as f64));
+fn push_client_errors(text: &mut String, group: &str, errors: &ClientErrors) {
+    let [lost, unknown, reads] =
+        [errors.connections_lost, errors.unknown_writes, errors.unanswered_reads].map(|n| count(n as f64));
     let _ = write!(
         text,
-        "{whose}: {lost} connections lost, {unknown} writes with unknown outcome, {reads} reads without a response"
+        "{group}: {lost} connections lost, {unknown} writes with unknown outcome, {reads} reads without a response"
     );
-    if t.sessions_expired > 0 {
-        let _ = write!(text, ", {} sessions expired", count(t.sessions_expired as f64));
+    if errors.sessions_expired > 0 {
+        let _ = write!(text, ", {} sessions expired", count(errors.sessions_expired as f64));
     }
-    for (error, n) in &t.errors {
+    for (error, n) in &errors.errors {
         let _ = write!(text, ", {} x {error}", count(*n as f64));
     }
     text.push('\n');
 }
 
-fn verification(text: &mut String, found: &FailoverResults) {
-    let Some(v) = &found.verification else {
+fn push_verification(text: &mut String, results: &FailoverResults) {
+    let Some(verification) = &results.verification else {
         text.push_str("writes were not verified\n");
         return;
     };
-    let lost = if v.lost == 0 { "none is missing".into() } else { format!("{} ARE MISSING", count(v.lost as f64)) };
-    let [writes, unknown, done] = [v.acknowledged, v.unknown, v.unknown_done].map(|n| count(n as f64));
-    let _ = write!(text, "{writes} acknowledged writes, read back from each of {} servers: {lost}", v.servers);
-    if v.unknown > 0 {
+    let lost = if verification.lost == 0 {
+        "none is missing".into()
+    } else {
+        format!("{} ARE MISSING", count(verification.lost as f64))
+    };
+    let [writes, unknown, done] =
+        [verification.acknowledged, verification.unknown, verification.unknown_done].map(|n| count(n as f64));
+    let _ =
+        write!(text, "{writes} acknowledged writes, read back from each of {} servers: {lost}", verification.servers);
+    if verification.unknown > 0 {
         let _ = write!(text, "; {done} of {unknown} writes with unknown outcome were applied");
     }
     text.push('\n');
@@ -161,10 +169,10 @@ mod tests {
 
     #[test]
     fn thresholds_apply_to_gap_percentiles_and_error_counts() {
-        let mut found = Accumulator::default().conclude(Vec::new(), false, None, 0.0);
-        found.write_gap_ms = Quantiles::of([10.0, 20.0, 151.0]);
-        found.displaced.connections_lost = 2;
-        let holds = |text: &str| Threshold::parse::<FailoverResults>(text).unwrap().holds(&found);
+        let mut results = Accumulator::default().conclude(Vec::new(), false, None, 0.0);
+        results.write_gap_ms = Quantiles::of([10.0, 20.0, 151.0]);
+        results.displaced.connections_lost = 2;
+        let holds = |text: &str| Threshold::parse::<FailoverResults>(text).unwrap().holds(&results);
         assert_eq!(holds("write-gap.p99 > 150ms"), Some(true));
         assert_eq!(holds("write-gap.max > 151ms"), Some(false), "as much is allowed");
         assert_eq!(holds("write-gap.p50 > 0.03s"), Some(false));
@@ -172,8 +180,8 @@ mod tests {
         assert_eq!(holds("losses > 1"), Some(true));
         assert_eq!(holds("back.p99 > 1s"), None, "nobody came back");
         assert_eq!(holds("first-commit.p99 > 1s"), None, "nobody tells");
-        found.phases_ms.0[5] = Some(Quantiles::of([2.0]));
+        results.phases_ms.0[5] = Some(Quantiles::of([2.0]));
         let threshold = Threshold::parse::<FailoverResults>("first-commit.max > 1s").unwrap();
-        assert_eq!(threshold.describe(&found), "first-commit.max is 2.00 ms");
+        assert_eq!(threshold.describe(&results), "first-commit.max is 2.00 ms");
     }
 }

@@ -5,9 +5,9 @@ use loadgen_driver::engine::Nanos;
 use serde::Serialize;
 
 /// Minimum length of a step. With few writes in a step, their number says little.
-const STEP: Nanos = 20_000_000;
+const MIN_STEP: Nanos = 20_000_000;
 /// Approximate maximum of steps in a round.
-const MOST: Nanos = 200;
+const MAX_STEPS: Nanos = 200;
 
 /// Acknowledged writes, step by step. Times in milliseconds from the fault.
 #[derive(Clone, Debug, Serialize)]
@@ -15,7 +15,7 @@ pub struct Timeline {
     /// Start of the first step. One of the steps starts at the fault.
     pub from_ms: f64,
     pub step_ms: f64,
-    /// Start of the server's return.
+    /// Time at which loadgen began to undo the fault.
     pub undone_ms: f64,
     pub returned_ms: Option<f64>,
     /// Writes of all clients that were acknowledged in each step.
@@ -24,10 +24,10 @@ pub struct Timeline {
 }
 
 impl Timeline {
-    /// Makes the timeline of a round. Incomplete steps at both ends are left out.
+    /// Creates the timeline of a round. Incomplete steps at both ends are left out.
     pub fn of(record: &Record) -> Timeline {
         let (before, after) = (record.fault.saturating_sub(record.began), record.ended.saturating_sub(record.fault));
-        let step = ((before + after) / MOST).next_multiple_of(STEP).max(STEP);
+        let step = ((before + after) / MAX_STEPS).next_multiple_of(MIN_STEP).max(MIN_STEP);
         let from = record.fault.saturating_sub(before / step * step);
         let mut writes = vec![0; (before / step + after / step) as usize];
         for at in record.acknowledged(None).filter(|at| *at >= from) {

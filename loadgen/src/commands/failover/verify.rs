@@ -9,28 +9,28 @@ use serde::Serialize;
 use std::borrow::Cow;
 use std::net::SocketAddr;
 
-/// Writes named in messages, at most.
-const EXAMPLES: usize = 5;
+/// Maximum number of writes that a message lists.
+const MAX_EXAMPLES: usize = 5;
 /// Tag of the `sync`.
-const SYNC: u32 = u32::MAX;
+const SYNC_TAG: u32 = u32::MAX;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct StoredWrites {
     pub kept: u64,
     pub lost: Vec<WriteId>,
-    /// Writes that exist although the server refused them.
-    pub done_though_refused: Vec<WriteId>,
+    /// Writes that exist although the server rejected them.
+    pub rejected_but_applied: Vec<WriteId>,
     /// For each write of unknown outcome, in their order, true if it exists.
     pub unknown: Vec<bool>,
 }
 
 impl StoredWrites {
-    pub fn note(&mut self, id: WriteId, outcome: WriteOutcome, found: bool) {
+    pub fn record(&mut self, id: WriteId, outcome: WriteOutcome, found: bool) {
         match outcome {
             WriteOutcome::Acknowledged if found => self.kept += 1,
             WriteOutcome::Acknowledged => self.lost.push(id),
-            WriteOutcome::Refused(_) if found => self.done_though_refused.push(id),
-            WriteOutcome::Refused(_) => {}
+            WriteOutcome::Rejected(_) if found => self.rejected_but_applied.push(id),
+            WriteOutcome::Rejected(_) => {}
             WriteOutcome::Unknown | WriteOutcome::InFlight => self.unknown.push(found),
         }
     }
@@ -43,7 +43,7 @@ pub struct Verification {
     /// Acknowledged writes that a server lacks, summed over the servers.
     pub lost: u64,
     pub unknown: u64,
-    /// Part of them that turned out to be done.
+    /// Writes with unknown outcome that were applied.
     pub unknown_done: u64,
     pub breaches: Vec<String>,
 }
@@ -55,8 +55,8 @@ impl Verification {
         let mut verification = Verification { acknowledged, servers: servers.len(), ..Verification::default() };
         for (server, stored) in servers {
             verification.lost += stored.lost.len() as u64;
-            verification.complain(history, server, "acknowledged writes are lost", &stored.lost);
-            verification.complain(history, server, "rejected writes were applied", &stored.done_though_refused);
+            verification.add_violation(history, server, "acknowledged writes are lost", &stored.lost);
+            verification.add_violation(history, server, "rejected writes were applied", &stored.rejected_but_applied);
         }
         if let Some((first, stored)) = servers.first() {
             verification.unknown = stored.unknown.len() as u64;
@@ -72,12 +72,12 @@ impl Verification {
         verification
     }
 
-    fn complain(&mut self, history: &WriteHistory, server: &str, what: &str, writes: &[WriteId]) {
+    fn add_violation(&mut self, history: &WriteHistory, server: &str, what: &str, writes: &[WriteId]) {
         if writes.is_empty() {
             return;
         }
-        let examples: Vec<String> = writes.iter().take(EXAMPLES).map(|id| history.path(*id)).collect();
-        let more = if writes.len() > EXAMPLES { ", ..." } else { "" };
+        let examples: Vec<String> = writes.iter().take(MAX_EXAMPLES).map(|id| history.path(*id)).collect();
+        let more = if writes.len() > MAX_EXAMPLES { ", ..." } else { "" };
         self.breaches.push(format!("{server}: {} {what}: {}{more}", writes.len(), examples.join(", ")));
     }
 }
@@ -87,9 +87,9 @@ pub fn read_back(history: &WriteHistory, server: SocketAddr, options: &Options, 
     let mut job = ReadBack { history, writes: &writes, next: None, stored: StoredWrites::default() };
     // An interrupt that ended the load must not stop this check.
     let mut engine = Engine::open(&[server], options.clone(), clock, Stop::default(), |_| {})?;
-    let driven = engine.drive(Drive::all(&mut job), None);
+    let result = engine.drive(Drive::all(&mut job), None);
     engine.close();
-    driven.map(|_| job.stored)
+    result.map(|_| job.stored)
 }
 
 /// Job that sends a `sync`, then a read of each write in order.
@@ -106,7 +106,7 @@ impl Job for ReadBack<'_> {
         let Some(at) = self.next else {
             self.next = Some(0);
             append_request(out, xid, &Request::Sync { path: Some(Cow::Borrowed(self.history.root())) });
-            return Next::Request(OpKind::Sync, SYNC);
+            return Next::Request(OpKind::Sync, SYNC_TAG);
         };
         let Some((id, _)) = self.writes.get(at) else { return Next::NoMore };
         append_request(out, xid, &Request::GetData { path: Cow::Owned(self.history.path(*id)), watch: false });
@@ -120,7 +120,7 @@ impl Job for ReadBack<'_> {
             (OpKind::Sync, 0) => {}
             (OpKind::Get, 0 | NO_NODE) => {
                 let (id, outcome) = self.writes[tag as usize];
-                self.stored.note(id, outcome, self.history.is_found(id, err, body));
+                self.stored.record(id, outcome, self.history.is_found(id, err, body));
             }
             _ => return Err(format!("{} returned {}", kind.name(), error_name(err))),
         }
@@ -133,18 +133,18 @@ mod tests {
     use super::*;
     use std::collections::BTreeSet;
 
-    /// Makes a history of one client with one write of each outcome, and their ids.
+    /// Makes a history of one client with one write of each outcome, and their IDs.
     fn history() -> (WriteHistory, [WriteId; 4]) {
         let mut history = WriteHistory::new("/p", 1, 1, 10);
         let outcomes = [
             WriteOutcome::Acknowledged,
-            WriteOutcome::Refused(-101),
+            WriteOutcome::Rejected(-101),
             WriteOutcome::Unknown,
             WriteOutcome::Acknowledged,
         ];
         let ids = outcomes.map(|outcome| {
             let id = history.begin(0);
-            history.settle(id, outcome);
+            history.set_outcome(id, outcome);
             id
         });
         (history, ids)
@@ -154,7 +154,7 @@ mod tests {
     fn holding(history: &WriteHistory, numbers: &[u32]) -> (String, StoredWrites) {
         let mut stored = StoredWrites::default();
         for (id, outcome) in history.writes() {
-            stored.note(id, outcome, numbers.contains(&id.number));
+            stored.record(id, outcome, numbers.contains(&id.number));
         }
         ("s".into(), stored)
     }
@@ -202,7 +202,7 @@ mod tests {
             Next::Request(kind, tag) => Some((kind, tag)),
             _ => None,
         };
-        assert_eq!(asked(), Some((OpKind::Sync, SYNC)));
+        assert_eq!(asked(), Some((OpKind::Sync, SYNC_TAG)));
         let gets: Vec<_> = core::iter::from_fn(asked).collect();
         assert_eq!(gets, [0, 1, 2, 3].map(|at| (OpKind::Get, at)), "every write, whatever became of it");
     }
@@ -240,8 +240,8 @@ mod tests {
     fn outcome_of_each_write_is_recorded() {
         let mut history = WriteHistory::new("/p", 7, 2, 10);
         let (a, b, c) = (history.begin(0), history.begin(1), history.begin(0));
-        history.settle(c, WriteOutcome::Unknown);
-        history.settle(a, WriteOutcome::Acknowledged);
+        history.set_outcome(c, WriteOutcome::Unknown);
+        history.set_outcome(a, WriteOutcome::Acknowledged);
         assert_eq!(
             history.writes().collect::<Vec<_>>(),
             [(a, WriteOutcome::Acknowledged), (c, WriteOutcome::Unknown), (b, WriteOutcome::InFlight)]

@@ -63,7 +63,8 @@ pub struct NeighboursArgs {
     #[arg(short = 't', long, default_value = "6s", value_parser = positive_duration, value_name = "TIME")]
     #[serde(serialize_with = "seconds")]
     pub duration: Duration,
-    /// Time for which each load runs before it is measured; a JVM needs 10s or more. The load expire warms up with close.
+    /// Time for which each load runs before it is measured; a JVM needs 10s or more. The load expire warms up with
+    /// close.
     #[arg(short, long, default_value = "2s", value_parser = parse_duration, value_name = "TIME")]
     #[serde(serialize_with = "seconds")]
     pub warmup: Duration,

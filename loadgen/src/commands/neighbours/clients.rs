@@ -23,15 +23,15 @@ use std::rc::Rc;
 use std::time::Duration;
 
 /// Longest wait for events, and the interval at which the number of ephemeral znodes is read.
-pub const POLL: Nanos = SECOND / 100;
+pub const POLL_INTERVAL: Nanos = SECOND / 100;
 /// Consecutive failed attempts after which a session cannot be opened: about a second, longer than most elections.
-const ATTEMPTS: usize = 50;
+const MAX_CONNECT_ATTEMPTS: usize = 50;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Time that the server has to confirm the close of sessions that are no longer needed.
 pub const CLOSE_TIMEOUT: Nanos = 2 * SECOND;
-/// Bytes of a listing that are kept: enough for the number of children. Copying the names would cost as much CPU time as
-/// the server needs to send them.
-const LISTING_HEAD: usize = 128;
+/// Bytes of a listing that are kept: enough for the number of children. Copying the names would cost as much CPU time
+/// as the server needs to send them.
+const LISTING_PREFIX_BYTES: usize = 128;
 
 /// The ensemble, and what all its clients have in common.
 #[derive(Clone, Copy)]
@@ -42,7 +42,8 @@ pub struct Target<'a> {
 }
 
 impl Target<'_> {
-    /// Opens a session for each handler at the server with the index `server`. Afterwards the sessions may move to others.
+    /// Opens a session for each handler at the server with the index `server`. Afterwards the sessions may move to
+    /// others.
     pub fn open<T: SessionHandler<Observations: Default>>(
         &self,
         server: usize,
@@ -56,7 +57,7 @@ impl Target<'_> {
             ConnectOptions::new(server_list::addresses(servers), servers.security(), timeout, CONNECT_TIMEOUT);
         let mut pool = SessionPool::new(connect_options, sessions, T::Observations::default(), self.clock)?;
         pool.handshakes = HANDSHAKES;
-        if let Err(error) = pool.connect_all(nanos(self.args.timeout), ATTEMPTS, self.stop, |_| {}) {
+        if let Err(error) = pool.connect_all(nanos(self.args.timeout), MAX_CONNECT_ATTEMPTS, self.stop, |_| {}) {
             // The first error is the one to report.
             let _ = pool.close(CLOSE_TIMEOUT);
             return Err(error.into());
@@ -101,7 +102,9 @@ impl Step {
             Step::Create(path) => create(Cow::Borrowed(path), &[]),
             Step::Delete(path) => Request::Delete { path: Cow::Borrowed(path), version: -1 },
             Step::CreateChildren { parent, numbers, ephemeral } => {
-                let (op, acl, flags) = (OpCode::Create, Some(OPEN_ACL), i32::from(*ephemeral));
+                let op = OpCode::Create;
+                let acl = Some(OPEN_ACL);
+                let flags = i32::from(*ephemeral);
                 let create = |n| Create { op, path: Some(child(parent, n)), data: Some(&[]), acl, flags, ttl: None };
                 ops = numbers.clone().map(create).map(MultiOp::Create).collect();
                 Request::Multi(List::new(&ops))
@@ -178,7 +181,7 @@ pub struct Replies {
     pub children: u32,
     /// Zxid of the last reply.
     pub zxid: i64,
-    last_at: Nanos,
+    last_reply_at: Nanos,
     /// First request that failed and is not a repeated one.
     rejected: Option<String>,
 }
@@ -191,7 +194,7 @@ impl SessionHandler for Client {
             let repeated = || self.repeat.as_ref().filter(|(_, until)| now < *until).map(|(step, _)| step.clone());
             let Some(step) = self.queue.pop_front().or_else(repeated) else { break };
             if matches!(step, Step::List(..)) {
-                connection.truncate_replies(LISTING_HEAD);
+                connection.truncate_replies(LISTING_PREFIX_BYTES);
             }
             let (out, xid) = connection.request();
             step.append(out, xid);
@@ -205,7 +208,8 @@ impl SessionHandler for Client {
     fn received(&mut self, event: ConnectionEvent<'_>, now: Nanos, replies: &mut Replies) -> CheckResult {
         let ConnectionEvent::Reply { op, zxid, err, body } = event else { return Ok(()) };
         let step = self.in_flight.pop_front().expect("the connection has the same requests in flight");
-        (replies.zxid, replies.last_at) = (zxid, now);
+        replies.zxid = zxid;
+        replies.last_reply_at = now;
         match step.error(err, body)? {
             0 => {}
             code if self.repeat.is_some() => {
@@ -268,19 +272,21 @@ impl<'a> Clients<'a> {
     /// Sends the requests that `steps` returns for each session, and waits until all have succeeded.
     pub fn run(&mut self, depth: usize, steps: impl Fn(usize) -> Vec<Step>) -> Result<()> {
         for (number, client) in self.pool.clients.iter_mut().enumerate() {
-            (client.handler.depth, client.handler.queue) = (depth, steps(number).into());
+            client.handler.depth = depth;
+            client.handler.queue = steps(number).into();
         }
         self.drain()
     }
 
-    /// Keeps `depth` copies of a request in flight on each session until `until`, then waits for the replies. Returns the
-    /// number of successful requests of each session.
+    /// Keeps `depth` copies of a request in flight on each session until `until`, then waits for the replies. Returns
+    /// the number of successful requests of each session.
     pub fn repeat(&mut self, step: &Step, depth: usize, until: Nanos) -> Result<Vec<u64>> {
         for client in &mut self.pool.clients {
-            (client.handler.depth, client.handler.repeat) = (depth, Some((step.clone(), until)));
+            client.handler.depth = depth;
+            client.handler.repeat = Some((step.clone(), until));
         }
         while self.pool.now() < until {
-            self.poll(POLL)?;
+            self.poll(POLL_INTERVAL)?;
         }
         self.drain()?;
         Ok(self.pool.clients.iter().map(|client| client.handler.completed).collect())
@@ -289,11 +295,11 @@ impl<'a> Clients<'a> {
     fn drain(&mut self) -> Result<()> {
         let (began, timeout) = (self.pool.now(), self.target.args.timeout);
         while !self.pool.all(|client| client.handler.queue.is_empty() && client.handler.in_flight.is_empty()) {
-            self.poll(POLL)?;
+            self.poll(POLL_INTERVAL)?;
             if let Some(rejected) = self.pool.observations.rejected.take() {
                 bail!(rejected);
             }
-            if self.pool.now() > self.replies().last_at.max(began) + nanos(timeout) {
+            if self.pool.now() > self.replies().last_reply_at.max(began) + nanos(timeout) {
                 bail!("no reply for {} (--timeout)", humantime::format_duration(timeout));
             }
         }
@@ -315,8 +321,8 @@ impl<'a> Clients<'a> {
         Ok(())
     }
 
-    /// Closes the sockets but not the sessions, as a crash of the clients does. Returns the time at which the timeout of the
-    /// last session ends.
+    /// Closes the sockets but not the sessions, as a crash of the clients does. Returns the time at which the timeout
+    /// of the last session ends.
     pub fn disconnect(&mut self) -> Nanos {
         self.pool.clients.drain(..).map(|client| client.handler.expiry).max().unwrap_or(0)
     }

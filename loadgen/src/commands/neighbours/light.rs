@@ -1,9 +1,9 @@
-//! The light client: reads and writes on a fixed schedule, on a thread of its own.
+//! The light client: reads and writes on a fixed schedule, on a separate thread.
 //!
 //! Reads and writes use separate sessions, because a session's read waits for its earlier writes.
 
 use super::clients::{CLOSE_TIMEOUT, Target};
-use crate::measurement::scheduled::{Observations, Sample, ScheduledClient, hand_out};
+use crate::measurement::scheduled::{Observations, Sample, ScheduledClient, enqueue_due};
 use anyhow::Result;
 use loadgen_driver::engine::pool::SessionPool;
 use loadgen_driver::engine::{Arrival, Failure, Nanos, OpKind, Pacer, SECOND, Stop, nanos};
@@ -32,8 +32,11 @@ impl LightClient {
             |kind| ScheduledClient { group: 0, kind, path: path.into(), value: b"x", resends: true, due: [].into() };
         let pool =
             target.open(server, [OpKind::Get, OpKind::Set].map(session).into_iter(), target.args.session_timeout)?;
-        let (finish, stop, timeout) = (Stop::default(), target.stop.clone(), nanos(target.args.timeout));
-        let (flag, start) = (finish.clone(), pool.now());
+        let finish = Stop::default();
+        let stop = target.stop.clone();
+        let timeout = nanos(target.args.timeout);
+        let flag = finish.clone();
+        let start = pool.now();
         let thread = std::thread::Builder::new().name("light client".into());
         let thread = thread.spawn(move || run(pool, start, &flag, &stop, timeout))?;
         Ok(LightClient { finish, thread: Some(thread) })
@@ -57,11 +60,12 @@ impl Drop for LightClient {
 }
 
 impl Samples {
-    /// Returns the latencies of the requests that were due in a period. It is extended by one interval, so that it contains a
-    /// request however short it is.
+    /// Returns the latencies of the requests that were due in a period. It is extended by one interval, so that it
+    /// contains a request however short it is.
     pub fn between(&self, kind: OpKind, from: Nanos, until: Nanos) -> Times {
-        self.observations
-            .latencies(|of| of.kind == kind && (from.saturating_sub(INTERVAL)..=until).contains(&of.intended))
+        self.observations.latencies(|sample| {
+            sample.kind == kind && (from.saturating_sub(INTERVAL)..=until).contains(&sample.intended)
+        })
     }
 }
 
@@ -75,11 +79,17 @@ fn run(
     let rate = (2 * SECOND / INTERVAL) as f64;
     let mut pacers = [0, 1].map(|client| Pacer::new(Arrival::Fixed, rate, client, 2, start, Random::new(0)));
     // The flag is read before the clock, so the schedule covers all the time before it was set.
-    while let (false, next) = (finish.is_set(), hand_out(&mut pool, &mut pacers)) {
+    loop {
+        let is_finished = finish.is_set();
+        let next = enqueue_due(&mut pool, &mut pacers);
+        if is_finished {
+            break;
+        }
         pool.pass(next)?;
     }
     pool.await_all(pool.now() + timeout, stop, |client| client.handler.due.is_empty() && client.in_flight() == 0)?;
-    let (answered, mut unanswered) = (pool.now(), 0);
+    let answered = pool.now();
+    let mut unanswered = 0;
     for client in &mut pool.clients {
         client.abandon_in_flight(answered, &mut pool.observations);
         let ScheduledClient { kind, ref mut due, .. } = client.handler;

@@ -67,7 +67,9 @@ impl Load {
     }
 
     pub fn description(self, scale: f64) -> String {
-        let (clients, depth, znodes) = (self.clients(), count(self.depth(scale) as f64), f64::from(self.znodes(scale)));
+        let clients = self.clients();
+        let depth = count(self.depth(scale) as f64);
+        let znodes = f64::from(self.znodes(scale));
         let sessions = || format!("{clients} sessions with {} ephemerals each", count(znodes / clients as f64));
         match self {
             Load::None => "no heavy client".into(),

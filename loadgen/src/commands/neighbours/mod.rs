@@ -1,7 +1,7 @@
 //! `loadgen neighbours`: measures how heavy clients of the leader affect a light client of the same server.
 //!
-//! [`load`] defines the heavy loads and [`scenario`] runs one. [`clients`] has the sessions that generate it, [`light`] the
-//! client whose latency is measured, and [`results`] the results.
+//! [`load`] defines the heavy loads and [`scenario`] runs one. [`clients`] has the sessions that generate it, [`light`]
+//! the client whose latency is measured, and [`results`] the results.
 
 pub mod args;
 mod clients;
@@ -42,7 +42,7 @@ fn neighbours(args: &NeighboursArgs, stop: &Stop) -> Result<Exit> {
     let started = SystemTime::now();
     let target = Target { args, clock: Clock::start(), stop };
     check_ensemble(&target).map_err(|error| if stop.is_set() { Failure::Interrupted.into() } else { error })?;
-    let mut found = NeighboursResults::default();
+    let mut results = NeighboursResults::default();
     for load in args.loads() {
         if stop.is_set() {
             break;
@@ -58,20 +58,25 @@ fn neighbours(args: &NeighboursArgs, stop: &Stop) -> Result<Exit> {
             eprintln!("loadgen: znodes may remain under {parent}: {error:#}");
         }
         match row {
-            Ok(row) => found.add(row),
+            Ok(row) => results.add(row),
             Err(_) if stop.is_set() => {}
             Err(error) => {
-                found.failures.push(format!("{}: {error:#}", load.name()));
+                results.failures.push(format!("{}: {error:#}", load.name()));
                 break;
             }
         }
     }
-    found.status = Status::of(&found.failures, stop.is_set());
-    let document = Document::new("neighbours", started, args, found);
-    let found = &document.result;
-    document.publish(&args.files, &found.summary(&server_list::names(&args.servers)), started, &found.latencies())?;
-    Ok(match args.limits.check(found.status, found) {
-        Exit::Success if found.error_replies() > 0 && !args.limits.has("errors") => Exit::ErrorReplies,
+    results.status = Status::of(&results.failures, stop.is_set());
+    let document = Document::new("neighbours", started, args, results);
+    let results = &document.result;
+    document.publish(
+        &args.files,
+        &results.summary(&server_list::names(&args.servers)),
+        started,
+        &results.latencies(),
+    )?;
+    Ok(match args.limits.check(results.status, results) {
+        Exit::Success if results.error_replies() > 0 && !args.limits.has("errors") => Exit::ErrorReplies,
         exit => exit,
     })
 }

@@ -40,7 +40,7 @@ pub struct Row {
     pub read_us: Times,
     pub write_us: Times,
     /// Results of the loads count, list and write.
-    pub heavy: Option<Heavy>,
+    pub heavy: Option<HeavyResults>,
     /// Time from the close requests or the session timeout until the ephemeral znodes were gone.
     pub gone_ms: Option<f64>,
     /// CPU time of loadgen itself per second.
@@ -49,7 +49,7 @@ pub struct Row {
 
 /// Successful requests of the heavy clients, including those that were in flight at the end of the duration.
 #[derive(Clone, Debug, Serialize)]
-pub struct Heavy {
+pub struct HeavyResults {
     pub operations: u64,
     pub per_second: f64,
     pub slowest_client_per_second: f64,

@@ -1,9 +1,9 @@
 //! One heavy load from start to end: setup, warm-up, measurement, cleanup.
 
-use super::clients::{Clients, POLL, Step, Target};
+use super::clients::{Clients, POLL_INTERVAL, Step, Target};
 use super::light::LightClient;
 use super::load::Load;
-use super::results::{Heavy, Row};
+use super::results::{HeavyResults, Row};
 use crate::machine::cpu;
 use crate::measurement::error_codes::error_name;
 use crate::measurement::setup::check_interrupt;
@@ -16,13 +16,15 @@ use std::ops::Range;
 use std::rc::Rc;
 use std::time::Duration;
 
-/// Operations per multi, and multis in flight, when znodes are created and deleted: small, so that this is no heavy load.
-const BATCH: u32 = 100;
+/// Operations per multi, and multis in flight, when znodes are created and deleted: small, so that this is no heavy
+/// load.
+const BATCH_SIZE: u32 = 100;
 const BATCH_DEPTH: usize = 8;
 /// Time by which sessions may expire early: servers read their clock only periodically.
 const EXPIRY_TOLERANCE: Nanos = SECOND / 2;
-/// Time for which the light client is still measured after ephemeral znodes are gone: a server may defer part of the work.
-const TAIL: Nanos = SECOND / 5;
+/// Time for which the light client is still measured after ephemeral znodes are gone: a server may defer part of the
+/// work.
+const TRAILING_TIME: Nanos = SECOND / 5;
 
 pub struct Scenario<'a> {
     target: Target<'a>,
@@ -38,7 +40,7 @@ pub struct Scenario<'a> {
 /// What the heavy clients did, and when.
 struct Outcome {
     period: Range<Nanos>,
-    heavy: Option<Heavy>,
+    heavy: Option<HeavyResults>,
     gone_ms: Option<f64>,
     failure: Option<String>,
 }
@@ -81,9 +83,12 @@ impl<'a> Scenario<'a> {
         let Target { args, clock, .. } = self.target;
         let until = clock.now().saturating_add(nanos(args.warmup));
         while clock.now() < until {
-            // A warm-up only has to run, but the measurement cannot create ephemerals that are still there.
+            // Failures of a warm-up are ignored, unless it may have left ephemeral znodes that the measurement must
+            // create again.
             let failures = self.measure(load, clock.until(until))?.failures;
-            if let Some(failure) = failures.into_iter().next().filter(|_| load.has_ephemerals()) {
+            if let Some(failure) = failures.into_iter().next()
+                && load.has_ephemerals()
+            {
                 bail!(failure);
             }
         }
@@ -100,8 +105,10 @@ impl<'a> Scenario<'a> {
         if load.has_ephemerals() {
             self.create_ephemerals(&mut heavy)?;
         }
-        let (began, cpu_before) = (clock.now(), cpu::own());
-        let (parent, znodes) = (self.parent.clone(), load.znodes(args.scale));
+        let began = clock.now();
+        let cpu_before = cpu::of_self();
+        let parent = self.parent.clone();
+        let znodes = load.znodes(args.scale);
         let outcome = match load {
             Load::Count => self.repeat(&mut heavy, &Step::Count(parent, znodes), length),
             Load::List => self.repeat(&mut heavy, &Step::List(parent, znodes), length),
@@ -110,7 +117,7 @@ impl<'a> Scenario<'a> {
             Load::Close | Load::Expire => self.end_sessions(&mut heavy, load, leader),
         };
         let Outcome { period, heavy: achieved, gone_ms, failure } = outcome?;
-        let loadgen_cores = cpu::own().since(&cpu_before).total_us() * 1e3 / (clock.now() - began) as f64;
+        let loadgen_cores = cpu::of_self().since(&cpu_before).total_us() * 1e3 / (clock.now() - began) as f64;
         let samples = light.finish()?;
         check_interrupt(stop)?;
 
@@ -155,7 +162,7 @@ impl<'a> Scenario<'a> {
         let period = began..clock.now();
         let per_second = |n: u64| n as f64 * 1e9 / (period.end - period.start) as f64;
         let operations = completed.iter().sum();
-        let heavy = completed.iter().min().map(|slowest| Heavy {
+        let heavy = completed.iter().min().map(|slowest| HeavyResults {
             operations,
             per_second: per_second(operations),
             slowest_client_per_second: per_second(*slowest),
@@ -184,27 +191,29 @@ impl<'a> Scenario<'a> {
         if expiry.is_none() {
             heavy.close_sessions()?;
         }
-        let (left, now) = loop {
-            let (left, now) = (self.children(&mut observer)?, clock.now());
-            if left == 0 || now > from + nanos(args.timeout) {
-                break (left, now);
+        let (remaining, now) = loop {
+            let remaining = self.children(&mut observer)?;
+            let now = clock.now();
+            if remaining == 0 || now > from + nanos(args.timeout) {
+                break (remaining, now);
             }
             heavy.poll(0)?;
-            observer.poll(POLL)?;
+            observer.poll(POLL_INTERVAL)?;
         };
-        let failure = if left > 0 {
-            let (left, waited) = (count(f64::from(left)), duration((now - from) as f64));
-            Some(format!("{left} ephemeral znodes still exist after {waited} (--timeout)"))
+        let failure = if remaining > 0 {
+            let remaining = count(f64::from(remaining));
+            let waited = duration((now - from) as f64);
+            Some(format!("{remaining} ephemeral znodes still exist after {waited} (--timeout)"))
         } else if now + EXPIRY_TOLERANCE < from {
             Some(format!("the sessions expired {} before their timeout", duration((from - now) as f64)))
         } else {
             None
         };
         let gone_ms = failure.is_none().then(|| now.saturating_sub(from) as f64 / 1e6);
-        while clock.now() < now + TAIL {
-            heavy.poll(POLL)?;
+        while clock.now() < now + TRAILING_TIME {
+            heavy.poll(POLL_INTERVAL)?;
         }
-        Ok(Outcome { period: from.min(now)..now + TAIL, heavy: None, gone_ms, failure })
+        Ok(Outcome { period: from.min(now)..now + TRAILING_TIME, heavy: None, gone_ms, failure })
     }
 
     /// Removes the znodes of the load, and the prefix if it is empty then. An interrupt does not stop this.
@@ -222,7 +231,7 @@ impl<'a> Scenario<'a> {
                 bail!("it still has children");
             }
             client.run(BATCH_DEPTH, |_| deletes())?;
-            client.poll(POLL)?;
+            client.poll(POLL_INTERVAL)?;
         }
         let paths = [self.parent.clone(), self.light.clone(), target.args.prefix.as_str().into()];
         client.run(1, |_| paths.iter().cloned().map(Step::Delete).collect())
@@ -259,7 +268,7 @@ impl<'a> Scenario<'a> {
     fn batches(&self, owner: u32) -> impl Iterator<Item = Range<u32>> + use<> {
         let each = self.load.znodes(self.target.args.scale) / self.owners();
         let end = (owner + 1) * each;
-        (owner * each..end).step_by(BATCH as usize).map(move |first| first..end.min(first + BATCH))
+        (owner * each..end).step_by(BATCH_SIZE as usize).map(move |first| first..end.min(first + BATCH_SIZE))
     }
 
     fn creates(&self, owner: u32) -> Vec<Step> {

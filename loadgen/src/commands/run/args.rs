@@ -109,8 +109,8 @@ pub struct RunOptions {
     /// Search for the highest open-loop rate at which this condition holds, starting at --rate or 1,000 per second.
     #[arg(long, conflicts_with = "ops", value_name = "METRIC <= BOUND", value_parser = Threshold::parse::<Measured>)]
     pub until_saturated: Option<Threshold>,
-    /// Before --warmup, run the load for at least this long, and until the servers' CPU per operation no longer falls (the
-    /// median latency, if their CPU time is not known). Give a JVM 30s.
+    /// Before --warmup, run the load for at least this long, and until the servers' CPU per operation no longer falls
+    /// (the median latency, if their CPU time is not known). Give a JVM 30s.
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     #[serde(serialize_with = "optional_seconds")]
     pub steady_warmup: Option<Duration>,
@@ -118,9 +118,9 @@ pub struct RunOptions {
     /// --tls-ca. With HOST:PORT of the client port, mntr is used, which has neither CPU time nor fsync percentiles.
     #[arg(long, value_name = "URL,...", value_delimiter = ',')]
     pub server_metrics: Vec<Source>,
-    /// Send the load from another machine: a command that starts loadgen there, such as 'ssh load1 loadgen'. May be given several
-    /// times. The generators share --connections and --rate, start together, and their histograms are merged. They need the
-    /// TLS and JAAS files under the same paths.
+    /// Send the load from another machine: a command that starts loadgen there, such as 'ssh load1 loadgen'. May be
+    /// given several times. The generators share --connections and --rate, start together, and their histograms are
+    /// merged. They need the TLS and JAAS files under the same paths.
     #[arg(long, value_name = "COMMAND")]
     pub generator: Vec<String>,
     /// Delete the znodes under the prefix afterwards. Otherwise the keys and all created znodes stay.

@@ -1,8 +1,8 @@
 //! `--generator`: sends the load from other machines.
 //!
-//! The coordinating `loadgen run` starts `loadgen worker` through each command, and exchanges lines of JSON over its standard
-//! input and output. A worker takes the place of one load thread: it starts on the coordinator's signal and reports every
-//! second's histograms, so nothing depends on synchronised clocks.
+//! The coordinating `loadgen run` starts `loadgen worker` through each command, and exchanges lines of JSON over its
+//! standard input and output. A worker takes the place of one load thread: it starts on the coordinator's signal and
+//! reports every second's histograms, so nothing depends on synchronised clocks.
 
 use super::worker_protocol::{Assignment, Report, Start, lines, send};
 use crate::machine::cpu::CpuTime;
@@ -18,14 +18,14 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender};
 use std::time::{Duration, Instant};
 
 /// A worker reports every second; one that is silent for this long has failed.
-const SILENCE: Duration = Duration::from_secs(30);
-/// The same after an interrupt.
-const SILENCE_AFTER_STOP: Duration = Duration::from_secs(3);
+const REPORT_TIMEOUT: Duration = Duration::from_secs(30);
+/// The shorter timeout for a report after an interrupt.
+const REPORT_TIMEOUT_AFTER_STOP: Duration = Duration::from_secs(3);
 /// Time for a worker to close its sessions and exit.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(3);
-const POLL: Duration = Duration::from_millis(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
-/// A worker process. Dropping this ends it.
+/// A worker process. Dropping this stops it.
 struct Worker {
     process: Child,
     reports: Receiver<String>,
@@ -41,25 +41,27 @@ pub fn relay(
     window: &Receiver<Window>,
 ) -> Result<CpuTime, Failure> {
     let failed = |error: String, in_flight| Failure::Generator { command: command.into(), error, in_flight };
-    let local = |error: anyhow::Error| failed(format!("{error:#}"), 0);
-    let mut worker = Worker::start(command).map_err(local)?;
+    let local_failure = |error: anyhow::Error| failed(format!("{error:#}"), 0);
+    let mut worker = Worker::start(command).map_err(local_failure)?;
     worker.send(assignment);
-    let (thread, mut start, mut own) = (assignment.worker, 0, CpuTime::default());
+    let thread = assignment.worker;
+    let mut start = 0;
+    let mut cpu_time = CpuTime::default();
     loop {
         // Without a receiver the measurement has failed already.
         let forward = |message| drop(out.send(message));
-        match worker.receive(&load_spec.stop).map_err(local)? {
+        match worker.receive(&load_spec.stop).map_err(local_failure)? {
             Report::Opened { sessions } => forward(Message::Opened(sessions)),
             Report::Ready {} => {
                 forward(Message::Ready);
-                let Ok(window) = window.recv() else { return Ok(own) };
+                let Ok(window) = window.recv() else { return Ok(cpu_time) };
                 start = window.start;
                 let now = load_spec.clock.now().min(start);
                 worker.send(&Start(window.moved(now, 0)));
             }
             Report::Interval { mut interval, cpu } => {
                 if interval.phase() == Phase::Measure {
-                    own.add(&cpu);
+                    cpu_time.add(&cpu);
                 }
                 interval.move_origin(0, start);
                 forward(Message::Interval { thread, interval });
@@ -69,7 +71,7 @@ pub fn relay(
             }
             Report::Done { ended, last_reply } => {
                 forward(Message::Done { thread, ended: Ok(ended), last_reply: start + last_reply });
-                return Ok(own);
+                return Ok(cpu_time);
             }
             Report::Failed { error, in_flight } => return Err(failed(error, in_flight)),
         }
@@ -79,14 +81,14 @@ pub fn relay(
 impl Worker {
     fn start(command: &str) -> Result<Worker> {
         let mut shell = Command::new("sh");
-        // A process group of its own: after Ctrl-C, the worker must live on to report its results.
+        // A separate process group shields the worker from Ctrl-C, so that it can still report its results.
         shell.args(["-c", &format!("{command} worker")]).stdin(Stdio::piped()).stdout(Stdio::piped()).process_group(0);
         let mut process = shell.spawn().context("cannot start sh")?;
         let reports = lines(process.stdout.take().context("no output")?, || ());
         Ok(Worker { process, reports, has_reported: false })
     }
 
-    /// If the worker has exited, the next [`Worker::receive`] says so.
+    /// Ignores write errors: if the worker has exited, the next [`Worker::receive`] reports that.
     fn send(&mut self, message: &impl Serialize) {
         if let Some(input) = &mut self.process.stdin {
             let _ = send(input, message);
@@ -99,9 +101,9 @@ impl Worker {
             if stop.is_set() {
                 drop(self.process.stdin.take());
             }
-            let limit = if stop.is_set() { SILENCE_AFTER_STOP } else { SILENCE };
+            let limit = if stop.is_set() { REPORT_TIMEOUT_AFTER_STOP } else { REPORT_TIMEOUT };
             ensure!(began.elapsed() < limit, "no response for {} s; it must not ask for a password", limit.as_secs());
-            match self.reports.recv_timeout(POLL) {
+            match self.reports.recv_timeout(POLL_INTERVAL) {
                 // Other lines are from the remote shell's startup files.
                 Ok(line) if line.starts_with("{\"") => {
                     self.has_reported = true;
@@ -126,7 +128,7 @@ impl Worker {
             if let Ok(Some(status)) = self.process.try_wait() {
                 return Some(status);
             }
-            std::thread::sleep(POLL);
+            std::thread::sleep(POLL_INTERVAL);
         }
         // The child leads a group of its own and was not waited for, so the ID is still that of its group.
         let _ = kill_process_group(Pid::from_child(&self.process), Signal::KILL);

@@ -21,7 +21,7 @@ use crate::measurement::progress::LiveLine;
 use crate::measurement::setup::{check_resources, seed_from};
 use crate::results::document::Document;
 use crate::results::status::Exit;
-use crate::results::summary::conclude;
+use crate::results::summary::publish_load;
 use crate::results::warm_up::WarmUp;
 use crate::servers::metrics::scrape_all;
 use crate::units::count;
@@ -64,37 +64,37 @@ fn run(args: &RunArgs, stop: &Stop) -> Result<Exit> {
     check_resources(if plan.run_options.generator.is_empty() { plan.connections } else { 0 }, &plan.output)?;
     let security = &plan.target.credentials.security;
     scrape_all(&plan.run_options.server_metrics, security)?;
-    let bench = TreeSetup { target: &plan.target, servers: &servers, keys: &keys, clock: Clock::start(), quiet };
-    let make = |tree: &mut Preparation<'_>| {
-        if plan.mix.uses_keys() { tree.make_keys(&plan.value_size, Random::new(seed)) } else { tree.make_prefix() }
+    let setup = TreeSetup { target: &plan.target, servers: &servers, keys: &keys, clock: Clock::start(), quiet };
+    let create_znodes = |tree: &mut Preparation<'_>| {
+        if plan.mix.uses_keys() { tree.create_keys(&plan.value_size, Random::new(seed)) } else { tree.create_prefix() }
     };
-    bench.prepare(stop, make)?;
+    setup.prepare(stop, create_znodes)?;
     let live = LiveLine::new(quiet, plan.output.report_every).with_leader_of(&servers, security);
     let id = (seed_from(started) >> 8) as u32;
-    let mut run = Run { plan: &plan, bench: &bench, seed, id, stop, live };
+    let mut run = Run { plan: &plan, setup: &setup, seed, id, stop, live };
     // A search starts at a rate that is too low to warm anything up.
     let warm_up_rate = plan.rate.filter(|_| plan.run_options.until_saturated.is_none());
     let warm_up =
-        plan.run_options.steady_warmup.map(|least| steady::warm_up(&mut run, warm_up_rate, least)).transpose();
-    let mut taken = match &plan.run_options.until_saturated {
-        _ if warm_up.is_err() => run.nothing(warm_up.as_ref().err()),
+        plan.run_options.steady_warmup.map(|minimum| steady::warm_up(&mut run, warm_up_rate, minimum)).transpose();
+    let mut output = match &plan.run_options.until_saturated {
+        _ if warm_up.is_err() => run.aborted_output(warm_up.as_ref().err()),
         Some(bound) => search::saturate(&mut run, bound),
         None => run.measure(plan.rate, 0),
     };
     let warm_up = warm_up.ok().flatten();
     if let Some(WarmUp { steady: false, seconds, basis, .. }) = &warm_up {
         let warning = format!("{} was still falling after a warm-up of {seconds:.0} s", basis.name());
-        taken.measured.warnings.push(warning);
+        output.measured.warnings.push(warning);
     }
-    taken.measured.warm_up = warm_up;
-    let document = Document::new("run", started, Settings { plan: &plan, seed }, taken.measured);
-    let mut exit = conclude(&plan.title(), &plan.output, &plan.run_options.limits, &document, &taken.totals)?;
-    let found_none = document.result.saturation.as_ref().is_some_and(|saturation| saturation.rate.is_none());
-    if found_none && matches!(exit, Exit::Success | Exit::ErrorReplies) {
+    output.measured.warm_up = warm_up;
+    let document = Document::new("run", started, Settings { plan: &plan, seed }, output.measured);
+    let mut exit = publish_load(&plan.title(), &plan.output, &plan.run_options.limits, &document, &output.totals)?;
+    let no_rate_held = document.result.saturation.as_ref().is_some_and(|saturation| saturation.rate.is_none());
+    if no_rate_held && matches!(exit, Exit::Success | Exit::ErrorReplies) {
         exit = Exit::ThresholdViolated;
     }
     if plan.run_options.cleanup {
-        clean_up(&bench, exit);
+        clean_up(&setup, exit);
     } else if !quiet {
         let prefix = shlex::try_quote(keys.prefix()).unwrap_or_default();
         let keys = if plan.mix.uses_keys() { format!(" ({} keys)", count(plan.keys as f64)) } else { String::new() };
@@ -106,14 +106,14 @@ fn run(args: &RunArgs, stop: &Stop) -> Result<Exit> {
     Ok(exit)
 }
 
-/// Removes the nodes of the run. A failure is reported, but does not change the exit status.
-fn clean_up(bench: &TreeSetup<'_>, exit: Exit) {
+/// Removes the znodes of the run. A failure is reported, but does not change the exit status.
+fn clean_up(setup: &TreeSetup<'_>, exit: Exit) {
     if exit == Exit::Failed {
-        eprintln!("loadgen: the znodes under {} were not deleted because the run failed", bench.keys.prefix());
+        eprintln!("loadgen: the znodes under {} were not deleted because the run failed", setup.keys.prefix());
         return;
     }
     // An interrupt that ended the run must not stop the cleanup. A second one ends the process.
-    if let Err(failure) = bench.prepare(&Stop::default(), |tree| tree.remove_all()) {
+    if let Err(failure) = setup.prepare(&Stop::default(), |tree| tree.remove_all()) {
         eprintln!("loadgen: cleanup: {failure}");
     }
 }

@@ -25,10 +25,10 @@ pub struct Plan {
     pub connections: usize,
     pub depth: usize,
     pub value_size: Sizes,
-    #[serde(serialize_with = "text")]
+    #[serde(serialize_with = "serialize_display")]
     pub mix: Mix,
     pub keys: u64,
-    #[serde(serialize_with = "text")]
+    #[serde(serialize_with = "serialize_display")]
     pub key_distribution: Distribution,
     pub keys_per_parent: u64,
     pub prefix: String,
@@ -175,6 +175,6 @@ impl Plan {
     }
 }
 
-fn text<S: Serializer>(value: &impl Display, s: S) -> Result<S::Ok, S::Error> {
+fn serialize_display<S: Serializer>(value: &impl Display, s: S) -> Result<S::Ok, S::Error> {
     s.collect_str(value)
 }

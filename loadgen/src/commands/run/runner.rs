@@ -3,7 +3,7 @@
 use super::generator;
 use super::plan::Plan;
 use super::worker_protocol::Assignment;
-use crate::arguments::addresses::spread;
+use crate::arguments::addresses::round_robin;
 use crate::measurement::load::{LoadSpec, Outcome, Span};
 use crate::measurement::prepare::TreeSetup;
 use crate::measurement::progress::LiveLine;
@@ -18,16 +18,16 @@ use std::time::Duration;
 
 pub struct Run<'a> {
     pub plan: &'a Plan,
-    pub bench: &'a TreeSetup<'a>,
+    pub setup: &'a TreeSetup<'a>,
     pub seed: u64,
-    /// Distinguishes the nodes of this run from those of others.
+    /// Distinguishes the znodes of this run from those of others.
     pub id: u32,
     pub stop: &'a Stop,
     pub live: LiveLine,
 }
 
 impl Run<'_> {
-    /// Runs one measurement, in an open loop if there is a rate. Each step of a search makes nodes of its own.
+    /// Runs one measurement, in an open loop if there is a rate. Each step of a search makes znodes of its own.
     pub fn measure(&mut self, rate: Option<f64>, step: u32) -> RunOutput {
         let mut load_spec = self.load_spec(rate, self.plan.warmup, self.plan.span());
         load_spec.keeps_log = self.plan.output.files.hdr_log.is_some();
@@ -38,9 +38,9 @@ impl Run<'_> {
     }
 
     /// Returns the result of a run that an error or an interrupt ended before its measurement.
-    pub fn nothing(&mut self, error: Option<&anyhow::Error>) -> RunOutput {
+    pub fn aborted_output(&mut self, error: Option<&anyhow::Error>) -> RunOutput {
         let load_spec = self.load_spec(self.plan.rate, self.plan.warmup, self.plan.span());
-        let outcome = load_spec.not_begun();
+        let outcome = load_spec.interrupted_outcome();
         let mut measured = Measured::new(&outcome, &load_spec);
         let failure = error.filter(|error| !matches!(error.downcast_ref(), Some(Failure::Interrupted)));
         measured.failures.extend(failure.map(|error| format!("{error:#}")));
@@ -63,7 +63,7 @@ impl Run<'_> {
             return load_spec.execute(live, self.job(step));
         }
         let (options, id) = (self.plan.options(load_spec), self.id.wrapping_add(step));
-        load_spec.execute_elsewhere(live, |worker, out, window| {
+        load_spec.execute_remote(live, |worker, out, window| {
             let assignment = Assignment::new(options.clone(), id, worker, load_spec.threads);
             generator::relay(&generators[worker % generators.len()], &assignment, load_spec, out, window)
         })
@@ -72,7 +72,7 @@ impl Run<'_> {
     /// Returns the function that makes the job of a thread from its number and its connections.
     pub fn job(&self, step: u32) -> impl Fn(usize, Range<usize>) -> Workload + Sync {
         let Plan { mix, prefix, key_distribution, value_size, .. } = self.plan;
-        let (keys, seed, id) = (self.bench.keys, self.seed, self.id.wrapping_add(step));
+        let (keys, seed, id) = (self.setup.keys, self.seed, self.id.wrapping_add(step));
         move |thread, connections| {
             let nodes = connections.map(|connection| Nodes::new(prefix, id, connection)).collect();
             let random = Random::of_party(seed, thread as u64);
@@ -83,11 +83,11 @@ impl Run<'_> {
     pub fn load_spec(&self, rate: Option<f64>, warmup: Duration, span: Span) -> LoadSpec {
         let plan = self.plan;
         LoadSpec {
-            servers: spread(self.bench.servers, plan.connections),
+            servers: round_robin(self.setup.servers, plan.connections),
             threads: plan.all_threads(),
             options: Options {
                 depth: plan.depth,
-                connect_options: plan.target.connect_options(self.bench.servers.to_vec()),
+                connect_options: plan.target.connect_options(self.setup.servers.to_vec()),
             },
             kinds: plan.mix.kinds(),
             rate: rate.map(|rate| (rate, plan.arrival)),
@@ -98,7 +98,7 @@ impl Run<'_> {
             pids: plan.output.server_pid.clone(),
             metrics: plan.run_options.server_metrics.clone(),
             keeps_log: false,
-            clock: self.bench.clock,
+            clock: self.setup.clock,
             stop: self.stop.clone(),
         }
     }

@@ -8,85 +8,93 @@ use crate::results::threshold::Threshold;
 use crate::units::{count, exact};
 
 /// Factor by which the rate grows until it does not hold.
-const GROWTH: f64 = 2.0;
+const GROWTH_FACTOR: f64 = 2.0;
 /// Factor by which the rate falls until it holds.
-const FALL: f64 = 4.0;
+const BACKOFF_FACTOR: f64 = 4.0;
 /// Maximum ratio of the lowest rate that did not hold to the rate found.
 const PRECISION: f64 = 1.05;
-/// Minimum rate: below it, a step says nothing.
-const LEAST: f64 = 1.0;
+/// Below this rate, a step has too few operations to be meaningful.
+const MIN_RATE: f64 = 1.0;
 /// Maximum number of steps: enough to get from a thousand to thirty million.
-const STEPS: u32 = 20;
+const MAX_STEPS: u32 = 20;
 
 #[derive(Clone, Debug)]
 pub struct Search {
     /// Next rate to try; `None` at the end.
     next: Option<f64>,
     steps: u32,
+    /// The highest rate at which the bound held.
     held: Option<f64>,
-    broke: Option<f64>,
+    /// The lowest rate at which it did not hold.
+    failed: Option<f64>,
 }
 
 impl Search {
     pub fn new(rate: f64) -> Search {
-        Search { next: Some(rate), steps: 0, held: None, broke: None }
+        Search { next: Some(rate), steps: 0, held: None, failed: None }
     }
 
     /// Records whether the rate [`Search::next`] held.
-    pub fn note(&mut self, held: bool) {
+    pub fn record(&mut self, held: bool) {
         let Some(rate) = self.next else { return };
         self.steps += 1;
-        *(if held { &mut self.held } else { &mut self.broke }) = Some(rate);
-        self.next = match (self.held, self.broke) {
-            _ if self.steps == STEPS => None,
-            (Some(held), Some(broke)) if broke / held <= PRECISION => None,
-            (Some(held), Some(broke)) => Some(three_digits((held * broke).sqrt())),
-            (Some(held), None) => Some(held * GROWTH),
-            (None, Some(broke)) => Some(broke / FALL).filter(|rate| *rate >= LEAST),
+        if held {
+            self.held = Some(rate);
+        } else {
+            self.failed = Some(rate);
+        }
+        self.next = match (self.held, self.failed) {
+            _ if self.steps == MAX_STEPS => None,
+            (Some(held), Some(failed)) if failed / held <= PRECISION => None,
+            (Some(held), Some(failed)) => Some(round_to_three_digits((held * failed).sqrt())),
+            (Some(held), None) => Some(held * GROWTH_FACTOR),
+            (None, Some(failed)) => Some(failed / BACKOFF_FACTOR).filter(|rate| *rate >= MIN_RATE),
             (None, None) => None,
         };
     }
 }
 
 /// Rounds a rate to three digits, because people read it.
-fn three_digits(rate: f64) -> f64 {
+fn round_to_three_digits(rate: f64) -> f64 {
     let unit = 10f64.powf(rate.log10().floor() - 2.0);
     (rate / unit).round() * unit
 }
 
 /// Rate at which the search starts by default.
-const BEGIN: f64 = 1_000.0;
+const DEFAULT_START_RATE: f64 = 1_000.0;
 
-/// Runs the search. The result is the step at the rate found, or the last step if there is none or the search was interrupted.
+/// Runs the search. The result is the step at the rate found, or the last step if there is none or the search was
+/// interrupted.
 pub fn saturate(run: &mut Run<'_>, bound: &Threshold) -> RunOutput {
-    let mut rate = run.plan.rate.unwrap_or(BEGIN);
+    let mut rate = run.plan.rate.unwrap_or(DEFAULT_START_RATE);
     let mut search = Search::new(rate);
     let mut steps: Vec<Step> = Vec::new();
     let mut best = None;
-    let mut taken = loop {
-        let taken = run.measure(Some(rate), steps.len() as u32);
-        let whole = taken.measured.status == Status::Complete;
-        let step = Step::of(&taken.measured, check(&taken.measured, bound));
+    let mut output = loop {
+        let output = run.measure(Some(rate), steps.len() as u32);
+        let is_complete = output.measured.status == Status::Complete;
+        let step = Step::of(&output.measured, check(&output.measured, bound));
         if !run.plan.output.quiet {
             eprintln!("step {}: {}/s: {}", steps.len() + 1, exact(rate), step.verdict);
         }
         // An interrupted step says nothing about its rate.
-        if whole {
-            search.note(step.held);
+        if is_complete {
+            search.record(step.held);
         }
-        let next = search.next.filter(|_| whole);
+        let next = if is_complete { search.next } else { None };
         let held = step.held;
         steps.push(step);
         match (held, next) {
-            (true, Some(next)) => (best, rate) = (Some(taken), next),
+            (true, Some(next)) => (best, rate) = (Some(output), next),
             (false, Some(next)) => rate = next,
-            (true, None) => break taken,
-            (false, None) => break best.filter(|_| whole).unwrap_or(taken),
+            (true, None) => break output,
+            (false, None) if is_complete => break best.unwrap_or(output),
+            (false, None) => break output,
         }
     };
-    taken.measured.saturation =
-        Some(Saturation { bound: bound.to_string(), rate: search.held, broke_at: search.broke, steps });
-    taken
+    output.measured.saturation =
+        Some(Saturation { bound: bound.to_string(), rate: search.held, broke_at: search.failed, steps });
+    output
 }
 
 /// Returns a description of the step: `Ok` if the rate holds, `Err` if not.
@@ -104,11 +112,11 @@ fn check(measured: &Measured, bound: &Threshold) -> Result<String, String> {
     if !measured.keeps_up() {
         return Err(format!("only {}/s were completed", count(measured.rate)));
     }
-    let told = bound.describe(measured);
+    let value = bound.describe(measured);
     match bound.holds(measured) {
-        Some(true) => Ok(told),
-        Some(false) => Err(format!("{told}: bound exceeded")),
-        None => Err(told),
+        Some(true) => Ok(value),
+        Some(false) => Err(format!("{value}: bound exceeded")),
+        None => Err(value),
     }
 }
 
@@ -118,7 +126,7 @@ impl Step {
             offered_rate: measured.offered_rate.unwrap_or(0.0),
             rate: measured.rate,
             held: verdict.is_ok(),
-            verdict: verdict.unwrap_or_else(|why| why),
+            verdict: verdict.unwrap_or_else(|reason| reason),
             latency_us: measured.all.latency_us,
             service_us: measured.all.service_us,
             errors: measured.error_replies(),
@@ -139,7 +147,7 @@ mod tests {
         let mut tried = Vec::new();
         while let Some(rate) = search.next {
             tried.push(rate);
-            search.note(rate <= limit);
+            search.record(rate <= limit);
         }
         (search, tried)
     }
@@ -148,7 +156,7 @@ mod tests {
     fn rate_doubles_until_saturation_and_then_bisects() {
         let (search, tried) = search(1_000.0, 5_100.0);
         assert_eq!(tried, [1_000.0, 2_000.0, 4_000.0, 8_000.0, 5_660.0, 4_760.0, 5_190.0, 4_970.0]);
-        assert_eq!((search.held, search.broke), (Some(4_970.0), Some(5_190.0)));
+        assert_eq!((search.held, search.failed), (Some(4_970.0), Some(5_190.0)));
     }
 
     #[test]
@@ -160,14 +168,14 @@ mod tests {
 
     #[test]
     fn search_terminates_for_any_saturation_rate() {
-        let (nothing, tried) = search(1_000.0, 0.0);
-        assert_eq!((nothing.held, tried.len()), (None, 5), "{tried:?}");
+        let (aborted_output, tried) = search(1_000.0, 0.0);
+        assert_eq!((aborted_output.held, tried.len()), (None, 5), "{tried:?}");
         let (everything, tried) = search(1_000.0, f64::INFINITY);
-        assert_eq!((everything.broke, tried.len()), (None, STEPS as usize));
+        assert_eq!((everything.failed, tried.len()), (None, MAX_STEPS as usize));
         for exponent in 0..60 {
             let limit = 1.3f64.powi(exponent);
             let (found, tried) = search(1_000.0, limit);
-            assert!(tried.len() <= STEPS as usize);
+            assert!(tried.len() <= MAX_STEPS as usize);
             let close = |held: f64| held <= limit && limit / held < PRECISION * 1.01;
             assert!(found.held.is_none_or(close), "{limit}: {found:?}");
             assert!(found.held.is_some() || limit < 4.0, "{limit}: {found:?}");
@@ -180,13 +188,13 @@ mod tests {
         for outcomes in 0..1u32 << 12 {
             let mut search = Search::new(100.0);
             let mut tried: Vec<f64> = Vec::new();
-            for step in 0..STEPS {
+            for step in 0..MAX_STEPS {
                 let Some(rate) = search.next else { break };
                 assert!(!tried.contains(&rate), "{outcomes:b}: {rate} after {tried:?}");
                 tried.push(rate);
-                search.note(outcomes >> (step % 12) & 1 == 1);
+                search.record(outcomes >> (step % 12) & 1 == 1);
             }
-            assert!(tried.len() <= STEPS as usize);
+            assert!(tried.len() <= MAX_STEPS as usize);
         }
     }
 

@@ -15,20 +15,23 @@ use std::time::Duration;
 
 /// The cost still falls if the last third of the warm-up is cheaper than the middle third by more than this share.
 const TOLERANCE: f64 = 0.05;
-/// The warm-up takes at most this multiple of its minimum, or [`SHORTEST_LIMIT`] if that is longer.
+/// The warm-up takes at most this multiple of its minimum, or [`MIN_TIME_LIMIT`] if that is longer.
 const LIMIT_FACTOR: u32 = 6;
-const SHORTEST_LIMIT: Duration = Duration::from_secs(10);
+const MIN_TIME_LIMIT: Duration = Duration::from_secs(10);
 /// Bounds for the length of one sample, which is a third of the minimum.
-const SAMPLE: (Duration, Duration) = (Duration::from_millis(200), Duration::from_secs(1));
-/// Number of the first sample among the steps of a run, which name the znodes that they create.
+const MIN_SAMPLE: Duration = Duration::from_millis(200);
+const MAX_SAMPLE: Duration = Duration::from_secs(1);
+/// Step number of the first sample. Created znodes are named after their step, so it is above those of the
+/// measurements.
 const FIRST_STEP: u32 = 1_000;
 
 /// Warms the servers up for `minimum` or longer, at `rate` or in a closed loop.
 pub fn warm_up(run: &mut Run<'_>, rate: Option<f64>, minimum: Duration) -> Result<WarmUp> {
-    let sample = (minimum / 3).clamp(SAMPLE.0, SAMPLE.1);
-    let limit = minimum.saturating_mul(LIMIT_FACTOR).max(SHORTEST_LIMIT);
+    let sample = (minimum / 3).clamp(MIN_SAMPLE, MAX_SAMPLE);
+    let limit = minimum.saturating_mul(LIMIT_FACTOR).max(MIN_TIME_LIMIT);
     let mut warm_up = WarmUp { steady: false, seconds: 0.0, basis: Basis::Latency, cost_us: Vec::new() };
-    let (mut elapsed, mut step) = (Duration::ZERO, FIRST_STEP);
+    let mut elapsed = Duration::ZERO;
+    let mut step = FIRST_STEP;
     while !warm_up.steady && elapsed < limit {
         let measured = run.sample(rate, Span::Time(sample), step);
         if let Some(failure) = measured.failures.first() {
@@ -40,16 +43,20 @@ pub fn warm_up(run: &mut Run<'_>, rate: Option<f64>, minimum: Duration) -> Resul
         // The size of the tree must not depend on how fast a server is, or on how long its warm-up takes.
         if run.plan.mix.kinds().contains(&OpKind::Create) {
             let is_new = |name: &str| KeySpace::is_created_by(name, run.id.wrapping_add(step));
-            run.bench.prepare(run.stop, |tree| tree.remove_children(is_new))?;
+            run.setup.prepare(run.stop, |tree| tree.remove_children(is_new))?;
         }
         if warm_up.cost_us.is_empty() && cost_us(Basis::Cpu, &measured).is_some() {
             warm_up.basis = Basis::Cpu;
         }
         warm_up.cost_us.extend(cost_us(warm_up.basis, &measured).map(|us| (us * 1e3).round() / 1e3));
-        (elapsed, step) = (elapsed + sample, step + 1);
+        elapsed += sample;
+        step += 1;
         warm_up.seconds = elapsed.as_secs_f64();
         warm_up.steady = elapsed >= minimum && is_steady(&warm_up.cost_us);
-        if let Some(cost) = warm_up.cost_us.last().filter(|_| !run.plan.output.quiet && step % 5 == 0) {
+        if let Some(cost) = warm_up.cost_us.last()
+            && !run.plan.output.quiet
+            && step.is_multiple_of(5)
+        {
             eprintln!("warming up for {:.0} s: {} {cost:.1} µs", warm_up.seconds, warm_up.basis.name());
         }
     }

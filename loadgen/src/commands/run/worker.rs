@@ -2,7 +2,7 @@
 
 use super::args::RunArgs;
 use super::runner::Run;
-use super::worker_protocol::{Assignment, PROTOCOL, Report, Start, lines, send};
+use super::worker_protocol::{Assignment, PROTOCOL_VERSION, Report, Start, lines, send};
 use crate::arguments::addresses::resolve;
 use crate::arguments::credentials::Variables;
 use crate::commands::command::Command;
@@ -37,7 +37,7 @@ impl Command for WorkerArgs {
 }
 
 fn worker(stop: &Stop) -> Result<Exit> {
-    if let Err(error) = work(stop) {
+    if let Err(error) = run_assignment(stop) {
         let in_flight = error.downcast_ref().map_or(0, Failure::in_flight);
         send(&mut std::io::stdout(), &Report::Failed { error: format!("{error:#}"), in_flight })?;
         return Ok(Exit::Failed);
@@ -45,10 +45,11 @@ fn worker(stop: &Stop) -> Result<Exit> {
     Ok(Exit::Success)
 }
 
-fn work(stop: &Stop) -> Result<()> {
+fn run_assignment(stop: &Stop) -> Result<()> {
     let line =
         std::io::stdin().lines().next().context("`loadgen worker` is started by `loadgen run --generator`")??;
-    let assignment = serde_json::from_str(&line).ok().filter(|found: &Assignment| found.protocol == PROTOCOL);
+    let assignment =
+        serde_json::from_str(&line).ok().filter(|assignment: &Assignment| assignment.protocol == PROTOCOL_VERSION);
     let Assignment { options, id, worker, workers, .. } = assignment.context("its version of loadgen differs")?;
     let mut options = Options::try_parse_from(options)
         .map_err(|error| anyhow!("{}", crate::arguments::values::error_message(&error)))?;
@@ -61,15 +62,16 @@ fn work(stop: &Stop) -> Result<()> {
     allow_open_files(plan.connections.div_ceil(workers))?;
     let keys = KeySpace::new(&plan.prefix, plan.keys, plan.keys_per_parent)?;
     let servers = resolve(&plan.target.servers)?;
-    let bench = TreeSetup { target: &plan.target, servers: &servers, keys: &keys, clock: Clock::start(), quiet: true };
-    let (seed, live) = (plan.seed.unwrap_or_default(), LiveLine::new(true, None));
-    let run = Run { plan: &plan, bench: &bench, seed, id, stop, live };
+    let setup = TreeSetup { target: &plan.target, servers: &servers, keys: &keys, clock: Clock::start(), quiet: true };
+    let seed = plan.seed.unwrap_or_default();
+    let live = LiveLine::new(true, None);
+    let run = Run { plan: &plan, setup: &setup, seed, id, stop, live };
     let load_spec = run.load_spec(plan.rate, plan.warmup, plan.span());
     let job = run.job(0);
     let (out, messages) = channel();
     std::thread::scope(|scope| {
         let thread = load_spec.spawn(scope, worker, out, &job);
-        let reported = report(&messages, &thread.begin, input, load_spec.clock);
+        let reported = forward_messages(&messages, &thread.start_signal, input, load_spec.clock);
         // Also ends a load whose coordinator is gone.
         stop.now();
         reported
@@ -77,8 +79,15 @@ fn work(stop: &Stop) -> Result<()> {
 }
 
 /// Translates between the load thread and the coordinator.
-fn report(messages: &Receiver<Message>, begin: &Sender<Window>, input: &Receiver<String>, clock: Clock) -> Result<()> {
-    let (out, mut start, mut cpu_before) = (&mut std::io::stdout(), 0, cpu::own());
+fn forward_messages(
+    messages: &Receiver<Message>,
+    start_signal: &Sender<Window>,
+    input: &Receiver<String>,
+    clock: Clock,
+) -> Result<()> {
+    let out = &mut std::io::stdout();
+    let mut start = 0;
+    let mut cpu_before = cpu::of_self();
     for message in messages {
         match message {
             Message::Opened(0) => {}
@@ -87,11 +96,12 @@ fn report(messages: &Receiver<Message>, begin: &Sender<Window>, input: &Receiver
                 send(out, &Report::Ready {})?;
                 let Ok(line) = input.recv() else { break };
                 let window = serde_json::from_str::<Start>(&line)?.0.moved(0, clock.now());
-                (start, cpu_before) = (window.start, cpu::own());
-                begin.send(window)?;
+                start = window.start;
+                cpu_before = cpu::of_self();
+                start_signal.send(window)?;
             }
             Message::Interval { mut interval, .. } => {
-                let cpu_now = cpu::own();
+                let cpu_now = cpu::of_self();
                 let cpu = cpu_now.since(&std::mem::replace(&mut cpu_before, cpu_now));
                 interval.move_origin(start, 0);
                 send(out, &Report::Interval { interval, cpu })?;

@@ -9,7 +9,7 @@ use std::io::{BufRead, BufReader, Read, Write};
 use std::sync::mpsc::{Receiver, channel};
 
 /// Rises when the messages change.
-pub const PROTOCOL: u32 = 1;
+pub const PROTOCOL_VERSION: u32 = 1;
 
 /// The first line to a worker.
 #[derive(Serialize, Deserialize)]
@@ -25,11 +25,12 @@ pub struct Assignment {
 
 impl Assignment {
     pub fn new(options: Vec<String>, id: u32, worker: usize, workers: usize) -> Assignment {
-        Assignment { protocol: PROTOCOL, options, id, worker, workers }
+        Assignment { protocol: PROTOCOL_VERSION, options, id, worker, workers }
     }
 }
 
-/// The second line to a worker: the window, counted from the receipt of the line. The end of the input stops the worker.
+/// The second line to a worker: the window, counted from the receipt of the line. The end of the input stops the
+/// worker.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Start(pub Window);
 

@@ -20,79 +20,79 @@ pub struct WorkloadSettings {
     /// [default: 127.0.0.1:2181]
     #[arg(short, long, visible_alias = "server", value_name = "HOST:PORT,...", value_delimiter = ',')]
     #[arg(help_heading = HEADING)]
-    #[serde(deserialize_with = "servers_in")]
+    #[serde(deserialize_with = "deserialize_servers")]
     pub servers: Option<Vec<String>>,
     /// Session timeout to request; the server may negotiate a different one. [default: 30s]
     #[arg(long, value_parser = parse_duration, value_name = "TIME")]
-    #[serde(deserialize_with = "time_in")]
+    #[serde(deserialize_with = "deserialize_time")]
     pub session_timeout: Option<Duration>,
     /// Timeout for establishing a session. [default: 10s]
     #[arg(long, value_parser = parse_duration, value_name = "TIME")]
-    #[serde(deserialize_with = "time_in")]
+    #[serde(deserialize_with = "deserialize_time")]
     pub connect_timeout: Option<Duration>,
     /// Number of sessions, each with its own connection. [default: 16]
     #[arg(short, long, value_parser = connections, value_name = "N")]
-    #[serde(deserialize_with = "connections_in")]
+    #[serde(deserialize_with = "deserialize_connections")]
     pub connections: Option<usize>,
     /// Operations in flight on each connection (pipeline depth); in an open loop, the maximum. [default: 1; 256 in an
     /// open loop]
     #[arg(short, long, value_parser = depth, value_name = "N")]
-    #[serde(deserialize_with = "depth_in")]
+    #[serde(deserialize_with = "deserialize_depth")]
     pub depth: Option<usize>,
     /// Size of each value in bytes: 100, a range 100..4k (4k is 4096), or weighted sizes: 100=80,4k..16k=20. [default:
     /// 100]
     #[arg(short, long, value_name = "BYTES")]
-    #[serde(deserialize_with = "sizes_in")]
+    #[serde(deserialize_with = "deserialize_sizes")]
     pub value_size: Option<Sizes>,
     /// Fraction of operations that are gets, 0 to 1; the rest are sets. [default: 0.5]
     #[arg(long, conflicts_with = "mix", value_name = "0..1", value_parser = ratio)]
-    #[serde(deserialize_with = "ratio_in")]
+    #[serde(deserialize_with = "deserialize_ratio")]
     pub read_ratio: Option<f64>,
     /// Operations by weight: set, get, create, delete, exists, children, multi:N, check-set, ephemeral, watch.
     #[arg(long, value_name = "KIND=WEIGHT,...")]
     pub mix: Option<Mix>,
     /// Number of keys that operations choose from; 100k is 100,000. [default: 10000]
     #[arg(short, long, value_parser = positive_count, value_name = "N")]
-    #[serde(deserialize_with = "count_in")]
+    #[serde(deserialize_with = "deserialize_count")]
     pub keys: Option<u64>,
     /// Key distribution: uniform, zipfian:EXPONENT, or hot:KEYS%:OPERATIONS% (this percentage of the keys receives that
     /// percentage of the operations). [default: uniform]
     #[arg(long, value_name = "DISTRIBUTION")]
-    #[serde(deserialize_with = "distribution_in")]
+    #[serde(deserialize_with = "deserialize_distribution")]
     pub key_distribution: Option<Distribution>,
     /// Number of keys per parent, which is the length of the lists that `children` returns. [default: 100]
     #[arg(long, value_parser = positive_count, value_name = "N")]
-    #[serde(deserialize_with = "count_in")]
+    #[serde(deserialize_with = "deserialize_count")]
     pub keys_per_parent: Option<u64>,
     /// Path under which all znodes are created. [default: /loadgen]
     #[arg(long, value_parser = prefix, value_name = "PATH")]
-    #[serde(deserialize_with = "prefix_in")]
+    #[serde(deserialize_with = "deserialize_prefix")]
     pub prefix: Option<String>,
     /// Open loop: start this many operations per second, regardless of how fast the server responds. Without it, each
     /// reply starts the next operation (closed loop).
     #[arg(short, long, value_name = "PER_SECOND", value_parser = rate)]
-    #[serde(deserialize_with = "rate_in")]
+    #[serde(deserialize_with = "deserialize_rate")]
     pub rate: Option<f64>,
     /// Arrival process of an open loop. [default: poisson]
     #[arg(long, value_enum)]
-    #[serde(deserialize_with = "arrival_in")]
+    #[serde(deserialize_with = "deserialize_arrival")]
     pub arrival: Option<Arrival>,
     /// Duration of the measurement window. [default: 10s; 5s for each step of --until-saturated]
     #[arg(short = 't', long, value_parser = parse_duration, value_name = "TIME")]
-    #[serde(deserialize_with = "time_in")]
+    #[serde(deserialize_with = "deserialize_time")]
     pub duration: Option<Duration>,
     /// Measure this many operations instead of a fixed duration.
     #[arg(short = 'n', long, conflicts_with = "duration", value_parser = positive_count, value_name = "N")]
-    #[serde(deserialize_with = "count_in")]
+    #[serde(deserialize_with = "deserialize_count")]
     pub ops: Option<u64>,
     /// Load before the measurement window. [default: 3s; 2s for each step of --until-saturated]
     #[arg(short, long, value_parser = parse_duration, value_name = "TIME")]
-    #[serde(deserialize_with = "time_in")]
+    #[serde(deserialize_with = "deserialize_time")]
     pub warmup: Option<Duration>,
     /// Number of threads that share the connections, on each --generator. More than one helps only if each has a core
     /// that the servers do not use. One thread generates about 500,000 pipelined operations per second. [default: 1]
     #[arg(long, value_parser = threads, value_name = "N")]
-    #[serde(deserialize_with = "threads_in")]
+    #[serde(deserialize_with = "deserialize_threads")]
     pub threads: Option<usize>,
     /// Random seed for operations, keys and arrival times. [default: from the clock, reported]
     #[arg(long, value_name = "N")]
@@ -115,8 +115,8 @@ impl WorkloadSettings {
 
     /// Returns these settings, completed by those of `other`.
     pub fn or(self, other: WorkloadSettings) -> WorkloadSettings {
-        let operations = self.mix.is_some() || self.read_ratio.is_some();
-        let length = self.ops.is_some() || self.duration.is_some();
+        let sets_mix = self.mix.is_some() || self.read_ratio.is_some();
+        let sets_length = self.ops.is_some() || self.duration.is_some();
         WorkloadSettings {
             servers: self.servers.or(other.servers),
             session_timeout: self.session_timeout.or(other.session_timeout),
@@ -124,16 +124,16 @@ impl WorkloadSettings {
             connections: self.connections.or(other.connections),
             depth: self.depth.or(other.depth),
             value_size: self.value_size.or(other.value_size),
-            read_ratio: self.read_ratio.or(other.read_ratio.filter(|_| !operations)),
-            mix: self.mix.or(other.mix.filter(|_| !operations)),
+            read_ratio: if sets_mix { self.read_ratio } else { other.read_ratio },
+            mix: if sets_mix { self.mix } else { other.mix },
             keys: self.keys.or(other.keys),
             key_distribution: self.key_distribution.or(other.key_distribution),
             keys_per_parent: self.keys_per_parent.or(other.keys_per_parent),
             prefix: self.prefix.or(other.prefix),
             rate: self.rate.or(other.rate),
             arrival: self.arrival.or(other.arrival),
-            duration: self.duration.or(other.duration.filter(|_| !length)),
-            ops: self.ops.or(other.ops.filter(|_| !length)),
+            duration: if sets_length { self.duration } else { other.duration },
+            ops: if sets_length { self.ops } else { other.ops },
             warmup: self.warmup.or(other.warmup),
             threads: self.threads.or(other.threads),
             seed: self.seed.or(other.seed),
@@ -144,9 +144,9 @@ impl WorkloadSettings {
 /// A value of a file, converted to text for the parser of the flag.
 #[derive(Deserialize)]
 #[serde(untagged, expecting = "a string or a number, as on the command line")]
-enum Word {
+enum Scalar {
     Text(String),
-    Whole(i64),
+    Integer(i64),
     Decimal(f64),
 }
 
@@ -155,32 +155,32 @@ macro_rules! readers {
     ($($name:ident: $type:ty = $parse:expr;)*) => {$(
         fn $name<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<$type>, D::Error> {
             let parse: fn(&str) -> Result<$type, String> = $parse;
-            let word = match Word::deserialize(deserializer)? {
-                Word::Text(text) => text,
-                Word::Whole(number) => number.to_string(),
-                Word::Decimal(number) => number.to_string(),
+            let text = match Scalar::deserialize(deserializer)? {
+                Scalar::Text(text) => text,
+                Scalar::Integer(number) => number.to_string(),
+                Scalar::Decimal(number) => number.to_string(),
             };
-            parse(&word).map(Some).map_err(D::Error::custom)
+            parse(&text).map(Some).map_err(D::Error::custom)
         }
     )*};
 }
 
 readers! {
-    time_in: Duration = parse_duration;
-    connections_in: usize = connections;
-    depth_in: usize = depth;
-    threads_in: usize = threads;
-    sizes_in: Sizes = str::parse;
-    ratio_in: f64 = ratio;
-    count_in: u64 = positive_count;
-    distribution_in: Distribution = str::parse;
-    prefix_in: String = prefix;
-    rate_in: f64 = rate;
-    arrival_in: Arrival = |text| Arrival::from_str(text, true);
+    deserialize_time: Duration = parse_duration;
+    deserialize_connections: usize = connections;
+    deserialize_depth: usize = depth;
+    deserialize_threads: usize = threads;
+    deserialize_sizes: Sizes = str::parse;
+    deserialize_ratio: f64 = ratio;
+    deserialize_count: u64 = positive_count;
+    deserialize_distribution: Distribution = str::parse;
+    deserialize_prefix: String = prefix;
+    deserialize_rate: f64 = rate;
+    deserialize_arrival: Arrival = |text| Arrival::from_str(text, true);
 }
 
 /// Reads a list of servers, or a text with commas.
-fn servers_in<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Vec<String>>, D::Error> {
+fn deserialize_servers<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Vec<String>>, D::Error> {
     #[derive(Deserialize)]
     #[serde(untagged, expecting = "expected [\"HOST:PORT\", ...] or \"HOST:PORT,...\"")]
     enum Servers {

@@ -27,7 +27,7 @@ use results::SessionsResults;
 use std::time::SystemTime;
 
 /// Successive failed attempts after which a session is given up.
-const ATTEMPTS: usize = 5;
+const MAX_CONNECT_ATTEMPTS: usize = 5;
 
 impl Command for SessionsArgs {
     fn load(&mut self, variables: Variables) -> Result<(), String> {
@@ -60,61 +60,72 @@ fn sessions(args: &SessionsArgs, stop: &Stop) -> Result<Exit> {
         ReconnectingSession::new(IdleSession::default(), at % servers.len(), Random::of_party(1, at as u64))
     };
     let mut pool = SessionPool::new(connect_options, (0..sessions).map(idle_session), Observations::default(), clock)?;
-    let mut found = open_and_hold(args, &mut pool, stop)?;
-    if let Some(injector) = injector.filter(|_| !stop.is_set() && found.failures.is_empty()) {
-        match storm(&mut pool, &injector, nanos(args.faults.timeout), stop) {
-            Ok(ms) => found.all_back_ms = Some(ms),
+    let mut results = open_and_hold(args, &mut pool, stop)?;
+    if let Some(injector) = injector
+        && !stop.is_set()
+        && results.failures.is_empty()
+    {
+        match measure_reconnect(&mut pool, &injector, nanos(args.faults.timeout), stop) {
+            Ok(ms) => results.all_back_ms = Some(ms),
             Err(_) if stop.is_set() => {}
-            Err(error) => found.failures.push(format!("{error:#}")),
+            Err(error) => results.failures.push(format!("{error:#}")),
         }
     }
-    conclude(args, &mut found, &pool, stop);
+    finish_results(args, &mut results, &pool, stop);
     // Errors of a session that is being closed do not matter.
     let _ = pool.close(SECOND);
     report_restarted_servers(&servers);
-    let document = Document::new("sessions", started, args, found);
-    let found = &document.result;
-    let latencies = [("ping".to_owned(), &found.ping_us), ("back".to_owned(), &found.back_us)];
-    document.publish(&args.output.files, &summary(args, found), started, &latencies)?;
-    Ok(args.limits.check(found.status, found))
+    let document = Document::new("sessions", started, args, results);
+    let results = &document.result;
+    let latencies = [("ping".to_owned(), &results.ping_us), ("back".to_owned(), &results.back_us)];
+    document.publish(&args.output.files, &summary(args, results), started, &latencies)?;
+    Ok(args.limits.check(results.status, results))
 }
 
-fn conclude(args: &SessionsArgs, found: &mut SessionsResults, pool: &SessionPool<IdleSession>, stop: &Stop) {
-    let Observations { pings, gaps, lost, expired } = &pool.observations;
-    found.failed_attempts = pool.clients.iter().map(|client| client.failed_attempts).sum();
-    (found.connections_lost, found.sessions_expired, found.pings) = (*lost, *expired, pings.0.len());
-    (found.ping_us, found.back_us) = (pings.clone(), gaps.clone());
-    let unprovoked = "connections were lost although no fault was injected";
-    for (metric, n, what) in [("expired", *expired, "sessions expired"), ("lost", found.lost_while_held, unprovoked)] {
+fn finish_results(args: &SessionsArgs, results: &mut SessionsResults, pool: &SessionPool<IdleSession>, stop: &Stop) {
+    let Observations { pings, reconnect_times, lost, expired } = &pool.observations;
+    results.failed_attempts = pool.clients.iter().map(|client| client.failed_attempts).sum();
+    results.connections_lost = *lost;
+    results.sessions_expired = *expired;
+    results.pings = pings.0.len();
+    results.ping_us = pings.clone();
+    results.back_us = reconnect_times.clone();
+    let unexpected_loss = "connections were lost although no fault was injected";
+    for (metric, n, what) in
+        [("expired", *expired, "sessions expired"), ("lost", results.lost_while_held, unexpected_loss)]
+    {
         // A threshold for the metric permits the values below it.
         if n > 0 && !args.limits.has(metric) {
-            found.failures.push(format!("{} {what}", count(n as f64)));
+            results.failures.push(format!("{} {what}", count(n as f64)));
         }
     }
-    found.status = Status::of(&found.failures, stop.is_set());
+    results.status = Status::of(&results.failures, stop.is_set());
 }
 
 fn open_and_hold(args: &SessionsArgs, pool: &mut SessionPool<IdleSession>, stop: &Stop) -> Result<SessionsResults> {
     let pids = &args.output.server_pid;
     let usage = || (!pids.is_empty()).then(|| cpu::of_processes(pids).ok()).flatten();
-    let (empty, began) = (usage(), pool.now());
+    let without_sessions = usage();
+    let began = pool.now();
     let mut progress = Progress::new("opening sessions", args.sessions, args.output.quiet);
     pool.handshakes = HANDSHAKES;
-    pool.connect_all(nanos(args.faults.timeout), ATTEMPTS, stop, |opened| progress.advance(opened as u64))?;
+    pool.connect_all(nanos(args.faults.timeout), MAX_CONNECT_ATTEMPTS, stop, |opened| progress.advance(opened as u64))?;
     pool.handshakes = usize::MAX;
     progress.finish();
     let opening = (pool.now() - began).max(1);
-    let (before, held_from) = (usage(), pool.now());
+    let before = usage();
+    let held_from = pool.now();
     let failure = hold(pool, nanos(args.duration), stop).err();
-    let (after, held) = (usage(), (pool.now() - held_from).max(1));
+    let after = usage();
+    let held = (pool.now() - held_from).max(1);
     pool.clients.iter_mut().for_each(|client| client.failed_attempts = 0);
     let growth = |before: Usage, after: Usage| after.rss_bytes as f64 - before.rss_bytes as f64;
     Ok(SessionsResults {
         failures: failure.iter().map(|error| format!("{error:#}")).collect(),
         opened: args.sessions,
         opened_per_second: args.sessions as f64 * 1e9 / opening as f64,
-        rss_bytes_before: empty.map(|usage| usage.rss_bytes),
-        rss_bytes_per_session: empty.zip(after).map(|(b, a)| growth(b, a) / args.sessions as f64),
+        rss_bytes_before: without_sessions.map(|usage| usage.rss_bytes),
+        rss_bytes_per_session: without_sessions.zip(after).map(|(b, a)| growth(b, a) / args.sessions as f64),
         server_core_percent: before.zip(after).map(|(b, a)| a.cpu.since(&b.cpu).total_us() * 1e5 / held as f64),
         lost_while_held: pool.observations.lost,
         ..SessionsResults::default()
@@ -126,7 +137,7 @@ fn hold(pool: &mut SessionPool<IdleSession>, time: Nanos, stop: &Stop) -> Result
     let until = pool.now() + time;
     while pool.now() < until && !stop.is_set() {
         pool.pass(pool.now() + SECOND / 100)?;
-        if pool.all(|client| !client.is_connected() && client.attempts() >= ATTEMPTS) {
+        if pool.all(|client| !client.is_connected() && client.attempts() >= MAX_CONNECT_ATTEMPTS) {
             bail!("all sessions are disconnected: {}", pool.clients[0].last_error());
         }
     }
@@ -134,23 +145,28 @@ fn hold(pool: &mut SessionPool<IdleSession>, time: Nanos, stop: &Stop) -> Result
 }
 
 /// Injects a fault. Returns the time in milliseconds until all sessions were connected again.
-fn storm(pool: &mut SessionPool<IdleSession>, injector: &FaultInjector, timeout: Nanos, stop: &Stop) -> Result<f64> {
+fn measure_reconnect(
+    pool: &mut SessionPool<IdleSession>,
+    injector: &FaultInjector,
+    timeout: Nanos,
+    stop: &Stop,
+) -> Result<f64> {
     pool.clients.iter_mut().for_each(ReconnectingSession::unpin);
-    let mut whole_since = pool.now();
-    let under_way = injector.spawn(Random::new(1));
-    while !under_way.is_finished() {
-        let was_whole = pool.all(ReconnectingSession::is_connected);
+    let mut all_connected_at = pool.now();
+    let injection = injector.spawn(Random::new(1));
+    while !injection.is_finished() {
+        let were_all_connected = pool.all(ReconnectingSession::is_connected);
         pool.pass(pool.now() + SECOND / 100)?;
-        if !was_whole && pool.all(ReconnectingSession::is_connected) {
-            whole_since = pool.now();
+        if !were_all_connected && pool.all(ReconnectingSession::is_connected) {
+            all_connected_at = pool.now();
         }
     }
-    let fault = task::join(under_way)?;
+    let fault = task::join(injection)?;
     if !pool.all(ReconnectingSession::is_connected) {
         pool.connect_all(timeout, usize::MAX, stop, |_| {})?;
-        whole_since = pool.now();
+        all_connected_at = pool.now();
     }
-    Ok(whole_since.saturating_sub(fault.at) as f64 / 1e6)
+    Ok(all_connected_at.saturating_sub(fault.at) as f64 / 1e6)
 }
 
 #[derive(Default)]
@@ -161,10 +177,10 @@ struct IdleSession {
 /// Latencies, losses and expiries of all sessions.
 #[derive(Default)]
 struct Observations {
-    /// Time from the sending of each ping to its answer.
+    /// Time from the sending of each ping to its reply.
     pings: Times,
     /// Time from the loss of each connection to the next one.
-    gaps: Times,
+    reconnect_times: Times,
     lost: u64,
     expired: u64,
 }
@@ -173,7 +189,9 @@ impl SessionHandler for IdleSession {
     type Observations = Observations;
 
     fn established(&mut self, _: &Connection, now: Nanos, observations: &mut Observations) {
-        self.lost_at.take().into_iter().for_each(|lost| observations.gaps.record(now - lost));
+        if let Some(lost_at) = self.lost_at.take() {
+            observations.reconnect_times.record(now - lost_at);
+        }
     }
 
     fn received(&mut self, event: ConnectionEvent<'_>, now: Nanos, observations: &mut Observations) -> CheckResult {
@@ -197,33 +215,33 @@ impl SessionHandler for IdleSession {
     }
 }
 
-fn summary(args: &SessionsArgs, found: &SessionsResults) -> String {
+fn summary(args: &SessionsArgs, results: &SessionsResults) -> String {
     let mut text = format!("{} sessions at {}\n\n", count(args.sessions as f64), server_list::names(&args.servers));
-    text += &format!("{} sessions opened, {}/s", count(found.opened as f64), count(found.opened_per_second));
-    if let Some(each) = found.rss_bytes_per_session {
+    text += &format!("{} sessions opened, {}/s", count(results.opened as f64), count(results.opened_per_second));
+    if let Some(each) = results.rss_bytes_per_session {
         text += &format!("; {} of server memory each", bytes(each));
     }
-    if let Some(percent) = found.server_core_percent {
+    if let Some(percent) = results.server_core_percent {
         text += &format!("; holding them used {percent:.2} % of a core");
     }
-    text += &format!("\n{} ping responses{}\n", count(found.pings as f64), percentiles_suffix(&found.ping_us));
-    if found.lost_while_held > 0 {
-        text += &format!("{} connections lost while the sessions were held\n", count(found.lost_while_held as f64));
+    text += &format!("\n{} ping responses{}\n", count(results.pings as f64), percentiles_suffix(&results.ping_us));
+    if results.lost_while_held > 0 {
+        text += &format!("{} connections lost while the sessions were held\n", count(results.lost_while_held as f64));
     }
-    if let Some(ms) = found.all_back_ms {
+    if let Some(ms) = results.all_back_ms {
         text += &format!(
             "{} for {}: {} connections lost, all reconnected {} after the fault; {} attempts failed; reconnect \
              time{}\n",
             args.faults.kind().noun(),
             args.faults.target.noun(),
-            count((found.connections_lost - found.lost_while_held) as f64),
+            count((results.connections_lost - results.lost_while_held) as f64),
             duration(ms * 1e6),
-            count(found.failed_attempts as f64),
-            percentiles_suffix(&found.back_us)
+            count(results.failed_attempts as f64),
+            percentiles_suffix(&results.back_us)
         );
     }
-    text += &format!("{} sessions expired\n", count(found.sessions_expired as f64));
-    text + &footer(found.status, &found.failures)
+    text += &format!("{} sessions expired\n", count(results.sessions_expired as f64));
+    text + &footer(results.status, &results.failures)
 }
 
 fn percentiles_suffix(times: &Times) -> String {

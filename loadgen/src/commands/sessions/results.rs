@@ -18,7 +18,7 @@ pub struct SessionsResults {
     pub rss_bytes_per_session: Option<f64>,
     /// CPU time of the servers while the sessions were held, as a percentage of a core.
     pub server_core_percent: Option<f64>,
-    /// Time from the sending of a ping to its answer, in microseconds.
+    /// Time from the sending of a ping to its reply, in microseconds.
     pub ping_us: Times,
     pub pings: u64,
     /// Connections lost before the fault.

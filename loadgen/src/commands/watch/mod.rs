@@ -42,54 +42,57 @@ fn watch(args: &WatchArgs, stop: &Stop) -> Result<Exit> {
     let clock = Clock::start();
     let keys = KeySpace::new(&args.prefix, 1, 1)?;
     let node = format!("{}/watched-{:08x}", args.prefix, (seed_from(started) >> 8) as u32);
-    let bench = TreeSetup { target: &args.target, servers: &servers, keys: &keys, clock, quiet: args.output.quiet };
-    bench.prepare(stop, |tree| {
-        tree.make_prefix()?;
-        tree.make(std::slice::from_ref(&node))?;
+    let setup = TreeSetup { target: &args.target, servers: &servers, keys: &keys, clock, quiet: args.output.quiet };
+    setup.prepare(stop, |tree| {
+        tree.create_prefix()?;
+        tree.create(std::slice::from_ref(&node))?;
         tree.sync(&node)
     })?;
     let watcher = |at: usize| {
-        let watcher = Watcher { changes: at == 0, persistent: args.persistent, ..Watcher::default() };
+        let watcher = Watcher { is_writer: at == 0, persistent: args.persistent, ..Watcher::default() };
         ReconnectingSession::new(watcher, at % servers.len(), Random::new(at as u64))
     };
     let connect_options = args.target.connect_options(servers.clone());
     let mut pool = SessionPool::new(connect_options, (0..=watchers).map(watcher), node.clone(), clock)?;
-    (pool.handshakes, pool.reconnects) = (HANDSHAKES, false);
-    let found = measure(args, &mut pool, stop);
+    pool.handshakes = HANDSHAKES;
+    pool.reconnects = false;
+    let results = measure(args, &mut pool, stop);
     // Errors of a session that is being closed do not matter.
     let _ = pool.close(SECOND);
     // An interrupt that ended the rounds must not stop the cleanup.
-    let removed = bench.prepare(&Stop::default(), |tree| {
+    let removed = setup.prepare(&Stop::default(), |tree| {
         tree.remove(std::slice::from_ref(&node), "")?;
         tree.remove(std::slice::from_ref(&args.prefix), "")
     });
     if let Err(failure) = removed {
         eprintln!("loadgen: {node} was not deleted: {failure}");
     }
-    let document = Document::new("watch", started, args, found);
-    let found = &document.result;
+    let document = Document::new("watch", started, args, results);
+    let results = &document.result;
     let latencies = [
-        ("from_sending".to_owned(), &found.from_sending_us),
-        ("from_answer".to_owned(), &found.from_answer_us),
-        ("last_event".to_owned(), &found.last_event_us),
+        ("from_sending".to_owned(), &results.from_sending_us),
+        ("from_answer".to_owned(), &results.from_answer_us),
+        ("last_event".to_owned(), &results.last_event_us),
     ];
-    document.publish(&args.output.files, &summary(args, found), started, &latencies)?;
-    Ok(args.limits.check(found.status, found))
+    document.publish(&args.output.files, &summary(args, results), started, &latencies)?;
+    Ok(args.limits.check(results.status, results))
 }
 
 fn measure(args: &WatchArgs, pool: &mut SessionPool<Watcher>, stop: &Stop) -> WatchResults {
-    let (mut found, mut before, mut busy) = (WatchResults::default(), None, 0);
+    let mut results = WatchResults::default();
+    let mut before = None;
+    let mut delivery_time = 0;
     let mut progress = Progress::new("changes", args.warmup + args.rounds, args.output.quiet);
     for number in 0..args.warmup + args.rounds {
         if number == args.warmup {
             before = cpu::of_processes(&args.output.server_pid).ok();
         }
         match round(pool, stop) {
-            Ok(()) if number >= args.warmup => busy += found.add(pool),
+            Ok(()) if number >= args.warmup => delivery_time += results.add(pool),
             Ok(()) => {}
             Err(_) if stop.is_set() => break,
             Err(error) => {
-                found.failures.push(format!("{error:#}"));
+                results.failures.push(format!("{error:#}"));
                 break;
             }
         }
@@ -97,30 +100,31 @@ fn measure(args: &WatchArgs, pool: &mut SessionPool<Watcher>, stop: &Stop) -> Wa
     }
     progress.finish();
     let after = cpu::of_processes(&args.output.server_pid).ok();
-    let used = before.zip(after).filter(|_| !args.output.server_pid.is_empty() && found.events > 0);
-    let events = found.events as f64;
-    found.status = Status::of(&found.failures, stop.is_set());
-    found.events_per_second = if busy > 0 { events * 1e9 / busy as f64 } else { 0.0 };
-    found.server_cpu_us_per_event = used.map(|(before, after)| after.cpu.since(&before.cpu).total_us() / events);
-    found
+    let used = before.zip(after).filter(|_| !args.output.server_pid.is_empty() && results.events > 0);
+    let events = results.events as f64;
+    results.status = Status::of(&results.failures, stop.is_set());
+    results.events_per_second = if delivery_time > 0 { events * 1e9 / delivery_time as f64 } else { 0.0 };
+    results.server_cpu_us_per_event = used.map(|(before, after)| after.cpu.since(&before.cpu).total_us() / events);
+    results
 }
 
-fn summary(args: &WatchArgs, found: &WatchResults) -> String {
+fn summary(args: &WatchArgs, results: &WatchResults) -> String {
     let kind = if args.persistent { "persistent watches" } else { "watches" };
-    let (watchers, servers) = (count(args.watchers as f64), args.target.servers.join(","));
-    let mut text = format!("{watchers} {kind} at {servers}; {} changes\n\n", found.rounds);
+    let watchers = count(args.watchers as f64);
+    let servers = args.target.servers.join(",");
+    let mut text = format!("{watchers} {kind} at {servers}; {} changes\n\n", results.rounds);
     for (name, times) in [
-        ("event after the change was sent", &found.from_sending_us),
-        ("event after the change's response", &found.from_answer_us),
-        ("last event of a round", &found.last_event_us),
+        ("event after the change was sent", &results.from_sending_us),
+        ("event after the change's response", &results.from_answer_us),
+        ("last event of a round", &results.last_event_us),
     ] {
         if let Some(times) = times.percentiles() {
             text += &format!("{name:<38} {}\n", times.describe(["p50", "p99", "max"]));
         }
     }
-    text += &format!("{} events, {}/s during delivery", count(found.events as f64), count(found.events_per_second));
-    if let Some(us) = found.server_cpu_us_per_event {
+    text += &format!("{} events, {}/s during delivery", count(results.events as f64), count(results.events_per_second));
+    if let Some(us) = results.server_cpu_us_per_event {
         text += &format!("; {us:.2} µs of server CPU time each");
     }
-    text + "\n" + &footer(found.status, &found.failures)
+    text + "\n" + &footer(results.status, &results.failures)
 }

@@ -31,7 +31,7 @@ impl WatchResults {
     pub fn add(&mut self, pool: &SessionPool<Watcher>) -> Nanos {
         let writer = &pool.clients[0].handler;
         let (sent, answered, mut last) = (writer.sent, writer.ready_at.unwrap_or_default(), writer.sent);
-        for at in pool.clients.iter().filter_map(|client| client.handler.told_at) {
+        for at in pool.clients.iter().filter_map(|client| client.handler.notified_at) {
             self.events += 1;
             self.from_sending_us.record(at.saturating_sub(sent));
             self.from_answer_us.record(at.saturating_sub(answered));

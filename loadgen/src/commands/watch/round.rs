@@ -11,55 +11,56 @@ use std::borrow::Cow;
 /// Time limit for a round.
 const ROUND_TIMEOUT: Nanos = 30 * SECOND;
 
-/// Runs one round: all sessions but the first set a watch, the first changes the node, and the others get an event.
+/// Runs one round: all sessions but the first set a watch, the first changes the znode, and the others get an event.
 pub fn round(pool: &mut SessionPool<Watcher>, stop: &Stop) -> Result<()> {
-    let watches = |watcher: &Watcher| watcher.changes || watcher.ready_at.is_some();
-    until(pool, "watches", stop, |client| client.is_connected() && watches(&client.handler))?;
-    pool.clients.iter_mut().for_each(|client| client.handler.told_at = None);
+    let is_ready = |watcher: &Watcher| watcher.is_writer || watcher.ready_at.is_some();
+    await_all(pool, "watches", stop, |client| client.is_connected() && is_ready(&client.handler))?;
+    pool.clients.iter_mut().for_each(|client| client.handler.notified_at = None);
     let writer = &mut pool.clients[0].handler;
-    (writer.to_do, writer.ready_at) = (true, None);
-    let knows =
-        |watcher: &Watcher| if watcher.changes { watcher.ready_at.is_some() } else { watcher.told_at.is_some() };
-    until(pool, "events", stop, |client| knows(&client.handler))
+    writer.has_request = true;
+    writer.ready_at = None;
+    let is_done =
+        |watcher: &Watcher| if watcher.is_writer { watcher.ready_at.is_some() } else { watcher.notified_at.is_some() };
+    await_all(pool, "events", stop, |client| is_done(&client.handler))
 }
 
 /// Waits until the condition holds for all sessions.
-fn until(
+fn await_all(
     pool: &mut SessionPool<Watcher>,
     what: &str,
     stop: &Stop,
-    so: impl Fn(&ReconnectingSession<Watcher>) -> bool,
+    condition: impl Fn(&ReconnectingSession<Watcher>) -> bool,
 ) -> Result<()> {
-    if !pool.await_all(pool.now() + ROUND_TIMEOUT, stop, &so)? {
+    if !pool.await_all(pool.now() + ROUND_TIMEOUT, stop, &condition)? {
         check_interrupt(stop)?;
-        let n = pool.clients.iter().filter(|client| !so(client)).count();
-        let why = pool.clients.iter().map(ReconnectingSession::last_error).find(|why| !why.is_empty());
-        bail!("{what}: {n} sessions are still waiting after {} s {}", ROUND_TIMEOUT / SECOND, why.unwrap_or(""));
+        let n = pool.clients.iter().filter(|client| !condition(client)).count();
+        let reason = pool.clients.iter().map(ReconnectingSession::last_error).find(|reason| !reason.is_empty());
+        bail!("{what}: {n} sessions are still waiting after {} s {}", ROUND_TIMEOUT / SECOND, reason.unwrap_or(""));
     }
     Ok(())
 }
 
-/// Session of `watch`: the first one changes the node, the others watch it.
+/// Session of `watch`: the first one changes the znode, the others watch it.
 #[derive(Default)]
 pub struct Watcher {
-    pub changes: bool,
+    pub is_writer: bool,
     pub persistent: bool,
     /// A request is waiting to be sent.
-    pub to_do: bool,
+    pub has_request: bool,
     /// Time at which the watch was set, or the change was answered.
     pub ready_at: Option<Nanos>,
     pub sent: Nanos,
-    pub told_at: Option<Nanos>,
+    pub notified_at: Option<Nanos>,
 }
 
 impl SessionHandler for Watcher {
-    /// Path of the node.
+    /// Path of the znode.
     type Observations = String;
 
     fn send_requests(&mut self, connection: &mut Connection, now: Nanos, node: &mut String) {
-        if std::mem::take(&mut self.to_do) {
+        if std::mem::take(&mut self.has_request) {
             let path = Cow::Borrowed(node.as_str());
-            let request = match (self.changes, self.persistent) {
+            let request = match (self.is_writer, self.persistent) {
                 (true, _) => Request::SetData(SetData { path, data: Some(b"changed"), version: -1 }),
                 (false, true) => Request::AddWatch { path, mode: 0 },
                 (false, false) => Request::GetData { path, watch: true },
@@ -70,22 +71,23 @@ impl SessionHandler for Watcher {
     }
 
     fn established(&mut self, _: &Connection, _: Nanos, _: &mut String) {
-        self.to_do = !self.changes;
+        self.has_request = !self.is_writer;
     }
 
-    fn received(&mut self, arrived: ConnectionEvent<'_>, now: Nanos, _: &mut String) -> CheckResult {
-        match arrived {
+    fn received(&mut self, event: ConnectionEvent<'_>, now: Nanos, _: &mut String) -> CheckResult {
+        match event {
             ConnectionEvent::Reply { err: 0, .. } => self.ready_at = Some(now),
             ConnectionEvent::Reply { err, .. } => {
                 return Err(format!("setting a watch returned {}", error_name(err)));
             }
-            ConnectionEvent::Event { .. } if self.told_at.is_some() => {
+            ConnectionEvent::Event { .. } if self.notified_at.is_some() => {
                 return Err("duplicate watch event".into());
             }
             ConnectionEvent::Event { .. } => {
-                self.told_at = Some(now);
+                self.notified_at = Some(now);
                 if !self.persistent {
-                    (self.ready_at, self.to_do) = (None, true);
+                    self.ready_at = None;
+                    self.has_request = true;
                 }
             }
             ConnectionEvent::Session | ConnectionEvent::Pong { .. } | ConnectionEvent::SessionClosed { .. } => {}

@@ -2,8 +2,8 @@
 
 use super::behaviour::{Behaviour, Counts, Fault, Handshake};
 use super::wire::{
-    CLOSE, CREATE, DATA_CHANGED, DELETE, EXISTS, GET_CHILDREN, GET_DATA, MULTI, PING, Replies, SET_DATA, SYNC, int,
-    text,
+    CLOSE, CREATE, DATA_CHANGED, DELETE, EXISTS, GET_CHILDREN, GET_DATA, MULTI, PING, Replies, SET_DATA, SYNC,
+    split_buffer, split_int,
 };
 use mio::net::{TcpListener, TcpStream};
 use mio::{Events, Interest, Poll, Token};
@@ -17,23 +17,30 @@ pub const WAKER: Token = Token(usize::MAX - 1);
 
 struct Client {
     stream: TcpStream,
-    greeted: bool,
+    has_handshake: bool,
     input: Vec<u8>,
     output: Vec<u8>,
 }
 
-pub struct Served {
+pub struct EventLoop {
     behaviour: Behaviour,
     replies: Replies,
     counts: Arc<Counts>,
-    mute: bool,
+    is_muted: bool,
     connections: HashMap<usize, Client>,
-    next: usize,
+    next_token: usize,
 }
 
-impl Served {
-    pub fn new(behaviour: Behaviour, counts: Arc<Counts>) -> Served {
-        Served { behaviour, replies: Replies::new(), counts, mute: false, connections: HashMap::new(), next: 0 }
+impl EventLoop {
+    pub fn new(behaviour: Behaviour, counts: Arc<Counts>) -> EventLoop {
+        EventLoop {
+            behaviour,
+            replies: Replies::new(),
+            counts,
+            is_muted: false,
+            connections: HashMap::new(),
+            next_token: 0,
+        }
     }
 
     pub fn serve(mut self, mut poll: Poll, listener: &TcpListener, stop: &AtomicBool) {
@@ -51,7 +58,7 @@ impl Served {
                     WAKER => self.connections.clear(),
                     Token(number) => {
                         if let Some(mut client) = self.connections.remove(&number)
-                            && self.pass(&mut client, &mut scratch, event.is_read_closed())
+                            && self.serve_client(&mut client, &mut scratch, event.is_read_closed())
                         {
                             self.connections.insert(number, client);
                         }
@@ -64,23 +71,23 @@ impl Served {
     fn accept(&mut self, poll: &Poll, listener: &TcpListener) {
         while let Ok((mut stream, _)) = listener.accept() {
             let interest = Interest::READABLE | Interest::WRITABLE;
-            let registered = poll.registry().register(&mut stream, Token(self.next), interest);
+            let registered = poll.registry().register(&mut stream, Token(self.next_token), interest);
             if stream.set_nodelay(true).and(registered).is_err() {
                 continue;
             }
-            let client = Client { stream, greeted: false, input: Vec::new(), output: Vec::new() };
-            self.connections.insert(self.next, client);
-            self.next += 1;
+            let client = Client { stream, has_handshake: false, input: Vec::new(), output: Vec::new() };
+            self.connections.insert(self.next_token, client);
+            self.next_token += 1;
         }
     }
 
     /// Reads, answers, and writes once. Returns false if the connection is to be closed.
-    fn pass(&mut self, client: &mut Client, scratch: &mut [u8], closed: bool) -> bool {
+    fn serve_client(&mut self, client: &mut Client, scratch: &mut [u8], closed: bool) -> bool {
         // Requests before the end of the stream are still answered and counted.
-        let mut ended = false;
-        while !ended {
+        let mut at_eof = false;
+        while !at_eof {
             match client.stream.read(scratch) {
-                Ok(0) => ended = true,
+                Ok(0) => at_eof = true,
                 Ok(n) => {
                     client.input.extend_from_slice(&scratch[..n]);
                     if n < scratch.len() && !closed {
@@ -88,17 +95,17 @@ impl Served {
                     }
                 }
                 Err(e) if e.kind() == io::ErrorKind::WouldBlock => break,
-                Err(_) => ended = true,
+                Err(_) => at_eof = true,
             }
         }
         let input = std::mem::take(&mut client.input);
         let mut rest = &input[..];
-        let mut keep = true;
-        while keep && let Some((len, tail)) = int(rest) {
+        let mut keep_open = true;
+        while keep_open && let Some((len, tail)) = split_int(rest) {
             let Some((payload, tail)) = usize::try_from(len).ok().and_then(|len| tail.split_at_checked(len)) else {
                 break;
             };
-            keep = self.request(client, payload);
+            keep_open = self.handle_request(client, payload);
             rest = tail;
         }
         client.input = rest.to_vec();
@@ -109,20 +116,21 @@ impl Served {
                 Err(_) => return false,
             }
         }
-        keep && !ended
+        keep_open && !at_eof
     }
 
     /// Replies to a request. Returns false if the connection is to be closed.
-    fn request(&mut self, client: &mut Client, payload: &[u8]) -> bool {
-        if !client.greeted {
-            client.greeted = true;
-            return self.greet(client, payload);
+    fn handle_request(&mut self, client: &mut Client, payload: &[u8]) -> bool {
+        if !client.has_handshake {
+            client.has_handshake = true;
+            return self.handshake(client, payload);
         }
-        if self.mute {
+        if self.is_muted {
             return true;
         }
         // A malformed request ends the connection: loadgen must not send one.
-        let Some((xid, op, body)) = int(payload).and_then(|(xid, rest)| int(rest).map(|(op, body)| (xid, op, body)))
+        let Some((xid, op, body)) =
+            split_int(payload).and_then(|(xid, rest)| split_int(rest).map(|(op, body)| (xid, op, body)))
         else {
             return false;
         };
@@ -134,7 +142,7 @@ impl Served {
                 if let Some((at, fault)) = self.behaviour.fault
                     && at == number
                 {
-                    return self.fault(client, xid, fault);
+                    return self.inject_fault(client, xid, fault);
                 }
                 reply(client, xid, &self.replies.stat);
             }
@@ -151,7 +159,7 @@ impl Served {
                 if op == CREATE {
                     count(&counts.creates);
                 }
-                let Some((path, _)) = text(body) else { return false };
+                let Some((path, _)) = split_buffer(body) else { return false };
                 reply(client, xid, &[&[0; 12], path].concat());
             }
             DELETE => {
@@ -177,7 +185,7 @@ impl Served {
         true
     }
 
-    fn greet(&mut self, client: &mut Client, payload: &[u8]) -> bool {
+    fn handshake(&mut self, client: &mut Client, payload: &[u8]) -> bool {
         // A connect request with the read-only byte and a password of 16 bytes.
         if payload.len() != 45 {
             return false;
@@ -196,7 +204,7 @@ impl Served {
         true
     }
 
-    fn fault(&mut self, client: &mut Client, xid: i32, fault: Fault) -> bool {
+    fn inject_fault(&mut self, client: &mut Client, xid: i32, fault: Fault) -> bool {
         match fault {
             Fault::Stall(time) => {
                 std::thread::sleep(time);
@@ -208,7 +216,7 @@ impl Served {
             Fault::Notification => reply(client, -1, &self.replies.empty),
             Fault::Garbage => client.output.extend_from_slice(b"HTTP/1.1 400 Bad Request\r\n\r\n"),
             Fault::Close => return false,
-            Fault::Silence => self.mute = true,
+            Fault::Silence => self.is_muted = true,
         }
         true
     }

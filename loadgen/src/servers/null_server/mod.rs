@@ -8,7 +8,7 @@ mod event_loop;
 mod wire;
 
 use behaviour::{Behaviour, Counts};
-use event_loop::{LISTENER, Served, WAKER};
+use event_loop::{EventLoop, LISTENER, WAKER};
 use mio::net::TcpListener;
 use mio::{Interest, Poll, Waker};
 use std::io;
@@ -17,7 +17,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::JoinHandle;
 
-/// The server, in a thread of its own. Dropping this ends it.
+/// The server, in a separate thread. Dropping this stops it.
 #[derive(Debug)]
 pub struct NullServer {
     pub address: SocketAddr,
@@ -29,7 +29,7 @@ pub struct NullServer {
 
 impl NullServer {
     /// Starts a server on a free port of loopback.
-    pub fn begin(behaviour: Behaviour) -> io::Result<NullServer> {
+    pub fn spawn(behaviour: Behaviour) -> io::Result<NullServer> {
         let poll = Poll::new()?;
         let waker = Waker::new(poll.registry(), WAKER)?;
         let mut listener = TcpListener::bind(SocketAddr::from((behaviour.host, 0)))?;
@@ -37,12 +37,12 @@ impl NullServer {
         poll.registry().register(&mut listener, LISTENER, Interest::READABLE)?;
         let counts = Arc::new(Counts::default());
         let stop = Arc::new(AtomicBool::new(false));
-        let served = Served::new(behaviour, Arc::clone(&counts));
+        let event_loop = EventLoop::new(behaviour, Arc::clone(&counts));
         let thread = {
             let stop = Arc::clone(&stop);
             std::thread::Builder::new()
                 .name("null server".into())
-                .spawn(move || served.serve(poll, &listener, &stop))?
+                .spawn(move || event_loop.serve(poll, &listener, &stop))?
         };
         Ok(NullServer { address, counts, stop, waker, thread: Some(thread) })
     }

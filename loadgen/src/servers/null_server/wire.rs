@@ -16,7 +16,7 @@ pub const CLOSE: i32 = -11;
 pub const DATA_CHANGED: [u8; 20] = [255, 255, 255, 255, 255, 255, 255, 255, 0, 0, 0, 0, 0, 0, 0, 3, 0, 0, 0, 3];
 
 /// Length of the data that gets return and that stats report.
-const VALUE: usize = 100;
+const VALUE_LEN: usize = 100;
 
 /// Canned replies: all bytes after the xid.
 pub struct Replies {
@@ -31,10 +31,10 @@ impl Replies {
     pub fn new() -> Replies {
         let ok = [0u8; 12];
         let mut stat = vec![0; 68];
-        stat[52..56].copy_from_slice(&(VALUE as i32).to_be_bytes());
+        stat[52..56].copy_from_slice(&(VALUE_LEN as i32).to_be_bytes());
         let mut data = ok.to_vec();
-        data.extend_from_slice(&(VALUE as i32).to_be_bytes());
-        data.resize(data.len() + VALUE, 7);
+        data.extend_from_slice(&(VALUE_LEN as i32).to_be_bytes());
+        data.resize(data.len() + VALUE_LEN, 7);
         data.extend_from_slice(&stat);
         let children = [&ok[..], &1i32.to_be_bytes(), &1i32.to_be_bytes(), b"x"].concat();
         Replies { stat: [&ok[..], &stat].concat(), data, children, empty: ok.to_vec() }
@@ -44,20 +44,20 @@ impl Replies {
     pub fn multi(&self, mut rest: &[u8]) -> Option<Vec<u8>> {
         let mut results = self.empty.clone();
         loop {
-            let (op, tail) = int(rest)?;
+            let (op, tail) = split_int(rest)?;
             let (&done, tail) = tail.split_first()?;
-            let (_, tail) = int(tail)?;
+            let (_, tail) = split_int(tail)?;
             if done != 0 {
                 results.extend_from_slice(&[0xff, 0xff, 0xff, 0xff, 1, 0xff, 0xff, 0xff, 0xff]);
                 return Some(results);
             }
-            let (_, tail) = text(tail)?;
+            let (_, tail) = split_buffer(tail)?;
             let tail = match op {
-                SET_DATA => text(tail)?.1,
+                SET_DATA => split_buffer(tail)?.1,
                 CHECK => tail,
                 _ => return None,
             };
-            rest = int(tail)?.1;
+            rest = split_int(tail)?.1;
             results.extend_from_slice(&[&op.to_be_bytes()[..], &[0; 5]].concat());
             if op == SET_DATA {
                 results.extend_from_slice(&self.stat[12..]);
@@ -67,13 +67,13 @@ impl Replies {
 }
 
 /// Splits off the first integer.
-pub fn int(bytes: &[u8]) -> Option<(i32, &[u8])> {
+pub fn split_int(bytes: &[u8]) -> Option<(i32, &[u8])> {
     let (head, tail) = bytes.split_first_chunk::<4>()?;
     Some((i32::from_be_bytes(*head), tail))
 }
 
 /// Splits off the first text or buffer, with its length.
-pub fn text(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
-    let (len, _) = int(bytes)?;
+pub fn split_buffer(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
+    let (len, _) = split_int(bytes)?;
     bytes.split_at_checked(4usize.checked_add(usize::try_from(len).ok()?)?)
 }

@@ -1,6 +1,6 @@
 use super::*;
 use crate::commands::failover::client::{ErrorReply, Loss, Recording};
-use crate::commands::failover::election::{Change, PhaseTimes};
+use crate::commands::failover::election::{LeaderChange, PhaseTimes};
 use loadgen_driver::engine::Nanos;
 
 const MS: Nanos = 1_000_000;
@@ -10,24 +10,25 @@ fn servers() -> Vec<Server> {
 }
 
 fn sample(client: usize, kind: OpKind, intended_ms: u64, answered_ms: u64) -> Sample {
-    Sample { client, kind, intended: intended_ms * MS, answered: answered_ms * MS }
+    Sample { client, kind, intended: intended_ms * MS, replied_at: answered_ms * MS }
 }
 
-/// Three clients, one for each server. Server 0 leads, fails at 1,000 ms and is started at 2,000 ms. After the fault, client 1
-/// has its first write acknowledged at 1,030 ms, client 2 at 1,040 ms, client 0 (at another server by then) at 1,200 ms.
+/// Three clients, one for each server. Server 0 leads, fails at 1,000 ms and is started at 2,000 ms. After the fault,
+/// client 1 has its first write acknowledged at 1,030 ms, client 2 at 1,040 ms, client 0 (at another server by then) at
+/// 1,200 ms.
 fn record() -> Record {
     let mut samples = Vec::new();
     for at in (0..3_000).step_by(10) {
         for client in 0..3 {
             let down_until = [1_200, 1_030, 1_040][client];
-            let answered = if (1_000..down_until).contains(&at) { down_until } else { at + 1 };
-            samples.push(sample(client, OpKind::Create, at, answered));
-            samples.push(sample(client, OpKind::Get, at, if client == 0 { answered } else { at + 2 }));
+            let replied_at = if (1_000..down_until).contains(&at) { down_until } else { at + 1 };
+            samples.push(sample(client, OpKind::Create, at, replied_at));
+            samples.push(sample(client, OpKind::Get, at, if client == 0 { replied_at } else { at + 2 }));
         }
     }
-    samples.sort_by_key(|sample| sample.answered);
+    samples.sort_by_key(|sample| sample.replied_at);
     let loss = Loss { client: 0, kind: "connection lost", unknown_writes: 3, unanswered_reads: 2 };
-    let refusal = ErrorReply { client: 2, kind: OpKind::Create, code: -101 };
+    let reply = ErrorReply { client: 2, kind: OpKind::Create, code: -101 };
     Record {
         target: 0,
         leader: 0,
@@ -38,13 +39,13 @@ fn record() -> Record {
         undone: 2_000 * MS,
         returned: Some(2_150 * MS),
         ended: 2_990 * MS,
-        placed: vec![0, 1, 2],
+        client_servers: vec![0, 1, 2],
         lost_between: 1,
         change: None,
         recording: Recording {
             samples,
             losses: vec![loss],
-            refusals: vec![refusal],
+            error_replies: vec![reply],
             expired: vec![0],
             late: 400_000,
             ..Recording::default()
@@ -68,7 +69,7 @@ fn round_reports_the_overall_and_the_per_client_write_gap() {
 #[test]
 fn phases_describe_the_gap_around_the_leader_change_not_a_longer_one() {
     let phase_times = PhaseTimes { noticed: 4.0, synchronise: 10.0, first_commit: Some(3.0) };
-    let mut record = Record { change: Some(Change { elect: 2.0, phase_times: Some(phase_times) }), ..record() };
+    let mut record = Record { change: Some(LeaderChange { elect: 2.0, phase_times: Some(phase_times) }), ..record() };
     let divided = |record: &Record| {
         let phases = RoundResults::of(record, &servers()).phases_ms.unwrap();
         phases.0.map(Option::unwrap)
@@ -77,11 +78,11 @@ fn phases_describe_the_gap_around_the_leader_change_not_a_longer_one() {
     let parts = [39.0, 9.0, 4.0, 2.0, 10.0, 3.0, 11.0, 0.0];
     assert_eq!(divided(&record), parts);
     // A later pause without acknowledgements changes nothing.
-    record.recording.samples.retain(|sample| !(1_500 * MS..1_900 * MS).contains(&sample.answered));
+    record.recording.samples.retain(|sample| !(1_500 * MS..1_900 * MS).contains(&sample.replied_at));
     assert!(RoundResults::of(&record, &servers()).write_gap_ms > 400.0);
     assert_eq!(divided(&record), parts);
     // Neither does a pause before the fault.
-    record.recording.samples.retain(|sample| !(300 * MS..700 * MS).contains(&sample.answered));
+    record.recording.samples.retain(|sample| !(300 * MS..700 * MS).contains(&sample.replied_at));
     assert_eq!(divided(&record), parts);
 }
 
@@ -99,7 +100,7 @@ fn errors_are_counted_for_survivors_and_displaced_clients_separately() {
 #[test]
 fn gap_is_open_if_the_service_does_not_recover() {
     let mut record = record();
-    record.recording.samples.retain(|sample| sample.answered < 1_000 * MS);
+    record.recording.samples.retain(|sample| sample.replied_at < 1_000 * MS);
     record.returned = None;
     let found = RoundResults::of(&record, &servers());
     assert_eq!((found.write_gap_ms, found.write_gap_open), (1_999.0, true), "to the end of the round");
@@ -155,8 +156,8 @@ fn timeline_buckets_are_aligned_to_the_fault() {
     let timeline = RoundResults::of(&record(), &servers()).timeline;
     assert_eq!((timeline.from_ms, timeline.step_ms, timeline.undone_ms), (-1_000.0, 20.0, 1_000.0));
     assert_eq!(timeline.returned_ms, Some(1_150.0));
-    // Two writes of each of three clients; none in the first step of the fault, and in the second also the delayed write of
-    // client 1.
+    // Two writes of each of three clients; none in the first step of the fault, and in the second also the delayed
+    // write of client 1.
     assert_eq!(timeline.writes[48..52], [6, 6, 0, 3 + 1]);
     // The last step is incomplete.
     assert_eq!(timeline.writes.len(), 50 + 99);
