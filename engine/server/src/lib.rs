@@ -13,15 +13,3 @@ mod doctor;
 #[cfg(test)]
 #[path = "../../../tests/harness/src/skip.rs"]
 mod skip;
-
-pub use ringkeeper_config::exit;
-
-/// Four-letter words: their names, the status that they show, and their responses.
-pub mod four_letter {
-    pub use ringkeeper_config::four_letter::{ConnectionPrefix, TELNET_INTERRUPT, Whitelist, Word};
-    pub use ringkeeper_status::four_letter::{Environment, answer};
-    pub use ringkeeper_status::{
-        Clocks, Connection, ConnectionSession, Deadlines, Descriptors, Directories, Latency, Members, Mode, Needs,
-        Reset, ServerStatus, WatchCounts, Watches,
-    };
-}

@@ -5,7 +5,7 @@ use crate::support::ports::free_port;
 use crate::support::program::{run, stdout_of};
 use crate::support::server::{Server, Target, scratch};
 use crate::support::{skipped, wait_until};
-use ringkeeper::exit::Status;
+use ringkeeper_config::exit::Status;
 use serde_json::Value;
 use std::os::unix::net::UnixDatagram;
 use std::path::{Path, PathBuf};

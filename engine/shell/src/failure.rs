@@ -1,11 +1,11 @@
-//! Failures: the error in ZooKeeper's words, a remedy, and an exit status.
+//! Failures: the error in ZooKeeper's wording, a hint, and an exit status.
 
+use crate::command::Command;
 use crate::parse::ParseError;
-use crate::table::Command;
 use ringkeeper_client::{CreateMode, Error, code};
 
 pub mod status {
-    /// The server refused for a reason that has no status of its own, or the shell itself failed.
+    /// The server returned an error that has no dedicated status, or the shell itself failed.
     pub const FAILED: u8 = 1;
     /// The command line, or a command's flags or operands, are wrong.
     pub const USAGE: u8 = 2;
@@ -21,7 +21,7 @@ pub mod status {
     pub const UNKNOWN_COMMAND: u8 = 127;
 }
 
-/// Exit statuses in words, for `--help`.
+/// The table of exit statuses for `--help`.
 pub const EXIT_STATUSES: &str = "\
 Exit status (with several commands, that of the first failure):
     0  success                         5  znode already exists
@@ -39,14 +39,14 @@ pub(crate) fn zkcli_status(status: u8) -> u8 {
 pub struct Failure {
     pub message: String,
     pub hint: Option<String>,
-    /// ZooKeeper's number of the error.
+    /// ZooKeeper's error code.
     pub code: Option<i32>,
     /// Exit status of a program that ends with this failure.
     pub status: u8,
 }
 
 impl Failure {
-    /// Creates a failure without a number of ZooKeeper's.
+    /// Creates a failure without a ZooKeeper error code.
     pub fn new(status: u8, message: impl Into<String>, hint: Option<&str>) -> Failure {
         Failure { message: message.into(), hint: hint.map(str::to_owned), code: None, status }
     }
@@ -76,7 +76,7 @@ impl From<Error> for Failure {
     }
 }
 
-/// Returns the text of the error in ZooKeeper's words.
+/// Returns the text of the error in ZooKeeper's wording.
 ///
 /// Source: `CliWrapperException`.
 fn message(error: &Error) -> String {
@@ -105,7 +105,8 @@ fn message(error: &Error) -> String {
 
 fn hint(error: &Error) -> Option<String> {
     Some(match error {
-        // The client's diagnoses of a reachable server begin with "server".
+        // `NoServer` is part of the client's released API and carries only text. Its diagnosis of a reachable server
+        // begins with "server", which a test below verifies.
         Error::NoServer { tried, .. } if tried.contains(": server ") => {
             format!("{tried}; `ringkeeper status` shows the state of all servers")
         }
@@ -183,11 +184,11 @@ pub fn for_command(command: &Command, error: Error) -> Failure {
         (Command::Create { path, .. }, Some(code::NO_NODE)) => {
             format!("its parent does not exist: `create {}` first", parent(path))
         }
-        (Command::DeleteAtOnce { path, .. }, Some(code::NOT_EMPTY)) => {
+        (Command::DeleteAtomically { path, .. }, Some(code::NOT_EMPTY)) => {
             failure.message = format!("Too many znodes to delete in one request: {path}");
             format!("nothing was deleted; without -n, `deleteall {path}` deletes them in batches")
         }
-        (Command::DeleteAtOnce { path, .. }, Some(code::UNIMPLEMENTED)) => {
+        (Command::DeleteAtomically { path, .. }, Some(code::UNIMPLEMENTED)) => {
             format!(
                 "this server cannot delete a subtree in one request; without -n, `deleteall {path}` deletes in batches"
             )

@@ -1,5 +1,5 @@
-//! Parser for flags and operands, by the rules of the library that zkCli.sh uses: flags may stand anywhere after the command,
-//! `-sw` is `-s -w`, a value may be attached (`-v3`, `-v=3`), and all words after `--` are operands.
+//! Parser for flags and operands, by the rules of the library that zkCli.sh uses: flags may stand anywhere after the
+//! command, `-sw` is `-s -w`, a value may be attached (`-v3`, `-v=3`), and all words after `--` are operands.
 
 use std::slice::Iter;
 use thiserror::Error;
@@ -23,12 +23,12 @@ pub enum FlagError {
 }
 
 /// Name and value of a flag.
-pub type GivenFlag = (&'static str, Option<String>);
+pub type ParsedFlag = (&'static str, Option<String>);
 
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub struct Parsed {
-    /// In the order of the command.
-    pub flags: Vec<GivenFlag>,
+    /// The flags, in the order in which they were typed.
+    pub flags: Vec<ParsedFlag>,
     pub operands: Vec<String>,
 }
 
@@ -55,7 +55,7 @@ pub fn parse(known: &[Flag], words: &[String]) -> Result<Parsed, FlagError> {
         match word.strip_prefix('-') {
             // A negative number is a value, not a flag.
             Some(rest) if !rest.is_empty() && rest.parse::<f64>().is_err() => {
-                parsed.flags.extend(one(known, rest, &mut words)?);
+                parsed.flags.extend(parse_flag_word(known, rest, &mut words)?);
             }
             _ => parsed.operands.push(word.clone()),
         }
@@ -64,7 +64,7 @@ pub fn parse(known: &[Flag], words: &[String]) -> Result<Parsed, FlagError> {
 }
 
 /// Parses what follows the dash of one word: a flag, a flag with its value, or several flags.
-fn one(known: &[Flag], rest: &str, words: &mut Iter<'_, String>) -> Result<Vec<GivenFlag>, FlagError> {
+fn parse_flag_word(known: &[Flag], rest: &str, words: &mut Iter<'_, String>) -> Result<Vec<ParsedFlag>, FlagError> {
     let find = |name: &str| known.iter().find(|flag| flag.name == name);
     let mut value_of = |flag: &Flag| words.next().cloned().ok_or_else(|| FlagError::NoValue(flag.name.to_owned()));
     if let Some(flag) = find(rest) {
@@ -75,55 +75,17 @@ fn one(known: &[Flag], rest: &str, words: &mut Iter<'_, String>) -> Result<Vec<G
     {
         return Ok(vec![(flag.name, Some(value.to_owned()))]);
     }
-    let mut several = Vec::new();
+    let mut combined = Vec::new();
     for (at, letter) in rest.char_indices() {
         let (name, attached) = rest[at..].split_at(letter.len_utf8());
         let flag = find(name).ok_or_else(|| FlagError::Unknown(format!("-{rest}")))?;
         if flag.value.is_some() {
-            several.push((flag.name, Some(if attached.is_empty() { value_of(flag)? } else { attached.to_owned() })));
+            combined.push((flag.name, Some(if attached.is_empty() { value_of(flag)? } else { attached.to_owned() })));
             break;
         }
-        several.push((flag.name, None));
+        combined.push((flag.name, None));
     }
-    Ok(several)
-}
-
-// Splits a line into words, by the rule of `zkCli.sh`.
-//
-// A word ends at the next blank; quotes within it are letters like others, so that JSON needs no escapes. A word that begins with
-// a quote, single or double, ends at the next quote of the same kind. There are no escapes.
-
-/// A quote without its counterpart.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Error)]
-#[error("unterminated quote: {quote} at column {column}")]
-pub struct Unterminated {
-    quote: char,
-    column: usize,
-}
-
-pub fn split(line: &str) -> Result<Vec<String>, Unterminated> {
-    let (mut words, mut rest) = (Vec::new(), line.trim_start());
-    while let Some(first) = rest.chars().next() {
-        let (word, after) = if matches!(first, '"' | '\'') {
-            let column = line[..line.len() - rest.len()].chars().count() + 1;
-            rest[1..].split_once(first).ok_or(Unterminated { quote: first, column })?
-        } else {
-            rest.split_at(rest.find(char::is_whitespace).unwrap_or(rest.len()))
-        };
-        words.push(word.to_owned());
-        rest = after.trim_start();
-    }
-    Ok(words)
-}
-
-/// Quotes a word so that it can be read back, as far as that is possible: a word with blanks and both kinds of quotes cannot.
-pub fn quoted(word: &str) -> String {
-    let plain = !word.is_empty() && !word.starts_with(['"', '\'']) && !word.contains(char::is_whitespace);
-    match plain {
-        true => word.to_owned(),
-        false if word.contains('\'') => format!("\"{word}\""),
-        false => format!("'{word}'"),
-    }
+    Ok(combined)
 }
 
 #[cfg(test)]
@@ -172,38 +134,5 @@ mod tests {
         assert_eq!(parsed("-sz /a"), Err(FlagError::Unknown("-sz".into())));
         assert_eq!(parsed("--watch"), Err(FlagError::Unknown("--watch".into())));
         assert_eq!(parsed("/a -v"), Err(FlagError::NoValue("v".into())));
-    }
-
-    fn words(line: &str) -> Vec<String> {
-        split(line).unwrap()
-    }
-
-    #[test]
-    fn whitespace_separates_words_except_in_quotes() {
-        assert_eq!(words("  get   -s\t/a "), ["get", "-s", "/a"]);
-        assert_eq!(words("create /a 'x y' \"it's\""), ["create", "/a", "x y", "it's"]);
-        assert_eq!(words("create /a ''"), ["create", "/a", ""]);
-        assert_eq!(words(" "), Vec::<String>::new());
-    }
-
-    #[test]
-    fn quotes_within_a_word_are_literal() {
-        assert_eq!(words(r#"set /a {"k":"v"}"#), ["set", "/a", r#"{"k":"v"}"#]);
-        assert_eq!(words(r#"set /a ab"c d""#), ["set", "/a", "ab\"c", "d\""]);
-        assert_eq!(words(r"set /a a\ b"), ["set", "/a", r"a\", "b"]);
-        assert_eq!(words(r#""a"b"#), ["a", "b"]);
-    }
-
-    #[test]
-    fn unterminated_quote_is_reported_with_its_column() {
-        let error = split("create /ü \"open").unwrap_err();
-        assert_eq!(error.to_string(), "unterminated quote: \" at column 11");
-    }
-
-    #[test]
-    fn quoted_words_are_read_back() {
-        for word in ["/a", "", "x y", "it's mine", "'", "\"x\"", "a'b"] {
-            assert_eq!(words(&quoted(word)), [word], "{word}");
-        }
     }
 }

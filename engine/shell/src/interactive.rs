@@ -1,8 +1,8 @@
 //! Interactive shell at a terminal: line editing, a persistent history, completion, and events above the prompt.
 
-use crate::flags;
-use crate::shell::{self, Next, Sessions, Shell};
+use crate::shell::{self, Next, SharedSession, Shell};
 use crate::table::{self, COMMANDS};
+use crate::tokenize;
 use rustyline::completion::{Completer, Pair};
 use rustyline::error::ReadlineError;
 use rustyline::highlight::Highlighter;
@@ -13,25 +13,25 @@ use rustyline::{CompletionType, Config, Context, Editor, ExternalPrinter, Helper
 use std::path::PathBuf;
 
 /// Number of lines that the history file keeps.
-const HISTORY_LEN: usize = 1000;
+const MAX_HISTORY_LINES: usize = 1000;
 
-type Lines = Editor<Completion, FileHistory>;
+type LineEditor = Editor<Completion, FileHistory>;
 
 /// Runs until the user leaves; returns the status of the last command.
 pub(crate) fn run(shell: &mut Shell) -> u8 {
-    let mut editor = match editor(shell) {
+    let mut editor = match create_editor(shell) {
         Ok(editor) => editor,
         Err(error) => {
-            shell.screen.notice(&format!("cannot use the terminal: {error}"));
+            shell.screen.print_notice(&format!("cannot use the terminal: {error}"));
             return crate::status::FAILED;
         }
     };
     if let Ok(mut printer) = editor.create_external_printer() {
-        shell.screen.print_above(Box::new(move |text| drop(printer.print(text))));
+        shell.screen.set_prompt_printer(Box::new(move |text| drop(printer.print(text))));
     }
     println!("Connecting to {}", shell.settings.servers);
     if let Err(failure) = shell.connect() {
-        shell.screen.failure(&failure);
+        shell.screen.print_failure(&failure);
         return failure.status;
     }
     shell.try_connect();
@@ -48,15 +48,15 @@ pub(crate) fn run(shell: &mut Shell) -> u8 {
             Err(ReadlineError::Interrupted) => continue,
             Err(ReadlineError::Eof) => break,
             Err(error) => {
-                shell.screen.notice(&format!("cannot read from the terminal: {error}"));
+                shell.screen.print_notice(&format!("cannot read from the terminal: {error}"));
                 return crate::status::FAILED;
             }
         };
         if shell::is_blank_or_comment(&line) {
             continue;
         }
-        remember(&mut editor, &line, file.as_ref());
-        let (next, status) = shell.line(&line);
+        add_to_history(&mut editor, &line, file.as_ref());
+        let (next, status) = shell.execute_line(&line);
         last = status;
         if next == Next::Quit {
             break;
@@ -65,24 +65,26 @@ pub(crate) fn run(shell: &mut Shell) -> u8 {
     last
 }
 
-fn editor(shell: &Shell) -> rustyline::Result<Lines> {
+fn create_editor(shell: &Shell) -> rustyline::Result<LineEditor> {
     let config = Config::builder()
         .completion_type(CompletionType::List)
-        .max_history_size(HISTORY_LEN)?
+        .max_history_size(MAX_HISTORY_LINES)?
         .history_ignore_space(true)
         .auto_add_history(false)
         .build();
     let mut editor = Editor::with_config(config)?;
-    editor.set_helper(Some(Completion { sessions: shell.sessions.clone() }));
+    editor.set_helper(Some(Completion { session: shell.session.clone() }));
     Ok(editor)
 }
 
 /// Adds a line to the history and its file, unless it holds a password. (The file gets all new lines of the history.)
-fn remember(editor: &mut Lines, line: &str, file: Option<&PathBuf>) {
-    let secret = line.split_whitespace().next() == Some("addauth");
-    let added = !secret && editor.add_history_entry(line).unwrap_or(false);
-    if let Some(file) = file.filter(|_| added) {
-        // The shell goes on if the history cannot be saved.
+fn add_to_history(editor: &mut LineEditor, line: &str, file: Option<&PathBuf>) {
+    let has_password = line.split_whitespace().next() == Some("addauth");
+    let added = !has_password && editor.add_history_entry(line).unwrap_or(false);
+    if let Some(file) = file
+        && added
+    {
+        // The shell continues if the history cannot be saved.
         let _ = editor.append_history(file);
     }
 }
@@ -97,14 +99,14 @@ fn history_file() -> Option<PathBuf> {
 }
 
 struct Completion {
-    sessions: Sessions,
+    session: SharedSession,
 }
 
 impl Completion {
     fn children(&self, parent: &str) -> Vec<String> {
-        let sessions = self.sessions.borrow();
+        let session = self.session.borrow();
         // Completion must not wait for a connection.
-        let client = sessions.as_ref().filter(|client| client.state().is_connected());
+        let client = session.as_ref().filter(|client| client.state().is_connected());
         client.and_then(|client| client.children(parent, false).ok()).map_or_else(Vec::new, |(names, _)| names)
     }
 }
@@ -114,7 +116,7 @@ impl Completer for Completion {
 
     fn complete(&self, line: &str, at: usize, _: &Context<'_>) -> rustyline::Result<(usize, Vec<Pair>)> {
         let (start, words) = completions(&line[..at], |parent| self.children(parent));
-        Ok((start, pairs(words)))
+        Ok((start, to_candidates(words)))
     }
 }
 
@@ -126,14 +128,15 @@ impl Highlighter for Completion {}
 impl Validator for Completion {}
 impl Helper for Completion {}
 
-/// Converts words to rustyline's candidates. A blank follows the only candidate, unless it is a path, which may continue.
-fn pairs(words: Vec<String>) -> Vec<Pair> {
+/// Converts words to rustyline's candidates. A space follows the only candidate, unless it is a path, which may
+/// continue.
+fn to_candidates(words: Vec<String>) -> Vec<Pair> {
     let end = if words.len() == 1 && !words[0].contains('/') { " " } else { "" };
     words.into_iter().map(|word| Pair { replacement: format!("{word}{end}"), display: word }).collect()
 }
 
-/// Returns the position in bytes of the word at the end of `line`, and its completions: commands, flags, or paths, each quoted if
-/// need be. `children` returns the names of a node's children.
+/// Returns the position in bytes of the word at the end of `line`, and its completions: commands, flags, or paths, each
+/// quoted if need be. `children` returns the names of a node's children.
 fn completions(line: &str, children: impl FnOnce(&str) -> Vec<String>) -> (usize, Vec<String>) {
     let start =
         line.rfind(char::is_whitespace).map_or(0, |at| at + line[at..].chars().next().map_or(1, char::len_utf8));
@@ -154,19 +157,7 @@ fn completions(line: &str, children: impl FnOnce(&str) -> Vec<String>) -> (usize
         }
         _ => Vec::new(),
     };
-    (start, words.iter().filter(|word| word.starts_with(prefix)).map(|word| flags::quoted(word)).collect())
-}
-
-/// Returns the name that is nearest to the written one, if one is near: a typo or two, or another case.
-pub(crate) fn nearest<'n>(written: &str, names: impl IntoIterator<Item = &'n str>) -> Option<&'n str> {
-    let written = written.to_lowercase();
-    let allowed = if written.chars().count() > 4 { 2 } else { 1 };
-    names
-        .into_iter()
-        .map(|name| (strsim::damerau_levenshtein(&written, &name.to_lowercase()), name))
-        .filter(|(distance, _)| *distance <= allowed)
-        .min_by_key(|(distance, _)| *distance)
-        .map(|(_, name)| name)
+    (start, words.iter().filter(|word| word.starts_with(prefix)).map(|word| tokenize::quote(word)).collect())
 }
 
 #[cfg(test)]
@@ -215,7 +206,7 @@ mod tests {
     #[test]
     fn unique_command_completion_appends_a_space() {
         let written = |words: &[&str]| -> Vec<String> {
-            pairs(words.iter().map(|word| (*word).to_owned()).collect())
+            to_candidates(words.iter().map(|word| (*word).to_owned()).collect())
                 .into_iter()
                 .map(|pair| pair.replacement)
                 .collect()
@@ -223,18 +214,5 @@ mod tests {
         assert_eq!(written(&["create"]), ["create "]);
         assert_eq!(written(&["/app"]), ["/app"]);
         assert_eq!(written(&["get", "getAcl"]), ["get", "getAcl"]);
-    }
-
-    #[test]
-    fn typos_suggest_the_nearest_command() {
-        let names = ["get", "getAcl", "getAllChildrenNumber", "ls", "delete", "deleteall"];
-        let nearest = |written| nearest(written, names);
-        assert_eq!(nearest("getacl"), Some("getAcl"));
-        assert_eq!(nearest("gte"), Some("get"));
-        assert_eq!(nearest("lss"), Some("ls"));
-        assert_eq!(nearest("delet"), Some("delete"));
-        assert_eq!(nearest("deletall"), Some("deleteall"));
-        assert_eq!(nearest("frobnicate"), None);
-        assert_eq!(nearest("xy"), None);
     }
 }

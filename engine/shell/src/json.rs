@@ -1,12 +1,13 @@
-//! Output as JSON: one object a line, for programs.
+//! Output as JSON: one object per line, for programs.
 //!
-//! Zxids and session numbers are strings of hexadecimal digits, because not every reader of JSON has 64-bit integers; times are
-//! milliseconds since 1970. Data is text under `data`, or under `base64` if it is not UTF-8.
+//! Zxids and session IDs are strings of hexadecimal digits, because not every reader of JSON has 64-bit integers; times
+//! are milliseconds since 1970. Data is text under `data`, or under `base64` if it is not UTF-8.
 
+use crate::acl;
+use crate::command::{DataFormat, Limit};
 use crate::failure::Failure;
-use crate::quotas::Quota;
-use crate::table::{DataFormat, Limit};
-use crate::text::{self, Output};
+use crate::output::Output;
+use crate::quota_format::Quota;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use ringkeeper_client::{Child, Event, Stat};
@@ -24,14 +25,14 @@ pub fn render(output: &Output) -> Value {
             json!({ "path": path, "children": children.iter().map(child).collect::<Vec<_>>() })
         }
         Output::Node { path } => json!({ "path": path }),
-        Output::Data { path, data, form, stat } => {
-            with_stat(with_data(json!({ "path": path }), data.as_deref(), *form), stat.as_ref())
+        Output::Data { path, data, format, stat } => {
+            with_stat(with_data(json!({ "path": path }), data.as_deref(), *format), stat.as_ref())
         }
         Output::Stat { path, stat } => with_stat(json!({ "path": path }), Some(stat)),
         Output::Acl { path, acl, stat } => {
             let acl: Vec<Value> = acl
                 .iter()
-                .map(|entry| json!({ "scheme": entry.scheme, "id": entry.id, "perms": text::letters(entry.perms) }))
+                .map(|entry| json!({ "scheme": entry.scheme, "id": entry.id, "perms": acl::format_permissions(entry.perms) }))
                 .collect();
             with_stat(json!({ "path": path, "acl": acl }), stat.as_ref())
         }
@@ -65,10 +66,10 @@ pub fn render_event(event: &Event) -> Value {
     json!({ "event": event.kind.to_string(), "state": event.state.event_name(), "path": event.path })
 }
 
-fn with_data(mut object: Value, data: Option<&[u8]>, form: DataFormat) -> Value {
+fn with_data(mut object: Value, data: Option<&[u8]>, format: DataFormat) -> Value {
     match data.map(|bytes| (bytes, std::str::from_utf8(bytes))) {
         None => object["data"] = Value::Null,
-        Some((_, Ok(text))) if form == DataFormat::Plain => object["data"] = text.into(),
+        Some((_, Ok(text))) if format == DataFormat::Plain => object["data"] = text.into(),
         Some((bytes, _)) => object["base64"] = STANDARD.encode(bytes).into(),
     }
     object
@@ -105,8 +106,8 @@ fn usage_json(quota: &Quota) -> Value {
 mod tests {
     use super::*;
 
-    fn data(data: Option<&[u8]>, form: DataFormat) -> Value {
-        render(&Output::Data { path: "/a".into(), data: data.map(<[u8]>::to_vec), form, stat: None })
+    fn data(data: Option<&[u8]>, format: DataFormat) -> Value {
+        render(&Output::Data { path: "/a".into(), data: data.map(<[u8]>::to_vec), format, stat: None })
     }
 
     #[test]

@@ -1,25 +1,34 @@
-//! The shell of ZooKeeper's `zkCli.sh`: the same commands and words, for a person at a terminal, for scripts, and for machines.
+//! A shell with the commands and messages of ZooKeeper's `zkCli.sh`, for interactive use and for scripts.
 //!
 //! ```text
-//! a line ── words ──► parse ──► Command ── execute ──► Output ── text or json ──► the screen
+//! a line ── tokenize ──► parse ──► Command ── execute ──► Output ── text or json ──► the screen
 //! ```
 //!
-//! The steps between a line and a [`table::Command`], and between an [`text::Output`] and its text, are pure. A failure has
-//! ZooKeeper's words, a remedy, and an exit status ([`failure`]).
+//! The steps between a line and a [`command::Command`], and between an [`output::Output`] and its text, are pure. A
+//! failure has ZooKeeper's wording, a hint, and an exit status ([`print_failure`]).
 
 #![forbid(unsafe_code)]
 
+mod acl;
+pub mod command;
+mod ensemble_config;
 pub mod execute;
 pub mod failure;
 pub mod flags;
 mod interactive;
 pub mod json;
+pub mod output;
 pub mod parse;
+mod quota_format;
 mod quotas;
+mod run;
+mod screen;
 mod shell;
 pub mod table;
 pub mod text;
+mod tokenize;
 
 pub use failure::{EXIT_STATUSES, status};
-pub use shell::{Settings, Source, run};
-pub use text::Format;
+pub use run::{Source, run};
+pub use screen::Format;
+pub use shell::Settings;

@@ -2,7 +2,8 @@
 //! them.
 
 use super::machine::{self, Findings};
-use super::{ConfigFile, Failure, SettingFlag, load, other_machine, print};
+use super::setting_flags::SettingFlag;
+use super::{ConfigFile, Failure, load, other_machine, print};
 use clap::builder::PossibleValue;
 use clap::{Arg, ArgAction, Args};
 use ringkeeper_config::clickhouse::{self, ClickHouseConfigError, Loss};
@@ -30,7 +31,7 @@ Examples:
 
 /// Print each effective setting and its source
 #[derive(Args)]
-#[command(args = super::all(), mut_args = exclude_conversion)]
+#[command(args = super::setting_flags::definitions(), mut_args = exclude_conversion)]
 #[command(after_help = format!("{EXAMPLES}\n\n{}", exit::help()))]
 pub(super) struct Arguments {
     #[command(flatten)]
@@ -54,8 +55,8 @@ pub(super) struct Arguments {
     accept_loss: Vec<String>,
 }
 
-/// The conflict is declared on the other arguments: completions leave out the hidden ones, so nothing may refer to
-/// those.
+/// Makes an argument conflict with `--from-keeper`. The conflict is declared on this side because shell completions
+/// omit hidden arguments, so a visible argument must not refer to one.
 fn exclude_conversion(argument: Arg) -> Arg {
     const CONVERSION: [&str; 2] = ["from_keeper", "accept_loss"];
     if CONVERSION.contains(&argument.get_id().as_str()) { argument } else { argument.conflicts_with_all(CONVERSION) }
@@ -67,7 +68,10 @@ pub(super) fn run(arguments: &Arguments, flags: &[SettingFlag]) -> Result<ExitCo
     }
     if !arguments.from_keeper.is_empty() {
         let is_accepted = |loss: &Loss| arguments.accept_loss.iter().any(|name| name == loss.name());
-        return from_clickhouse(&arguments.from_keeper, &Loss::ALL.into_iter().filter(is_accepted).collect::<Vec<_>>());
+        return convert_keeper_config(
+            &arguments.from_keeper,
+            &Loss::ALL.into_iter().filter(is_accepted).collect::<Vec<_>>(),
+        );
     }
     if arguments.check {
         return check(arguments, flags);
@@ -77,15 +81,16 @@ pub(super) fn run(arguments: &Arguments, flags: &[SettingFlag]) -> Result<ExitCo
     if let Some(failure) = &config.access.sasl_failure {
         eprintln!("warning: the server would not start: {failure}");
     }
-    Ok(print(&table(&config)))
+    Ok(print(&format_settings(&config)))
 }
 
 fn check(arguments: &Arguments, flags: &[SettingFlag]) -> Result<ExitCode, Failure> {
     let inputs = super::inputs(&arguments.file, flags)?;
-    // This comes first even if it is not needed: it forks and sets variables, so it must precede any thread.
-    let here = match Config::load(&inputs, super::cores()) {
+    // The local checks fork and set environment variables, so they must run before `other_machine::check` starts
+    // threads, even if their result is discarded.
+    let local = match Config::load(&inputs, super::cores()) {
         Ok((config, problems)) => {
-            // `doctor` has its own finding for this.
+            // This is not part of `machine::check`, because `doctor` has a separate rule for the runtime.
             let runtime = start::check_runtime(&config).err().map(|error| (error.status(), error.to_string()));
             let mut findings = machine::check(&config);
             findings.errors.extend(runtime);
@@ -93,7 +98,7 @@ fn check(arguments: &Arguments, flags: &[SettingFlag]) -> Result<ExitCode, Failu
         }
         Err(problems) => (problems, Findings::default()),
     };
-    let (problems, mut findings) = other_machine::check(&inputs).unwrap_or(here);
+    let (problems, mut findings) = other_machine::check(&inputs).unwrap_or(local);
     if !problems.errors.is_empty() {
         return Err(problems.into());
     }
@@ -109,7 +114,7 @@ fn check(arguments: &Arguments, flags: &[SettingFlag]) -> Result<ExitCode, Failu
     Ok(print("the configuration is valid\n"))
 }
 
-fn from_clickhouse(files: &[PathBuf], accepted: &[Loss]) -> Result<ExitCode, Failure> {
+fn convert_keeper_config(files: &[PathBuf], accepted: &[Loss]) -> Result<ExitCode, Failure> {
     let read = |path: &PathBuf| match (path.display().to_string(), fs::read(path)) {
         (file, Ok(bytes)) => Ok((file, bytes)),
         (file, Err(error)) => Err(ClickHouseConfigError::Unreadable { file, why: error.to_string() }),
@@ -123,9 +128,11 @@ fn from_clickhouse(files: &[PathBuf], accepted: &[Loss]) -> Result<ExitCode, Fai
     Ok(print(&translated.text))
 }
 
-fn table(config: &Config) -> String {
+fn format_settings(config: &Config) -> String {
     let mut settings = config.settings.effective();
-    if let Some(port) = settings.iter_mut().find(|it| it.name == keys::CLIENT_PORT.name && !config.clients.plain) {
+    if let Some(port) =
+        settings.iter_mut().find(|setting| setting.name == keys::CLIENT_PORT.name && !config.clients.plain)
+    {
         "(none)".clone_into(&mut port.value);
     }
     let width = |column: fn(&Setting) -> &str| {

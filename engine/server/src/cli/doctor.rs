@@ -1,7 +1,8 @@
 //! `ringkeeper doctor`: the command line of [`crate::doctor`].
 
-use super::offline::Progress;
-use super::{ConfigFile, Failure, SettingFlag, inputs, print};
+use super::progress::Progress;
+use super::setting_flags::SettingFlag;
+use super::{ConfigFile, Failure, inputs, print};
 use crate::doctor::{DoctorOptions, Severity, examine};
 use anyhow::Context as _;
 use clap::{Args, value_parser};
@@ -15,13 +16,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 /// Exit status if a warning was found and `--fail-if warning` was given.
-const WARNED: u8 = 3;
+const EXIT_WARNING: u8 = 3;
 /// Exit status if an error was found.
-const UNFIT: u8 = 4;
-const INTERRUPTED: u8 = 130;
+const EXIT_ERROR: u8 = 4;
+const EXIT_INTERRUPTED: u8 = 130;
 
 /// Directory that is examined if none is given.
-const USUAL_DIR: &str = "/var/lib/ringkeeper";
+const DEFAULT_DATA_DIR: &str = "/var/lib/ringkeeper";
 
 const EXAMPLES: &str = "\
 Examples:
@@ -53,7 +54,7 @@ interrupted; 1 doctor itself failed, 2 invalid command line.";
 
 /// Check whether this host is ready to run a server, and recommend improvements
 #[derive(Args)]
-#[command(args = super::all().into_iter().map(|flag| flag.hide(true)), after_help = EXAMPLES)]
+#[command(args = super::setting_flags::definitions().into_iter().map(|flag| flag.hide(true)), after_help = EXAMPLES)]
 pub(super) struct Arguments {
     #[command(flatten)]
     file: ConfigFile,
@@ -74,41 +75,47 @@ pub(super) struct Arguments {
 pub(super) fn run(arguments: &Arguments, flags: &[SettingFlag]) -> Result<ExitCode, Failure> {
     let inputs = inputs(&arguments.file, flags)?;
     let stop = Arc::new(AtomicBool::new(false));
-    heed_signals(&stop).context("cannot install signal handlers")?;
+    install_signal_handlers(&stop).context("cannot install signal handlers")?;
     let mut progress = Progress::new("");
-    let say = |done: u32, all: u32| progress.say(&format!("timing log writes: {done} of {all}"));
-    let report = examine(&order(arguments, inputs, &stop), say);
+    let show_progress = |done: u32, total: u32| progress.show(&format!("timing log writes: {done} of {total}"));
+    let report = examine(&build_options(arguments, inputs, &stop), show_progress);
     drop(progress);
     if stop.load(Ordering::Relaxed) {
         eprintln!("interrupted");
-        return Ok(ExitCode::from(INTERRUPTED));
+        return Ok(ExitCode::from(EXIT_INTERRUPTED));
     }
     let printed = print(&if arguments.json { report.json() } else { report.text() });
     Ok(match report.worst() {
         _ if printed != ExitCode::SUCCESS => printed,
-        Severity::Error => ExitCode::from(UNFIT),
-        Severity::Warning if arguments.fail_if == "warning" => ExitCode::from(WARNED),
+        Severity::Error => ExitCode::from(EXIT_ERROR),
+        Severity::Warning if arguments.fail_if == "warning" => ExitCode::from(EXIT_WARNING),
         _ => ExitCode::SUCCESS,
     })
 }
 
-fn order(arguments: &Arguments, mut inputs: Inputs, stop: &Arc<AtomicBool>) -> DoctorOptions {
-    // Problems are ignored here, because loading the configuration below reports them. The directories may still be right.
+fn build_options(arguments: &Arguments, mut inputs: Inputs, stop: &Arc<AtomicBool>) -> DoctorOptions {
+    // Problems are ignored here, because loading the configuration below reports them. The directories may still be
+    // right.
     let settings = Settings::resolve(&inputs, &mut Problems::default());
-    let named = |key| settings.text(key).map(PathBuf::from);
-    let data_dir = named(&keys::DATA_DIR).unwrap_or_else(|| {
+    let path_setting = |key| settings.text(key).map(PathBuf::from);
+    let data_dir = path_setting(&keys::DATA_DIR).unwrap_or_else(|| {
         if inputs.file.is_none() {
-            inputs.flags.push((keys::DATA_DIR.name.to_owned(), USUAL_DIR.to_owned(), "(default location)".to_owned()));
+            inputs.flags.push((
+                keys::DATA_DIR.name.to_owned(),
+                DEFAULT_DATA_DIR.to_owned(),
+                "(default location)".to_owned(),
+            ));
         }
-        PathBuf::from(USUAL_DIR)
+        PathBuf::from(DEFAULT_DATA_DIR)
     });
     let config = Config::load(&inputs, super::cores());
-    let here = config.as_ref().map(|(config, _)| super::machine::check(config)).unwrap_or_default();
+    let findings = config.as_ref().map(|(config, _)| super::machine::check(config)).unwrap_or_default();
     DoctorOptions {
         config,
-        here: (here.errors.into_iter().map(|(_, error)| error).collect(), here.warnings),
-        certificates: here.certificates,
-        log_dir: named(&keys::DATA_LOG_DIR).unwrap_or_else(|| data_dir.clone()),
+        host_errors: findings.errors.into_iter().map(|(_, error)| error).collect(),
+        host_warnings: findings.warnings,
+        certificates: findings.certificates,
+        log_dir: path_setting(&keys::DATA_LOG_DIR).unwrap_or_else(|| data_dir.clone()),
         data_dir,
         unit: arguments.unit.clone(),
         writes: arguments.writes,
@@ -116,10 +123,10 @@ fn order(arguments: &Arguments, mut inputs: Inputs, stop: &Arc<AtomicBool>) -> D
     }
 }
 
-/// Handles signals: the first one ends the timing, so that its files are removed; the second one ends the process.
-fn heed_signals(stop: &Arc<AtomicBool>) -> io::Result<()> {
+/// The first signal stops the latency test, so that its files are removed. The second one exits at once.
+fn install_signal_handlers(stop: &Arc<AtomicBool>) -> io::Result<()> {
     for signal in [SIGINT, SIGTERM] {
-        flag::register_conditional_shutdown(signal, i32::from(INTERRUPTED), Arc::clone(stop))?;
+        flag::register_conditional_shutdown(signal, i32::from(EXIT_INTERRUPTED), Arc::clone(stop))?;
         flag::register(signal, Arc::clone(stop))?;
     }
     Ok(())

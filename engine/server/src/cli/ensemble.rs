@@ -1,4 +1,4 @@
-//! Arguments of the commands that examine a whole ensemble: its servers, and the way to reach them.
+//! Arguments shared by the commands that query a whole ensemble: servers, credentials and timeouts.
 
 use super::Failure;
 use clap::Args;
@@ -15,7 +15,7 @@ use std::time::Duration;
 pub(super) struct Ensemble {
     /// One or more servers, or a configuration file with their addresses and TLS stores; with a file, `--server`
     /// overrides only the addresses
-    #[arg(value_name = "HOST:PORT,... | zoo.cfg", value_parser = servers)]
+    #[arg(value_name = "HOST:PORT,... | zoo.cfg", value_parser = parse_servers)]
     servers: Option<Servers>,
     /// Query only the listed servers; do not discover the others
     #[arg(long)]
@@ -33,9 +33,9 @@ pub(super) struct PropertiesFile {
 }
 
 /// Returns the parser of an option with a duration, by default in seconds.
-pub(super) fn seconds() -> impl TypedValueParser<Value = Duration> {
+pub(super) fn seconds_parser() -> impl TypedValueParser<Value = Duration> {
     |text: &str| {
-        let duration = units::duration(text, "s").map_err(|wrong| format!("it {wrong}"))?;
+        let duration = units::duration(text, "s").map_err(|error| format!("it {error}"))?;
         let is_allowed = (Duration::from_secs(1)..=Duration::from_secs(3600)).contains(&duration);
         is_allowed.then_some(duration).ok_or_else(|| "it is not from 1 to 3600 seconds".to_owned())
     }
@@ -50,14 +50,14 @@ pub(super) struct Targets {
 }
 
 impl Targets {
-    /// Errors: a file with credentials cannot be used.
-    pub(super) fn of(ensemble: &Ensemble, properties_file: Option<&Path>) -> Result<Targets, Failure> {
+    /// Fails if a file with credentials cannot be used.
+    pub(super) fn resolve(ensemble: &Ensemble, properties_file: Option<&Path>) -> Result<Targets, Failure> {
         if let (Some(Servers::Hosts(_)), Some(_)) = (&ensemble.servers, &ensemble.connection.server) {
             return Err(Failure::usage("--server cannot be used with a second list of servers"));
         }
         let sources = Sources { positional: ensemble.servers.as_ref(), properties_file, ..Sources::default() };
         let connection = Connection::new(&ensemble.connection, sources).map_err(Failure::usage)?;
-        // These commands work without it, whatever RINGKEEPER_AUTH contains.
+        // These commands do not need authentication, so an invalid RINGKEEPER_AUTH is ignored.
         let auth = connection.session_auth().unwrap_or_default();
         let credentials = Credentials {
             tls: connection.tls().map_err(Failure::usage)?.map(Tls::new),
@@ -77,6 +77,6 @@ impl Targets {
 }
 
 /// Unlike `--server`, the positional argument takes a file of any name.
-fn servers(text: &str) -> Result<Servers, String> {
+fn parse_servers(text: &str) -> Result<Servers, String> {
     if Path::new(text).is_file() { Servers::read(Path::new(text)) } else { Servers::parse(text) }
 }

@@ -1,4 +1,4 @@
-//! Checks this machine for `config --check`: directories, TLS and Kerberos files, host names and the own addresses. It
+//! Checks this machine for `config --check`: directories, TLS and Kerberos files, host names and listen addresses. It
 //! changes nothing and accepts no connection.
 
 use crate::doctor::Certificates;
@@ -15,13 +15,13 @@ use std::sync::mpsc::channel;
 use std::time::{Duration, Instant};
 
 /// Time limit for resolving all names together.
-const NAMES_WITHIN: Duration = Duration::from_secs(5);
+const DNS_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Findings {
     /// Reasons why the server would not start here. The first one determines the exit status.
     pub(super) errors: Vec<(Status, String)>,
-    /// Problems that may not exist on another machine, or that may pass.
+    /// Problems that may not exist on another machine, or that may be temporary.
     pub(super) warnings: Vec<String>,
     pub(super) certificates: Certificates,
 }
@@ -31,25 +31,26 @@ pub(super) fn check(config: &Config) -> Findings {
     let mut findings =
         Findings { warnings: super::configure_kerberos(config).into_iter().collect(), ..Findings::default() };
     let directories = directory::examine(config).and_then(|()| directory::examine_access(config));
-    findings.errors.extend(directories.err().map(|unusable| (unusable.status, unusable.to_string())));
-    findings.errors.extend(unwritable_audit_file(config).map(|error| (Status::Failed, error)));
+    findings.errors.extend(directories.err().map(|error| (error.status, error.to_string())));
+    findings.errors.extend(audit_file_error(config).map(|error| (Status::Failed, error)));
     check_tls(config, &mut findings);
     match sasl::check(config) {
         Ok(warning) => findings.warnings.extend(warning),
         Err(error) => findings.errors.push((error.status(), error.to_string())),
     }
-    findings.warnings.extend(open_secrets(config));
-    let names = names(config);
-    for (name, answer) in names.iter().zip(resolve(&names.iter().map(|name| &*name.host).collect::<Vec<_>>())) {
-        let Err(why) = answer else { continue };
-        let Name { host, setting, own } = name;
-        let said = format!("{setting}: the name {host} cannot be resolved: {why}; correct it, or use an IP address");
-        match own {
-            true => findings.errors.push((Status::Name, said)),
-            false => findings.warnings.push(said),
+    findings.warnings.extend(world_readable_secrets(config));
+    let names = host_names(config);
+    for (name, result) in names.iter().zip(resolve(&names.iter().map(|name| &*name.host).collect::<Vec<_>>())) {
+        let Err(why) = result else { continue };
+        let HostName { host, setting, is_listener } = name;
+        let message = format!("{setting}: the name {host} cannot be resolved: {why}; correct it, or use an IP address");
+        if *is_listener {
+            findings.errors.push((Status::Name, message));
+        } else {
+            findings.warnings.push(message);
         }
     }
-    // Only with names that resolve: this has no time limit.
+    // `check_addresses` has no DNS timeout, so it runs only after the listeners' names have resolved.
     if findings.errors.is_empty() {
         findings.errors.extend(start::check_addresses(config).err().map(|error| (error.status(), error.to_string())));
     }
@@ -58,15 +59,15 @@ pub(super) fn check(config: &Config) -> Findings {
 
 fn check_tls(config: &Config, Findings { errors, warnings, certificates }: &mut Findings) {
     let (now, mut expiries) = (clock::wall(), Vec::new());
-    let of_metrics = config.admin.secure_metrics.as_ref().map(|(_, tls)| tls);
-    for tls in [config.tls.as_ref(), config.peer_tls(), config.admin.tls.as_ref(), of_metrics].into_iter().flatten() {
+    let metrics_tls = config.admin.secure_metrics.as_ref().map(|(_, tls)| tls);
+    for tls in [config.tls.as_ref(), config.peer_tls(), config.admin.tls.as_ref(), metrics_tls].into_iter().flatten() {
         match tls::load(tls, now) {
             Ok(loaded) => {
                 warnings.extend(loaded.warnings);
                 certificates.rejected.extend(loaded.rejections);
                 expiries.extend(loaded.expiries);
             }
-            Err(unusable) => errors.push((Status::Configuration, unusable.to_string())),
+            Err(error) => errors.push((Status::Configuration, error.to_string())),
         }
     }
     let expiries = tls::Expiries::new(expiries);
@@ -78,7 +79,7 @@ fn check_tls(config: &Config, Findings { errors, warnings, certificates }: &mut 
 }
 
 /// Returns the reason why the audit log cannot be opened.
-fn unwritable_audit_file(config: &Config) -> Option<String> {
+fn audit_file_error(config: &Config) -> Option<String> {
     let file = config.audit.as_ref()?.file.as_ref()?;
     let error = match fs::File::options().append(true).open(file).err()? {
         error if error.kind() == ErrorKind::NotFound => {
@@ -89,8 +90,8 @@ fn unwritable_audit_file(config: &Config) -> Option<String> {
     Some(format!("cannot write the audit log {}: {error}; create its directory, or make it writable", file.display()))
 }
 
-/// Names files with passwords or keys that every user of the machine can read.
-fn open_secrets(config: &Config) -> Vec<String> {
+/// Returns a warning for each world-readable file with passwords or keys.
+fn world_readable_secrets(config: &Config) -> Vec<String> {
     let settings = config.settings.effective();
     // A key store whose key is in a separate file has only certificates.
     let has_key_file = |store: &str| {
@@ -104,8 +105,9 @@ fn open_secrets(config: &Config) -> Vec<String> {
             || name.strip_suffix("keyStore.location").is_some_and(|store| !has_key_file(store))
     };
     let given = settings.iter().filter(|setting| has_secrets(&setting.name));
-    let is_open = |path: &str| fs::metadata(path).is_ok_and(|file| file.is_file() && file.mode() & 0o004 != 0);
-    let open = given.filter(|setting| is_open(&setting.value));
+    let is_world_readable =
+        |path: &str| fs::metadata(path).is_ok_and(|file| file.is_file() && file.mode() & 0o004 != 0);
+    let open = given.filter(|setting| is_world_readable(&setting.value));
     open.map(|Setting { name, value, .. }| {
         format!("{name}={value}: the file contains passwords or keys and is world-readable; run chmod o= {value}")
     })
@@ -114,29 +116,33 @@ fn open_secrets(config: &Config) -> Vec<String> {
 
 /// A host name of the configuration.
 #[derive(Debug, Clone, PartialEq, Eq)]
-struct Name {
+struct HostName {
     host: String,
-    /// The setting that contains the name, with its place.
+    /// The setting that contains the name, with its file and line.
     setting: String,
     /// The server listens on this name, and does not start if it cannot be resolved.
-    own: bool,
+    is_listener: bool,
 }
 
-fn names(config: &Config) -> Vec<Name> {
+fn host_names(config: &Config) -> Vec<HostName> {
     let mut names = Vec::new();
     for (key, _, address) in config.listeners() {
-        names.extend(address.host.clone().map(|host| Name { host, setting: config.settings.named(key), own: true }));
+        names.extend(address.host.clone().map(|host| HostName {
+            host,
+            setting: config.settings.named(key),
+            is_listener: true,
+        }));
     }
     if let Some(ensemble) = &config.ensemble {
         for member in &ensemble.members {
             let line = format!("{}{}", keys::SERVER.name, member.id);
             let given = config.settings.members(&keys::SERVER).find(|given| given.name == line);
             let setting = given.map_or(line, ToString::to_string);
-            let own = member.id == ensemble.id && !ensemble.listen_on_all;
-            names.extend(member.peer.iter().map(|(host, _)| Name {
+            let is_listener = member.id == ensemble.id && !ensemble.listen_on_all;
+            names.extend(member.peer.iter().map(|(host, _)| HostName {
                 host: host.clone(),
                 setting: setting.clone(),
-                own,
+                is_listener,
             }));
         }
     }
@@ -145,23 +151,23 @@ fn names(config: &Config) -> Vec<Name> {
 
 /// Resolves all names at the same time, so that an unresponsive name server costs the time limit only once.
 pub(super) fn resolve(names: &[&str]) -> Vec<Result<Vec<SocketAddr>, String>> {
-    let (tell, told) = channel();
-    for (at, name) in names.iter().enumerate() {
-        let (tell, host) = (tell.clone(), (*name).to_owned());
+    let (sender, receiver) = channel();
+    for (index, name) in names.iter().enumerate() {
+        let (sender, host) = (sender.clone(), (*name).to_owned());
         std::thread::spawn(move || {
-            let answer = (host.as_str(), 0).to_socket_addrs().map(Iterator::collect).map_err(|error| error.to_string());
-            // The receiver may be gone: after the time limit the answer is not needed.
-            let _ = tell.send((at, answer));
+            let result = (host.as_str(), 0).to_socket_addrs().map(Iterator::collect).map_err(|error| error.to_string());
+            // The receiver may be gone: after the time limit the result is not needed.
+            let _ = sender.send((index, result));
         });
     }
-    drop(tell);
-    let mut answers = vec![Err("the DNS lookup timed out".to_owned()); names.len()];
-    let until = Instant::now() + NAMES_WITHIN;
+    drop(sender);
+    let mut results = vec![Err("the DNS lookup timed out".to_owned()); names.len()];
+    let deadline = Instant::now() + DNS_TIMEOUT;
     // The loop ends early when all names are resolved.
-    while let Ok((at, answer)) = told.recv_timeout(until.saturating_duration_since(Instant::now())) {
-        answers[at] = answer;
+    while let Ok((index, result)) = receiver.recv_timeout(deadline.saturating_duration_since(Instant::now())) {
+        results[index] = result;
     }
-    answers
+    results
 }
 
 #[cfg(test)]

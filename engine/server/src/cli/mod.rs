@@ -1,16 +1,19 @@
-//! The command line.
+//! The entry point of the command line: parses it, loads the configuration, and runs the server or another subcommand.
 
 mod admin_client;
 mod config;
 mod dev;
 mod doctor;
 mod ensemble;
+mod help;
 mod machine;
 mod members;
 mod offline;
 mod other_machine;
 mod pages;
+mod progress;
 mod report;
+mod setting_flags;
 mod shell;
 mod status;
 mod takeover;
@@ -18,14 +21,15 @@ mod top;
 mod zookeeper_limits;
 
 use clap::error::{ContextKind, ContextValue, ErrorKind};
-use clap::{Arg, ArgAction, ArgMatches, Args, Command, CommandFactory as _, FromArgMatches as _, Parser};
+use clap::{ArgMatches, Args, Command, CommandFactory as _, FromArgMatches as _, Parser};
+use help::reflow_help;
 use ringkeeper_config::exit::{self, Status};
-use ringkeeper_config::key_type::{Effect, Fallback, Key, Kind};
-use ringkeeper_config::{Config, Inputs, Problems, common, keys};
+use ringkeeper_config::{Config, Inputs, Problems, keys};
 use ringkeeper_connect::directories;
 use ringkeeper_daemon::start::{self, RuntimeControls};
 use ringkeeper_daemon::{logging, sasl};
 use ringkeeper_status::version;
+use setting_flags::{SettingFlag, with_common_settings};
 use std::ffi::OsString;
 use std::fmt::Display;
 use std::io::{self, Write};
@@ -56,7 +60,7 @@ at run time, and logs which ones changed and which need a restart.";
 #[command(name = "ringkeeper", version = version::long(), max_term_width = 110, verbatim_doc_comment)]
 enum Invocation {
     /// Run a server
-    #[command(args = all(), after_help = format!("{SERVE_EXAMPLES}\n\n{}", exit::help()))]
+    #[command(args = setting_flags::definitions(), after_help = format!("{SERVE_EXAMPLES}\n\n{}", exit::help()))]
     Serve(ConfigFile),
     Config(config::Arguments),
     Doctor(doctor::Arguments),
@@ -77,11 +81,11 @@ enum Invocation {
 pub fn main() -> ExitCode {
     let words = shell::with_long_flags(std::env::args_os());
     let matches = parse(&words).unwrap_or_else(|error| with_tip(error, &words).exit());
-    let (_, own) = matches.subcommand().expect("clap demands a subcommand");
+    let (_, subcommand) = matches.subcommand().expect("clap requires a subcommand");
     let outcome = match Invocation::from_arg_matches(&matches).unwrap_or_else(|error| error.exit()) {
-        Invocation::Serve(file) => serve(file, given(own)),
-        Invocation::Config(arguments) => config::run(&arguments, &given(own)),
-        Invocation::Doctor(arguments) => doctor::run(&arguments, &given(own)),
+        Invocation::Serve(file) => serve(file, setting_flags::collect(subcommand)),
+        Invocation::Config(arguments) => config::run(&arguments, &setting_flags::collect(subcommand)),
+        Invocation::Doctor(arguments) => doctor::run(&arguments, &setting_flags::collect(subcommand)),
         Invocation::Dev(arguments) => dev::run(&arguments),
         Invocation::Cli(arguments) => shell::run(&arguments),
         Invocation::Status(arguments) => status::run(&arguments),
@@ -130,8 +134,11 @@ impl From<anyhow::Error> for Failure {
 
 /// Adds a tip for mistakes that come from habits with other commands.
 fn with_tip(mut error: clap::Error, arguments: &[OsString]) -> clap::Error {
+    if error.kind() != ErrorKind::InvalidSubcommand {
+        return error;
+    }
     let command = arguments.get(1).and_then(|name| name.to_str());
-    let tip = match command.filter(|_| error.kind() == ErrorKind::InvalidSubcommand) {
+    let tip = match command {
         Some("start" | "start-foreground" | "run") => {
             error.remove(ContextKind::SuggestedSubcommand);
             "to run a server, use 'ringkeeper serve'"
@@ -150,44 +157,7 @@ fn parse(words: &[OsString]) -> Result<ArgMatches, clap::Error> {
 }
 
 fn command() -> Command {
-    for_any_width(Invocation::command())
-}
-
-// Help texts for terminals of any width. clap wraps long lines, but keeps the line breaks of the text.
-
-/// Maximum width of a command in the examples.
-const COMMAND_WIDTH: usize = 92;
-
-/// Joins the lines of each paragraph in the help of all commands, and breaks long commands with a backslash.
-fn for_any_width(mut command: Command) -> Command {
-    if let Some(help) = command.get_after_help().map(|help| flowing(&help.to_string())) {
-        command = command.after_help(help);
-    }
-    if let Some(help) = command.get_after_long_help().map(|help| flowing(&help.to_string())) {
-        command = command.after_long_help(help);
-    }
-    command.mut_subcommands(for_any_width)
-}
-
-fn flowing(help: &str) -> String {
-    let (mut text, mut is_paragraph) = (String::new(), false);
-    for line in help.lines() {
-        let is_prose = !line.is_empty() && !line.starts_with(' ');
-        let goes_on = is_paragraph && is_prose && !line.starts_with("Exit status");
-        text.push(if goes_on { ' ' } else { '\n' });
-        text.push_str(&if is_prose { line.to_owned() } else { broken(line) });
-        is_paragraph = is_prose && !line.ends_with(':');
-    }
-    text.trim_start().to_owned()
-}
-
-/// Breaks a long command into several lines.
-fn broken(line: &str) -> String {
-    let is_command = line.starts_with("    ") && line.len() > COMMAND_WIDTH;
-    match line.get(..COMMAND_WIDTH).and_then(|start| start.rfind(" --")).filter(|_| is_command) {
-        Some(at) => format!("{} \\\n{}", &line[..at], broken(&format!("       {}", &line[at..]))),
-        None => line.to_owned(),
-    }
+    reflow_help(Invocation::command())
 }
 
 #[derive(Args)]
@@ -199,7 +169,7 @@ struct ConfigFile {
 
 impl ConfigFile {
     fn read(&self) -> Result<Option<(PathBuf, Vec<u8>)>, Failure> {
-        self.path.as_deref().map(read).transpose()
+        self.path.as_deref().map(read_config_file).transpose()
     }
 }
 
@@ -256,105 +226,24 @@ fn configure_kerberos(config: &Config) -> Option<String> {
     sasl::use_configuration(Path::new(config.settings.text(&keys::KERBEROS_FILE)?)).err()
 }
 
-fn read(path: &Path) -> Result<(PathBuf, Vec<u8>), Failure> {
+fn read_config_file(path: &Path) -> Result<(PathBuf, Vec<u8>), Failure> {
     std::fs::read(path).map(|bytes| (path.to_owned(), bytes)).map_err(|error| {
-        let remedy = match error.kind() {
+        let hint = match error.kind() {
             io::ErrorKind::NotFound => "correct the path, or omit it and pass --data-dir DIR",
             io::ErrorKind::IsADirectory => "pass the path of the file, not of its directory",
             io::ErrorKind::PermissionDenied => "make it readable by the user that the server runs as",
             _ => "pass a readable file",
         };
         let path = path.display();
-        Failure::new(Status::File, format!("{path}: the configuration file cannot be read: {error}; {remedy}"))
+        Failure::new(Status::File, format!("{path}: the configuration file cannot be read: {error}; {hint}"))
     })
-}
-
-// Defines one flag for each setting, from the table of settings.
-
-const SET: &str = "set";
-
-/// Returns the flags of all settings, and `--set` for any of them. Flags of settings without effect exist, but are hidden.
-fn all() -> Vec<Arg> {
-    let set = Arg::new(SET).long(SET).value_name("KEY=VALUE").action(ArgAction::Append).value_parser(split);
-    let set = set.help("Set any setting by its zoo.cfg name; can be repeated");
-    std::iter::once(set).chain(keys::all().filter_map(flag)).collect()
-}
-
-/// A setting on the command line: key, value, and the flag as written.
-type SettingFlag = (String, String, String);
-
-fn given(arguments: &ArgMatches) -> Vec<SettingFlag> {
-    let set = arguments.get_many::<(String, String)>(SET).into_iter().flatten();
-    let mut all: Vec<_> = set.map(|(key, value)| (key.clone(), value.clone(), format!("--{SET} {key}"))).collect();
-    for key in keys::all().filter(|key| !key.family) {
-        if let (Some(value), Some(flag)) = (arguments.get_one::<String>(key.name), key.flag()) {
-            all.push((key.name.to_owned(), value.clone(), format!("--{flag}")));
-        }
-    }
-    all
-}
-
-fn flag(key: &'static Key) -> Option<Arg> {
-    let arg = Arg::new(key.name).long(key.flag()?).value_name(placeholder(key)).help_heading(key.group.title());
-    Some(arg.hide(key.effect != Effect::Supported).allow_negative_numbers(true).help(help(key)))
-}
-
-/// Shortens the help of a command that lists settings: the common ones get one line each, and the others are hidden.
-fn with_common_settings(command: Command) -> Command {
-    if !["serve", "config"].contains(&command.get_name()) {
-        return command;
-    }
-    let after = command.get_after_help().cloned().unwrap_or_default();
-    let pointer =
-        format!("`ringkeeper help {}` lists all settings, as does docs/reference/settings.md.", command.get_name());
-    command.after_help(format!("{after}\n\n{pointer}")).mut_args(|arg| {
-        let Some(key) = keys::find(arg.get_id().as_str()) else { return arg };
-        match common::summary(key) {
-            Some(summary) => arg.help(format!("{summary}{}", default(key))).help_heading("Common settings"),
-            None => arg.hide(true),
-        }
-    })
-}
-
-fn placeholder(key: &Key) -> String {
-    match (key.kind, key.unit) {
-        (Kind::OneOf(words), _) => words.join("|"),
-        (Kind::Bool, _) => "true|false".to_owned(),
-        (Kind::YesNo, _) => "yes|no".to_owned(),
-        (Kind::Path, _) => "PATH".to_owned(),
-        (Kind::Shaped { .. } | Kind::Text, _) => "TEXT".to_owned(),
-        (Kind::Int { .. }, "") => "N".to_owned(),
-        (Kind::Int { .. }, unit) => unit.to_ascii_uppercase(),
-    }
-}
-
-fn help(key: &Key) -> String {
-    let values = match key.kind {
-        Kind::Shaped { shape, .. } => format!(" [values: {shape}]"),
-        _ => String::new(),
-    };
-    format!("{}{values}{}", key.meaning, default(key))
-}
-
-fn default(key: &Key) -> String {
-    match key.default {
-        Fallback::Required => " [required]".to_owned(),
-        Fallback::Unset => String::new(),
-        Fallback::Value(value) => format!(" [default: {value}]"),
-        Fallback::Derived(how) => format!(" [default: {how}]"),
-    }
-}
-
-fn split(text: &str) -> Result<(String, String), String> {
-    match text.split_once('=') {
-        Some((key, value)) if !key.trim().is_empty() => Ok((key.trim().to_owned(), value.trim().to_owned())),
-        _ => Err("expected KEY=VALUE, for example --set tickTime=2000".to_owned()),
-    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use ringkeeper_config::common;
+    use ringkeeper_config::key_type::Effect;
 
     #[test]
     fn the_command_line_is_consistent() {
@@ -375,7 +264,8 @@ mod tests {
             let has_urls = ["backup", "restore", "takeover"].iter().any(|name| path.starts_with(name));
             let shared = ringkeeper_connect::FLAGS.iter().zip(ringkeeper_connect::VARIABLES).skip(has_urls.into());
             for (flag, variable) in shared.filter(|_| !command.is_subcommand_required_set()) {
-                let help = command.get_arguments().find(|arg| arg.get_long() == Some(flag)).and_then(Arg::get_help);
+                let help =
+                    command.get_arguments().find(|arg| arg.get_long() == Some(flag)).and_then(clap::Arg::get_help);
                 assert!(help.is_some_and(|help| help.to_string().contains(variable)), "{path} lacks --{flag}");
             }
         }
@@ -388,26 +278,9 @@ mod tests {
     fn common_command_line_mistakes_get_a_tip() {
         for (line, tip) in [("ringkeeper start", "'ringkeeper serve'"), ("ringkeeper members zk1", "'-s HOST'")] {
             let arguments: Vec<OsString> = line.split(' ').map(OsString::from).collect();
-            let said = with_tip(command().try_get_matches_from(&arguments).unwrap_err(), &arguments).to_string();
-            assert!(said.contains(tip) && !said.contains("'status'"), "{said}");
+            let message = with_tip(command().try_get_matches_from(&arguments).unwrap_err(), &arguments).to_string();
+            assert!(message.contains(tip) && !message.contains("'status'"), "{message}");
         }
-    }
-
-    #[test]
-    fn help_reflows_paragraphs_and_wraps_long_commands() {
-        let long = "    ringkeeper import /var/lib/zookeeper /var/lib/ringkeeper --zookeeper-log-dir /log/zookeeper --log-dir /log";
-        let text = format!("Examples:\n  One:\n{long}\n\nA paragraph\nof two lines.\nExit status: 0 done.");
-        let expected = "Examples:\n  One:\n    ringkeeper import /var/lib/zookeeper /var/lib/ringkeeper \\\n        \
-            --zookeeper-log-dir /log/zookeeper --log-dir /log\n\nA paragraph of two lines.\nExit status: 0 done.";
-        assert_eq!(flowing(&text), expected);
-        let commands = command();
-        let all = commands.get_subcommands().flat_map(|command| command.get_subcommands().chain([command]));
-        let help: Vec<String> = all
-            .filter_map(|command| Some(command.get_after_long_help().or(command.get_after_help())?.to_string()))
-            .collect();
-        let too_long = |line: &&str| line.starts_with("    ") && line.len() > COMMAND_WIDTH + 2;
-        let long: Vec<&str> = help.iter().flat_map(|help| help.lines()).filter(too_long).collect();
-        assert!(help.len() > 12 && long.is_empty(), "{long:#?}");
     }
 
     #[test]
@@ -433,7 +306,7 @@ mod tests {
             ["ringkeeper", "config", "--data-dir", "/d", "--min-session-timeout", "-1", "--set", "tickTime = 500"];
         let matches = parse(&line.map(OsString::from)).unwrap();
         let (_, arguments) = matches.subcommand().unwrap();
-        let given = given(arguments);
+        let given = setting_flags::collect(arguments);
         let expected = [("tickTime", "500", "--set tickTime"), ("dataDir", "/d", "--data-dir")].map(owned);
         assert!(expected.iter().all(|flag| given.contains(flag)), "{given:?}");
         assert!(given.contains(&owned(("minSessionTimeout", "-1", "--min-session-timeout"))), "{given:?}");

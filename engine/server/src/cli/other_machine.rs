@@ -45,15 +45,16 @@ fn is_any_local(members: &[Member]) -> bool {
     resolve(&hosts).into_iter().flatten().flatten().any(|address| UdpSocket::bind(address).is_ok())
 }
 
-fn check_file(inputs: &Inputs, names_jaas_file: bool) -> (Problems, Findings) {
+fn check_file(inputs: &Inputs, has_jaas_file: bool) -> (Problems, Findings) {
     match Config::load(inputs, super::cores()) {
         Ok((config, problems)) => {
-            let inline = config.access.sasl_failure.iter().filter(|_| !names_jaas_file);
-            let errors = inline.map(|failure| (failure.status, failure.to_string())).collect();
+            // A JAAS file may exist only on the servers, so only inline SASL settings can be checked here.
+            let failure = if has_jaas_file { None } else { config.access.sasl_failure.as_ref() };
+            let errors = failure.into_iter().map(|failure| (failure.status, failure.to_string())).collect();
             (problems, Findings { errors, ..Findings::default() })
         }
         Err(mut problems) => {
-            problems.errors.retain(|error| !(names_jaas_file && error.depends_on_jaas));
+            problems.errors.retain(|error| !(has_jaas_file && error.depends_on_jaas));
             (problems, Findings::default())
         }
     }

@@ -1,4 +1,5 @@
-//! `ringkeeper man` and `ringkeeper completions`: generate manual pages and completions from the definition of the command line.
+//! `ringkeeper man` and `ringkeeper completions`: generate manual pages and completions from the definition of the
+//! command line.
 
 use super::{Failure, print};
 use anyhow::Context as _;
@@ -43,18 +44,18 @@ pub(super) struct Completions {
 }
 
 pub(super) fn completions(arguments: &Completions) -> ExitCode {
-    let (mut command, mut script) = (shown(&super::command()), Vec::new());
+    let (mut command, mut script) = (without_hidden(&super::command()), Vec::new());
     clap_complete::generate(arguments.shell, &mut command, "ringkeeper", &mut script);
     print(&String::from_utf8_lossy(&script))
 }
 
 /// Copies a command without its hidden arguments and subcommands.
-fn shown(command: &Command) -> Command {
+fn without_hidden(command: &Command) -> Command {
     let about = command.get_about().cloned().unwrap_or_default();
     Command::new(command.get_name().to_owned())
         .about(about)
         .args(command.get_arguments().filter(|argument| !argument.is_hide_set()).cloned())
-        .subcommands(command.get_subcommands().filter(|command| !command.is_hide_set()).map(shown))
+        .subcommands(command.get_subcommands().filter(|command| !command.is_hide_set()).map(without_hidden))
 }
 
 pub(super) fn manual(Manual { directory }: &Manual) -> Result<ExitCode, Failure> {
@@ -81,39 +82,39 @@ fn write_pages(command: &Command, directory: &Path) -> io::Result<()> {
         man.render_subcommands_section(&mut page)?;
     }
     if let Some(text) = command.get_after_long_help().or(command.get_after_help()) {
-        page.write_all(sections(&text.to_string()).as_bytes())?;
+        page.write_all(format_sections(&text.to_string()).as_bytes())?;
     }
     page.flush()?;
     command.get_subcommands().try_for_each(|command| write_pages(command, directory))
 }
 
-/// Formats the text behind the options as sections of a manual page. A line such as `Examples:` begins a section; indented lines
-/// keep their line breaks.
-fn sections(text: &str) -> String {
+/// Formats the text after the options as sections of a manual page. A line such as `Examples:` begins a section;
+/// indented lines keep their line breaks.
+fn format_sections(text: &str) -> String {
     let (mut page, mut verbatim) = (String::new(), false);
     for line in text.lines() {
-        let heading = line.strip_suffix(':').filter(|_| !line.starts_with(' '));
+        let heading = if line.starts_with(' ') { None } else { line.strip_suffix(':') };
         if line.starts_with(' ') != verbatim && !line.is_empty() {
             verbatim = !verbatim;
             page += if verbatim { ".nf\n" } else { ".fi\n" };
         }
         match heading {
             Some(heading) => {
-                let (title, more) = heading.split_once(" (").unwrap_or((heading, ""));
+                let (title, remark) = heading.split_once(" (").unwrap_or((heading, ""));
                 page += &format!(".SH {}\n", title.to_uppercase());
-                if !more.is_empty() {
-                    page += &format!("({}\n", escaped(more));
+                if !remark.is_empty() {
+                    page += &format!("({}\n", escape_roff(remark));
                 }
             }
             None if line.is_empty() => page += ".PP\n",
-            None => page += &format!("{}\n", escaped(line)),
+            None => page += &format!("{}\n", escape_roff(line)),
         }
     }
     if verbatim { page + ".fi\n" } else { page }
 }
 
 /// Escapes the characters that the formatter would take for commands.
-fn escaped(line: &str) -> String {
+fn escape_roff(line: &str) -> String {
     let text = line.replace('\\', "\\e").replace('-', "\\-").replace('\'', "\\(aq").replace('`', "\\(ga");
     if text.starts_with('.') { format!("\\&{text}") } else { text }
 }
@@ -124,7 +125,8 @@ mod tests {
 
     #[test]
     fn man_page_examples_keep_their_line_breaks() {
-        let page = sections("Examples:\n  One:\n    rk -x 'a\\b'\n\n.Else\nmore\n\nExit status (of many):\n  0  done");
+        let page =
+            format_sections("Examples:\n  One:\n    rk -x 'a\\b'\n\n.Else\nmore\n\nExit status (of many):\n  0  done");
         let expected = ".SH EXAMPLES\n.nf\n  One:\n    rk \\-x \\(aqa\\eb\\(aq\n.PP\n.fi\n\\&.Else\nmore\n.PP\n\
                         .SH EXIT STATUS\n(of many)\n.nf\n  0  done\n.fi\n";
         assert_eq!(page, expected);
@@ -136,7 +138,7 @@ mod tests {
             let serve = command.find_subcommand("serve").unwrap();
             serve.get_arguments().filter_map(|argument| argument.get_long().map(str::to_owned)).collect()
         };
-        let (all, shown) = (names(&super::super::command()), names(&shown(&super::super::command())));
+        let (all, shown) = (names(&super::super::command()), names(&without_hidden(&super::super::command())));
         assert!(shown.contains(&"data-dir".to_owned()) && shown.len() < all.len(), "{shown:?}");
     }
 }

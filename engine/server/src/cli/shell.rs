@@ -16,7 +16,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 /// Flags of zkCli.sh that have a single dash.
-const ONE_DASH: [&str; 4] = ["-server", "-timeout", "-waitforconnection", "-client-configuration"];
+const SINGLE_DASH_FLAGS: [&str; 4] = ["-server", "-timeout", "-waitforconnection", "-client-configuration"];
 
 const EXAMPLES: &str = "\
 Examples:
@@ -48,7 +48,7 @@ CLIENT_JVMFLAGS. It uses RINGKEEPER_AUTH only if RINGKEEPER_SERVERS or another c
 pub(super) struct Arguments {
     /// Session timeout to request
     #[arg(long, value_name = "MS", default_value_t = 30_000)]
-    #[arg(value_parser = milliseconds)]
+    #[arg(value_parser = parse_milliseconds)]
     timeout: u32,
     /// Also accept a read-only server, which has lost its quorum and rejects writes
     #[arg(short, long)]
@@ -77,8 +77,8 @@ pub(super) struct Arguments {
     connection: ConnectionArgs,
 }
 
-fn milliseconds(text: &str) -> Result<u32, String> {
-    let number = units::parse(text, "ms").map_err(|wrong| format!("it {wrong}"))?;
+fn parse_milliseconds(text: &str) -> Result<u32, String> {
+    let number = units::parse(text, "ms").map_err(|error| format!("it {error}"))?;
     let positive = i32::try_from(number).ok().filter(|number| *number > 0);
     positive.map(i32::unsigned_abs).ok_or_else(|| format!("it is not from 1 to {} ms", i32::MAX))
 }
@@ -89,18 +89,18 @@ pub fn with_long_flags(arguments: impl Iterator<Item = OsString>) -> Vec<OsStrin
     if arguments.get(1).is_none_or(|name| name != "cli") {
         return arguments;
     }
-    let mut at = 2;
-    while let Some(word) = arguments.get(at).and_then(|word| word.to_str()).map(str::to_owned) {
+    let mut index = 2;
+    while let Some(word) = arguments.get(index).and_then(|word| word.to_str()).map(str::to_owned) {
         if !word.starts_with('-') || word == "--" {
             break;
         }
-        if ONE_DASH.contains(&word.as_str()) {
-            arguments[at] = format!("-{word}").into();
+        if SINGLE_DASH_FLAGS.contains(&word.as_str()) {
+            arguments[index] = format!("-{word}").into();
         }
         let name = word.trim_start_matches('-');
         let takes_value =
             FLAGS.contains(&name) || ["servers", "s", "timeout", "client-configuration", "file", "f"].contains(&name);
-        at += if takes_value { 2 } else { 1 };
+        index += if takes_value { 2 } else { 1 };
     }
     arguments
 }
@@ -109,7 +109,7 @@ pub(super) fn run(arguments: &Arguments) -> Result<ExitCode, Failure> {
     try_run(arguments).map(ExitCode::from).map_err(Failure::usage)
 }
 
-/// Returns the shell's exit status. Errors: a file that the command line names cannot be used.
+/// Returns the shell's exit status. Fails if a file that the command line names cannot be used.
 fn try_run(arguments: &Arguments) -> Result<u8, String> {
     let properties_file = arguments.properties.client_configuration.as_deref();
     let sources = Sources { properties_file, is_zkcli: arguments.zkcli, ..Sources::default() };
@@ -134,10 +134,10 @@ fn try_run(arguments: &Arguments) -> Result<u8, String> {
             Format::Text | Format::Json => format!("Ringkeeper CLI version: {}", version::long()),
         },
     };
-    Ok(ringkeeper_shell::run(&settings, source(arguments)?))
+    Ok(ringkeeper_shell::run(&settings, command_source(arguments)?))
 }
 
-fn source(arguments: &Arguments) -> Result<Source, String> {
+fn command_source(arguments: &Arguments) -> Result<Source, String> {
     if !arguments.command.is_empty() {
         return Ok(Source::Words(arguments.command.clone()));
     }

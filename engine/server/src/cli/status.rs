@@ -1,16 +1,16 @@
 //! `ringkeeper status`: reports whether an ensemble serves, and what to do if it does not.
 
 use super::Failure;
-use super::ensemble::{Ensemble, PropertiesFile, Targets, seconds};
+use super::ensemble::{Ensemble, PropertiesFile, Targets, seconds_parser};
 use clap::Args;
 use ringkeeper_top::health::{self, HealthStatus};
 use std::process::ExitCode;
 use std::time::Duration;
 
 /// Exit status if no server is serving.
-const NONE_SERVES: u8 = 3;
+const EXIT_NOT_SERVING: u8 = 3;
 /// Exit status if the ensemble serves but has a problem.
-const IMPAIRED: u8 = 4;
+const EXIT_IMPAIRED: u8 = 4;
 
 const EXAMPLES: &str = "\
 Examples:
@@ -34,7 +34,7 @@ pub(super) struct Arguments {
     #[command(flatten)]
     ensemble: Ensemble,
     /// Response timeout for each server
-    #[arg(long, value_name = "SECONDS", default_value = "3", value_parser = seconds())]
+    #[arg(long, value_name = "SECONDS", default_value = "3", value_parser = seconds_parser())]
     timeout: Duration,
     #[command(flatten)]
     properties: PropertiesFile,
@@ -45,13 +45,13 @@ pub(super) struct Arguments {
 
 pub(super) fn run(arguments: &Arguments) -> Result<ExitCode, Failure> {
     let Targets { servers, scope, credentials, .. } =
-        Targets::of(&arguments.ensemble, arguments.properties.client_configuration.as_deref())?;
+        Targets::resolve(&arguments.ensemble, arguments.properties.client_configuration.as_deref())?;
     let health = health::check(&servers, scope, &credentials, arguments.timeout);
     let text = if arguments.json { format!("{}\n", health.json()) } else { health.text() };
     let printed = super::print(&text);
     Ok(match health.status {
         HealthStatus::Healthy => printed,
-        HealthStatus::Impaired => ExitCode::from(IMPAIRED),
-        HealthStatus::Down => ExitCode::from(NONE_SERVES),
+        HealthStatus::Impaired => ExitCode::from(EXIT_IMPAIRED),
+        HealthStatus::Down => ExitCode::from(EXIT_NOT_SERVING),
     })
 }

@@ -1,7 +1,7 @@
 //! `ringkeeper top`: the command line of the live view.
 
 use super::Failure;
-use super::ensemble::{Ensemble, Targets, seconds};
+use super::ensemble::{Ensemble, Targets, seconds_parser};
 use anyhow::Context as _;
 use clap::Args;
 use ringkeeper_top::Options;
@@ -10,7 +10,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 /// Exit status if no server is serving.
-const NONE_SERVES: u8 = 3;
+const EXIT_NOT_SERVING: u8 = 3;
 
 const EXAMPLES: &str = "\
 Examples:
@@ -43,7 +43,7 @@ pub(super) struct Arguments {
     #[command(flatten)]
     ensemble: Ensemble,
     /// Polling interval
-    #[arg(long, value_name = "SECONDS", default_value = "1", value_parser = seconds())]
+    #[arg(long, value_name = "SECONDS", default_value = "1", value_parser = seconds_parser())]
     interval: Duration,
     /// Print once as text, after one interval
     #[arg(long)]
@@ -54,9 +54,9 @@ pub(super) struct Arguments {
 }
 
 pub(super) fn run(arguments: &Arguments) -> Result<ExitCode, Failure> {
-    let Targets { servers, scope, credentials, .. } = Targets::of(&arguments.ensemble, None)?;
+    let Targets { servers, scope, credentials, .. } = Targets::resolve(&arguments.ensemble, None)?;
     let Arguments { interval, once, json, .. } = *arguments;
     let options = Options { servers, discover: scope != Scope::Listed, interval, json, once, credentials };
     let serves = ringkeeper_top::run(&options).context("cannot display the live view")?;
-    Ok(if serves { ExitCode::SUCCESS } else { ExitCode::from(NONE_SERVES) })
+    Ok(if serves { ExitCode::SUCCESS } else { ExitCode::from(EXIT_NOT_SERVING) })
 }

@@ -1,4 +1,4 @@
-//! What keeps ZooKeeper from starting with data or a configuration that Ringkeeper has used.
+//! Finds data and settings that Ringkeeper accepts but ZooKeeper may not, before an export or a rollback.
 
 use ringkeeper_config::key_type::parse_int;
 use ringkeeper_config::{keys, properties, units};
@@ -10,8 +10,8 @@ use std::path::Path;
 /// Default of `jute.maxbuffer`.
 pub(super) const DEFAULT_MAX_BUFFER: usize = 0xF_FFFF;
 
-/// Describes the largest znode if it is above ZooKeeper's limit. That is a flag of Java, but the znodes that ZooKeeper has
-/// written itself, through `zookeeper_epoch`, show how high it is at least.
+/// Describes the largest znode if it may exceed ZooKeeper's `jute.maxbuffer`. That JVM flag cannot be read here, but
+/// znodes that ZooKeeper wrote itself, up to `zookeeper_epoch`, give a lower bound.
 pub(super) fn oversized_znode(tree: &Tree, zookeeper_epoch: Option<i64>) -> Option<String> {
     let (mut limit, mut largest) = (DEFAULT_MAX_BUFFER, (0, String::new()));
     for (path, node) in nodes(tree) {
@@ -23,19 +23,19 @@ pub(super) fn oversized_znode(tree: &Tree, zookeeper_epoch: Option<i64>) -> Opti
         }
     }
     let (size, path) = largest;
-    // A request has more than the data.
-    let enough = (size + (64 << 10)).next_multiple_of(1 << 20);
+    // Leave room for the path, the ACL and the request header.
+    let suggested_limit = (size + (64 << 10)).next_multiple_of(1 << 20);
     (size > limit).then(|| {
         format!(
             "{path:?} has {size} bytes, more than ZooKeeper loads by default: start ZooKeeper with \
-             -Djute.maxbuffer={enough} or higher, as a plain number"
+             -Djute.maxbuffer={suggested_limit} or higher, as a plain number"
         )
     })
 }
 
 /// Returns each type of znode in the tree that not every ZooKeeper server keeps, with advice.
 pub(super) fn unsupported_znode_types(tree: &Tree) -> impl Iterator<Item = (&'static str, &'static str)> {
-    let present = super::offline::kinds(tree);
+    let present = super::offline::count_by_kind(tree);
     let ttl = "the data contains TTL znodes: start ZooKeeper 3.5 or later with -Dzookeeper.extendedTypesEnabled=true, or it \
                deletes them with their children";
     let container = "the data contains container znodes: use ZooKeeper 3.5 or later, because 3.4 deletes them with their \

@@ -1,21 +1,21 @@
 //! Recommends a configuration for a host, with reasons.
 
-use super::facts::{Facts, Processors, Reached};
-use super::rules::{best, micros};
+use super::facts::{Cpus, Facts, Reachability};
+use super::rules::{fastest_driver, micros};
 use super::timing::Percentiles;
 use ringkeeper_daemon::executor::DEDICATED_CORES;
 use serde::Serialize;
 
-/// Largest number of client executors that was ever tried.
-const MOST_CLIENT_CORES: usize = 4;
-/// Another driver is recommended only if its writes take less than this share of the time with uring-dsync, the first choice of
-/// `auto`. It also takes more CPU time (bench-results/README.md).
-const CLEARLY_FASTER: f64 = 0.6;
+/// Largest number of client executors that has been tested.
+const MAX_CLIENT_CORES: usize = 4;
+/// Another driver is recommended only if its writes take less than this share of the time with uring-dsync, the first
+/// choice of `auto`. It also takes more CPU time (bench-results/README.md).
+const DRIVER_SWITCH_RATIO: f64 = 0.6;
 /// With less memory than this, the second copy of the tree's index that client executors need is too expensive.
-const MUCH_MEMORY: u64 = 2 << 30;
+const CLIENT_EXECUTOR_MIN_MEMORY: u64 = 2 << 30;
 /// With less memory than this a smaller history for followers is recommended.
-const LITTLE_MEMORY: u64 = 1 << 30;
-/// Above this time of a write, snapshots should leave the disk to the log.
+const LOW_MEMORY_BYTES: u64 = 1 << 30;
+/// Above this write latency, snapshots should be throttled to leave bandwidth for the transaction log.
 const SLOW_SYNC_US: f64 = 5_000.0;
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
@@ -45,7 +45,7 @@ pub(super) fn recommend(facts: &Facts) -> Recommendation {
         settings.push(advice("profile", profile, why));
     }
     settings.push(client_cores(facts));
-    settings.extend(history(facts).into_iter().chain(snapshot_rate(facts)).chain(silence(facts)));
+    settings.extend(history(facts).into_iter().chain(snapshot_rate(facts)).chain(failure_timeout(facts)));
     for advice in &mut settings {
         let in_force = facts.wanted.in_force.get(advice.key).cloned();
         advice.in_force = in_force.filter(|value| *value != advice.value);
@@ -57,7 +57,7 @@ fn advice(key: &'static str, value: impl ToString, why: impl Into<String>) -> Ad
     Advice { key, value: value.to_string(), why: why.into(), in_force: None }
 }
 
-fn profile(processors: &Processors) -> (&'static str, String) {
+fn profile(processors: &Cpus) -> (&'static str, String) {
     let usable = processors.usable();
     let cores = if usable == 1 { "1 core".to_owned() } else { format!("{usable} cores") };
     match usable < DEDICATED_CORES {
@@ -75,7 +75,9 @@ fn log_driver(facts: &Facts) -> Advice {
         return driver("auto", "io_uring is not available, so auto selects the thread driver".into());
     }
     let median = |name| facts.log.iter().find(|timing| timing.driver == name)?.latency_us.map(|times| times.p50);
-    let (Some(first), Some((name, Percentiles { p50, .. }))) = (median("uring-dsync"), best(&facts.log)) else {
+    let (Some(default_p50), Some((name, Percentiles { p50, .. }))) =
+        (median("uring-dsync"), fastest_driver(&facts.log))
+    else {
         return driver("auto", "this is the default; write latency was not measured".into());
     };
     if facts.processors.are_busy() {
@@ -83,18 +85,18 @@ fn log_driver(facts: &Facts) -> Advice {
                    the disk";
         return driver("auto", why.into());
     }
-    if p50 < first * CLEARLY_FASTER {
+    if p50 < default_p50 * DRIVER_SWITCH_RATIO {
         let why = format!(
             "median write latency is {} with this driver, compared with {} with uring-dsync",
             micros(p50),
-            micros(first)
+            micros(default_p50)
         );
         return driver(name, why);
     }
     let thread = median("thread").map_or(String::new(), |us| format!(" and {} with the thread driver", micros(us)));
     let why = format!(
         "median write latency is {} with uring-dsync{thread}; auto selects uring-dsync if the kernel supports it",
-        micros(first)
+        micros(default_p50)
     );
     driver("auto", why)
 }
@@ -114,29 +116,29 @@ fn batching() -> [Advice; 2] {
 
 fn client_cores(facts: &Facts) -> Advice {
     let usable = facts.processors.usable();
-    let has_room = facts.memory.usable().is_none_or(|bytes| bytes >= MUCH_MEMORY);
+    let has_enough_memory = facts.memory.usable().is_none_or(|bytes| bytes >= CLIENT_EXECUTOR_MIN_MEMORY);
     let cores = |value: usize, why: &str| advice("client.cores", value, why);
     if usable < DEDICATED_CORES {
         return cores(0, "with few cores, passing requests between threads costs more than it gains");
     }
-    if !has_room {
+    if !has_enough_memory {
         return cores(0, "client executors need about 150 more bytes per znode, and this host has too little memory");
     }
     let why = "this leaves cores to order and log writes, for peer connections and for the kernel. The value is an \
                estimate, not measured on this kind of machine: verify it with loadgen compare, and use 0 if there are \
                few clients";
-    cores(((usable - 2) / 2).min(MOST_CLIENT_CORES), why)
+    cores(((usable - 2) / 2).min(MAX_CLIENT_CORES), why)
 }
 
 fn history(facts: &Facts) -> Option<Advice> {
-    let little = facts.memory.usable().is_some_and(|bytes| bytes < LITTLE_MEMORY);
+    let is_low_on_memory = facts.memory.usable().is_some_and(|bytes| bytes < LOW_MEMORY_BYTES);
     let why =
         "this host has little memory; followers that lag further behind catch up from the transaction log on disk";
-    (little && facts.wanted.history_bytes > 0).then(|| advice("ensemble.history.bytes", 16 << 20, why))
+    (is_low_on_memory && facts.wanted.history_bytes > 0).then(|| advice("ensemble.history.bytes", 16 << 20, why))
 }
 
 fn snapshot_rate(facts: &Facts) -> Option<Advice> {
-    let (_, times) = best(&facts.log)?;
+    let (_, times) = fastest_driver(&facts.log)?;
     let why = format!(
         "median write latency is {}: limit the snapshot rate to leave disk bandwidth for the transaction log",
         micros(times.p50)
@@ -144,11 +146,13 @@ fn snapshot_rate(facts: &Facts) -> Option<Advice> {
     (times.p50 > SLOW_SYNC_US).then(|| advice("snapshot.rate.bytes", 32 << 20, why))
 }
 
-/// Recommends a longer silence for servers that are so far apart that a lost packet would exceed the configured one.
-fn silence(facts: &Facts) -> Option<Advice> {
-    let peers = facts.network.peers.iter().filter(|peer| matches!(peer.outcome, Reached::Open | Reached::Refused));
-    let farthest = peers.max_by_key(|peer| peer.longest_silence_ms(&facts.wanted))?;
-    let needed = farthest.longest_silence_ms(&facts.wanted);
+/// Recommends a longer failure-detection timeout if retransmissions to the farthest peer could exceed the configured
+/// one.
+fn failure_timeout(facts: &Facts) -> Option<Advice> {
+    let peers =
+        facts.network.peers.iter().filter(|peer| matches!(peer.outcome, Reachability::Open | Reachability::Refused));
+    let farthest = peers.max_by_key(|peer| peer.required_timeout_ms(&facts.wanted))?;
+    let needed = farthest.required_timeout_ms(&facts.wanted);
     let why = format!("the round-trip time to the farthest server is {}", micros(farthest.round_trip_us?));
     (needed > facts.wanted.silence_max_ms).then(|| advice("ensemble.silence.max.ms", needed.next_multiple_of(500), why))
 }
@@ -156,11 +160,11 @@ fn silence(facts: &Facts) -> Option<Advice> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::doctor::facts::{Peer, Recorded, Wanted};
+    use crate::doctor::facts::{Peer, Recorded, Requirements};
     use crate::doctor::timing::Timing;
 
     fn machine(text: &str) -> Facts {
-        let mut facts = Facts::read(&Recorded::parse(text), Wanted::default(), "ringkeeper.service");
+        let mut facts = Facts::read(&Recorded::parse(text), Requirements::default(), "ringkeeper.service");
         facts.storage.iter_mut().for_each(|storage| storage.direct = Some(true));
         facts
     }
@@ -212,7 +216,7 @@ mod tests {
         (facts.memory.limit, facts.wanted.history_bytes) = (Some(512 << 20), 64 << 20);
         let round_trip_us = Some(400_000.0);
         facts.network.peers =
-            vec![Peer { id: 2, address: String::new(), resolve_us: 1.0, outcome: Reached::Open, round_trip_us }];
+            vec![Peer { id: 2, address: String::new(), resolve_us: 1.0, outcome: Reachability::Open, round_trip_us }];
         assert_eq!(value(&facts, "snapshot.rate.bytes").unwrap(), "33554432");
         assert_eq!(value(&facts, "ensemble.history.bytes").unwrap(), "16777216");
         assert_eq!(value(&facts, "ensemble.silence.max.ms").unwrap(), "2000");

@@ -1,5 +1,5 @@
-//! Measures the time until a write is on the disk, for each driver of the log. It times the real log, in a directory of its own
-//! beside the server's files, with one small transaction at a time, as a single client sees it.
+//! Measures durable write latency with each driver of the transaction log. It runs the real log in a temporary
+//! directory on the server's disk, with one small transaction in flight.
 
 use anyhow::{Context, Result, bail};
 use ringkeeper_config::driver_name;
@@ -21,13 +21,14 @@ use std::time::Duration;
 
 /// The drivers; `auto` is the first or the last of them.
 const DRIVERS: [DriverKind; 3] = [DriverKind::UringDsync, DriverKind::UringFdatasync, DriverKind::Thread];
-/// Number of turns that each driver gets. The drivers alternate, so that a machine whose speed drifts affects all alike.
-const TURNS: u32 = 6;
+/// Number of rounds that each driver gets. The drivers alternate, so that a machine whose speed drifts affects all
+/// alike.
+const ROUNDS: u32 = 6;
 /// Limit on the time for all drivers together, for slow disks.
-const LIMIT: Duration = Duration::from_secs(15);
-/// A disk that has not answered after this time hangs.
-const TIMEOUT: Duration = Duration::from_secs(30);
-/// Small, since a segment is filled with zeros first.
+const MAX_DURATION: Duration = Duration::from_secs(15);
+/// The disk is considered hung if no progress is reported for this long.
+const STALL_TIMEOUT: Duration = Duration::from_secs(30);
+/// Segments are small here, because each is filled with zeros first.
 const SEGMENT_BYTES: u64 = 8 << 20;
 /// Bytes of a transaction. With its header it fills one block of the log.
 const BODY_BYTES: usize = 200;
@@ -54,7 +55,7 @@ pub(super) struct Percentiles {
 }
 
 impl Percentiles {
-    fn of(mut times: Vec<f64>) -> Option<Percentiles> {
+    fn from_samples(mut times: Vec<f64>) -> Option<Percentiles> {
         times.sort_by(f64::total_cmp);
         let max = *times.last()?;
         // Returns the smallest time that at least this share of the writes did not exceed.
@@ -63,7 +64,7 @@ impl Percentiles {
     }
 }
 
-/// Times `writes` writes with each driver in `dir`. `progress` gets the number of finished writes, and that of all.
+/// Times `writes` writes with each driver in `dir`. `progress` gets the number of finished writes, and the total.
 pub(super) fn measure(
     dir: &Path,
     writes: u32,
@@ -73,18 +74,18 @@ pub(super) fn measure(
     let scratch =
         private_dir(dir, ".ringkeeper-doctor").with_context(|| format!("cannot write to {}", dir.display()))?;
     let (path, stop) = (scratch.path().to_path_buf(), Arc::clone(stop));
-    let (tell, told) = channel();
+    let (sender, receiver) = channel();
     let thread = std::thread::spawn(move || {
-        executor::run_alone("doctor", move || async move { time_all(&path, writes, &stop, &tell).await })
+        executor::run_alone("doctor", move || async move { measure_drivers(&path, writes, &stop, &sender).await })
     });
-    let all = writes * DRIVERS.len() as u32;
+    let total = writes * DRIVERS.len() as u32;
     loop {
-        match told.recv_timeout(TIMEOUT) {
-            Ok(done) => progress(done, all),
-            // The thread has ended, well or not.
+        match receiver.recv_timeout(STALL_TIMEOUT) {
+            Ok(done) => progress(done, total),
+            // The thread has finished or panicked.
             Err(RecvTimeoutError::Disconnected) => break,
             Err(RecvTimeoutError::Timeout) => {
-                let (dir, seconds) = (dir.display(), TIMEOUT.as_secs());
+                let (dir, seconds) = (dir.display(), STALL_TIMEOUT.as_secs());
                 bail!("a write to {dir} did not complete within {seconds} s: the disk is not responding")
             }
         }
@@ -95,20 +96,20 @@ pub(super) fn measure(
     }
 }
 
-async fn time_all(dir: &Path, writes: u32, stop: &AtomicBool, tell: &Sender<u32>) -> Vec<Timing> {
-    let began = std::time::Instant::now();
+async fn measure_drivers(dir: &Path, writes: u32, stop: &AtomicBool, sender: &Sender<u32>) -> Vec<Timing> {
+    let started = std::time::Instant::now();
     let mut timed = Vec::new();
     for kind in DRIVERS {
         let name = driver_name(kind);
         timed.push((name, TimedLog::open(&dir.join(name), kind).await));
     }
     let mut done = 0;
-    for turn in 0..TURNS {
-        // The turns add up to `writes`, even if it is not a multiple of `TURNS`.
-        let share = |turn: u32| writes * turn / TURNS;
+    for round in 0..ROUNDS {
+        // The rounds add up to `writes`, even if it is not a multiple of `ROUNDS`.
+        let share = |round: u32| writes * round / ROUNDS;
         for (_, driver) in &mut timed {
-            for _ in share(turn)..share(turn + 1) {
-                if stop.load(Ordering::Relaxed) || began.elapsed() > LIMIT {
+            for _ in share(round)..share(round + 1) {
+                if stop.load(Ordering::Relaxed) || started.elapsed() > MAX_DURATION {
                     break;
                 }
                 if let Ok(open) = driver
@@ -119,14 +120,14 @@ async fn time_all(dir: &Path, writes: u32, stop: &AtomicBool, tell: &Sender<u32>
                 done += 1;
             }
             // The receiver is gone if it has given up waiting.
-            let _ = tell.send(done);
+            let _ = sender.send(done);
         }
     }
     let mut timings = Vec::new();
     for (driver, timed) in timed {
         timings.push(match timed {
             Ok(timed) => {
-                let (writes, latency_us) = (timed.times.len(), Percentiles::of(timed.times));
+                let (writes, latency_us) = (timed.times.len(), Percentiles::from_samples(timed.times));
                 // The log is deleted anyway, so an error while closing does no harm.
                 let _ = timed.log.close(now).await;
                 Timing { driver, writes, latency_us, unavailable: None }
@@ -153,7 +154,7 @@ impl TimedLog {
         recovery.replay(&mut Ignore)?;
         let mut log = Log::go_live(recovery, &disk, kind, now()).await?;
         log.save_epochs(Epochs { accepted: EPOCH, current: EPOCH, ..Epochs::default() });
-        until(&mut log, |_, event| matches!(event, Some(LogEvent::EpochsSaved(_)))).await?;
+        poll_until(&mut log, |_, event| matches!(event, Some(LogEvent::EpochsSaved(_)))).await?;
         let mut timed = TimedLog { log, last: 0, times: Vec::new() };
         // The first write also pays for the set-up, so it is not counted.
         timed.write().await?;
@@ -162,20 +163,20 @@ impl TimedLog {
     }
 
     async fn write(&mut self) -> Result<()> {
-        let frame = frame(self.last, self.last + 1);
+        let frame = build_frame(self.last, self.last + 1);
         self.last += 1;
         let last = Zxid::new(EPOCH, self.last);
-        let began = std::time::Instant::now();
+        let started = std::time::Instant::now();
         self.log.append(frame);
-        until(&mut self.log, |log, _| log.durable() >= last).await?;
-        self.times.push(began.elapsed().as_nanos() as f64 / 1e3);
+        poll_until(&mut self.log, |log, _| log.durable() >= last).await?;
+        self.times.push(started.elapsed().as_nanos() as f64 / 1e3);
         self.log.committed(last);
         Ok(())
     }
 }
 
-/// Polls the log until `is_so` returns true. It is called after each poll, and for each event.
-async fn until(log: &mut Log, mut is_so: impl FnMut(&Log, Option<&LogEvent>) -> bool) -> Result<()> {
+/// Polls the log until `is_done` returns true. It is called after each poll, and for each event.
+async fn poll_until(log: &mut Log, mut is_done: impl FnMut(&Log, Option<&LogEvent>) -> bool) -> Result<()> {
     let mut events = Vec::new();
     loop {
         log.poll(now(), &mut events);
@@ -183,22 +184,22 @@ async fn until(log: &mut Log, mut is_so: impl FnMut(&Log, Option<&LogEvent>) -> 
             match &event {
                 LogEvent::Failed(failure) => bail!("{failure}"),
                 LogEvent::Room(false) => bail!("the disk is full"),
-                event if is_so(log, Some(event)) => return Ok(()),
+                event if is_done(log, Some(event)) => return Ok(()),
                 _ => {}
             }
         }
-        if is_so(log, None) {
+        if is_done(log, None) {
             return Ok(());
         }
         log.ready().await;
     }
 }
 
-fn frame(before: u32, counter: u32) -> Arc<FrameBatch> {
+fn build_frame(previous: u32, counter: u32) -> Arc<FrameBatch> {
     let mut buf = FrameBuf::new();
     let header = FrameHeader {
         zxid: Zxid::new(EPOCH, counter),
-        prev_zxid: if before == 0 { Zxid::ZERO } else { Zxid::new(EPOCH, before) },
+        prev_zxid: if previous == 0 { Zxid::ZERO } else { Zxid::new(EPOCH, previous) },
         session: SessionId(1),
         wall: WallMs(0),
         cxid: 0,
@@ -223,16 +224,16 @@ mod tests {
     fn percentiles_are_actual_samples() {
         let times = (1..=200).rev().map(f64::from).collect();
         let expected = Percentiles { p50: 100.0, p90: 180.0, p99: 198.0, max: 200.0 };
-        assert_eq!(Percentiles::of(times), Some(expected));
-        assert_eq!(Percentiles::of(vec![7.0]).unwrap().p50, 7.0);
-        assert_eq!(Percentiles::of(Vec::new()), None);
+        assert_eq!(Percentiles::from_samples(times), Some(expected));
+        assert_eq!(Percentiles::from_samples(vec![7.0]).unwrap().p50, 7.0);
+        assert_eq!(Percentiles::from_samples(Vec::new()), None);
     }
 
     #[test]
     fn every_driver_is_timed_and_no_file_is_left() {
         let dir = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR")).unwrap();
         let mut last = (0, 0);
-        let timings = measure(dir.path(), 13, &Arc::default(), |done, all| last = (done, all)).unwrap();
+        let timings = measure(dir.path(), 13, &Arc::default(), |done, total| last = (done, total)).unwrap();
         assert_eq!(timings.iter().map(|timing| timing.driver).collect::<Vec<_>>(), DRIVERS.map(driver_name));
         let has_io_uring = crate::available::has_io_uring("the timing of the log drivers");
         for timing in &timings {

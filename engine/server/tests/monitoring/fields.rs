@@ -9,7 +9,7 @@ use crate::support::program::{command, stdout_of};
 use crate::support::server::{ADMIN, Server, Target, ringkeeper_binary};
 use crate::support::surface::{command_line, fields, must_contain};
 use crate::support::wait_until;
-use ringkeeper::four_letter::Word;
+use ringkeeper_config::four_letter::Word;
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 

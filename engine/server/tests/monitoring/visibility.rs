@@ -11,7 +11,7 @@ use crate::support::{TIMEOUT, wait_until};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use regex::Regex;
-use ringkeeper::four_letter::Word;
+use ringkeeper_config::four_letter::Word;
 use serde_json::json;
 use sha1::{Digest, Sha1};
 use std::collections::BTreeSet;

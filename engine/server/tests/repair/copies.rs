@@ -7,7 +7,7 @@ use crate::support::load::{Load, check};
 use crate::support::program::json_object;
 use crate::support::server::{Server, Settings, Target};
 use crate::support::wait_until;
-use ringkeeper::exit::Status;
+use ringkeeper_config::exit::Status;
 use std::fs;
 use std::path::{Path, PathBuf};
 

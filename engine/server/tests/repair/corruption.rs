@@ -5,7 +5,7 @@ use crate::support::load::{Load, check};
 use crate::support::program::json_object;
 use crate::support::server::{Server, Settings};
 use crate::support::wait_until;
-use ringkeeper::exit::Status;
+use ringkeeper_config::exit::Status;
 use std::fs::{self, OpenOptions};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};

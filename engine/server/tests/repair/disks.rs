@@ -8,7 +8,7 @@ use crate::support::ensemble::{Ensemble, Plan};
 use crate::support::load::{Load, Written, check_written, verify};
 use crate::support::server::{Server, Target};
 use crate::support::{env_number, wait_until};
-use ringkeeper::exit::Status;
+use ringkeeper_config::exit::Status;
 use std::fs;
 use std::path::{Path, PathBuf};
 

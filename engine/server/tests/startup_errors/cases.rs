@@ -2,7 +2,7 @@
 
 use super::Obstacle;
 use crate::support::server::scratch;
-use ringkeeper::exit::Status;
+use ringkeeper_config::exit::Status;
 use std::fs;
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};

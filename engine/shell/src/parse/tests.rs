@@ -1,12 +1,12 @@
 //! Every command with its flags, and the input that each refuses.
 
 use super::*;
-use crate::flags;
 use crate::table::COMMANDS;
+use crate::tokenize;
 use ringkeeper_client::Acl;
 
 fn given(line: &str) -> Result<ParsedCommand, ParseError> {
-    parse(&flags::split(line).unwrap(), ExtraArguments::Reject)
+    parse(&tokenize::split(line).unwrap(), ExtraArguments::Reject)
 }
 
 fn command(line: &str) -> Command {
@@ -30,7 +30,7 @@ fn create(data: Option<&str>, acl: Option<Vec<Acl>>, mode: CreateMode) -> Comman
 
 #[test]
 fn read_commands_are_parsed() {
-    let get = |watch, stat, form| Command::Get { path: path(), watch, stat, form };
+    let get = |watch, stat, format| Command::Get { path: path(), watch, stat, format };
     let ls = |watch, stat, recursive| Command::Ls { path: path(), watch, stat, recursive };
     let cases = [
         ("get /a", get(false, false, DataFormat::Plain)),
@@ -104,7 +104,7 @@ fn write_commands_are_parsed() {
 #[test]
 fn watch_session_and_ensemble_commands_are_parsed() {
     let remove = |removal, local| Command::RemoveWatches { path: path(), removal, local };
-    let step = |joining: Option<&str>, leaving: Option<&str>| Membership::Step {
+    let step = |joining: Option<&str>, leaving: Option<&str>| MembershipChange::Incremental {
         joining: joining.map(str::to_owned),
         leaving: leaving.map(str::to_owned),
     };
@@ -134,8 +134,8 @@ fn watch_session_and_ensemble_commands_are_parsed() {
         ("help ls", Command::Help { command: Some("ls".to_owned()) }),
         ("reconfig -add server.5=H:1:2;3", reconfig(step(Some("server.5=h:1:2;3"), None), -1, false)),
         ("reconfig -s -v 1f -remove 1,2 -add x=1 -add y=2", reconfig(step(Some("x=1,y=2"), Some("1,2")), 0x1f, true)),
-        ("reconfig -members a=1", reconfig(Membership::Members("a=1".to_owned()), -1, false)),
-        ("reconfig -file /f", reconfig(Membership::File("/f".to_owned()), -1, false)),
+        ("reconfig -members a=1", reconfig(MembershipChange::Members("a=1".to_owned()), -1, false)),
+        ("reconfig -file /f", reconfig(MembershipChange::File("/f".to_owned()), -1, false)),
     ];
     for (line, expected) in cases {
         assert_eq!(command(line), expected, "{line}");
@@ -220,7 +220,7 @@ fn extra_arguments_are_errors() {
 
 #[test]
 fn zkcli_mode_ignores_extra_arguments() {
-    let given = |line: &str| parse(&flags::split(line).unwrap(), ExtraArguments::Ignore).unwrap().command;
+    let given = |line: &str| parse(&tokenize::split(line).unwrap(), ExtraArguments::Ignore).unwrap().command;
     assert_eq!(given("set /a hello world"), command("set /a hello"));
     assert_eq!(given("set /a new 7 -v 3"), command("set /a new -v 3"));
     assert_eq!(given("deleteall /a /b"), command("deleteall /a"));

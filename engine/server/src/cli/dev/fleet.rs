@@ -1,6 +1,7 @@
-//! Starts, watches, restarts and stops the servers.
+//! Supervises the child processes of `ringkeeper dev`: starts, restarts and stops them.
 
-use super::{Plan, say};
+use super::messages::{describe_exit, print_line, tail, welcome_message};
+use super::plan::Plan;
 use anyhow::Context;
 use ringkeeper_client::four_letter;
 use rustix::process::{Pid, Signal, kill_process, set_parent_process_death_signal};
@@ -16,25 +17,26 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 /// Time between the death of a server and its next start.
-const RESTART_AFTER: Duration = Duration::from_secs(1);
+const RESTART_DELAY: Duration = Duration::from_secs(1);
 /// Time that a server has for stopping before it is killed.
-const STOP_WITHIN: Duration = Duration::from_secs(10);
-/// Interval between questions to a starting server whether it serves.
-const PROBE_EVERY: Duration = Duration::from_millis(100);
+const STOP_TIMEOUT: Duration = Duration::from_secs(10);
+/// Interval at which a starting server is polled until it serves.
+const PROBE_INTERVAL: Duration = Duration::from_millis(100);
+const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
 /// Interval between messages that name the servers that do not serve yet.
-const REMIND_EVERY: Duration = Duration::from_secs(10);
+const REMINDER_INTERVAL: Duration = Duration::from_secs(10);
 /// Number of log lines that are shown for a server that could not start.
-const TAIL: usize = 10;
+const LOG_TAIL_LINES: usize = 10;
 
 struct Server {
     id: u8,
     state: State,
     /// It has served since this program started.
-    proven: bool,
+    has_served: bool,
 }
 
 enum State {
-    /// `mode` is the server's role. It is unknown until the server is serving; the server is asked until then.
+    /// `mode` is the server's role, or `None` until it is serving.
     Running { child: Child, mode: Option<String> },
     /// The server is started again at this time; `None`: never.
     Dead { restart_at: Option<Instant> },
@@ -47,33 +49,33 @@ pub(super) struct Fleet {
     signals: Receiver<i32>,
     welcomed: bool,
     remind_at: Instant,
-    /// Time at which servers that still run are killed; set once they have been told to stop.
+    /// Deadline for a graceful shutdown, set when SIGTERM is sent.
     kill_at: Option<Instant>,
-    /// The ensemble failed; the user has been told.
+    /// True if the ensemble has failed. The reason has already been printed.
     failed: bool,
 }
 
 impl Fleet {
     /// Starts the servers.
     pub(super) fn new(plan: Plan) -> anyhow::Result<Fleet> {
-        let signals = signals().context("cannot install signal handlers")?;
+        let signals = forward_signals().context("cannot install signal handlers")?;
         let ids: Vec<u8> = (1..).zip(&plan.ports).map(|(id, _)| id).collect();
-        say(&format!("Starting {} in {}", counted(ids.len()), plan.dir.display()));
-        let remind_at = Instant::now() + REMIND_EVERY;
+        print_line(&format!("Starting {} in {}", format_server_count(ids.len()), plan.dir.display()));
+        let remind_at = Instant::now() + REMINDER_INTERVAL;
         let servers = Vec::new();
         let mut fleet = Fleet { plan, servers, signals, welcomed: false, remind_at, kill_at: None, failed: false };
         for id in ids {
             let state = State::Running { child: spawn(&fleet.plan, id)?, mode: None };
-            fleet.servers.push(Server { id, state, proven: false });
+            fleet.servers.push(Server { id, state, has_served: false });
         }
         Ok(fleet)
     }
 
-    /// Watches the servers until all have ended. Returns true if they ended as the user wished.
+    /// Supervises the servers until all have exited. Returns true if a signal stopped them, and false if they failed.
     pub(super) fn run(mut self) -> anyhow::Result<bool> {
         loop {
             self.reap()?;
-            if !self.servers.iter().any(Server::is_expected) {
+            if !self.servers.iter().any(Server::is_running_or_restarting) {
                 return Ok(!self.failed);
             }
             self.restart()?;
@@ -81,46 +83,50 @@ impl Fleet {
             match self.signals.recv_timeout(self.next_wake()) {
                 Ok(SIGCHLD) => {}
                 Ok(_) => self.stop()?,
-                Err(RecvTimeoutError::Timeout) => self.kill_late()?,
+                Err(RecvTimeoutError::Timeout) => self.kill_if_overdue()?,
                 Err(RecvTimeoutError::Disconnected) => anyhow::bail!("the signal handling thread has exited"),
             }
         }
     }
 
-    /// Handles servers that have ended.
+    /// Collects the exit status of each server that has exited.
     fn reap(&mut self) -> anyhow::Result<()> {
         for index in 0..self.servers.len() {
             let State::Running { child, .. } = &mut self.servers[index].state else { continue };
             let pid = child.id();
             if let Some(status) = child.try_wait()? {
-                self.ended(index, pid, status)?;
+                self.handle_exit(index, pid, status)?;
             }
         }
         Ok(())
     }
 
-    fn ended(&mut self, index: usize, pid: u32, status: ExitStatus) -> anyhow::Result<()> {
+    fn handle_exit(&mut self, index: usize, pid: u32, status: ExitStatus) -> anyhow::Result<()> {
         let server = &mut self.servers[index];
-        let (stopping, again) = (self.kill_at.is_some(), self.plan.restart && server.proven);
-        let restart_at = (!stopping && again).then(|| Instant::now() + RESTART_AFTER);
+        let stopping = self.kill_at.is_some();
+        let restart_at = (!stopping && self.plan.restart && server.has_served).then(|| Instant::now() + RESTART_DELAY);
         server.state = State::Dead { restart_at };
         if stopping && status.success() {
             return Ok(());
         }
         let next = if restart_at.is_some() { "; restarting it" } else { "" };
-        say(&format!("server {} (pid {pid}) {}{next}", server.id, super::ending(status)));
+        print_line(&format!("server {} (pid {pid}) {}{next}", server.id, describe_exit(status)));
         if stopping || restart_at.is_some() {
             return Ok(());
         }
-        let (id, proven) = (server.id, server.proven);
-        if proven {
-            self.failed |= !self.servers.iter().any(Server::is_expected);
+        let (id, has_served) = (server.id, server.has_served);
+        if has_served {
+            self.failed |= !self.servers.iter().any(Server::is_running_or_restarting);
             return Ok(());
         }
         // A server that never served would probably fail again, and the others may wait for it.
-        let log = self.plan.log(id);
-        let said = std::fs::read(&log).unwrap_or_default();
-        say(&format!("Last lines of {}:\n{}", log.display(), super::tail(&String::from_utf8_lossy(&said), TAIL)));
+        let log = self.plan.log_path(id);
+        let log_bytes = std::fs::read(&log).unwrap_or_default();
+        print_line(&format!(
+            "Last lines of {}:\n{}",
+            log.display(),
+            tail(&String::from_utf8_lossy(&log_bytes), LOG_TAIL_LINES)
+        ));
         self.failed = true;
         self.stop()
     }
@@ -130,57 +136,57 @@ impl Fleet {
         for server in &mut self.servers {
             if matches!(server.state, State::Dead { restart_at: Some(at) } if at <= now) {
                 server.state = State::Running { child: spawn(&self.plan, server.id)?, mode: None };
-                self.remind_at = now + REMIND_EVERY;
+                self.remind_at = now + REMINDER_INTERVAL;
             }
         }
         Ok(())
     }
 
-    /// Asks the servers that are not known to serve.
+    /// Polls the servers that are still starting, and prints their progress.
     fn probe(&mut self) {
         if self.kill_at.is_some() {
             return;
         }
-        let mut returned = false;
+        let mut has_rejoined = false;
         for server in &mut self.servers {
             let port = self.plan.ports[usize::from(server.id) - 1].client;
             let State::Running { child, mode: mode @ None } = &mut server.state else { continue };
-            *mode = self::mode(port);
+            *mode = self::query_mode(port);
             if let Some(mode) = mode {
-                let again = if server.proven { " again" } else { "" };
-                say(&format!(
+                let again = if server.has_served { " again" } else { "" };
+                print_line(&format!(
                     "server {} (pid {}) is serving{again} on 127.0.0.1:{port}: {mode}",
                     server.id,
                     child.id()
                 ));
-                returned |= server.proven;
-                server.proven = true;
+                has_rejoined |= server.has_served;
+                server.has_served = true;
             }
         }
-        if returned && self.servers.len() > 1 {
-            self.name_leader();
+        if has_rejoined && self.servers.len() > 1 {
+            self.print_leader();
         }
         let serving: Vec<(u32, &str)> = self.servers.iter().filter_map(Server::serving).collect();
         if !self.welcomed && serving.len() == self.servers.len() {
-            say(&super::welcome(&self.plan, &serving));
+            print_line(&welcome_message(&self.plan, &serving));
             self.welcomed = true;
         }
         if Instant::now() >= self.remind_at {
             for server in self.servers.iter().filter(|server| matches!(server.state, State::Running { mode: None, .. }))
             {
-                let log = self.plan.log(server.id);
-                say(&format!("waiting for server {}; its log is {}", server.id, log.display()));
+                let log = self.plan.log_path(server.id);
+                print_line(&format!("waiting for server {}; its log is {}", server.id, log.display()));
             }
-            self.remind_at = Instant::now() + REMIND_EVERY;
+            self.remind_at = Instant::now() + REMINDER_INTERVAL;
         }
     }
 
-    /// Names the present leader: the welcome may have named another one.
-    fn name_leader(&self) {
+    /// Prints the current leader, which may have changed since the welcome message.
+    fn print_leader(&self) {
         for server in &self.servers {
             let State::Running { child, .. } = &server.state else { continue };
-            if self::mode(self.plan.ports[usize::from(server.id) - 1].client).as_deref() == Some("leader") {
-                say(&format!("the leader is server {} (pid {})", server.id, child.id()));
+            if self::query_mode(self.plan.ports[usize::from(server.id) - 1].client).as_deref() == Some("leader") {
+                print_line(&format!("the leader is server {} (pid {})", server.id, child.id()));
             }
         }
     }
@@ -189,12 +195,12 @@ impl Fleet {
     fn stop(&mut self) -> anyhow::Result<()> {
         if self.kill_at.is_some() {
             self.kill_at = Some(Instant::now());
-            return self.kill_late();
+            return self.kill_if_overdue();
         }
-        if self.servers.iter().any(Server::is_expected) {
-            say("Stopping the servers");
+        if self.servers.iter().any(Server::is_running_or_restarting) {
+            print_line("Stopping the servers");
         }
-        self.kill_at = Some(Instant::now() + STOP_WITHIN);
+        self.kill_at = Some(Instant::now() + STOP_TIMEOUT);
         for server in &mut self.servers {
             match &server.state {
                 State::Running { child, .. } => kill_process(Pid::from_child(child), Signal::TERM)?,
@@ -204,23 +210,23 @@ impl Fleet {
         Ok(())
     }
 
-    fn kill_late(&mut self) -> anyhow::Result<()> {
+    fn kill_if_overdue(&mut self) -> anyhow::Result<()> {
         if self.kill_at.is_some_and(|at| at <= Instant::now()) {
             for server in &mut self.servers {
                 if let State::Running { child, .. } = &mut server.state {
                     child.kill()?;
                 }
             }
-            // SIGCHLD reports the end of the last server.
-            self.kill_at = Some(Instant::now() + STOP_WITHIN);
+            // Move the deadline so that the loop does not spin while it waits for SIGCHLD.
+            self.kill_at = Some(Instant::now() + STOP_TIMEOUT);
         }
         Ok(())
     }
 
-    /// Returns the time until the next task, which a signal may precede.
+    /// Returns the time until the next probe, restart or kill is due.
     fn next_wake(&self) -> Duration {
         let wake = |server: &Server| match server.state {
-            State::Running { mode: None, .. } if self.kill_at.is_none() => Some(Instant::now() + PROBE_EVERY),
+            State::Running { mode: None, .. } if self.kill_at.is_none() => Some(Instant::now() + PROBE_INTERVAL),
             State::Dead { restart_at } => restart_at,
             State::Running { .. } => None,
         };
@@ -241,8 +247,7 @@ impl Drop for Fleet {
 }
 
 impl Server {
-    /// Returns true if the server runs or will be started again.
-    fn is_expected(&self) -> bool {
+    fn is_running_or_restarting(&self) -> bool {
         !matches!(self.state, State::Dead { restart_at: None })
     }
 
@@ -254,41 +259,41 @@ impl Server {
     }
 }
 
-fn counted(servers: usize) -> String {
+fn format_server_count(servers: usize) -> String {
     if servers == 1 { "one server".to_owned() } else { format!("{servers} servers") }
 }
 
 /// Receives signals on a thread of its own.
-fn signals() -> io::Result<Receiver<i32>> {
+fn forward_signals() -> io::Result<Receiver<i32>> {
     let mut signals = Signals::new([SIGINT, SIGTERM, SIGHUP, SIGCHLD])?;
-    let (tell, told) = channel();
+    let (sender, receiver) = channel();
     thread::Builder::new().name("signals".to_owned()).spawn(move || {
         // The loop ends when the receiver is dropped.
-        let _ = signals.forever().try_for_each(|signal| tell.send(signal));
+        let _ = signals.forever().try_for_each(|signal| sender.send(signal));
     })?;
-    Ok(told)
+    Ok(receiver)
 }
 
 fn spawn(plan: &Plan, id: u8) -> anyhow::Result<Child> {
-    let log = plan.log(id);
+    let log = plan.log_path(id);
     let open = || File::options().create(true).append(true).open(&log);
     let file = open().with_context(|| format!("{} cannot be written", log.display()))?;
     let mut command = Command::new(&plan.program);
     command.args(plan.command_line(id)).stdin(Stdio::null()).stdout(Stdio::null());
-    // In a process group of its own the server gets no Ctrl-C. Only this program does, and stops the servers in order.
+    // A separate process group keeps Ctrl-C from the server, so that this program controls the shutdown.
     command.process_group(0);
     // SAFETY: one system call between fork and exec; it has the kernel stop the server if this program is killed.
     unsafe { command.pre_exec(|| Ok(set_parent_process_death_signal(Some(Signal::TERM))?)) };
     command.stderr(if plan.show_logs { Stdio::piped() } else { Stdio::from(file.try_clone()?) });
     let mut child = command.spawn().with_context(|| format!("server {id} cannot be started"))?;
     if let Some(messages) = child.stderr.take() {
-        thread::Builder::new().name(format!("messages-{id}")).spawn(move || show(id, messages, file))?;
+        thread::Builder::new().name(format!("messages-{id}")).spawn(move || forward_log(id, messages, file))?;
     }
     Ok(child)
 }
 
-/// Copies a server's messages to its log and, with its number, to standard error.
-fn show(id: u8, messages: impl io::Read, mut log: File) {
+/// Copies a server's output to its log file, and to standard error with its ID as a prefix.
+fn forward_log(id: u8, messages: impl io::Read, mut log: File) {
     for line in BufReader::new(messages).split(b'\n').map_while(Result::ok) {
         let line = String::from_utf8_lossy(&line);
         let _ = writeln!(log, "{line}");
@@ -296,11 +301,8 @@ fn show(id: u8, messages: impl io::Read, mut log: File) {
     }
 }
 
-/// Time limit for an answer. A slower server is asked again.
-const TIMEOUT: Duration = Duration::from_millis(500);
-
 /// Returns the server's role (`standalone`, `leader`, `follower`); `None` if it does not serve.
-fn mode(port: u16) -> Option<String> {
-    let response = four_letter::send_command((Ipv4Addr::LOCALHOST, port).into(), "srvr", TIMEOUT).ok()?;
+fn query_mode(port: u16) -> Option<String> {
+    let response = four_letter::send_command((Ipv4Addr::LOCALHOST, port).into(), "srvr", PROBE_TIMEOUT).ok()?;
     four_letter::Fields::from_srvr(&response).mode().map(str::to_owned)
 }

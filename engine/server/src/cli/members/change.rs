@@ -7,20 +7,21 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// A server line from the command line.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) struct Line {
+pub(super) struct ServerEntry {
     id: u8,
     /// `host:2888:3888;2181`
     value: String,
 }
 
-impl Line {
+impl ServerEntry {
     /// Parses `server.4=host:2888:3888;2181` or `4=host:2888:3888;2181`.
-    pub(super) fn parse(text: &str) -> Result<Line, String> {
-        const FORM: &str = "expected 4=HOST:2888:3888;2181 in quotes, starting with the server ID";
-        let (name, value) = text.split_once('=').ok_or(FORM)?;
+    pub(super) fn parse(text: &str) -> Result<ServerEntry, String> {
+        const EXPECTED_FORMAT: &str = "expected 4=HOST:2888:3888;2181 in quotes, starting with the server ID";
+        let (name, value) = text.split_once('=').ok_or(EXPECTED_FORMAT)?;
         let name: &str = name.trim();
-        let id: u8 = name.strip_prefix("server.").unwrap_or(name).parse().map_err(|_| FORM)?;
-        let line: ServerLine<'_> = ServerLine::parse(value).map_err(|wrong| format!("the entry {wrong}; {FORM}"))?;
+        let id: u8 = name.strip_prefix("server.").unwrap_or(name).parse().map_err(|_| EXPECTED_FORMAT)?;
+        let line: ServerLine<'_> =
+            ServerLine::parse(value).map_err(|error| format!("the entry {error}; {EXPECTED_FORMAT}"))?;
         if line.client.is_none() {
             return Err(
                 "the client port is missing: append it, as in ;2181 or the secureClientPort, and quote the entry"
@@ -29,51 +30,50 @@ impl Line {
         }
         // A leader of an earlier release rejects ZooKeeper 3.10's second semicolon.
         let parts: Vec<&str> = value.trim().split(';').filter(|part| !part.trim().is_empty()).take(2).collect();
-        Ok(Line { id, value: parts.join(";") })
+        Ok(ServerEntry { id, value: parts.join(";") })
     }
 }
 
 /// Change that the operator asks for.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum RequestedChange {
-    Add(Vec<Line>),
+    Add(Vec<ServerEntry>),
     Remove(Vec<u8>),
-    Replace(u8, Line),
+    Replace(u8, ServerEntry),
     /// Observers become participants, or the other way round.
-    Vote(Vec<u8>, bool),
+    SetVoting(Vec<u8>, bool),
 }
 
-/// Members by id.
-pub(super) type Lines = BTreeMap<u8, Member>;
+pub(super) type MembersById = BTreeMap<u8, Member>;
 
-/// One request for other members.
+/// An incremental `reconfig` request.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub(super) struct Change {
-    /// Servers that join or get another line, with the value of the line.
+    /// The new `server.N` value of each server that joins or changes.
     pub(super) joining: BTreeMap<u8, String>,
     pub(super) leaving: BTreeSet<u8>,
 }
 
 impl Change {
-    /// Returns the request for a wish. `lines` are those of the present members.
-    pub(super) fn of(requested: RequestedChange, lines: &Lines) -> Result<Change, String> {
+    /// Validates the requested change against the current members in `lines`, and builds the request.
+    pub(super) fn plan(requested: RequestedChange, lines: &MembersById) -> Result<Change, String> {
         let mut change = Change::default();
         match requested {
             RequestedChange::Add(new) => change.joining.extend(new.into_iter().map(|line| (line.id, line.value))),
             RequestedChange::Replace(old, new) => {
-                present(lines, old)?;
+                find_member(lines, old)?;
                 change.leaving.insert(old);
                 change.joining.insert(new.id, new.value);
             }
             RequestedChange::Remove(ids) => {
                 for id in ids {
-                    present(lines, id)?;
+                    find_member(lines, id)?;
                     change.leaving.insert(id);
                 }
             }
-            RequestedChange::Vote(ids, votes) => {
+            RequestedChange::SetVoting(ids, votes) => {
                 for id in ids {
-                    let member: &Member = present(lines, id)?;
+                    let member: &Member = find_member(lines, id)?;
                     if member.votes == votes {
                         let role: &str = if votes { "a participant" } else { "an observer" };
                         return Err(format!("server {id} is already {role}"));
@@ -91,40 +91,40 @@ impl Change {
         Ok(change)
     }
 
-    /// Returns the joining lines as the request has them; `None` if there are none.
+    /// Formats the `joiningServers` field of the request; `None` if it is empty.
     pub(super) fn joining_text(&self) -> Option<String> {
         let lines: Vec<String> = self.joining.iter().map(|(id, value)| format!("server.{id}={value}")).collect();
         (!lines.is_empty()).then(|| lines.join(","))
     }
 
-    /// Returns the leaving ids as the request has them; `None` if there are none.
+    /// Formats the `leavingServers` field of the request; `None` if it is empty.
     pub(super) fn leaving_text(&self) -> Option<String> {
         let ids: Vec<String> = self.leaving.iter().map(u8::to_string).collect();
         (!ids.is_empty()).then(|| ids.join(","))
     }
 
-    /// Returns the two requests that take the place of this one if observers become participants: ZooKeeper's rules do not count
-    /// a member that observes for its own promotion, but do count a server that follows without being a member.
-    pub(super) fn in_two_steps(&self, now: &Membership) -> Option<[Change; 2]> {
-        let observes = |id: &u8| now.observers().contains(ServerId(*id));
+    /// Splits a promotion of observers into a removal and an addition. ZooKeeper does not count an observer toward the
+    /// new quorum, but does count a non-member that follows the leader.
+    pub(super) fn split_promotion(&self, current: &Membership) -> Option<[Change; 2]> {
+        let observes = |id: &u8| current.observers().contains(ServerId(*id));
         let promoted: BTreeSet<u8> = self.joining.keys().copied().filter(observes).collect();
         let first = Change { leaving: promoted, ..Change::default() };
         (!first.leaving.is_empty()).then(|| [first, self.clone()])
     }
 }
 
-pub(super) fn present(lines: &Lines, id: u8) -> Result<&Member, String> {
+pub(super) fn find_member(lines: &MembersById, id: u8) -> Result<&Member, String> {
     lines.get(&id).ok_or_else(|| {
         let ids: Vec<String> = lines.keys().map(u8::to_string).collect();
         format!("server {id} is not a member; the members are {}", ids.join(" "))
     })
 }
 
-/// Returns the words behind `ringkeeper members` that lead back from `after` to `before`; several commands if one cannot.
-pub(super) fn undo(before: &Lines, after: &Lines) -> Vec<Vec<String>> {
+/// Returns the arguments of the `ringkeeper members` commands that change `after` back to `before`.
+pub(super) fn undo_commands(before: &MembersById, after: &MembersById) -> Vec<Vec<String>> {
     let new: Vec<String> = after.keys().filter(|id| !before.contains_key(id)).map(u8::to_string).collect();
     let changed: BTreeMap<&u8, &Member> = before.iter().filter(|(id, member)| after.get(id) != Some(member)).collect();
-    let role_alone = |votes: bool| {
+    let only_role_changed = |votes: bool| {
         let differs = |(id, member): (&&u8, &&Member)| {
             member.votes == votes && after.get(id) == Some(&Member { votes: !votes, ..(*member).clone() })
         };
@@ -134,13 +134,13 @@ pub(super) fn undo(before: &Lines, after: &Lines) -> Vec<Vec<String>> {
         let client: &str = if member.client.is_none() { ";CLIENT_PORT" } else { "" };
         format!("{id}={member}{client}")
     };
-    let command = |name: &str, words: Vec<String>| [vec![name.to_owned()], words].concat();
+    let command = |name: &str, arguments: Vec<String>| [vec![name.to_owned()], arguments].concat();
     let ids = || changed.keys().map(ToString::to_string).collect();
     let mut lines: Vec<String> = changed.iter().map(line).collect();
     match (&new[..], lines.len()) {
         ([], 0) => Vec::new(),
-        ([], _) if role_alone(true) => vec![command("promote", ids())],
-        ([], _) if role_alone(false) => vec![command("demote", ids())],
+        ([], _) if only_role_changed(true) => vec![command("promote", ids())],
+        ([], _) if only_role_changed(false) => vec![command("demote", ids())],
         ([], _) => vec![command("add", lines)],
         (_, 0) => vec![command("remove", new)],
         ([one], 1) => vec![command("replace", vec![one.clone(), lines.remove(0)])],
@@ -152,16 +152,16 @@ pub(super) fn undo(before: &Lines, after: &Lines) -> Vec<Vec<String>> {
 mod tests {
     use super::*;
 
-    fn members(text: &str) -> Lines {
+    fn members(text: &str) -> MembersById {
         Membership::read(text).unwrap().0.members().map(|(id, member)| (id.0, member.clone())).collect()
     }
 
-    fn three() -> Lines {
+    fn three() -> MembersById {
         members("server.1=a:1:2;3\nserver.2=b:1:2;3\nserver.3=c:1:2:observer;3")
     }
 
-    fn line(text: &str) -> Line {
-        Line::parse(text).unwrap()
+    fn line(text: &str) -> ServerEntry {
+        ServerEntry::parse(text).unwrap()
     }
 
     #[test]
@@ -173,7 +173,7 @@ mod tests {
             ("4=d:1:2", "client port"),
             ("4=d;3", "the entry"),
         ] {
-            assert!(Line::parse(bad).unwrap_err().contains(why), "{bad}");
+            assert!(ServerEntry::parse(bad).unwrap_err().contains(why), "{bad}");
         }
     }
 
@@ -198,8 +198,8 @@ mod tests {
                 "2",
                 "replace 4 2=b:1:2:participant;0.0.0.0:3",
             ),
-            (RequestedChange::Vote(vec![3], true), "server.3=c:1:2:participant;0.0.0.0:3", "", "demote 3"),
-            (RequestedChange::Vote(vec![2], false), "server.2=b:1:2:observer;0.0.0.0:3", "", "promote 2"),
+            (RequestedChange::SetVoting(vec![3], true), "server.3=c:1:2:participant;0.0.0.0:3", "", "demote 3"),
+            (RequestedChange::SetVoting(vec![2], false), "server.2=b:1:2:observer;0.0.0.0:3", "", "promote 2"),
             (
                 RequestedChange::Add(vec![line("2=x:1:2;3")]),
                 "server.2=x:1:2;3",
@@ -213,42 +213,48 @@ mod tests {
                 "replace 4 2=b:1:2:participant;0.0.0.0:3",
             ),
         ] {
-            let change = Change::of(requested.clone(), &three()).unwrap();
+            let change = Change::plan(requested.clone(), &three()).unwrap();
             let texts = (change.joining_text().unwrap_or_default(), change.leaving_text().unwrap_or_default());
             assert_eq!(texts, (joining.to_owned(), leaving.to_owned()), "{requested:?}");
             let mut after = three();
             after.retain(|id, _| !change.leaving.contains(id));
             after.extend(change.joining_text().map(|text| members(&text)).unwrap_or_default());
-            let commands: Vec<String> = undo(&three(), &after).iter().map(|words| words.join(" ")).collect();
+            let commands: Vec<String> =
+                undo_commands(&three(), &after).iter().map(|arguments| arguments.join(" ")).collect();
             assert_eq!(commands.join("; "), back, "{requested:?}");
         }
-        assert!(undo(&three(), &three()).is_empty());
+        assert!(undo_commands(&three(), &three()).is_empty());
     }
 
     #[test]
     fn changes_without_effect_are_rejected() {
         for (requested, why) in [
             (RequestedChange::Remove(vec![7]), "not a member; the members are 1 2 3"),
-            (RequestedChange::Vote(vec![1], true), "already a participant"),
-            (RequestedChange::Vote(vec![3], false), "already an observer"),
+            (RequestedChange::SetVoting(vec![1], true), "already a participant"),
+            (RequestedChange::SetVoting(vec![3], false), "already an observer"),
         ] {
-            assert!(Change::of(requested, &three()).unwrap_err().contains(why), "{why}");
+            assert!(Change::plan(requested, &three()).unwrap_err().contains(why), "{why}");
         }
         let without_port = members("server.1=a:1:2\nserver.2=b:1:2");
         assert!(
-            Change::of(RequestedChange::Vote(vec![1], false), &without_port).unwrap_err().contains("no client port")
+            Change::plan(RequestedChange::SetVoting(vec![1], false), &without_port)
+                .unwrap_err()
+                .contains("no client port")
         );
-        assert_eq!(undo(&without_port, &members("server.1=a:1:2")), [["add", "2=b:1:2:participant;CLIENT_PORT"]]);
+        assert_eq!(
+            undo_commands(&without_port, &members("server.1=a:1:2")),
+            [["add", "2=b:1:2:participant;CLIENT_PORT"]]
+        );
     }
 
     #[test]
     fn a_promotion_can_take_two_steps() {
-        let (now, _) = Membership::read("server.1=a:1:2;3\nserver.3=c:1:2:observer;3").unwrap();
+        let (current, _) = Membership::read("server.1=a:1:2;3\nserver.3=c:1:2:observer;3").unwrap();
         let lines = members("server.1=a:1:2;3\nserver.3=c:1:2:observer;3");
-        let change = Change::of(RequestedChange::Vote(vec![3], true), &lines).unwrap();
-        let [first, second] = change.in_two_steps(&now).unwrap();
+        let change = Change::plan(RequestedChange::SetVoting(vec![3], true), &lines).unwrap();
+        let [first, second] = change.split_promotion(&current).unwrap();
         assert_eq!((first.leaving_text().as_deref(), first.joining_text()), (Some("3"), None));
         assert_eq!(second, change);
-        assert_eq!(Change::of(RequestedChange::Remove(vec![3]), &lines).unwrap().in_two_steps(&now), None);
+        assert_eq!(Change::plan(RequestedChange::Remove(vec![3]), &lines).unwrap().split_promotion(&current), None);
     }
 }

@@ -1,8 +1,8 @@
-//! Checks before a change of the members, so that a mistake is noticed while it is harmless.
+//! Preflight checks that keep a membership change from costing the ensemble its quorum.
 
-use super::access::{Access, Current, server_of};
 use super::change::Change;
-use super::refusal;
+use super::connector::{CommittedConfig, Connector, session_server_id};
+use super::errors;
 use super::survey::{Survey, client_address};
 use ringkeeper_client::{Client, Error};
 use ringkeeper_core::ids::{ServerId, Zxid};
@@ -10,37 +10,39 @@ use ringkeeper_core::membership::Membership;
 use ringkeeper_core::text::Cause;
 use ringkeeper_core::voters::ServerSet;
 
-/// Refuses a change if a joining server does not follow, or a majority of the next voters does not answer.
+/// Fails if a joining server does not follow the leader, or if the new voters would have no running majority.
 pub(super) fn check(
-    access: &Access,
+    connector: &Connector,
     survey: &Survey,
-    now: &Current,
+    current: &CommittedConfig,
     next: &Membership,
     change: &Change,
 ) -> Result<(), String> {
     let mut ready = ServerSet::default();
-    let old: ServerSet = now.members.members().map(|(id, _)| id).collect();
-    // A member that only observes from now on may be down: others do not need it.
-    let joining = |id: ServerId, votes: bool| change.joining.contains_key(&id.0) && (votes || !old.contains(id));
-    for (id, member) in next.members().filter(|(id, member)| joining(*id, member.votes)) {
+    let old: ServerSet = current.members.members().map(|(id, _)| id).collect();
+    // An existing member that becomes an observer may be down, because no quorum needs it.
+    let must_follow = |id: ServerId, votes: bool| change.joining.contains_key(&id.0) && (votes || !old.contains(id));
+    for (id, member) in next.members().filter(|(id, member)| must_follow(*id, member.votes)) {
         let Some(address) = client_address(member) else { continue };
-        // A member at a new address dials nobody, so it cannot follow before the change.
-        if old.contains(id) && matches!(access.poll(&address).cause(), Some(Cause::Moved(_))) {
+        // A member whose address has changed does not connect to its peers until the change is committed.
+        if old.contains(id) && matches!(connector.poll(&address).cause(), Some(Cause::Moved(_))) {
             continue;
         }
-        let mut present = survey.servers.iter().filter(|it| it.id != id.0).filter_map(|it| it.address.as_deref());
-        if access.is_plaintext(&address) && !present.any(|address| access.is_plaintext(address)) {
+        let mut other_addresses =
+            survey.servers.iter().filter(|server| server.id != id.0).filter_map(|server| server.address.as_deref());
+        if connector.is_plaintext(&address) && !other_addresses.any(|address| connector.is_plaintext(address)) {
             eprintln!(
                 "warning: {address} is a plaintext port, but the other members have TLS ports; to close it, put that \
                  server's secureClientPort into its entry, here and in its zoo.cfg"
             );
         }
-        joins(access, id, &address, now.version)
+        check_joining_server(connector, id, &address, current.version)
             .map_err(|why| format!("server {} cannot join yet: {why}; --force skips this check", id.0))?;
         ready.insert(id);
     }
-    let may_decide = survey.servers.iter().filter(|server| server.may_decide()).map(|server| ServerId(server.id));
-    may_decide.for_each(|id| ready.insert(id));
+    let counts_for_quorum =
+        survey.servers.iter().filter(|server| server.counts_for_quorum()).map(|server| ServerId(server.id));
+    counts_for_quorum.for_each(|id| ready.insert(id));
     let (voters, needed) = (next.voters(), next.voters().len() / 2 + 1);
     let missing: ServerSet = voters.iter().filter(|id| !ready.contains(*id)).collect();
     if voters.len() - missing.len() >= needed {
@@ -52,22 +54,22 @@ pub(super) fn check(
     ))
 }
 
-/// Checks that the server at this address has this number, follows the same leader, and has everything that is committed.
-fn joins(access: &Access, id: ServerId, address: &str, version: Zxid) -> Result<(), String> {
-    let client: Client = access.session_at(address).map_err(|error| match error {
+/// Checks that the server at this address has this ID, follows the same leader, and has everything that is committed.
+fn check_joining_server(connector: &Connector, id: ServerId, address: &str, version: Zxid) -> Result<(), String> {
+    let client: Client = connector.session_at(address).map_err(|error| match error {
         Error::NoServer { tried, .. } if !tried.is_empty() => {
             format!("{tried}; start it with the members' server.N entries and its own")
         }
-        error => format!("{address}: {}", refusal::words(&error)),
+        error => format!("{address}: {}", errors::describe(&error)),
     })?;
-    let own: u8 = server_of(&client);
+    let actual_id: u8 = session_server_id(&client);
     // Sessions of servers 0 and 255 have the same first byte.
-    if own % 255 != id.0 % 255 {
-        return Err(format!("{address} is server {own}; correct the entry, or that server's myid"));
+    if actual_id % 255 != id.0 % 255 {
+        return Err(format!("{address} is server {actual_id}; correct the entry, or that server's myid"));
     }
     let caught_up = client.sync("/").and_then(|()| client.config(false));
-    let (text, _) = caught_up.map_err(|error| format!("{address}: {}", refusal::words(&error)))?;
-    match Current::read(text) {
+    let (text, _) = caught_up.map_err(|error| format!("{address}: {}", errors::describe(&error)))?;
+    match CommittedConfig::parse(text) {
         Some(current) if current.version == version => Ok(()),
         Some(_) => Err(format!("{address} follows another ensemble, or has reconfigEnabled=false")),
         None => {

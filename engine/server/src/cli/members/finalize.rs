@@ -1,23 +1,24 @@
-//! `ringkeeper members finalize`: ends the time in which an upgrade can be rolled back, or a takeover with all its sessions.
+//! `ringkeeper members finalize`: finalizes an upgrade or a takeover. Afterwards a downgrade is impossible, and a
+//! rollback to ZooKeeper expires sessions.
 
-use super::access::Access;
+use super::connector::Connector;
 use super::survey::Survey;
-use super::{Report, current, refusal};
+use super::{Report, errors, fetch_config};
 use ringkeeper_client::{Client, Error, code};
 use ringkeeper_top::sample::Sample;
 
-pub(super) fn finalize(access: &Access) -> Result<Report, String> {
-    let client: Client = access.explained_session()?;
-    let now = match current(&client) {
+pub(super) fn finalize(connector: &Connector) -> Result<Report, String> {
+    let client: Client = connector.session_with_diagnosis()?;
+    let current = match fetch_config(&client) {
         // A standalone server has no members, but it may have taken over.
-        Err(_) if any_server(access, |sample| sample.is_takeover_pending) => None,
+        Err(_) if any_server(connector, |sample| sample.is_takeover_pending) => None,
         // There is nothing to finalize, or an earlier run has done it. The transaction would only prevent a downgrade.
-        Err(_) if any_server(access, |sample| sample.role.as_deref() == Some("standalone")) => {
+        Err(_) if any_server(connector, |sample| sample.role.as_deref() == Some("standalone")) => {
             return Ok(Report::default());
         }
-        now => Some(now?),
+        current => Some(current?),
     };
-    let survey = || now.as_ref().map_or_else(Survey::default, |now| Survey::of(access, now));
+    let survey = || current.as_ref().map_or_else(Survey::default, |current| Survey::collect(connector, current));
     match client.finalize_upgrade() {
         Ok(()) => Ok(Report { survey: survey(), ..Report::default() }),
         Err(Error::Refused { code: code::NO_NODE, .. }) => Err(format!(
@@ -25,10 +26,10 @@ pub(super) fn finalize(access: &Access) -> Result<Report, String> {
              do not\n{}",
             survey().text().trim_end()
         )),
-        Err(error) => Err(refusal::words_for_operator(&error)),
+        Err(error) => Err(errors::describe_admin_error(&error)),
     }
 }
 
-fn any_server(access: &Access, holds: impl Fn(&Sample) -> bool) -> bool {
-    access.servers.names().iter().any(|name| access.poll(name).sample().is_some_and(&holds))
+fn any_server(connector: &Connector, predicate: impl Fn(&Sample) -> bool) -> bool {
+    connector.servers.names().iter().any(|name| connector.poll(name).sample().is_some_and(&predicate))
 }

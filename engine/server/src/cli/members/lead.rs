@@ -1,37 +1,38 @@
 //! `ringkeeper members lead`: moves the leadership to a named server.
 
-use super::access::{Access, Current};
+use super::connector::{CommittedConfig, Connector};
 use super::survey::Survey;
-use super::{Report, current, refusal, retry_while};
+use super::{Report, errors, fetch_config, retry_while};
 use ringkeeper_client::{Client, Error, code};
 
-/// Has this member lead, and waits until it does.
-pub(super) fn lead(access: &Access, id: u8) -> Result<Report, String> {
-    let now: Current = current(&access.explained_session()?)?;
-    let before = Survey::of(access, &now);
+/// Transfers the leadership to server `id`, and waits until it reports that it leads.
+pub(super) fn lead(connector: &Connector, id: u8) -> Result<Report, String> {
+    let current: CommittedConfig = fetch_config(&connector.session_with_diagnosis()?)?;
+    let before = Survey::collect(connector, &current);
     before.check_voter(id)?;
-    if let Err(error) = request(access, id) {
-        // A server of an earlier release does not know that it has fulfilled the request.
-        let survey = Survey::of(access, &now);
+    if let Err(error) = request_transfer(connector, id) {
+        // An earlier release may report an error although the transfer has succeeded.
+        let survey = Survey::collect(connector, &current);
         if survey.leader() != Some(id) {
-            return Err(refusal::words_for_leader(&error, id, &survey));
+            return Err(errors::describe_transfer_error(&error, id, &survey));
         }
     }
-    let survey: Survey = retry_while(access, || Survey::of(access, &now), |survey| survey.leader() != Some(id));
+    let survey: Survey =
+        retry_while(connector, || Survey::collect(connector, &current), |survey| survey.leader() != Some(id));
     let former: Option<u8> = before.leader().filter(|former| *former != id);
     let undo = former.map(|former| vec!["lead".to_owned(), former.to_string()]);
     Ok(Report { survey, undo: undo.into_iter().collect(), ..Report::default() })
 }
 
-/// Sends the request, again if the leader has changed or the connection was lost: a leader with `leaderServes=no` closes those of
-/// its clients. Each attempt begins a session, and so learns of the newest epoch.
-fn request(access: &Access, id: u8) -> Result<(), Error> {
+/// Requests the transfer, and retries after a leader change or a lost connection: a new leader with `leaderServes=no`
+/// disconnects its clients. Each attempt opens a new session to learn the current epoch.
+fn request_transfer(connector: &Connector, id: u8) -> Result<(), Error> {
     let attempt = || {
-        let client: Client = access.session()?;
+        let client: Client = connector.session()?;
         client.sync("/")?;
         client.transfer_leadership(id)
     };
-    retry_while(access, attempt, |answer| {
-        matches!(answer, Err(Error::Refused { code: code::BAD_VERSION, .. } | Error::ConnectionLost { .. }))
+    retry_while(connector, attempt, |result| {
+        matches!(result, Err(Error::Refused { code: code::BAD_VERSION, .. } | Error::ConnectionLost { .. }))
     })
 }

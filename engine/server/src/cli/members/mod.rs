@@ -1,20 +1,20 @@
-//! `ringkeeper members`: shows the servers of an ensemble, changes them while it works, moves the leadership, and spreads
-//! the clients.
+//! `ringkeeper members`: shows the servers of an ensemble, changes them while it runs, moves the leadership, and
+//! spreads the clients.
 
-mod access;
 mod balance;
 mod change;
 mod checks;
+mod connector;
+mod errors;
 mod finalize;
 mod lead;
-mod refusal;
 mod survey;
 
-use super::ensemble::seconds;
+use super::ensemble::seconds_parser;
 use super::{Failure, print};
-use access::{Access, Current};
-use change::{Change, Line, RequestedChange, undo};
+use change::{Change, RequestedChange, ServerEntry, undo_commands};
 use clap::{Args, Subcommand};
+use connector::{CommittedConfig, Connector};
 use ringkeeper_client as client;
 use ringkeeper_client::{Client, Error, Login, Tls, code};
 use ringkeeper_config::exit::Status;
@@ -26,8 +26,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 use survey::Survey;
 
-/// Time between two questions whether the servers are ready.
-const PAUSE: Duration = Duration::from_millis(100);
+const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 const EXAMPLES: &str = "\
 Examples:
@@ -59,7 +58,7 @@ pub(super) struct Arguments {
     #[command(flatten)]
     connection: ConnectionArgs,
     /// Response timeout for each server
-    #[arg(long, value_name = "SECONDS", default_value = "3", value_parser = seconds())]
+    #[arg(long, value_name = "SECONDS", default_value = "3", value_parser = seconds_parser())]
     timeout: Duration,
     /// Print a JSON object
     #[arg(long)]
@@ -74,8 +73,8 @@ enum Action {
     Add {
         #[command(flatten)]
         checks: Checks,
-        #[arg(id = "line", value_name = "ID=ENTRY", required = true, value_parser = Line::parse, help = LINE_HELP)]
-        lines: Vec<Line>,
+        #[arg(id = "line", value_name = "ID=ENTRY", required = true, value_parser = ServerEntry::parse, help = LINE_HELP)]
+        lines: Vec<ServerEntry>,
     },
     /// Remove servers
     Remove(Selection),
@@ -85,8 +84,8 @@ enum Action {
         checks: Checks,
         #[arg(help = ID_HELP)]
         id: u8,
-        #[arg(value_name = "ID=ENTRY", value_parser = Line::parse, help = LINE_HELP)]
-        line: Line,
+        #[arg(value_name = "ID=ENTRY", value_parser = ServerEntry::parse, help = LINE_HELP)]
+        line: ServerEntry,
     },
     /// Promote observers to voters
     Promote(Selection),
@@ -121,26 +120,26 @@ struct Selection {
 }
 
 pub(super) fn run(arguments: &Arguments) -> Result<ExitCode, Failure> {
-    let access: Access = access(arguments).map_err(Failure::usage)?;
-    let change = |requested, Checks { force }| change_members(&access, requested, force);
-    let done: Result<Report, String> = match arguments.action.clone() {
-        None => list(&access),
+    let connector: Connector = build_connector(arguments).map_err(Failure::usage)?;
+    let change = |requested, Checks { force }| change_members(&connector, requested, force);
+    let result: Result<Report, String> = match arguments.action.clone() {
+        None => list(&connector),
         Some(Action::Add { checks, lines }) => change(RequestedChange::Add(lines), checks),
         Some(Action::Remove(Selection { checks, ids })) => change(RequestedChange::Remove(ids), checks),
         Some(Action::Replace { checks, id, line }) => change(RequestedChange::Replace(id, line), checks),
-        Some(Action::Promote(Selection { checks, ids })) => change(RequestedChange::Vote(ids, true), checks),
-        Some(Action::Demote(Selection { checks, ids })) => change(RequestedChange::Vote(ids, false), checks),
-        Some(Action::Lead { id }) => lead::lead(&access, id),
-        Some(Action::Balance) => balance::balance(&access),
-        Some(Action::Finalize) => finalize::finalize(&access),
+        Some(Action::Promote(Selection { checks, ids })) => change(RequestedChange::SetVoting(ids, true), checks),
+        Some(Action::Demote(Selection { checks, ids })) => change(RequestedChange::SetVoting(ids, false), checks),
+        Some(Action::Lead { id }) => lead::lead(&connector, id),
+        Some(Action::Balance) => balance::balance(&connector),
+        Some(Action::Finalize) => finalize::finalize(&connector),
     };
-    let report = done.map_err(|error| Failure::new(Status::Failed, error))?;
+    let report = result.map_err(|error| Failure::new(Status::Failed, error))?;
     Ok(print(&if arguments.json { report.json() } else { report.text(&arguments.connection) }))
 }
 
-fn access(arguments: &Arguments) -> Result<Access, String> {
+fn build_connector(arguments: &Arguments) -> Result<Connector, String> {
     let connection = Connection::new(&arguments.connection, Sources::default())?;
-    Ok(Access {
+    Ok(Connector {
         servers: connection.servers()?,
         tls: connection.tls()?.map(Tls::new),
         login: connection.login_or_java_flags()?.map(Login::from),
@@ -153,29 +152,30 @@ fn access(arguments: &Arguments) -> Result<Access, String> {
 #[derive(Default)]
 struct Report {
     survey: Survey,
-    /// Commands that undo a change: the words behind `ringkeeper members`.
+    /// Arguments of the `ringkeeper members` commands that undo the change.
     undo: Vec<Vec<String>>,
     /// Servers for these commands, if those of the command line have left the ensemble.
-    others: Option<String>,
+    remaining_servers: Option<String>,
     /// Number of connections of each server, if the command is about them.
     connections: Option<String>,
 }
 
 impl Report {
     /// The commands that undo a change repeat the given options, except for a password.
-    fn text(&self, given: &ConnectionArgs) -> String {
-        let others = self.others.clone().filter(|_| !matches!(given.server, Some(Servers::File(..))));
-        let servers: Option<String> = others.or_else(|| given.server.as_ref().map(ToString::to_string));
-        let files: Vec<String> = given.credentials.file_flags();
+    fn text(&self, connection: &ConnectionArgs) -> String {
+        let remaining_servers =
+            self.remaining_servers.clone().filter(|_| !matches!(connection.server, Some(Servers::File(..))));
+        let servers: Option<String> = remaining_servers.or_else(|| connection.server.as_ref().map(ToString::to_string));
+        let files: Vec<String> = connection.credentials.file_flags();
         let mut text: String = self.survey.text();
         text.extend(self.connections.iter().map(|connections| format!("connections {connections}\n")));
-        if !self.undo.is_empty() && given.credentials.auth.is_some() {
+        if !self.undo.is_empty() && connection.credentials.auth.is_some() {
             text += "note: to undo this, pass --auth again, or set RINGKEEPER_AUTH\n";
         }
-        for words in &self.undo {
+        for arguments in &self.undo {
             let servers = servers.iter().flat_map(|servers| ["-s", servers]);
-            let words: Vec<&str> = servers.chain(files.iter().chain(words).map(String::as_str)).collect();
-            text += &format!("undo: ringkeeper members {}\n", shlex::try_join(words).unwrap_or_default());
+            let arguments: Vec<&str> = servers.chain(files.iter().chain(arguments).map(String::as_str)).collect();
+            text += &format!("undo: ringkeeper members {}\n", shlex::try_join(arguments).unwrap_or_default());
         }
         text
     }
@@ -189,83 +189,91 @@ impl Report {
     }
 }
 
-fn list(access: &Access) -> Result<Report, String> {
-    let client: Client = access.explained_session()?;
-    Ok(Report { survey: Survey::of(access, &current(&client)?), ..Report::default() })
+fn list(connector: &Connector) -> Result<Report, String> {
+    let client: Client = connector.session_with_diagnosis()?;
+    Ok(Report { survey: Survey::collect(connector, &fetch_config(&client)?), ..Report::default() })
 }
 
-fn current(client: &Client) -> Result<Current, String> {
-    let (text, _) = client.config(false).map_err(|error| refusal::words(&error))?;
-    Current::read(text).ok_or_else(|| refusal::words(&Error::refused(code::UNIMPLEMENTED, None)))
+fn fetch_config(client: &Client) -> Result<CommittedConfig, String> {
+    let (text, _) = client.config(false).map_err(|error| errors::describe(&error))?;
+    CommittedConfig::parse(text).ok_or_else(|| errors::describe(&Error::refused(code::UNIMPLEMENTED, None)))
 }
 
-fn change_members(access: &Access, requested: RequestedChange, force: bool) -> Result<Report, String> {
-    let in_words = |error: Error| refusal::words(&error);
-    let client: Client = access.explained_session()?;
-    client.sync("/").map_err(in_words)?;
-    let now: Current = current(&client)?;
-    let survey = Survey::of(access, &now);
-    let before = survey.lines();
-    let change = Change::of(requested, &before)?;
-    let next: Membership = after(&now.members, &change)?;
+fn change_members(connector: &Connector, requested: RequestedChange, force: bool) -> Result<Report, String> {
+    let describe = |error: Error| errors::describe(&error);
+    let client: Client = connector.session_with_diagnosis()?;
+    client.sync("/").map_err(describe)?;
+    let current: CommittedConfig = fetch_config(&client)?;
+    let survey = Survey::collect(connector, &current);
+    let before = survey.members_by_id();
+    let change = Change::plan(requested, &before)?;
+    let next: Membership = apply_change(&current.members, &change)?;
     if !force {
-        checks::check(access, &survey, &now, &next, &change)?;
+        checks::check(connector, &survey, &current, &next, &change)?;
     }
-    let done: Current = match request(&client, &change, &now) {
-        Err(Error::Refused { code: code::NEW_CONFIG_NO_QUORUM, .. }) if change.in_two_steps(&now.members).is_some() => {
-            in_two_steps(access, &client, &change, &now)?
+    let result: CommittedConfig = match reconfigure(&client, &change, &current) {
+        Err(Error::Refused { code: code::NEW_CONFIG_NO_QUORUM, .. })
+            if change.split_promotion(&current.members).is_some() =>
+        {
+            promote_in_two_steps(connector, &client, &change, &current)?
         }
-        done => done.map_err(in_words)?,
+        result => result.map_err(describe)?,
     };
-    let others: Option<String> = survey.others_than(&change.leaving, &access.servers);
-    // Other voters have to elect a leader.
-    let survey: Survey = retry_while(access, || Survey::of(access, &done), |survey| !survey.has_leader());
-    let undo = undo(&before, &survey.lines());
-    Ok(Report { survey, undo, others, connections: None })
+    let remaining_servers: Option<String> = survey.remaining_servers(&change.leaving, &connector.servers);
+    // A new voter set may have to elect a leader first.
+    let survey: Survey = retry_while(connector, || Survey::collect(connector, &result), |survey| !survey.has_leader());
+    let undo = undo_commands(&before, &survey.members_by_id());
+    Ok(Report { survey, undo, remaining_servers, connections: None })
 }
 
 /// Returns the members after a change.
-fn after(now: &Membership, change: &Change) -> Result<Membership, String> {
-    if !now.rule().is_empty() {
+fn apply_change(current: &Membership, change: &Change) -> Result<Membership, String> {
+    if !current.rule().is_empty() {
         return Err(
             "the ensemble uses groups, so its members can only be changed as a whole: use `reconfig -members` \
             in `ringkeeper cli`"
                 .to_owned(),
         );
     }
-    let next = now.changed(change.joining_text().as_deref(), change.leaving_text().as_deref());
-    let next: Membership = next.map_err(|code| refusal::words(&Error::refused(code as i32, None)))?;
+    let next = current.changed(change.joining_text().as_deref(), change.leaving_text().as_deref());
+    let next: Membership = next.map_err(|code| errors::describe(&Error::refused(code as i32, None)))?;
     if next.voters().is_empty() { Err("the change would leave no voters".to_owned()) } else { Ok(next) }
 }
 
-/// Sends a change, and waits until the new members decide.
-fn request(client: &Client, change: &Change, now: &Current) -> Result<Current, Error> {
+/// Sends a change, and returns the configuration once it is committed.
+fn reconfigure(client: &Client, change: &Change, current: &CommittedConfig) -> Result<CommittedConfig, Error> {
     let (joining, leaving) = (change.joining_text(), change.leaving_text());
     let request = client::Change { joining: joining.as_deref(), leaving: leaving.as_deref(), members: None };
-    let text = match client.reconfigure(&request, now.version.0.cast_signed()) {
+    let text = match client.reconfigure(&request, current.version.0.cast_signed()) {
         Ok((text, _)) => text,
-        // The server may have left its role with the change. Its answer is lost then, and the members tell whether it is done.
-        Err(lost @ Error::ConnectionLost { .. }) => {
+        // The change itself may have closed the connection. Read the configuration to see whether it was applied.
+        Err(error @ Error::ConnectionLost { .. }) => {
             client.sync("/")?;
             let (text, _) = client.config(false)?;
-            let next = now.members.changed(joining.as_deref(), leaving.as_deref()).ok();
-            let is_done = Current::read(text.clone()).is_some_and(|found| Some(found.members) == next);
-            if is_done { text } else { return Err(lost) }
+            let next = current.members.changed(joining.as_deref(), leaving.as_deref()).ok();
+            let is_done = CommittedConfig::parse(text.clone()).is_some_and(|found| Some(found.members) == next);
+            if is_done { text } else { return Err(error) }
         }
         Err(error) => return Err(error),
     };
-    Current::read(text).ok_or(Error::Mismatch)
+    CommittedConfig::parse(text).ok_or(Error::Mismatch)
 }
 
-/// Lets observers leave, and return as voters.
-fn in_two_steps(access: &Access, client: &Client, change: &Change, now: &Current) -> Result<Current, String> {
-    let Some([leave, join]) = change.in_two_steps(&now.members) else { return Err(String::new()) };
-    let without: Current = request(client, &leave, now).map_err(|error| refusal::words(&error))?;
-    // The leader has to notice that they follow it as before.
-    let is_early = |done: &Result<_, _>| matches!(done, Err(Error::Refused { code: code::NEW_CONFIG_NO_QUORUM, .. }));
-    retry_while(access, || request(client, &join, &without), is_early).map_err(|error| {
+/// Removes observers, and then adds them again as voters: see [`Change::split_promotion`].
+fn promote_in_two_steps(
+    connector: &Connector,
+    client: &Client,
+    change: &Change,
+    current: &CommittedConfig,
+) -> Result<CommittedConfig, String> {
+    let Some([leave, join]) = change.split_promotion(&current.members) else { return Err(String::new()) };
+    let without: CommittedConfig = reconfigure(client, &leave, current).map_err(|error| errors::describe(&error))?;
+    // The second step is rejected until the removed servers follow the leader as non-members.
+    let is_early =
+        |result: &Result<_, _>| matches!(result, Err(Error::Refused { code: code::NEW_CONFIG_NO_QUORUM, .. }));
+    retry_while(connector, || reconfigure(client, &join, &without), is_early).map_err(|error| {
         let lines: Vec<String> = join.joining.iter().map(|(id, line)| format!("'{id}={line}'")).collect();
-        let (why, lines) = (refusal::words(&error), lines.join(" "));
+        let (why, lines) = (errors::describe(&error), lines.join(" "));
         format!(
             "{why}; the observers have been removed and are not members now: run `ringkeeper members add {lines}` to \
              complete the change"
@@ -274,13 +282,13 @@ fn in_two_steps(access: &Access, client: &Client, change: &Change, now: &Current
 }
 
 /// Repeats an attempt while `is_pending` holds for its result, at most until the timeout has passed.
-fn retry_while<T>(access: &Access, attempt: impl Fn() -> T, is_pending: impl Fn(&T) -> bool) -> T {
-    let deadline: Instant = Instant::now() + access.timeout;
+fn retry_while<T>(connector: &Connector, attempt: impl Fn() -> T, is_pending: impl Fn(&T) -> bool) -> T {
+    let deadline: Instant = Instant::now() + connector.timeout;
     loop {
         let result = attempt();
         if !is_pending(&result) || Instant::now() >= deadline {
             return result;
         }
-        thread::sleep(PAUSE);
+        thread::sleep(RETRY_INTERVAL);
     }
 }

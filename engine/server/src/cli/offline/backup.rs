@@ -1,10 +1,12 @@
-//! `ringkeeper backup`.
+//! `ringkeeper backup`: makes an incremental backup of a local or remote server, or downloads a single snapshot.
 
 use super::download::{RemoteSource, save_snapshot};
+use super::output::print_result;
 use super::remote::Remote;
 use super::target::{give_to_owner, non_root_owner};
-use super::{JSON_HELP, LOG_DIR_HELP, counted, locate, tell};
+use super::{JSON_HELP, LOG_DIR_HELP, locate};
 use crate::cli::admin_client::Address;
+use crate::cli::progress::with_progress;
 use anyhow::Context as _;
 use clap::Args;
 use ringkeeper_config::units;
@@ -66,14 +68,14 @@ pub(in crate::cli) struct Arguments {
     #[arg(long, value_name = "BACKUP_DIR", requires = "server", conflicts_with = "to")]
     into: Option<PathBuf>,
     /// Delete the files that only states older than this need, such as 7d [default: keep all]
-    #[arg(long, value_name = "AGE", value_parser = age, conflicts_with = "to")]
+    #[arg(long, value_name = "AGE", value_parser = parse_age, conflicts_with = "to")]
     keep: Option<i64>,
     #[arg(long, help = JSON_HELP)]
     json: bool,
 }
 
 /// Parses a duration into milliseconds. It needs a unit: a misread number, or `m` for months, would delete backups.
-fn age(text: &str) -> Result<i64, String> {
+fn parse_age(text: &str) -> Result<i64, String> {
     let has_unit =
         text.ends_with(char::is_alphabetic) && !text.ends_with(['m', 'M']) && !text.contains(['x', 'X', '#']);
     let millis = units::parse(text, "ms").ok().filter(|_| has_unit);
@@ -84,46 +86,49 @@ pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
     let now = jiff::Timestamp::now().as_millisecond();
     let keep_from = arguments.keep.map(|age| WallMs(now.saturating_sub(age)));
     let (to, outcome, snapshot_field) = match (arguments.remote.address()?, &arguments.into) {
-        (Some(server), None) => return to_file(&server, arguments),
+        (Some(server), None) => return download_snapshot(&server, arguments),
         (Some(server), Some(to)) => (to, take(&mut RemoteSource(&server), to, keep_from), "snapshot_received"),
         (None, _) => {
-            let (from, to) = arguments.data_dir.as_ref().zip(arguments.backup.as_ref()).expect("clap demands them");
-            let from = locate::ringkeeper(from, arguments.log_dir.as_deref())?;
+            let (from, to) = arguments.data_dir.as_ref().zip(arguments.backup.as_ref()).expect("clap requires them");
+            let from = locate::ringkeeper_dirs(from, arguments.log_dir.as_deref())?;
             (to, take_local(&from, to, keep_from), "snapshot_copied")
         }
     };
-    let stale = outcome.as_ref().err().and_then(anyhow::Error::downcast_ref::<StaleBackup>).filter(|_| arguments.json);
-    let (taken, error) = match stale {
-        Some(stale) => (stale.result.clone(), outcome.err()),
-        None => (outcome?, None),
+    let stale = outcome.as_ref().err().and_then(anyhow::Error::downcast_ref::<StaleBackup>);
+    // With `--json`, the result of a stale backup is printed before the command fails.
+    let (result, error) = match stale {
+        Some(stale) if arguments.json => (stale.result.clone(), outcome.err()),
+        _ => (outcome?, None),
     };
-    let facts = json!({
+    let summary = json!({
         "backup": to.display().to_string(),
-        snapshot_field: taken.snapshot.map(|zxid| zxid.to_string()),
-        "new_transactions": taken.transactions,
-        "bytes": taken.bytes,
-        "reaches_zxid": taken.last.to_string(),
-        "deleted_files": keep_from.map(|_| taken.deleted),
+        snapshot_field: result.snapshot.map(|zxid| zxid.to_string()),
+        "new_transactions": result.transactions,
+        "bytes": result.bytes,
+        "reaches_zxid": result.last.to_string(),
+        "deleted_files": keep_from.map(|_| result.deleted),
     });
-    let status = tell([facts, locate::written([to])], arguments.json)?;
+    let status = print_result([summary, locate::written_directories([to])], arguments.json)?;
     error.map_or(Ok(status), Err)
 }
 
 fn take_local(from: &Directories, to: &Path, keep_from: Option<WallMs>) -> anyhow::Result<BackupResult> {
     // A run by root must not leave files that the next scheduled run, as the server's user, cannot read.
-    let is_servers = is_root() && non_root_owner(to).is_some_and(|owner| non_root_owner(&from.data) == Some(owner));
-    let existing: Option<HashSet<String>> = is_servers.then(|| names(to)).transpose()?.map(HashSet::from_iter);
-    let (taken, omitted) = counted("transactions:", |progress| {
+    let needs_chown = is_root() && non_root_owner(to).is_some_and(|owner| non_root_owner(&from.data) == Some(owner));
+    let existing: Option<HashSet<String>> = needs_chown.then(|| names(to)).transpose()?.map(HashSet::from_iter);
+    let (result, omitted) = with_progress("transactions:", |progress| {
         let mut source = LocalSource { from, progress, omitted: None };
         (take(&mut source, to, keep_from), source.omitted)
     });
     if let Some(end) = omitted {
         eprintln!("warning: {}", end.describe_omitted());
     }
-    if let Some(existing) = existing.filter(|_| to.exists()) {
+    if let Some(existing) = existing
+        && to.exists()
+    {
         give_to_owner(to, &|name| !existing.contains(name));
     }
-    taken
+    result
 }
 
 pub(super) fn take(source: &mut dyn Source, to: &Path, keep_from: Option<WallMs>) -> anyhow::Result<BackupResult> {
@@ -131,31 +136,31 @@ pub(super) fn take(source: &mut dyn Source, to: &Path, keep_from: Option<WallMs>
 }
 
 /// Writes the present state to a file.
-fn to_file(server: &Address, arguments: &Arguments) -> anyhow::Result<ExitCode> {
+fn download_snapshot(server: &Address, arguments: &Arguments) -> anyhow::Result<ExitCode> {
     let to = arguments.to.as_deref().context("no destination: pass --into BACKUP_DIR or --to FILE")?;
     anyhow::ensure!(
         !BackupDir::is_backup(to),
         "{} is an incremental backup directory: use --into instead of --to, or pass a file name",
         to.display()
     );
-    let mut response = server.get("snapshot")?.or_refusal()?;
+    let mut response = server.get("snapshot")?.error_for_status()?;
     let zxid = response.last_zxid()?;
     let to = if to.is_dir() { to.join(snapshot_name(zxid)) } else { to.to_owned() };
     let directories = RemoteSource(server).directories();
     let bytes = save_snapshot(&to, directories.as_ref(), |file| super::download::receive(&mut response, file))?;
-    let facts = json!({"backup": to.display().to_string(), "zxid": zxid.to_string(), "bytes": bytes});
-    tell([facts, locate::written(to.parent())], arguments.json)
+    let summary = json!({"backup": to.display().to_string(), "zxid": zxid.to_string(), "bytes": bytes});
+    print_result([summary, locate::written_directories(to.parent())], arguments.json)
 }
 
 #[cfg(test)]
 mod tests {
-    use super::age;
+    use super::parse_age;
 
     #[test]
     fn an_age_needs_a_unit_that_cannot_be_misread() {
-        assert_eq!(["7d", "36h", "0s"].map(age), [Ok(604_800_000), Ok(129_600_000), Ok(0)]);
-        for wrong in ["7", "", "-1d", "0x7d", "1M", "3m", "2w", "week"] {
-            assert!(age(wrong).is_err(), "{wrong}");
+        assert_eq!(["7d", "36h", "0s"].map(parse_age), [Ok(604_800_000), Ok(129_600_000), Ok(0)]);
+        for invalid in ["7", "", "-1d", "0x7d", "1M", "3m", "2w", "week"] {
+            assert!(parse_age(invalid).is_err(), "{invalid}");
         }
     }
 }

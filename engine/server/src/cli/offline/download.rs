@@ -1,7 +1,7 @@
 //! Downloads snapshots and transactions from an admin server.
 
-use super::Progress;
 use crate::cli::admin_client::{Address, HttpResponse};
+use crate::cli::progress::Progress;
 use anyhow::Context as _;
 use ringkeeper_core::frame::Frame;
 use ringkeeper_core::ids::Zxid;
@@ -20,8 +20,9 @@ pub(super) const MIB: u64 = 1 << 20;
 /// HTTP status of a server whose log does not go back far enough.
 const GONE: u16 = 410;
 /// HTTP status of a server that has sent a snapshot too recently.
-pub(super) const TOO_SOON: u16 = 429;
+pub(super) const TOO_MANY_REQUESTS: u16 = 429;
 
+/// A backup source that reads from a running server.
 pub(super) struct RemoteSource<'a>(pub(super) &'a Address);
 
 impl Source for RemoteSource<'_> {
@@ -44,39 +45,40 @@ impl Source for RemoteSource<'_> {
         Some(Directories::new(path("data_dir")?, path("data_log_dir")))
     }
 
-    fn transactions(&mut self, after: Zxid, each: &mut dyn FnMut(&Frame<'_>) -> bool) -> anyhow::Result<Fetched> {
+    fn transactions(&mut self, after: Zxid, on_frame: &mut dyn FnMut(&Frame<'_>) -> bool) -> anyhow::Result<Fetched> {
         let response = self.0.get(&format!("transactions?after={after}"))?;
         let ensemble = response.header("ensemble").and_then(|text| u64::from_str_radix(text, 16).ok());
         if response.status == GONE {
             return Ok(Fetched { ensemble, reach: Reach::Gone });
         }
-        let response = match response.or_refusal() {
+        let response = match response.error_for_status() {
             Ok(response) => response,
             Err(error) => return Ok(Fetched { ensemble, reach: Reach::of_error(&error.to_string()).ok_or(error)? }),
         };
         anyhow::ensure!(ensemble.is_some(), "the response has no valid ensemble header");
         if response.last_zxid()? != after {
             let mut progress = Progress::new("transactions:");
-            let mut counted = |frame: &Frame<'_>| {
+            let mut visit = |frame: &Frame<'_>| {
                 progress.step();
-                Ok(each(frame))
+                Ok(on_frame(frame))
             };
-            read_frames(response.into_body(), &mut counted).context("receiving transactions")?;
+            read_frames(response.into_body(), &mut visit).context("receiving transactions")?;
         }
         Ok(Fetched { ensemble, reach: Reach::Continues })
     }
 
     fn snapshot(&mut self, after: Zxid, to: &BackupDir) -> anyhow::Result<Zxid> {
         let response = self.0.get("snapshot")?;
-        let is_too_soon = response.status == TOO_SOON;
-        let later = |error: anyhow::Error| if is_too_soon { NoNewerSnapshot(error.to_string()).into() } else { error };
-        let mut response = response.or_refusal().map_err(later)?;
+        let is_too_soon = response.status == TOO_MANY_REQUESTS;
+        let classify =
+            |error: anyhow::Error| if is_too_soon { NoNewerSnapshot(error.to_string()).into() } else { error };
+        let mut response = response.error_for_status().map_err(classify)?;
         let zxid = response.last_zxid()?;
         if zxid <= after {
-            let why = format!(
+            let reason = format!(
                 "the server is at {zxid}, behind the backup: use another server, or wait until it has caught up"
             );
-            return Err(NoNewerSnapshot(why).into());
+            return Err(NoNewerSnapshot(reason).into());
         }
         to.add_snapshot(zxid, |file| receive(&mut response, file).map(drop))?;
         Ok(zxid)
@@ -86,10 +88,11 @@ impl Source for RemoteSource<'_> {
 /// Writes the body of a response to a file, and shows the progress. Returns its length.
 pub(super) fn receive(response: &mut HttpResponse, mut file: &mut dyn Write) -> anyhow::Result<u64> {
     let mut progress = Progress::new("received:");
-    response.save(&mut file, &mut |done| progress.say(&format!("received {} MiB", done / MIB)))
+    response.save(&mut file, &mut |done| progress.show(&format!("received {} MiB", done / MIB)))
 }
 
-/// Saves a snapshot that `fill` writes. The file gets its name only when it is on the disk and has passed all checksums.
+/// Saves a snapshot that `fill` writes. The file gets its name only when it is on the disk and has passed all
+/// checksums.
 pub(super) fn save_snapshot<T>(
     to: &Path,
     server: Option<&Directories>,
@@ -98,13 +101,13 @@ pub(super) fn save_snapshot<T>(
     let partial = to.with_added_extension("part");
     let reserve = server.map(|server| Reserve::for_backups(server, directory_of(to))).unwrap_or_default();
     let mut file = create(&partial).with_context(|| partial.display().to_string())?;
-    let filled = fill(&mut reserve.guard(&mut file)).and_then(|filled| Ok(file.sync_all().map(|()| filled)?));
-    if filled.as_ref().is_err_and(is_disk_full) && fs::remove_file(&partial).is_ok() {
-        return filled.with_context(|| format!("writing {}", to.display()));
+    let result = fill(&mut reserve.guard(&mut file)).and_then(|result| Ok(file.sync_all().map(|()| result)?));
+    if result.as_ref().is_err_and(is_disk_full) && fs::remove_file(&partial).is_ok() {
+        return result.with_context(|| format!("writing {}", to.display()));
     }
-    let filled = filled.with_context(|| format!("{} is not complete", partial.display()))?;
+    let result = result.with_context(|| format!("{} is not complete", partial.display()))?;
     drop(file);
     check_snapshot(&partial)?;
     let renamed = fs::rename(&partial, to).and_then(|()| sync_directory(&to.with_file_name(".")));
-    renamed.with_context(|| to.display().to_string()).map(|()| filled)
+    renamed.with_context(|| to.display().to_string()).map(|()| result)
 }

@@ -1,12 +1,13 @@
 //! `ringkeeper export`: converts a Ringkeeper data directory to one that ZooKeeper starts from.
 
-use super::{JSON_HELP, LOG_DIR_HELP, Progress, TARGET_HELP, locate, print_findings, target, tell, tree_facts};
+use super::output::{print_findings, print_result};
+use super::{JSON_HELP, LOG_DIR_HELP, TARGET_HELP, locate, target, tree_summary};
+use crate::cli::progress::Progress;
 use crate::cli::zookeeper_limits::{oversized_znode, unsupported_znode_types, values_with_units};
 use anyhow::Context as _;
 use clap::Args;
 use ringkeeper_core::ids::Zxid;
-use ringkeeper_offline::source;
-use ringkeeper_offline::zookeeper;
+use ringkeeper_offline::{source, zookeeper};
 use serde_json::json;
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -30,7 +31,7 @@ extendedTypesEnabled=true, ZooKeeper treats TTL znodes as ephemeral znodes of ex
 docs/guides/migration.md for the full procedure.
 Exit status: 0 exported, 1 failed, 2 invalid command line.";
 
-pub(super) const SALVAGE: &str =
+pub(super) const SALVAGE_HINT: &str =
     "export from another server, or save what is left with `ringkeeper restore ZOO_CFG NEW_DIR` and export that";
 
 /// Convert a Ringkeeper data directory to a ZooKeeper data directory
@@ -52,18 +53,18 @@ pub(in crate::cli) struct Arguments {
 }
 
 pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
-    let from = locate::ringkeeper(&arguments.data_dir, arguments.log_dir.as_deref())?;
-    let target_dirs = locate::zookeeper(&arguments.zookeeper_dir, None)?;
+    let from = locate::ringkeeper_dirs(&arguments.data_dir, arguments.log_dir.as_deref())?;
+    let target_dirs = locate::zookeeper_dirs(&arguments.zookeeper_dir, None)?;
     from.must_exist()?;
     zookeeper::must_be_empty(&target_dirs)?;
-    // `digest.enabled=false` may also be a flag of the JVM, and ZooKeeper never needs the digest.
+    // If the target is a zoo.cfg, omit the digest: a JVM flag may disable it there, and ZooKeeper can start without it.
     let (to, with_digest) = (&target_dirs.data, !arguments.no_digest && !arguments.zookeeper_dir.is_file());
     let mut progress = Progress::new("reading");
-    progress.say("reading");
+    progress.show("reading");
     let stored = source::read_whole_log(&from)?;
     drop(progress);
     if let Some(loss) = stored.loss.as_ref().filter(|loss| loss.log.is_some()) {
-        anyhow::bail!("{loss}: {SALVAGE}");
+        anyhow::bail!("{loss}: {SALVAGE_HINT}");
     }
     print_findings(&from.describe_losses(stored.loss.as_ref(), stored.epochs));
     anyhow::ensure!(
@@ -88,25 +89,24 @@ pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
         eprintln!("warning: {}", end.describe_included());
     }
     let types = unsupported_znode_types(&stored.tree).map(|(_, advice)| advice.to_owned());
-    for obstacle in types.chain(oversized_znode(&stored.tree, None)).chain(values_with_units(&arguments.zookeeper_dir))
-    {
-        eprintln!("warning: {obstacle}");
+    for warning in types.chain(oversized_znode(&stored.tree, None)).chain(values_with_units(&arguments.zookeeper_dir)) {
+        eprintln!("warning: {warning}");
     }
-    let lost = zookeeper::unresumable_sessions(&stored.tree);
-    if lost > 0 {
+    let expiring = zookeeper::unresumable_sessions(&stored.tree);
+    if expiring > 0 {
         eprintln!(
-            "warning: {lost} of {} sessions have random passwords, which ZooKeeper does not accept: their clients need \
+            "warning: {expiring} of {} sessions have random passwords, which ZooKeeper does not accept: their clients need \
              new sessions, and their ephemeral znodes are deleted after the session timeout",
             stored.tree.session_count()
         );
     }
-    let facts = json!({"exported": from.data.display().to_string(), "into": to.display().to_string()});
-    tell(
+    let summary = json!({"exported": from.data.display().to_string(), "into": to.display().to_string()});
+    print_result(
         [
-            facts,
-            locate::written(target_dirs.each()),
-            tree_facts(&stored.tree),
-            json!({"sessions_that_expire": lost, "bytes_written": bytes}),
+            summary,
+            locate::written_directories(target_dirs.each()),
+            tree_summary(&stored.tree),
+            json!({"sessions_that_expire": expiring, "bytes_written": bytes}),
         ],
         arguments.json,
     )

@@ -1,7 +1,9 @@
 //! `ringkeeper import`: converts a ZooKeeper data directory to one of Ringkeeper's.
 
 use super::lockout::Lockout;
-use super::{JSON_HELP, Progress, TARGET_HELP, TARGET_LOG_HELP, locate, print_findings, target, tell, tree_facts};
+use super::output::{print_findings, print_result};
+use super::{JSON_HELP, TARGET_HELP, TARGET_LOG_HELP, locate, target, tree_summary};
+use crate::cli::progress::Progress;
 use clap::Args;
 use ringkeeper_core::ids::{Epoch, WallMs, Zxid};
 use ringkeeper_core::jute::clickhouse::SERVED;
@@ -49,16 +51,16 @@ pub(in crate::cli) struct Arguments {
     #[arg(long, value_name = "DIR", help = TARGET_LOG_HELP)]
     log_dir: Option<PathBuf>,
     /// Ignore the transactions after this one
-    #[arg(long, value_name = "ZXID", value_parser = super::zxid)]
+    #[arg(long, value_name = "ZXID", value_parser = super::parse_zxid)]
     through: Option<u64>,
     #[arg(long, help = JSON_HELP)]
     json: bool,
 }
 
 pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
-    let from = locate::zookeeper(&arguments.zookeeper_dir, arguments.zookeeper_log_dir.as_deref())?;
+    let from = locate::zookeeper_dirs(&arguments.zookeeper_dir, arguments.zookeeper_log_dir.as_deref())?;
     let from = ZooKeeperDirs::find(&from.data, from.separate_log())?;
-    let to = locate::ringkeeper(&arguments.data_dir, arguments.log_dir.as_deref())?;
+    let to = locate::ringkeeper_dirs(&arguments.data_dir, arguments.log_dir.as_deref())?;
     to.must_be_empty()?;
     let through = arguments.through.map(Zxid);
 
@@ -71,16 +73,16 @@ pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
         print_findings(&findings);
         anyhow::bail!("{}: there are no transactions to import", from.describe());
     }
-    let lockout = Lockout::of(&tree);
-    let mut warnings: Vec<String> = lockout.warning().into_iter().chain(hidden(&tree)).collect();
+    let lockout = Lockout::scan(&tree);
+    let mut warnings: Vec<String> = lockout.warning().into_iter().chain(shadowed_znodes_warning(&tree)).collect();
     if let Some(through) = through.filter(|through| *through > last) {
         warnings.push(format!("there is no transaction {through}: the last one is {last}"));
     }
     // A full disk leaves these files empty. That only warns: the new ensemble is not bound by the old one's epochs.
     let [accepted, current] = ["acceptedEpoch", "currentEpoch"]
         .map(|name| from.read_epoch(name).inspect_err(|error| warnings.push(format!("{error:#}"))).unwrap_or(Epoch(0)));
-    let imported = tree_facts(&tree);
-    // If transactions were left out, a client that has seen the new epoch is really ahead of this state.
+    let imported = tree_summary(&tree);
+    // With `--through`, keep the old zxid: clients that have seen the current epoch really are ahead of this state.
     if through.is_none() {
         advance_to_epoch(&mut tree, current);
     }
@@ -100,8 +102,11 @@ pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
         "ephemeral_nodes_without_a_session": repairs.orphans.len(),
         "nodes_with_a_missing_acl": repairs.lost_acls,
     });
-    let status = tell([source, locate::written(to.each()), imported, checks, lockout.facts()], arguments.json);
-    // Last, so that they do not scroll away.
+    let status = print_result(
+        [source, locate::written_directories(to.each()), imported, checks, lockout.summary()],
+        arguments.json,
+    );
+    // Warnings are printed last, so that they do not scroll away.
     warnings.iter().for_each(|warning| eprintln!("warning: {warning}"));
     print_findings(&findings);
     status
@@ -116,8 +121,8 @@ fn digest_result(report: &Report, json: bool) -> Value {
     }
 }
 
-/// Returns a warning about nodes in whose place the server shows its own.
-fn hidden(tree: &Tree) -> Option<String> {
+/// Returns a warning if imported znodes are shadowed by those that the server provides for ClickHouse.
+fn shadowed_znodes_warning(tree: &Tree) -> Option<String> {
     let paths: Vec<&str> = SERVED.into_iter().filter(|path| tree.get(path).is_some()).collect();
     (!paths.is_empty()).then(|| {
         let paths = paths.join(", ");

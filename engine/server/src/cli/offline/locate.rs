@@ -10,39 +10,39 @@ use std::fs::File;
 use std::io::Read as _;
 use std::path::Path;
 
-/// No more of a file is read to find out whether it is a configuration.
-const MAX_CONFIGURATION: u64 = 1 << 20;
+/// Limit on reading a file that may turn out to be a large snapshot instead of a configuration.
+const MAX_CONFIG_BYTES: u64 = 1 << 20;
 
 /// Returns the directories of a Ringkeeper server. `log` is the directory of the log, if the command line has one.
-pub(super) fn ringkeeper(path: &Path, log: Option<&Path>) -> anyhow::Result<Directories> {
-    let Some(file) = configuration(path)? else { return Ok(Directories::new(path, log)) };
-    let in_file = configured(path, &file, log);
-    let found = configured(path, &command_inputs(file.file, Vec::new()).map_err(anyhow::Error::msg)?, log)?;
-    if in_file.is_ok_and(|in_file| in_file != found) {
-        let dirs: Vec<String> = found.each().map(absolute).collect();
+pub(super) fn ringkeeper_dirs(path: &Path, log: Option<&Path>) -> anyhow::Result<Directories> {
+    let Some(file) = read_configuration(path)? else { return Ok(Directories::new(path, log)) };
+    let in_file = configured_dirs(path, &file, log);
+    let effective = configured_dirs(path, &command_inputs(file.file, Vec::new()).map_err(anyhow::Error::msg)?, log)?;
+    if in_file.is_ok_and(|in_file| in_file != effective) {
+        let dirs: Vec<String> = effective.each().map(absolute).collect();
         eprintln!(
             "note: the environment overrides the directories in {} (variables, volumes or the systemd unit): using {}",
             path.display(),
             dirs.join(" and ")
         );
     }
-    Ok(found)
+    Ok(effective)
 }
 
-/// Returns the directories of a server that takes no settings from the environment.
-pub(super) fn zookeeper(path: &Path, log: Option<&Path>) -> anyhow::Result<Directories> {
-    configuration(path)?.map_or_else(|| Ok(Directories::new(path, log)), |file| configured(path, &file, log))
+/// Returns the directories of a ZooKeeper server, for which the environment is ignored.
+pub(super) fn zookeeper_dirs(path: &Path, log: Option<&Path>) -> anyhow::Result<Directories> {
+    read_configuration(path)?.map_or_else(|| Ok(Directories::new(path, log)), |file| configured_dirs(path, &file, log))
 }
 
 /// Returns true if the path is a configuration file, and not a directory or a file with data.
 pub(super) fn is_configuration(path: &Path) -> bool {
     // The dataDir may come from the environment.
-    let has_settings = || is_named_like_configuration(path) || zookeeper(path, None).is_ok();
+    let has_settings = || is_named_like_configuration(path) || zookeeper_dirs(path, None).is_ok();
     path.is_file() && !is_snapshot_file(path) && has_settings()
 }
 
-/// Returns the fact that says where a command has written.
-pub(super) fn written(dirs: impl IntoIterator<Item = impl AsRef<Path>>) -> Value {
+/// Returns the `directories` field of a command's result.
+pub(super) fn written_directories(dirs: impl IntoIterator<Item = impl AsRef<Path>>) -> Value {
     json!({"directories": dirs.into_iter().map(absolute).collect::<Vec<_>>()})
 }
 
@@ -53,11 +53,11 @@ pub(super) fn absolute(dir: impl AsRef<Path>) -> String {
 }
 
 /// Reads the argument as a configuration file; `None` if it names a directory.
-fn configuration(path: &Path) -> anyhow::Result<Option<Inputs>> {
+fn read_configuration(path: &Path) -> anyhow::Result<Option<Inputs>> {
     let shown = path.display();
     if path.is_file() {
         let mut bytes = Vec::new();
-        let read = File::open(path).and_then(|opened| opened.take(MAX_CONFIGURATION).read_to_end(&mut bytes));
+        let read = File::open(path).and_then(|opened| opened.take(MAX_CONFIG_BYTES).read_to_end(&mut bytes));
         read.with_context(|| shown.to_string())?;
         return Ok(Some(Inputs { file: Some((path.to_owned(), bytes)), ..Inputs::default() }));
     }
@@ -84,7 +84,7 @@ fn is_named_like_configuration(path: &Path) -> bool {
         || ["cfg", "conf", "config", "properties"].iter().any(|usual| resembles(extension, usual))
 }
 
-fn configured(path: &Path, inputs: &Inputs, log: Option<&Path>) -> anyhow::Result<Directories> {
+fn configured_dirs(path: &Path, inputs: &Inputs, log: Option<&Path>) -> anyhow::Result<Directories> {
     // Other settings do not matter here, and may be wrong.
     let settings = Settings::resolve(inputs, &mut Problems::default());
     let dir = |key| settings.text(key).map(Path::new);

@@ -1,4 +1,4 @@
-//! Finds permissions of SASL users. They have no effect until this server knows those users, too.
+//! Finds the znodes that clients are locked out of after a migration, unless Ringkeeper has the same SASL users.
 
 use ringkeeper_core::acl::{Acl, perms};
 use ringkeeper_core::tree::Tree;
@@ -6,38 +6,42 @@ use ringkeeper_offline::describe;
 use ringkeeper_zookeeper_files::nodes;
 use serde_json::{Value, json};
 
-/// Schemes by which a client can authenticate with any server.
-const PROVABLE: [&str; 4] = ["world", "digest", "ip", "x509"];
-/// Maximum number of nodes that are named.
-const NAMED: usize = 20;
+/// ACL schemes that need no list of users on the server.
+const BUILT_IN_SCHEMES: [&str; 4] = ["world", "digest", "ip", "x509"];
+const MAX_EXAMPLES: usize = 20;
 
 /// Nodes whose ACLs give permissions to SASL users.
 #[derive(Default)]
 pub(in crate::cli) struct Lockout {
-    /// Number of nodes on which only the super user has any permission.
-    closed: usize,
+    /// Number of znodes that grant permissions to SASL users only.
+    sasl_only: usize,
     /// Number of nodes on which other users have some permissions, but not all that the list gives.
-    narrowed: usize,
-    /// The first nodes of each kind, with their ACLs.
-    named: [Vec<String>; 2],
+    partly_sasl: usize,
+    /// Sample paths with their ACLs: first for `sasl_only`, then for `partly_sasl`.
+    examples: [Vec<String>; 2],
 }
 
 impl Lockout {
-    pub(in crate::cli) fn of(tree: &Tree) -> Lockout {
+    pub(in crate::cli) fn scan(tree: &Tree) -> Lockout {
         let mut lockout = Lockout::default();
         for (path, node) in nodes(tree) {
             let list = node.acl();
-            let (mut usable, mut lost) = (0, 0);
+            let (mut usable, mut needs_sasl) = (0, 0);
             for entry in list.as_deref().unwrap_or_default() {
-                *(if is_provable(entry) { &mut usable } else { &mut lost }) |= entry.perms & perms::ALL;
+                let granted = entry.perms & perms::ALL;
+                if has_built_in_scheme(entry) {
+                    usable |= granted;
+                } else {
+                    needs_sasl |= granted;
+                }
             }
-            if lost & !usable != 0 {
-                let count = if usable == 0 { &mut lockout.closed } else { &mut lockout.narrowed };
+            if needs_sasl & !usable != 0 {
+                let count = if usable == 0 { &mut lockout.sasl_only } else { &mut lockout.partly_sasl };
                 *count += 1;
-                let named = &mut lockout.named[usize::from(usable != 0)];
-                if named.len() < NAMED {
+                let examples = &mut lockout.examples[usize::from(usable != 0)];
+                if examples.len() < MAX_EXAMPLES {
                     let path = super::absolute(&path);
-                    named.push(format!("{path} {}", describe::acl_of(list.as_deref()).as_str().unwrap_or_default()));
+                    examples.push(format!("{path} {}", describe::acl_of(list.as_deref()).as_str().unwrap_or_default()));
                 }
             }
         }
@@ -45,36 +49,36 @@ impl Lockout {
     }
 
     pub(in crate::cli) fn warning(&self) -> Option<String> {
-        let count = self.closed + self.narrowed;
+        let count = self.sasl_only + self.partly_sasl;
         (count > 0).then(|| {
             format!(
                 "{count} znodes grant permissions to SASL users, {} of them to nobody else: define these users for \
                  Ringkeeper too, in the JAAS file that java.security.auth.login.config names",
-                self.closed
+                self.sasl_only
             )
         })
     }
 
-    pub(super) fn facts(&self) -> Value {
+    pub(super) fn summary(&self) -> Value {
         json!({
-            "nodes_only_for_sasl": self.closed,
-            "nodes_partly_for_sasl": self.narrowed,
-            "sasl_nodes": self.names(),
+            "nodes_only_for_sasl": self.sasl_only,
+            "nodes_partly_for_sasl": self.partly_sasl,
+            "sasl_nodes": self.format_examples(),
         })
     }
 
     /// Returns the first paths and ACLs, and the number of further ones.
-    fn names(&self) -> Vec<String> {
-        let mut names: Vec<String> = self.named.iter().flatten().take(NAMED).cloned().collect();
-        if let more @ 1.. = self.closed + self.narrowed - names.len() {
+    fn format_examples(&self) -> Vec<String> {
+        let mut names: Vec<String> = self.examples.iter().flatten().take(MAX_EXAMPLES).cloned().collect();
+        if let more @ 1.. = self.sasl_only + self.partly_sasl - names.len() {
             names.push(format!("and {more} more"));
         }
         names
     }
 }
 
-fn is_provable(entry: &Acl) -> bool {
-    PROVABLE.contains(&&*entry.scheme)
+fn has_built_in_scheme(entry: &Acl) -> bool {
+    BUILT_IN_SCHEMES.contains(&&*entry.scheme)
 }
 
 #[cfg(test)]
@@ -92,7 +96,7 @@ mod tests {
             let list = builder.list(list);
             builder.node(root, &NodeState { name: &format!("n{at:02}"), ..state("", list) }).unwrap();
         }
-        Lockout::of(&builder.finish(Zxid(1)).unwrap())
+        Lockout::scan(&builder.finish(Zxid(1)).unwrap())
     }
 
     #[test]
@@ -102,8 +106,8 @@ mod tests {
         let all = Acl::new(perms::ALL, "digest", "a:b");
         let one = slice::from_ref;
         let found = lockout(&[one(&reader), &[sasl.clone(), reader.clone()], one(&sasl), &[sasl.clone(), all]]);
-        assert_eq!((found.closed, found.narrowed), (1, 1), "the last one can be used in full by somebody else");
-        assert_eq!(found.named, [vec!["/n02 sasl:kafka:cdrwa"], vec!["/n01 sasl:kafka:cdrwa,world:anyone:r"]]);
+        assert_eq!((found.sasl_only, found.partly_sasl), (1, 1), "the last one can be used in full by somebody else");
+        assert_eq!(found.examples, [vec!["/n02 sasl:kafka:cdrwa"], vec!["/n01 sasl:kafka:cdrwa,world:anyone:r"]]);
         assert!(found.warning().unwrap().starts_with("2 znodes"));
         assert!(lockout(&[]).warning().is_none());
     }
@@ -111,7 +115,7 @@ mod tests {
     #[test]
     fn list_of_locked_out_znodes_is_truncated() {
         let list = [Acl::new(perms::ALL, "sasl", "kafka")];
-        let names = lockout(&[&list[..]; 50]).names();
+        let names = lockout(&[&list[..]; 50]).format_examples();
         assert_eq!((names.len(), names[20].as_str()), (21, "and 30 more"));
     }
 }

@@ -1,7 +1,8 @@
 //! `ringkeeper log`: prints or checks a transaction log.
 
-use super::locate;
-use super::{JSON_HELP, Progress, counted, fail_on_defects, tell};
+use super::output::{fail_on_defects, print_result};
+use super::{JSON_HELP, locate};
+use crate::cli::progress::{Progress, with_progress};
 use anyhow::Context as _;
 use clap::{Args, Subcommand};
 use ringkeeper_core::ids::Zxid;
@@ -47,10 +48,10 @@ pub(in crate::cli) enum Action {
         #[command(flatten)]
         input: Input,
         /// First transaction to print
-        #[arg(long, value_name = "ZXID", value_parser = super::zxid)]
+        #[arg(long, value_name = "ZXID", value_parser = super::parse_zxid)]
         from: Option<u64>,
         /// Last transaction to print
-        #[arg(long, value_name = "ZXID", value_parser = super::zxid)]
+        #[arg(long, value_name = "ZXID", value_parser = super::parse_zxid)]
         through: Option<u64>,
     },
     /// Verify every transaction
@@ -78,7 +79,7 @@ pub(super) fn run(action: &Action) -> anyhow::Result<ExitCode> {
 
 fn dump(input: &Input, from: u64, through: u64) -> anyhow::Result<ExitCode> {
     let mut out = BufWriter::new(io::stdout().lock());
-    let read = read(&Location::of(input)?, &mut |zxid, describe| {
+    let read = read_log(&Location::from_input(input)?, &mut |zxid, describe| {
         if zxid < from || zxid > through {
             return Ok(());
         }
@@ -93,35 +94,35 @@ fn dump(input: &Input, from: u64, through: u64) -> anyhow::Result<ExitCode> {
 }
 
 fn check(input: &Input) -> anyhow::Result<ExitCode> {
-    let location = Location::of(input)?;
+    let location = Location::from_input(input)?;
     let mut progress = Progress::new("checking transactions:");
-    let found = read(&location, &mut |_, _| {
+    let scan = read_log(&location, &mut |_, _| {
         progress.step();
         Ok(())
     });
     drop(progress);
-    let found = found?;
-    let (end, findings) = check_history(&location, &found)?;
-    let zxid = |zxid: u64| (found.transactions > 0).then(|| describe::zxid(zxid));
-    let facts = json!({
+    let scan = scan?;
+    let (end, findings) = check_history(&location, &scan)?;
+    let zxid = |zxid: u64| (scan.transactions > 0).then(|| describe::zxid(zxid));
+    let summary = json!({
         "intact": !findings.iter().any(|finding| finding.is_defect),
-        "transactions": found.transactions,
-        "first": zxid(found.first),
-        "last": zxid(found.last),
+        "transactions": scan.transactions,
+        "first": zxid(scan.first),
+        "last": zxid(scan.last),
         "zxid": end.map(|end| end.to_string()),
-        "repeated": (found.repeated > 0).then_some(found.repeated),
-        "committed_through": found.committed.map(|zxid| zxid.to_string()),
-        "torn_end": found.torn,
+        "repeated": (scan.repeated > 0).then_some(scan.repeated),
+        "committed_through": scan.committed.map(|zxid| zxid.to_string()),
+        "torn_end": scan.torn,
     });
-    // Also after a defect: this server may still have the newest history.
-    let status = tell([facts], input.json)?;
+    // Print the result even if there is a defect: this server may still have the newest history.
+    let status = print_result([summary], input.json)?;
     fail_on_defects(findings).map(|()| status)
 }
 
 /// Checks that the log continues a snapshot. Returns the end of the history, if the files show it.
-fn check_history(location: &Location, found: &Found) -> anyhow::Result<(Option<Zxid>, Vec<Finding>)> {
+fn check_history(location: &Location, scan: &LogScan) -> anyhow::Result<(Option<Zxid>, Vec<Finding>)> {
     let gaps = |remark: &str| -> Vec<Finding> {
-        found.gaps.iter().map(|gap| Finding::warning(format!("{gap}: {remark}"))).collect()
+        scan.gaps.iter().map(|gap| Finding::warning(format!("{gap}: {remark}"))).collect()
     };
     let Location { log, data } = location;
     if log.is_file() {
@@ -142,7 +143,7 @@ fn check_history(location: &Location, found: &Found) -> anyhow::Result<(Option<Z
     }
     // A gap after the snapshot fails the conversion. One before it is normal after a snapshot from the leader.
     let mut findings = gaps("a snapshot has the transactions in between");
-    let end = match counted("replaying:", |step| dirs.convert(None, step)) {
+    let end = match with_progress("replaying:", |step| dirs.convert(None, step)) {
         Ok(converted) => {
             findings.extend(converted.findings);
             Some(converted.tree.last_zxid())
@@ -162,11 +163,11 @@ struct Location {
 }
 
 impl Location {
-    fn of(input: &Input) -> anyhow::Result<Location> {
+    fn from_input(input: &Input) -> anyhow::Result<Location> {
         if !locate::is_configuration(&input.source) {
             return Ok(Location { log: input.source.clone(), data: input.data_dir.clone() });
         }
-        let Directories { data, log } = locate::ringkeeper(&input.source, None)?;
+        let Directories { data, log } = locate::ringkeeper_dirs(&input.source, None)?;
         Ok(Location { log, data: input.data_dir.clone().or(Some(data)) })
     }
 
@@ -176,7 +177,7 @@ impl Location {
 }
 
 #[derive(Default)]
-struct Found {
+struct LogScan {
     transactions: u64,
     first: u64,
     last: u64,
@@ -184,14 +185,14 @@ struct Found {
     repeated: u64,
     /// Last transaction that is known to be committed; only for logs of Ringkeeper.
     committed: Option<Zxid>,
-    /// Places of unfinished transactions at the end of a log.
+    /// Positions of unfinished transactions at the end of a log.
     torn: Vec<String>,
-    /// Places at which ZooKeeper's zxids are not consecutive.
+    /// Positions at which ZooKeeper's zxids are not consecutive.
     gaps: Vec<String>,
 }
 
-impl Found {
-    fn count(&mut self, zxid: u64) {
+impl LogScan {
+    fn record(&mut self, zxid: u64) {
         if self.transactions == 0 {
             self.first = zxid;
         }
@@ -204,18 +205,18 @@ impl Found {
 /// Receives the zxid of a transaction, and a function that describes it.
 type Visitor<'a> = &'a mut dyn FnMut(u64, &dyn Fn() -> Object) -> io::Result<()>;
 
-/// Calls `each` for every transaction.
-fn read(location: &Location, each: Visitor<'_>) -> anyhow::Result<Found> {
+/// Calls `visit` for every transaction.
+fn read_log(location: &Location, visit: Visitor<'_>) -> anyhow::Result<LogScan> {
     let path = location.log.as_path();
     let name = path.file_name().map(|name| name.to_string_lossy().into_owned()).unwrap_or_default();
-    let mut found = Found::default();
+    let mut scan = LogScan::default();
     if path.is_file() && log_zxid(&name).is_some() {
         let file = File::open(path).with_context(|| path.display().to_string())?;
-        read_zookeepers(&path.display().to_string(), file, &mut found, each)?;
+        read_zookeeper_log(&path.display().to_string(), file, &mut scan, visit)?;
     } else if path.is_file() && File::open(path).is_ok_and(|mut file| read_head(&mut file).is_ok()) {
         let read = read_frames(File::open(path)?, &mut |frame| {
-            found.count(frame.zxid().0);
-            Ok(each(frame.zxid().0, &|| describe::frame(frame, true)).map(|()| true)?)
+            scan.record(frame.zxid().0);
+            Ok(visit(frame.zxid().0, &|| describe::frame(frame, true)).map(|()| true)?)
         });
         read.with_context(|| path.display().to_string())?;
     } else if path.is_file() {
@@ -230,48 +231,49 @@ fn read(location: &Location, each: Visitor<'_>) -> anyhow::Result<Found> {
         names.retain(|name| log_zxid(name).is_some());
         names.sort_by_key(|name| log_zxid(name));
         for name in names {
-            read_zookeepers(&name, dirs.open(&name)?, &mut found, each)
+            read_zookeeper_log(&name, dirs.open(&name)?, &mut scan, visit)
                 .with_context(|| dirs.describe_with_ignored())?;
         }
     } else {
-        read_ours(&location.directories(), &mut found, each)?;
+        read_ringkeeper_log(&location.directories(), &mut scan, visit)?;
     }
-    Ok(found)
+    Ok(scan)
 }
 
-fn read_zookeepers(name: &str, file: impl io::Read, found: &mut Found, each: Visitor<'_>) -> anyhow::Result<()> {
+fn read_zookeeper_log(name: &str, file: impl io::Read, scan: &mut LogScan, visit: Visitor<'_>) -> anyhow::Result<()> {
     let mut reader = LogReader::open(name, io::BufReader::with_capacity(1 << 20, file))?;
     while let Some(entry) = reader.next_entry()? {
         let zxid = entry.header.zxid as u64;
-        if found.transactions > 0 && zxid > found.last && !follows(found.last.cast_signed(), entry.header.zxid) {
-            found.gaps.push(format!("in {name}, transaction 0x{zxid:x} follows 0x{:x}", found.last));
+        if scan.transactions > 0 && zxid > scan.last && !follows(scan.last.cast_signed(), entry.header.zxid) {
+            scan.gaps.push(format!("in {name}, transaction 0x{zxid:x} follows 0x{:x}", scan.last));
         }
-        found.count(zxid);
-        each(zxid, &|| describe::entry(&entry))?;
+        scan.record(zxid);
+        visit(zxid, &|| describe::entry(&entry))?;
     }
     if let Some(LogEnd::Torn { offset, what }) = reader.end() {
-        found.torn.push(format!("{name} at offset {offset}: {what}"));
+        scan.torn.push(format!("{name} at offset {offset}: {what}"));
     }
     Ok(())
 }
 
-fn read_ours(directories: &Directories, found: &mut Found, each: Visitor<'_>) -> anyhow::Result<()> {
+fn read_ringkeeper_log(directories: &Directories, scan: &mut LogScan, visit: Visitor<'_>) -> anyhow::Result<()> {
     let dirs = directories.open_read_only()?;
     let context = || directories.log.display().to_string();
     let recovery = Recovery::open(dirs, LogConfig::default(), SnapshotConfig::default()).with_context(context)?;
-    let mut stopped = None;
-    let whole_log = directories.is_committed(recovery.epochs());
+    let mut visit_error = None;
+    let is_all_committed = directories.is_committed(recovery.epochs());
     let read = recovery.frames(None, |frame, committed| {
-        let committed = committed || whole_log;
-        found.count(frame.zxid().0);
-        each(frame.zxid().0, &|| describe::frame(frame, committed)).map_err(|error| stopped.insert(error).to_string())
+        let committed = committed || is_all_committed;
+        scan.record(frame.zxid().0);
+        visit(frame.zxid().0, &|| describe::frame(frame, committed))
+            .map_err(|error| visit_error.insert(error).to_string())
     });
-    if let Some(error) = stopped {
+    if let Some(error) = visit_error {
         return Err(error.into());
     }
     if let Some(summary) = read.with_context(context)? {
-        found.committed = Some(if whole_log { summary.last } else { summary.committed });
-        found.torn.extend(summary.torn.map(|(file, offset)| format!("{file} at offset {offset}")));
+        scan.committed = Some(if is_all_committed { summary.last } else { summary.committed });
+        scan.torn.extend(summary.torn.map(|(file, offset)| format!("{file} at offset {offset}")));
     }
     Ok(())
 }

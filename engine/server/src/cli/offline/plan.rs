@@ -12,40 +12,41 @@ use std::io::{self, BufRead as _, IsTerminal as _, Write as _};
 /// Differences between the present state and the one that replaces it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(super) struct Difference {
-    nodes_back: usize,
-    nodes_gone: usize,
+    nodes_recreated: usize,
+    nodes_deleted: usize,
     nodes_changed: usize,
-    sessions_back: usize,
-    sessions_gone: usize,
+    sessions_restored: usize,
+    sessions_closed: usize,
 }
 
 impl Difference {
-    pub(super) fn between(present: &Tree, restored: &Tree) -> Difference {
-        let mut found = Difference::default();
-        for (path, node) in nodes(present) {
+    pub(super) fn between(current: &Tree, restored: &Tree) -> Difference {
+        let mut counts = Difference::default();
+        for (path, node) in nodes(current) {
             match restored.get(absolute(&path)) {
-                None => found.nodes_gone += 1,
+                None => counts.nodes_deleted += 1,
                 Some(other) => {
-                    let (now, then) = (node.stat(), other.stat());
-                    let is_same = (now.czxid, now.mzxid, now.aversion) == (then.czxid, then.mzxid, then.aversion);
-                    found.nodes_changed += usize::from(!is_same);
+                    let (before, after) = (node.stat(), other.stat());
+                    let is_same =
+                        (before.czxid, before.mzxid, before.aversion) == (after.czxid, after.mzxid, after.aversion);
+                    counts.nodes_changed += usize::from(!is_same);
                 }
             }
         }
-        found.nodes_back = nodes(restored).filter(|(path, _)| present.get(absolute(path)).is_none()).count();
+        counts.nodes_recreated = nodes(restored).filter(|(path, _)| current.get(absolute(path)).is_none()).count();
         let sessions = |tree: &Tree| tree.sessions().map(|(id, _)| id).collect::<BTreeSet<_>>();
-        let (now, then) = (sessions(present), sessions(restored));
-        found.sessions_gone = now.difference(&then).count();
-        found.sessions_back = then.difference(&now).count();
-        found
+        let (before, after) = (sessions(current), sessions(restored));
+        counts.sessions_closed = before.difference(&after).count();
+        counts.sessions_restored = after.difference(&before).count();
+        counts
     }
 }
 
 impl fmt::Display for Difference {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Difference { nodes_back, nodes_gone, nodes_changed, sessions_back, sessions_gone } = self;
-        write!(f, "znodes: {nodes_gone} deleted, {nodes_back} recreated, {nodes_changed} reverted; ")?;
-        write!(f, "sessions: {sessions_gone} closed, {sessions_back} restored")
+        let Difference { nodes_recreated, nodes_deleted, nodes_changed, sessions_restored, sessions_closed } = self;
+        write!(f, "znodes: {nodes_deleted} deleted, {nodes_recreated} recreated, {nodes_changed} reverted; ")?;
+        write!(f, "sessions: {sessions_closed} closed, {sessions_restored} restored")
     }
 }
 
@@ -76,8 +77,8 @@ impl fmt::Display for Plan {
 }
 
 /// Shows the plan. At a terminal the user must confirm it, unless `yes` is set.
-/// Errors: the user does not confirm.
-pub(super) fn agree(plan: &Plan, yes: bool) -> anyhow::Result<()> {
+/// Fails if the user does not confirm.
+pub(super) fn confirm(plan: &Plan, yes: bool) -> anyhow::Result<()> {
     eprintln!("{plan}");
     if yes || !io::stdin().is_terminal() || !io::stderr().is_terminal() {
         return Ok(());
@@ -86,8 +87,8 @@ pub(super) fn agree(plan: &Plan, yes: bool) -> anyhow::Result<()> {
     io::stderr().flush()?;
     let mut answer = String::new();
     io::stdin().lock().read_line(&mut answer)?;
-    let agreed = ["y", "yes"].contains(&answer.trim().to_lowercase().as_str());
-    anyhow::ensure!(agreed, "nothing was changed");
+    let is_confirmed = ["y", "yes"].contains(&answer.trim().to_lowercase().as_str());
+    anyhow::ensure!(is_confirmed, "nothing was changed");
     Ok(())
 }
 
@@ -108,13 +109,14 @@ mod tests {
 
     #[test]
     fn plan_counts_deleted_recreated_and_changed_znodes() {
-        let found = Difference::between(&tree(&[("a", 1), ("b", 1), ("c", 5)]), &tree(&[("a", 1), ("c", 2), ("d", 1)]));
-        assert_eq!((found.nodes_gone, found.nodes_back, found.nodes_changed), (1, 1, 1));
-        let plan = Plan { zxid: Zxid(7), wall: None, newest: Some((Zxid(9), found)), undone: Some(2) };
-        let said = plan.to_string();
+        let counts =
+            Difference::between(&tree(&[("a", 1), ("b", 1), ("c", 5)]), &tree(&[("a", 1), ("c", 2), ("d", 1)]));
+        assert_eq!((counts.nodes_deleted, counts.nodes_recreated, counts.nodes_changed), (1, 1, 1));
+        let plan = Plan { zxid: Zxid(7), wall: None, newest: Some((Zxid(9), counts)), undone: Some(2) };
+        let message = plan.to_string();
         assert!(
-            said.contains("2 transactions are undone, through 0x9") && said.contains("1 deleted, 1 recreated"),
-            "{said}"
+            message.contains("2 transactions are undone, through 0x9") && message.contains("1 deleted, 1 recreated"),
+            "{message}"
         );
     }
 }

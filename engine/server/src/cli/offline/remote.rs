@@ -1,10 +1,11 @@
 //! `ringkeeper restore --server`: replaces the state of a running ensemble, through its admin server.
 
-use super::download::{MIB, RemoteSource, TOO_SOON, receive, save_snapshot};
-use super::plan::{Difference, Plan, agree};
-use super::restore::{Arguments, warn_of};
-use super::{Progress, counted, tell};
+use super::download::{MIB, RemoteSource, TOO_MANY_REQUESTS, receive, save_snapshot};
+use super::output::print_result;
+use super::plan::{Difference, Plan, confirm};
+use super::restore::{Arguments, print_restore_warnings};
 use crate::cli::admin_client::{self, Address, AdminCredentials, Body};
+use crate::cli::progress::{Progress, with_progress};
 use anyhow::Context as _;
 use clap::Args;
 use ringkeeper_connect::CredentialArgs;
@@ -21,11 +22,11 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-const NEED_SERVER: [&str; 4] = ["tls_ca", "tls_cert", "tls_key", "login"];
+const FLAGS_REQUIRING_SERVER: [&str; 4] = ["tls_ca", "tls_cert", "tls_key", "login"];
 
 /// The arguments that `backup` and `restore` have for a server.
 #[derive(Args)]
-#[command(mut_args = |argument| if NEED_SERVER.contains(&argument.get_id().as_str()) { argument.requires("server") } else { argument })]
+#[command(mut_args = |argument| if FLAGS_REQUIRING_SERVER.contains(&argument.get_id().as_str()) { argument.requires("server") } else { argument })]
 pub(super) struct Remote {
     #[arg(short, long, value_name = "URL", help_heading = "Connection")]
     #[arg(help = "A running server's admin server: [http[s]://]HOST[:8080][/commands]; HTTPS by default with a CA")]
@@ -37,13 +38,17 @@ pub(super) struct Remote {
 impl Remote {
     /// Returns the address of the server, if one is given.
     pub(super) fn address(&self) -> anyhow::Result<Option<Address>> {
-        let parse = |url| Address::parse(url, &AdminCredentials::of_flags(&self.credentials)?);
+        let parse = |url| Address::parse(url, &AdminCredentials::from_flags(&self.credentials)?);
         self.server.as_deref().map(parse).transpose()
     }
 }
 
-/// Path of a snapshot, and the time of its last transaction if that is known.
-type Snapshot = (PathBuf, Option<WallMs>);
+/// The snapshot file to upload.
+struct Snapshot {
+    path: PathBuf,
+    /// Time of its last transaction, if known.
+    wall: Option<WallMs>,
+}
 
 /// Replaces the state of an ensemble.
 pub(super) fn restore(server: &Address, arguments: &Arguments, target: Target) -> anyhow::Result<ExitCode> {
@@ -51,9 +56,11 @@ pub(super) fn restore(server: &Address, arguments: &Arguments, target: Target) -
     let scratch;
     let snapshot = if from.is_dir() {
         scratch = private_dir(&std::env::temp_dir(), "ringkeeper-restore")?;
-        match rebuilt(from, target, scratch.path()) {
-            Err(error) if error.is::<BackupTooShort>() => with_the_rest(server, from, target, scratch.path())?,
-            rebuilt => rebuilt?,
+        match build_snapshot(from, target, scratch.path()) {
+            Err(error) if error.is::<BackupTooShort>() => {
+                extend_and_build_snapshot(server, from, target, scratch.path())?
+            }
+            result => result?,
         }
     } else {
         anyhow::ensure!(
@@ -61,98 +68,99 @@ pub(super) fn restore(server: &Address, arguments: &Arguments, target: Target) -
             "{} is a single snapshot: --to-zxid and --to-time require a backup directory",
             from.display()
         );
-        (from.to_owned(), None)
+        Snapshot { path: from.to_owned(), wall: None }
     };
-    plan(server, &snapshot, from, arguments)?;
+    confirm_restore(server, &snapshot, from, arguments)?;
     let mut progress = Progress::new("");
-    let file = File::open(&snapshot.0).with_context(|| snapshot.0.display().to_string())?;
+    let file = File::open(&snapshot.path).with_context(|| snapshot.path.display().to_string())?;
     let size = file.metadata()?.len();
-    let mut say = |done: u64| {
+    let mut show_progress = |done: u64| {
         let text = if done < size { "sent" } else { "the tree is being replaced; sent" };
-        progress.say(&format!("{text} {} of {} MiB", done / MIB, size / MIB));
+        progress.show(&format!("{text} {} of {} MiB", done / MIB, size / MIB));
     };
-    let answer = admin_client::request(server, "POST", "restore", Some(Body::file(file)?), &mut say)?;
-    let mut told: Value = answer.or_refusal()?.json()?;
+    let response = admin_client::request(server, "POST", "restore", Some(Body::file(file)?), &mut show_progress)?;
+    let mut fields: Value = response.error_for_status()?.json()?;
     drop(progress);
-    let told = told.as_object_mut().context("the response is not a JSON object")?;
-    told.retain(|name, _| name != "command" && name != "error");
-    for (_, value) in told.iter_mut().filter(|(name, _)| name.ends_with("zxid")) {
+    let fields = fields.as_object_mut().context("the response is not a JSON object")?;
+    fields.retain(|name, _| name != "command" && name != "error");
+    for (_, value) in fields.iter_mut().filter(|(name, _)| name.ends_with("zxid")) {
         if let Some(zxid) = value.as_u64() {
             *value = Zxid(zxid).to_string().into();
         }
     }
-    tell([json!({"restored": from.display().to_string()}), json!(told)], arguments.json)
+    print_result([json!({"restored": from.display().to_string()}), json!(fields)], arguments.json)
 }
 
 /// Writes a state of a backup as a snapshot into `dir`.
-fn rebuilt(from: &Path, target: Target, dir: &Path) -> anyhow::Result<Snapshot> {
+fn build_snapshot(from: &Path, target: Target, dir: &Path) -> anyhow::Result<Snapshot> {
     let from = BackupDir::open(from)?;
-    let mut restored = counted("reading:", |step| backup::rebuild(&from, target, step))?;
-    warn_of(&restored);
+    let mut restored = with_progress("reading:", |step| backup::rebuild(&from, target, step))?;
+    print_restore_warnings(&restored);
     let epoch = restored.tree.last_zxid().epoch();
     bootstrap(&Directories::new(dir, None), &mut restored.tree, epoch)?;
     let mut entries = fs::read_dir(dir)?.filter_map(Result::ok);
     let snapshot = entries.find(|entry| snapshot_zxid(&entry.file_name().to_string_lossy()).is_some());
-    Ok((snapshot.context("no snapshot could be built from the backup")?.path(), restored.wall))
+    Ok(Snapshot { path: snapshot.context("no snapshot could be built from the backup")?.path(), wall: restored.wall })
 }
 
-/// As [`rebuilt`], for a time after the end of the backup: first adds the transactions that the ensemble has since.
-fn with_the_rest(server: &Address, from: &Path, target: Target, dir: &Path) -> anyhow::Result<Snapshot> {
+/// As [`build_snapshot`], for a time after the end of the backup: first adds the transactions that the ensemble has
+/// since.
+fn extend_and_build_snapshot(server: &Address, from: &Path, target: Target, dir: &Path) -> anyhow::Result<Snapshot> {
     let now = WallMs(SystemTime::now().duration_since(UNIX_EPOCH)?.as_millis() as i64);
     let is_future = matches!(target, Target::Time(wanted) if wanted > now);
     anyhow::ensure!(!is_future, "nothing was changed: --to-time is in the future; check its date and its time zone");
     eprintln!("note: the backup ends before that time: fetching the newer transactions");
-    grow_to_present(server, from).context("the backup ends before that time, and cannot be extended")?;
-    match rebuilt(from, target, dir) {
+    extend_backup(server, from).context("the backup ends before that time, and cannot be extended")?;
+    match build_snapshot(from, target, dir) {
         // The server has confirmed that nothing was written since.
-        Err(error) if error.is::<BackupTooShort>() => rebuilt(from, Target::Newest, dir),
-        rebuilt => rebuilt,
+        Err(error) if error.is::<BackupTooShort>() => build_snapshot(from, Target::Newest, dir),
+        result => result,
     }
 }
 
-/// Shows the consequences of a restore, and saves the present state so that a mistake can be undone. At a terminal the user must
-/// confirm.
-fn plan(server: &Address, (snapshot, wall): &Snapshot, from: &Path, arguments: &Arguments) -> anyhow::Result<()> {
-    let restored = read_snapshot(snapshot, &mut || ())?;
-    let mut plan = Plan { zxid: restored.last_zxid(), wall: *wall, newest: None, undone: None };
+/// Shows the consequences of a restore, and saves the present state so that a mistake can be undone. At a terminal the
+/// user must confirm.
+fn confirm_restore(server: &Address, snapshot: &Snapshot, from: &Path, arguments: &Arguments) -> anyhow::Result<()> {
+    let restored = read_snapshot(&snapshot.path, &mut || ())?;
+    let mut plan = Plan { zxid: restored.last_zxid(), wall: snapshot.wall, newest: None, undone: None };
     if arguments.no_safety_copy {
         eprintln!("warning: the current state is not saved, so the changes cannot be listed");
     } else {
-        let kept = keep_present(server, from).context(
+        let copy = save_safety_copy(server, from).context(
             "nothing was changed: cannot save the current state first (try another server, or skip this step with \
              --no-safety-copy)",
         )?;
-        let present = read_snapshot(&kept, &mut || ())?;
-        plan.newest = Some((present.last_zxid(), Difference::between(&present, &restored)));
+        let current = read_snapshot(&copy, &mut || ())?;
+        plan.newest = Some((current.last_zxid(), Difference::between(&current, &restored)));
         eprintln!(
             "note: the current state is saved in {}: to undo the restore, pass this file to `--from`; to do so \
              immediately, use another server",
-            kept.display()
+            copy.display()
         );
     }
-    agree(&plan, arguments.yes)
+    confirm(&plan, arguments.yes)
 }
 
-/// Saves the present state to a file beside the source of the restore.
-fn keep_present(server: &Address, from: &Path) -> anyhow::Result<PathBuf> {
+/// Saves the current state to a file next to the source of the restore.
+fn save_safety_copy(server: &Address, from: &Path) -> anyhow::Result<PathBuf> {
     let (dir, directories) = (directory_of(from), RemoteSource(server).directories());
-    let named = |zxid: Zxid| dir.join(format!("before-restore.{:016x}", zxid.0));
-    let answer = server.get("snapshot")?;
-    // The backup may have used up the server's snapshot. Transactions have no such limit.
-    if answer.status == TOO_SOON && from.is_dir() {
-        let kept = named(grow_to_present(server, from)?);
+    let path_for = |zxid: Zxid| dir.join(format!("before-restore.{:016x}", zxid.0));
+    let response = server.get("snapshot")?;
+    // Snapshot downloads are rate-limited, and a backup may just have made one. Transaction downloads are not.
+    if response.status == TOO_MANY_REQUESTS && from.is_dir() {
+        let copy = path_for(extend_backup(server, from)?);
         let scratch = private_dir(&std::env::temp_dir(), "ringkeeper-present")?;
-        let (snapshot, _) = rebuilt(from, Target::Newest, scratch.path())?;
-        save_snapshot(&kept, directories.as_ref(), |file| Ok(std::io::copy(&mut File::open(snapshot)?, file)?))?;
-        return Ok(kept);
+        let snapshot = build_snapshot(from, Target::Newest, scratch.path())?;
+        save_snapshot(&copy, directories.as_ref(), |file| Ok(std::io::copy(&mut File::open(snapshot.path)?, file)?))?;
+        return Ok(copy);
     }
-    let mut answer = answer.or_refusal()?;
-    let kept = named(answer.last_zxid()?);
-    save_snapshot(&kept, directories.as_ref(), |file| receive(&mut answer, file))?;
-    Ok(kept)
+    let mut response = response.error_for_status()?;
+    let copy = path_for(response.last_zxid()?);
+    save_snapshot(&copy, directories.as_ref(), |file| receive(&mut response, file))?;
+    Ok(copy)
 }
 
 /// Extends a backup until it has everything that the server has applied, and returns its last zxid.
-fn grow_to_present(server: &Address, to: &Path) -> anyhow::Result<Zxid> {
+fn extend_backup(server: &Address, to: &Path) -> anyhow::Result<Zxid> {
     Ok(super::backup::take(&mut RemoteSource(server), to, None)?.last)
 }

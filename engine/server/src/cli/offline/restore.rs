@@ -1,10 +1,12 @@
-//! `ringkeeper restore`.
+//! `ringkeeper restore`: lists, verifies or restores a backup, or salvages a corrupt data directory.
 
-use super::plan::{Difference, Plan, agree};
+use super::output::print_result;
+use super::plan::{Difference, Plan, confirm};
 use super::remote::{self, Remote};
 use super::target::bootstrap;
-use super::time::{self, When};
-use super::{JSON_HELP, Progress, TARGET_HELP, TARGET_LOG_HELP, counted, locate, tell, tree_facts};
+use super::time::{self, ParsedTime};
+use super::{JSON_HELP, TARGET_HELP, TARGET_LOG_HELP, locate, tree_summary};
+use crate::cli::progress::{Progress, with_progress};
 use anyhow::Context as _;
 use clap::Args;
 use ringkeeper_core::ids::Zxid;
@@ -51,9 +53,9 @@ true` together with servers that have empty directories. Servers of the old ense
 ID differs.
 Exit status: 0 restored or verified, 1 failed, 2 invalid command line.";
 
-/// Warns about damaged files in a backup, and about clocks that make the moment uncertain.
-pub(super) fn warn_of(restored: &Restored) {
-    warn_of_damage(&restored.damaged);
+/// Warns about corrupt backup files, and about clock skew that makes the restore point uncertain.
+pub(super) fn print_restore_warnings(restored: &Restored) {
+    warn_of_corrupt_files(&restored.damaged);
     if let contradicting @ 1.. = restored.contradicting {
         eprintln!(
             "warning: the timestamps of {contradicting} transactions contradict this restore point, because the \
@@ -64,8 +66,8 @@ pub(super) fn warn_of(restored: &Restored) {
 }
 
 /// Compares a restored state with the newest one of its backup.
-fn planned(from: &BackupDir, restored: &Restored) -> Plan {
-    let newest = counted("comparing:", |step| backup::rebuild(from, Target::Newest, step)).ok();
+fn build_plan(from: &BackupDir, restored: &Restored) -> Plan {
+    let newest = with_progress("comparing:", |step| backup::rebuild(from, Target::Newest, step)).ok();
     Plan {
         zxid: restored.tree.last_zxid(),
         wall: restored.wall,
@@ -74,9 +76,9 @@ fn planned(from: &BackupDir, restored: &Restored) -> Plan {
     }
 }
 
-fn warn_of_damage(damaged: &[String]) {
-    for what in damaged {
-        eprintln!("warning: skipped a corrupt backup file: {what}");
+fn warn_of_corrupt_files(damaged: &[String]) {
+    for file in damaged {
+        eprintln!("warning: skipped a corrupt backup file: {file}");
     }
 }
 
@@ -104,12 +106,12 @@ pub(in crate::cli) struct Arguments {
     #[arg(long, requires = "server")]
     pub(super) no_safety_copy: bool,
     /// Restore the state after this transaction [default: the newest]
-    #[arg(long, value_name = "ZXID", value_parser = super::zxid, conflicts_with = "to_time")]
+    #[arg(long, value_name = "ZXID", value_parser = super::parse_zxid, conflicts_with = "to_time")]
     to_zxid: Option<u64>,
     /// Restore the state at this time: 2026-11-26T12:00:00Z, or 2026-11-26T12:00:00+01:00 with a UTC offset [default
     /// zone: local time]
     #[arg(long, value_name = "TIME", value_parser = time::parse)]
-    to_time: Option<When>,
+    to_time: Option<ParsedTime>,
     /// Only list the states that can be restored
     #[arg(long)]
     list: bool,
@@ -125,33 +127,34 @@ pub(in crate::cli) struct Arguments {
 
 /// Returns the directories to restore into, which must be empty.
 fn destination(arguments: &Arguments) -> anyhow::Result<Directories> {
-    let to = locate::ringkeeper(arguments.data_dir.as_ref().expect("clap demands it"), arguments.log_dir.as_deref())?;
+    let to =
+        locate::ringkeeper_dirs(arguments.data_dir.as_ref().expect("clap requires it"), arguments.log_dir.as_deref())?;
     to.must_be_empty()?;
     Ok(to)
 }
 
 pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
     if let Some(server) = arguments.remote.address()? {
-        return remote::restore(&server, arguments, target(arguments));
+        return remote::restore(&server, arguments, restore_target(arguments));
     }
-    let (from, target) = (arguments.backup.as_deref().expect("clap demands it"), target(arguments));
-    let (is_choosing, json) = (arguments.list || target != Target::Newest, arguments.json);
-    let is_salvage = !is_choosing && !arguments.verify && !BackupDir::is_backup(from);
+    let (from, target) = (arguments.backup.as_deref().expect("clap requires it"), restore_target(arguments));
+    let (needs_history, json) = (arguments.list || target != Target::Newest, arguments.json);
+    let is_salvage = !needs_history && !arguments.verify && !BackupDir::is_backup(from);
     let from_log = arguments.from_log_dir.as_deref();
     if is_salvage && locate::is_configuration(from) {
-        return save_damaged(&locate::ringkeeper(from, from_log)?, arguments);
+        return salvage(&locate::ringkeeper_dirs(from, from_log)?, arguments);
     }
     anyhow::ensure!(!locate::is_configuration(from), "{} is a configuration: pass a backup directory", from.display());
     if from.is_file() {
         anyhow::ensure!(
-            !is_choosing,
+            !needs_history,
             "{} is a single snapshot: --list, --to-zxid and --to-time require a backup directory",
             from.display()
         );
         return restore_snapshot(from, arguments);
     }
     if is_salvage && Directories::new(from, None).must_exist().is_ok() {
-        return save_damaged(&Directories::new(from, from_log), arguments);
+        return salvage(&Directories::new(from, from_log), arguments);
     }
     let from = BackupDir::open(from)?;
     if arguments.list {
@@ -161,23 +164,23 @@ pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
         return verify(&from, json);
     }
     let to = destination(arguments)?;
-    let mut restored = counted("reading:", |step| backup::rebuild(&from, target, step))?;
-    warn_of(&restored);
+    let mut restored = with_progress("reading:", |step| backup::rebuild(&from, target, step))?;
+    print_restore_warnings(&restored);
     if target != Target::Newest {
-        agree(&planned(&from, &restored), arguments.yes)?;
+        confirm(&build_plan(&from, &restored), arguments.yes)?;
     }
     bootstrap(&to, &mut restored.tree, epoch_after_restore(restored.reached.epoch()))?;
-    let facts = json!({
+    let summary = json!({
         "restored": from.path.display().to_string(),
         "into": to.data.display().to_string(),
         "transactions_after_the_snapshot": restored.transactions,
         "last_transaction_at": restored.wall.map(moment),
     });
-    tell([facts, locate::written(to.each()), tree_facts(&restored.tree)], json)
+    print_result([summary, locate::written_directories(to.each()), tree_summary(&restored.tree)], json)
 }
 
-/// Takes the last good state out of the directories of a server that does not start.
-fn save_damaged(from: &Directories, arguments: &Arguments) -> anyhow::Result<ExitCode> {
+/// Recovers the last intact state from the directories of a server that does not start.
+fn salvage(from: &Directories, arguments: &Arguments) -> anyhow::Result<ExitCode> {
     let to = destination(arguments)?;
     let data = from.data.display().to_string();
     anyhow::ensure!(!from.in_use(), "a server is running on {data}: back it up with `ringkeeper backup` instead");
@@ -193,7 +196,7 @@ fn save_damaged(from: &Directories, arguments: &Arguments) -> anyhow::Result<Exi
     );
     from.must_exist()?;
     let mut progress = Progress::new("reading");
-    progress.say("reading");
+    progress.show("reading");
     let Stored { mut tree, loss, epochs, uncommitted } = source::read_damaged(from).with_context(|| data.clone())?;
     anyhow::ensure!(tree.last_zxid() != Zxid::ZERO, "{data}: no transaction could be recovered");
     drop(progress);
@@ -207,26 +210,26 @@ fn save_damaged(from: &Directories, arguments: &Arguments) -> anyhow::Result<Exi
     } else if epochs.has_lost_data() {
         eprintln!("warning: this server had lost data, so transactions after {} may be missing", tree.last_zxid());
     }
-    let facts =
+    let summary =
         json!({"restored": data, "into": to.data.display().to_string(), "lost": loss.map(|loss| loss.to_string())});
-    tell([facts, locate::written(to.each()), tree_facts(&tree)], arguments.json)
+    print_result([summary, locate::written_directories(to.each()), tree_summary(&tree)], arguments.json)
 }
 
 /// Restores or verifies a single snapshot, as `backup --to` writes it.
 fn restore_snapshot(from: &Path, arguments: &Arguments) -> anyhow::Result<ExitCode> {
-    let read = || counted("reading:", |step| read_snapshot(from, step));
+    let read = || with_progress("reading:", |step| read_snapshot(from, step));
     if arguments.verify {
-        return tell([json!({"verified": from.display().to_string()}), tree_facts(&read()?)], arguments.json);
+        return print_result([json!({"verified": from.display().to_string()}), tree_summary(&read()?)], arguments.json);
     }
     let to = destination(arguments)?;
     let mut tree = read()?;
     let epoch = epoch_after_restore(tree.last_zxid().epoch());
     bootstrap(&to, &mut tree, epoch)?;
-    let facts = json!({"restored": from.display().to_string(), "into": to.data.display().to_string()});
-    tell([facts, locate::written(to.each()), tree_facts(&tree)], arguments.json)
+    let summary = json!({"restored": from.display().to_string(), "into": to.data.display().to_string()});
+    print_result([summary, locate::written_directories(to.each()), tree_summary(&tree)], arguments.json)
 }
 
-fn target(arguments: &Arguments) -> Target {
+fn restore_target(arguments: &Arguments) -> Target {
     let zxid = arguments.to_zxid.map(|zxid| Target::Zxid(Zxid(zxid)));
     let when = arguments.to_time.as_ref();
     if let Some(assumed) = when.and_then(|when| when.assumed.as_ref()) {
@@ -237,11 +240,11 @@ fn target(arguments: &Arguments) -> Target {
 
 fn list(from: &BackupDir, json: bool) -> anyhow::Result<ExitCode> {
     let contents = from.contents()?.without_known_corruption();
-    warn_of_damage(&contents.damaged);
+    warn_of_corrupt_files(&contents.damaged);
     let (ranges, reached) = (contents.ranges(), contents.reached());
     for (n, range) in ranges.iter().enumerate() {
         let missing = n + 1 == ranges.len() && range.last() < reached;
-        let facts = json!({
+        let summary = json!({
             "from_zxid": range.first().to_string(),
             "through_zxid": range.last().to_string(),
             "snapshot_at": range.base.map(|base| moment(contents.snapshot_wall(base))),
@@ -249,22 +252,22 @@ fn list(from: &BackupDir, json: bool) -> anyhow::Result<ExitCode> {
             "transactions": contents.transactions(range),
             "missing_through_zxid": missing.then(|| reached.to_string()),
         });
-        tell([facts], json)?;
+        print_result([summary], json)?;
     }
     Ok(ExitCode::SUCCESS)
 }
 
 fn verify(from: &BackupDir, json: bool) -> anyhow::Result<ExitCode> {
-    let Verified { files, ranges, tree, compared } = counted("verifying:", |step| backup::verify(from, step))?;
+    let Verified { files, ranges, tree, compared } = with_progress("verifying:", |step| backup::verify(from, step))?;
     if compared.is_none() {
         eprintln!("note: the backup has no digest from the server for its newest states, so none was compared");
     }
     let ranges: Vec<String> = ranges.iter().map(|range| format!("{} to {}", range.first(), range.last())).collect();
-    let facts = json!({
+    let summary = json!({
         "verified": from.path.display().to_string(),
         "files": files,
         "ranges": ranges,
         "matches_the_server_at": compared.map(|zxid| zxid.to_string()),
     });
-    tell([facts, tree_facts(&tree)], json)
+    print_result([summary, tree_summary(&tree)], json)
 }

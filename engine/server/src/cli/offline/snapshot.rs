@@ -1,7 +1,9 @@
 //! `ringkeeper snapshot`: summarises, prints, checks and compares stored state.
 
-use super::survey::Survey;
-use super::{JSON_HELP, LOG_DIR_HELP, absolute, counted, fail_on_defects, print_findings, tell, tree_facts};
+use super::output::{fail_on_defects, print_findings, print_result};
+use super::stats::TreeStats;
+use super::{JSON_HELP, LOG_DIR_HELP, absolute, tree_summary};
+use crate::cli::progress::with_progress;
 use clap::{Args, Subcommand};
 use ringkeeper_core::tree::{Node, Tree};
 use ringkeeper_offline::describe;
@@ -9,7 +11,8 @@ use ringkeeper_offline::directories::names;
 use ringkeeper_offline::source::{Source, read_snapshot};
 use ringkeeper_offline::zookeeper::ZooKeeperDirs;
 use ringkeeper_txnlog::snapshot::snapshot_zxid;
-use ringkeeper_zookeeper_files::{self as files, Files as _, Finding, nodes};
+use ringkeeper_zookeeper_files as files;
+use ringkeeper_zookeeper_files::{Files as _, Finding, nodes};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::io::{self, BufWriter, Write};
@@ -17,7 +20,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 /// Exit status if two states differ.
-const DIFFERENT: u8 = 3;
+const EXIT_DIFFERENT: u8 = 3;
 
 const EXAMPLES: &str = "\
 Examples:
@@ -92,23 +95,23 @@ pub(in crate::cli) struct Input {
 
 pub(super) fn run(action: &Action) -> anyhow::Result<ExitCode> {
     match action {
-        Action::Summary { input, depth, top } => summary(input, usize::from(*depth), usize::from(*top)),
+        Action::Summary { input, depth, top } => print_summary(input, usize::from(*depth), usize::from(*top)),
         Action::Dump { input, path, no_data } => dump(input, path, !no_data),
         Action::Check(input) => check(input),
         Action::Diff { log_dir, json, left, right } => {
-            diff(&read(left, log_dir.as_deref())?, &read(right, log_dir.as_deref())?, *json)
+            diff(&read_tree(left, log_dir.as_deref())?, &read_tree(right, log_dir.as_deref())?, *json)
         }
     }
 }
 
-fn read(path: &Path, log: Option<&Path>) -> anyhow::Result<Tree> {
-    let source = find(path, log)?;
-    let (tree, findings) = counted("reading:", |step| source.read(step))?;
+fn read_tree(path: &Path, log: Option<&Path>) -> anyhow::Result<Tree> {
+    let source = find_source(path, log)?;
+    let (tree, findings) = with_progress("reading:", |step| source.read(step))?;
     print_findings(&findings);
     Ok(tree)
 }
 
-fn find(path: &Path, log: Option<&Path>) -> anyhow::Result<Source> {
+fn find_source(path: &Path, log: Option<&Path>) -> anyhow::Result<Source> {
     anyhow::ensure!(
         !(path.is_file() && path.file_stem().is_some_and(|stem| stem == "segment")),
         "{} is a log segment: pass its directory or the server's zoo.cfg, here or to `ringkeeper log dump`",
@@ -117,40 +120,40 @@ fn find(path: &Path, log: Option<&Path>) -> anyhow::Result<Source> {
     if !super::locate::is_configuration(path) {
         return Source::find(path, log);
     }
-    let directories = super::locate::ringkeeper(path, log)?;
+    let directories = super::locate::ringkeeper_dirs(path, log)?;
     Source::find(&directories.data, directories.separate_log())
 }
 
-fn summary(input: &Input, depth: usize, top: usize) -> anyhow::Result<ExitCode> {
-    let tree = read(&input.source, input.log_dir.as_deref())?;
-    let survey = Survey::of(&tree, depth, top);
+fn print_summary(input: &Input, depth: usize, top: usize) -> anyhow::Result<ExitCode> {
+    let tree = read_tree(&input.source, input.log_dir.as_deref())?;
+    let stats = TreeStats::collect(&tree, depth, top);
     if input.json {
-        return tell([tree_facts(&tree), survey.to_json(top)], true);
+        return print_result([tree_summary(&tree), stats.to_json(top)], true);
     }
-    tell([tree_facts(&tree)], false)?;
-    print_survey(&survey, top)?;
+    print_result([tree_summary(&tree)], false)?;
+    print_stats(&stats, top)?;
     Ok(ExitCode::SUCCESS)
 }
 
-fn print_survey(survey: &Survey, top: usize) -> io::Result<()> {
+fn print_stats(stats: &TreeStats, top: usize) -> io::Result<()> {
     let mut out = io::stdout().lock();
     writeln!(out, "\nlargest subtrees\n{:>12}  {:>12}  path", "bytes", "nodes")?;
-    for (path, extent) in survey.largest_subtrees(top) {
-        writeln!(out, "{:>12}  {:>12}  {path}", extent.bytes, extent.nodes)?;
+    for (path, size) in stats.largest_subtrees(top) {
+        writeln!(out, "{:>12}  {:>12}  {path}", size.bytes, size.nodes)?;
     }
     for (title, list) in
-        [("largest znodes (bytes of data)", &survey.largest), ("widest znodes (children)", &survey.widest)]
+        [("largest znodes (bytes of data)", &stats.largest), ("widest znodes (children)", &stats.widest)]
     {
         writeln!(out, "\n{title}")?;
         for (n, path) in list {
             writeln!(out, "{n:>12}  {path}")?;
         }
     }
-    writeln!(out, "\ndeepest znode\n{:>12}  {}", survey.deepest.0, survey.deepest.1)
+    writeln!(out, "\ndeepest znode\n{:>12}  {}", stats.deepest.0, stats.deepest.1)
 }
 
 fn dump(input: &Input, top: &str, with_data: bool) -> anyhow::Result<ExitCode> {
-    let (tree, json) = (read(&input.source, input.log_dir.as_deref())?, input.json);
+    let (tree, json) = (read_tree(&input.source, input.log_dir.as_deref())?, input.json);
     anyhow::ensure!(tree.get(top).is_some(), "znode {top} does not exist");
     let top = if top == "/" { "" } else { top };
     let mut out = BufWriter::new(io::stdout().lock());
@@ -175,27 +178,29 @@ fn dump(input: &Input, top: &str, with_data: bool) -> anyhow::Result<ExitCode> {
 /// Checks each snapshot in a directory, and then the state that a server would load from it.
 fn check(input: &Input) -> anyhow::Result<ExitCode> {
     let (path, json) = (&input.source, input.json);
-    let source = find(path, input.log_dir.as_deref())?;
-    let mut sound = true;
+    let source = find_source(path, input.log_dir.as_deref())?;
+    let mut is_intact = true;
     if let Source::Directories(directories) = &source {
         directories.must_exist()?;
         let mut files = names(&directories.data)?;
         files.retain(|name| snapshot_zxid(name).is_some());
         files.sort();
         for file in files.into_iter().map(|name| directories.data.join(name)) {
-            sound &= report(&file, counted("checking blocks:", |step| read_snapshot(&file, step)), json)?;
+            is_intact &=
+                print_check_result(&file, with_progress("checking blocks:", |step| read_snapshot(&file, step)), json)?;
         }
     }
-    let read = counted("checking:", |step| match &source {
+    let read = with_progress("checking:", |step| match &source {
         Source::ZooKeeper(dirs) => read_with_older_snapshots(dirs, step),
-        // A busy server always has uncommitted transactions, which are nothing for a scheduled check to warn of.
+        // A running server normally has uncommitted transactions, so a scheduled check must not warn about them.
         Source::Directories(dirs) if dirs.in_use() => {
             dirs.read_committed().map(|stored| (stored.tree, dirs.describe_losses(stored.loss.as_ref(), stored.epochs)))
         }
         _ => source.read(step),
     });
-    sound &= report(path, read.and_then(|(tree, findings)| fail_on_defects(findings).map(|()| tree)), json)?;
-    Ok(if sound { ExitCode::SUCCESS } else { ringkeeper_config::exit::Status::Failed.into() })
+    is_intact &=
+        print_check_result(path, read.and_then(|(tree, findings)| fail_on_defects(findings).map(|()| tree)), json)?;
+    Ok(if is_intact { ExitCode::SUCCESS } else { ringkeeper_config::exit::Status::Failed.into() })
 }
 
 /// Reads ZooKeeper's directories as `import` does, and also verifies the snapshots that it does not need.
@@ -211,10 +216,10 @@ fn read_with_older_snapshots(dirs: &ZooKeeperDirs, progress: &mut dyn FnMut()) -
 }
 
 /// Prints the result of a check. Returns true if the state is intact.
-fn report(path: &Path, read: anyhow::Result<Tree>, json: bool) -> io::Result<bool> {
+fn print_check_result(path: &Path, read: anyhow::Result<Tree>, json: bool) -> io::Result<bool> {
     let mut out = io::stdout().lock();
     let path = path.display().to_string();
-    let sound = read.is_ok();
+    let is_intact = read.is_ok();
     match (read, json) {
         (Ok(tree), true) => {
             let (zxid, digest) = (tree.last_zxid().to_string(), format!("{:016x}", tree.digest()));
@@ -230,19 +235,19 @@ fn report(path: &Path, read: anyhow::Result<Tree>, json: bool) -> io::Result<boo
         }
         (Err(error), false) => writeln!(out, "{path}: NOT INTACT: {error:#}")?,
     }
-    Ok(sound)
+    Ok(is_intact)
 }
 
 fn diff(left: &Tree, right: &Tree, json: bool) -> anyhow::Result<ExitCode> {
     let mut out = BufWriter::new(io::stdout().lock());
-    let mut same = true;
-    let mut say = |sign: &str, path: &str, changes: Vec<Value>| {
-        same = false;
+    let mut is_identical = true;
+    let mut print_change = |sign: &str, path: &str, changes: Vec<Value>| {
+        is_identical = false;
         let path = absolute(path);
         match json {
             true => writeln!(out, "{}", json!({"change": sign, "path": path, "fields": changes})),
             false => {
-                let changes: Vec<String> = changes.iter().map(text_of_change).collect();
+                let changes: Vec<String> = changes.iter().map(format_change).collect();
                 let gap = if changes.is_empty() { "" } else { "  " };
                 writeln!(out, "{sign} {path}{gap}{}", changes.join(" "))
             }
@@ -253,30 +258,33 @@ fn diff(left: &Tree, right: &Tree, json: bool) -> anyhow::Result<ExitCode> {
     };
     let (before, after) = (sessions(left), sessions(right));
     for (sign, these, others) in [("-", &before, &after), ("+", &after, &before)] {
-        these.keys().filter(|name| !others.contains_key(*name)).try_for_each(|name| say(sign, name, Vec::new()))?;
+        these
+            .keys()
+            .filter(|name| !others.contains_key(*name))
+            .try_for_each(|name| print_change(sign, name, Vec::new()))?;
     }
     for (path, node) in nodes(left) {
-        match right.get(absolute(&path)).map(|other| changes(&node, &other)) {
-            None => say("-", &path, Vec::new())?,
+        match right.get(absolute(&path)).map(|other| changed_fields(&node, &other)) {
+            None => print_change("-", &path, Vec::new())?,
             Some(changes) if changes.is_empty() => {}
-            Some(changes) => say("~", &path, changes)?,
+            Some(changes) => print_change("~", &path, changes)?,
         }
     }
     for (path, _) in nodes(right).filter(|(path, _)| left.get(absolute(path)).is_none()) {
-        say("+", &path, Vec::new())?;
+        print_change("+", &path, Vec::new())?;
     }
     out.flush()?;
-    Ok(if same { ExitCode::SUCCESS } else { ExitCode::from(DIFFERENT) })
+    Ok(if is_identical { ExitCode::SUCCESS } else { ExitCode::from(EXIT_DIFFERENT) })
 }
 
 /// Returns the fields that differ, each with both values.
-fn changes(left: &Node<'_>, right: &Node<'_>) -> Vec<Value> {
+fn changed_fields(left: &Node<'_>, right: &Node<'_>) -> Vec<Value> {
     let (before, after) = (describe::node("", left, true), describe::node("", right, true));
     let differs = |name: &String| before[name] != after[name];
     before.keys().filter(|name| differs(name)).map(|n| json!({"field": n, "from": before[n], "to": after[n]})).collect()
 }
 
-fn text_of_change(change: &Value) -> String {
+fn format_change(change: &Value) -> String {
     let text = |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
     let field = text(&change["field"]);
     match field.as_str() {

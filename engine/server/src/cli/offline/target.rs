@@ -20,41 +20,45 @@ pub(super) fn write<T>(
     fill: impl FnOnce() -> anyhow::Result<T>,
 ) -> anyhow::Result<T> {
     let has_new_directory = to.each().any(|dir| !dir.exists());
-    let filled = fill();
-    // Also after a failure, so that the owner can run the command again.
+    let result = fill();
+    // Change the owner even after a failure, so that the directory's owner can run the command again.
     for dir in to.each().filter(|dir| dir.exists()) {
         give_to_owner(dir, &|name| !IGNORED_NAMES.contains(&name) && !to.is_below(&dir.join(name)));
     }
     let owner = to.each().find_map(non_root_owner);
-    let of_root: Vec<String> = to.each().filter(|dir| non_root_owner(dir).is_none()).map(quote).collect();
-    if filled.is_ok() && ownership::is_root() && !of_root.is_empty() && (has_new_directory || owner.is_some()) {
+    let root_owned: Vec<String> = to.each().filter(|dir| non_root_owner(dir).is_none()).map(shell_quote).collect();
+    if result.is_ok() && ownership::is_root() && !root_owned.is_empty() && (has_new_directory || owner.is_some()) {
         eprintln!(
             "note: the files belong to root. Unless the server runs as root, give them to its user: chown -R {} {}",
             owner.unwrap_or_else(|| format!("{package_user}:")),
-            of_root.join(" ")
+            root_owned.join(" ")
         );
     }
-    filled
+    result
 }
 
-/// As [`ownership::give_to_owner`], but a failure only warns: the data is complete, and NFS or a container may forbid `chown`.
+/// As [`ownership::give_to_owner`], but a failure only warns: the data is complete, and NFS or a container may forbid
+/// `chown`.
 pub(in crate::cli) fn give_to_owner(dir: &Path, is_selected: &dyn Fn(&str) -> bool) {
     if let Err(error) = ownership::give_to_owner(dir, is_selected) {
         let owner = non_root_owner(dir).unwrap_or_else(|| "USER:".to_owned());
         eprintln!(
             "warning: cannot give the files to the owner of their directory ({error}), who may be unable to open them: \
              chown -R {owner} {}",
-            quote(dir)
+            shell_quote(dir)
         );
     }
 }
 
-/// Returns the user and the group as `chown` takes them.
+/// Returns the owner as `uid:gid`, or `None` if it is root or cannot be read.
 pub(super) fn non_root_owner(dir: &Path) -> Option<String> {
-    dir.metadata().ok().filter(|found| found.uid() != 0).map(|found| format!("{}:{}", found.uid(), found.gid()))
+    dir.metadata()
+        .ok()
+        .filter(|metadata| metadata.uid() != 0)
+        .map(|metadata| format!("{}:{}", metadata.uid(), metadata.gid()))
 }
 
-fn quote(dir: &Path) -> String {
+fn shell_quote(dir: &Path) -> String {
     let dir = absolute(dir);
     shlex::try_quote(&dir).map_or_else(|_| dir.clone(), Into::into)
 }

@@ -7,46 +7,45 @@ use ringkeeper_core::ids::WallMs;
 
 /// A moment, with a note if the text was ambiguous.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) struct When {
+pub(super) struct ParsedTime {
     pub(super) at: WallMs,
     /// The moment in local time and in UTC, if the text named no zone.
     pub(super) assumed: Option<String>,
 }
 
-/// Parses a time of RFC 3339 (`2026-11-26T12:00:00+01:00`, or `Z` for UTC), with `T` or a blank before the time of day. Without a
-/// zone it is local time. Seconds, or the whole time of day, may be left out.
-/// Errors: a hint about the right form.
-pub(super) fn parse(text: &str) -> Result<When, String> {
+/// Parses a time of RFC 3339 (`2026-11-26T12:00:00+01:00`, or `Z` for UTC), with `T` or a space before the time of day.
+/// Without a zone it is local time. Seconds, or the whole time of day, may be left out.
+pub(super) fn parse(text: &str) -> Result<ParsedTime, String> {
     parse_in(text, &TimeZone::system())
 }
 
-fn parse_in(text: &str, zone: &TimeZone) -> Result<When, String> {
-    let tidy = tidy(text);
-    let (at, assumed) = match tidy.parse::<Timestamp>() {
+fn parse_in(text: &str, zone: &TimeZone) -> Result<ParsedTime, String> {
+    let normalized = normalize(text);
+    let (at, assumed) = match normalized.parse::<Timestamp>() {
         Ok(at) => (at, None),
         Err(_) => {
-            let local =
-                local(&tidy, zone).ok_or("expected a time such as 2026-11-26T12:00:00+01:00, or with Z for UTC")?;
-            (local.0, Some(format!("{text} has no time zone: assuming {}", local.1)))
+            let (at, description) = parse_local(&normalized, zone)
+                .ok_or("expected a time such as 2026-11-26T12:00:00+01:00, or with Z for UTC")?;
+            (at, Some(format!("{text} has no time zone: assuming {description}")))
         }
     };
     if at < Timestamp::UNIX_EPOCH {
         return Err("expected a time after 1970".to_owned());
     }
-    Ok(When { at: WallMs(at.as_millisecond()), assumed })
+    Ok(ParsedTime { at: WallMs(at.as_millisecond()), assumed })
 }
 
 /// Parses a local time; returns it with a text that shows it with its zone and in UTC.
-fn local(text: &str, zone: &TimeZone) -> Option<(Timestamp, String)> {
+fn parse_local(text: &str, zone: &TimeZone) -> Option<(Timestamp, String)> {
     let at = text.parse::<DateTime>().ok()?.to_zoned_datetime(zone.clone()).ok()?;
     let name = zone.iana_name().map_or_else(String::new, |name| format!(" ({name})"));
     let (timestamp, local) = (at.timestamp(), at.strftime("%Y-%m-%dT%H:%M:%S%:z"));
     Some((timestamp, format!("{local}{name}, which is {timestamp}; append a UTC offset, or Z for UTC, to be explicit")))
 }
 
-/// Converts the output of other programs to the standard form: removes the blank before the zone, and replaces the names of UTC
-/// by `Z`.
-fn tidy(text: &str) -> String {
+/// Converts the output of other programs to the standard form: removes the space before the zone, and replaces the
+/// names of UTC by `Z`.
+fn normalize(text: &str) -> String {
     let text = text.trim();
     let utc = ["UTC", "GMT"].iter().find_map(|name| text.strip_suffix(name));
     let text = utc.map_or_else(|| text.to_owned(), |time| format!("{}Z", time.trim_end()));
@@ -75,7 +74,7 @@ mod tests {
             "2026-11-26 12:00:00 +0100",
             "2026-11-26T01:30:00-09:30",
         ] {
-            assert_eq!(parse_in(text, &berlin()), Ok(When { at: NOON, assumed: None }), "{text}");
+            assert_eq!(parse_in(text, &berlin()), Ok(ParsedTime { at: NOON, assumed: None }), "{text}");
         }
         assert_eq!(parse_in("2026-11-26T11:00:00.123Z", &berlin()).unwrap().at, WallMs(NOON.0 + 123));
     }
@@ -84,9 +83,12 @@ mod tests {
     fn time_without_a_zone_is_local_and_the_assumption_is_reported() {
         for text in ["2026-11-26T12:00:00", "2026-11-26 12:00"] {
             let when = parse_in(text, &berlin()).unwrap();
-            let said = when.assumed.unwrap();
+            let message = when.assumed.unwrap();
             assert_eq!(when.at, NOON, "{text}");
-            assert!(said.contains("2026-11-26T12:00:00+01:00") && said.contains("2026-11-26T11:00:00Z"), "{said}");
+            assert!(
+                message.contains("2026-11-26T12:00:00+01:00") && message.contains("2026-11-26T11:00:00Z"),
+                "{message}"
+            );
         }
         assert_eq!(parse_in("2026-11-26T11:00:00", &TimeZone::UTC).unwrap().at, NOON);
         assert_eq!(parse_in("2026-07-01", &berlin()).unwrap().at, WallMs(1_782_856_800_000), "midnight, in summer");

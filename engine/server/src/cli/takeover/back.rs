@@ -1,8 +1,8 @@
-//! `ringkeeper takeover back`: runs on the machine of a fenced ZooKeeper server. Ends the service of Ringkeeper for good, and gives the
-//! old server everything that was written since.
+//! `ringkeeper takeover back`: runs on the machine of a fenced ZooKeeper server. It permanently stops Ringkeeper from
+//! serving, and gives the old server everything that was written since the takeover.
 
 use super::survey::{NewServer, Survey};
-use super::{Credentials, TO_HELP, pause};
+use super::{Credentials, TO_HELP, sleep_with_jitter};
 use crate::cli::admin_client::{self, Address};
 use crate::cli::offline::give_to_owner;
 use crate::cli::zookeeper_limits::{oversized_znode, unsupported_znode_types};
@@ -25,8 +25,8 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-/// Time in which a server must have applied the end of the service.
-const ENDS_WITHIN: Duration = Duration::from_secs(30);
+/// Timeout for finding a server that is serving, or that has applied the request to stop.
+const STOP_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Roll back: permanently stop Ringkeeper from serving, and give a fenced ZooKeeper server everything written since the
 /// takeover
@@ -57,21 +57,21 @@ pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
     server.wait_until_stopped()?;
     let Arguments { credentials, to, .. } = arguments;
     let addresses = if to.is_empty() { credentials.addresses(&fence.recipients) } else { credentials.addresses(to) };
-    let mut survey = Survey::take(addresses?)?;
-    let decided = decision(&fence, &survey, force)?;
+    let mut survey = Survey::collect(addresses?)?;
+    let decided = find_decision(&fence, &survey, force)?;
     survey.check_release()?;
-    let has_ended = |server: &NewServer| server.facts["has_ended"] == true;
-    let source = wait_for(&mut survey, decided.as_ref(), |server| server.is_serving() || has_ended(server))?;
-    let is_final =
+    let has_ended = |server: &NewServer| server.status["has_ended"] == true;
+    let source = wait_for_server(&mut survey, decided.as_ref(), |server| server.is_serving() || has_ended(server))?;
+    let has_stopped =
         survey.servers.iter().any(|server| server.address.authority == source.authority && has_ended(server));
-    let tree = state(&source, !is_final)?;
+    let tree = download_tree(&source, !has_stopped)?;
     check_state(&server, &tree, force)?;
-    // Once Ringkeeper has stopped, a refusal would save no session.
-    if !is_final && !arguments.expire_sessions {
-        let is_own = |server: &&NewServer| decided.as_ref().is_none_or(|fences| server.is_successor(fences));
-        check_sessions(&tree, survey.servers.iter().filter(is_own))?;
+    // Once Ringkeeper has stopped, aborting the rollback would not save any session.
+    if !has_stopped && !arguments.expire_sessions {
+        let is_in_ensemble = |server: &&NewServer| decided.as_ref().is_none_or(|fences| server.is_successor(fences));
+        check_sessions(&tree, survey.servers.iter().filter(is_in_ensemble))?;
     }
-    if !is_final || arguments.dry_run {
+    if !has_stopped || arguments.dry_run {
         server.rehearse(&tree)?;
     }
     if arguments.dry_run {
@@ -80,26 +80,27 @@ pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
         println!("ready      nothing was changed");
         return Ok(ExitCode::SUCCESS);
     }
-    let tree = if is_final {
+    let tree = if has_stopped {
         tree
     } else {
         drop(tree);
         let rejection = std::cell::Cell::new(None);
-        let end = |server: &NewServer| {
-            // A server that has just failed is asked again.
+        let request_stop = |server: &NewServer| {
+            // A failed request is retried in the next polling round.
             if server.is_serving() && !has_ended(server) {
-                let answer = admin_client::request(&server.address, "POST", "takeover?back", None, &mut |_| {});
-                rejection.set(answer.ok().and_then(|answer| answer.or_refusal().err()));
+                let response = admin_client::request(&server.address, "POST", "takeover?back", None, &mut |_| {});
+                rejection.set(response.ok().and_then(|response| response.error_for_status().err()));
             }
             has_ended(server)
         };
-        let source = wait_for(&mut survey, decided.as_ref(), end).map_err(|error| rejection.take().unwrap_or(error))?;
-        state(&source, false).context("Ringkeeper has stopped: run this command again")?
+        let source = wait_for_server(&mut survey, decided.as_ref(), request_stop)
+            .map_err(|error| rejection.take().unwrap_or(error))?;
+        download_tree(&source, false).context("Ringkeeper has stopped: run this command again")?
     };
     println!("stopped    Ringkeeper accepts no more writes");
     let kept = server.replace(&tree).context("Ringkeeper has stopped: fix this, and run the command again")?;
     // The new files get the owner of the old ones, unless that was not permitted.
-    if server.config.data.join(VERSION).metadata().is_ok_and(|found| found.uid() == 0) {
+    if server.config.data.join(VERSION).metadata().is_ok_and(|metadata| metadata.uid() == 0) {
         give_to_owner(&server.config.data, &|name| name == VERSION);
     }
     println!("back       server {id} has {} znodes at {}: start ZooKeeper", tree.node_count(), tree.last_zxid());
@@ -115,43 +116,43 @@ pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
 }
 
 /// Returns the fences of the takeover that this fence belongs to; `None` if any ensemble is accepted.
-fn decision(fence: &Fence, survey: &Survey, force: bool) -> anyhow::Result<Option<Fences>> {
-    let decided = survey.standings().filter_map(|standing| standing.record.votes.decided.as_ref());
-    let mut own =
+fn find_decision(fence: &Fence, survey: &Survey, force: bool) -> anyhow::Result<Option<Fences>> {
+    let decided = survey.decision_states().filter_map(|decision| decision.record.votes.decided.as_ref());
+    let mut matching =
         decided.filter(|fences| fences.contains(&fence.id()) || fence.after.is_some_and(|id| is_successor(id, fences)));
-    match own.next() {
+    match matching.next() {
         Some(fences) => Ok(Some(fences.clone())),
         None if force => Ok(None),
         // Release 0.1 has recorded no decision.
-        None if fence.disks.is_none() && survey.standings().next().is_none() => Ok(None),
+        None if fence.disks.is_none() && survey.decision_states().next().is_none() => Ok(None),
         None => anyhow::bail!(
             "none of these servers has taken over with this server's fence{}: see `ringkeeper takeover status`. If all \
              servers of the takeover have been replaced since, add --force",
-            survey.silence()
+            survey.error_suffix()
         ),
     }
 }
 
-/// Returns a server of the ensemble as soon as `is_found` holds for one.
-fn wait_for(
+/// Returns a server of the ensemble as soon as `predicate` holds for one.
+fn wait_for_server(
     survey: &mut Survey,
     decided: Option<&Fences>,
-    is_found: impl Fn(&NewServer) -> bool,
+    predicate: impl Fn(&NewServer) -> bool,
 ) -> anyhow::Result<Address> {
-    let begun = Instant::now();
+    let started = Instant::now();
     loop {
         for server in survey.servers.iter().filter(|server| decided.is_none_or(|fences| server.is_successor(fences))) {
-            if is_found(server) {
+            if predicate(server) {
                 return Ok(server.address.clone());
             }
         }
         anyhow::ensure!(
-            begun.elapsed() < ENDS_WITHIN,
+            started.elapsed() < STOP_TIMEOUT,
             "Ringkeeper has no quorum, so it cannot stop its writes{}: start a majority of its servers. Without one, \
              see docs/reference/takeover.md",
-            survey.silence()
+            survey.error_suffix()
         );
-        pause();
+        sleep_with_jitter();
         survey.refresh("check")?;
     }
 }
@@ -159,13 +160,16 @@ fn wait_for(
 /// Checks that ZooKeeper can load the tree.
 fn check_state(server: &OldServer, tree: &Tree, force: bool) -> anyhow::Result<()> {
     let (epoch, _) = server.epochs()?;
-    if let Some(oversized) = oversized_znode(tree, Some(epoch)).filter(|_| !force) {
+    if let Some(oversized) = oversized_znode(tree, Some(epoch))
+        && !force
+    {
         anyhow::bail!("{oversized}, and add --force");
     }
     Ok(())
 }
 
-/// Checks that ZooKeeper will accept the passwords of all sessions, including those that are opened until the service ends.
+/// Checks that ZooKeeper will accept the passwords of all sessions, including those that are opened until the service
+/// ends.
 fn check_sessions<'a>(tree: &Tree, mut servers: impl Iterator<Item = &'a NewServer>) -> anyhow::Result<()> {
     let lost = unresumable_sessions(tree);
     anyhow::ensure!(
@@ -189,13 +193,14 @@ fn report_differences(tree: &Tree) {
     }
 }
 
-/// Receives the present state for a rehearsal, or else the one with which the service has ended, without the znode that says so.
-fn state(from: &Address, is_rehearsal: bool) -> anyhow::Result<Tree> {
+/// Downloads the current tree for a rehearsal, or else the final one. Removes the znode that marks the ensemble as
+/// stopped.
+fn download_tree(from: &Address, is_rehearsal: bool) -> anyhow::Result<Tree> {
     let scratch = private_dir(&std::env::temp_dir(), "ringkeeper-back")?;
     let command = if is_rehearsal { "takeover?state&rehearsal" } else { "takeover?state" };
-    let mut answer = from.get(command)?.or_refusal()?;
-    let path = scratch.path().join(snapshot_name(answer.last_zxid()?));
-    answer.save(&mut File::create(&path)?, &mut |_| {})?;
+    let mut response = from.get(command)?.error_for_status()?;
+    let path = scratch.path().join(snapshot_name(response.last_zxid()?));
+    response.save(&mut File::create(&path)?, &mut |_| {})?;
     let mut tree = read_snapshot(&path, &mut || ())?;
     if tree.get(ENDED_PATH).is_none() {
         return Ok(tree);

@@ -1,6 +1,6 @@
-//! `ringkeeper takeover check`: copies a ZooKeeper ensemble into memory, and tells what a takeover has to expect.
+//! `ringkeeper takeover check`: copies a ZooKeeper ensemble into memory, and reports what would affect a takeover.
 
-use super::super::offline::{Lockout, tree_facts};
+use super::super::offline::{Lockout, tree_summary};
 use crate::cli::zookeeper_limits::DEFAULT_MAX_BUFFER;
 use anyhow::Context as _;
 use clap::Args;
@@ -20,15 +20,14 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-/// Number among the observers; those of Ringkeeper's servers are at most 255.
-const OBSERVER: u16 = 1000;
-const TIMEOUT: Duration = Duration::from_secs(2);
-/// Usual port for other servers, and the usual client port beside it.
-const QUORUM: u16 = 2888;
-const CLIENT_PORT: u16 = 2181;
-/// Schemes of ACLs that Ringkeeper knows.
-const SCHEMES: [&str; 5] = ["world", "digest", "ip", "x509", "sasl"];
-pub(super) const LOCAL_SESSIONS: &str =
+/// Observer ID of this command. It cannot clash with Ringkeeper's servers, whose IDs are at most 255.
+const OBSERVER_ID: u16 = 1000;
+const FOUR_LETTER_TIMEOUT: Duration = Duration::from_secs(2);
+/// A server with the default quorum port is assumed to have the default client port too.
+const DEFAULT_QUORUM_PORT: u16 = 2888;
+const DEFAULT_CLIENT_PORT: u16 = 2181;
+const SUPPORTED_SCHEMES: [&str; 5] = ["world", "digest", "ip", "x509", "sasl"];
+pub(super) const LOCAL_SESSIONS_WARNING: &str =
     "local sessions (localSessionsEnabled) are not replicated, and expire at the cutover: their clients must reconnect";
 
 /// Dry run: copy a ZooKeeper ensemble into memory, and report what to expect
@@ -47,27 +46,27 @@ pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
     let mut max_buffer = DEFAULT_MAX_BUFFER;
     let old = match &arguments.file {
         Some(file) => {
-            let config = super::configuration(file)?;
+            let config = super::load_config(file)?;
             anyhow::ensure!(!config.takeover.is_empty(), "{}: takeover.from is not set", file.display());
             crate::cli::configure_kerberos(&config).iter().for_each(|warning| println!("{:<10} {warning}", "warning"));
             max_buffer = config.clients.max_frame as usize;
             let tls = TlsReloader::begin(&config)?.for_peers();
-            OldEnsemble::new(config.takeover.clone(), OBSERVER, Dialler::new(&config, tls))
+            OldEnsemble::new(config.takeover.clone(), OBSERVER_ID, Dialler::new(&config, tls))
         }
         None => {
             let from = arguments.from.clone().context("pass --from, or the configuration file of a new server")?;
-            OldEnsemble::new(from, OBSERVER, Dialler::plain())
+            OldEnsemble::new(from, OBSERVER_ID, Dialler::plain())
         }
     };
     for (origin, vote) in old.servers.iter().zip(old.votes()) {
         match vote {
-            Ok(vote) => println!("{:<10} {origin}   {}", role(vote.state), version(&vote, origin)),
+            Ok(vote) => println!("{:<10} {origin}   {}", role_name(vote.state), query_version(&vote, origin)),
             Err(error) => println!("{:<10} {origin}   {error}", "no reply"),
         }
     }
-    // The leader queues every write for a learner that does not read, until its heap is full.
+    // Ignore Ctrl-Z: the leader would queue every write for a suspended learner until its heap is full.
     signal_hook::flag::register(libc::SIGTSTP, std::sync::Arc::default())?;
-    let begun = Instant::now();
+    let started = Instant::now();
     let (leader, stream, _) = old.connect_to_leader()?;
     let Joined { start, epoch, membership, .. } =
         Learner::join(stream, old.own, 0).with_context(|| format!("following {leader}"))?;
@@ -79,32 +78,33 @@ pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
     let digest = state.digest();
     state.adopt_orphans(ORPHAN_TIMEOUT_MS);
     let (tree, repairs) = into_tree(*state).context("Ringkeeper cannot load this tree")?;
-    let (facts, seconds) = (tree_facts(&tree), begun.elapsed().as_secs_f64());
-    let [nodes, sessions, bytes] = ["nodes", "sessions", "bytes_of_paths_and_data"].map(|name| &facts[name]);
-    let [ephemeral, containers, with_ttl] = ["ephemeral_nodes", "containers", "ttl_nodes"].map(|name| &facts[name]);
+    let (summary, seconds) = (tree_summary(&tree), started.elapsed().as_secs_f64());
+    let [nodes, sessions, bytes] = ["nodes", "sessions", "bytes_of_paths_and_data"].map(|name| &summary[name]);
+    let [ephemeral, containers, with_ttl] = ["ephemeral_nodes", "containers", "ttl_nodes"].map(|name| &summary[name]);
     let mib = bytes.as_f64().unwrap_or_default() / f64::from(1 << 20);
     println!("{:<10} {leader}, epoch {epoch}", "source");
     println!("{:<10} {nodes} znodes, {sessions} sessions, {mib:.1} MiB in {seconds:.1} s", "copy");
     println!("{:<10} {ephemeral} ephemeral, {containers} containers, {with_ttl} with a TTL", "");
     let is_same = tree.zookeeper_digest() == digest.value;
     anyhow::ensure!(is_same, "the copy differs from what the leader sent: please report this");
-    let schemes = schemes(&tree);
+    let schemes = count_acl_schemes(&tree);
     let counts: Vec<String> = schemes.iter().map(|(scheme, count)| format!("{scheme} {count}")).collect();
     let counts = if counts.is_empty() { "no restrictions".to_owned() } else { counts.join(", ") };
     println!("{:<10} {counts}", "access");
-    for (scheme, count) in schemes.iter().filter(|(scheme, _)| !SCHEMES.contains(&&***scheme)) {
+    for (scheme, count) in schemes.iter().filter(|(scheme, _)| !SUPPORTED_SCHEMES.contains(&&***scheme)) {
         println!(
             "{:<10} {count} ACL entries use the scheme {scheme}, which Ringkeeper does not support: no client can \
              authenticate as these users",
             "warning"
         );
     }
-    for warning in repairs.findings().into_iter().map(|finding| finding.text).chain(Lockout::of(&tree).warning()) {
+    for warning in repairs.findings().into_iter().map(|finding| finding.text).chain(Lockout::scan(&tree).warning()) {
         println!("{:<10} {warning}", "warning");
     }
     let local_sessions = old.servers.iter().any(|origin| has_local_sessions(origin, &members));
-    for warning in
-        client_warnings(&tree, &members, max_buffer).into_iter().chain(local_sessions.then(|| LOCAL_SESSIONS.into()))
+    for warning in client_warnings(&tree, &members, max_buffer)
+        .into_iter()
+        .chain(local_sessions.then(|| LOCAL_SESSIONS_WARNING.into()))
     {
         println!("{:<10} {warning}", "warning");
     }
@@ -136,12 +136,12 @@ fn client_warnings(tree: &Tree, members: &OldMembers, max_buffer: usize) -> Vec<
 
 /// Returns true if the server reports local sessions. It can do so only if it allows `mntr`.
 fn has_local_sessions(origin: &Origin, members: &OldMembers) -> bool {
-    let text = four_letter(origin, members, "mntr").unwrap_or_default();
+    let text = send_four_letter_word(origin, members, "mntr").unwrap_or_default();
     Fields::from_mntr(&text).get("zk_local_sessions").is_some_and(|count| count != "0")
 }
 
-/// Counts the entries of ACLs by their scheme, without those of lists that are open to everyone or ZooKeeper's own.
-fn schemes(tree: &Tree) -> BTreeMap<Box<str>, u64> {
+/// Counts ACL entries by scheme, ignoring open ACLs and the `/zookeeper` subtree.
+fn count_acl_schemes(tree: &Tree) -> BTreeMap<Box<str>, u64> {
     let mut schemes = BTreeMap::new();
     for (_, node) in nodes(tree).filter(|(path, _)| !path.starts_with("/zookeeper")) {
         let list = node.acl();
@@ -152,7 +152,7 @@ fn schemes(tree: &Tree) -> BTreeMap<Box<str>, u64> {
     schemes
 }
 
-fn role(state: State) -> &'static str {
+fn role_name(state: State) -> &'static str {
     match state {
         State::Looking => "looking",
         State::Following => "follower",
@@ -161,20 +161,25 @@ fn role(state: State) -> &'static str {
     }
 }
 
-/// Returns the server's version, if its client port tells it.
-fn version(vote: &Vote, origin: &Origin) -> String {
+/// Returns the version that `srvr` reports, or else what the format of the vote implies.
+fn query_version(vote: &Vote, origin: &Origin) -> String {
     let Some(membership) = &vote.membership else { return "3.4".to_owned() };
-    let text = four_letter(origin, &OldMembers::parse(membership), "srvr").unwrap_or_default();
+    let text = send_four_letter_word(origin, &OldMembers::parse(membership), "srvr").unwrap_or_default();
     let version = Fields::from_srvr(&text).version().and_then(|version| version.split(['-', ',']).next());
     version.unwrap_or("3.5 or later").to_owned()
 }
 
 /// Sends a four-letter word to a server, if its client port is known.
-fn four_letter(origin: &Origin, members: &OldMembers, command: &str) -> Option<String> {
-    let has_ports = |at: &Origin| (at.quorum, at.election) == (origin.quorum, origin.election);
+fn send_four_letter_word(origin: &Origin, members: &OldMembers, command: &str) -> Option<String> {
+    let has_ports = |address: &Origin| (address.quorum, address.election) == (origin.quorum, origin.election);
     let port = members.servers.values().find(|member| member.addresses.iter().any(has_ports));
-    let port = port.and_then(|member| member.client_port).or((origin.quorum == QUORUM).then_some(CLIENT_PORT))?;
-    (&*origin.host, port).to_socket_addrs().ok()?.find_map(|address| send_command(address, command, TIMEOUT).ok())
+    let port = port
+        .and_then(|member| member.client_port)
+        .or((origin.quorum == DEFAULT_QUORUM_PORT).then_some(DEFAULT_CLIENT_PORT))?;
+    (&*origin.host, port)
+        .to_socket_addrs()
+        .ok()?
+        .find_map(|address| send_command(address, command, FOUR_LETTER_TIMEOUT).ok())
 }
 
 #[cfg(test)]
@@ -193,7 +198,7 @@ mod tests {
             stream.read_exact(&mut [0; 4])?;
             io::copy(&mut io::repeat(b'x').take(bytes), &mut stream)
         });
-        four_letter(&members.servers[&1].addresses[0], &members, "srvr").map(|response| response.len())
+        send_four_letter_word(&members.servers[&1].addresses[0], &members, "srvr").map(|response| response.len())
     }
 
     #[test]

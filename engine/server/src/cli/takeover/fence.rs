@@ -1,8 +1,9 @@
-//! `ringkeeper takeover fence`: runs on the machine of a ZooKeeper server that has ended. Makes its directories unusable for
-//! ZooKeeper, hands the end of its log to Ringkeeper's servers, and has them decide to take over once all voters are fenced.
+//! `ringkeeper takeover fence`: runs on the machine of a ZooKeeper server that has stopped. Makes its directories
+//! unusable for ZooKeeper, hands the end of its log to Ringkeeper's servers, and has them decide to take over once all
+//! voters are fenced.
 
-use super::survey::{NewServer, Survey};
-use super::{Credentials, TO_HELP, checks, list, numbers, pause, undo};
+use super::survey::{NewServer, Request, Survey};
+use super::{Credentials, TO_HELP, format_ids, ids_field, preflight, sleep_with_jitter, undo};
 use anyhow::Context as _;
 use clap::{ArgAction, Args};
 use ringkeeper_core::takeover::{Goal, Proposal};
@@ -16,13 +17,13 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 /// Time for which the command waits for fences that are being made at the same time.
-const FENCES_WITHIN: Duration = Duration::from_secs(1);
+const CONCURRENT_FENCE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Time for which the command waits for servers that do not take part yet.
-const JOINS_WITHIN: Duration = Duration::from_secs(15);
-/// Pause after a server has not taken the receipt, which may be large.
-const RESEND_AFTER: Duration = Duration::from_millis(500);
+const JOIN_TIMEOUT: Duration = Duration::from_secs(15);
+/// Delay before a receipt, which may be large, is sent again after a failure.
+const RESEND_DELAY: Duration = Duration::from_millis(500);
 /// Time that a complete takeover has until a server is serving.
-const SERVES_WITHIN: Duration = Duration::from_secs(60);
+const SERVE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Prevent a stopped ZooKeeper server from restarting, and send the tail of its transaction log to Ringkeeper
 #[derive(Args)]
@@ -60,37 +61,39 @@ pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
     if server.fence()?.is_none() {
         server.config.members.check_ids()?;
     }
-    checks::lost_servers(&server, &without)?;
+    preflight::check_lost_servers(&server, &without)?;
     server.check_writable()?;
     server.epochs()?;
-    let mut survey = Survey::take(arguments.credentials.addresses(&arguments.to)?)?;
-    let before = server.fence()?;
-    let is_decided = before.as_ref().zip(survey.decided()).is_some_and(|(fence, fences)| fences.contains(&fence.id()));
-    // Without takeover.from, the servers take part in nothing more.
+    let mut survey = Survey::collect(arguments.credentials.addresses(&arguments.to)?)?;
+    let existing_fence = server.fence()?;
+    let is_decided =
+        existing_fence.as_ref().zip(survey.decided()).is_some_and(|(fence, fences)| fences.contains(&fence.id()));
+    // The takeover is complete, and takeover.from has been removed: there is nothing left to send.
     if is_decided
-        && survey.servers.iter().all(|server| server.is("none"))
+        && survey.servers.iter().all(|server| server.is_in_state("none"))
         && survey.successors().any(NewServer::is_serving)
     {
         println!("serving    Ringkeeper has taken over");
         return Ok(ExitCode::SUCCESS);
     }
-    let ensemble = checks::new_servers(&survey)?;
-    if let Some(fence) = before.as_ref().filter(|fence| fence.ensemble != ensemble) {
-        let told: Vec<&str> = fence.recipients.iter().map(String::as_str).collect();
-        let (id, told) = (server.id(), told.join(" "));
-        anyhow::bail!("server {id} is already fenced for another ensemble, at {told}: undo that fence first");
+    let ensemble = preflight::check_new_servers(&survey)?;
+    if let Some(fence) = existing_fence.as_ref().filter(|fence| fence.ensemble != ensemble) {
+        let urls: Vec<&str> = fence.recipients.iter().map(String::as_str).collect();
+        let id = server.id();
+        let urls = urls.join(" ");
+        anyhow::bail!("server {id} is already fenced for another ensemble, at {urls}: undo that fence first");
     }
-    if before.is_none() && survey.decided().is_none() {
+    if existing_fence.is_none() && survey.decided().is_none() {
         survey.check_lost_acls()?;
     }
     if arguments.dry_run {
         return dry_run(&server, &survey);
     }
-    checks::wait_until_stopped(&server, &mut survey)?;
+    preflight::wait_until_stopped(&server, &mut survey)?;
     // The copies have moved on while ZooKeeper was stopping.
     survey.refresh("check")?;
-    let (written, mut log) = (server.last_written()?, checks::log_end(&server, &survey)?);
-    let mut fence = match before {
+    let (written, mut log) = (server.last_written()?, preflight::read_log_end(&server, &survey)?);
+    let mut fence = match existing_fence {
         Some(fence) if !fence.is_undoing => fence,
         Some(mut fence) => match undo::revoke(&server, &mut fence, &mut survey, false)? {
             true => Fence { recipients: fence.recipients, ..Fence::new(random(), ensemble) },
@@ -101,9 +104,9 @@ pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
     fence.recipients.extend(arguments.to.iter().cloned());
     survey.record_disks(&mut fence);
     server.write_fence(&fence)?;
-    checks::wait_until_stopped(&server, &mut survey).context("ZooKeeper was started again")?;
+    preflight::wait_until_stopped(&server, &mut survey).context("ZooKeeper was started again")?;
     if server.last_written()? != written {
-        log = checks::log_end(&server, &survey)?;
+        log = preflight::read_log_end(&server, &survey)?;
     }
     let ((epoch, accepted), members) = (server.epochs()?, &server.config.members);
     let receipt = Receipt {
@@ -116,22 +119,22 @@ pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
         voters: members.voters(),
         version: members.version,
         without,
-        copied: survey.servers.iter().map(NewServer::last).max().unwrap_or(0),
+        copied: survey.servers.iter().map(NewServer::last_zxid).max().unwrap_or(0),
     };
     println!("fenced     server {} (epoch {epoch}, 0x{:x})", server.id(), log.last);
     super::print_directory(&server.config.data);
-    Cutover { server: &server, fence, receipt, log, survey, delivered: BTreeSet::new(), rejected: None }.run()?;
+    Cutover { server: &server, fence, receipt, log, survey, delivered: BTreeSet::new(), last_failure: None }.run()?;
     Ok(ExitCode::SUCCESS)
 }
 
 fn dry_run(server: &OldServer, survey: &Survey) -> anyhow::Result<ExitCode> {
     // The running server may be in the middle of a write.
-    let mut attempts = (0..3).map(|_| checks::log_end(server, survey));
-    let log = attempts.find(Result::is_ok).unwrap_or_else(|| checks::log_end(server, survey))?;
+    let mut attempts = (0..3).map(|_| preflight::read_log_end(server, survey));
+    let log = attempts.find(Result::is_ok).unwrap_or_else(|| preflight::read_log_end(server, survey))?;
     println!("checked    server {} (0x{:x})", server.id(), log.last);
-    survey.silent.iter().for_each(|error| println!("warning    {error}"));
+    survey.errors.iter().for_each(|error| println!("warning    {error}"));
     if server.config.is_on("localSessionsEnabled") {
-        println!("warning    {}", super::check::LOCAL_SESSIONS);
+        println!("warning    {}", super::check::LOCAL_SESSIONS_WARNING);
     }
     println!("ready      nothing was changed");
     Ok(ExitCode::SUCCESS)
@@ -144,17 +147,17 @@ struct Cutover<'a> {
     receipt: Receipt,
     log: LogEnd,
     survey: Survey,
-    /// The disks that have got the receipt from this command.
+    /// IDs of the data directories to which this command has delivered the receipt.
     delivered: BTreeSet<u64>,
     /// Time of the last delivery that has failed.
-    rejected: Option<Instant>,
+    last_failure: Option<Instant>,
 }
 
 impl Cutover<'_> {
     fn run(&mut self) -> anyhow::Result<()> {
-        let (since, mut served) = (Instant::now(), None);
+        let (started, mut serving_since) = (Instant::now(), None);
         loop {
-            self.deliver()?;
+            self.deliver_receipt()?;
             self.survey.refresh("check")?;
             let survey = &self.survey;
             match survey.decided() {
@@ -164,39 +167,44 @@ impl Cutover<'_> {
                         survey.announce(&fences)?;
                         continue;
                     }
-                    self.check_prospects()?;
+                    self.check_completable()?;
                 }
             }
             let serving = survey.successors().filter(|server| server.is_serving()).count();
-            if serving > 0 && served.is_none() {
+            if serving > 0 && serving_since.is_none() {
                 println!("serving    Ringkeeper has taken over");
-                served = Some(Instant::now());
+                serving_since = Some(Instant::now());
             }
-            if served.is_some_and(|served| serving == survey.servers.len() || served.elapsed() > JOINS_WITHIN) {
-                if serving < survey.servers.len() + survey.silent.len() {
-                    let silence = survey.silence();
+            if serving_since
+                .is_some_and(|serving_since| serving == survey.servers.len() || serving_since.elapsed() > JOIN_TIMEOUT)
+            {
+                if serving < survey.servers.len() + survey.errors.len() {
+                    let error_suffix = survey.error_suffix();
                     eprintln!(
-                        "warning: not every server has joined yet; the others will once they are running{silence}"
+                        "warning: not every server has joined yet; the others will once they are running{error_suffix}"
                     );
                 }
                 return Ok(());
             }
-            let missing = self.missing();
-            if served.is_none() && !missing.is_empty() && since.elapsed() > FENCES_WITHIN {
-                println!("missing    server {}: not fenced yet; the last fence completes the takeover", list(&missing));
+            let missing = self.unfenced_servers();
+            if serving_since.is_none() && !missing.is_empty() && started.elapsed() > CONCURRENT_FENCE_TIMEOUT {
+                println!(
+                    "missing    server {}: not fenced yet; the last fence completes the takeover",
+                    format_ids(&missing)
+                );
                 return Ok(());
             }
             anyhow::ensure!(
-                served.is_some() || since.elapsed() < SERVES_WITHIN,
+                serving_since.is_some() || started.elapsed() < SERVE_TIMEOUT,
                 "Ringkeeper is not serving: see `ringkeeper takeover status`{}",
-                survey.silence()
+                survey.error_suffix()
             );
-            pause();
+            sleep_with_jitter();
         }
     }
 
     /// Gives the receipt to the servers that lack it, and whose directories are the recorded ones.
-    fn deliver(&mut self) -> anyhow::Result<()> {
+    fn deliver_receipt(&mut self) -> anyhow::Result<()> {
         let mut fence = self.fence.clone();
         self.survey.record_disks(&mut fence);
         if fence != self.fence {
@@ -204,49 +212,57 @@ impl Cutover<'_> {
         }
         let disks = fence.disks.clone().unwrap_or_default();
         self.fence = fence;
-        if self.rejected.is_some_and(|rejected| rejected.elapsed() < RESEND_AFTER) {
+        if self.last_failure.is_some_and(|last_failure| last_failure.elapsed() < RESEND_DELAY) {
             return Ok(());
         }
-        let taken = self.survey.post(|copy| {
-            let standing = copy.standing.as_ref().filter(|_| copy.is_copying())?;
-            let disk = standing.record.disk;
-            if disks.get(&standing.server) != Some(&disk) || self.delivered.contains(&disk) {
+        let responses = self.survey.post(|copy| {
+            if !copy.is_copying() {
+                return None;
+            }
+            let decision = copy.decision.as_ref()?;
+            let disk = decision.record.disk;
+            if disks.get(&decision.server) != Some(&disk) || self.delivered.contains(&disk) {
                 return None;
             }
             // No log can complete an empty copy.
-            let log = self.log.from(if copy.last() == 0 { i64::MAX } else { copy.last() });
-            Some((String::new(), Some(Receipt { disk, ..self.receipt.clone() }.encode(log))))
+            let log = self.log.from(if copy.last_zxid() == 0 { i64::MAX } else { copy.last_zxid() });
+            let body = Receipt { disk, ..self.receipt.clone() }.encode(log);
+            Some(Request { query: String::new(), body: Some(body) })
         });
-        if !taken.errors.is_empty() && self.rejected.replace(Instant::now()).is_none() {
-            eprintln!("warning: cannot deliver the fence receipt: {}", taken.errors.join("; "));
+        if !responses.errors.is_empty() && self.last_failure.replace(Instant::now()).is_none() {
+            eprintln!("warning: cannot deliver the fence receipt: {}", responses.errors.join("; "));
         }
-        self.delivered.extend(taken.servers.iter().filter_map(|copy| Some(copy.standing.as_ref()?.record.disk)));
+        self.delivered.extend(responses.servers.iter().filter_map(|copy| Some(copy.decision.as_ref()?.record.disk)));
         Ok(())
     }
 
     /// Returns the other ZooKeeper servers whose fences the copies wait for.
-    fn missing(&self) -> Vec<i64> {
+    fn unfenced_servers(&self) -> Vec<i64> {
         let is_informed = |copy: &&NewServer| {
-            let has_receipt = copy.standing.as_ref().is_some_and(|own| own.progress.held.contains(&self.fence.id()));
+            let has_receipt =
+                copy.decision.as_ref().is_some_and(|decision| decision.progress.held.contains(&self.fence.id()));
             copy.has_copy() && has_receipt
         };
         let copies = || self.survey.servers.iter().filter(is_informed);
         let is_enough =
-            self.survey.is_majority(|copy| is_informed(&copy) && numbers(&copy.facts, "missing").is_empty());
+            self.survey.is_majority(|copy| is_informed(&copy) && ids_field(&copy.status, "missing").is_empty());
         let is_undone = self.survey.replies().iter().any(|reply| !reply.held.iter().all(|id| reply.votes.counts(*id)));
         let is_waiting = (!is_enough || is_undone) && self.survey.successors().all(|server| !server.is_serving());
-        let missing = copies().filter(|_| is_waiting).flat_map(|copy| numbers(&copy.facts, "missing"));
+        if !is_waiting {
+            return Vec::new();
+        }
+        let missing = copies().flat_map(|copy| ids_field(&copy.status, "missing"));
         missing.collect::<BTreeSet<i64>>().into_iter().collect()
     }
 
     /// Returns an error if too many copies cannot be completed.
-    fn check_prospects(&self) -> anyhow::Result<()> {
-        let is_stuck = |copy: &NewServer| copy.facts["contradiction"].is_string();
+    fn check_completable(&self) -> anyhow::Result<()> {
+        let is_stuck = |copy: &NewServer| copy.status["contradiction"].is_string();
         if self.survey.count(is_stuck) * 2 < self.survey.voters() {
             return Ok(());
         }
         let reason =
-            |copy: &NewServer| Some(format!("{}: {}", copy.address.authority, copy.facts["contradiction"].as_str()?));
+            |copy: &NewServer| Some(format!("{}: {}", copy.address.authority, copy.status["contradiction"].as_str()?));
         let reasons: Vec<String> = self.survey.servers.iter().filter_map(reason).collect();
         anyhow::bail!(
             "Ringkeeper has not taken over ({}). Fix that and run this command again on each machine, or return to \

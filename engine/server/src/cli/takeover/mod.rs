@@ -2,8 +2,8 @@
 
 mod back;
 mod check;
-mod checks;
 mod fence;
+mod preflight;
 mod status;
 mod survey;
 mod undo;
@@ -19,8 +19,7 @@ use std::path::Path;
 use std::process::ExitCode;
 use std::time::Duration;
 
-/// Time limit for the answer of an admin server.
-const ANSWERS_WITHIN: Duration = Duration::from_secs(10);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 
 const EXAMPLES: &str = "\
 Examples:
@@ -63,23 +62,23 @@ struct Credentials {
 impl Credentials {
     /// Returns the addresses of these admin servers.
     fn addresses<'a>(&self, urls: impl IntoIterator<Item = &'a String>) -> anyhow::Result<Vec<Address>> {
-        let credentials = AdminCredentials::of_flags(&self.flags)?;
+        let credentials = AdminCredentials::from_flags(&self.flags)?;
         let parse = |url: &String| Address::parse(url.trim(), &credentials);
-        urls.into_iter().map(|url| Ok(Address { timeout: ANSWERS_WITHIN, ..parse(url)? })).collect()
+        urls.into_iter().map(|url| Ok(Address { timeout: RESPONSE_TIMEOUT, ..parse(url)? })).collect()
     }
 }
 
 pub(super) fn run(action: &Action) -> Result<ExitCode, Failure> {
-    let done = match action {
+    let result = match action {
         Action::Check(arguments) => check::run(arguments),
         Action::Status(arguments) => status::run(arguments),
         Action::Fence(arguments) => fence::run(arguments),
         Action::Back(arguments) => back::run(arguments),
     };
-    Ok(done?)
+    Ok(result?)
 }
 
-fn configuration(file: &Path) -> anyhow::Result<Config> {
+fn load_config(file: &Path) -> anyhow::Result<Config> {
     let bytes = std::fs::read(file).with_context(|| file.display().to_string())?;
     let mut inputs =
         directories::command_inputs(Some((file.to_owned(), bytes)), Vec::new()).map_err(anyhow::Error::msg)?;
@@ -96,27 +95,26 @@ fn print_directory(dir: &Path) {
     println!("directory  {}", std::path::absolute(dir).as_deref().unwrap_or(dir).display());
 }
 
-/// Waits before the next question. The time varies, so that commands that run at once do not keep outbidding each other.
-fn pause() {
+/// Sleeps before a retry. The jitter keeps concurrent commands from preempting each other's ballots forever.
+fn sleep_with_jitter() {
     std::thread::sleep(Duration::from_millis(5 + ringkeeper_daemon::takeover::record::random() % 20));
 }
 
-/// Asks a server how far its takeover is.
-fn facts(server: &Address) -> anyhow::Result<Value> {
-    server.get("takeover")?.or_refusal()?.json()
+/// Fetches a server's takeover status.
+fn fetch_status(server: &Address) -> anyhow::Result<Value> {
+    server.get("takeover")?.error_for_status()?.json()
 }
 
-/// Reads a zxid as the admin server writes it.
-fn zxid(facts: &Value, name: &str) -> i64 {
-    let text = facts[name].as_str().and_then(|text| text.strip_prefix("0x"));
+/// Reads a hexadecimal zxid from a status. Returns 0 if it is missing.
+fn zxid_field(status: &Value, name: &str) -> i64 {
+    let text = status[name].as_str().and_then(|text| text.strip_prefix("0x"));
     text.and_then(|hex| i64::from_str_radix(hex, 16).ok()).unwrap_or(0)
 }
 
-fn numbers(facts: &Value, name: &str) -> Vec<i64> {
-    facts[name].as_array().into_iter().flatten().filter_map(Value::as_i64).collect()
+fn ids_field(status: &Value, name: &str) -> Vec<i64> {
+    status[name].as_array().into_iter().flatten().filter_map(Value::as_i64).collect()
 }
 
-/// Lists numbers of servers for people.
-fn list(numbers: &[i64]) -> String {
-    numbers.iter().map(ToString::to_string).collect::<Vec<_>>().join(" ")
+fn format_ids(ids: &[i64]) -> String {
+    ids.iter().map(ToString::to_string).collect::<Vec<_>>().join(" ")
 }

@@ -1,7 +1,7 @@
-//! `ringkeeper takeover status`: tells how far each server is, and what the operator does next.
+//! `ringkeeper takeover status`: shows the progress of each server, and the operator's next step.
 
 use super::survey::{NewServer, Survey};
-use super::{Credentials, TO_HELP, facts, list, numbers, zxid};
+use super::{Credentials, TO_HELP, fetch_status, format_ids, ids_field, zxid_field};
 use clap::{ArgAction, Args};
 use ringkeeper_core::takeover::committed;
 use ringkeeper_daemon::takeover::requests::lag;
@@ -9,15 +9,15 @@ use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::process::ExitCode;
 
-/// Transactions by which a copy may be behind when the old servers are ended: the rest comes from their logs.
-const MOST_BEHIND: i64 = 1000;
-/// A leader of ZooKeeper that has led for less may have followers whose logs lack what was committed before (ZOOKEEPER-4785).
-const SETTLED_SECONDS: u64 = 30;
-const FENCE: &str = "run `ringkeeper takeover fence ZOO_CFG --to ...`";
-const UNDO: &str = "run `ringkeeper takeover fence ZOO_CFG --undo` on each fenced machine, and start ZooKeeper";
-const DERIVED: &str = "Session passwords can be computed from session IDs, so that a rollback keeps every session; \
+/// Acceptable lag of a copy, in transactions, when ZooKeeper is stopped. The rest is read from ZooKeeper's logs.
+const MAX_LAG: i64 = 1000;
+/// A newly elected ZooKeeper leader may have followers whose logs lack committed transactions (ZOOKEEPER-4785).
+const MIN_LEADER_AGE_SECONDS: u64 = 30;
+const FENCE_HINT: &str = "run `ringkeeper takeover fence ZOO_CFG --to ...`";
+const UNDO_HINT: &str = "run `ringkeeper takeover fence ZOO_CFG --undo` on each fenced machine, and start ZooKeeper";
+const DERIVED_PASSWORDS_NOTE: &str = "Session passwords can be computed from session IDs, so that a rollback keeps every session; \
                        `ringkeeper members finalize` makes them random";
-const RANDOM: &str = "Session passwords are random, so sessions would expire in a rollback";
+const RANDOM_PASSWORDS_NOTE: &str = "Session passwords are random, so sessions would expire in a rollback";
 
 /// Show the replication progress and the next step
 #[derive(Args)]
@@ -34,34 +34,35 @@ pub(in crate::cli) struct Arguments {
 
 pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
     let addresses = arguments.credentials.addresses(&arguments.to)?;
-    let told: Vec<anyhow::Result<Value>> = addresses.iter().map(facts).collect();
+    let responses: Vec<anyhow::Result<Value>> = addresses.iter().map(fetch_status).collect();
     if arguments.json {
-        for (server, facts) in addresses.iter().zip(told) {
-            let facts = facts.unwrap_or_else(|error| json!({"error": format!("{error:#}")}));
-            println!("{}", json!({"server": server.authority, "takeover": facts}));
+        for (server, status) in addresses.iter().zip(responses) {
+            let status = status.unwrap_or_else(|error| json!({"error": format!("{error:#}")}));
+            println!("{}", json!({"server": server.authority, "takeover": status}));
         }
         return Ok(ExitCode::SUCCESS);
     }
-    let answered = addresses.iter().zip(&told).filter_map(|(to, facts)| Some((to, facts.as_ref().ok()?)));
-    let survey = Survey::of(answered.map(|(to, facts)| NewServer::new(to.clone(), facts.clone())).collect());
-    let successor = survey.successors().next().map(|server| &server.facts["ensemble_id"]);
+    let reachable = addresses.iter().zip(&responses).filter_map(|(to, status)| Some((to, status.as_ref().ok()?)));
+    let survey =
+        Survey::from_servers(reachable.map(|(to, status)| NewServer::new(to.clone(), status.clone())).collect());
+    let successor = survey.successors().next().map(|server| &server.status["ensemble_id"]);
     let width = addresses.iter().map(|server| server.authority.len()).max().unwrap_or(0);
-    for (server, facts) in addresses.iter().zip(&told) {
-        let line = |facts: &Value| line(facts, successor == Some(&facts["ensemble_id"]));
-        println!("{:width$}   {}", server.authority, facts.as_ref().map_or_else(|error| format!("{error:#}"), line));
+    for (server, status) in addresses.iter().zip(&responses) {
+        let line = |status: &Value| describe_server(status, successor == Some(&status["ensemble_id"]));
+        println!("{:width$}   {}", server.authority, status.as_ref().map_or_else(|error| format!("{error:#}"), line));
     }
     if !survey.servers.is_empty() {
-        println!("{:width$}   {}", "next", next(&survey));
+        println!("{:width$}   {}", "next", next_step(&survey));
     }
     Ok(ExitCode::from(u8::from(survey.servers.is_empty())))
 }
 
 /// Describes one server. A successor has the data of the takeover, whether or not it knows the decision.
-fn line(facts: &Value, is_successor: bool) -> String {
-    let is_over = is_successor || facts["state"] == "over";
-    let fixed = match facts["state"].as_str() {
-        _ if facts["has_ended"] == true => Some("was rolled back, and accepts no more writes"),
-        _ if is_over && facts["serving"] == true => Some("has taken over, and is serving"),
+fn describe_server(status: &Value, is_successor: bool) -> String {
+    let is_over = is_successor || status["state"] == "over";
+    let fixed = match status["state"].as_str() {
+        _ if status["has_ended"] == true => Some("was rolled back, and accepts no more writes"),
+        _ if is_over && status["serving"] == true => Some("has taken over, and is serving"),
         _ if is_over => Some("has taken over, and is waiting for a leader"),
         Some("none") => Some("no takeover is configured (takeover.from)"),
         Some("own_data") => Some("has data of its own, and copies nothing"),
@@ -71,87 +72,95 @@ fn line(facts: &Value, is_successor: bool) -> String {
     if let Some(line) = fixed {
         return line.to_owned();
     }
-    let source = match (facts["contradiction"].as_str().or(facts["trouble"].as_str()), facts["leader"].as_str()) {
-        (Some(trouble), _) => trouble.to_owned(),
-        (None, Some(leader)) => format!("follows {leader}, {} transactions behind", behind(facts)),
+    let source = match (status["contradiction"].as_str().or(status["trouble"].as_str()), status["leader"].as_str()) {
+        (Some(error), _) => error.to_owned(),
+        (None, Some(leader)) => format!("follows {leader}, {} transactions behind", replication_lag(status)),
         (None, None) => "looking for the leader".to_owned(),
     };
-    let differs = facts["digests_differ_since"].as_str().map(|zxid| format!("; digests differ since {zxid}"));
-    let (last, agree) = (facts["last_zxid"].as_str().unwrap_or("0x0"), facts["digests_agree"].as_u64().unwrap_or(0));
+    let differs = status["digests_differ_since"].as_str().map(|zxid| format!("; digests differ since {zxid}"));
+    let (last, agree) = (status["last_zxid"].as_str().unwrap_or("0x0"), status["digests_agree"].as_u64().unwrap_or(0));
     format!("at {last}: {source}; {agree} digests match{}", differs.unwrap_or_default())
 }
 
-fn behind(facts: &Value) -> i64 {
-    lag(zxid(facts, "last_zxid"), zxid(facts, "proposed_zxid"))
+fn replication_lag(status: &Value) -> i64 {
+    lag(zxid_field(status, "last_zxid"), zxid_field(status, "proposed_zxid"))
 }
 
-/// Says what the operator does next, or what there is to wait for.
-fn next(survey: &Survey) -> String {
-    let any = |is: &dyn Fn(&NewServer) -> bool| survey.servers.iter().any(is);
-    if any(&|server| server.facts["has_ended"] == true) {
+/// Returns what the operator should do next, or what there is to wait for.
+fn next_step(survey: &Survey) -> String {
+    let any = |predicate: &dyn Fn(&NewServer) -> bool| survey.servers.iter().any(predicate);
+    if any(&|server| server.status["has_ended"] == true) {
         return "run `ringkeeper takeover back ZOO_CFG` on each machine that is still fenced, and start ZooKeeper"
             .into();
     }
-    if survey.successors().any(NewServer::is_serving) || any(&|server| server.is("over") && server.is_serving()) {
-        let passwords =
-            if any(&|server| server.is_serving() && !server.derives_passwords()) { RANDOM } else { DERIVED };
+    if survey.successors().any(NewServer::is_serving)
+        || any(&|server| server.is_in_state("over") && server.is_serving())
+    {
+        let passwords = if any(&|server| server.is_serving() && !server.derives_passwords()) {
+            RANDOM_PASSWORDS_NOTE
+        } else {
+            DERIVED_PASSWORDS_NOTE
+        };
         return format!("nothing: Ringkeeper has taken over. If takeover.from is still set, remove it. {passwords}");
     }
     let has_majority = survey.is_majority(|_| true);
     let start = "start a majority of the new servers, and list them in --to";
     if committed(&survey.replies()).is_some() {
         let first = if has_majority { String::new() } else { format!("{start}; then ") };
-        return format!("{first}{FENCE} again on each ZooKeeper machine: the takeover cannot be undone any more");
+        return format!("{first}{FENCE_HINT} again on each ZooKeeper machine: the takeover cannot be undone any more");
     }
-    if any(&|server| server.is("own_data") && server.facts["session_passwords"] == "derived") {
+    if any(&|server| server.is_in_state("own_data") && server.status["session_passwords"] == "derived") {
         return "these servers copy nothing, but takeover.from keeps their session passwords computable from session \
                 IDs. After a takeover by release 0.1, keep it for as long as a rollback must keep every session; \
                 otherwise remove it. Only if their data can be discarded, restart them with empty data directories"
             .into();
     }
-    if any(&|server| server.is("own_data")) {
+    if any(&|server| server.is_in_state("own_data")) {
         return "these servers copy nothing. If their data is in use, as after a takeover by release 0.1, remove \
                 takeover.from. Only if it can be discarded, restart them with empty data directories"
             .into();
     }
-    if survey.standings().next().is_none() {
+    if survey.decision_states().next().is_none() {
         return "set takeover.from on the new servers, and run them and this command from the same release".into();
     }
-    let has_fences = any(&|server| server.facts["fenced"].as_array().is_some_and(|fenced| !fenced.is_empty()));
-    let is_stopped = !any(&|server| server.facts["leader"].is_string());
+    let has_fences = any(&|server| server.status["fenced"].as_array().is_some_and(|fenced| !fenced.is_empty()));
+    let is_stopped = !any(&|server| server.status["leader"].is_string());
     match (has_majority, has_fences) {
         (false, false) => start.into(),
-        (false, true) => format!("{start}. If they will never serve, stop them all, and {UNDO}, with --force"),
-        (true, true) => after_a_fence(survey),
+        (false, true) => format!("{start}. If they will never serve, stop them all, and {UNDO_HINT}, with --force"),
+        (true, true) => next_step_after_fence(survey),
         (true, false) if any(&NewServer::has_unusable_source) => {
             "renumber that ZooKeeper server, or upgrade it if it is 3.4.5 or older. Restart a new server that has copied \
              anything with an empty data directory"
                 .into()
         }
         (true, false) if is_stopped => format!(
-            "make ZooKeeper reachable at takeover.from. If you have stopped it for the cutover, {FENCE} on each of its \
-             machines; if you want it back, {UNDO}"
+            "make ZooKeeper reachable at takeover.from. If you have stopped it for the cutover, {FENCE_HINT} on each of its \
+             machines; if you want it back, {UNDO_HINT}"
         ),
-        (true, false) => before_the_cutover(survey),
+        (true, false) => next_step_before_cutover(survey),
     }
 }
 
-fn after_a_fence(survey: &Survey) -> String {
-    if !survey.is_majority(|copy| copy.has_copy() && copy.facts["contradiction"].is_null()) {
-        return format!("too few copies can be completed: {UNDO}");
+fn next_step_after_fence(survey: &Survey) -> String {
+    if !survey.is_majority(|copy| copy.has_copy() && copy.status["contradiction"].is_null()) {
+        return format!("too few copies can be completed: {UNDO_HINT}");
     }
-    let missing: BTreeSet<i64> = survey.servers.iter().flat_map(|copy| numbers(&copy.facts, "missing")).collect();
+    let missing: BTreeSet<i64> = survey.servers.iter().flat_map(|copy| ids_field(&copy.status, "missing")).collect();
     match missing.into_iter().collect::<Vec<_>>()[..] {
-        [] => format!("{FENCE} again on any ZooKeeper machine. To go back instead, {UNDO}"),
+        [] => format!("{FENCE_HINT} again on any ZooKeeper machine. To go back instead, {UNDO_HINT}"),
         ref missing => {
-            format!("{FENCE} on ZooKeeper server {}, after it has stopped. To go back instead, {UNDO}", list(missing))
+            format!(
+                "{FENCE_HINT} on ZooKeeper server {}, after it has stopped. To go back instead, {UNDO_HINT}",
+                format_ids(missing)
+            )
         }
     }
 }
 
-fn before_the_cutover(survey: &Survey) -> String {
-    let any = |is: &dyn Fn(&Value) -> bool| survey.servers.iter().any(|server| is(&server.facts));
-    if any(&|facts| facts["digests_differ_since"].is_string()) {
+fn next_step_before_cutover(survey: &Survey) -> String {
+    let any = |predicate: &dyn Fn(&Value) -> bool| survey.servers.iter().any(|server| predicate(&server.status));
+    if any(&|status| status["digests_differ_since"].is_string()) {
         return "write to any znode. If the digests still differ, restart those servers with empty directories, and \
                 report this as a bug"
             .into();
@@ -159,23 +168,23 @@ fn before_the_cutover(survey: &Survey) -> String {
     if let Err(error) = survey.check_lost_acls() {
         return error.to_string();
     }
-    if any(&|facts| facts["cannot_store"] == true) {
+    if any(&|status| status["cannot_store"] == true) {
         return "give each server enough disk space for its copy".into();
     }
-    let is_following = |copy: &NewServer| copy.has_copy() && copy.facts["following_seconds"].is_u64();
-    if any(&|facts| zxid(facts, "last_zxid") == 0) || !survey.is_majority(is_following) {
+    let is_following = |copy: &NewServer| copy.has_copy() && copy.status["following_seconds"].is_u64();
+    if any(&|status| zxid_field(status, "last_zxid") == 0) || !survey.is_majority(is_following) {
         return "wait until every server has its copy, and follows the ZooKeeper leader".into();
     }
-    if any(&|facts| behind(facts) > MOST_BEHIND) {
-        return format!("wait until every server is less than {MOST_BEHIND} transactions behind");
+    if any(&|status| replication_lag(status) > MAX_LAG) {
+        return format!("wait until every server is less than {MAX_LAG} transactions behind");
     }
-    let age = survey.servers.iter().filter_map(|copy| copy.facts["following_seconds"].as_u64()).max().unwrap_or(0);
-    if age < SETTLED_SECONDS {
-        return format!("wait {} s: the leader may have been elected only recently", SETTLED_SECONDS - age);
+    let age = survey.servers.iter().filter_map(|copy| copy.status["following_seconds"].as_u64()).max().unwrap_or(0);
+    if age < MIN_LEADER_AGE_SECONDS {
+        return format!("wait {} s: the leader may have been elected only recently", MIN_LEADER_AGE_SECONDS - age);
     }
-    let which = match &numbers(&survey.servers[0].facts, "voters")[..] {
+    let which = match &ids_field(&survey.servers[0].status, "voters")[..] {
         [] => "all ZooKeeper servers".to_owned(),
-        voters => format!("ZooKeeper servers {}", list(voters)),
+        voters => format!("ZooKeeper servers {}", format_ids(voters)),
     };
     format!("stop {which}, and run `ringkeeper takeover fence ZOO_CFG` on each, at the same time")
 }
@@ -199,17 +208,17 @@ mod tests {
     /// Returns the advice for this many servers, after a change of each.
     fn advice(servers: u8, change: impl Fn(&mut Value)) -> String {
         let server = |id| {
-            let mut facts = copying(id);
-            change(&mut facts);
-            NewServer::new(Address::parse("server", &Default::default()).unwrap(), facts)
+            let mut status = copying(id);
+            change(&mut status);
+            NewServer::new(Address::parse("server", &Default::default()).unwrap(), status)
         };
-        next(&Survey::of((1..=servers).map(server).collect()))
+        next_step(&Survey::from_servers((1..=servers).map(server).collect()))
     }
 
     #[test]
     fn the_cutover_needs_a_majority_of_current_copies() {
         assert_eq!(
-            line(&copying(1), false),
+            describe_server(&copying(1), false),
             "at 0x700000005: follows zk3:2888:3888, 0 transactions behind; 7 digests match"
         );
         assert!(advice(2, |_| {}).starts_with("stop ZooKeeper servers 1 2 3, and run"));
@@ -222,22 +231,22 @@ mod tests {
             ("cannot_store", json!(true), "give each server enough disk space"),
             ("state", json!("own_data"), "these servers copy nothing"),
         ] {
-            assert!(advice(3, |facts| facts[name] = value.clone()).starts_with(expected), "{name}");
+            assert!(advice(3, |status| status[name] = value.clone()).starts_with(expected), "{name}");
         }
     }
 
     #[test]
     fn copies_must_lack_the_same_acls() {
-        assert!(advice(3, |facts| facts["decision"]["record"]["lost_acls"] = 7.into()).starts_with("stop ZooKeeper"));
+        assert!(advice(3, |status| status["decision"]["record"]["lost_acls"] = 7.into()).starts_with("stop ZooKeeper"));
         let differing =
-            advice(3, |facts| facts["decision"]["record"]["lost_acls"] = facts["decision"]["server"].clone());
+            advice(3, |status| status["decision"]["record"]["lost_acls"] = status["decision"]["server"].clone());
         assert!(differing.starts_with("the copies differ"), "{differing}");
     }
 
     #[test]
     fn the_advice_keeps_takeover_from_while_a_rollback_depends_on_it() {
         let with = |passwords: &str| {
-            advice(3, |facts| (facts["state"], facts["session_passwords"]) = (json!("own_data"), json!(passwords)))
+            advice(3, |status| (status["state"], status["session_passwords"]) = (json!("own_data"), json!(passwords)))
         };
         assert!(with("derived").contains("keep it for as long as a rollback must keep every session"));
         assert!(with("random").contains("remove takeover.from"));
@@ -245,23 +254,24 @@ mod tests {
 
     #[test]
     fn every_state_after_a_fence_has_a_way_out() {
-        let fenced = |facts: &mut Value| (facts["fenced"], facts["missing"]) = (json!([{"server": 1}]), json!([2, 3]));
+        let fenced =
+            |status: &mut Value| (status["fenced"], status["missing"]) = (json!([{"server": 1}]), json!([2, 3]));
         assert!(advice(3, fenced).contains("server 2 3, after it has stopped"));
         assert!(advice(1, fenced).contains("--force"));
         let with = |change: fn(&mut Value)| {
-            advice(3, |facts| {
-                fenced(facts);
-                change(facts);
+            advice(3, |status| {
+                fenced(status);
+                change(status);
             })
         };
-        assert!(with(|facts| facts["contradiction"] = "a gap".into()).starts_with("too few copies"));
-        let accepted = with(|facts| facts["decision"]["record"]["votes"]["completion"] = json!([1, [7]]));
+        assert!(with(|status| status["contradiction"] = "a gap".into()).starts_with("too few copies"));
+        let accepted = with(|status| status["decision"]["record"]["votes"]["completion"] = json!([1, [7]]));
         assert!(accepted.contains("cannot be undone"), "{accepted}");
-        let serving = with(|facts| {
-            facts["decision"]["record"]["votes"]["decided"] = json!([7]);
-            (facts["ensemble_id"], facts["serving"]) = (ensemble_id(&[7].into()).into(), true.into());
+        let serving = with(|status| {
+            status["decision"]["record"]["votes"]["decided"] = json!([7]);
+            (status["ensemble_id"], status["serving"]) = (ensemble_id(&[7].into()).into(), true.into());
         });
         assert!(serving.starts_with("nothing:"), "{serving}");
-        assert!(with(|facts| facts["has_ended"] = true.into()).contains("takeover back"));
+        assert!(with(|status| status["has_ended"] = true.into()).contains("takeover back"));
     }
 }

@@ -1,6 +1,6 @@
-//! The state of the new servers, and the rounds in which a command lets them decide.
+//! Polls the new servers, and runs the Paxos-style rounds in which they decide to complete or undo a takeover.
 
-use super::zxid;
+use super::zxid_field;
 use crate::cli::admin_client::{self, Address, Body};
 use crate::cli::offline::is_io_error;
 use ringkeeper_core::takeover::{Ballot, Blocked, Fences, Goal, Proposal, Reply, Round};
@@ -13,163 +13,189 @@ use std::sync::mpsc::channel;
 use std::time::{Duration, Instant};
 use std::{io, thread};
 
-/// Time for which other servers are awaited once a majority has answered. ZooKeeper may be down meanwhile.
-const GRACE: Duration = Duration::from_secs(1);
+/// Time to wait for the remaining servers once a majority has responded. It is short, because it can add to the
+/// downtime.
+const GRACE_PERIOD: Duration = Duration::from_secs(1);
 /// Time for which a command waits for servers that are starting.
-const STARTS_WITHIN: Duration = Duration::from_secs(10);
-/// Time for which slow servers are hardly awaited after one was late.
-const HURRY: Duration = Duration::from_secs(5);
+const STARTUP_TIMEOUT: Duration = Duration::from_secs(10);
+/// After a server has missed the grace period, a much shorter one applies for this long.
+const SHORT_GRACE_WINDOW: Duration = Duration::from_secs(5);
 
-/// A new server that has answered.
+/// A new server that has responded.
 pub(super) struct NewServer {
     pub(super) address: Address,
-    pub(super) facts: Value,
+    pub(super) status: Value,
     /// `None` unless it is or was a copy, and runs this release.
-    pub(super) standing: Option<DecisionState>,
+    pub(super) decision: Option<DecisionState>,
 }
 
 impl NewServer {
-    pub(super) fn new(address: Address, facts: Value) -> NewServer {
-        NewServer { address, standing: serde_json::from_value(facts["decision"].clone()).ok(), facts }
+    pub(super) fn new(address: Address, status: Value) -> NewServer {
+        NewServer { address, decision: serde_json::from_value(status["decision"].clone()).ok(), status }
     }
 
-    pub(super) fn is(&self, state: &str) -> bool {
-        self.facts["state"] == state
+    pub(super) fn is_in_state(&self, state: &str) -> bool {
+        self.status["state"] == state
     }
 
     pub(super) fn is_copying(&self) -> bool {
-        self.is("copying") || self.is("completing") && self.facts["last_zxid"].is_string()
+        self.is_in_state("copying") || self.is_in_state("completing") && self.status["last_zxid"].is_string()
     }
 
     pub(super) fn is_serving(&self) -> bool {
-        self.facts["serving"] == true
+        self.status["serving"] == true
     }
 
     /// Returns true if its data comes from the takeover with these fences.
     pub(super) fn is_successor(&self, fences: &Fences) -> bool {
-        self.facts["ensemble_id"].as_u64().is_some_and(|ensemble| is_successor(ensemble, fences))
+        self.status["ensemble_id"].as_u64().is_some_and(|ensemble| is_successor(ensemble, fences))
     }
 
     /// Returns true if it gives new sessions the passwords that ZooKeeper expects.
     pub(super) fn derives_passwords(&self) -> bool {
-        self.facts["session_passwords"] != "random"
+        self.status["session_passwords"] != "random"
     }
 
     /// Returns true if it cannot copy the ZooKeeper ensemble because of the ID of one of its servers.
     pub(super) fn has_unusable_source(&self) -> bool {
-        self.facts["trouble"].as_str().is_some_and(|why| ErrorPhrase::UnusableServerId.is_in(why))
+        self.status["trouble"].as_str().is_some_and(|why| ErrorPhrase::UnusableServerId.is_in(why))
     }
 
-    pub(super) fn last(&self) -> i64 {
-        zxid(&self.facts, "last_zxid")
+    pub(super) fn last_zxid(&self) -> i64 {
+        zxid_field(&self.status, "last_zxid")
     }
 
     /// Returns true if it has a copy that can be completed.
     pub(super) fn has_copy(&self) -> bool {
-        let is_sound = self.facts["digests_differ_since"].is_null() && self.facts["cannot_store"] != true;
-        self.is_copying() && self.last() > 0 && is_sound
+        let is_intact = self.status["digests_differ_since"].is_null() && self.status["cannot_store"] != true;
+        self.is_copying() && self.last_zxid() > 0 && is_intact
     }
 }
 
+/// The latest takeover status of the new servers.
 #[derive(Default)]
 pub(super) struct Survey {
     addresses: Vec<Address>,
     pub(super) servers: Vec<NewServer>,
-    /// Errors of the servers that did not answer.
-    pub(super) silent: Vec<String>,
+    /// Errors of the servers that did not respond.
+    pub(super) errors: Vec<String>,
     /// Time at which a server last missed the grace period.
-    late: Option<Instant>,
+    last_timeout: Option<Instant>,
     waits_for_all: bool,
-    /// True if a server has answered that it is unavailable, as it does while it loads its data.
+    /// True if a server has responded that it is unavailable, as it does while it loads its data.
     is_starting: bool,
 }
 
-/// A request: its query and its body.
-type Request = (String, Option<Vec<u8>>);
+/// A POST request for the admin command `takeover`.
+pub(super) struct Request {
+    pub(super) query: String,
+    pub(super) body: Option<Vec<u8>>,
+}
+
+struct PostError {
+    /// `None` if the server did not respond.
+    http_status: Option<u16>,
+    error: anyhow::Error,
+}
 
 impl Survey {
-    pub(super) fn of(servers: Vec<NewServer>) -> Survey {
+    pub(super) fn from_servers(servers: Vec<NewServer>) -> Survey {
         Survey { servers, ..Survey::default() }
     }
 
-    /// Asks these admin servers.
+    /// Polls these admin servers.
     ///
     /// # Errors
     /// The servers do not accept the credentials.
-    pub(super) fn take(addresses: Vec<Address>) -> anyhow::Result<Survey> {
+    pub(super) fn collect(addresses: Vec<Address>) -> anyhow::Result<Survey> {
         let mut survey = Survey { addresses, ..Survey::default() };
-        let begun = Instant::now();
+        let started = Instant::now();
         survey.refresh("check")?;
-        while survey.is_starting && !survey.is_majority(|_| true) && begun.elapsed() < STARTS_WITHIN {
-            super::pause();
+        while survey.is_starting && !survey.is_majority(|_| true) && started.elapsed() < STARTUP_TIMEOUT {
+            super::sleep_with_jitter();
             survey.refresh("check")?;
         }
         Ok(survey)
     }
 
-    /// Asks all servers again, with the query `check` or `probe`.
+    /// Polls all servers again, with the query `check` or `probe`.
     pub(super) fn refresh(&mut self, query: &str) -> anyhow::Result<()> {
-        let requests = self.addresses.iter().map(|address| (address.clone(), (query.to_owned(), None))).collect();
-        let grace = if self.late.is_some_and(|late| late.elapsed() < HURRY) { GRACE / 20 } else { GRACE };
-        let answers = post_all(requests, Some(grace).filter(|_| !self.waits_for_all));
-        if answers.is_late && grace == GRACE {
-            self.late = Some(Instant::now());
+        let requests = self
+            .addresses
+            .iter()
+            .map(|address| (address.clone(), Request { query: query.to_owned(), body: None }))
+            .collect();
+        let grace = if self.last_timeout.is_some_and(|last_timeout| last_timeout.elapsed() < SHORT_GRACE_WINDOW) {
+            GRACE_PERIOD / 20
+        } else {
+            GRACE_PERIOD
+        };
+        let responses = post_all(requests, (!self.waits_for_all).then_some(grace));
+        if responses.timed_out && grace == GRACE_PERIOD {
+            self.last_timeout = Some(Instant::now());
         }
-        // An empty copy has no ACL that could name the caller.
-        if let Some(denial) = answers.denial.filter(|_| answers.servers.len() * 2 <= self.addresses.len()) {
-            anyhow::bail!(denial);
+        // A minority may reject valid credentials: a copy that is still empty has no ACL that names the caller.
+        if let Some(auth_error) = responses.auth_error
+            && responses.servers.len() * 2 <= self.addresses.len()
+        {
+            anyhow::bail!(auth_error);
         }
-        self.is_starting = answers.is_any_unavailable;
-        (self.servers, self.silent) = (answers.servers, answers.errors);
+        self.is_starting = responses.is_any_unavailable;
+        (self.servers, self.errors) = (responses.servers, responses.errors);
         Ok(())
     }
 
-    /// Asks again, and gives slow servers all their time from now on.
+    /// Polls again. From now on, slow servers get the full response timeout instead of the grace period.
     pub(super) fn wait_for_all(&mut self) -> anyhow::Result<()> {
         self.waits_for_all = true;
         self.refresh("check")
     }
 
-    /// Returns an error if a server does not know this release's way to decide.
+    /// Fails if a server's release does not support the decision protocol.
     pub(super) fn check_release(&self) -> anyhow::Result<()> {
-        let Some(old) = self.servers.iter().find(|server| server.facts["ensemble_id"].is_null()) else { return Ok(()) };
+        let Some(old) = self.servers.iter().find(|server| server.status["ensemble_id"].is_null()) else {
+            return Ok(());
+        };
         anyhow::bail!("{} runs an older release: upgrade it, or use its program for this", old.address.authority)
     }
 
     /// Sends a request to each server for which there is one.
     pub(super) fn post(&self, request: impl Fn(&NewServer) -> Option<Request>) -> RoundResponses {
         let requests = self.servers.iter().filter_map(|server| Some((server.address.clone(), request(server)?)));
-        post_all(requests.collect(), Some(GRACE).filter(|_| !self.waits_for_all))
+        post_all(requests.collect(), (!self.waits_for_all).then_some(GRACE_PERIOD))
     }
 
-    pub(super) fn standings(&self) -> impl Iterator<Item = &DecisionState> {
-        self.servers.iter().filter_map(|server| server.standing.as_ref())
+    pub(super) fn decision_states(&self) -> impl Iterator<Item = &DecisionState> {
+        self.servers.iter().filter_map(|server| server.decision.as_ref())
     }
 
     pub(super) fn replies(&self) -> Vec<Reply> {
-        self.standings().filter_map(DecisionState::reply).collect()
+        self.decision_states().filter_map(DecisionState::reply).collect()
     }
 
     /// Returns the number of voters of the new ensemble, as far as it is known.
     pub(super) fn voters(&self) -> usize {
-        self.standings().map(|standing| standing.voters.len()).max().unwrap_or(self.addresses.len())
+        self.decision_states().map(|decision| decision.voters.len()).max().unwrap_or(self.addresses.len())
     }
 
     /// Returns the number of voters with this property.
-    pub(super) fn count(&self, has: impl Fn(&NewServer) -> bool) -> usize {
-        let replies =
-            self.servers.iter().filter(|server| has(server)).filter_map(|server| server.standing.as_ref()?.reply());
+    pub(super) fn count(&self, predicate: impl Fn(&NewServer) -> bool) -> usize {
+        let replies = self
+            .servers
+            .iter()
+            .filter(|server| predicate(server))
+            .filter_map(|server| server.decision.as_ref()?.reply());
         replies.map(|reply| reply.server).collect::<BTreeSet<u8>>().len()
     }
 
-    pub(super) fn is_majority(&self, has: impl Fn(&NewServer) -> bool) -> bool {
-        self.count(has) * 2 > self.voters()
+    pub(super) fn is_majority(&self, predicate: impl Fn(&NewServer) -> bool) -> bool {
+        self.count(predicate) * 2 > self.voters()
     }
 
     /// Fails if the copies lack different ACLs. Each ZooKeeper server loses its own, and may reuse their numbers later.
     pub(super) fn check_lost_acls(&self) -> anyhow::Result<()> {
-        let copies = self.servers.iter().filter(|server| server.has_copy()).filter_map(|copy| copy.standing.as_ref());
-        let hashes: BTreeSet<Option<u64>> = copies.map(|standing| standing.record.lost_acls).collect();
+        let copies = self.servers.iter().filter(|server| server.has_copy()).filter_map(|copy| copy.decision.as_ref());
+        let hashes: BTreeSet<Option<u64>> = copies.map(|decision| decision.record.lost_acls).collect();
         anyhow::ensure!(
             hashes.len() <= 1,
             "the copies differ in the znodes whose ACL is missing, which the server logs name. Check the ACLs of these \
@@ -179,7 +205,7 @@ impl Survey {
     }
 
     pub(super) fn decided(&self) -> Option<&Fences> {
-        self.standings().find_map(|standing| standing.record.votes.decided.as_ref())
+        self.decision_states().find_map(|decision| decision.record.votes.decided.as_ref())
     }
 
     /// Returns the servers whose data comes from the takeover. Not all of them know the decision.
@@ -188,29 +214,30 @@ impl Survey {
         self.servers.iter().filter(move |server| decided.is_some_and(|fences| server.is_successor(fences)))
     }
 
-    /// Adds the servers that the fence has not seen yet to its record. That must be durable before they hear of the fence.
+    /// Adds the servers that the fence has not seen yet to its record. That must be durable before they hear of the
+    /// fence.
     pub(super) fn record_disks(&self, fence: &mut Fence) {
         let disks = fence.disks.get_or_insert_default();
-        self.standings().for_each(|standing| _ = disks.entry(standing.server).or_insert(standing.record.disk));
+        self.decision_states().for_each(|decision| _ = disks.entry(decision.server).or_insert(decision.record.disk));
     }
 
-    /// Tells the decision to the servers that do not know it.
+    /// Sends the decision to the servers that have not learned it.
     pub(super) fn announce(&self, fences: &Fences) -> anyhow::Result<()> {
-        self.vote(&Vote::Learn(fences.clone()), |standing| standing.record.votes.decided.is_none()).map(drop)
+        self.vote(&Vote::Learn(fences.clone()), |decision| decision.record.votes.decided.is_none()).map(drop)
     }
 
-    fn vote(&self, vote: &Vote, is_asked: impl Fn(&DecisionState) -> bool) -> anyhow::Result<Vec<Reply>> {
+    fn vote(&self, vote: &Vote, is_recipient: impl Fn(&DecisionState) -> bool) -> anyhow::Result<Vec<Reply>> {
         let body = serde_json::to_vec(vote)?;
-        let answers = self.post(|server| {
-            let standing = server.standing.as_ref().filter(|standing| is_asked(standing))?;
-            Some((format!("vote={}", standing.record.disk), Some(body.clone())))
+        let responses = self.post(|server| {
+            let decision = server.decision.as_ref().filter(|decision| is_recipient(decision))?;
+            Some(Request { query: format!("vote={}", decision.record.disk), body: Some(body.clone()) })
         });
-        let granted = answers.servers.iter().filter(|server| server.facts["granted"] == true);
-        Ok(granted.filter_map(|server| server.standing.as_ref()?.reply()).collect())
+        let granted = responses.servers.iter().filter(|server| server.status["granted"] == true);
+        Ok(granted.filter_map(|server| server.decision.as_ref()?.reply()).collect())
     }
 
-    /// Runs one round. `before_proposal` is called before any server can accept it. [`Blocked::NoMajority`] may also mean that another
-    /// command was faster.
+    /// Runs one round. `before_proposal` is called before any server can accept it. [`Blocked::NoMajority`] may also
+    /// mean that another command was faster.
     pub(super) fn decide(
         &self,
         goal: Goal,
@@ -235,73 +262,75 @@ impl Survey {
         Ok(if is_chosen { Ok(proposal) } else { Err(Blocked::NoMajority) })
     }
 
-    /// Describes the servers that did not answer, as the end of a sentence.
-    pub(super) fn silence(&self) -> String {
-        if self.silent.is_empty() { String::new() } else { format!(" ({})", self.silent.join("; ")) }
+    /// Describes the servers that did not respond, as the end of a sentence.
+    pub(super) fn error_suffix(&self) -> String {
+        if self.errors.is_empty() { String::new() } else { format!(" ({})", self.errors.join("; ")) }
     }
 }
 
 #[derive(Default)]
 pub(super) struct RoundResponses {
-    /// The servers that have done their request.
+    /// The servers whose request succeeded.
     pub(super) servers: Vec<NewServer>,
     pub(super) errors: Vec<String>,
     /// The error of a server that has rejected the credentials.
-    denial: Option<String>,
-    is_late: bool,
+    auth_error: Option<String>,
+    timed_out: bool,
     is_any_unavailable: bool,
 }
 
-/// Sends requests at the same time. After a majority has answered, the others have only `grace`.
+/// Sends requests at the same time. After a majority has responded, the others have only `grace`.
 fn post_all(requests: Vec<(Address, Request)>, grace: Option<Duration>) -> RoundResponses {
-    let ((sender, results), count) = (channel(), requests.len());
-    let mut awaited: Vec<String> = requests.iter().map(|(to, _)| to.authority.clone()).collect();
+    let (sender, results) = channel();
+    let count = requests.len();
+    let mut pending: Vec<String> = requests.iter().map(|(to, _)| to.authority.clone()).collect();
     for (to, request) in requests {
         let sender = sender.clone();
         thread::spawn(move || drop(sender.send((post(&to, request), to.authority))));
     }
     drop(sender);
-    let mut answers = RoundResponses::default();
+    let mut responses = RoundResponses::default();
     loop {
-        let grace = grace.filter(|_| answers.servers.len() * 2 > count);
-        let Some((result, name)) = grace.map_or_else(|| results.recv().ok(), |grace| results.recv_timeout(grace).ok())
-        else {
-            break;
+        let received = match grace {
+            Some(grace) if responses.servers.len() * 2 > count => results.recv_timeout(grace).ok(),
+            _ => results.recv().ok(),
         };
-        awaited.retain(|other| *other != name);
+        let Some((result, name)) = received else { break };
+        pending.retain(|other| *other != name);
         match result {
-            Ok(server) => answers.servers.push(server),
-            Err((status, error)) => {
+            Ok(server) => responses.servers.push(server),
+            Err(PostError { http_status, error }) => {
                 let error = format!("{error:#}");
-                if matches!(status, Some(401 | 403)) {
-                    answers.denial = Some(error.clone());
+                if matches!(http_status, Some(401 | 403)) {
+                    responses.auth_error = Some(error.clone());
                 }
-                answers.is_any_unavailable |= status == Some(503);
-                answers.errors.push(error);
+                responses.is_any_unavailable |= http_status == Some(503);
+                responses.errors.push(error);
             }
         }
     }
-    answers.is_late = !awaited.is_empty();
-    answers.errors.extend(awaited.iter().map(|name| format!("{name}: no response in time")));
-    answers.servers.sort_by(|one, other| one.address.authority.cmp(&other.address.authority));
-    answers
+    responses.timed_out = !pending.is_empty();
+    responses.errors.extend(pending.iter().map(|name| format!("{name}: no response in time")));
+    responses.servers.sort_by(|one, other| one.address.authority.cmp(&other.address.authority));
+    responses
 }
 
-/// Sends one request. An error comes with the HTTP status, if the server has responded.
-fn post(to: &Address, (query, body): Request) -> Result<NewServer, (Option<u16>, anyhow::Error)> {
+fn post(to: &Address, Request { query, body }: Request) -> Result<NewServer, PostError> {
     let (command, name) = (format!("takeover?{query}"), || to.authority.clone());
-    let answer = match admin_client::request(to, "POST", &command, body.map(Body::bytes), &mut |_| {}) {
-        Ok(answer) => answer,
+    let response = match admin_client::request(to, "POST", &command, body.map(Body::bytes), &mut |_| {}) {
+        Ok(response) => response,
         Err(error) if is_io_error(&error, io::ErrorKind::WouldBlock) => {
-            return Err((None, anyhow::anyhow!("{}: no response in time", name())));
+            return Err(PostError { http_status: None, error: anyhow::anyhow!("{}: no response in time", name()) });
         }
-        Err(error) => return Err((None, error)),
+        Err(error) => return Err(PostError { http_status: None, error }),
     };
-    let status = answer.status;
-    let facts = match answer.or_refusal().and_then(admin_client::HttpResponse::json) {
+    let http_status = response.status;
+    let status = match response.error_for_status().and_then(admin_client::HttpResponse::json) {
         // Release 0.1 has accepted the credentials, and takes the request for a receipt.
-        Err(_) if status == 411 => super::facts(to),
-        facts => facts,
+        Err(_) if http_status == 411 => super::fetch_status(to),
+        status => status,
     };
-    facts.map(|facts| NewServer::new(to.clone(), facts)).map_err(|error| (Some(status), error.context(name())))
+    status
+        .map(|status| NewServer::new(to.clone(), status))
+        .map_err(|error| PostError { http_status: Some(http_status), error: error.context(name()) })
 }

@@ -1,14 +1,15 @@
-//! `ringkeeper takeover fence --undo`: removes a fence, once a majority of the new servers has agreed never to take over with it.
+//! `ringkeeper takeover fence --undo`: removes a fence, once a majority of the new servers has agreed never to take
+//! over with it.
 
 use super::survey::{NewServer, Survey};
-use super::{Credentials, pause};
+use super::{Credentials, sleep_with_jitter};
 use ringkeeper_core::takeover::{Blocked, Goal};
 use ringkeeper_daemon::takeover::fence::{Fence, OldServer};
 use std::process::ExitCode;
 
-/// Rounds after which no other command is taken to be in the way.
-const ROUNDS: usize = 20;
-const TOO_LATE: &str = "Ringkeeper has taken over, or is about to: its servers may have acknowledged writes. To roll \
+/// A round can fail because of a concurrent command. After this many, the cause is assumed to be a missing majority.
+const MAX_ROUNDS: usize = 20;
+const ALREADY_TAKEN_OVER: &str = "Ringkeeper has taken over, or is about to: its servers may have acknowledged writes. To roll \
                         back, complete the takeover with `ringkeeper takeover fence`, then run `ringkeeper takeover back`";
 
 pub(super) fn run(
@@ -23,27 +24,29 @@ pub(super) fn run(
         return Ok(ExitCode::SUCCESS);
     };
     fence.recipients.extend(to.iter().cloned());
-    let mut survey = Survey::take(credentials.addresses(&fence.recipients)?)?;
+    let mut survey = Survey::collect(credentials.addresses(&fence.recipients)?)?;
     if force {
         survey.wait_for_all()?;
     }
     survey.check_release()?;
-    anyhow::ensure!(revoke(server, &mut fence, &mut survey, force)?, TOO_LATE);
-    for error in survey.silent.iter().filter(|_| force) {
-        eprintln!("warning: {error}: this server must never start again with its data");
+    anyhow::ensure!(revoke(server, &mut fence, &mut survey, force)?, ALREADY_TAKEN_OVER);
+    if force {
+        for error in &survey.errors {
+            eprintln!("warning: {error}: this server must never start again with its data");
+        }
     }
     server.remove()?;
     println!("undone     start ZooKeeper server {}", server.id());
     Ok(ExitCode::SUCCESS)
 }
 
-/// Has the new servers decide that the fence counts no more. Returns false if they have decided to take over.
+/// Gets the new servers to agree that the fence is void. Returns false if they have decided to take over.
 pub(super) fn revoke(server: &OldServer, fence: &mut Fence, survey: &mut Survey, force: bool) -> anyhow::Result<bool> {
-    let is_of_0_1 = fence.disks.is_none();
-    for _ in 0..ROUNDS {
+    let is_legacy_fence = fence.disks.is_none();
+    for _ in 0..MAX_ROUNDS {
         // Release 0.1 has recorded no decision, so any ensemble may come from its fence.
-        let may_succeed = |copy: &NewServer| (force || is_of_0_1) && copy.facts["ensemble_id"] != 0;
-        if survey.decided().is_some() || survey.servers.iter().any(may_succeed) {
+        let may_be_successor = |copy: &NewServer| (force || is_legacy_fence) && copy.status["ensemble_id"] != 0;
+        if survey.decided().is_some() || survey.servers.iter().any(may_be_successor) {
             return Ok(false);
         }
         survey.record_disks(fence);
@@ -52,13 +55,13 @@ pub(super) fn revoke(server: &OldServer, fence: &mut Fence, survey: &mut Survey,
         match survey.decide(goal, || server.write_fence(&Fence { is_undoing: true, ..fence.clone() }))? {
             Ok(_) => return Ok(true),
             Err(Blocked::Committed) => return Ok(false),
-            Err(_) => pause(),
+            Err(_) => sleep_with_jitter(),
         }
         survey.refresh("check")?;
     }
     anyhow::bail!(
         "a majority of the new servers must agree to the undo, with the data directories that they had at the fence: \
          start them, then retry. Only if they have never served and never will, stop them all and add --force{}",
-        survey.silence()
+        survey.error_suffix()
     )
 }

@@ -1,23 +1,24 @@
 //! Rules about CPUs.
 
 use super::APPLY_PROFILE;
-use crate::doctor::CheckResult;
 use crate::doctor::facts::Facts;
+use crate::doctor::finding::CheckResult;
 
-/// Idle states with a longer wake-up time add to the latency of lone writes.
+/// Idle states with a longer wake-up time add to the latency of unpipelined writes.
 const SLOW_WAKE_UP_US: u64 = 100;
 /// With fewer interrupts their distribution means nothing.
-const FEW_INTERRUPTS: u64 = 1_000_000;
+const MIN_INTERRUPT_SAMPLE: u64 = 1_000_000;
 
 pub(super) fn cores(facts: &Facts) -> Vec<CheckResult> {
     let (cpus, usable) = (&facts.processors, facts.processors.usable());
     if cpus.online.is_empty() {
         return Vec::new();
     }
-    let of = if usable < cpus.online.len() { format!(" of {} online", cpus.online.len()) } else { String::new() };
+    let online_suffix =
+        if usable < cpus.online.len() { format!(" of {} online", cpus.online.len()) } else { String::new() };
     let why = "the server, disk I/O completions and interrupts compete for one core; at least two cores are \
                recommended";
-    let count = CheckResult::note(format!("{usable}{of}")).because(why).only_if(usable == 1);
+    let count = CheckResult::note(format!("{usable}{online_suffix}")).because(why).only_if(usable == 1);
     if cpus.isolated.is_empty() || cpus.isolated.iter().any(|core| cpus.allowed.contains(core)) {
         return vec![count];
     }
@@ -25,15 +26,15 @@ pub(super) fn cores(facts: &Facts) -> Vec<CheckResult> {
     let found = format!("isolated cores ({isolated}) are outside the CPU affinity of this process");
     let why = "isolated cores give the most consistent latency, but a process runs on them only if it is assigned to \
                them";
-    let remedy = format!("set CPUAffinity={isolated} in the systemd unit if these cores are meant for this server");
-    vec![count, CheckResult::note(found).because(why).remedy(remedy)]
+    let fix = format!("set CPUAffinity={isolated} in the systemd unit if these cores are meant for this server");
+    vec![count, CheckResult::note(found).because(why).with_fix(fix)]
 }
 
 pub(super) fn quota(facts: &Facts) -> Vec<CheckResult> {
     let Some(quota) = facts.processors.quota else { return vec![CheckResult::ok("none")] };
     let why = "a cgroup that exhausts its CPU quota is throttled for the rest of the period, typically up to 100 ms: \
                responses are delayed, and a leader can be declared failed";
-    let remedy = "use CPU weights instead of quotas: CPUWeight= in the systemd unit; in Kubernetes, a CPU request \
+    let fix = "use CPU weights instead of quotas: CPUWeight= in the systemd unit; in Kubernetes, a CPU request \
                   without a limit";
     let result = match facts.processors.throttled {
         Some(times) if times > 0 => {
@@ -42,7 +43,7 @@ pub(super) fn quota(facts: &Facts) -> Vec<CheckResult> {
         _ if quota < 1.0 => CheckResult::warning(format!("{quota:.2} CPUs")),
         _ => CheckResult::note(format!("{quota:.1} CPUs")),
     };
-    vec![result.because(why).remedy(remedy)]
+    vec![result.because(why).with_fix(fix)]
 }
 
 pub(super) fn other_load(facts: &Facts) -> Vec<CheckResult> {
@@ -56,9 +57,9 @@ pub(super) fn other_load(facts: &Facts) -> Vec<CheckResult> {
     }
     let why = "disk I/O completions wait for a time slice: in a test with a CPU-bound process on every core, \
                single-client write latency rose from 0.3 ms to 4 ms";
-    let remedy = "move other workloads off this host, or raise the server's CPU weight: CPUWeight=1000 in the systemd \
+    let fix = "move other workloads off this host, or raise the server's CPU weight: CPUWeight=1000 in the systemd \
                   unit, as in deploy/systemd";
-    vec![CheckResult::warning(found.join(", ")).because(why).remedy(remedy).only_if(cpus.are_busy())]
+    vec![CheckResult::warning(found.join(", ")).because(why).with_fix(fix).only_if(cpus.are_busy())]
 }
 
 pub(super) fn frequency(facts: &Facts) -> Vec<CheckResult> {
@@ -71,8 +72,8 @@ pub(super) fn frequency(facts: &Facts) -> Vec<CheckResult> {
     }
     let why = "a server that mostly waits for the disk appears idle, so the CPU runs at a low frequency when the I/O \
                completes";
-    let remedy = "or until the next boot: cpupower frequency-set -g performance";
-    vec![CheckResult::note(governors.join(" and ")).because(why).remedy(APPLY_PROFILE).remedy(remedy)]
+    let fix = "or until the next boot: cpupower frequency-set -g performance";
+    vec![CheckResult::note(governors.join(" and ")).because(why).with_fix(APPLY_PROFILE).with_fix(fix)]
 }
 
 pub(super) fn idle_states(facts: &Facts) -> Vec<CheckResult> {
@@ -80,8 +81,8 @@ pub(super) fn idle_states(facts: &Facts) -> Vec<CheckResult> {
     let found = format!("the deepest state has an exit latency of {us} µs");
     let why = "a single write wakes a core several times in a row on each server, and each wake-up can add this \
                latency";
-    let remedy = "or until the next boot: cpupower idle-set --disable-by-latency 50";
-    vec![CheckResult::note(found).because(why).remedy(APPLY_PROFILE).remedy(remedy).only_if(us > SLOW_WAKE_UP_US)]
+    let fix = "or until the next boot: cpupower idle-set --disable-by-latency 50";
+    vec![CheckResult::note(found).because(why).with_fix(APPLY_PROFILE).with_fix(fix).only_if(us > SLOW_WAKE_UP_US)]
 }
 
 pub(super) fn numa(facts: &Facts) -> Vec<CheckResult> {
@@ -92,22 +93,22 @@ pub(super) fn numa(facts: &Facts) -> Vec<CheckResult> {
     let balancing = if cpus.numa_balancing { ", automatic NUMA balancing is enabled" } else { "" };
     let found = format!("{} nodes{balancing}", cpus.nodes);
     let why = "access to memory on another NUMA node takes about twice as long, and page migration stalls the server";
-    let remedy = "bind the server to the NUMA node of its disk and network card: NUMAPolicy=bind, NUMAMask=0 and \
+    let fix = "bind the server to the NUMA node of its disk and network card: NUMAPolicy=bind, NUMAMask=0 and \
                   CPUAffinity= in the systemd unit";
-    vec![CheckResult::note(found).because(why).remedy(remedy).remedy("sysctl -w kernel.numa_balancing=0")]
+    vec![CheckResult::note(found).because(why).with_fix(fix).with_fix("sysctl -w kernel.numa_balancing=0")]
 }
 
 pub(super) fn interrupts(facts: &Facts) -> Vec<CheckResult> {
     let (cpus, counts) = (&facts.processors, &facts.processors.interrupts);
-    let (all, most) = (counts.iter().sum::<u64>(), counts.iter().max().copied().unwrap_or(0));
-    if counts.len() < 2 || all < FEW_INTERRUPTS {
+    let (total, busiest) = (counts.iter().sum::<u64>(), counts.iter().max().copied().unwrap_or(0));
+    if counts.len() < 2 || total < MIN_INTERRUPT_SAMPLE {
         return Vec::new();
     }
-    let share = most as f64 / all as f64 * 100.0;
+    let share = busiest as f64 / total as f64 * 100.0;
     let found = format!("{share:.0} % of device interrupts are handled by one of {} cores", counts.len());
     let is_uneven = share > 80.0 && counts.len() >= 4 && !cpus.irqbalance;
     let why = "that core handles most disk and network interrupts, which delays any thread that runs on it";
-    let remedy = "apt install irqbalance, or route interrupts to cores that the server does not use: \
+    let fix = "apt install irqbalance, or route interrupts to cores that the server does not use: \
                   /proc/irq/N/smp_affinity_list";
-    vec![CheckResult::note(found).because(why).remedy(remedy).only_if(is_uneven)]
+    vec![CheckResult::note(found).because(why).with_fix(fix).only_if(is_uneven)]
 }

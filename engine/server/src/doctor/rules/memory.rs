@@ -1,32 +1,34 @@
 //! Rules about memory.
 
 use super::bytes;
-use crate::doctor::CheckResult;
 use crate::doctor::facts::Facts;
+use crate::doctor::finding::CheckResult;
 
 /// Resident memory of a node with 100 bytes of data (bench-results/README.md).
 const NODE_BYTES: u64 = 258;
 /// Memory of a server without any node, with room for its connections and a snapshot in progress.
 const BASE_BYTES: u64 = 128 << 20;
 
-pub(super) fn room(facts: &Facts) -> Vec<CheckResult> {
+pub(super) fn capacity(facts: &Facts) -> Vec<CheckResult> {
     let (memory, wanted) = (&facts.memory, &facts.wanted);
     let Some(usable) = memory.usable() else { return Vec::new() };
     let base = BASE_BYTES + wanted.history_bytes;
     let copies = if wanted.client_cores > 0 { 2 } else { 1 };
     let nodes = usable.saturating_sub(base) / (NODE_BYTES * copies);
-    let whose = if memory.limit == Some(usable) { "within the cgroup limit" } else { "available" };
-    let found = format!("{} {whose}", bytes(usable));
+    let origin = if memory.limit == Some(usable) { "within the cgroup limit" } else { "available" };
+    let found = format!("{} {origin}", bytes(usable));
     let why = "the entire data tree is held in memory; if the kernel's OOM killer terminates the server, all its \
                clients are disconnected";
-    let remedy = "add memory, raise the limit (MemoryMax= in the systemd unit, or the container's memory limit), or \
+    let fix = "add memory, raise the limit (MemoryMax= in the systemd unit, or the container's memory limit), or \
                   lower ensemble.history.bytes";
     let result = match nodes {
         0 => CheckResult::error(format!("{found}; the server needs {} even with no znodes", bytes(base))),
         n if n < 100_000 => CheckResult::warning(format!("{found}: enough for about {n} znodes of 100 bytes")),
-        n => return vec![CheckResult::ok(format!("{found}: enough for about {} znodes of 100 bytes", count(n)))],
+        n => {
+            return vec![CheckResult::ok(format!("{found}: enough for about {} znodes of 100 bytes", format_count(n)))];
+        }
     };
-    vec![result.because(why).remedy(remedy)]
+    vec![result.because(why).with_fix(fix)]
 }
 
 pub(super) fn swap(facts: &Facts) -> Vec<CheckResult> {
@@ -45,7 +47,7 @@ pub(super) fn swap(facts: &Facts) -> Vec<CheckResult> {
     let on_host = "or for the whole host: sysctl -w vm.swappiness=1 (add it to /etc/sysctl.d to persist it), or \
                    swapoff -a";
     let may_swap = !matches!(swappiness, Some(0 | 1));
-    vec![CheckResult::warning(found).because(why).remedy(in_unit).remedy(on_host).only_if(may_swap)]
+    vec![CheckResult::warning(found).because(why).with_fix(in_unit).with_fix(on_host).only_if(may_swap)]
 }
 
 pub(super) fn huge_pages(facts: &Facts) -> Vec<CheckResult> {
@@ -55,11 +57,11 @@ pub(super) fn huge_pages(facts: &Facts) -> Vec<CheckResult> {
     let result = if defrag == "always" { CheckResult::warning(found) } else { CheckResult::note(found) };
     let why = "the kernel may stall the server to assemble a huge page, and small znodes spread over huge pages use \
                more memory";
-    let remedy = "or until the next boot: echo madvise > /sys/kernel/mm/transparent_hugepage/enabled";
-    vec![result.because(why).remedy(super::APPLY_PROFILE).remedy(remedy).only_if(mode == "always")]
+    let fix = "or until the next boot: echo madvise > /sys/kernel/mm/transparent_hugepage/enabled";
+    vec![result.because(why).with_fix(super::APPLY_PROFILE).with_fix(fix).only_if(mode == "always")]
 }
 
-fn count(n: u64) -> String {
+fn format_count(n: u64) -> String {
     match n {
         n if n >= 10_000_000 => format!("{} million", n / 1_000_000),
         n if n >= 1_000_000 => format!("{:.1} million", n as f64 / 1e6),

@@ -1,9 +1,10 @@
-//! Derives findings from facts. Each rule is a function of the facts alone; the table has all rules, in the order of the
-//! report.
+//! Derives findings from facts. Each rule is a function of the facts alone; the table has all rules, in the order of
+//! the report.
 
 mod cpus;
 mod kernel;
 mod limits;
+mod log_latency;
 mod memory;
 mod network;
 mod storage;
@@ -11,17 +12,18 @@ mod storage;
 mod tests;
 mod tuned;
 
-pub(super) use storage::best;
+pub(super) use log_latency::fastest_driver;
 
 use super::facts::{Certificates, Facts};
-use super::{CheckResult, Finding};
+use super::finding::{CheckResult, Finding};
 
 pub(super) use ringkeeper_base::units::bytes;
 
-/// Remedy for everything that the project's profile for tuned sets.
+/// Fix for everything that the project's profile for tuned sets.
 const APPLY_PROFILE: &str = "tuned-adm profile ringkeeper (the profile is in the package, and in deploy/tuned)";
 
-/// Area, name and function. A rule returns nothing if the host does not tell the facts, or the server does not need them.
+/// Area, name and function. A rule returns nothing if the host does not expose the facts, or the server does not need
+/// them.
 type Rule = (&'static str, &'static str, fn(&Facts) -> Vec<CheckResult>);
 
 const RULES: [Rule; 32] = [
@@ -40,7 +42,7 @@ const RULES: [Rule; 32] = [
     ("processors", "idle states", cpus::idle_states),
     ("processors", "NUMA", cpus::numa),
     ("processors", "interrupts", cpus::interrupts),
-    ("memory", "room", memory::room),
+    ("memory", "room", memory::capacity),
     ("memory", "swap", memory::swap),
     ("memory", "huge pages", memory::huge_pages),
     ("storage", "directory", storage::directory),
@@ -50,19 +52,19 @@ const RULES: [Rule; 32] = [
     ("storage", "scheduler", storage::scheduler),
     ("storage", "space", storage::space),
     ("storage", "log device", storage::log_device),
-    ("storage", "log writes", storage::log_writes),
+    ("storage", "log writes", log_latency::log_writes),
     ("limits", "locked memory", limits::locked_memory),
     ("limits", "open files", limits::open_files),
     ("limits", "systemd unit", limits::unit),
-    ("network", "own ports", network::own_ports),
-    ("network", "connection queue", network::queue),
+    ("network", "own ports", network::listening_ports),
+    ("network", "connection queue", network::listen_backlog),
     ("network", "other servers", network::peers),
 ];
 
 /// Returns the findings of all rules.
 pub(super) fn findings(facts: &Facts) -> Vec<Finding> {
-    let of = |(area, check, rule): Rule| rule(facts).into_iter().map(move |result| Finding { area, check, result });
-    RULES.into_iter().flat_map(of).collect()
+    let apply = |(area, check, rule): Rule| rule(facts).into_iter().map(move |result| Finding { area, check, result });
+    RULES.into_iter().flat_map(apply).collect()
 }
 
 fn configuration(facts: &Facts) -> Vec<CheckResult> {
@@ -70,7 +72,7 @@ fn configuration(facts: &Facts) -> Vec<CheckResult> {
     let refused = wanted.refused.iter().map(|problem| {
         CheckResult::error(problem.as_str())
             .because("the server will not start with this configuration")
-            .remedy("run ringkeeper config --check to list all problems")
+            .with_fix("run ringkeeper config --check to list all problems")
     });
     let warned = wanted.warned.iter().map(|problem| CheckResult::note(problem.as_str()));
     let results: Vec<_> = refused.chain(warned).collect();
@@ -83,12 +85,12 @@ fn certificates(facts: &Facts) -> Vec<CheckResult> {
     let rejected = rejected.iter().map(|problem| {
         CheckResult::warning(problem)
             .because("new TLS connections fail; between servers, a restarted one cannot rejoin")
-            .remedy("replace the file, and run systemctl reload ringkeeper")
+            .with_fix("replace the file, and run systemctl reload ringkeeper")
     });
     rejected.chain(expiring.iter().map(CheckResult::note)).chain(first_expiry.iter().map(CheckResult::ok)).collect()
 }
 
-/// Formats microseconds for people.
+/// Formats a duration in µs or ms.
 pub(super) fn micros(us: f64) -> String {
     match us {
         us if us < 10.0 => format!("{us:.1} µs"),

@@ -2,7 +2,7 @@
 
 use super::findings;
 use crate::doctor::Severity::{self, Error, Note, Ok, Warning};
-use crate::doctor::facts::{Facts, Listening, Peer, Reached, Recorded, Wanted};
+use crate::doctor::facts::{Facts, Listener, Peer, Reachability, Recorded, Requirements};
 use crate::doctor::timing::{Percentiles, Timing};
 
 const VIRTUAL_MACHINE: &str = include_str!("../fixtures/virtual-machine.txt");
@@ -12,10 +12,10 @@ const ARM: &str = include_str!("../fixtures/arm.txt");
 const UNIT: &str = "ringkeeper.service";
 
 fn machine(text: &str) -> Facts {
-    of(&Recorded::parse(text), Wanted::default())
+    of(&Recorded::parse(text), Requirements::default())
 }
 
-fn of(files: &Recorded, wanted: Wanted) -> Facts {
+fn of(files: &Recorded, wanted: Requirements) -> Facts {
     let mut facts = Facts::read(files, wanted, UNIT);
     // Facts that only trying shows, as on a machine without problems.
     facts.kernel.clock.read_ns = Some(25.0);
@@ -46,7 +46,7 @@ fn says(facts: &Facts, check: &str) -> (Severity, String) {
 #[test]
 fn recorded_machines_get_the_expected_findings() {
     assert_eq!(concerns(&machine(VIRTUAL_MACHINE)), Vec::<String>::new());
-    let wanted = Wanted { log_dir: "/srv/log".into(), ..Wanted::default() };
+    let wanted = Requirements { log_dir: "/srv/log".into(), ..Requirements::default() };
     assert_eq!(concerns(&of(&Recorded::parse(ARM), wanted)), Vec::<String>::new());
     let pod =
         ["note container", "note cores", "warning quota", "warning other load", "error room", "warning file system"];
@@ -87,7 +87,7 @@ fn every_problem_has_a_reason_and_from_warning_on_a_fix() {
 
 #[test]
 fn missing_facts_cause_no_warnings() {
-    let found = findings(&Facts::read(&Recorded::parse(""), Wanted::default(), UNIT));
+    let found = findings(&Facts::read(&Recorded::parse(""), Requirements::default(), UNIT));
     assert!(found.iter().all(|finding| finding.result.severity <= Note), "{found:#?}");
 }
 
@@ -96,7 +96,7 @@ fn an_active_tuned_profile_must_have_its_effect() {
     let with = |text: &str, profile: &str| {
         let files =
             Recorded::parse(text).with("/etc/tuned/active_profile", profile).with("/proc/sys/vm/swappiness", "1");
-        says(&of(&files, Wanted::default()), "tuned profile")
+        says(&of(&files, Requirements::default()), "tuned profile")
     };
     let (severity, text) = with(METAL, "balanced\n");
     assert!(severity == Note && text.contains("tuned-adm profile ringkeeper"), "{text}");
@@ -130,8 +130,8 @@ fn unavailable_io_uring_is_explained_by_cause() {
     assert_eq!(says(&facts, "io_uring").0, Note);
 }
 
-fn on(runtime: &str) -> Wanted {
-    Wanted { in_force: [("runtime".to_owned(), runtime.to_owned())].into(), ..Wanted::default() }
+fn on(runtime: &str) -> Requirements {
+    Requirements { in_force: [("runtime".to_owned(), runtime.to_owned())].into(), ..Requirements::default() }
 }
 
 #[test]
@@ -182,7 +182,7 @@ fn file_system_severity_depends_on_type_and_barriers() {
     let with = |kind: &str, options: &str, durable: bool| {
         let mount = format!("22 1 254:0 / / rw,{options} - {kind} /dev/vda rw\n");
         let files = Recorded::parse(VIRTUAL_MACHINE).with("/proc/self/mountinfo", &mount);
-        says(&of(&files, Wanted { durable, ..Wanted::default() }), "file system").0
+        says(&of(&files, Requirements { durable, ..Requirements::default() }), "file system").0
     };
     let kinds = ["ext4", "xfs", "tmpfs", "overlay", "nfs4", "fuse.sshfs", "btrfs", "exfat"];
     let expected = [Ok, Ok, Error, Warning, Warning, Warning, Warning, Note];
@@ -257,7 +257,7 @@ fn unavailable_driver_is_a_note_and_a_hung_disk_an_error() {
 
 #[test]
 fn listening_ports_are_checked_for_conflicts() {
-    let own = |refused: Option<&str>, taken| Listening {
+    let own = |refused: Option<&str>, taken| Listener {
         purpose: "clients",
         address: "*:2181".into(),
         port: 2181,
@@ -282,20 +282,20 @@ fn listening_ports_are_checked_for_conflicts() {
 
 #[test]
 fn peers_are_checked_for_reachability_and_latency() {
-    let with = |outcome: Reached, round_trip_us: Option<f64>, resolve_us: f64| {
+    let with = |outcome: Reachability, round_trip_us: Option<f64>, resolve_us: f64| {
         let mut facts = machine(VIRTUAL_MACHINE);
         facts.network.peers = vec![Peer { id: 2, address: "b:2888".into(), resolve_us, outcome, round_trip_us }];
         says(&facts, "other servers")
     };
-    assert_eq!(with(Reached::Open, Some(200.0), 50.0).0, Ok);
-    assert_eq!(with(Reached::Refused, Some(200.0), 50.0).0, Ok, "it is not started yet");
-    assert_eq!(with(Reached::Open, Some(20_000.0), 50.0).0, Note);
-    assert_eq!(with(Reached::Open, Some(300_000.0), 50.0).0, Note);
-    let (severity, text) = with(Reached::Open, Some(400_000.0), 50.0);
+    assert_eq!(with(Reachability::Open, Some(200.0), 50.0).0, Ok);
+    assert_eq!(with(Reachability::Refused, Some(200.0), 50.0).0, Ok, "it is not started yet");
+    assert_eq!(with(Reachability::Open, Some(20_000.0), 50.0).0, Note);
+    assert_eq!(with(Reachability::Open, Some(300_000.0), 50.0).0, Note);
+    let (severity, text) = with(Reachability::Open, Some(400_000.0), 50.0);
     assert!(severity == Warning && text.contains("ensemble.silence.max.ms=2000"), "{text}");
-    assert_eq!(with(Reached::Open, Some(200.0), 900_000.0).0, Warning);
-    assert_eq!(with(Reached::Unreachable("timed out".into()), None, 50.0).0, Error);
-    assert_eq!(with(Reached::Unresolved("unknown".into()), None, 50.0).0, Error);
+    assert_eq!(with(Reachability::Open, Some(200.0), 900_000.0).0, Warning);
+    assert_eq!(with(Reachability::Unreachable("timed out".into()), None, 50.0).0, Error);
+    assert_eq!(with(Reachability::Unresolved("unknown".into()), None, 50.0).0, Error);
 }
 
 #[test]
@@ -337,7 +337,7 @@ fn systemd_unit_settings_are_checked() {
     let with = |lines: &str| {
         let unit = format!("[Service]\nRestart=on-failure\n{lines}\n");
         let files = Recorded::parse(VIRTUAL_MACHINE).with("/etc/systemd/system/ringkeeper.service", &unit);
-        says(&of(&files, Wanted::default()), "systemd unit")
+        says(&of(&files, Requirements::default()), "systemd unit")
     };
     assert_eq!(with("").0, Ok);
     assert_eq!(with("SystemCallFilter=@system-service").0, Note);

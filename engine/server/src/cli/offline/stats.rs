@@ -1,23 +1,23 @@
 //! Statistics about a tree, for `ringkeeper snapshot summary`.
 
-use super::{absolute, kinds};
+use super::{absolute, count_by_kind};
 use ringkeeper_core::tree::Tree;
 use ringkeeper_zookeeper_files::nodes;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
-/// Number of nodes and bytes in a subtree, its top included.
+/// Number of nodes and bytes in a subtree, its root included.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
-pub(super) struct Extent {
+pub(super) struct SubtreeSize {
     pub(super) nodes: u64,
     pub(super) bytes: u64,
 }
 
 /// Statistics about a tree: its largest parts, and the number of nodes of each kind.
 #[derive(Default)]
-pub(super) struct Survey {
-    /// Subtrees by the path of their top, down to a given depth.
-    pub(super) subtrees: BTreeMap<String, Extent>,
+pub(super) struct TreeStats {
+    /// Subtrees by the path of their root, down to a given depth.
+    pub(super) subtrees: BTreeMap<String, SubtreeSize>,
     pub(super) kinds: BTreeMap<&'static str, u64>,
     /// The nodes with the most data, the largest first.
     pub(super) largest: Vec<(u64, String)>,
@@ -27,29 +27,30 @@ pub(super) struct Survey {
     pub(super) deepest: (usize, String),
 }
 
-impl Survey {
-    /// Examines all nodes. Subtrees are counted if their top is at most `depth` below the root; each list keeps `top` entries.
-    pub(super) fn of(tree: &Tree, depth: usize, top: usize) -> Survey {
-        let mut survey = Survey { kinds: kinds(tree), ..Survey::default() };
+impl TreeStats {
+    /// Examines all nodes. Subtrees are counted if their root is at most `depth` levels deep; each list keeps `top`
+    /// entries.
+    pub(super) fn collect(tree: &Tree, depth: usize, top: usize) -> TreeStats {
+        let mut stats = TreeStats { kinds: count_by_kind(tree), ..TreeStats::default() };
         for (path, node) in nodes(tree) {
             let (len, children) = (node.data().map_or(0, <[u8]>::len) as u64, u64::from(node.child_count()));
             let level = path.matches('/').count();
-            for at in ends(&path).take(depth + 1) {
-                let extent = survey.subtrees.entry(absolute(&path[..at]).to_owned()).or_default();
-                extent.nodes += 1;
-                extent.bytes += path.len() as u64 + len;
+            for end in prefix_lengths(&path).take(depth + 1) {
+                let size = stats.subtrees.entry(absolute(&path[..end]).to_owned()).or_default();
+                size.nodes += 1;
+                size.bytes += path.len() as u64 + len;
             }
-            keep(&mut survey.largest, top, len, &path);
-            keep(&mut survey.widest, top, children, &path);
-            if level > survey.deepest.0 {
-                survey.deepest = (level, path);
+            insert_ranked(&mut stats.largest, top, len, &path);
+            insert_ranked(&mut stats.widest, top, children, &path);
+            if level > stats.deepest.0 {
+                stats.deepest = (level, path);
             }
         }
-        survey
+        stats
     }
 
     /// Returns the subtrees with the most bytes, largest first, without the whole tree.
-    pub(super) fn largest_subtrees(&self, top: usize) -> Vec<(&str, Extent)> {
+    pub(super) fn largest_subtrees(&self, top: usize) -> Vec<(&str, SubtreeSize)> {
         let mut all: Vec<_> = self.subtrees.iter().filter(|(path, _)| *path != "/").map(|(p, e)| (&**p, *e)).collect();
         all.sort_by(|(a_path, a), (b_path, b)| (b.bytes, a_path).cmp(&(a.bytes, b_path)));
         all.truncate(top);
@@ -58,10 +59,10 @@ impl Survey {
 
     pub(super) fn to_json(&self, top: usize) -> Value {
         let subtrees: Vec<Value> = (self.largest_subtrees(top).into_iter())
-            .map(|(path, extent)| json!({"path": path, "nodes": extent.nodes, "bytes": extent.bytes}))
+            .map(|(path, size)| json!({"path": path, "nodes": size.nodes, "bytes": size.bytes}))
             .collect();
         let list = |list: &[(u64, String)], name: &str| -> Vec<Value> {
-            list.iter().map(|(n, path)| json!({"path": path, name: n})).collect()
+            list.iter().map(|(value, path)| json!({"path": path, name: value})).collect()
         };
         json!({
             "kinds": self.kinds,
@@ -74,15 +75,15 @@ impl Survey {
 }
 
 /// Returns the end of each ancestor's path within this path, the root's first, then the end of the path itself.
-fn ends(path: &str) -> impl Iterator<Item = usize> {
-    path.match_indices('/').map(|(at, _)| at).chain(std::iter::once(path.len()))
+fn prefix_lengths(path: &str) -> impl Iterator<Item = usize> {
+    path.match_indices('/').map(|(end, _)| end).chain(std::iter::once(path.len()))
 }
 
 /// Inserts a node into a list of the `top` largest; among equal ones the first are kept.
-fn keep(list: &mut Vec<(u64, String)>, top: usize, n: u64, path: &str) {
-    let place = list.partition_point(|(other, _)| *other >= n);
-    if n > 0 && place < top {
-        list.insert(place, (n, absolute(path).to_owned()));
+fn insert_ranked(list: &mut Vec<(u64, String)>, top: usize, value: u64, path: &str) {
+    let rank = list.partition_point(|(other, _)| *other >= value);
+    if value > 0 && rank < top {
+        list.insert(rank, (value, absolute(path).to_owned()));
         list.truncate(top);
     }
 }
@@ -107,15 +108,14 @@ mod tests {
 
     #[test]
     fn survey_summarizes_a_tree_by_subtree() {
-        let survey = Survey::of(&tree(), 2, 2);
-        let extent = |nodes, bytes| Extent { nodes, bytes };
-        let expected =
-            [("/a", extent(3, 2 + 5 + 4 + 3 + 6)), ("/a/b", extent(2, 4 + 3 + 6)), ("/ab", extent(1, 3 + 1))];
-        assert_eq!(survey.largest_subtrees(9), expected);
-        assert_eq!(survey.subtrees["/"].nodes, 5);
-        assert_eq!(survey.kinds, BTreeMap::from([("persistent", 4), ("container", 1)]));
-        assert_eq!(survey.largest, [(5, "/a".to_owned()), (3, "/a/b".to_owned())]);
-        assert_eq!(survey.widest, [(2, "/".to_owned()), (1, "/a".to_owned())]);
-        assert_eq!(survey.deepest, (3, "/a/b/c".to_owned()));
+        let stats = TreeStats::collect(&tree(), 2, 2);
+        let size = |nodes, bytes| SubtreeSize { nodes, bytes };
+        let expected = [("/a", size(3, 2 + 5 + 4 + 3 + 6)), ("/a/b", size(2, 4 + 3 + 6)), ("/ab", size(1, 3 + 1))];
+        assert_eq!(stats.largest_subtrees(9), expected);
+        assert_eq!(stats.subtrees["/"].nodes, 5);
+        assert_eq!(stats.kinds, BTreeMap::from([("persistent", 4), ("container", 1)]));
+        assert_eq!(stats.largest, [(5, "/a".to_owned()), (3, "/a/b".to_owned())]);
+        assert_eq!(stats.widest, [(2, "/".to_owned()), (1, "/a".to_owned())]);
+        assert_eq!(stats.deepest, (3, "/a/b/c".to_owned()));
     }
 }

@@ -1,11 +1,11 @@
-//! Refusals of the servers in words, with a remedy.
+//! Translates the errors of membership requests into messages that say how to fix them.
 
 use super::survey::Survey;
 use ringkeeper_client::{Error, code};
 
 /// Describes why the members were not changed or read.
-pub(super) fn words(error: &Error) -> String {
-    let words: &str = match error {
+pub(super) fn describe(error: &Error) -> String {
+    let message: &str = match error {
         Error::NoServer { tried, .. } => {
             let tried: &str = if tried.is_empty() { "no server responded" } else { tried };
             return format!(
@@ -52,12 +52,12 @@ pub(super) fn words(error: &Error) -> String {
         },
         _ => return error.to_string(),
     };
-    words.to_owned()
+    message.to_owned()
 }
 
-/// Describes why the server with this number does not lead.
-pub(super) fn words_for_leader(error: &Error, id: u8, survey: &Survey) -> String {
-    let Error::Refused { code, .. } = error else { return words(error) };
+/// Describes why the leadership could not be transferred to server `id`.
+pub(super) fn describe_transfer_error(error: &Error, id: u8, survey: &Survey) -> String {
+    let Error::Refused { code, .. } = error else { return describe(error) };
     match *code {
         code::BAD_ARGUMENTS => format!("server {id} is not a voter"),
         code::NO_NODE => {
@@ -71,16 +71,17 @@ pub(super) fn words_for_leader(error: &Error, id: u8, survey: &Survey) -> String
             when it has finished"
             .to_owned(),
         code::BAD_VERSION => "another server has become the leader: check `ringkeeper members`, and retry".to_owned(),
-        _ => words_for_operator(error),
+        _ => describe_admin_error(error),
     }
 }
 
-/// Describes why a request was refused that earlier releases take for a change of the members.
-pub(super) fn words_for_operator(error: &Error) -> String {
+/// Describes the failure of `lead`, `balance` or `finalize`. Earlier releases mistake these requests for a membership
+/// change, and reject them with its error codes.
+pub(super) fn describe_admin_error(error: &Error) -> String {
     match error {
         Error::Refused {
             code: code::RECONFIG_DISABLED | code::MARSHALLING_ERROR | code::NEW_CONFIG_NO_QUORUM, ..
         } => "the leader runs a release that does not support this request: upgrade it first".to_owned(),
-        _ => words(error),
+        _ => describe(error),
     }
 }

@@ -1,6 +1,6 @@
 //! Everything that `takeover fence` checks before it writes. All but [`wait_until_stopped`] works while ZooKeeper runs.
 
-use super::list;
+use super::format_ids;
 use super::survey::{NewServer, Survey};
 use anyhow::Context as _;
 use ringkeeper_config::origin::origin;
@@ -11,24 +11,24 @@ use ringkeeper_daemon::takeover::receipt::MAX_RECEIPT_BYTES;
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-const PAUSE: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// Checks that the new servers can take over, or have. Returns the name of their ensemble.
-pub(super) fn new_servers(survey: &Survey) -> anyhow::Result<String> {
-    let names: BTreeSet<&str> = survey.servers.iter().filter_map(|server| server.facts["ensemble"].as_str()).collect();
+/// Checks that the new servers can take over, or already have. Returns the name of their ensemble.
+pub(super) fn check_new_servers(survey: &Survey) -> anyhow::Result<String> {
+    let names: BTreeSet<&str> = survey.servers.iter().filter_map(|server| server.status["ensemble"].as_str()).collect();
     anyhow::ensure!(names.len() < 2, "--to: these servers belong to different ensembles");
     let name = names.first().with_context(|| {
-        format!("no Ringkeeper server is replicating a ZooKeeper ensemble (takeover.from){}", survey.silence())
+        format!("no Ringkeeper server is replicating a ZooKeeper ensemble (takeover.from){}", survey.error_suffix())
     })?;
-    if let Some(server) = survey.servers.iter().find(|server| server.facts["has_ended"] == true) {
+    if let Some(server) = survey.servers.iter().find(|server| server.status["has_ended"] == true) {
         anyhow::bail!("{} was rolled back: empty its data directory for a new takeover", server.address.authority);
     }
     survey.check_release()?;
     if survey.decided().is_none() {
-        if let Some(server) = survey.servers.iter().find(|server| server.is("own_data")) {
-            let at = &server.address.authority;
+        if let Some(server) = survey.servers.iter().find(|server| server.is_in_state("own_data")) {
+            let address = &server.address.authority;
             anyhow::bail!(
-                "{at} has data of its own instead of a copy. If that data is in use, as after a takeover by release \
+                "{address} has data of its own instead of a copy. If that data is in use, as after a takeover by release \
                  0.1, there is nothing to fence. Only if it can be discarded, restart with an empty data directory"
             );
         }
@@ -37,14 +37,14 @@ pub(super) fn new_servers(survey: &Survey) -> anyhow::Result<String> {
             copies * 2 > voters,
             "only {copies} of {voters} new servers have a usable copy, but a majority is needed: see `ringkeeper \
              takeover status`{}",
-            survey.silence()
+            survey.error_suffix()
         );
     }
     Ok((*name).to_owned())
 }
 
 /// Checks the servers that are declared lost.
-pub(super) fn lost_servers(server: &OldServer, lost: &BTreeSet<i64>) -> anyhow::Result<()> {
+pub(super) fn check_lost_servers(server: &OldServer, lost: &BTreeSet<i64>) -> anyhow::Result<()> {
     let (members, voters) = (&server.config.members, server.config.members.voters());
     if lost.is_empty() {
         return Ok(());
@@ -54,18 +54,22 @@ pub(super) fn lost_servers(server: &OldServer, lost: &BTreeSet<i64>) -> anyhow::
         "--without cannot be used with groups or weights: the lost servers may have committed writes on their own"
     );
     let others: Vec<i64> = voters.iter().copied().filter(|id| *id != server.id()).collect();
-    anyhow::ensure!(lost.iter().all(|id| others.contains(id)), "--without: the other voters are {}", list(&others));
+    anyhow::ensure!(
+        lost.iter().all(|id| others.contains(id)),
+        "--without: the other voters are {}",
+        format_ids(&others)
+    );
     anyhow::ensure!(lost.len() * 2 < voters.len(), "--without: a majority of the voters must be fenced");
     Ok(())
 }
 
 /// Reads the end of the server's log, and checks that it belongs to the history that was copied.
-pub(super) fn log_end(server: &OldServer, survey: &Survey) -> anyhow::Result<LogEnd> {
-    let copies = || survey.servers.iter().filter(|copy| copy.has_copy()).map(NewServer::last);
-    let marks: Vec<_> = survey.standings().flat_map(|standing| standing.progress.marks.clone()).collect();
+pub(super) fn read_log_end(server: &OldServer, survey: &Survey) -> anyhow::Result<LogEnd> {
+    let copies = || survey.servers.iter().filter(|copy| copy.has_copy()).map(NewServer::last_zxid);
+    let marks: Vec<_> = survey.decision_states().flat_map(|decision| decision.progress.marks.clone()).collect();
     let log = LogEnd::read(&server.dirs()?, copies().min().unwrap_or(i64::MAX), &marks)?;
     let other = format!("server {} belongs to another ensemble than the one that was copied", server.id());
-    let copied = survey.standings().map(|standing| OldMembers::parse(&standing.record.membership));
+    let copied = survey.decision_states().map(|decision| OldMembers::parse(&decision.record.membership));
     match (log.history_match(), copied.max_by_key(|members| (members.version, members.servers.len()))) {
         (HistoryMatch::Differs(zxid), _) => anyhow::bail!("{other}: its transaction 0x{zxid:x} differs"),
         (HistoryMatch::Unknown, Some(copied)) => {
@@ -77,7 +81,7 @@ pub(super) fn log_end(server: &OldServer, survey: &Survey) -> anyhow::Result<Log
     }
     let fits = |copy: &NewServer| {
         copy.has_copy()
-            && log.from(copy.last()).map(|payload| payload.len() as u64 + 4).sum::<u64>() < MAX_RECEIPT_BYTES
+            && log.from(copy.last_zxid()).map(|payload| payload.len() as u64 + 4).sum::<u64>() < MAX_RECEIPT_BYTES
     };
     anyhow::ensure!(
         survey.decided().is_some() || survey.is_majority(fits),
@@ -87,24 +91,35 @@ pub(super) fn log_end(server: &OldServer, survey: &Survey) -> anyhow::Result<Log
     Ok(log)
 }
 
-/// Waits until the server has stopped. If its own address does not show that, the new servers look for it in `takeover.from`.
+/// Waits until ZooKeeper has stopped. If that cannot be verified locally, the new servers probe its address in
+/// `takeover.from`.
 pub(super) fn wait_until_stopped(server: &OldServer, survey: &mut Survey) -> anyhow::Result<()> {
     if server.wait_until_stopped()? {
         return Ok(());
     }
     let others = server.config.members.servers.iter().filter(|(id, _)| **id != server.id());
     let others: Vec<_> = others.flat_map(|(_, member)| &member.addresses).collect();
-    let may_be_own =
-        |at: &&str| !origin(at).is_ok_and(|at| others.iter().any(|other| is_same(other, &at) == Some(true)));
-    let begun = Instant::now();
+    let may_be_this_server = |address: &&str| {
+        !origin(address).is_ok_and(|address| others.iter().any(|other| is_same(other, &address) == Some(true)))
+    };
+    let started = Instant::now();
     loop {
         survey.refresh("probe")?;
-        let probes: Vec<_> = survey.servers.iter().filter_map(|copy| copy.facts["running"].as_array()).collect();
-        anyhow::ensure!(!probes.is_empty(), "no new server can check that ZooKeeper has stopped{}", survey.silence());
-        let Some(at) = probes.into_iter().flatten().filter_map(|at| at.as_str()).find(may_be_own) else {
+        let probes: Vec<_> = survey.servers.iter().filter_map(|copy| copy.status["running"].as_array()).collect();
+        anyhow::ensure!(
+            !probes.is_empty(),
+            "no new server can check that ZooKeeper has stopped{}",
+            survey.error_suffix()
+        );
+        let Some(address) =
+            probes.into_iter().flatten().filter_map(|address| address.as_str()).find(may_be_this_server)
+        else {
             return Ok(());
         };
-        anyhow::ensure!(begun.elapsed() < STOP_TIMEOUT, "ZooKeeper is still running at {at}: stop it, then retry");
-        std::thread::sleep(PAUSE);
+        anyhow::ensure!(
+            started.elapsed() < STOP_TIMEOUT,
+            "ZooKeeper is still running at {address}: stop it, then retry"
+        );
+        std::thread::sleep(POLL_INTERVAL);
     }
 }

@@ -1,6 +1,6 @@
-//! Ways to the servers: sessions, and questions without a session, with the login and the certificates of the command line.
+//! Opens sessions and polls servers with the credentials of the command line, and parses the membership they return.
 
-use super::refusal;
+use super::errors;
 use ringkeeper_client::{Client, Error, HostList, Login, Options, Tls};
 use ringkeeper_config::secret::Secret;
 use ringkeeper_core::ids::Zxid;
@@ -11,27 +11,27 @@ use ringkeeper_top::{discovery, health, sample};
 use std::time::Duration;
 
 /// Session timeout to ask for. A session lives for one command.
-const SESSION: Duration = Duration::from_secs(10);
+const SESSION_TIMEOUT: Duration = Duration::from_secs(10);
 
-pub(super) struct Access {
+pub(super) struct Connector {
     pub(super) servers: HostList,
     pub(super) tls: Option<Tls>,
     pub(super) login: Option<Login>,
-    /// Scheme and credential of a further identity.
+    /// Scheme and credential for `addauth`.
     pub(super) auth: Option<(String, Secret)>,
-    /// Time for a server to answer.
+    /// Response timeout for each server.
     pub(super) timeout: Duration,
 }
 
-impl Access {
-    /// Begins a session at one of the servers of the command line.
+impl Connector {
+    /// Opens a session at one of the servers of the command line.
     pub(super) fn session(&self) -> Result<Client, Error> {
-        // A server without a majority can still show the members.
-        self.authorised(self.open(&self.servers, self.tls.clone(), true)?)
+        // Read-only mode is allowed, because a server without a quorum can still list the members.
+        self.authenticate(self.open(&self.servers, self.tls.clone(), true)?)
     }
 
     /// As [`Access::session`]. An error names the credential that is missing or wrong.
-    pub(super) fn explained_session(&self) -> Result<Client, String> {
+    pub(super) fn session_with_diagnosis(&self) -> Result<Client, String> {
         self.session().map_err(|error| {
             let rejection = |name: String| {
                 let result = sample::poll(&name, self.tls.as_ref(), self.timeout);
@@ -39,7 +39,7 @@ impl Access {
                 Some(format!("{name}: {}; {advice}", health::state(&result)))
             };
             let rejections = discovery::in_parallel(self.servers.names(), rejection);
-            rejections.into_iter().flatten().next().unwrap_or_else(|| refusal::words(&error))
+            rejections.into_iter().flatten().next().unwrap_or_else(|| errors::describe(&error))
         })
     }
 
@@ -49,24 +49,24 @@ impl Access {
         self.tls.is_some() && matches!(poll(), PollResult::Rejected(HandshakeFailure::Plaintext, _))
     }
 
-    /// Begins a session at the server with this address, with the rights of `auth`.
-    pub(super) fn authorised_session_at(&self, address: &str) -> Result<Client, Error> {
-        self.authorised(self.open(&HostList::parse(address)?, self.tls.clone(), false)?)
+    /// Opens a session at the server with this address, with the rights of `auth`.
+    pub(super) fn authenticated_session_at(&self, address: &str) -> Result<Client, Error> {
+        self.authenticate(self.open(&HostList::parse(address)?, self.tls.clone(), false)?)
     }
 
-    fn authorised(&self, client: Client) -> Result<Client, Error> {
+    fn authenticate(&self, client: Client) -> Result<Client, Error> {
         if let Some((scheme, credential)) = &self.auth {
             client.add_auth(scheme, credential.expose().as_bytes())?;
         }
         Ok(client)
     }
 
-    /// Begins a session at the server with this address. The client port in a server line is often one without TLS, so that is
-    /// tried, too; the password of `auth` is sent only to a server that TLS has verified.
+    /// Opens a session at the server with this address. The client port in a server line is often one without TLS, so
+    /// that is tried, too; the password of `auth` is sent only to a server that TLS has verified.
     pub(super) fn session_at(&self, address: &str) -> Result<Client, Error> {
         let server: HostList = HostList::parse(address)?;
         match self.open(&server, self.tls.clone(), false) {
-            Ok(client) if self.tls.is_some() => self.authorised(client),
+            Ok(client) if self.tls.is_some() => self.authenticate(client),
             Err(error) if self.tls.is_some() => self.open(&server, None, false).map_err(|_| error),
             result => result,
         }
@@ -74,50 +74,50 @@ impl Access {
 
     fn open(&self, servers: &HostList, tls: Option<Tls>, read_only: bool) -> Result<Client, Error> {
         let mut options =
-            Options::new(servers.clone()).with_session_timeout(SESSION).with_connection_timeout(self.timeout);
+            Options::new(servers.clone()).with_session_timeout(SESSION_TIMEOUT).with_connection_timeout(self.timeout);
         options.read_only = read_only;
-        // A login that is meant for TLS does not go without it.
-        options.login = self.login.clone().filter(|_| tls.is_some() == self.tls.is_some());
+        // Never send SASL credentials over the plaintext fallback.
+        options.login = if tls.is_some() == self.tls.is_some() { self.login.clone() } else { None };
         options.tls = tls;
         let client = Client::open(options, |_| ());
         client.wait_connected(self.timeout)?;
         Ok(client)
     }
 
-    /// Returns the ID of the server that answers at an address.
+    /// Returns the ID of the server that listens on an address.
     pub(super) fn id_at(&self, address: &str) -> Option<u8> {
         let by_conf =
             discovery::id_in_conf(address, self.tls.as_ref(), self.timeout).and_then(|id| u8::try_from(id).ok());
-        by_conf.or_else(|| self.session_at(address).ok().map(|client| server_of(&client)))
+        by_conf.or_else(|| self.session_at(address).ok().map(|client| session_server_id(&client)))
     }
 
-    /// Asks a server for its state, first with TLS if there is any.
+    /// Polls a server's status. Falls back to plaintext if the port does not accept TLS.
     pub(super) fn poll(&self, address: &str) -> PollResult {
         match sample::poll(address, self.tls.as_ref(), self.timeout) {
             PollResult::Rejected(HandshakeFailure::Plaintext, _) => sample::poll(address, None, self.timeout),
-            answer => answer,
+            result => result,
         }
     }
 }
 
-/// Returns the number of the server that has begun a session: its first byte.
-pub(super) fn server_of(client: &Client) -> u8 {
+/// Returns the ID of the server that created the session, which is the high byte of the session ID.
+pub(super) fn session_server_id(client: &Client) -> u8 {
     client.session_id().to_be_bytes()[0]
 }
 
 /// Members that an ensemble has agreed on.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) struct Current {
+pub(super) struct CommittedConfig {
     pub(super) members: Membership,
     /// Transaction that set them; 0 if configuration files name them.
     pub(super) version: Zxid,
 }
 
-impl Current {
-    /// Reads the answer to a question for the configuration; `None` if the server is standalone.
-    pub(super) fn read(text: Option<Vec<u8>>) -> Option<Current> {
+impl CommittedConfig {
+    /// Parses the data of `/zookeeper/config`. Returns `None` for a standalone server.
+    pub(super) fn parse(text: Option<Vec<u8>>) -> Option<CommittedConfig> {
         let text: Vec<u8> = text.unwrap_or_default();
         let (members, version) = Membership::read(&String::from_utf8_lossy(&text))?;
-        Some(Current { members, version: version.unwrap_or(Zxid::ZERO) })
+        Some(CommittedConfig { members, version: version.unwrap_or(Zxid::ZERO) })
     }
 }

@@ -1,0 +1,163 @@
+//! The address of an admin server, with the caller's credentials.
+
+use super::{HttpResponse, request};
+use anyhow::Context as _;
+use ringkeeper_config::secret::Secret;
+use ringkeeper_connect::{AdminAuth, Connection, CredentialArgs, Sources};
+use rustls::ClientConfig;
+use rustls::pki_types::ServerName;
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::time::Duration;
+
+/// Maximum time without data from a server, which may be replacing a large tree.
+const IO_TIMEOUT: Duration = Duration::from_secs(1800);
+/// Default port of ZooKeeper's admin server.
+const DEFAULT_PORT: u16 = 8080;
+/// Default path of the commands.
+const DEFAULT_COMMAND_PATH: &str = "/commands";
+
+/// An admin server.
+#[derive(Debug, Clone)]
+pub(in crate::cli) struct Address {
+    /// `host:port`.
+    pub(in crate::cli) authority: String,
+    /// URL path prefix of the commands.
+    pub(in crate::cli) commands: String,
+    /// Value of the header `Authorization`, if the caller has credentials.
+    pub(in crate::cli) authorization: Option<Secret>,
+    /// The server has responded like an admin server. Clones share this.
+    pub(in crate::cli) is_identified: Arc<AtomicBool>,
+    /// TLS settings, and the name that the server's certificate must have; `None` for plain HTTP.
+    pub(in crate::cli) tls: Option<(Arc<ClientConfig>, ServerName<'static>)>,
+    /// Maximum time without data from the server.
+    pub(in crate::cli) timeout: Duration,
+}
+
+/// Credentials for admin servers.
+#[derive(Default)]
+pub(in crate::cli) struct AdminCredentials {
+    authorization: Option<Secret>,
+    tls: Option<Arc<ClientConfig>>,
+    /// True if a flag enables TLS. Environment variables also apply to client ports, so they still allow `http://`.
+    requires_https: bool,
+}
+
+impl AdminCredentials {
+    pub(in crate::cli) fn from_flags(flags: &CredentialArgs) -> anyhow::Result<AdminCredentials> {
+        AdminCredentials::from_connection(
+            &Connection::without_servers(flags, Sources::default()).map_err(anyhow::Error::msg)?,
+        )
+    }
+
+    pub(in crate::cli) fn from_connection(connection: &Connection) -> anyhow::Result<AdminCredentials> {
+        Ok(AdminCredentials {
+            authorization: connection.admin_auth().map_err(anyhow::Error::msg)?.map(authorization).transpose()?,
+            tls: connection.admin_tls().map_err(anyhow::Error::msg)?,
+            requires_https: connection.has_tls_flag(),
+        })
+    }
+}
+
+impl Address {
+    /// Sends a command with the method GET; see [`request`].
+    pub(in crate::cli) fn get(&self, command: &str) -> anyhow::Result<HttpResponse> {
+        request(self, "GET", command, None, &mut |_| {})
+    }
+
+    /// Parses `http://host:port/commands`, in which only the host is required. The default scheme is HTTPS if there is
+    /// a CA.
+    pub(in crate::cli) fn parse(url: &str, credentials: &AdminCredentials) -> anyhow::Result<Address> {
+        // This check comes first, because the other errors would print the URL with its password.
+        anyhow::ensure!(!url.contains('@'), "the URL of an admin server cannot contain credentials: use --auth");
+        let secure = url.strip_prefix("https://");
+        let is_secure = secure.is_some() || credentials.tls.is_some() && !url.starts_with("http://");
+        anyhow::ensure!(is_secure || !credentials.requires_https, "{url}: --tls-ca requires an https:// URL");
+        let rest = secure.or_else(|| url.strip_prefix("http://")).unwrap_or(url).trim_end_matches('/');
+        let (authority, path) = rest.split_once('/').unwrap_or((rest, ""));
+        let is_usable = !authority.is_empty() && !authority.contains([' ', '?', '#']);
+        anyhow::ensure!(is_usable, "{url}: expected an address such as http://host:8080");
+        let has_port = authority.rsplit_once(':').is_some_and(|(_, port)| port.parse::<u16>().is_ok());
+        let host = if has_port { authority.rsplit_once(':').map_or(authority, |(host, _)| host) } else { authority };
+        let tls = is_secure.then(|| tls_for(url, host, credentials)).transpose()?;
+        Ok(Address {
+            tls,
+            authority: if has_port { authority.to_owned() } else { format!("{authority}:{DEFAULT_PORT}") },
+            commands: if path.is_empty() { DEFAULT_COMMAND_PATH.to_owned() } else { format!("/{path}") },
+            authorization: credentials.authorization.clone(),
+            is_identified: Arc::default(),
+            timeout: IO_TIMEOUT,
+        })
+    }
+}
+
+fn tls_for(
+    url: &str,
+    host: &str,
+    credentials: &AdminCredentials,
+) -> anyhow::Result<(Arc<ClientConfig>, ServerName<'static>)> {
+    let tls = credentials
+        .tls
+        .clone()
+        .with_context(|| format!("{url}: pass the CA certificates that verify the server with --tls-ca FILE"))?;
+    let name = ServerName::try_from(host.trim_matches(['[', ']']).to_owned())
+        .with_context(|| format!("{url}: {host} is not a valid TLS server name"))?;
+    Ok((tls, name))
+}
+
+fn authorization(auth: AdminAuth) -> anyhow::Result<Secret> {
+    let auth = match &auth {
+        AdminAuth::Scheme(auth) => auth.expose(),
+        AdminAuth::Sasl { user, password } => {
+            let header = format!("sasl {user}:{}", password.expose());
+            anyhow::ensure!(!header.contains(['\r', '\n']), "--login: HTTP cannot send a password with a line break");
+            return Ok(header.into());
+        }
+    };
+    if auth == "ip" || auth == "x509" {
+        return Ok(auth.into());
+    }
+    let credential = auth.strip_prefix("digest:").filter(|credential| !credential.contains(['\r', '\n']));
+    let credential = credential.context("--auth: expected digest:user:password, ip or x509")?;
+    Ok(format!("digest {credential}").into())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn omitted_port_and_path_get_their_defaults() {
+        let parsed = |url| {
+            Address::parse(url, &AdminCredentials::default()).map(|address| (address.authority, address.commands)).ok()
+        };
+        let expected = |authority: &str, commands: &str| Some((authority.to_owned(), commands.to_owned()));
+        assert_eq!(parsed("http://zk1:9000/zk/"), expected("zk1:9000", "/zk"));
+        assert_eq!(parsed("zk1"), expected("zk1:8080", "/commands"));
+        assert_eq!(parsed("http://[::1]"), expected("[::1]:8080", "/commands"));
+        for bad in ["", "http://", "https://zk1", "http://a@b"] {
+            assert_eq!(parsed(bad), None, "{bad}");
+        }
+    }
+
+    #[test]
+    fn auth_flag_becomes_the_authorization_header() {
+        let header =
+            |auth: &str| authorization(AdminAuth::Scheme(auth.into())).map(|header| header.expose().to_owned()).ok();
+        assert_eq!(header("digest:super:se:cret").as_deref(), Some("digest super:se:cret"));
+        assert_eq!((header("ip").as_deref(), header("x509").as_deref()), (Some("ip"), Some("x509")));
+        assert_eq!((header("super:secret"), header("digest:a\r\nb")), (None, None));
+    }
+
+    #[test]
+    fn https_needs_a_readable_ca_file() {
+        let error = |url, credentials| Address::parse(url, &credentials).unwrap_err().to_string();
+        assert!(error("https://zk1", AdminCredentials::default()).contains("--tls-ca FILE"));
+        assert!(
+            error("http://zk1", AdminCredentials { requires_https: true, ..Default::default() }).contains("https://")
+        );
+        let nowhere = CredentialArgs { tls_ca: Some("/nowhere/ca.pem".into()), ..CredentialArgs::default() };
+        let unreadable = AdminCredentials::from_flags(&nowhere).err().unwrap().to_string();
+        assert!(unreadable.contains("--tls-ca /nowhere/ca.pem cannot be read"), "{unreadable}");
+    }
+}

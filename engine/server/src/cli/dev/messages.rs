@@ -1,0 +1,76 @@
+//! The messages that `ringkeeper dev` prints.
+
+use super::plan::Plan;
+use std::io::{self, Write};
+use std::os::unix::process::ExitStatusExt;
+use std::process::ExitStatus;
+
+/// Prints a line for the user. A closed output is not a failure.
+pub(super) fn print_line(line: &str) {
+    let mut out = io::stdout().lock();
+    let _ = writeln!(out, "{line}").and_then(|()| out.flush());
+}
+
+/// Returns the instructions that are printed once all servers are ready. `servers` has their process IDs and roles.
+pub(super) fn welcome_message(plan: &Plan, servers: &[(u32, &str)]) -> String {
+    let connect = plan.connection_string();
+    let mut text = format!("\nConnect to {connect}\n\n");
+    for (id, (pid, mode)) in (1..).zip(servers) {
+        text += &format!("  server {id}: pid {pid}, {mode}, log in {}\n", plan.log_path(id).display());
+    }
+    let admin = plan.ports.first().map_or(0, |ports| ports.admin);
+    let leader = servers.iter().find(|(_, mode)| *mode == "leader");
+    let victim = leader.or(servers.last()).map_or(0, |(pid, _)| *pid);
+    let kill = if leader.is_some() { "Kill leader: " } else { "Kill it:     " };
+    let outcome = match (servers.len(), plan.restart) {
+        (1, true) => "It restarts after a second, with all acknowledged writes.",
+        (1, false) => "All acknowledged writes are still there when you restart it.",
+        (_, true) => "Its clients fail over to another server; it restarts after a second and catches up.",
+        (_, false) => "Its clients fail over to another server.",
+    };
+    text += &format!(
+        "\n\
+         Shell:        ringkeeper cli --server {connect}\n\
+         Live view:    ringkeeper top {connect}\n\
+         Console:      http://127.0.0.1:{admin}/console/\n\
+         Metrics:      curl http://127.0.0.1:{admin}/metrics, and more at http://127.0.0.1:{admin}/commands\n\
+         From Python:  python3 -c 'from kazoo.client import KazooClient; zk = KazooClient(\"{connect}\"); zk.start(); \
+         print(zk.get_children(\"/\"))'\n\
+         Load test:    loadgen run --servers {connect} --connections 64 --depth 16 --duration 10s\n\
+         {kill} kill -9 {victim}\n              {outcome}\n\
+         Stop all:     Ctrl-C\n"
+    );
+    text
+}
+
+/// Describes how a process exited, as the predicate of a sentence.
+pub(super) fn describe_exit(status: ExitStatus) -> String {
+    match (status.signal(), status.code()) {
+        (Some(signal), _) => format!("was killed by signal {signal}"),
+        (None, Some(code)) => format!("exited with status {code}"),
+        (None, None) => "exited".to_owned(),
+    }
+}
+
+pub(super) fn tail(text: &str, lines: usize) -> String {
+    let all: Vec<&str> = text.lines().collect();
+    all[all.len().saturating_sub(lines)..].join("\n")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn exit_statuses_and_signals_are_described() {
+        assert_eq!(describe_exit(ExitStatus::from_raw(9)), "was killed by signal 9");
+        assert_eq!(describe_exit(ExitStatus::from_raw(2 << 8)), "exited with status 2");
+    }
+
+    #[test]
+    fn tail_returns_the_last_lines() {
+        assert_eq!(tail("a\nb\nc\n", 2), "b\nc");
+        assert_eq!(tail("a", 2), "a");
+        assert_eq!(tail("", 2), "");
+    }
+}

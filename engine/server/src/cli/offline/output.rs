@@ -1,0 +1,55 @@
+//! Prints the results and findings of the offline commands.
+
+use ringkeeper_offline::describe;
+use ringkeeper_zookeeper_files::Finding;
+use serde_json::Value;
+use std::io::{self, Write as _};
+use std::process::ExitCode;
+
+pub(super) fn print_findings(findings: &[Finding]) {
+    for finding in findings {
+        eprintln!("warning: {}", finding.text);
+    }
+}
+
+/// Prints the warnings of a check, and fails it if a file is corrupt or missing.
+pub(super) fn fail_on_defects(findings: Vec<Finding>) -> anyhow::Result<()> {
+    let (defects, warnings): (Vec<Finding>, Vec<Finding>) = findings.into_iter().partition(|finding| finding.is_defect);
+    print_findings(&warnings);
+    let defects: Vec<String> = defects.into_iter().map(|defect| defect.text).collect();
+    anyhow::ensure!(defects.is_empty(), "{}", defects.join("; "));
+    Ok(())
+}
+
+/// Prints the fields of all these objects in order, as one JSON object or as aligned lines. In lines, underscores in
+/// names become spaces.
+pub(super) fn print_result<const N: usize>(summary: [Value; N], json: bool) -> anyhow::Result<ExitCode> {
+    let summary: describe::Object = summary.into_iter().flat_map(describe::object).collect();
+    match write_fields(summary, json) {
+        // The work is done, whether or not anybody reads this.
+        Err(error) if error.kind() != io::ErrorKind::BrokenPipe => Err(error.into()),
+        _ => Ok(ExitCode::SUCCESS),
+    }
+}
+
+fn write_fields(summary: describe::Object, json: bool) -> io::Result<()> {
+    let mut out = io::stdout().lock();
+    if json {
+        return writeln!(out, "{}", Value::Object(summary));
+    }
+    let width = summary.keys().map(String::len).max().unwrap_or(0);
+    for (name, value) in &summary {
+        let text = match value {
+            Value::String(text) => text.clone(),
+            Value::Array(list) if list.is_empty() => continue,
+            Value::Array(list) => {
+                let lines: Vec<&str> = list.iter().filter_map(Value::as_str).collect();
+                lines.join(&format!("\n{:width$}  ", ""))
+            }
+            Value::Null => continue,
+            other => other.to_string(),
+        };
+        writeln!(out, "{:width$}  {text}", name.replace('_', " "))?;
+    }
+    Ok(())
+}

@@ -1,0 +1,116 @@
+//! `ringkeeper report`: one archive with the settings, logs, metrics and slow requests of all servers.
+
+mod archive;
+mod server;
+
+use super::admin_client::AdminCredentials;
+use super::ensemble::{Ensemble, Targets, seconds_parser};
+use super::{Failure, print};
+use anyhow::Context as _;
+use archive::{Collected, write_archive};
+use clap::{Args, value_parser};
+use ringkeeper_config::{Inputs, Problems, Settings};
+use ringkeeper_core::ids::WallMs;
+use ringkeeper_host::date;
+use ringkeeper_status::version;
+use ringkeeper_top::discovery::in_parallel;
+use ringkeeper_top::health;
+use server::{AdminOptions, collect_from_server};
+use std::fmt::Write as _;
+use std::path::{Path, PathBuf};
+use std::process::{self, ExitCode};
+use std::time::{Duration, SystemTime};
+
+const EXAMPLES: &str = "\
+Examples:
+  Collect from an ensemble, given one of its servers:
+    ringkeeper report zk1:2181
+  On a server, also include doctor's findings and the journal; credentials add the server logs:
+    RINGKEEPER_AUTH=digest:super:secret ringkeeper report /etc/ringkeeper/zoo.cfg
+
+The command queries Ringkeeper or ZooKeeper servers on the client port (the four-letter words that
+4lw.commands.whitelist allows) and through the admin server (admin.enableServer). Anything that cannot be collected
+is listed with the reason.
+
+The report contains client addresses, and the paths of slow or frequently used znodes. It contains no znode data, and
+passwords are masked.
+Exit status: 0 written (regardless of the ensemble's health), 1 failed, 2 invalid command line.";
+
+/// Collect the settings, logs, metrics and slow requests of all servers in one archive for troubleshooting
+#[derive(Args)]
+#[command(after_help = EXAMPLES)]
+pub(super) struct Arguments {
+    #[command(flatten)]
+    ensemble: Ensemble,
+    /// The archive to write [default: ringkeeper-report-TIME.tar.gz]
+    #[arg(long, value_name = "FILE")]
+    to: Option<PathBuf>,
+    /// Port of the admin servers [default: the port that each server reports, the one in zoo.cfg, or 8080]
+    #[arg(long, value_name = "PORT", value_parser = value_parser!(u16).range(1..))]
+    admin_port: Option<u16>,
+    /// Timeout for each response
+    #[arg(long, value_name = "SECONDS", default_value = "5", value_parser = seconds_parser())]
+    timeout: Duration,
+}
+
+pub(super) fn run(arguments: &Arguments) -> Result<ExitCode, Failure> {
+    let targets = Targets::resolve(&arguments.ensemble, None)?;
+    let (timeout, file) = (arguments.timeout, targets.connection.config_file().map(|(path, _)| path));
+    let admin = AdminOptions {
+        credentials: AdminCredentials::from_connection(&targets.connection)?,
+        port: arguments.admin_port,
+        file: file.map(read_settings).transpose()?.unwrap_or_default(),
+        timeout,
+    };
+    let health = health::check(&targets.servers, targets.scope, &targets.credentials, timeout);
+    let (addressed, others): (Vec<_>, Vec<_>) = health.servers.iter().partition(|(name, _)| name.contains(':'));
+    let collected =
+        in_parallel(addressed, |(name, _)| collect_from_server(name, targets.credentials.tls.as_ref(), &admin));
+    let mut all = Collected::default();
+    collected.into_iter().for_each(|one| all.append(one));
+    others.into_iter().for_each(|(name, _)| all.record_missing(name.clone(), "its address is not known: name it"));
+    all.append(collect_from_this_machine(file));
+    let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
+    let name = format!("ringkeeper-report-{}", date::compact(WallMs(now.as_millis() as i64)));
+    let mut summary = health.text();
+    for (reason, items) in &all.missing {
+        let _ = writeln!(summary, "missing: {}: {reason}", items.join(", "));
+    }
+    all.add("summary.txt", format!("ringkeeper {}\n{summary}", version::long()));
+    let to = arguments.to.clone().unwrap_or_else(|| PathBuf::from(format!("{name}.tar.gz")));
+    write_archive(&to, &name, &all.files, now).with_context(|| to.display().to_string())?;
+    let _ = writeln!(summary, "\nwritten: {} ({} files)", to.display(), all.files.len());
+    Ok(print(&summary))
+}
+
+/// Reads a configuration file. Its problems appear in the output of `ringkeeper config`, which is in the archive.
+fn read_settings(file: &Path) -> anyhow::Result<Settings> {
+    let bytes = std::fs::read(file).with_context(|| file.display().to_string())?;
+    let inputs = Inputs { file: Some((file.to_owned(), bytes)), ..Inputs::default() };
+    Ok(Settings::resolve(&inputs, &mut Problems::default()))
+}
+
+/// Runs the commands that an operator would run on this machine. Without a configuration file only the journal is read.
+fn collect_from_this_machine(file: Option<&Path>) -> Collected {
+    let program = std::env::current_exe().unwrap_or_else(|_| PathBuf::from("ringkeeper")).display().to_string();
+    let journal = "journalctl --unit ringkeeper --lines 5000 --no-pager --output short-iso".split(' ');
+    let mut commands = vec![("journal", journal.map(str::to_owned).collect::<Vec<_>>())];
+    if let Some(file) = file.map(|file| file.display().to_string()) {
+        commands.push(("settings", vec![program.clone(), "config".to_owned(), file.clone()]));
+        commands.push(("doctor", vec![program, "doctor".to_owned(), "--writes".to_owned(), "0".to_owned(), file]));
+    }
+    let mut collected = Collected::default();
+    for (name, command) in commands {
+        match process::Command::new(&command[0]).args(&command[1..]).output() {
+            Ok(output) if output.stdout.starts_with(b"-- No entries") => {}
+            Ok(output) => {
+                let text = [output.stdout, output.stderr].concat();
+                collected.add(&format!("this-machine/{name}.txt"), String::from_utf8_lossy(&text).into_owned());
+            }
+            Err(error) => {
+                collected.record_missing(format!("{name} of this machine"), format!("{}: {error}", command[0]))
+            }
+        }
+    }
+    collected
+}

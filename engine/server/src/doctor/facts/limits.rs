@@ -1,0 +1,152 @@
+//! Resource limits: those of this process, and those that a systemd unit gives the server.
+
+use ringkeeper_host::procfs::Files;
+use rustix::process::{Resource, getrlimit};
+use serde::Serialize;
+use std::collections::BTreeMap;
+
+/// Hard limits. The server raises its own limits to these.
+#[derive(Clone, Debug, Default, Serialize)]
+pub(in crate::doctor) struct Limits {
+    /// Locked memory in bytes; `None` is no limit.
+    pub locked_memory: Option<u64>,
+    /// Open files; `None` is no limit.
+    pub open_files: Option<u64>,
+    /// Highest possible limit on open files, `fs.nr_open`.
+    pub most_open_files: Option<u64>,
+    /// Systemd unit that starts the server, if there is one.
+    pub unit: Option<Unit>,
+}
+
+/// A systemd unit.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize)]
+pub(in crate::doctor) struct Unit {
+    /// Its files, in the order in which they are read.
+    pub files: Vec<String>,
+    /// Settings of its section `[Service]`. Of repeated settings the last one counts.
+    pub settings: BTreeMap<String, String>,
+}
+
+/// A resource limit in a systemd unit.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(in crate::doctor) enum UnitLimit {
+    Unlimited,
+    Finite(u64),
+}
+
+impl Limits {
+    pub(super) fn read(files: &dyn Files, unit: &str) -> Limits {
+        Limits {
+            unit: Unit::read(files, unit),
+            most_open_files: files.number("/proc/sys/fs/nr_open"),
+            ..Limits::default()
+        }
+    }
+
+    pub(super) fn probe(&mut self) {
+        self.locked_memory = getrlimit(Resource::Memlock).maximum;
+        self.open_files = getrlimit(Resource::Nofile).maximum;
+    }
+}
+
+impl Unit {
+    /// Reads the unit file from the first directory of systemd's search path that has it, and then all drop-ins in name
+    /// order.
+    pub(super) fn read(files: &dyn Files, name: &str) -> Option<Unit> {
+        const UNIT_DIRS: [&str; 5] = [
+            "/etc/systemd/system",
+            "/run/systemd/system",
+            "/usr/local/lib/systemd/system",
+            "/usr/lib/systemd/system",
+            "/lib/systemd/system",
+        ];
+        let main =
+            UNIT_DIRS.iter().map(|unit_dir| format!("{unit_dir}/{name}")).find(|path| files.text(path).is_some())?;
+        let mut drop_ins = BTreeMap::new();
+        for unit_dir in UNIT_DIRS.iter().rev() {
+            let dir = format!("{unit_dir}/{name}.d");
+            let names = files.names(&dir).into_iter().filter(|name| name.ends_with(".conf"));
+            drop_ins.extend(names.map(|name| (name.clone(), format!("{dir}/{name}"))));
+        }
+        let mut unit = Unit::default();
+        for path in std::iter::once(main).chain(drop_ins.into_values()) {
+            unit.merge_file(&files.text(&path).unwrap_or_default());
+            unit.files.push(path);
+        }
+        Some(unit)
+    }
+
+    fn merge_file(&mut self, text: &str) {
+        let mut in_service = false;
+        for line in text.lines().map(str::trim).filter(|line| !line.starts_with(['#', ';'])) {
+            if line.starts_with('[') {
+                in_service = line == "[Service]";
+            } else if let Some((key, value)) = line.split_once('=')
+                && in_service
+            {
+                self.settings.insert(key.trim().to_owned(), value.trim().to_owned());
+            }
+        }
+    }
+
+    /// Returns the hard limit that a setting such as `LimitNOFILE=soft:hard` gives; `None` if it is unset or invalid.
+    pub(in crate::doctor) fn limit(&self, key: &str) -> Option<UnitLimit> {
+        let value = self.settings.get(key)?;
+        let hard = value.rsplit(':').next().unwrap_or(value);
+        if hard == "infinity" {
+            return Some(UnitLimit::Unlimited);
+        }
+        let digits = hard.trim_end_matches(|c: char| c.is_ascii_alphabetic());
+        let shift = match &hard[digits.len()..] {
+            "" => 0,
+            "K" => 10,
+            "M" => 20,
+            "G" => 30,
+            _ => return None,
+        };
+        let number: u64 = digits.parse().ok()?;
+        Some(UnitLimit::Finite(number.saturating_mul(1 << shift)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::doctor::facts::Recorded;
+
+    #[test]
+    fn systemd_drop_ins_override_the_unit() {
+        let files = Recorded::parse(
+            "@ /lib/systemd/system/r.service\n[Unit]\nLimitNOFILE=1\n[Service]\n# LimitMEMLOCK=1\nLimitMEMLOCK = 64M\nLimitNOFILE=1024:65536\n\
+             @ /etc/systemd/system/r.service.d/20.conf\n[Service]\nLimitNOFILE=infinity\n\
+             @ /lib/systemd/system/r.service.d/10.conf\n[Service]\nLimitNOFILE=7\nNice=-5\n\
+             @ /lib/systemd/system/r.service.d/20.conf\n[Service]\nLimitNOFILE=8\n",
+        );
+        let unit = Unit::read(&files, "r.service").unwrap();
+        assert_eq!(unit.files.len(), 3);
+        assert_eq!(
+            (unit.limit("LimitMEMLOCK"), unit.limit("LimitNOFILE")),
+            (Some(UnitLimit::Finite(64 << 20)), Some(UnitLimit::Unlimited))
+        );
+        assert_eq!((unit.limit("LimitCPU"), unit.limit("Nice")), (None, None));
+        assert_eq!(Unit::read(&files, "other.service"), None);
+    }
+
+    #[test]
+    fn systemd_limit_values_are_parsed() {
+        let unit = |limits: &str| {
+            let text = format!("@ /etc/systemd/system/r.service\n[Service]\n{limits}\n[Install]\nLimitNOFILE=3\n");
+            Unit::read(&Recorded::parse(&text), "r.service").unwrap()
+        };
+        let limit = |value: &str| unit(&format!("LimitNOFILE={value}")).limit("LimitNOFILE");
+        assert_eq!(["1024:65536", "1024:infinity", "64K", "2G"].map(limit), {
+            [
+                Some(UnitLimit::Finite(65_536)),
+                Some(UnitLimit::Unlimited),
+                Some(UnitLimit::Finite(64 << 10)),
+                Some(UnitLimit::Finite(2 << 30)),
+            ]
+        });
+        assert_eq!(limit("7 files"), None);
+    }
+}

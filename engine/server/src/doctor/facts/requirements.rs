@@ -1,0 +1,108 @@
+//! What the server's configuration requires of the host.
+
+use ringkeeper_config::{Config, DriverKind, Durability, Problems, driver_name, keys};
+use serde::Serialize;
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+#[derive(Clone, Debug, Serialize)]
+pub(in crate::doctor) struct Requirements {
+    /// Errors of the configuration, with which the server would not start.
+    pub refused: Vec<String>,
+    /// Warnings about the configuration.
+    pub warned: Vec<String>,
+    pub data_dir: PathBuf,
+    pub log_dir: PathBuf,
+    pub driver: &'static str,
+    /// True if an acknowledged write survives a loss of power.
+    pub durable: bool,
+    pub client_cores: u16,
+    pub(in crate::doctor) has_link_executor: bool,
+    /// Size of a log file, bytes.
+    pub segment_bytes: u64,
+    /// Recent transactions in memory, bytes; 0 for a standalone server.
+    pub history_bytes: u64,
+    /// Other members of the ensemble.
+    pub peers: usize,
+    /// Lower bound of the failure-detection timeout.
+    pub silence_min_ms: u64,
+    /// Upper bound of the failure-detection timeout.
+    pub silence_max_ms: u64,
+    /// Number of connections that the server must be able to accept; `None` if it is not limited.
+    pub connections: Option<u32>,
+    /// Length of the queue of connections that are not yet accepted.
+    pub backlog: u32,
+    /// Value of every setting; empty if the configuration is invalid. Secrets are masked.
+    pub in_force: BTreeMap<String, String>,
+}
+
+impl Default for Requirements {
+    fn default() -> Requirements {
+        Requirements {
+            refused: Vec::new(),
+            warned: Vec::new(),
+            data_dir: PathBuf::from("/var/lib/ringkeeper"),
+            log_dir: PathBuf::from("/var/lib/ringkeeper"),
+            driver: driver_name(DriverKind::Auto),
+            durable: true,
+            client_cores: 0,
+            has_link_executor: false,
+            segment_bytes: 64 << 20,
+            history_bytes: 0,
+            peers: 0,
+            silence_min_ms: 170,
+            silence_max_ms: 1500,
+            connections: None,
+            backlog: ringkeeper_net::DEFAULT_BACKLOG.unsigned_abs(),
+            in_force: BTreeMap::new(),
+        }
+    }
+}
+
+impl Requirements {
+    /// Returns true if the server would not start without io_uring.
+    pub(in crate::doctor) fn requires_uring(&self) -> bool {
+        self.driver.starts_with("uring") || self.uses_glommio()
+    }
+
+    /// Returns true if the setting `runtime` selects glommio; false if the configuration is invalid.
+    pub(in crate::doctor) fn uses_glommio(&self) -> bool {
+        let runtime = self.in_force.get(keys::RUNTIME.name);
+        runtime.is_some_and(|name| ["glommio", "io_uring"].iter().any(|known| name.eq_ignore_ascii_case(known)))
+    }
+
+    pub(in crate::doctor) fn from_config(config: &Config, problems: &Problems) -> Requirements {
+        let defaults = Requirements::default();
+        let ensemble = config.ensemble.as_ref();
+        let millis = |time: std::time::Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
+        Requirements {
+            warned: problems.warnings.iter().map(ToString::to_string).collect(),
+            data_dir: config.data.dir.clone(),
+            log_dir: config.data.log_dir.clone(),
+            driver: driver_name(config.log.driver),
+            durable: config.log.durability == Durability::Always,
+            client_cores: config.executors.client_cores,
+            has_link_executor: config.has_link_executor(),
+            segment_bytes: config.log.segment_bytes,
+            history_bytes: ensemble.map_or(0, |ensemble| ensemble.history_bytes),
+            peers: ensemble.map_or(0, |ensemble| ensemble.members.len().saturating_sub(1)),
+            silence_min_ms: ensemble.map_or(defaults.silence_min_ms, |ensemble| millis(ensemble.silence_min)),
+            silence_max_ms: ensemble.map_or(defaults.silence_max_ms, |ensemble| millis(ensemble.silence_max)),
+            connections: config.limits.connections,
+            backlog: config.clients.backlog.unwrap_or(defaults.backlog),
+            in_force: config.settings.effective().into_iter().map(|setting| (setting.name, setting.value)).collect(),
+            ..defaults
+        }
+    }
+
+    /// Uses default settings, so that the host and these directories can be checked despite the errors.
+    pub(in crate::doctor) fn from_invalid_config(problems: &Problems, data_dir: &Path, log_dir: &Path) -> Requirements {
+        Requirements {
+            refused: problems.errors.iter().map(ToString::to_string).collect(),
+            warned: problems.warnings.iter().map(ToString::to_string).collect(),
+            data_dir: data_dir.to_owned(),
+            log_dir: log_dir.to_owned(),
+            ..Requirements::default()
+        }
+    }
+}

@@ -1,0 +1,68 @@
+//! Rules about the measured write latency of the transaction log.
+
+use super::micros;
+use crate::doctor::facts::Facts;
+use crate::doctor::finding::CheckResult;
+use crate::doctor::timing::{Percentiles, Timing};
+
+/// Above this median, the disk dominates the latency of writes.
+const SLOW_P50_US: f64 = 5_000.0;
+/// Above this 99th percentile, clients notice the disk's tail latency.
+const SLOW_P99_US: f64 = 20_000.0;
+/// No volatile cache is flushed faster than this: a device that claims it probably ignores the flush.
+const MIN_PLAUSIBLE_FLUSH_US: f64 = 25.0;
+
+/// Returns the driver with the lowest median latency of unpipelined writes, and its times.
+pub(in crate::doctor) fn fastest_driver(log: &[Timing]) -> Option<(&'static str, Percentiles)> {
+    let timed = log.iter().filter_map(|timing| Some((timing.driver, timing.latency_us?)));
+    timed.min_by(|(_, a), (_, b)| a.p50.total_cmp(&b.p50))
+}
+
+pub(super) fn log_writes(facts: &Facts) -> Vec<CheckResult> {
+    let failed = facts.log.iter().filter_map(|timing| Some((timing.driver, timing.unavailable.as_ref()?)));
+    let mut results: Vec<CheckResult> = failed
+        .map(|(driver, reason)| {
+            CheckResult::note(format!("{driver} cannot be used: {reason}"))
+                .because("the server will not start with this driver; log.driver=auto falls back to the thread driver")
+                .with_fix("use log.driver=auto (the default)")
+        })
+        .collect();
+    results.extend(facts.log_failure.as_ref().map(|reason| {
+        CheckResult::error(reason.as_str())
+            .because("a test write to a transaction log failed, and the server writes its log the same way")
+            .with_fix("check the kernel log: dmesg | tail")
+    }));
+    if let Some((driver, times)) = fastest_driver(&facts.log) {
+        results.push(check_latency(facts, driver, times));
+        results.extend(check_flush_plausible(facts, times));
+    }
+    results
+}
+
+fn check_latency(facts: &Facts, driver: &str, times: Percentiles) -> CheckResult {
+    let Percentiles { p50, p99, max, .. } = times;
+    let found = format!("p50 {} with {driver}, p99 {}, max {}", micros(p50), micros(p99), micros(max));
+    let why = "a durable write is acknowledged only after an fsync on a quorum, so disk latency adds to every write";
+    let fix = "put the transaction log (dataLogDir) on a device with power-loss protection (enterprise NVMe), \
+                  where an fsync takes 20 to 50 µs";
+    if max > facts.wanted.silence_min_ms as f64 * 1e3 && facts.wanted.peers > 0 {
+        return CheckResult::warning(found)
+            .because("a stall of this length delays writes whenever a quorum needs this disk")
+            .with_fix("check for other I/O on the disk (iostat -x 1), or for a failing disk (smartctl -a, dmesg)")
+            .with_fix(fix);
+    }
+    let result = CheckResult::warning(found).because(why).with_fix(fix);
+    result.with_fix("check for other I/O on the disk: iostat -x 1").only_if(p50 > SLOW_P50_US || p99 > SLOW_P99_US)
+}
+
+/// Warns if syncs are too quick to have reached storage that survives a loss of power.
+fn check_flush_plausible(facts: &Facts, times: Percentiles) -> Option<CheckResult> {
+    let devices = &facts.log_storage()?.devices;
+    let is_volatile = devices.iter().any(|device| device.write_cache.as_deref() == Some("write back"));
+    let found = format!("an fsync takes only {}, although the device has a volatile cache", micros(times.p50));
+    let why = "a volatile cache cannot be flushed that quickly: the device or the hypervisor (cache=unsafe) may be \
+               ignoring flushes, so a power failure could lose acknowledged writes";
+    let fix = "ask the operator of the hypervisor or storage array whether flushes are honored; test it by cutting \
+                  the power under load";
+    (is_volatile && times.p50 < MIN_PLAUSIBLE_FLUSH_US).then(|| CheckResult::warning(found).because(why).with_fix(fix))
+}

@@ -1,0 +1,77 @@
+//! The commands of the shell, as the parser returns them.
+
+use ringkeeper_client::watches::Removal;
+use ringkeeper_client::{Acl, CreateMode};
+
+/// One command, complete and validated as far as that is possible without a server.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Command {
+    AddAuth { scheme: String, auth: String },
+    AddWatch { path: String, recursive: bool },
+    Close,
+    // `client`: as a connect string.
+    Config { client: bool, watch: bool, stat: bool },
+    // `None`: the same servers again.
+    Connect { servers: Option<String> },
+    // `data`: `None` is null.
+    Create { path: String, data: Option<Vec<u8>>, acl: Option<Vec<Acl>>, mode: CreateMode },
+    Delete { path: String, version: i32 },
+    DeleteAll { path: String, batch: usize },
+    // In one transaction, unless there are more nodes than `limit`.
+    DeleteAtomically { path: String, limit: u32 },
+    // `None`: all limits.
+    DelQuota { path: String, limit: Option<Limit> },
+    Get { path: String, watch: bool, stat: bool, format: DataFormat },
+    GetAcl { path: String, stat: bool },
+    GetAllChildrenNumber { path: String },
+    GetEphemerals { path: String },
+    Help { command: Option<String> },
+    History,
+    ListQuota { path: String },
+    Ls { path: String, watch: bool, stat: bool, recursive: bool },
+    // Children with their stats and data.
+    LsLong { path: String },
+    // `None` prints the current setting.
+    PrintWatches { on: Option<bool> },
+    Quit,
+    Reconfig { change: MembershipChange, version: i64, stat: bool },
+    Redo { number: usize },
+    RemoveWatches { path: String, removal: Removal, local: bool },
+    Set { path: String, data: Vec<u8>, version: i32, stat: bool },
+    SetAcl { path: String, acl: Vec<Acl>, version: i32, stat: bool, recursive: bool },
+    SetQuota { path: String, limit: Limit, value: i64 },
+    Stat { path: String, watch: bool },
+    Sync { path: String },
+    Version,
+    WhoAmI,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum DataFormat {
+    Plain,
+    Base64,
+    /// As a table of bytes in hexadecimal.
+    Hex,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Limit {
+    /// Number of nodes, above which the server warns.
+    Count,
+    /// Bytes of data, above which the server warns.
+    Bytes,
+    /// Number of nodes, above which the server rejects writes.
+    CountHard,
+    /// Bytes of data, above which the server rejects writes.
+    BytesHard,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum MembershipChange {
+    /// Servers that join (`server.N=…`), and IDs of servers that leave, each separated by commas.
+    Incremental { joining: Option<String>, leaving: Option<String> },
+    /// All members, separated by commas.
+    Members(String),
+    /// All members, in a configuration file.
+    File(String),
+}

@@ -1,0 +1,38 @@
+//! The results of commands, before they are formatted as text or JSON.
+
+use crate::command::DataFormat;
+use crate::quota_format::Quota;
+use ringkeeper_client::{Acl, Child, Stat};
+
+/// One result of a command. Most commands have one; `ls -R` has one for each node as it is found.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Output {
+    Created { path: String },
+    Children { path: String, names: Vec<String>, stat: Option<Stat> },
+    // Children with their stats and data.
+    Listing { path: String, children: Vec<Child> },
+    Node { path: String },
+    Data { path: String, data: Option<Vec<u8>>, format: DataFormat, stat: Option<Stat> },
+    // Stat of a node, when it was asked for.
+    Stat { path: String, stat: Stat },
+    Acl { path: String, acl: Vec<Acl>, stat: Option<Stat> },
+    Count { path: String, count: i32 },
+    Ephemerals { paths: Vec<String> },
+    // Quota of a node, and what it has in use.
+    Quota { path: String, limits: Quota, used: Quota },
+    NoQuota { path: String },
+    // The new quota is below what is in use.
+    QuotaExceeded { what: &'static str, used: Quota },
+    Identities { identities: Vec<(String, String)> },
+    Synced { path: String },
+    // The ensemble's configuration; `committed` if it was just changed.
+    Config { text: String, stat: Option<Stat>, committed: bool },
+    // The configuration as its version and a connect string.
+    Connect { version: String, servers: String },
+    // A subtree of `nodes` nodes was deleted. (zkCli.sh prints nothing.)
+    Deleted { path: String, nodes: usize },
+    // An informational message for standard error.
+    Notice(String),
+    // Text that does not depend on the server: help, history, version.
+    Text(String),
+}

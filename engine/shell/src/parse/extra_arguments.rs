@@ -1,0 +1,59 @@
+//! Detects extra operands, and suggests the command that was probably meant.
+
+use super::error::ParseError;
+use crate::acl;
+use crate::table::Spec;
+use crate::tokenize::quote;
+
+/// Creates the error for extra operands, which zkCli.sh would ignore. `taken` is the number that the command accepts.
+pub(super) fn extra_arguments_error(spec: &Spec, operands: &[String], taken: usize) -> ParseError {
+    let (taken, extra) = operands.split_at(taken);
+    let what = match (spec.name, extra) {
+        // The words may be parts of a password.
+        ("addauth", _) => "unexpected arguments after the credentials".to_owned(),
+        (_, [word]) => format!("unexpected argument: {word}"),
+        (_, words) => format!("{} unexpected arguments: {}", words.len(), words.join(" ")),
+    };
+    let suggestion =
+        suggest_correction(spec.name, taken, extra).map_or_else(String::new, |suggestion| format!("; {suggestion}"));
+    ParseError::Usage(spec.name, what + &suggestion)
+}
+
+/// Returns the number of operands that a command takes, those of old forms included.
+pub(super) fn max_operands(name: &str) -> usize {
+    match name {
+        "close" | "config" | "exit" | "history" | "quit" | "reconfig" | "version" | "whoami" => 0,
+        "addauth" | "delete" | "get" | "ls" | "set" | "setAcl" | "stat" => 2,
+        "create" => 3,
+        _ => 1,
+    }
+}
+
+/// Names the form that was probably meant.
+fn suggest_correction(name: &str, taken: &[String], extra: &[String]) -> Option<String> {
+    let joined = |words: &[String], more: &[String]| quote(&[words, more].concat().join(" "));
+    match (name, taken) {
+        ("addauth", _) => Some("quote credentials that contain spaces".to_owned()),
+        ("set", [path, data]) => {
+            let path = quote(path);
+            let whole = format!("quote data that contains spaces: set {path} {}", joined(&taken[1..], extra));
+            Some(match extra {
+                [version] if version.parse::<i32>().is_ok() => {
+                    format!("{whole}; to specify a version, use -v: set {path} {} -v {version}", quote(data))
+                }
+                _ => whole,
+            })
+        }
+        ("create", [_, _, acl]) if acl::parse(acl).is_ok() => Some("ACL entries are separated by commas".to_owned()),
+        ("create", [path, ..]) => {
+            Some(format!("quote data that contains spaces: create {} {}", quote(path), joined(&taken[1..], extra)))
+        }
+        ("setAcl", _) => Some("ACL entries are separated by commas; to specify a version, use -v".to_owned()),
+        ("connect", _) => Some("servers are separated by commas".to_owned()),
+        (_, [path, ..]) if path.starts_with('/') => Some(match extra.iter().any(|word| word.starts_with('/')) {
+            true => "the command takes only one path".to_owned(),
+            false => format!("quote a path that contains spaces: {name} {}", joined(taken, extra)),
+        }),
+        _ => None,
+    }
+}

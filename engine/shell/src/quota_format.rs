@@ -1,0 +1,107 @@
+//! The paths and data format of the znodes below `/zookeeper/quota`.
+//!
+//! Source: `StatsTrack`, `Quotas`.
+
+use crate::command::Limit;
+use std::collections::BTreeMap;
+use std::fmt;
+
+/// Root of the quotas: it has a node for each node with a quota.
+pub const QUOTA_ROOT: &str = "/zookeeper/quota";
+pub const LIMITS_NODE: &str = "zookeeper_limits";
+pub const STATS_NODE: &str = "zookeeper_stats";
+
+/// Returns the node of a path's quota.
+pub fn quota_path(path: &str) -> String {
+    if path == "/" { QUOTA_ROOT.to_owned() } else { format!("{QUOTA_ROOT}{path}") }
+}
+
+/// The fields of a limits or stats znode, by name. -1 means no limit.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Quota(BTreeMap<String, i64>);
+
+const fn field_name(limit: Limit) -> &'static str {
+    match limit {
+        Limit::Count => "count",
+        Limit::Bytes => "bytes",
+        Limit::CountHard => "countHardLimit",
+        Limit::BytesHard => "byteHardLimit",
+    }
+}
+
+impl Quota {
+    /// Creates a value with only `count` and `bytes`: a usage, or soft limits.
+    pub fn new(count: i64, bytes: i64) -> Quota {
+        Quota(BTreeMap::from([("count".to_owned(), count), ("bytes".to_owned(), bytes)]))
+    }
+
+    pub fn unlimited() -> Quota {
+        let kinds = [Limit::Count, Limit::Bytes, Limit::CountHard, Limit::BytesHard];
+        Quota(BTreeMap::from(kinds.map(|limit| (field_name(limit).to_owned(), -1))))
+    }
+
+    /// Parses a node's data. Unknown parts are ignored: other tools write here, too.
+    pub fn parse(text: &str) -> Quota {
+        let mut quota = Quota::new(-1, -1);
+        let fields = text.split([',', ';']).filter_map(|part| part.trim_end_matches('=').split_once('='));
+        quota.0.extend(fields.map(|(key, value)| (key.to_owned(), value.parse().unwrap_or(-1))));
+        quota
+    }
+
+    pub fn get(&self, limit: Limit) -> i64 {
+        self.0.get(field_name(limit)).copied().unwrap_or(-1)
+    }
+
+    pub fn set(&mut self, limit: Limit, value: i64) {
+        self.0.insert(field_name(limit).to_owned(), value);
+    }
+
+    /// Returns the kinds of limit that `used` exceeds already.
+    pub fn exceeded(&self, used: &Quota) -> Vec<&'static str> {
+        let over = |soft, hard| [soft, hard].iter().any(|limit| (0..used.get(soft)).contains(&self.get(*limit)));
+        let kinds = [(Limit::Count, Limit::CountHard), (Limit::Bytes, Limit::BytesHard)];
+        kinds.into_iter().filter(|(soft, hard)| over(*soft, *hard)).map(|(soft, _)| field_name(soft)).collect()
+    }
+}
+
+impl fmt::Display for Quota {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "count={},bytes={}", self.get(Limit::Count), self.get(Limit::Bytes))?;
+        let mut more = self.0.iter().filter(|(key, _)| !matches!(key.as_str(), "count" | "bytes")).peekable();
+        // The second '=' hides the newer limits from the readers of older servers.
+        if more.peek().is_some() {
+            f.write_str("=")?;
+        }
+        more.try_for_each(|(key, value)| write!(f, ";{key}={value}"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn quotas_are_written_and_read_back() {
+        let mut quota = Quota::unlimited();
+        quota.set(Limit::Count, 5);
+        let text = "count=5,bytes=-1=;byteHardLimit=-1;countHardLimit=-1";
+        assert_eq!(quota.to_string(), text);
+        assert_eq!(Quota::parse(text), quota);
+        assert_eq!(Quota::parse("count=6,bytes=16").to_string(), "count=6,bytes=16");
+        assert_eq!(Quota::parse("").to_string(), "count=-1,bytes=-1");
+        assert_eq!(Quota::parse("nonsense,count=x;bytes=3").to_string(), "count=-1,bytes=3");
+    }
+
+    #[test]
+    fn limits_below_the_usage_are_reported_as_exceeded() {
+        let mut quota = Quota::unlimited();
+        let used = Quota::new(6, 16);
+        assert!(quota.exceeded(&used).is_empty());
+        quota.set(Limit::CountHard, 5);
+        assert_eq!(quota.exceeded(&used), ["count"]);
+        quota.set(Limit::Bytes, 15);
+        assert_eq!(quota.exceeded(&used), ["count", "bytes"]);
+        quota.set(Limit::Bytes, 16);
+        assert_eq!(quota.exceeded(&used), ["count"]);
+    }
+}

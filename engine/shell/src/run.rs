@@ -1,0 +1,97 @@
+//! Runs a shell on a single command, on a script, or at a terminal.
+
+use crate::failure::{self, Failure, status};
+use crate::interactive;
+use crate::screen::Format;
+use crate::shell::{Next, Settings, Shell, is_blank_or_comment};
+use std::io::BufRead;
+
+/// Source of the commands.
+pub enum Source {
+    Words(Vec<String>),
+    /// A file or a pipe: one command a line. Empty lines and lines that begin with `#` are ignored.
+    Lines(Box<dyn BufRead>),
+    Terminal,
+}
+
+/// Runs a shell and returns its exit status.
+pub fn run(settings: &Settings, source: Source) -> u8 {
+    match source {
+        Source::Terminal => {
+            // Hints help a user at a terminal more than zkCli.sh's exact output.
+            let format = if settings.format == Format::ZkCli { Format::Text } else { settings.format };
+            interactive::run(&mut Shell::new(&Settings { format, ..settings.clone() }, true))
+        }
+        Source::Words(words) => run_noninteractive(settings, "", |shell| shell.run_words(&words)),
+        Source::Lines(lines) => {
+            run_noninteractive(settings, "Welcome to ZooKeeper!\n", |shell| run_script(shell, lines))
+        }
+    }
+}
+
+/// Runs commands without a terminal. In zkCli mode, `welcome` is printed first.
+fn run_noninteractive(settings: &Settings, welcome: &str, commands: impl FnOnce(&mut Shell) -> u8) -> u8 {
+    let mut shell = Shell::new(settings, false);
+    let zkcli = settings.format == Format::ZkCli;
+    if zkcli {
+        // If the output has no reader, the first result will show it.
+        let _ = shell.screen.print(format!("Connecting to {}\n{welcome}", settings.servers).as_bytes());
+    }
+    if let Err(failure) = shell.connect() {
+        return shell.report(Err(failure)).1;
+    }
+    let status = commands(&mut shell);
+    if zkcli {
+        shell.detach_session();
+        return failure::zkcli_status(status);
+    }
+    status
+}
+
+/// Executes a script. Returns the status of the first command that failed, so that no failure goes unnoticed; when
+/// imitating zkCli.sh, that of the last command.
+fn run_script(shell: &mut Shell, lines: Box<dyn BufRead>) -> u8 {
+    let zkcli = shell.settings.format == Format::ZkCli;
+    let echo = |shell: &Shell, line: &str| {
+        if zkcli {
+            let _ = shell.screen.print(format!("{}{line}", shell.prompt()).as_bytes());
+        }
+    };
+    if zkcli {
+        shell.try_connect();
+        let _ = shell.screen.print(b"JLine support is enabled\n");
+    }
+    let mut status = 0;
+    for (number, line) in lines.lines().enumerate() {
+        let line = match line {
+            // Editors on Windows put a byte order mark before the first word.
+            Ok(line) if number == 0 => line.trim_start_matches('\u{feff}').to_owned(),
+            Ok(line) => line,
+            Err(error) => {
+                let hint = Some("commands must be UTF-8 text, one per line");
+                shell.screen.print_failure(&Failure::new(
+                    status::FAILED,
+                    format!("cannot read the commands: {error}"),
+                    hint,
+                ));
+                return if status == 0 { status::FAILED } else { status };
+            }
+        };
+        echo(shell, &format!("{line}\n"));
+        if is_blank_or_comment(&line) {
+            continue;
+        }
+        let (next, line_status) = shell.execute_line(&line);
+        if next == Next::Quit {
+            return status;
+        }
+        if status == 0 || zkcli {
+            status = line_status;
+        }
+        if shell.screen.is_closed() || (shell.settings.stop && line_status != 0) {
+            return status;
+        }
+    }
+    echo(shell, "");
+    status
+}
