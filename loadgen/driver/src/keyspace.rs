@@ -13,10 +13,11 @@
 use anyhow::{Result, bail};
 use ringkeeper_base::rng::SplitMix64;
 
-const KEYS: &str = "/keys-";
-const NEW: &str = "/new-";
-const OWN: &str = "/own-";
+const KEYS_PREFIX: &str = "/keys-";
+const CREATED_PREFIX: &str = "/new-";
+const EPHEMERAL_PREFIX: &str = "/own-";
 
+/// Maps the numbers of keys to their paths.
 #[derive(Clone, Debug)]
 pub struct KeySpace {
     prefix: String,
@@ -49,10 +50,11 @@ impl KeySpace {
         self.keys.div_ceil(self.per_parent)
     }
 
+    /// Replaces `path` with the path of a parent. Reusing the string avoids an allocation per request.
     pub fn parent(&self, parent: u64, path: &mut String) {
         path.clear();
         path.push_str(&self.prefix);
-        path.push_str(KEYS);
+        path.push_str(KEYS_PREFIX);
         push_digits(path, parent, 5);
     }
 
@@ -60,6 +62,7 @@ impl KeySpace {
         key / self.per_parent
     }
 
+    /// Replaces `path` with the path of a key.
     pub fn key(&self, key: u64, path: &mut String) {
         self.parent(self.parent_of(key), path);
         path.push_str("/k");
@@ -74,19 +77,21 @@ impl KeySpace {
 
     /// Returns true if the create operations of this run made this child of the prefix.
     pub fn is_created_by(name: &str, run: u32) -> bool {
-        name.starts_with(&format!("{}{run:08x}-", &NEW[1..]))
+        name.starts_with(&format!("{}{run:08x}-", &CREATED_PREFIX[1..]))
     }
 
     /// Returns true if loadgen made this child of the prefix.
     pub fn is_ours(name: &str) -> bool {
         let digits = |text: &str| !text.is_empty() && text.bytes().all(|b| b.is_ascii_hexdigit() || b == b'-');
-        [KEYS, NEW, OWN].iter().any(|start| name.strip_prefix(&start[1..]).is_some_and(digits))
+        [KEYS_PREFIX, CREATED_PREFIX, EPHEMERAL_PREFIX]
+            .iter()
+            .any(|start| name.strip_prefix(&start[1..]).is_some_and(digits))
     }
 }
 
 /// Nodes that a connection's create operations make and its deletes remove, oldest first.
 ///
-/// The first create of a block makes its parent, the others its children. A parent stays: it has children.
+/// The first create of a block makes its parent, the others its children. Deletes skip the parents.
 #[derive(Clone, Debug)]
 pub struct CreatedNodes {
     block_prefix: String,
@@ -94,12 +99,17 @@ pub struct CreatedNodes {
     deleted: u64,
 }
 
-const BLOCK: u64 = 10_001;
+/// A block is one parent and its 10,000 children.
+const NODES_PER_BLOCK: u64 = 10_001;
 
 impl CreatedNodes {
     /// Names the nodes of connection `connection` of the run `run`.
     pub fn new(prefix: &str, run: u32, connection: usize) -> CreatedNodes {
-        CreatedNodes { block_prefix: format!("{prefix}{NEW}{run:08x}-{connection:05}-"), created: 0, deleted: 0 }
+        CreatedNodes {
+            block_prefix: format!("{prefix}{CREATED_PREFIX}{run:08x}-{connection:05}-"),
+            created: 0,
+            deleted: 0,
+        }
     }
 
     /// Writes the path of the next node to create.
@@ -110,7 +120,7 @@ impl CreatedNodes {
 
     /// Writes the path of the oldest node to delete. Returns false if there is none.
     pub fn delete(&mut self, path: &mut String) -> bool {
-        if self.deleted.is_multiple_of(BLOCK) {
+        if self.deleted.is_multiple_of(NODES_PER_BLOCK) {
             self.deleted += 1;
         }
         if self.deleted >= self.created {
@@ -124,8 +134,8 @@ impl CreatedNodes {
     fn path(&self, sequence: u64, path: &mut String) {
         path.clear();
         path.push_str(&self.block_prefix);
-        push_digits(path, sequence / BLOCK, 3);
-        if !sequence.is_multiple_of(BLOCK) {
+        push_digits(path, sequence / NODES_PER_BLOCK, 3);
+        if !sequence.is_multiple_of(NODES_PER_BLOCK) {
             path.push_str("/n");
             push_digits(path, sequence, 9);
         }
@@ -136,28 +146,32 @@ impl CreatedNodes {
 #[derive(Clone, Debug)]
 pub struct EphemeralNodes {
     prefix: String,
-    made: u64,
-    held: bool,
+    created: u64,
+    exists: bool,
 }
 
 impl EphemeralNodes {
     /// Names the nodes of connection `connection` of the run `run`.
     pub fn new(prefix: &str, run: u32, connection: usize) -> EphemeralNodes {
-        EphemeralNodes { prefix: format!("{prefix}{OWN}{run:08x}-{connection:05}-"), made: 0, held: false }
+        EphemeralNodes {
+            prefix: format!("{prefix}{EPHEMERAL_PREFIX}{run:08x}-{connection:05}-"),
+            created: 0,
+            exists: false,
+        }
     }
 
-    /// Writes the path of the existing node, which is to be deleted, and returns true; or the path of the next node to create,
-    /// and returns false.
-    pub fn turn(&mut self, path: &mut String) -> bool {
-        let held = self.held;
-        self.held = !held;
-        if !held {
-            self.made += 1;
+    /// Writes the path of the existing node, which is to be deleted, and returns true; or the path of the next node to
+    /// create, and returns false.
+    pub fn toggle(&mut self, path: &mut String) -> bool {
+        let existed = self.exists;
+        self.exists = !existed;
+        if !existed {
+            self.created += 1;
         }
         path.clear();
         path.push_str(&self.prefix);
-        push_digits(path, self.made, 9);
-        held
+        push_digits(path, self.created, 9);
+        existed
     }
 }
 
@@ -165,8 +179,8 @@ pub fn check_prefix(prefix: &str) -> Result<(), String> {
     if !prefix.starts_with('/') || prefix.len() < 2 {
         return Err("it must be an absolute path below the root, like /loadgen".into());
     }
-    let bad = |part: &str| part.is_empty() || part == "." || part == ".." || part.contains('\0');
-    if prefix[1..].split('/').any(bad) {
+    let invalid = |part: &str| part.is_empty() || part == "." || part == ".." || part.contains('\0');
+    if prefix[1..].split('/').any(invalid) {
         return Err("it has an empty or relative path component".into());
     }
     if prefix == "/zookeeper" || prefix.starts_with("/zookeeper/") {
@@ -198,9 +212,9 @@ impl Random {
         Random(SplitMix64::new(seed))
     }
 
-    /// Makes the generator of one of several parties (threads) that share a seed.
-    pub fn of_party(seed: u64, party: u64) -> Random {
-        let mut mixer = Random::new(seed ^ party.wrapping_mul(0xD134_2543_DE82_EF95));
+    /// Returns one of several independent generators with a common seed, for example one per thread.
+    pub fn of_party(seed: u64, stream: u64) -> Random {
+        let mut mixer = Random::new(seed ^ stream.wrapping_mul(0xD134_2543_DE82_EF95));
         Random::new(mixer.bits())
     }
 
@@ -213,6 +227,7 @@ impl Random {
         self.0.below_scaled(bound)
     }
 
+    /// Returns a uniform number in `0.0..1.0`.
     pub fn unit(&mut self) -> f64 {
         self.0.unit()
     }
@@ -240,43 +255,43 @@ mod tests {
 
     #[test]
     fn deletes_follow_creates_and_spare_the_parents() {
-        let mut fresh = CreatedNodes::new("/p", 1, 2);
+        let mut nodes = CreatedNodes::new("/p", 1, 2);
         let mut path = String::new();
-        assert!(!fresh.delete(&mut path), "nothing is there");
-        fresh.create(&mut path);
+        assert!(!nodes.delete(&mut path), "nothing is there");
+        nodes.create(&mut path);
         assert_eq!(path, "/p/new-00000001-00002-000");
-        assert!(!fresh.delete(&mut path), "a parent is not for deletion");
-        fresh.create(&mut path);
+        assert!(!nodes.delete(&mut path), "a parent is not for deletion");
+        nodes.create(&mut path);
         assert_eq!(path, "/p/new-00000001-00002-000/n000000001");
-        assert!(fresh.delete(&mut path));
+        assert!(nodes.delete(&mut path));
         assert_eq!(path, "/p/new-00000001-00002-000/n000000001");
-        assert!(!fresh.delete(&mut path));
-        for _ in 2..=BLOCK {
-            fresh.create(&mut path);
+        assert!(!nodes.delete(&mut path));
+        for _ in 2..=NODES_PER_BLOCK {
+            nodes.create(&mut path);
         }
         assert_eq!(path, "/p/new-00000001-00002-001", "the second block's parent");
-        fresh.create(&mut path);
+        nodes.create(&mut path);
         let mut deleted = 0;
-        while fresh.delete(&mut path) {
+        while nodes.delete(&mut path) {
             deleted += 1;
         }
-        assert_eq!(deleted, BLOCK - 1, "all children but the one that was deleted before, and the new one");
+        assert_eq!(deleted, NODES_PER_BLOCK - 1, "all children but the one that was deleted before, and the new one");
     }
 
     #[test]
     fn ephemeral_nodes_alternate_between_create_and_delete() {
-        let mut own = EphemeralNodes::new("/p", 1, 2);
+        let mut nodes = EphemeralNodes::new("/p", 1, 2);
         let mut path = String::new();
-        let turns: Vec<(bool, String)> = (0..3).map(|_| (own.turn(&mut path), path.clone())).collect();
+        let steps: Vec<(bool, String)> = (0..3).map(|_| (nodes.toggle(&mut path), path.clone())).collect();
         let (first, second) = ("/p/own-00000001-00002-000000001", "/p/own-00000001-00002-000000002");
-        assert_eq!(turns, [(false, first.into()), (true, first.into()), (false, second.into())]);
+        assert_eq!(steps, [(false, first.into()), (true, first.into()), (false, second.into())]);
         assert!(KeySpace::is_ours(&first[3..]));
     }
 
     #[test]
     fn invalid_and_reserved_prefixes_are_rejected() {
-        for bad in ["", "/", "loadgen", "/a//b", "/a/", "/a/../b", "/zookeeper", "/zookeeper/x"] {
-            assert!(KeySpace::new(bad, 1, 1).is_err(), "{bad:?}");
+        for invalid in ["", "/", "loadgen", "/a//b", "/a/", "/a/../b", "/zookeeper", "/zookeeper/x"] {
+            assert!(KeySpace::new(invalid, 1, 1).is_err(), "{invalid:?}");
         }
         assert!(KeySpace::new("/zookeepers", 1, 1).is_ok());
     }
@@ -293,7 +308,7 @@ mod tests {
 
     #[test]
     fn streams_of_one_seed_are_distinct_and_reproducible() {
-        let draw = |party| Random::of_party(42, party).bits();
+        let draw = |stream| Random::of_party(42, stream).bits();
         assert_ne!(draw(0), draw(1));
         assert_eq!(draw(1), draw(1));
     }

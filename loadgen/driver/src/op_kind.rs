@@ -15,7 +15,9 @@ pub enum OpKind {
     Multi,
     /// Check that a node exists, and a set of that node, in one transaction.
     CheckSet,
+    /// Creation of an ephemeral node.
     Ephemeral,
+    /// Deletion of the connection's ephemeral node.
     Release,
     /// A get that leaves a watch.
     Watch,

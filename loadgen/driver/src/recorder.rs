@@ -8,21 +8,22 @@ use std::sync::mpsc::{Receiver, Sender};
 
 /// A histogram with all its buckets, as pairs of a value and its count: what load generators exchange.
 #[derive(Clone, Debug, Default)]
-struct Exact(Times);
+struct WireHistogram(Times);
 
-impl Serialize for Exact {
+impl Serialize for WireHistogram {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.collect_seq(self.0.0.iter_recorded().map(|at| (at.value_iterated_to(), at.count_at_value())))
+        serializer
+            .collect_seq(self.0.0.iter_recorded().map(|bucket| (bucket.value_iterated_to(), bucket.count_at_value())))
     }
 }
 
-impl<'de> Deserialize<'de> for Exact {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Exact, D::Error> {
+impl<'de> Deserialize<'de> for WireHistogram {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<WireHistogram, D::Error> {
         let mut times = Times::default();
         for (ns, count) in Vec::<(u64, u64)>::deserialize(deserializer)? {
             times.0.saturating_record_n(ns, count);
         }
-        Ok(Exact(times))
+        Ok(WireHistogram(times))
     }
 }
 
@@ -38,9 +39,12 @@ pub enum Phase {
     Drain,
 }
 
+/// Times at which the phases of a measurement begin.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub struct Window {
+    /// Start of the warm-up.
     pub start: Nanos,
+    /// Start of the measured part.
     pub from: Nanos,
     /// End of the measured part; `Nanos::MAX` if a number of operations ends it.
     pub until: Nanos,
@@ -54,24 +58,25 @@ impl Window {
     }
 }
 
-/// [`Counts`] between processes.
+/// The form in which load generators exchange [`Counts`]: a JSON array of its fields, in order.
 #[derive(Serialize, Deserialize)]
-struct SentCounts(u64, Exact, Option<Exact>, BTreeMap<i32, u64>);
+struct WireCounts(u64, WireHistogram, Option<WireHistogram>, BTreeMap<i32, u64>);
 
-impl From<Counts> for SentCounts {
-    fn from(counts: Counts) -> SentCounts {
-        SentCounts(counts.completed, Exact(counts.latency), counts.service.map(Exact), counts.errors)
+impl From<Counts> for WireCounts {
+    fn from(counts: Counts) -> WireCounts {
+        WireCounts(counts.completed, WireHistogram(counts.latency), counts.service.map(WireHistogram), counts.errors)
     }
 }
 
-impl From<SentCounts> for Counts {
-    fn from(SentCounts(completed, latency, service, errors): SentCounts) -> Counts {
+impl From<WireCounts> for Counts {
+    fn from(WireCounts(completed, latency, service, errors): WireCounts) -> Counts {
         Counts { completed, latency: latency.0, service: service.map(|service| service.0), errors }
     }
 }
 
+/// Results of one kind of operation.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-#[serde(from = "SentCounts", into = "SentCounts")]
+#[serde(from = "WireCounts", into = "WireCounts")]
 pub struct Counts {
     /// Replies that arrived within the measured window, whenever their operations were due.
     pub completed: u64,
@@ -79,17 +84,18 @@ pub struct Counts {
     pub latency: Times,
     /// Latency from sending to the reply, in an open loop; `None` in a closed loop, where the two are the same.
     pub service: Option<Times>,
+    /// Number of error replies by error code.
     pub errors: BTreeMap<i32, u64>,
 }
 
 impl Counts {
-    pub fn add(&mut self, part: &Counts) {
-        self.completed += part.completed;
-        self.latency.add(&part.latency);
-        if let Some(service) = &part.service {
+    pub fn add(&mut self, other: &Counts) {
+        self.completed += other.completed;
+        self.latency.add(&other.latency);
+        if let Some(service) = &other.service {
             self.service.get_or_insert_default().add(service);
         }
-        for (code, n) in &part.errors {
+        for (code, n) in &other.errors {
             *self.errors.entry(*code).or_default() += n;
         }
     }
@@ -136,17 +142,19 @@ impl Interval {
 
     /// Converts the times to a clock that shows `to` when the present one shows `from`.
     pub fn move_origin(&mut self, from: Nanos, to: Nanos) {
-        (self.from, self.to) = (self.from.saturating_sub(from) + to, self.to.saturating_sub(from) + to);
+        self.from = self.from.saturating_sub(from) + to;
+        self.to = self.to.saturating_sub(from) + to;
     }
 
     pub fn clear(&mut self) {
-        (self.completed, self.events) = (0, 0);
+        self.completed = 0;
+        self.events = 0;
         self.kinds.iter_mut().for_each(Counts::clear);
     }
 }
 
-/// Message from an event loop to the thread that reports: more sessions are open, all are open, an interval was counted, or the
-/// loop has ended.
+/// Message from an event loop to the thread that reports: more sessions are open, all are open, an interval was
+/// counted, or the loop has ended.
 #[derive(Debug)]
 pub enum Message {
     Opened(usize),
@@ -155,6 +163,7 @@ pub enum Message {
     Done { thread: usize, ended: Result<LoadEnd, Failure>, last_reply: Nanos },
 }
 
+/// How a load ended.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 pub struct LoadEnd {
     /// Operations of the window that were sent late because of the in-flight limit.
@@ -175,49 +184,58 @@ pub struct Recorder {
     thread: usize,
     window: Window,
     current: Box<Interval>,
-    /// Index of each kind in the intervals; `NONE` if the kind is not recorded.
-    place_of: [u8; OpKind::COUNT],
-    next_cut: Nanos,
+    /// Index of each kind in the intervals; `NOT_RECORDED` if the kind is not recorded.
+    slot_of: [u8; OpKind::COUNT],
+    interval_end: Nanos,
     /// Start of the recorded time: operations meant to start earlier belong to the warm-up.
     measured_from: Nanos,
     last_reply: Nanos,
     out: Sender<Message>,
-    emptied: Receiver<Box<Interval>>,
+    recycled: Receiver<Box<Interval>>,
 }
 
-const NONE: u8 = u8::MAX;
+const NOT_RECORDED: u8 = u8::MAX;
 
 impl Recorder {
-    /// Makes a recorder for the given kinds. It sends intervals to `out`. The receiver must [`Interval::clear`] them and send
-    /// them back to `emptied`.
+    /// Makes a recorder for the given kinds. It sends intervals to `out`. The receiver must [`Interval::clear`] them
+    /// and send them back to `recycled`.
     pub fn new(
         thread: usize,
         kinds: &[OpKind],
         open_loop: bool,
         window: Window,
         out: Sender<Message>,
-        emptied: Receiver<Box<Interval>>,
+        recycled: Receiver<Box<Interval>>,
     ) -> Recorder {
-        let mut place_of = [NONE; OpKind::COUNT];
-        for (place, kind) in kinds.iter().enumerate() {
-            place_of[*kind as usize] = place as u8;
+        let mut slot_of = [NOT_RECORDED; OpKind::COUNT];
+        for (slot, kind) in kinds.iter().enumerate() {
+            slot_of[*kind as usize] = slot as u8;
         }
         let current = Box::new(Interval::new(kinds.len(), open_loop));
-        let (next_cut, measured_from, last_reply) = (0, 0, window.start);
-        let mut recorder =
-            Recorder { thread, window, current, place_of, next_cut, measured_from, last_reply, out, emptied };
+
+        let mut recorder = Recorder {
+            thread,
+            window,
+            current,
+            slot_of,
+            interval_end: 0,
+            measured_from: 0,
+            last_reply: window.start,
+            out,
+            recycled,
+        };
         let phase = if window.from <= window.start { Phase::Measure } else { Phase::Warmup };
-        recorder.begin(phase, 0, window.start);
+        recorder.start_interval(phase, 0, window.start);
         recorder
     }
 
     /// Ends the interval if its time is over.
     pub fn tick(&mut self, now: Nanos) {
-        while now >= self.next_cut {
-            let (phase, index) = self.following();
-            let cut = self.next_cut;
-            self.send(cut);
-            self.begin(phase, index, cut);
+        while now >= self.interval_end {
+            let (phase, index) = self.next_interval();
+            let end = self.interval_end;
+            self.send(end);
+            self.start_interval(phase, index, end);
         }
     }
 
@@ -227,8 +245,8 @@ impl Recorder {
         self.send(now);
     }
 
-    pub fn next_cut(&self) -> Nanos {
-        self.next_cut
+    pub fn interval_end(&self) -> Nanos {
+        self.interval_end
     }
 
     /// Returns the start of the measured window.
@@ -240,17 +258,18 @@ impl Recorder {
         self.last_reply
     }
 
+    /// Records a reply that arrived at `now`, with the error code `err`.
     pub fn record(&mut self, kind: OpKind, intended: Nanos, sent: Nanos, now: Nanos, err: i32) {
-        let place = self.place_of[kind as usize];
+        let slot = self.slot_of[kind as usize];
         // Pings count if they are the only operations.
-        if kind != OpKind::Ping || place != NONE {
+        if kind != OpKind::Ping || slot != NOT_RECORDED {
             self.current.completed += 1;
             self.last_reply = now;
         }
-        if place == NONE {
+        if slot == NOT_RECORDED {
             return;
         }
-        let counts = &mut self.current.kinds[usize::from(place)];
+        let counts = &mut self.current.kinds[usize::from(slot)];
         counts.completed += u64::from(self.current.phase == Phase::Measure);
         if intended < self.measured_from {
             return;
@@ -265,12 +284,14 @@ impl Recorder {
         }
     }
 
-    pub fn noticed(&mut self) {
+    pub fn record_event(&mut self) {
         self.current.events += 1;
     }
 
-    fn begin(&mut self, phase: Phase, index: u32, from: Nanos) {
-        (self.current.phase, self.current.index, self.current.from) = (phase, index, from);
+    fn start_interval(&mut self, phase: Phase, index: u32, from: Nanos) {
+        self.current.phase = phase;
+        self.current.index = index;
+        self.current.from = from;
         if phase == Phase::Measure {
             self.measured_from = self.window.from;
         }
@@ -279,20 +300,20 @@ impl Recorder {
             Phase::Measure => self.window.until,
             Phase::Drain => Nanos::MAX,
         };
-        self.next_cut = (from + SECOND).min(end_of_phase);
+        self.interval_end = (from + SECOND).min(end_of_phase);
     }
 
-    fn following(&self) -> (Phase, u32) {
+    fn next_interval(&self) -> (Phase, u32) {
         match self.current.phase {
-            Phase::Warmup if self.next_cut >= self.window.from => (Phase::Measure, 0),
-            Phase::Measure if self.next_cut >= self.window.until => (Phase::Drain, 0),
+            Phase::Warmup if self.interval_end >= self.window.from => (Phase::Measure, 0),
+            Phase::Measure if self.interval_end >= self.window.until => (Phase::Drain, 0),
             phase => (phase, self.current.index + 1),
         }
     }
 
     fn send(&mut self, to: Nanos) {
         self.current.to = to;
-        let fresh = self.emptied.try_recv().unwrap_or_else(|_| {
+        let fresh = self.recycled.try_recv().unwrap_or_else(|_| {
             let mut fresh = self.current.clone();
             fresh.clear();
             fresh

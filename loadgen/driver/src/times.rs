@@ -22,8 +22,8 @@ impl Times {
         self.0.saturating_record(ns);
     }
 
-    pub fn add(&mut self, part: &Times) {
-        self.0.add(&part.0).expect("all have the same bounds");
+    pub fn add(&mut self, other: &Times) {
+        self.0.add(&other.0).expect("all have the same bounds");
     }
 
     pub fn percentiles(&self) -> Option<Percentiles> {
@@ -37,6 +37,7 @@ impl Serialize for Times {
     }
 }
 
+/// Summary of a histogram, in microseconds.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub struct Percentiles {
     pub mean: f64,
@@ -87,7 +88,7 @@ impl Percentiles {
 
     /// Formats some percentiles for a sentence.
     pub fn describe<const N: usize>(&self, names: [&str; N]) -> String {
-        let told = names.iter().zip(self.cells(names)).map(|(name, time)| format!("{name} {time}"));
-        told.collect::<Vec<_>>().join(", ")
+        let parts = names.iter().zip(self.cells(names)).map(|(name, time)| format!("{name} {time}"));
+        parts.collect::<Vec<_>>().join(", ")
     }
 }

@@ -1,4 +1,4 @@
-//! Formats and parses quantities for people.
+//! Formats and parses durations, counts and sizes.
 
 pub use ringkeeper_base::units::bytes_precise as bytes;
 
@@ -49,12 +49,13 @@ pub fn exact(value: f64) -> String {
     if fraction.is_empty() { whole } else { format!("{whole}.{fraction}") }
 }
 
-/// Servers refuse frames of a mebibyte.
-const LARGEST_VALUE: usize = 1 << 20;
+/// By default, servers reject requests of more than about 1 MiB (`jute.maxbuffer`).
+const MAX_VALUE_BYTES: usize = 1 << 20;
 
+/// Parses the size of a znode's value.
 pub fn value_size(text: &str) -> Result<usize, String> {
     match parse_size(text)? {
-        n if n > LARGEST_VALUE => Err(format!("servers accept at most {LARGEST_VALUE} bytes")),
+        n if n > MAX_VALUE_BYTES => Err(format!("servers accept at most {MAX_VALUE_BYTES} bytes")),
         n => Ok(n),
     }
 }

@@ -11,9 +11,10 @@ use std::net::SocketAddr;
 /// Xids of operations begin at 1.
 const SASL_XID: i32 = 0;
 /// The errors that are about the credentials. After any other, the next attempt may succeed.
-const DENIED: [i32; 3] =
+const CREDENTIAL_ERRORS: [i32; 3] =
     [ErrorCode::AuthFailed as i32, ErrorCode::SessionClosedRequireSaslAuth as i32, ErrorCode::Unimplemented as i32];
 
+/// Progress of one connection's authentication.
 #[derive(Debug)]
 pub struct Authentication {
     server: SocketAddr,
@@ -37,7 +38,7 @@ impl Authentication {
         })
     }
 
-    pub fn has_begun(&self) -> bool {
+    pub fn is_started(&self) -> bool {
         !matches!(self.awaited, Awaited::ConnectResponse)
     }
 
@@ -60,7 +61,7 @@ impl Authentication {
     /// Takes a reply, and appends the next request to `out`. Returns true if the connection is authenticated.
     pub fn on_reply(&mut self, header: &ReplyHeader, body: &[u8], out: &mut Vec<u8>) -> Result<bool> {
         let server = self.server.to_string();
-        if header.err != 0 && !DENIED.contains(&header.err) {
+        if header.err != 0 && !CREDENTIAL_ERRORS.contains(&header.err) {
             let cause = format!("error {} during authentication", header.err);
             return Err(Failure::Lost { server, in_flight: 0, cause });
         }

@@ -1,22 +1,26 @@
 //! Connection of one session: buffers, handshake, operations in flight.
 
 use super::authentication::Authentication;
-use super::drive::{Clock, Nanos, SECOND, nanos};
+use super::clock::{Clock, Nanos, SECOND, nanos};
 use super::stream::Stream;
 use super::{Failure, Result};
 use crate::op_kind::OpKind;
 use crate::security::Security;
 use mio::net::TcpStream;
 use mio::{Interest, Registry, Token};
-use ringkeeper_protocol::jute::{ConnectRequest, ConnectResponse, ReplyHeader, Request, WatcherEvent};
-use ringkeeper_protocol::jute::{append_connect_request, append_request};
+use ringkeeper_protocol::error_code::ErrorCode;
+use ringkeeper_protocol::jute::{
+    ConnectRequest, ConnectResponse, ReplyHeader, Request, WatcherEvent, append_connect_request, append_request,
+};
 use std::collections::VecDeque;
 use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-/// Maximum length of a reply that is accepted. Servers have no limit; this only detects data that is no reply.
-const MAX_FRAME: usize = 1 << 30;
+/// Maximum length of a reply. Servers have no limit; this only detects a peer that speaks another protocol.
+const MAX_FRAME_BYTES: usize = 1 << 30;
+const SESSION_EXPIRED: i32 = ErrorCode::SessionExpired as i32;
+const AUTHENTICATION_REQUIRED: i32 = ErrorCode::SessionClosedRequireSaslAuth as i32;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum State {
@@ -28,8 +32,10 @@ pub enum State {
     Closed,
 }
 
+/// An operation that awaits its reply.
 #[derive(Clone, Copy, Debug)]
 pub struct InFlight {
+    /// Time for which the operation was scheduled. Latency counts from it, to avoid coordinated omission.
     pub intended: Nanos,
     pub sent: Nanos,
     /// Number by which the job recognises the operation.
@@ -37,19 +43,33 @@ pub struct InFlight {
     pub kind: OpKind,
 }
 
-/// Event on a connection: the beginning or the end of the session, the reply to an operation (with a body only if the code is
-/// 0) or to a ping, or the event of a watch. A zxid is that of the transaction, or of the newest one that the server had
-/// applied; for an event it is -1 if the server does not send it.
+/// A decoded frame from the server. A zxid is that of the transaction, or the newest one that the server had applied.
 #[derive(Debug)]
 pub enum ConnectionEvent<'a> {
+    /// The session was established or resumed, and accepts requests.
     Session,
-    Reply { op: InFlight, zxid: i64, err: i32, body: &'a [u8] },
-    Event { zxid: i64, event: WatcherEvent<'a> },
-    Pong { sent: Nanos },
-    SessionClosed { zxid: i64 },
+    /// The reply to an operation. It has a body only if `err` is 0.
+    Reply {
+        op: InFlight,
+        zxid: i64,
+        err: i32,
+        body: &'a [u8],
+    },
+    /// A watch event. The zxid is -1 if the server does not send it.
+    Event {
+        zxid: i64,
+        event: WatcherEvent<'a>,
+    },
+    Pong {
+        sent: Nanos,
+    },
+    SessionClosed {
+        zxid: i64,
+    },
 }
 
-/// Identity with which a client continues its session on another connection. The default is that of a client without a session.
+/// Identity with which a client continues its session on another connection. The default is that of a client without a
+/// session.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Identity {
     pub(super) session: i64,
@@ -64,7 +84,7 @@ pub struct ConnectOptions {
     /// Servers at which a session continues when it loses its connection.
     pub servers: Vec<SocketAddr>,
     pub session_timeout: Nanos,
-    /// Limit of an attempt: a stopped server accepts connections and does not answer.
+    /// Timeout of each attempt, including the handshake: a paused server accepts connections but never responds.
     pub connect_timeout: Nanos,
     pub security: Security,
 }
@@ -88,14 +108,16 @@ pub struct Connection {
     pub server: SocketAddr,
     /// Operations that await a reply, in the order of their xids.
     pub in_flight: VecDeque<InFlight>,
-    pub began: Nanos,
+    pub started_at: Nanos,
     identity: Identity,
     /// `None` without credentials, and after the handshake.
     authentication: Option<Box<Authentication>>,
     /// Session timeout: the requested one, then the granted one.
     timeout: Nanos,
     out: Vec<u8>,
+    /// Bytes of `out` that have been written to the stream.
     written: usize,
+    /// Start of a frame whose remainder has not arrived yet.
     partial: Vec<u8>,
     /// Length to which a reply that spans several reads is truncated.
     reply_limit: Option<usize>,
@@ -104,22 +126,23 @@ pub struct Connection {
     next_xid: i32,
     awaited_xid: i32,
     last_sent: Nanos,
-    last_heard: Nanos,
+    last_received: Nanos,
     ping_sent: Option<Nanos>,
 }
 
 impl Connection {
     /// Starts to connect, for a new session or to continue one. The connection's events come with `token`.
-    pub fn begin(
+    pub fn connect(
         server: SocketAddr,
         connect_options: &ConnectOptions,
         identity: Identity,
-        (registry, token): (&Registry, Token),
+        registry: &Registry,
+        token: Token,
         now: Nanos,
     ) -> Result<Connection> {
-        let refused = |cause| Failure::Connect { server: server.to_string(), cause };
-        let tls = connect_options.security.begin_tls(server).map_err(refused)?;
-        let mut socket = TcpStream::connect(server).map_err(refused)?;
+        let connect_failure = |cause| Failure::Connect { server: server.to_string(), cause };
+        let tls = connect_options.security.begin_tls(server).map_err(connect_failure)?;
+        let mut socket = TcpStream::connect(server).map_err(connect_failure)?;
         let registered = registry.register(&mut socket, token, Interest::READABLE | Interest::WRITABLE);
         registered.map_err(|cause| Failure::Local { what: "epoll", cause })?;
         Ok(Connection {
@@ -127,7 +150,7 @@ impl Connection {
             state: State::Connecting,
             server,
             in_flight: VecDeque::new(),
-            began: now,
+            started_at: now,
             identity,
             authentication: Authentication::new(server, &connect_options.security),
             timeout: connect_options.session_timeout,
@@ -139,7 +162,7 @@ impl Connection {
             next_xid: 1,
             awaited_xid: 1,
             last_sent: now,
-            last_heard: now,
+            last_received: now,
             ping_sent: None,
         })
     }
@@ -166,7 +189,7 @@ impl Connection {
         append_connect_request(&mut self.out, &request);
         self.state = State::Handshaking;
         self.last_sent = now;
-        self.last_heard = now;
+        self.last_received = now;
         self.flush()
     }
 
@@ -175,13 +198,14 @@ impl Connection {
         &self.identity
     }
 
-    /// Returns the buffer to which the next request is to be appended, and its xid. Follow up with [`Connection::sent`].
+    /// Returns the buffer to which the next request is to be appended, and its xid. Follow up with
+    /// [`Connection::sent`].
     pub fn request(&mut self) -> (&mut Vec<u8>, i32) {
         (&mut self.out, self.next_xid)
     }
 
-    /// Allows replies to be truncated to `limit` bytes, so that long ones are not copied. A reply still counts as received
-    /// only when its last byte has arrived.
+    /// Allows replies to be truncated to `limit` bytes, so that long ones are not copied. A reply still counts as
+    /// received only when its last byte has arrived.
     pub fn truncate_replies(&mut self, limit: usize) {
         self.reply_limit = Some(limit);
     }
@@ -194,19 +218,19 @@ impl Connection {
 
     /// Records a request that was appended to the output.
     pub fn sent(&mut self, op: InFlight) {
-        self.next_xid = following(self.next_xid);
+        self.next_xid = xid_after(self.next_xid);
         self.last_sent = op.sent;
         self.in_flight.push_back(op);
     }
 
-    /// Writes the output as far as the socket takes it. The rest is written when the socket has room.
+    /// Writes the output until the socket would block. The rest follows when it becomes writable.
     pub fn flush(&mut self) -> io::Result<()> {
         while self.written < self.out.len() {
             match self.stream.write(&self.out[self.written..]) {
                 Ok(n) => {
                     self.written += n;
                     if self.written < self.out.len() {
-                        // The socket is full; an event will report room.
+                        // The socket's buffer is full. Wait for the next writable event.
                         return Ok(());
                     }
                 }
@@ -217,31 +241,31 @@ impl Connection {
         }
         self.out.clear();
         self.written = 0;
-        self.stream.push()
+        self.stream.flush()
     }
 
-    /// Handles an event of the socket: reads all replies, and writes the output. `handle` gets each reply, and `None` after the
-    /// replies of each read. `ended`: the server closed its side.
+    /// Handles readiness of the socket: reads all replies, then writes the output. `handle` is called with each frame,
+    /// and with `None` after each read, so that it can refill the pipeline.
     pub fn handle_io(
         &mut self,
         scratch: &mut [u8],
         clock: Clock,
-        ended: bool,
+        is_read_closed: bool,
         mut handle: impl FnMut(&mut Connection, Option<ConnectionEvent<'_>>, Nanos) -> Result<()>,
     ) -> Result<()> {
         if self.state == State::Connecting {
-            return self.send_connect_request(clock.now()).map_err(|cause| self.ended(Some(cause)));
+            return self.send_connect_request(clock.now()).map_err(|cause| self.disconnect_failure(Some(cause)));
         }
         loop {
             let n = match self.stream.read(scratch) {
-                Ok(0) => return Err(self.ended(None)),
+                Ok(0) => return Err(self.disconnect_failure(None)),
                 Ok(n) => n,
                 Err(e) if e.kind() == io::ErrorKind::Interrupted => continue,
                 Err(e) if e.kind() == io::ErrorKind::WouldBlock => break,
-                Err(e) => return Err(self.ended(Some(e))),
+                Err(e) => return Err(self.disconnect_failure(Some(e))),
             };
             let now = clock.now();
-            self.receive(&scratch[..n], now, |connection, arrived| handle(connection, Some(arrived), now))?;
+            self.receive(&scratch[..n], now, |connection, event| handle(connection, Some(event), now))?;
             match self.state {
                 State::Closed => return Ok(()),
                 // No request may overtake the authentication.
@@ -249,11 +273,11 @@ impl Connection {
                 _ => handle(self, None, now)?,
             }
             // A short read emptied the socket; only the end of the stream could still follow.
-            if n < scratch.len() && !ended {
+            if n < scratch.len() && !is_read_closed {
                 break;
             }
         }
-        self.flush().map_err(|cause| self.ended(Some(cause)))
+        self.flush().map_err(|cause| self.disconnect_failure(Some(cause)))
     }
 
     /// Takes bytes that were read at `now`, and passes on all complete replies in them.
@@ -263,21 +287,21 @@ impl Connection {
         now: Nanos,
         mut handle: impl FnMut(&mut Connection, ConnectionEvent<'_>) -> Result<()>,
     ) -> Result<()> {
-        self.last_heard = now;
+        self.last_received = now;
         let (discarded, bytes) = bytes.split_at(self.to_discard.min(bytes.len()));
         self.to_discard -= discarded.len();
         if self.to_discard > 0 {
             return Ok(());
         }
         if self.partial.is_empty() {
-            let used = self.frames(bytes, &mut handle)?;
+            let used = self.dispatch_frames(bytes, &mut handle)?;
             self.partial.extend_from_slice(&bytes[used..]);
         } else {
-            let mut whole = std::mem::take(&mut self.partial);
-            whole.extend_from_slice(bytes);
-            let used = self.frames(&whole, &mut handle)?;
-            whole.drain(..used);
-            self.partial = whole;
+            let mut buffered = std::mem::take(&mut self.partial);
+            buffered.extend_from_slice(bytes);
+            let used = self.dispatch_frames(&buffered, &mut handle)?;
+            buffered.drain(..used);
+            self.partial = buffered;
         }
         self.truncate_partial();
         Ok(())
@@ -296,7 +320,7 @@ impl Connection {
     }
 
     /// Passes on the frames at the front of `bytes`. Returns the number of bytes they took.
-    fn frames(
+    fn dispatch_frames(
         &mut self,
         bytes: &[u8],
         handle: &mut impl FnMut(&mut Connection, ConnectionEvent<'_>) -> Result<()>,
@@ -304,24 +328,24 @@ impl Connection {
         let mut rest = bytes;
         while let Some((head, tail)) = rest.split_first_chunk::<4>() {
             let len = i32::from_be_bytes(*head);
-            let len = usize::try_from(len).ok().filter(|&len| len <= MAX_FRAME);
+            let len = usize::try_from(len).ok().filter(|&len| len <= MAX_FRAME_BYTES);
             let len =
                 len.ok_or_else(|| self.protocol_violation(format!("frame of {} bytes", i32::from_be_bytes(*head))))?;
             let Some((payload, tail)) = tail.split_at_checked(len) else { break };
             rest = tail;
-            let arrived = if self.state != State::Handshaking {
-                self.arrived(payload)?
+            let event = if self.state != State::Handshaking {
+                self.decode_frame(payload)?
             } else if self.continue_handshake(payload)? {
                 ConnectionEvent::Session
             } else {
                 continue;
             };
-            handle(self, arrived)?;
+            handle(self, event)?;
         }
         Ok(bytes.len() - rest.len())
     }
 
-    fn arrived<'a>(&mut self, payload: &'a [u8]) -> Result<ConnectionEvent<'a>> {
+    fn decode_frame<'a>(&mut self, payload: &'a [u8]) -> Result<ConnectionEvent<'a>> {
         let (header, body) = ReplyHeader::decode(payload)
             .map_err(|_| self.protocol_violation(format!("reply of {} bytes", payload.len())))?;
         if header.xid == ReplyHeader::PING && header.err != AUTHENTICATION_REQUIRED {
@@ -345,7 +369,7 @@ impl Connection {
         }
         self.identity.last_zxid = self.identity.last_zxid.max(header.zxid);
         if let Some(op) = self.in_flight.pop_front() {
-            self.awaited_xid = following(self.awaited_xid);
+            self.awaited_xid = xid_after(self.awaited_xid);
             Ok(ConnectionEvent::Reply { op, zxid: header.zxid, err: header.err, body })
         } else if self.state == State::Closing {
             Ok(ConnectionEvent::SessionClosed { zxid: header.zxid })
@@ -369,7 +393,7 @@ impl Connection {
     #[cold]
     fn continue_handshake(&mut self, payload: &[u8]) -> Result<bool> {
         let is_ready = match &mut self.authentication {
-            Some(authentication) if authentication.has_begun() => match ReplyHeader::decode(payload) {
+            Some(authentication) if authentication.is_started() => match ReplyHeader::decode(payload) {
                 Ok((header, body)) => authentication.on_reply(&header, body, &mut self.out)?,
                 Err(_) => return Err(self.protocol_violation(format!("reply of {} bytes", payload.len()))),
             },
@@ -381,7 +405,8 @@ impl Connection {
             }
         };
         if is_ready {
-            (self.state, self.authentication) = (State::Ready, None);
+            self.state = State::Ready;
+            self.authentication = None;
         }
         Ok(is_ready)
     }
@@ -399,12 +424,12 @@ impl Connection {
     }
 
     /// Pings if the session is idle, and fails if the handshake or the server has timed out. `all_read` is false if
-    /// replies may be waiting unread: then the server is not to blame for the time without them.
+    /// replies may be waiting unread, in which case the read timeout is not checked.
     pub fn check_liveness(&mut self, now: Nanos, connect_timeout: Nanos, all_read: bool) -> Result<()> {
         let failure = match self.state {
             State::Connecting | State::Handshaking => self.handshake_timeout(now, connect_timeout),
             State::Ready => match self.keep_alive(now) {
-                Err(cause) => Some(self.ended(Some(cause))),
+                Err(cause) => Some(self.disconnect_failure(Some(cause))),
                 Ok(()) if all_read => self.read_timeout(now),
                 Ok(()) => None,
             },
@@ -426,17 +451,18 @@ impl Connection {
     pub fn ping(&mut self, now: Nanos) {
         if self.ping_sent.is_none() {
             append_request(&mut self.out, ReplyHeader::PING, &Request::Ping);
-            (self.ping_sent, self.last_sent) = (Some(now), now);
+            self.ping_sent = Some(now);
+            self.last_sent = now;
         }
     }
 
     /// Returns a failure if nothing was received for two thirds of the session timeout.
     fn read_timeout(&self, now: Nanos) -> Option<Failure> {
-        let silence = now.saturating_sub(self.last_heard);
-        (silence > self.timeout / 3 * 2).then(|| Failure::Unresponsive {
+        let idle = now.saturating_sub(self.last_received);
+        (idle > self.timeout / 3 * 2).then(|| Failure::Unresponsive {
             server: self.server.to_string(),
             in_flight: self.in_flight.len(),
-            millis: silence / 1_000_000,
+            millis: idle / 1_000_000,
         })
     }
 
@@ -455,12 +481,12 @@ impl Connection {
     }
 
     /// Returns the failure of a connection that ended with `cause`, or was closed by the server if there is none.
-    pub fn ended(&self, cause: Option<io::Error>) -> Failure {
+    pub fn disconnect_failure(&self, cause: Option<io::Error>) -> Failure {
         let server = self.server.to_string();
         match (self.state, cause) {
             // A connection that is accepted and then reset before the first request was ended by the server, not by the
             // network.
-            (State::Connecting, Some(cause)) if !reset(&cause) => Failure::Connect { server, cause },
+            (State::Connecting, Some(cause)) if !is_reset(&cause) => Failure::Connect { server, cause },
             (State::Handshaking, Some(cause)) if cause.kind() == io::ErrorKind::InvalidData => {
                 Failure::Connect { server, cause }
             }
@@ -475,7 +501,7 @@ impl Connection {
 
     /// Returns the failure of a handshake that has lasted longer than `limit`.
     fn handshake_timeout(&self, now: Nanos, limit: Nanos) -> Option<Failure> {
-        (now.saturating_sub(self.began) > limit)
+        (now.saturating_sub(self.started_at) > limit)
             .then(|| Failure::ConnectTimeout { server: self.server.to_string(), seconds: limit.div_ceil(SECOND) })
     }
 
@@ -484,14 +510,11 @@ impl Connection {
     }
 }
 
-const SESSION_EXPIRED: i32 = -112;
-const AUTHENTICATION_REQUIRED: i32 = -124;
-
-fn reset(cause: &io::Error) -> bool {
+fn is_reset(cause: &io::Error) -> bool {
     matches!(cause.kind(), io::ErrorKind::BrokenPipe | io::ErrorKind::ConnectionReset)
 }
 
 /// Xids of operations are positive.
-fn following(xid: i32) -> i32 {
+fn xid_after(xid: i32) -> i32 {
     xid.checked_add(1).unwrap_or(1)
 }

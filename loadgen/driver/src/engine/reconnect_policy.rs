@@ -8,7 +8,7 @@ use crate::keyspace::Random;
 use mio::{Registry, Token};
 
 /// Backoff between attempts to connect, once every server was tried. Client libraries wait longer (Java's up to a
-/// second); loadgen measures the servers.
+/// second), which would hide how quickly the servers recover.
 const BACKOFF: Nanos = 20_000_000;
 
 /// The rules that depend on the purpose of a session.
@@ -124,22 +124,25 @@ impl Reconnector {
 
     /// Forgets earlier failures, and makes an attempt at `server` due at once.
     pub fn restart_at(&mut self, server: usize) {
-        (self.server, self.failures, self.next_attempt) = (server, 0, 0);
+        self.server = server;
+        self.failures = 0;
+        self.next_attempt = 0;
     }
 
-    /// Makes no further attempt due.
+    /// Cancels all further attempts.
     pub fn stop(&mut self) {
         self.next_attempt = Nanos::MAX;
     }
 
-    /// Starts the next attempt. The connection's events come with the token of `registration`.
+    /// Starts the next attempt. The connection's events come with `token`.
     pub fn connect(
         &self,
         options: &ConnectOptions,
-        registration: (&Registry, Token),
+        registry: &Registry,
+        token: Token,
         now: Nanos,
     ) -> Result<Connection> {
-        Connection::begin(options.servers[self.server], options, self.identity.clone(), registration, now)
+        Connection::connect(options.servers[self.server], options, self.identity.clone(), registry, token, now)
     }
 
     /// Ends the outage: the next failure starts a new rotation, without backoff. Returns true for the first connection.
@@ -148,7 +151,7 @@ impl Reconnector {
         !std::mem::replace(&mut self.was_connected, true)
     }
 
-    /// Schedules the attempt that follows a failed connection or attempt. Returns the failure if there is none.
+    /// Schedules the next attempt after a failure. Returns the failure if the policy does not retry it.
     pub fn on_failure(
         &mut self,
         failure: Failure,

@@ -1,5 +1,5 @@
-//! Byte stream of a connection, plain or TLS. As with an edge-triggered socket, new bytes or room are reported only after a
-//! call that found none.
+//! Byte stream of a connection, plain or TLS. The socket is edge-triggered: it reports readiness again only after a
+//! read has drained it or a write has filled it.
 
 use mio::net::TcpStream;
 use rustls::ClientConnection;
@@ -21,7 +21,7 @@ impl Stream {
         Stream { socket, tls }
     }
 
-    /// Takes bytes to send. With TLS they are sent by [`Stream::push`].
+    /// Takes bytes to send. With TLS they are sent by [`Stream::flush`].
     pub fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         match &mut self.tls {
             None => self.socket.write(bytes),
@@ -29,8 +29,8 @@ impl Stream {
         }
     }
 
-    /// Sends TLS records as far as the socket takes them.
-    pub fn push(&mut self) -> io::Result<()> {
+    /// Writes pending TLS records until the socket would block.
+    pub fn flush(&mut self) -> io::Result<()> {
         let Some(tls) = &mut self.tls else { return Ok(()) };
         while tls.wants_write() {
             match tls.write_tls(&mut self.socket) {
@@ -42,7 +42,7 @@ impl Stream {
         Ok(())
     }
 
-    /// Reads until the buffer is full or the socket empty: a short read is the last one.
+    /// Reads until the buffer is full or the socket is drained, so the caller can stop after a short read.
     pub fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let Some(tls) = &mut self.tls else { return self.socket.read(buffer) };
         let mut filled = 0;
