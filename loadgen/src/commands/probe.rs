@@ -7,7 +7,8 @@ use crate::arguments::values::count_in_range;
 use crate::commands::command::Command;
 use crate::machine::description::Machine;
 use crate::machine::disk::{self, DiskResults, WRITE_METHODS};
-use crate::machine::wake::{self, ServerTrip, WakeLatency, WakeResults};
+use crate::machine::round_trip::{self, RoundTripLatency, ServerRoundTrip};
+use crate::machine::wake::{self, WakeResults};
 use crate::results::document::Document;
 use crate::results::metric::Metric;
 use crate::results::status::{Exit, Status};
@@ -23,8 +24,8 @@ use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
-/// Round trips, and wake-ups of each kind.
-const TRIPS: u32 = 5_000;
+/// Number of samples of each kind of round trip and wake-up.
+const SAMPLES: u32 = 5_000;
 
 #[derive(Clone, Debug, Serialize)]
 pub struct ProbeResults {
@@ -34,20 +35,20 @@ pub struct ProbeResults {
     /// Durable writes.
     pub disk: DiskResults,
     /// Round trip to another thread, by TCP over loopback.
-    pub loopback: WakeLatency,
+    pub loopback: RoundTripLatency,
     pub wake: WakeResults,
     /// Ping on a session with each server that was given.
-    pub servers: Vec<ServerTrip>,
+    pub servers: Vec<ServerRoundTrip>,
 }
 
 impl ProbeResults {
-    /// Returns all latencies, with their names in a log.
-    fn named(&self) -> Vec<(String, &Times)> {
+    /// Returns all latencies, with their tags in the HdrHistogram log.
+    fn named_latencies(&self) -> Vec<(String, &Times)> {
         let methods = self.disk.methods.iter().map(|method| (method.method.to_owned(), &method.latency_us));
         let loopback = ("loopback".to_owned(), &self.loopback.latency_us);
         let wake = &self.wake;
         let wakes = [("other-core", &wake.other_core_us), ("same-core", &wake.same_core_us), ("timer", &wake.timer_us)];
-        let wakes = wakes.into_iter().filter_map(|(how, times)| Some((format!("wake.{how}"), times.as_ref()?)));
+        let wakes = wakes.into_iter().filter_map(|(name, times)| Some((format!("wake.{name}"), times.as_ref()?)));
         let servers = self.servers.iter().map(|server| (format!("server.{}", server.server), &server.trip.latency_us));
         let all = methods.chain([loopback]).chain(wakes).chain(servers);
         all.filter(|(_, times)| !times.0.is_empty()).collect()
@@ -71,19 +72,19 @@ impl Command for ProbeArgs {
 fn probe(args: &ProbeArgs, stop: &Stop) -> Result<Exit> {
     let started = SystemTime::now();
     let servers = resolve(&args.servers)?;
-    let mut found = measure(&args.dir, args.writes, stop)?;
+    let mut results = measure(&args.dir, args.writes, stop)?;
     for (name, address) in args.servers.iter().zip(servers) {
-        match wake::to_server(address, &args.credentials.security, TRIPS, stop) {
-            Ok(trip) => found.servers.push(ServerTrip { server: name.clone(), trip }),
-            Err(error) => found.failures.push(format!("round trip to {name}: {error:#}")),
+        match round_trip::to_server(address, &args.credentials.security, SAMPLES, stop) {
+            Ok(trip) => results.servers.push(ServerRoundTrip { server: name.clone(), trip }),
+            Err(error) => results.failures.push(format!("round trip to {name}: {error:#}")),
         }
     }
     // After an interrupt, other failures are its consequences.
-    found.status = if stop.is_set() { Status::Interrupted } else { Status::of(&found.failures, false) };
-    let document = Document::new("probe", started, args, found).on_disk_of(&args.dir);
-    let found = &document.result;
-    document.publish(&args.files, &summary(&args.dir, found), started, &found.named())?;
-    Ok(args.limits.check(found.status, found))
+    results.status = if stop.is_set() { Status::Interrupted } else { Status::of(&results.failures, false) };
+    let document = Document::new("probe", started, args, results).on_disk_of(&args.dir);
+    let results = &document.result;
+    document.publish(&args.files, &summary(&args.dir, results), started, &results.named_latencies())?;
+    Ok(args.limits.check(results.status, results))
 }
 
 /// Measures the machine without a server: the file system of `dir`, loopback, wake-ups.
@@ -94,13 +95,11 @@ pub fn measure(dir: &Path, writes: u32, stop: &Stop) -> Result<ProbeResults> {
         failures: Vec::new(),
         machine: Machine::probe(dir),
         disk,
-        loopback: wake::over_loopback(TRIPS, stop)?,
-        wake: wake::measure(TRIPS, stop),
+        loopback: round_trip::over_loopback(SAMPLES, stop)?,
+        wake: wake::measure(SAMPLES, stop),
         servers: Vec::new(),
     })
 }
-
-// The command line of `probe`.
 
 const EXAMPLES: &str = "\
 Examples:
@@ -149,7 +148,7 @@ pub struct ProbeArgs {
     #[serde(flatten)]
     pub credentials: Credentials,
     /// Number of synchronous writes per write method.
-    #[arg(short = 'n', long, default_value = "2000", value_parser = writes, value_name = "N")]
+    #[arg(short = 'n', long, default_value = "2000", value_parser = parse_writes, value_name = "N")]
     pub writes: u32,
     #[command(flatten)]
     #[serde(flatten)]
@@ -159,7 +158,7 @@ pub struct ProbeArgs {
     pub files: FileArgs,
 }
 
-fn writes(text: &str) -> Result<u32, String> {
+fn parse_writes(text: &str) -> Result<u32, String> {
     count_in_range(text, 1, 10_000_000).map(|n| n as u32)
 }
 
@@ -176,35 +175,34 @@ impl Metrics for ProbeResults {
     }
 }
 
-// Summary for people.
-
-fn summary(dir: &Path, found: &ProbeResults) -> String {
-    let mut text = format!("Baseline latencies of this machine, {}\n\n{}\n", dir.display(), machine(&found.machine));
+fn summary(dir: &Path, results: &ProbeResults) -> String {
+    let mut text =
+        format!("Baseline latencies of this machine, {}\n\n{}\n", dir.display(), describe_machine(&results.machine));
     let header = ["p50", "p90", "p99", "p99.9", "max"].map(|name| format!("{name:>11}")).concat();
-    let _ = writeln!(text, "{:<28}{header}", format!("durable write of {} bytes", found.disk.block_bytes));
-    for method in &found.disk.methods {
+    let _ = writeln!(text, "{:<28}{header}", format!("durable write of {} bytes", results.disk.block_bytes));
+    for method in &results.disk.methods {
         let missing = method.unavailable.as_deref().map(|why| format!("  not available: {why}"));
-        row(&mut text, &format!("  {}", method.method), Some(&method.latency_us), missing.as_deref());
+        append_row(&mut text, &format!("  {}", method.method), Some(&method.latency_us), missing.as_deref());
     }
     text.push_str("round trips\n");
-    row(&mut text, "  loopback", Some(&found.loopback.latency_us), None);
-    for server in &found.servers {
-        row(&mut text, &format!("  {} (ping)", server.server), Some(&server.trip.latency_us), None);
+    append_row(&mut text, "  loopback", Some(&results.loopback.latency_us), None);
+    for server in &results.servers {
+        append_row(&mut text, &format!("  {} (ping)", server.server), Some(&server.trip.latency_us), None);
     }
     text.push_str("thread wake-up\n");
-    row(&mut text, "  on another core", found.wake.other_core_us.as_ref(), Some("  only one core"));
-    row(&mut text, "  on the same core", found.wake.same_core_us.as_ref(), None);
-    row(&mut text, "  timer delay", found.wake.timer_us.as_ref(), None);
-    text + &footer(found.status, &found.failures)
+    append_row(&mut text, "  on another core", results.wake.other_core_us.as_ref(), Some("  only one core"));
+    append_row(&mut text, "  on the same core", results.wake.same_core_us.as_ref(), None);
+    append_row(&mut text, "  timer delay", results.wake.timer_us.as_ref(), None);
+    text + &footer(results.status, &results.failures)
 }
 
-fn row(text: &mut String, name: &str, times: Option<&Times>, otherwise: Option<&str>) {
+fn append_row(text: &mut String, name: &str, times: Option<&Times>, fallback: Option<&str>) {
     let cells = times.and_then(Times::percentiles).map(|times| times.cells(["p50", "p90", "p99", "p99.9", "max"]));
     let cells = cells.map(|cells| cells.map(|cell| format!("{cell:>11}")).concat());
-    let _ = writeln!(text, "{name:<28}{}", cells.as_deref().or(otherwise).unwrap_or("  -"));
+    let _ = writeln!(text, "{name:<28}{}", cells.as_deref().or(fallback).unwrap_or("  -"));
 }
 
-fn machine(machine: &Machine) -> String {
+fn describe_machine(machine: &Machine) -> String {
     let mut facts = vec![match machine.cores {
         1 => "1 core".to_owned(),
         n => format!("{n} cores"),
@@ -228,15 +226,18 @@ fn machine(machine: &Machine) -> String {
     text
 }
 
-/// Returns the floor in one sentence, for reports of other commands.
-pub fn floor(found: &ProbeResults) -> String {
+/// Describes the baseline latencies in one sentence, for reports of other commands.
+pub fn floor(results: &ProbeResults) -> String {
     let p50 = |times: &Times| times.percentiles().map(|metrics| duration(metrics.p50 * 1e3));
-    let writes =
-        found.disk.methods.iter().filter_map(|method| Some(format!("{} {}", method.method, p50(&method.latency_us)?)));
+    let writes = results
+        .disk
+        .methods
+        .iter()
+        .filter_map(|method| Some(format!("{} {}", method.method, p50(&method.latency_us)?)));
     let writes = writes.collect::<Vec<_>>().join(", ");
-    let mut parts = vec![format!("a durable write of {} bytes takes {writes}", found.disk.block_bytes)];
-    parts.extend(p50(&found.loopback.latency_us).map(|time| format!("a round trip over loopback {time}")));
-    let wake = found.wake.other_core_us.as_ref().and_then(p50);
+    let mut parts = vec![format!("a durable write of {} bytes takes {writes}", results.disk.block_bytes)];
+    parts.extend(p50(&results.loopback.latency_us).map(|time| format!("a round trip over loopback {time}")));
+    let wake = results.wake.other_core_us.as_ref().and_then(p50);
     parts.extend(wake.map(|time| format!("waking a thread on another core {time}")));
     parts.join("; ") + " (medians)"
 }

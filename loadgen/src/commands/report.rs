@@ -1,12 +1,13 @@
 //! `loadgen report`: reads the documents of other commands, and writes a page and charts.
 
 use crate::commands::command::Command;
+use crate::reports::charts::{self, bars, throughput};
 use crate::reports::draw::Chart;
 use crate::reports::markup::Format;
+use crate::reports::model::Conclusions;
 use crate::reports::page::Page;
-use crate::reports::report_data::{self, Conclusions};
 use crate::reports::sections::{Source, sections};
-use crate::reports::{bars, chart, subject, throughput};
+use crate::reports::{document, extract};
 use crate::results::document::{print_unless_closed, write_output};
 use crate::results::status::Exit;
 use anyhow::{Context, Result};
@@ -28,23 +29,29 @@ fn report(args: &ReportArgs) -> Result<Exit> {
 
 /// Writes the files of a report. Returns its text and tables as Markdown.
 pub fn report_with_markdown(args: &ReportArgs) -> Result<String> {
-    let (sources, conclusions) = gather(args)?;
+    let (sources, conclusions) = read_sources(args)?;
     let sections = sections(&sources);
     let charts: Vec<Vec<Chart>> =
-        sections.iter().enumerate().map(|(at, section)| chart::charts(section, at + 1)).collect();
-    let mut opening = throughput::charts(&sections);
-    // A verdict is on bars, unless all that was measured is one curve.
+        sections.iter().enumerate().map(|(index, section)| charts::of_section(section, index + 1)).collect();
+    let mut overview_charts = throughput::charts(&sections);
+    // The page opens with the bars, which show the verdicts, unless all measurements form a single curve.
     if !conclusions.verdicts.is_empty()
         && let Some(overview) = bars::overview(&sections, conclusions.warnings.is_empty())
     {
-        let is_one_curve = opening.len() == 1 && throughput::is_one_family(&sections);
-        opening.insert(usize::from(is_one_curve), overview);
+        let is_one_curve = overview_charts.len() == 1 && throughput::is_one_family(&sections);
+        overview_charts.insert(usize::from(is_one_curve), overview);
     }
     if let Some(directory) = &args.svg_dir {
-        write_charts(directory, opening.iter().chain(charts.iter().flatten()))?;
+        write_charts(directory, overview_charts.iter().chain(charts.iter().flatten()))?;
     }
-    let (title, sources, sections, conclusions) = (&args.title, &sources, &sections, &conclusions);
-    let page = Page { title, sources, sections, opening: &opening, charts: &charts, conclusions };
+    let page = Page {
+        title: &args.title,
+        sources: &sources,
+        sections: &sections,
+        overview_charts: &overview_charts,
+        charts: &charts,
+        conclusions: &conclusions,
+    };
     if let Some(file) = args.html.clone().or_else(|| args.svg_dir.is_none().then(|| "report.html".into())) {
         write_output(&file, &page.html())?;
         if file != Path::new("-") {
@@ -55,13 +62,13 @@ pub fn report_with_markdown(args: &ReportArgs) -> Result<String> {
 }
 
 /// Reads all files. Returns them with the conclusions that they contain.
-fn gather(args: &ReportArgs) -> Result<(Vec<Source>, Conclusions)> {
+fn read_sources(args: &ReportArgs) -> Result<(Vec<Source>, Conclusions)> {
     let plain = args.files.iter().map(|file| (file, None));
     let labelled = args.label.iter().flat_map(|label| label.files.iter().map(|file| (file, Some(label.name.clone()))));
     let (mut sources, mut conclusions) = (Vec::new(), Conclusions::default());
     for (file, label) in labelled.chain(plain) {
-        let document = subject::read(file)?;
-        let measurements = report_data::extract(file, &document, &mut conclusions)?;
+        let document = document::read(file)?;
+        let measurements = extract::measurements(file, &document, &mut conclusions)?;
         sources.push(Source { file: file.clone(), label, document, measurements });
     }
     Ok((sources, conclusions))
@@ -113,7 +120,7 @@ pub struct ReportArgs {
     pub files: Vec<PathBuf>,
     /// Show these files under this name; may be given several times.
     #[arg(short, long, value_name = "NAME=FILE,...")]
-    pub label: Vec<Labelled>,
+    pub label: Vec<LabelledFiles>,
     /// Write the page to this file; `-` is standard output. [default: report.html, unless there is --svg-dir]
     #[arg(long, value_name = "FILE")]
     pub html: Option<PathBuf>,
@@ -126,21 +133,21 @@ pub struct ReportArgs {
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Labelled {
+pub struct LabelledFiles {
     pub name: String,
     pub files: Vec<PathBuf>,
 }
 
-impl FromStr for Labelled {
+impl FromStr for LabelledFiles {
     type Err = String;
 
-    fn from_str(text: &str) -> Result<Labelled, String> {
+    fn from_str(text: &str) -> Result<LabelledFiles, String> {
         let (name, files) = text.split_once('=').ok_or("expected NAME=FILE or NAME=FILE,FILE,...")?;
         let files: Vec<PathBuf> = files.split(',').filter(|file| !file.is_empty()).map(PathBuf::from).collect();
         match (name.trim(), files.is_empty()) {
             ("", _) => Err("the name before '=' is empty".into()),
             (_, true) => Err(format!("no file after '{name}='")),
-            (name, false) => Ok(Labelled { name: name.to_owned(), files }),
+            (name, false) => Ok(LabelledFiles { name: name.to_owned(), files }),
         }
     }
 }
@@ -151,10 +158,10 @@ mod tests {
 
     #[test]
     fn label_argument_is_parsed_into_name_and_files() {
-        let labelled: Labelled = "new build=a.json,b.json".parse().unwrap();
+        let labelled: LabelledFiles = "new build=a.json,b.json".parse().unwrap();
         assert_eq!((labelled.name.as_str(), labelled.files.len()), ("new build", 2));
-        for wrong in ["a.json", "=a.json", "x=", "x=,"] {
-            assert!(wrong.parse::<Labelled>().is_err(), "{wrong}");
+        for invalid in ["a.json", "=a.json", "x=", "x=,"] {
+            assert!(invalid.parse::<LabelledFiles>().is_err(), "{invalid}");
         }
     }
 }

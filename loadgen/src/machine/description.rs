@@ -46,35 +46,35 @@ impl fmt::Display for Mount {
 
 impl fmt::Display for Disk {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let turns = if self.rotational == Some(true) { ", rotational" } else { "" };
+        let rotational = if self.rotational == Some(true) { ", rotational" } else { "" };
         let cache = self.write_cache.as_deref().unwrap_or("unknown write cache");
-        write!(f, "{}, {cache}, scheduler {}{turns}", self.name, self.scheduler.as_deref().unwrap_or("unknown"))
+        write!(f, "{}, {cache}, scheduler {}{rotational}", self.name, self.scheduler.as_deref().unwrap_or("unknown"))
     }
 }
 
 impl Machine {
     /// Reads the description of this machine, and of the file system of `dir`.
     pub fn probe(dir: &Path) -> Machine {
-        let device = fs::metadata(dir).ok().map(|found| (libc::major(found.dev()), libc::minor(found.dev())));
+        let device = fs::metadata(dir).ok().map(|metadata| (libc::major(metadata.dev()), libc::minor(metadata.dev())));
         let mounts = fs::read_to_string("/proc/self/mountinfo").unwrap_or_default();
         Machine {
             cores: std::thread::available_parallelism().map_or(0, usize::from),
-            clock_source: word("/sys/devices/system/clocksource/clocksource0/current_clocksource"),
+            clock_source: read_trimmed("/sys/devices/system/clocksource/clocksource0/current_clocksource"),
             clock_read_ns: clock_read_ns(),
-            frequency_governor: word("/sys/devices/system/cpu/cpu0/cpufreq/scaling_governor"),
+            frequency_governor: read_trimmed("/sys/devices/system/cpu/cpu0/cpufreq/scaling_governor"),
             virtual_machine: has_flag(&fs::read_to_string("/proc/cpuinfo").unwrap_or_default(), "hypervisor"),
             mount: device.and_then(|(major, minor)| mount_of(&mounts, &format!("{major}:{minor}"), dir)),
-            disk: device.and_then(|(major, minor)| Disk::of(&format!("/sys/dev/block/{major}:{minor}"))),
+            disk: device.and_then(|(major, minor)| Disk::read(&format!("/sys/dev/block/{major}:{minor}"))),
         }
     }
 }
 
 impl Disk {
     /// Reads the description of a disk from its directory in /sys, or from that of one of its partitions.
-    fn of(at: &str) -> Option<Disk> {
-        let found = fs::canonicalize(at).ok()?;
-        let disk = if found.join("queue").exists() { found } else { found.parent()?.to_path_buf() };
-        let queue = |what: &str| word(disk.join("queue").join(what));
+    fn read(sys_path: &str) -> Option<Disk> {
+        let device = fs::canonicalize(sys_path).ok()?;
+        let disk = if device.join("queue").exists() { device } else { device.parent()?.to_path_buf() };
+        let queue = |attribute: &str| read_trimmed(disk.join("queue").join(attribute));
         Some(Disk {
             name: disk.file_name()?.to_str()?.to_owned(),
             write_cache: queue("write_cache"),
@@ -84,8 +84,8 @@ impl Disk {
     }
 }
 
-/// Returns the mount with this device from `/proc/self/mountinfo`. If there are several, the one with the longest path above
-/// `dir`.
+/// Returns the mount with this device from `/proc/self/mountinfo`. If there are several, the one with the longest path
+/// above `dir`.
 fn mount_of(mounts: &str, device: &str, dir: &Path) -> Option<Mount> {
     let dir = fs::canonicalize(dir).ok()?;
     let lines = mounts.lines().filter_map(|line| parse_mount(line, device));
@@ -108,7 +108,7 @@ fn parse_mount(line: &str, device: &str) -> Option<Mount> {
     })
 }
 
-fn word(path: impl AsRef<Path>) -> Option<String> {
+fn read_trimmed(path: impl AsRef<Path>) -> Option<String> {
     let text = fs::read_to_string(path).ok()?;
     let text = text.trim();
     (!text.is_empty()).then(|| text.to_owned())
@@ -116,16 +116,16 @@ fn word(path: impl AsRef<Path>) -> Option<String> {
 
 fn has_flag(cpuinfo: &str, flag: &str) -> bool {
     let flags = cpuinfo.lines().find_map(|line| line.strip_prefix("flags")?.split_once(':'));
-    flags.is_some_and(|(_, flags)| flags.split_ascii_whitespace().any(|one| one == flag))
+    flags.is_some_and(|(_, flags)| flags.split_ascii_whitespace().any(|name| name == flag))
 }
 
 fn clock_read_ns() -> f64 {
     const READINGS: u32 = 10_000;
-    let began = Instant::now();
+    let start = Instant::now();
     for _ in 0..READINGS {
         std::hint::black_box(Instant::now());
     }
-    began.elapsed().as_nanos() as f64 / f64::from(READINGS)
+    start.elapsed().as_nanos() as f64 / f64::from(READINGS)
 }
 
 #[cfg(test)]

@@ -4,4 +4,6 @@ pub mod cpu;
 pub mod description;
 pub mod disk;
 pub mod environment;
+pub mod round_trip;
+pub mod timer;
 pub mod wake;

@@ -1,10 +1,10 @@
 //! Assigns a run to a throughput/latency curve.
 
-use super::subject;
+use super::settings;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
-/// The curve to which a run belongs, and its place on it.
+/// The curve to which a run belongs, and its position on it.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct CurvePosition {
     /// The workload without its level. Equal for all runs of a curve.
@@ -16,17 +16,17 @@ pub struct CurvePosition {
 
 impl CurvePosition {
     pub fn of(settings: &Map<String, Value>) -> CurvePosition {
-        let mut family = subject::workload(settings);
-        let is_open =
+        let mut family = settings::workload(settings);
+        let is_open_loop =
             ["rate", "until_saturated"].iter().any(|key| family.get(*key).is_some_and(|value| !value.is_null()));
         family.remove("until_saturated");
-        let level = family.remove(if is_open { "rate" } else { "connections" }).and_then(|level| level.as_f64());
-        let varied = if is_open {
+        let level = family.remove(if is_open_loop { "rate" } else { "connections" }).and_then(|level| level.as_f64());
+        let varied = if is_open_loop {
             "open loop at increasing rates"
         } else {
             "closed loop with increasing numbers of connections"
         };
-        let title = format!("{}; {varied}", subject::title("run", &family));
+        let title = format!("{}; {varied}", settings::title("run", &family));
         CurvePosition { family: Value::Object(family).to_string(), title, level: level.unwrap_or_default() }
     }
 

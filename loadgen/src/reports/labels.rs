@@ -5,27 +5,30 @@ use std::hash::Hash;
 
 /// Returns a label for each file, given the workload and the stem of each.
 ///
-/// `ringkeeper-writes-1`, `ringkeeper-writes-2` and `zookeeper-writes-1` of one workload are two repetitions of `ringkeeper`
-/// and one of `zookeeper`: a number at the end counts repetitions, and words that all files of the workload share are left out.
+/// `ringkeeper-writes-1`, `ringkeeper-writes-2` and `zookeeper-writes-1` of one workload are two repetitions of
+/// `ringkeeper` and one of `zookeeper`: a number at the end counts repetitions, and words that all files of the
+/// workload share are left out.
 pub fn derive<W: Eq + Hash>(files: &[(W, impl AsRef<str>)]) -> Vec<String> {
-    let stems = files.iter().map(|(workload, stem)| (workload, words(stem.as_ref()))).into_group_map();
-    files.iter().map(|(workload, stem)| differing(&words(stem.as_ref()), &stems[workload])).collect()
+    let stems = files.iter().map(|(workload, stem)| (workload, split_words(stem.as_ref()))).into_group_map();
+    files.iter().map(|(workload, stem)| strip_common_words(&split_words(stem.as_ref()), &stems[workload])).collect()
 }
 
 /// Removes the words that all names share at the front and at the back. Keeps all words if any name would become empty.
-fn differing(own: &[&str], all: &[Vec<&str>]) -> String {
-    let front = (0..own.len()).take_while(|at| all.iter().all(|other| other.get(*at) == Some(&own[*at]))).count();
-    let from_end = |words: &[&str], at: usize| words.iter().rev().nth(at).map(|word| (*word).to_owned());
-    let back =
-        (0..own.len()).take_while(|at| all.iter().all(|other| from_end(other, *at) == from_end(own, *at))).count();
+fn strip_common_words(name: &[&str], all: &[Vec<&str>]) -> String {
+    let front =
+        (0..name.len()).take_while(|index| all.iter().all(|other| other.get(*index) == Some(&name[*index]))).count();
+    let from_end = |words: &[&str], index: usize| words.iter().rev().nth(index).map(|word| (*word).to_owned());
+    let back = (0..name.len())
+        .take_while(|index| all.iter().all(|other| from_end(other, *index) == from_end(name, *index)))
+        .count();
     if all.iter().any(|words| words.len() <= front + back) {
-        return own.join("-");
+        return name.join("-");
     }
-    own[front..own.len() - back].join("-")
+    name[front..name.len() - back].join("-")
 }
 
 /// Splits a name into words, without the number of the repetition.
-fn words(stem: &str) -> Vec<&str> {
+fn split_words(stem: &str) -> Vec<&str> {
     let is_number = |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
     let named = match stem.rsplit_once(['-', '_', '.', ' ']) {
         Some((name, number)) if is_number(number) && !name.is_empty() => name,

@@ -10,34 +10,34 @@ pub enum Format {
 }
 
 impl Format {
-    fn text(self, text: &str) -> String {
+    fn escape_text(self, text: &str) -> String {
         match self {
             Format::Html => escape(text),
             Format::Markdown => text.replace('|', "\\|").replace('<', "&lt;").replace(['\n', '\r'], " "),
         }
     }
 
-    /// Returns markup that Markdown has no use for.
+    /// Returns `html` unchanged, or nothing for Markdown.
     pub fn only_html(self, html: &str) -> &str {
         if self == Format::Html { html } else { "" }
     }
 
     pub fn heading(self, level: usize, text: &str) -> String {
         match self {
-            Format::Html => format!("<h{level}>{}</h{level}>\n", self.text(text)),
-            Format::Markdown => format!("{} {}\n\n", "#".repeat(level), self.text(text)),
+            Format::Html => format!("<h{level}>{}</h{level}>\n", self.escape_text(text)),
+            Format::Markdown => format!("{} {}\n\n", "#".repeat(level), self.escape_text(text)),
         }
     }
 
     pub fn paragraph(self, class: &str, text: &str) -> String {
         match self {
-            Format::Html => format!("<p class=\"{class}\">{}</p>\n", self.text(text)),
-            Format::Markdown => self.text(text) + "\n\n",
+            Format::Html => format!("<p class=\"{class}\">{}</p>\n", self.escape_text(text)),
+            Format::Markdown => self.escape_text(text) + "\n\n",
         }
     }
 
-    /// Returns a part of the page with its heading; nothing if the body is empty. Only HTML folds it.
-    pub fn part(self, is_folded: bool, heading: &str, body: &str) -> String {
+    /// Returns a section of the page with its heading; nothing if the body is empty. Only HTML folds it.
+    pub fn section(self, is_folded: bool, heading: &str, body: &str) -> String {
         match self {
             _ if body.is_empty() => String::new(),
             Format::Html if is_folded => format!("<details><summary>{}</summary>\n{body}</details>\n", escape(heading)),
@@ -46,17 +46,17 @@ impl Format {
     }
 
     pub fn list(self, items: &[String]) -> String {
-        self.list_of_markup(items.iter().map(|item| self.text(item)))
+        self.list_of_markup(items.iter().map(|item| self.escape_text(item)))
     }
 
     /// Returns a list whose items have a heading, a text, and lines of code.
     pub fn headed_list<'i>(self, items: impl Iterator<Item = (&'i str, &'i str, &'i [String])>) -> String {
         let (bold, code) =
             if self == Format::Html { (["<b>", "</b>"], ["<code>", "</code>"]) } else { (["**"; 2], [" `", "`"]) };
-        let marked = |[open, close]: [&str; 2], text: &str| format!("{open}{}{close}", self.text(text));
+        let enclose = |[open, close]: [&str; 2], text: &str| format!("{open}{}{close}", self.escape_text(text));
         self.list_of_markup(items.map(|(heading, text, lines)| {
-            let lines = lines.iter().map(|line| marked(code, line)).join("");
-            format!("{}. {}{lines}", marked(bold, heading), self.text(text))
+            let lines = lines.iter().map(|line| enclose(code, line)).join("");
+            format!("{}. {}{lines}", enclose(bold, heading), self.escape_text(text))
         }))
     }
 
@@ -68,17 +68,18 @@ impl Format {
         }
     }
 
-    /// Returns a table; nothing if there are no rows. The first column heads the rows. In a cell, text after a line break is a
-    /// note to the text before it.
+    /// Returns a table; nothing if there are no rows. The first column heads the rows. In a cell, text after a line
+    /// break is a note to the text before it.
     pub fn table(self, caption: &str, head: &[String], rows: &[Vec<String>]) -> String {
         let cell = |text: &String| match (self, text.split_once('\n')) {
             (Format::Html, Some((text, note))) => format!("{}<small>{}</small>", escape(text), escape(note)),
-            (Format::Markdown, Some((text, note))) => self.text(&format!("{text} ({note})")),
-            (_, None) => self.text(text),
+            (Format::Markdown, Some((text, note))) => self.escape_text(&format!("{text} ({note})")),
+            (_, None) => self.escape_text(text),
         };
         if rows.is_empty() {
             return String::new();
-        } else if self == Format::Markdown {
+        }
+        if self == Format::Markdown {
             let row = |row: &[String]| format!("| {} |\n", row.iter().map(cell).join(" | "));
             let (rule, body) = ("|---".repeat(head.len()), rows.iter().map(|cells| row(cells)).join(""));
             return format!("{}{}{rule}|\n{body}\n", self.paragraph("", caption).trim_start(), row(head));
@@ -87,9 +88,11 @@ impl Format {
         let data = |row: &[String]| row.iter().map(|text| format!("<td>{}</td>", cell(text))).join("");
         let body =
             rows.iter().map(|row| format!("<tr><th scope=\"row\">{}</th>{}</tr>\n", cell(&row[0]), data(&row[1..])));
-        let (caption, body) = (escape(caption), body.collect::<String>());
+        let caption = escape(caption);
+        let body: String = body.collect();
         format!(
-            "<div class=\"wide\"><table><caption>{caption}</caption>\n<thead><tr>{head}</tr></thead>\n<tbody>\n{body}</tbody></table></div>\n"
+            "<div class=\"wide\"><table><caption>{caption}</caption>\n<thead><tr>{head}</tr></thead>\n\
+             <tbody>\n{body}</tbody></table></div>\n"
         )
     }
 }

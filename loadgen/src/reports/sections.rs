@@ -1,14 +1,16 @@
 //! Groups measurements into one section per workload, and within a section by label.
 
+use super::document::Document;
 use super::labels::derive;
-use super::report_data::{Measurement, Series};
-use super::subject::{self, Document, setting};
+use super::model::{Measurement, Series};
+use super::settings::{self, format_setting};
 use crate::results::metric::{Metric, Summary};
 use crate::results::spread::{Quantiles, Spread};
 use itertools::Itertools;
 use serde_json::{Map, Value};
 use std::path::PathBuf;
 
+/// An input file, with the label that the user gave it.
 #[derive(Clone, Debug)]
 pub struct Source {
     pub file: PathBuf,
@@ -17,6 +19,7 @@ pub struct Source {
     pub measurements: Vec<Measurement>,
 }
 
+/// The repetitions that share a label within a section.
 #[derive(Clone, Debug)]
 pub struct System {
     pub label: String,
@@ -35,23 +38,26 @@ impl System {
     pub fn spread(&self, metric: &Metric) -> Option<Spread> {
         let spread = Spread::of(self.values(metric))?;
         Some(match metric.summary {
-            // A p50 of rounds is one of them, as in the result and in the table of phases.
+            // The p50 of rounds is not interpolated, so that it agrees with the result file and the table of phases.
             Summary::OfRounds(_) => Spread { median: Quantiles::of(self.values(metric)).p50, ..spread },
             Summary::Median | Summary::Maximum => spread,
         })
     }
 
     /// Returns the repetition that represents all: the median by its primary metric.
-    pub fn middle(&self) -> Option<&Measurement> {
-        let rank = |one: &Measurement| {
-            primary(one).and_then(|series| Spread::of(series.values.clone())).map_or(0.0, |spread| spread.median)
+    pub fn median_repetition(&self) -> Option<&Measurement> {
+        let rank = |measurement: &Measurement| {
+            primary_series(measurement)
+                .and_then(|series| Spread::of(series.values.clone()))
+                .map_or(0.0, |spread| spread.median)
         };
         let mut sorted = self.measurements.iter().sorted_by(|a, b| rank(a).total_cmp(&rank(b)));
         sorted.nth(self.measurements.len().saturating_sub(1) / 2)
     }
 }
 
-pub fn primary(measurement: &Measurement) -> Option<&Series> {
+/// Returns the metric that matters most: the one that the measurement names, or else its first headline.
+pub fn primary_series(measurement: &Measurement) -> Option<&Series> {
     let all = || measurement.metrics.iter();
     let named = all().find(|series| Some(&series.metric.key) == measurement.primary_metric.as_ref());
     named.or_else(|| all().find(|series| series.metric.is_headline))
@@ -64,65 +70,80 @@ pub fn sections(sources: &[Source]) -> Vec<Section> {
     for (source, file_label) in sources.iter().zip(labels) {
         for measurement in &source.measurements {
             let label = match (&measurement.label, &source.label) {
-                (Some(own), Some(given)) => format!("{given}: {own}"),
-                (Some(own), None) => own.clone(),
+                (Some(recorded), Some(given)) => format!("{given}: {recorded}"),
+                (Some(recorded), None) => recorded.clone(),
                 (None, _) => file_label.clone(),
             };
             let style = find_or_push(&mut order, label.clone(), |label| label);
-            let systems = &mut place(&mut sections, source, measurement).systems;
-            let at = find_or_push(systems, System { label, style, measurements: Vec::new() }, |system| &system.label);
-            systems[at].measurements.push(measurement.clone());
+            let systems = &mut find_or_add_section(&mut sections, source, measurement).systems;
+            let index =
+                find_or_push(systems, System { label, style, measurements: Vec::new() }, |system| &system.label);
+            systems[index].measurements.push(measurement.clone());
         }
     }
-    tell_apart(&mut sections);
+    disambiguate_titles(&mut sections);
     sections
 }
 
 fn labels(sources: &[Source]) -> Vec<String> {
     let keyed = sources.iter().map(|Source { file, document, .. }| {
-        let workload = Value::Object(subject::workload(&document.settings)).to_string();
+        let workload = Value::Object(settings::workload(&document.settings)).to_string();
         ((&document.command, workload), file.file_stem().unwrap_or_default().to_string_lossy())
     });
     let derived = derive(&keyed.collect_vec());
     sources.iter().zip(derived).map(|(source, derived)| source.label.clone().unwrap_or(derived)).collect()
 }
 
-fn place<'s>(sections: &'s mut Vec<Section>, source: &Source, measurement: &Measurement) -> &'s mut Section {
+fn find_or_add_section<'s>(
+    sections: &'s mut Vec<Section>,
+    source: &Source,
+    measurement: &Measurement,
+) -> &'s mut Section {
     let Document { command, settings, .. } = &source.document;
-    let (key, title) = match &measurement.workload {
+    let (workload, title) = match &measurement.workload {
         Some(workload) => {
             let named = Map::from_iter([("workload".to_owned(), Value::from(workload.as_str()))]);
-            ((command.clone(), named), workload.clone())
+            (named, workload.clone())
         }
-        None => ((command.clone(), subject::workload(settings)), subject::title(command, settings)),
+        None => (settings::workload(settings), settings::title(command, settings)),
     };
+    let key = SectionKey { command: command.clone(), workload };
     let section = Section { command: command.clone(), title, systems: Vec::new(), key };
-    let at = find_or_push(sections, section, |section| &section.key);
-    &mut sections[at]
+    let index = find_or_push(sections, section, |section| &section.key);
+    &mut sections[index]
 }
 
 /// Adds the differing settings to sections with the same title.
-fn tell_apart(sections: &mut [Section]) {
-    let all = sections.iter().map(|section| (section.title.clone(), section.key.1.clone())).collect_vec();
+fn disambiguate_titles(sections: &mut [Section]) {
+    let all = sections.iter().map(|section| (section.title.clone(), section.key.workload.clone())).collect_vec();
     for section in sections {
-        let twins = || all.iter().filter(|(title, _)| *title == section.title);
-        let differs = |name: &String, own: &Value| twins().any(|(_, settings)| settings.get(name) != Some(own));
-        let own = section.key.1.iter().filter(|(name, own)| differs(name, own));
-        let told: Vec<String> =
-            own.map(|(name, own)| format!("{name} {}", setting(&section.command, name, own))).collect();
-        if !told.is_empty() {
-            section.title = format!("{} ({})", section.title, told.join(", "));
+        let same_title = || all.iter().filter(|(title, _)| *title == section.title);
+        let differs =
+            |name: &String, value: &Value| same_title().any(|(_, settings)| settings.get(name) != Some(value));
+        let differing = section.key.workload.iter().filter(|(name, value)| differs(name, value));
+        let differences: Vec<String> = differing
+            .map(|(name, value)| format!("{name} {}", format_setting(&section.command, name, value)))
+            .collect();
+        if !differences.is_empty() {
+            section.title = format!("{} ({})", section.title, differences.join(", "));
         }
     }
 }
 
+/// All measurements of one workload.
 #[derive(Clone, Debug)]
 pub struct Section {
     pub command: String,
     pub title: String,
     /// Systems by label, in the order of the files.
     pub systems: Vec<System>,
-    key: (String, Map<String, Value>),
+    key: SectionKey,
+}
+
+#[derive(Clone, PartialEq, Debug, Default)]
+struct SectionKey {
+    command: String,
+    workload: Map<String, Value>,
 }
 
 impl Section {
@@ -134,6 +155,16 @@ impl Section {
     pub fn metrics(&self) -> Vec<&Metric> {
         let all = self.measurements().flat_map(|measurement| &measurement.metrics);
         all.map(|series| &series.metric).unique_by(|metric| &metric.key).collect()
+    }
+
+    /// Returns the systems that have at least `min_items` items, each with its items.
+    pub fn items_by_system<'s, T>(
+        &'s self,
+        min_items: usize,
+        items_of: impl Fn(&'s System) -> Vec<T>,
+    ) -> Vec<(&'s System, Vec<T>)> {
+        let all = self.systems.iter().map(|system| (system, items_of(system)));
+        all.filter(|(_, items)| items.len() >= min_items).collect()
     }
 
     pub fn headlines(&self) -> Vec<&Metric> {

@@ -3,7 +3,7 @@
 use super::draw::escape;
 use super::markup::Format;
 use super::sections::{Section, Source, System};
-use super::subject::{INCIDENTAL, setting};
+use super::settings::{HIDDEN_SETTINGS, format_setting};
 use crate::results::metric::{Metric, Summary, Unit};
 use crate::results::phases::{PHASE_NAMES, Phases};
 use crate::results::spread::Spread;
@@ -13,28 +13,28 @@ use itertools::Itertools;
 use serde_json::{Map, Value};
 
 /// Maximum number of metrics in a table that fits the page.
-const COLUMNS: usize = 7;
+const MAX_COLUMNS: usize = 7;
 
 /// Returns the metrics of a section, with a row for each system, in as many tables as their width needs.
 pub fn summary(format: Format, section: &Section) -> String {
     let metrics = section.metrics();
-    let columns = metrics.len().div_ceil(metrics.len().div_ceil(COLUMNS).max(1)).max(1);
+    let columns = metrics.len().div_ceil(metrics.len().div_ceil(MAX_COLUMNS).max(1)).max(1);
     metrics
         .chunks(columns)
         .enumerate()
-        .map(|(at, metrics)| part_of_summary(format, section, metrics, at == 0))
+        .map(|(index, metrics)| summary_table(format, section, metrics, index == 0))
         .collect()
 }
 
-fn part_of_summary(format: Format, section: &Section, metrics: &[&Metric], is_first: bool) -> String {
+fn summary_table(format: Format, section: &Section, metrics: &[&Metric], is_first: bool) -> String {
     let mut head = vec![String::new()];
     head.extend(is_first.then(|| "repetitions".to_owned()));
     head.extend(metrics.iter().map(|metric| metric.label.clone()));
     let row = |system: &System| {
         let mut row = vec![system.label.clone()];
-        row.extend(
-            is_first.then(|| system.measurements.iter().filter(|one| !one.metrics.is_empty()).count().to_string()),
-        );
+        row.extend(is_first.then(|| {
+            system.measurements.iter().filter(|measurement| !measurement.metrics.is_empty()).count().to_string()
+        }));
         row.extend(metrics.iter().map(|metric| cell(metric, system.spread(metric))));
         row
     };
@@ -43,29 +43,29 @@ fn part_of_summary(format: Format, section: &Section, metrics: &[&Metric], is_fi
 }
 
 fn cell(metric: &Metric, spread: Option<Spread>) -> String {
-    let shown = |value: f64| metric.unit.show(value);
+    let display = |value: f64| metric.unit.show(value);
     match spread {
         None => "–".into(),
-        Some(spread) if metric.summary == Summary::Maximum => shown(spread.max),
-        Some(spread) if spread.count > 1 && shown(spread.min) != shown(spread.max) => {
-            let (min, max) = (shown(spread.min), shown(spread.max));
+        Some(spread) if metric.summary == Summary::Maximum => display(spread.max),
+        Some(spread) if spread.count > 1 && display(spread.min) != display(spread.max) => {
+            let (min, max) = (display(spread.min), display(spread.max));
             // The unit is written once, if it is the same for both.
-            let number =
+            let number_len =
                 |text: &str| text.find(|c: char| !c.is_ascii_digit() && !",.-".contains(c)).unwrap_or(text.len());
-            let (from, unit) = min.split_at(number(&min));
-            let min = if max.split_at(number(&max)).1 == unit { from } else { min.as_str() };
-            format!("{}\n{min} … {max}", shown(spread.median))
+            let (from, unit) = min.split_at(number_len(&min));
+            let min = if max.split_at(number_len(&max)).1 == unit { from } else { min.as_str() };
+            format!("{}\n{min} … {max}", display(spread.median))
         }
-        Some(spread) => shown(spread.median),
+        Some(spread) => display(spread.median),
     }
 }
 
-/// Returns the metrics of each kind of operation, from the middle repetition of each system.
+/// Returns the metrics of each kind of operation, from the median repetition of each system.
 pub fn kinds(format: Format, section: &Section) -> String {
     let mut head = vec![String::new(), "operation".to_owned()];
     let mut rows = Vec::new();
     for system in &section.systems {
-        for (kind, metrics) in system.middle().into_iter().flat_map(|measurement| &measurement.kinds) {
+        for (kind, metrics) in system.median_repetition().into_iter().flat_map(|measurement| &measurement.kinds) {
             if rows.is_empty() {
                 head.extend(metrics.iter().map(|series| series.metric.label.clone()));
             }
@@ -83,10 +83,13 @@ pub fn phases(format: Format, section: &Section) -> String {
     let mut rows = Vec::new();
     for system in &section.systems {
         let rounds: Vec<_> = system.measurements.iter().flat_map(|measurement| measurement.phases.clone()).collect();
-        let parts = PHASE_NAMES.iter().zip(Phases::of_rounds(&rounds).0).filter(|_| !rounds.is_empty());
+        if rounds.is_empty() {
+            continue;
+        }
+        let parts = PHASE_NAMES.iter().zip(Phases::of_rounds(&rounds).0);
         for ((_, name), quantiles) in parts {
-            let shown = quantiles.map(|q| [q.p50, q.p90, q.max].map(|ms| Unit::MILLIS.show(ms)));
-            let cells = shown.unwrap_or_else(|| std::array::from_fn(|_| "–".to_owned()));
+            let display = quantiles.map(|q| [q.p50, q.p90, q.max].map(|ms| Unit::MILLIS.show(ms)));
+            let cells = display.unwrap_or_else(|| std::array::from_fn(|_| "–".to_owned()));
             rows.push([system.label.clone(), (*name).to_owned()].into_iter().chain(cells).collect());
         }
     }
@@ -96,18 +99,25 @@ pub fn phases(format: Format, section: &Section) -> String {
 
 /// Compares the settings of files, or their machines. Returns a list of the common values, and a table with a column
 /// for each value that differs and a row for each file.
-pub fn contrast(sources: &[&Source], of: impl Fn(&Source) -> &Map<String, Value>, caption: &str) -> String {
-    let names = sources.iter().flat_map(|source| of(source).keys()).map(String::as_str).unique();
-    let is_common = |name: &&str| sources.iter().map(|source| of(source).get(*name)).all_equal();
-    let (common, differing): (Vec<_>, Vec<_>) = names.filter(|name| !INCIDENTAL.contains(name)).partition(is_common);
-    let shown = |source: &Source, name: &str| {
-        of(source).get(name).map_or_else(|| "–".into(), |value| setting(&source.document.command, name, value))
+pub fn compare_fields(
+    sources: &[&Source],
+    fields_of: impl Fn(&Source) -> &Map<String, Value>,
+    caption: &str,
+) -> String {
+    let names = sources.iter().flat_map(|source| fields_of(source).keys()).map(String::as_str).unique();
+    let is_common = |name: &&str| sources.iter().map(|source| fields_of(source).get(*name)).all_equal();
+    let (common, differing): (Vec<_>, Vec<_>) =
+        names.filter(|name| !HIDDEN_SETTINGS.contains(name)).partition(is_common);
+    let display = |source: &Source, name: &str| {
+        fields_of(source)
+            .get(name)
+            .map_or_else(|| "–".into(), |value| format_setting(&source.document.command, name, value))
     };
-    let common = common.iter().map(|name| definition(name, &shown(sources[0], name))).join("");
+    let common = common.iter().map(|name| definition(name, &display(sources[0], name))).join("");
     let head = ["file"].iter().chain(&differing).map(|name| (*name).to_owned()).collect_vec();
     let row = |source: &&Source| {
         let file = source.file.file_name().unwrap_or_default().to_string_lossy().into_owned();
-        [file].into_iter().chain(differing.iter().map(|name| shown(source, name))).collect()
+        [file].into_iter().chain(differing.iter().map(|name| display(source, name))).collect()
     };
     let rows = if differing.is_empty() { Vec::new() } else { sources.iter().map(row).collect() };
     format!("<dl>\n{common}</dl>\n{}", Format::Html.table(caption, &head, &rows))
@@ -144,10 +154,10 @@ pub fn findings(section: &Section) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::reports::report_data::{Measurement, series};
+    use crate::reports::model::{Measurement, series};
     use crate::results::metric::of_command;
 
-    fn said(base: &[f64], new: &[f64]) -> String {
+    fn findings_text(base: &[f64], new: &[f64]) -> String {
         let measured = |rate: &f64| Measurement {
             metrics: series(of_command("run"), &serde_json::json!({"rate": rate})),
             ..Measurement::default()
@@ -165,13 +175,13 @@ mod tests {
     #[test]
     fn separate_files_get_the_same_verdicts_as_a_comparison() {
         assert_eq!(
-            said(&[1_000.0, 1_010.0, 990.0], &[3_100.0, 3_000.0, 2_900.0]),
+            findings_text(&[1_000.0, 1_010.0, 990.0], &[3_100.0, 3_000.0, 2_900.0]),
             "new vs. base. Better: throughput 3,000/s vs. 1,000/s (3.00×, 2.84 to 3.17)."
         );
-        assert!(said(&[1_000.0, 1_001.0], &[1_003.0, 1_002.0]).contains("Equivalent: throughput"));
-        assert!(said(&[5.0, 15.0], &[10.0, 9_000.0]).contains("Cannot tell: throughput"));
+        assert!(findings_text(&[1_000.0, 1_001.0], &[1_003.0, 1_002.0]).contains("Equivalent: throughput"));
+        assert!(findings_text(&[5.0, 15.0], &[10.0, 9_000.0]).contains("Cannot tell: throughput"));
         assert!(
-            said(&[1_000.0], &[1_300.0])
+            findings_text(&[1_000.0], &[1_300.0])
                 .ends_with("Cannot tell from one repetition: throughput 1,300/s vs. 1,000/s (1.30×).")
         );
     }

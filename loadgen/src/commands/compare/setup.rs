@@ -47,5 +47,5 @@ pub fn setup(definition: &Definition, results: &CompareResults, environment: &En
     };
     let head = ["variant", "version", "settings", "servers"].map(String::from);
     let rows = definition.variants.iter().map(row);
-    Markdown.part(false, "Setup", &(Markdown.list(&facts) + &Markdown.table("", &head, &rows.collect::<Vec<_>>())))
+    Markdown.section(false, "Setup", &(Markdown.list(&facts) + &Markdown.table("", &head, &rows.collect::<Vec<_>>())))
 }

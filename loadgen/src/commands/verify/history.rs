@@ -1,4 +1,5 @@
-//! History of all clients' requests and observations, as JSON lines: one entry a line, the entries of a client in order.
+//! History of all clients' requests and observations, as JSON lines: one entry a line, the entries of a client in
+//! order.
 
 use crate::measurement::error_codes::error_name;
 use anyhow::{Context, Result};
@@ -9,16 +10,19 @@ use std::fs::File;
 use std::io::{BufRead, BufReader, BufWriter, Write};
 use std::path::Path;
 
-/// Entry of a history: a session was established or continued, an operation was answered or its connection was lost before, a
-/// watch fired, a connection was lost, or a session had expired. Times are nanoseconds from the start of the run; the kind and
-/// the zxid of an event are as on the wire.
+/// An entry of a history. Times are nanoseconds from the start of the run.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 #[serde(tag = "type", rename_all = "snake_case")]
 pub enum Entry {
+    /// A session was established or resumed.
     Session { client: u32, session: i64, at: u64, timeout_ms: u64, server: String },
+    /// An operation returned, or lost its connection.
     Op(Op),
+    /// A watch fired. `kind` and `zxid` are as on the wire.
     Event { client: u32, session: i64, at: u64, zxid: i64, kind: i32, path: String },
+    /// A connection was lost.
     Lost { client: u32, session: i64, at: u64, why: String },
+    /// A server reported that the session had expired.
     Expired { client: u32, session: i64, at: u64 },
 }
 
@@ -26,6 +30,7 @@ pub enum Entry {
 pub struct Op {
     pub client: u32,
     pub session: i64,
+    /// Time at which the request was sent.
     pub called: u64,
     /// Time of the response; `None` if there was none, so that the outcome is unknown.
     pub returned: Option<u64>,
@@ -40,20 +45,20 @@ pub struct Op {
 }
 
 impl Op {
-    pub fn is_done(&self) -> bool {
+    pub fn is_ok(&self) -> bool {
         self.returned.is_some() && self.err == 0
     }
 
     /// Returns true if the response shows the state at its zxid.
-    pub fn shows(&self) -> bool {
+    pub fn reveals_state(&self) -> bool {
         if self.request.is_write() {
-            self.is_done()
+            self.is_ok()
         } else {
             !matches!(self.request, OpRequest::Sync { .. } | OpRequest::SetWatches { .. })
         }
     }
 
-    pub fn is_refused(&self) -> bool {
+    pub fn is_error(&self) -> bool {
         self.returned.is_some() && self.err != 0
     }
 }
@@ -105,7 +110,7 @@ impl OpRequest {
     pub fn parts(&self) -> &[OpRequest] {
         match self {
             OpRequest::Multi(parts) => parts,
-            one => std::slice::from_ref(one),
+            single => std::slice::from_ref(single),
         }
     }
 }
@@ -138,16 +143,17 @@ pub struct Stat {
 
 impl fmt::Display for OpRequest {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let any = |version: &i32| if *version < 0 { String::new() } else { format!(" at version {version}") };
+        let version_suffix =
+            |version: &i32| if *version < 0 { String::new() } else { format!(" at version {version}") };
         match self {
             OpRequest::Create { path, data, ephemeral, sequential } => {
                 let ephemeral = if *ephemeral { " ephemeral" } else { "" };
                 let sequential = if *sequential { " sequential" } else { "" };
                 write!(f, "create{ephemeral}{sequential} {path} = {data}")
             }
-            OpRequest::Set { path, data, version } => write!(f, "set {path} = {data}{}", any(version)),
-            OpRequest::Delete { path, version } => write!(f, "delete {path}{}", any(version)),
-            OpRequest::Check { path, version } => write!(f, "check {path}{}", any(version)),
+            OpRequest::Set { path, data, version } => write!(f, "set {path} = {data}{}", version_suffix(version)),
+            OpRequest::Delete { path, version } => write!(f, "delete {path}{}", version_suffix(version)),
+            OpRequest::Check { path, version } => write!(f, "check {path}{}", version_suffix(version)),
             OpRequest::Multi(parts) => {
                 let parts: Vec<String> = parts.iter().map(ToString::to_string).collect();
                 write!(f, "multi [{}]", parts.join("; "))
@@ -165,9 +171,9 @@ impl fmt::Display for OpRequest {
 impl fmt::Display for Op {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Op { client, session, request, zxid, err, .. } = self;
-        let s = |ns: u64| ns as f64 / 1e9;
-        write!(f, "client {client}'s {request} (session 0x{session:x}, sent at {:.6} s, ", s(self.called))?;
-        match self.returned.map(s) {
+        let seconds = |ns: u64| ns as f64 / 1e9;
+        write!(f, "client {client}'s {request} (session 0x{session:x}, sent at {:.6} s, ", seconds(self.called))?;
+        match self.returned.map(seconds) {
             None => f.write_str("outcome unknown)"),
             Some(at) if *err == 0 => write!(f, "succeeded by {at:.6} s with zxid 0x{zxid:x})"),
             Some(at) => write!(f, "returned {} at {at:.6} s with zxid 0x{zxid:x})", error_name(*err)),
@@ -190,8 +196,8 @@ impl History {
         Ok(History { file, ..History::default() })
     }
 
-    /// Returns the nodes that clients asked to create.
-    pub fn nodes(&self) -> BTreeSet<String> {
+    /// Returns the nodes that clients tried to create.
+    pub fn created_paths(&self) -> BTreeSet<String> {
         let created = |entry: &Entry| match entry {
             Entry::Op(Op { request: OpRequest::Create { path, .. }, .. }) => Some(path.clone()),
             _ => None,
@@ -199,7 +205,8 @@ impl History {
         self.entries.iter().filter_map(created).collect()
     }
 
-    pub fn note(&mut self, entry: Entry) {
+    /// Appends an entry. A write error is deferred until [`History::finish`], so that it does not disturb the load.
+    pub fn record(&mut self, entry: Entry) {
         if let (Some(file), None) = (&mut self.file, &self.write_error) {
             let written = serde_json::to_writer(&mut *file, &entry).map_err(Into::into);
             self.write_error = written.and_then(|()| file.write_all(b"\n")).err();
@@ -228,4 +235,11 @@ pub fn read(path: &Path) -> Result<Vec<Entry>> {
     }
     anyhow::ensure!(!entries.is_empty(), "{name} contains no history: it is empty");
     Ok(entries)
+}
+
+/// Kind of a watch: for a node's data and existence, or for its children.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Debug)]
+pub enum WatchKind {
+    Data,
+    Child,
 }

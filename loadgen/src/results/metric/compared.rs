@@ -7,7 +7,8 @@ fn metric(key: &str, label: &str, path: &str, unit: Unit) -> Metric {
     Metric::new(key, path, unit).labelled(label)
 }
 
-/// Makes the median of a time in a failover: `field` of the result has its quantiles, and `rounds` is the path of its values.
+/// Defines the median of a time over the rounds of a failover. `field` holds its quantiles, and `rounds` is the path of
+/// the individual values.
 fn of_rounds(key: &str, label: &str, field: &str, rounds: &'static str) -> Metric {
     Metric { summary: Summary::OfRounds(rounds), ..metric(key, label, &format!("/{field}/p50"), Unit::MILLIS) }
 }
@@ -31,7 +32,8 @@ static RUN: LazyLock<Vec<Metric>> = LazyLock::new(|| {
 
 static FAILOVER: LazyLock<Vec<Metric>> = LazyLock::new(|| {
     let (survivors, displaced) = ("/rounds/*/survivor_gap_ms/*", "/rounds/*/displaced_gap_ms/*");
-    let (losses, unknown) = ("max connections lost at", "/survivors/unknown_writes /displaced/unknown_writes");
+    let losses = "max connections lost at";
+    let unknown = "/survivors/unknown_writes /displaced/unknown_writes";
     vec![
         of_rounds("write_gap_p50_ms", "write downtime p50", "write_gap_ms", "/rounds/*/write_gap_ms").headline(),
         metric("write_gap_max_ms", "write downtime max", "/write_gap_ms/max", Unit::MILLIS).worst(),
@@ -102,6 +104,7 @@ static NEIGHBOURS: LazyLock<Vec<Metric>> = LazyLock::new(|| {
     ]
 });
 
+/// Returns the metrics of a command. A command without a list gets those of `run`.
 pub fn of_command(command: &str) -> &'static [Metric] {
     match command {
         "failover" => &FAILOVER,
@@ -121,8 +124,8 @@ mod tests {
     fn metrics_named_max_are_summarized_as_maximum() {
         for command in ["run", "failover", "watch", "sessions", "verify", "neighbours"] {
             for metric in of_command(command) {
-                let is_called_so = metric.key.contains("max") || metric.label.contains("max");
-                assert_eq!(metric.summary == Summary::Maximum, is_called_so, "{command}: {}", metric.key);
+                let is_named_max = metric.key.contains("max") || metric.label.contains("max");
+                assert_eq!(metric.summary == Summary::Maximum, is_named_max, "{command}: {}", metric.key);
             }
         }
     }

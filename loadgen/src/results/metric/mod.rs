@@ -1,5 +1,5 @@
-//! A metric: a named quantity in the JSON result of a command. Thresholds, comparisons and reports all read results this way,
-//! so they agree with each other and with the documents.
+//! A metric: a named quantity in the JSON result of a command. Thresholds, comparisons and reports all read results
+//! this way, so they agree with each other and with the documents.
 
 mod compared;
 mod unit;
@@ -26,6 +26,7 @@ pub struct Metric {
     pub is_headline: bool,
 }
 
+/// The direction in which a metric improves.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Better {
     More,
@@ -34,7 +35,7 @@ pub enum Better {
     Neither,
 }
 
-/// How one value is made of all repetitions.
+/// How the repetitions of a measurement are reduced to one value.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Summary {
     Median,
@@ -57,17 +58,17 @@ impl Metric {
 
     /// Makes a metric `NAME.PERCENTILE` for each percentile of the distribution at `path`.
     pub fn percentiles(name: &str, path: &str, unit: Unit, percentiles: &[&str]) -> Vec<Metric> {
-        let one = |percentile: &&str| {
+        let to_metric = |percentile: &&str| {
             let path = format!("{path}/{}", percentile.replace('.', "_"));
             Metric::new(format!("{name}.{percentile}").trim_start_matches('.'), &path, unit)
         };
-        percentiles.iter().map(one).collect()
+        percentiles.iter().map(to_metric).collect()
     }
 
     /// Makes the [`PERCENTILES`] of histograms in microseconds, each given by its name and path.
     pub fn latencies(histograms: &[(&str, &str)]) -> Vec<Metric> {
-        let of = |(name, path): &(&str, &str)| Metric::percentiles(name, path, Unit::MICROS, &PERCENTILES);
-        histograms.iter().flat_map(of).collect()
+        let to_metrics = |(name, path): &(&str, &str)| Metric::percentiles(name, path, Unit::MICROS, &PERCENTILES);
+        histograms.iter().flat_map(to_metrics).collect()
     }
 
     /// Makes metrics whose thresholds have no unit, each given by its name and path.
@@ -88,10 +89,12 @@ impl Metric {
         Metric { is_headline: true, ..self }
     }
 
+    /// Excludes the metric from verdicts.
     pub fn descriptive(self) -> Metric {
         Metric { better: Better::Neither, ..self }
     }
 
+    /// Summarizes the repetitions by their maximum instead of their median.
     pub fn worst(self) -> Metric {
         Metric { summary: Summary::Maximum, ..self }
     }
@@ -111,14 +114,14 @@ impl Metric {
     }
 }
 
-/// Returns the numbers at a path. It is a JSON pointer with two more kinds of step: `*` continues at every item or field, and
-/// `FIELD=VALUE` or `FIELD!=VALUE` continues only if that holds.
+/// Returns the numbers at a path. It is a JSON pointer with two more kinds of step: `*` continues at every item or
+/// field, and `FIELD=VALUE` or `FIELD!=VALUE` continues only if that holds.
 pub fn select(result: &Value, path: &str) -> Vec<f64> {
-    let mut found = vec![result];
+    let mut matches = vec![result];
     for step in path.split('/').skip(1) {
-        found = found.into_iter().flat_map(|value| follow(value, step)).collect();
+        matches = matches.into_iter().flat_map(|value| follow(value, step)).collect();
     }
-    found.into_iter().filter_map(Value::as_f64).collect()
+    matches.into_iter().filter_map(Value::as_f64).collect()
 }
 
 fn follow<'v>(value: &'v Value, step: &str) -> Vec<&'v Value> {

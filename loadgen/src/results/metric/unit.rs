@@ -9,8 +9,9 @@ pub enum Unit {
     Rate,
     Bytes,
     Count,
+    /// A number without a unit. Unlike a count, it is rounded.
     Plain,
-    /// Share, from 0 to 1.
+    /// Fraction from 0 to 1, shown as a percentage.
     Share,
 }
 

@@ -13,18 +13,20 @@ use serde::{Deserialize, Serialize};
 pub const RULE: &str = "Each ratio has a confidence interval of at least 95 %. Variants are different if all of it is more \
                         than 5 % away from 1, and equivalent if all of it is within 10 %. Otherwise the measurement cannot tell.";
 
-/// Smallest ratio that is worth acting on. The margin also keeps false alarms rare among the many ratios of a comparison.
-const DIFFERENT: f64 = 1.05;
-/// Largest ratio of equivalent variants. It is above [`DIFFERENT`], so that enough repetitions decide any ratio.
-const EQUIVALENT: f64 = 1.10;
-/// Fewest repetitions after which a comparison may stop because it is decided. Each look at the data is another chance of a
-/// false alarm, and most of those come while the noise is still unknown.
+/// Smallest ratio that is worth acting on. The margin also keeps false alarms rare among the many ratios of a
+/// comparison.
+const MIN_DIFFERENT_RATIO: f64 = 1.05;
+/// Largest ratio of equivalent variants. It is above [`MIN_DIFFERENT_RATIO`], so that enough repetitions decide any
+/// ratio.
+const MAX_EQUIVALENT_RATIO: f64 = 1.10;
+/// Fewest repetitions after which a comparison may stop because it is decided. Each look at the data is another chance
+/// of a false alarm, and most of those come while the noise is still unknown.
 pub const FEWEST_TO_STOP: u32 = 10;
 /// Up to this many variants or metrics are named in one list; more are counted.
-const NAMED: usize = 6;
+const MAX_LISTED: usize = 6;
 
 /// Two-sided 95 % quantiles of Student's t, by degrees of freedom.
-const STUDENT: [(usize, f64); 13] = [
+const T_QUANTILES: [(usize, f64); 13] = [
     (1, 12.71),
     (2, 4.30),
     (3, 3.18),
@@ -46,7 +48,7 @@ pub struct Ratio {
     pub estimate: f64,
     pub low: f64,
     pub high: f64,
-    /// The estimate is a difference, and passes a t-test at the 5 % level. That happens by chance once in twenty times.
+    /// The estimate reaches [`MIN_DIFFERENT_RATIO`] in either direction, and passes a t-test at the 5 % level.
     #[serde(skip)]
     is_likely_different: bool,
 }
@@ -60,16 +62,17 @@ pub enum Verdict {
 }
 
 /// Trimmed mean of logarithms, with its variance.
-struct Mean {
+struct TrimmedMean {
     value: f64,
     variance: f64,
     degrees_of_freedom: usize,
 }
 
-impl Mean {
-    /// Leaves out the highest and the lowest sixth, as Yuen's test does: one stall of a shared disk would otherwise hide any
-    /// difference. For a maximum the worst value is the point, so all count. Returns `None` for fewer than two values.
-    fn of(logarithms: impl Iterator<Item = f64>, summary: Summary) -> Option<Mean> {
+impl TrimmedMean {
+    /// Leaves out the highest and the lowest sixth, as Yuen's test does: one stall of a shared disk would otherwise
+    /// hide any difference. For a maximum the worst value matters most, so nothing is trimmed. Returns `None` for fewer
+    /// than two values.
+    fn of(logarithms: impl Iterator<Item = f64>, summary: Summary) -> Option<TrimmedMean> {
         let all = logarithms.sorted_by(f64::total_cmp).collect_vec();
         let trimmed = if summary == Summary::Maximum { 0 } else { all.len() / 6 };
         let kept = &all[trimmed..all.len() - trimmed];
@@ -78,7 +81,7 @@ impl Mean {
         let winsorized = all.iter().map(|value| value.clamp(kept[0], kept[degrees_of_freedom])).collect_vec();
         let centre = mean(&winsorized);
         let squares: f64 = winsorized.iter().map(|value| (value - centre).powi(2)).sum();
-        Some(Mean {
+        Some(TrimmedMean {
             value: mean(kept),
             variance: squares / (degrees_of_freedom * kept.len()) as f64,
             degrees_of_freedom,
@@ -86,14 +89,14 @@ impl Mean {
     }
 
     fn ratio(&self) -> Option<Ratio> {
-        let (_, quantile) = STUDENT.into_iter().rfind(|row| row.0 <= self.degrees_of_freedom)?;
+        let (_, quantile) = T_QUANTILES.into_iter().rfind(|row| row.0 <= self.degrees_of_freedom)?;
         let margin = quantile * self.variance.sqrt();
-        let is_likely_different = self.value.abs() >= DIFFERENT.ln().max(margin);
-        // Two values say so little about the noise that a busy machine gives more than 5 % false alarms. Twice the margin is
-        // that of 97.5 %.
+        let is_likely_different = self.value.abs() >= MIN_DIFFERENT_RATIO.ln().max(margin);
+        // Two values estimate the noise so poorly that a busy machine gives more than 5 % false alarms. Doubling the
+        // margin gives a 97.5 % interval.
         let margin = if self.degrees_of_freedom == 1 { 2.0 * margin } else { margin };
         // JSON has no infinity.
-        let [estimate, low, high] = [0.0, -margin, margin].map(|by| (self.value + by).clamp(-30.0, 30.0).exp());
+        let [estimate, low, high] = [0.0, -margin, margin].map(|offset| (self.value + offset).clamp(-30.0, 30.0).exp());
         Some(Ratio { estimate, low, high, is_likely_different })
     }
 }
@@ -104,31 +107,41 @@ fn logarithm(value: f64) -> f64 {
 }
 
 impl Ratio {
-    /// Compares values that were measured in pairs, which cancels a drift of the machine. `None` with fewer than two pairs.
+    /// Compares values that were measured in pairs, which cancels a drift of the machine. `None` with fewer than two
+    /// pairs.
     pub fn paired(pairs: impl IntoIterator<Item = (f64, f64)>, summary: Summary) -> Option<Ratio> {
-        Mean::of(pairs.into_iter().map(|(first, second)| logarithm(first) - logarithm(second)), summary)?.ratio()
+        TrimmedMean::of(pairs.into_iter().map(|(first, second)| logarithm(first) - logarithm(second)), summary)?.ratio()
     }
 
     /// Compares independent values. `None` with fewer than two on a side.
     pub fn unpaired(first: &[f64], second: &[f64], summary: Summary) -> Option<Ratio> {
-        let [first, second] = [first, second].map(|values| Mean::of(values.iter().copied().map(logarithm), summary));
+        let [first, second] =
+            [first, second].map(|values| TrimmedMean::of(values.iter().copied().map(logarithm), summary));
         let (first, second) = first.zip(second)?;
         let degrees_of_freedom = 2 * first.degrees_of_freedom.min(second.degrees_of_freedom);
-        Mean { value: first.value - second.value, variance: first.variance + second.variance, degrees_of_freedom }
-            .ratio()
+        TrimmedMean {
+            value: first.value - second.value,
+            variance: first.variance + second.variance,
+            degrees_of_freedom,
+        }
+        .ratio()
     }
 
     /// Applies the [`RULE`].
     pub fn verdict(&self) -> Verdict {
         match *self {
-            Ratio { low, high, .. } if low > DIFFERENT || high < 1.0 / DIFFERENT => Verdict::Different,
-            Ratio { low, high, .. } if low >= 1.0 / EQUIVALENT && high <= EQUIVALENT => Verdict::Equivalent,
+            Ratio { low, high, .. } if low > MIN_DIFFERENT_RATIO || high < 1.0 / MIN_DIFFERENT_RATIO => {
+                Verdict::Different
+            }
+            Ratio { low, high, .. } if low >= 1.0 / MAX_EQUIVALENT_RATIO && high <= MAX_EQUIVALENT_RATIO => {
+                Verdict::Equivalent
+            }
             _ => Verdict::Undecided,
         }
     }
 }
 
-/// A [`Verdict`] with the direction of a difference.
+/// A [`Verdict`] with the direction of a difference. The released JSON format has one value, `noise`, for two of them.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Outcome {
@@ -157,16 +170,23 @@ impl Outcome {
         let groups = texts.sorted_by_key(|(outcome, _)| *outcome).chunk_by(|(outcome, _)| *outcome);
         let mut sentences = groups.into_iter().map(|(outcome, texts)| {
             let (initial, rest) = outcome.name().split_at(1);
-            let why = if outcome == Outcome::Unknown { " from one repetition" } else { "" };
-            format!("{}{rest}{why}: {}.", initial.to_uppercase(), listed(&texts.map(|(_, text)| text).collect_vec()))
+            let qualifier = if outcome == Outcome::Unknown { " from one repetition" } else { "" };
+            format!(
+                "{}{rest}{qualifier}: {}.",
+                initial.to_uppercase(),
+                listed(&texts.map(|(_, text)| text).collect_vec())
+            )
         });
         sentences.join(" ")
     }
 }
 
+/// Joins names with semicolons, and abbreviates a long list.
 pub fn listed(names: &[String]) -> String {
     match names.len() {
-        count if count > NAMED + 1 => format!("{}; and {} more", names[..NAMED].join("; "), count - NAMED),
+        count if count > MAX_LISTED + 1 => {
+            format!("{}; and {} more", names[..MAX_LISTED].join("; "), count - MAX_LISTED)
+        }
         _ => names.join("; "),
     }
 }
@@ -175,6 +195,7 @@ pub fn listed(names: &[String]) -> String {
 #[derive(Clone, Copy, Debug)]
 pub struct Finding<'m> {
     pub metric: &'m Metric,
+    /// The values of this variant and of the other one.
     pub values: [f64; 2],
     /// `None` if there are too few repetitions for an interval.
     pub ratio: Option<Ratio>,
@@ -203,9 +224,9 @@ impl Finding<'_> {
     pub fn interval(&self) -> String {
         match (self.values, self.ratio) {
             ([first, second], _) if first <= 0.0 || second <= 0.0 => String::new(),
-            ([first, second], None) => format!(" ({}×)", factor(first / second)),
+            ([first, second], None) => format!(" ({}×)", format_ratio(first / second)),
             (_, Some(Ratio { estimate, low, high, .. })) => {
-                format!(" ({}×, {} to {})", factor(estimate), factor(low), factor(high))
+                format!(" ({}×, {} to {})", format_ratio(estimate), format_ratio(low), format_ratio(high))
             }
         }
     }
@@ -217,7 +238,8 @@ impl Finding<'_> {
     }
 }
 
-pub fn factor(ratio: f64) -> String {
+/// Formats a ratio with about three digits.
+pub fn format_ratio(ratio: f64) -> String {
     let digits = match ratio {
         ratio if ratio < 0.0995 => 3,
         ratio if ratio < 9.995 => 2,
@@ -230,9 +252,10 @@ pub fn factor(ratio: f64) -> String {
 
 /// Compares two variants in words; `None` if they have no metric in common.
 pub fn describe<'m>([first, second]: [&str; 2], findings: impl Iterator<Item = Finding<'m>>) -> Option<String> {
-    // Nothing is to be said of losses that neither had.
+    // Skip descriptive metrics, and counters that are zero for both variants.
     let findings = findings.filter(|finding| finding.metric.better != Better::Neither && finding.values != [0.0, 0.0]);
-    let text =
-        Outcome::group(findings.map(|found| (found.outcome(), format!("{} {}", found.metric.label, found.numbers()))));
+    let text = Outcome::group(
+        findings.map(|finding| (finding.outcome(), format!("{} {}", finding.metric.label, finding.numbers()))),
+    );
     (!text.is_empty()).then(|| format!("{first} vs. {second}. {text}"))
 }

@@ -1,11 +1,14 @@
 //! Model of a history: the state of each node over time.
 
-use super::case::{Case, responses};
+use super::indexed::{IndexedHistory, responses};
 use super::report::CheckReport;
 use crate::commands::verify::history::{OpRequest, OpResponse, Stat};
 use std::collections::HashMap;
 
-/// Known state of a node.
+/// Length of the number that a server appends to the name of a sequential node.
+pub const SEQUENCE_DIGITS: usize = 10;
+
+/// State of an existing node. A field is `None` if the history does not reveal it.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub struct Node {
     pub czxid: Option<i64>,
@@ -21,19 +24,20 @@ pub struct Change {
     pub zxid: i64,
     /// Index within a multi.
     pub part: usize,
+    /// Index of the operation that caused the change.
     pub op: usize,
+    /// State after the change; `None` if the node was deleted.
     pub after: Option<Node>,
 }
 
 impl Change {
-    /// Returns true if the change created or deleted the node. The state before may be unknown, but not that a create or delete
-    /// was done.
-    pub fn is_of_existence(&self) -> bool {
+    /// Decides from the change alone, because the preceding state may be unknown.
+    pub fn is_create_or_delete(&self) -> bool {
         self.after.is_none_or(|node| node.czxid == Some(self.zxid))
     }
 }
 
-/// A change that may have happened or not.
+/// A change that may have happened, at a zxid strictly between `low` and `high`.
 #[derive(Clone, Copy, Debug)]
 pub struct UncertainChange {
     pub low: i64,
@@ -42,79 +46,92 @@ pub struct UncertainChange {
 
 /// Changes of a path over time.
 #[derive(Default, Debug)]
-pub struct Path {
+pub struct NodeHistory {
     /// Known changes, in order.
     pub changes: Vec<Change>,
     /// Possible changes, unordered.
-    pub maybes: Vec<UncertainChange>,
+    pub uncertain: Vec<UncertainChange>,
 }
 
-impl Path {
+impl NodeHistory {
     /// Completes sets without a response: the node's creation and owner are those of the state before.
-    fn inherit(&mut self) {
-        for at in 1..self.changes.len() {
-            let (previous, change) = (self.changes[at - 1], self.changes[at]);
+    fn fill_in_unacknowledged_sets(&mut self) {
+        for index in 1..self.changes.len() {
+            let (previous, change) = (self.changes[index - 1], self.changes[index]);
             if let (Some(before), Some(after @ Node { czxid: None, .. })) = (previous.after, change.after) {
                 // Other writes without a response may have deleted the node and created it again.
-                let czxid = before.czxid.filter(|_| !self.is_uncertain(previous.zxid, change.zxid));
-                self.changes[at].after = Some(Node { czxid, owner: before.owner, ..after });
+                let czxid = if self.is_uncertain(previous.zxid, change.zxid) { None } else { before.czxid };
+                self.changes[index].after = Some(Node { czxid, owner: before.owner, ..after });
             }
         }
     }
 
     /// Returns the number of changes up to a zxid.
-    pub fn until(&self, zxid: i64) -> usize {
+    pub fn count_through(&self, zxid: i64) -> usize {
         self.changes.partition_point(|change| change.zxid <= zxid)
     }
 
-    pub fn after(&self, zxid: i64) -> Option<&Change> {
-        self.changes.get(self.until(zxid))
+    pub fn first_after(&self, zxid: i64) -> Option<&Change> {
+        self.changes.get(self.count_through(zxid))
     }
 
-    pub fn last(&self, zxid: i64) -> Option<&Change> {
-        self.changes[..self.until(zxid)].last()
+    pub fn last_through(&self, zxid: i64) -> Option<&Change> {
+        self.changes[..self.count_through(zxid)].last()
     }
 
-    /// Returns true if an unknown operation may have changed the node between the last known change before `low`, and `high`.
+    /// Returns true if an unknown operation may have changed the node between the last known change before
+    /// `lower_bound`, and `high`.
     pub fn is_uncertain(&self, low: i64, high: i64) -> bool {
-        let known = self.last(low).map_or(0, |change| change.zxid);
-        self.maybes.iter().any(|maybe| maybe.low < high && maybe.high > known)
+        let last_known = self.last_through(low).map_or(0, |change| change.zxid);
+        self.uncertain.iter().any(|candidate| candidate.low < high && candidate.high > last_known)
     }
 
-    /// Returns true if the condition may have held for the node at some point from `low` through `high`.
-    pub fn may_be(&self, low: i64, high: i64, so: impl Fn(Option<Node>) -> bool) -> bool {
-        let first = self.until(low);
-        let before = first.checked_sub(1).and_then(|at| self.changes[at].after);
+    /// Returns true if the condition may have held for the node at some point from `lower_bound` through `high`.
+    pub fn may_satisfy(&self, low: i64, high: i64, predicate: impl Fn(Option<Node>) -> bool) -> bool {
+        let first = self.count_through(low);
+        let before = first.checked_sub(1).and_then(|index| self.changes[index].after);
         let during = self.changes[first..].iter().take_while(|change| change.zxid <= high);
-        so(before) || during.into_iter().any(|change| so(change.after)) || self.is_uncertain(low, high)
+        predicate(before) || during.into_iter().any(|change| predicate(change.after)) || self.is_uncertain(low, high)
     }
 }
 
+/// The changes of every node, as far as the history reveals them.
 pub struct Model<'h> {
-    paths: HashMap<&'h str, Path>,
+    paths: HashMap<&'h str, NodeHistory>,
     /// Paths of all nodes that ever existed under a node.
     pub children: HashMap<&'h str, Vec<&'h str>>,
-    /// Sequential creates without a response, by the requested path.
-    pub stray: HashMap<&'h str, usize>,
-    /// Zxid at which each operation took effect; `None` for reads, refusals and unknown outcomes.
-    effect: Vec<Option<i64>>,
+    /// Sequential creates without a response, whose full path is therefore unknown: the operation's index, by the
+    /// requested path.
+    pub unresolved_sequentials: HashMap<&'h str, usize>,
+    /// Zxid at which each operation took effect; `None` for reads, errors and unknown outcomes.
+    applied_at: Vec<Option<i64>>,
 }
 
 impl<'h> Model<'h> {
     /// Builds the model of a history. Values that no client can have written are violations.
-    pub fn new(case: &Case<'h>, report: &mut CheckReport) -> Model<'h> {
-        let effect = case.ops.iter().map(|op| (op.is_done() && op.request.is_write()).then_some(op.zxid)).collect();
-        let mut model = Model { paths: HashMap::new(), children: HashMap::new(), stray: HashMap::new(), effect };
-        let found = model.evidence(case, report);
-        report.unknown_done =
-            case.ops.iter().zip(&model.effect).filter(|(op, at)| op.returned.is_none() && at.is_some()).count() as u64;
-        model.known(case, &found);
-        model.unknown(case, &found);
+    pub fn new(history: &IndexedHistory<'h>, report: &mut CheckReport) -> Model<'h> {
+        let applied_at =
+            history.ops.iter().map(|op| (op.is_ok() && op.request.is_write()).then_some(op.zxid)).collect();
+        let mut model = Model {
+            paths: HashMap::new(),
+            children: HashMap::new(),
+            unresolved_sequentials: HashMap::new(),
+            applied_at,
+        };
+        let observed_paths = model.match_reads_to_writes(history, report);
+        report.unknown_done = history
+            .ops
+            .iter()
+            .zip(&model.applied_at)
+            .filter(|(op, index)| op.returned.is_none() && index.is_some())
+            .count() as u64;
+        model.add_known_changes(history, &observed_paths);
+        model.add_uncertain_changes(history, &observed_paths);
         for path in model.paths.values_mut() {
             path.changes.sort_by_key(|change| (change.zxid, change.part));
-            path.inherit();
+            path.fill_in_unacknowledged_sets();
         }
-        model.endings(case);
+        model.add_session_ends(history);
         let parents: Vec<(&str, &str)> = model.paths.keys().filter_map(|&path| Some((parent(path)?, path))).collect();
         for (parent, path) in parents {
             model.children.entry(parent).or_default().push(path);
@@ -123,75 +140,81 @@ impl<'h> Model<'h> {
     }
 
     /// Returns the changes of a path; none if no client ever wrote to it.
-    pub fn path(&self, path: &str) -> &Path {
-        static NEVER: Path = Path { changes: Vec::new(), maybes: Vec::new() };
-        self.paths.get(path).unwrap_or(&NEVER)
+    pub fn path(&self, path: &str) -> &NodeHistory {
+        static EMPTY: NodeHistory = NodeHistory { changes: Vec::new(), uncertain: Vec::new() };
+        self.paths.get(path).unwrap_or(&EMPTY)
     }
 
-    pub fn paths(&self) -> impl Iterator<Item = (&'h str, &Path)> {
-        self.paths.iter().map(|(path, over_time)| (*path, over_time))
+    pub fn paths(&self) -> impl Iterator<Item = (&'h str, &NodeHistory)> {
+        self.paths.iter().map(|(path, node)| (*path, node))
     }
 
-    /// Finds the write of every value that was read. Returns the paths of sequential nodes that were found in this way.
-    fn evidence(&mut self, case: &Case<'h>, report: &mut CheckReport) -> HashMap<usize, &'h str> {
+    /// Finds the write of every value that was read, which proves that the write was applied. For writes without a
+    /// response, returns the path at which the value was read, by the write's index.
+    fn match_reads_to_writes(
+        &mut self,
+        history: &IndexedHistory<'h>,
+        report: &mut CheckReport,
+    ) -> HashMap<usize, &'h str> {
         // Write of each value: the operation, and its part of a multi.
         let mut writers: HashMap<&str, (usize, &'h OpRequest)> = HashMap::new();
-        for (at, op) in case.ops.iter().enumerate() {
+        for (index, op) in history.ops.iter().enumerate() {
             for request in op.request.parts() {
                 if let OpRequest::Create { data, .. } | OpRequest::Set { data, .. } = request {
-                    writers.insert(data, (at, request));
+                    writers.insert(data, (index, request));
                 }
             }
         }
-        let mut found = HashMap::new();
-        for op in &case.ops {
+        let mut observed_paths = HashMap::new();
+        for op in &history.ops {
             let (OpRequest::Get { path, .. }, OpResponse::Data(data, stat)) = (&op.request, &op.response) else {
                 continue;
             };
-            let Some((at, request)) = writers.get(data.as_str()) else {
-                report.broken("what is read was written", || format!("{op} read {data:?}, which no client wrote"));
+            let Some((index, request)) = writers.get(data.as_str()) else {
+                report
+                    .add_violation("what is read was written", || format!("{op} read {data:?}, which no client wrote"));
                 continue;
             };
-            let writer = case.ops[*at];
-            let fits = match request {
+            let writer = history.ops[*index];
+            let is_same_node = match request {
                 OpRequest::Create { path: prefix, sequential: true, .. } => {
-                    path.strip_prefix(prefix.as_str()).is_some_and(|digits| digits.len() == 10)
+                    path.strip_prefix(prefix.as_str()).is_some_and(|digits| digits.len() == SEQUENCE_DIGITS)
                 }
                 OpRequest::Create { path: written, .. } | OpRequest::Set { path: written, .. } => written == path,
                 _ => false,
             };
-            let wrong = if !fits {
+            let violation = if !is_same_node {
                 Some("which was written to another znode")
-            } else if writer.is_refused() {
+            } else if writer.is_error() {
                 Some("whose write was rejected")
-            } else if self.effect[*at].is_some_and(|zxid| zxid != stat.mzxid) {
+            } else if self.applied_at[*index].is_some_and(|zxid| zxid != stat.mzxid) {
                 Some("which took effect at another zxid")
             } else {
                 None
             };
-            if let Some(wrong) = wrong {
-                report.broken("what is read was written", || {
-                    format!("{op} read {data:?} with mzxid 0x{:x}, {wrong}: {writer}", stat.mzxid)
+            if let Some(violation) = violation {
+                report.add_violation("what is read was written", || {
+                    format!("{op} read {data:?} with mzxid 0x{:x}, {violation}: {writer}", stat.mzxid)
                 });
                 continue;
             }
-            self.effect[*at] = Some(stat.mzxid);
+            self.applied_at[*index] = Some(stat.mzxid);
             if writer.returned.is_none() {
-                found.insert(*at, path.as_str());
-                if stat.mzxid <= case.low(*at) {
-                    report.broken("what is read was written", || {
+                observed_paths.insert(*index, path.as_str());
+                if stat.mzxid <= history.lower_bound(*index) {
+                    report.add_violation("what is read was written", || {
                         format!("{op} read {data:?} with mzxid 0x{:x}, which is older than {writer}", stat.mzxid)
                     });
                 }
             }
         }
-        found
+        observed_paths
     }
 
     /// Adds the changes that are known to have happened.
-    fn known(&mut self, case: &Case<'h>, found: &HashMap<usize, &'h str>) {
-        for (at, op) in case.ops.iter().enumerate() {
-            let Some(zxid) = self.effect[at] else { continue };
+    fn add_known_changes(&mut self, history: &IndexedHistory<'h>, observed_paths: &HashMap<usize, &'h str>) {
+        for (index, op) in history.ops.iter().enumerate() {
+            let Some(zxid) = self.applied_at[index] else { continue };
             let responses = responses(op);
             for (part, request) in op.request.parts().iter().enumerate() {
                 let (path, after) = match request {
@@ -199,7 +222,7 @@ impl<'h> Model<'h> {
                         let path = match responses.get(part) {
                             Some(OpResponse::Created(path, _)) => path,
                             _ if !sequential => path,
-                            _ => match found.get(&at) {
+                            _ => match observed_paths.get(&index) {
                                 Some(path) => *path,
                                 None => continue,
                             },
@@ -215,31 +238,31 @@ impl<'h> Model<'h> {
                     OpRequest::Delete { path, .. } => (path.as_str(), None),
                     _ => continue,
                 };
-                self.paths.entry(path).or_default().changes.push(Change { zxid, part, op: at, after });
+                self.paths.entry(path).or_default().changes.push(Change { zxid, part, op: index, after });
             }
         }
     }
 
     /// Adds the changes that may have happened.
-    fn unknown(&mut self, case: &Case<'h>, found: &HashMap<usize, &'h str>) {
+    fn add_uncertain_changes(&mut self, history: &IndexedHistory<'h>, observed_paths: &HashMap<usize, &'h str>) {
         // Zxid of the session's next acknowledged write, which comes after all its earlier operations.
         let mut next: HashMap<i64, i64> = HashMap::new();
-        for (at, op) in case.ops.iter().enumerate().rev() {
-            if op.is_done() && op.request.is_write() {
+        for (index, op) in history.ops.iter().enumerate().rev() {
+            if op.is_ok() && op.request.is_write() {
                 next.insert(op.session, op.zxid);
             }
-            if op.returned.is_some() || !op.request.is_write() || self.effect[at].is_some() {
+            if op.returned.is_some() || !op.request.is_write() || self.applied_at[index].is_some() {
                 continue;
             }
             let high = next.get(&op.session).copied().unwrap_or(i64::MAX);
-            let maybe = UncertainChange { low: case.low(at), high };
+            let candidate = UncertainChange { low: history.lower_bound(index), high };
             for request in op.request.parts() {
                 match request {
-                    OpRequest::Create { path, sequential: true, .. } if !found.contains_key(&at) => {
-                        self.stray.insert(path, at);
+                    OpRequest::Create { path, sequential: true, .. } if !observed_paths.contains_key(&index) => {
+                        self.unresolved_sequentials.insert(path, index);
                     }
                     OpRequest::Create { path, .. } | OpRequest::Set { path, .. } | OpRequest::Delete { path, .. } => {
-                        self.paths.entry(path).or_default().maybes.push(maybe);
+                        self.paths.entry(path).or_default().uncertain.push(candidate);
                     }
                     _ => {}
                 }
@@ -248,36 +271,40 @@ impl<'h> Model<'h> {
     }
 
     /// Adds the removal of ephemeral nodes at the end of their sessions. The zxid is known if the session was closed.
-    fn endings(&mut self, case: &Case<'h>) {
+    fn add_session_ends(&mut self, history: &IndexedHistory<'h>) {
         let (mut closed, mut newest) = (HashMap::new(), HashMap::new());
-        for (at, op) in case.ops.iter().enumerate() {
-            if op.request == OpRequest::Close && op.is_done() {
-                closed.insert(op.session, at);
+        for (index, op) in history.ops.iter().enumerate() {
+            if op.request == OpRequest::Close && op.is_ok() {
+                closed.insert(op.session, index);
             }
-            newest.insert(op.session, case.seen[at].max(op.zxid));
+            newest.insert(op.session, history.last_seen_zxid[index].max(op.zxid));
         }
         for path in self.paths.values_mut() {
-            let (mut endings, lost) = (Vec::new(), path.maybes.clone());
-            for (at, change) in path.changes.iter().enumerate() {
+            let mut removals = Vec::new();
+            let unacknowledged = path.uncertain.clone();
+            for (index, change) in path.changes.iter().enumerate() {
                 let Some(Node { owner, .. }) = change.after.filter(|node| node.owner != 0) else { continue };
-                let next = path.changes.get(at + 1).map_or(i64::MAX, |next| next.zxid);
-                let may_be_gone = |by: i64| lost.iter().any(|maybe| maybe.low < by && maybe.high > change.zxid);
-                match closed.get(&owner).map(|&op| (op, case.ops[op].zxid)) {
+                let next = path.changes.get(index + 1).map_or(i64::MAX, |next| next.zxid);
+                let may_be_gone =
+                    |by: i64| unacknowledged.iter().any(|candidate| candidate.low < by && candidate.high > change.zxid);
+                match closed.get(&owner).map(|&op| (op, history.ops[op].zxid)) {
+                    // A write without a response may have deleted the node before the session closed.
                     Some((_, end)) if end < next && may_be_gone(end) => {
-                        path.maybes.push(UncertainChange { low: change.zxid, high: end.saturating_add(1) });
+                        path.uncertain.push(UncertainChange { low: change.zxid, high: end.saturating_add(1) });
                     }
-                    // No multi has this part: closing is the last change at its zxid.
+                    // The highest part number sorts the removal after every other change at its zxid.
                     Some((op, end)) if end < next => {
-                        endings.push(Change { zxid: end, part: usize::MAX, op, after: None });
+                        removals.push(Change { zxid: end, part: usize::MAX, op, after: None });
                     }
                     Some(_) => {}
-                    None => path.maybes.push(UncertainChange {
+                    // The session may have expired at any time after its last response.
+                    None => path.uncertain.push(UncertainChange {
                         low: newest.get(&owner).copied().unwrap_or(0).max(change.zxid),
                         high: i64::MAX,
                     }),
                 }
             }
-            path.changes.extend(endings);
+            path.changes.extend(removals);
             path.changes.sort_by_key(|change| (change.zxid, change.part));
         }
     }

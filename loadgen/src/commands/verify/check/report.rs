@@ -9,9 +9,11 @@ const MAX_REPORTED: usize = 5;
 pub struct CheckReport {
     /// Operations that succeeded.
     pub done: u64,
+    /// Operations that returned an error.
     pub refused: u64,
+    /// Operations without a response.
     pub unknown: u64,
-    /// Part of them whose effect was seen.
+    /// Operations without a response whose effect some client saw.
     pub unknown_done: u64,
     pub events: u64,
     pub sessions: u64,
@@ -22,11 +24,12 @@ pub struct CheckReport {
 }
 
 impl CheckReport {
-    pub fn broken(&mut self, guarantee: &'static str, what: impl FnOnce() -> String) {
+    /// Counts a violation. `guarantee` is a key in result files, so its text must not change.
+    pub fn add_violation(&mut self, guarantee: &'static str, describe: impl FnOnce() -> String) {
         let count = self.counts.entry(guarantee).or_insert(0);
         *count += 1;
         if *count <= MAX_REPORTED as u64 {
-            self.violations.push(format!("{guarantee}: {}", what()));
+            self.violations.push(format!("{guarantee}: {}", describe()));
         }
     }
 }

@@ -1,77 +1,111 @@
-//! Checks that writes, refusals and reads fit the state of the nodes at the time.
+//! Checks that writes, errors and reads are consistent with the state of the nodes at the time.
 
-use super::case::{Case, responses};
-use super::model::{Change, Model, Node, Path, parent};
+use super::indexed::{IndexedHistory, responses};
+use super::model::{Change, Model, Node, NodeHistory, SEQUENCE_DIGITS, parent};
 use super::report::CheckReport;
 use crate::commands::verify::history::{Op, OpRequest, OpResponse, Stat};
+use ringkeeper_protocol::error_code::ErrorCode;
 use std::collections::{BTreeSet, HashMap};
 
-const FITS: &str = "every write fits what was there";
-const REASON: &str = "every refusal has a reason";
-const READS: &str = "reads show the state at some point between what the session has seen and the answer";
-const LISTS: &str = "lists of children are what was created and not deleted";
+// These texts are keys in result files. Users see the names in `results::guarantees`.
+const WRITE_GUARANTEE: &str = "every write fits what was there";
+const ERROR_GUARANTEE: &str = "every refusal has a reason";
+const READ_GUARANTEE: &str = "reads show the state at some point between what the session has seen and the answer";
+const CHILDREN_GUARANTEE: &str = "lists of children are what was created and not deleted";
 
-/// Response to a request for children: the operation, the names, the stat of the parent.
-type Listing<'h> = (usize, &'h Vec<String>, &'h Stat);
+const NO_NODE: i32 = ErrorCode::NoNode as i32;
+const BAD_VERSION: i32 = ErrorCode::BadVersion as i32;
+const NODE_EXISTS: i32 = ErrorCode::NodeExists as i32;
+const NOT_EMPTY: i32 = ErrorCode::NotEmpty as i32;
+const SESSION_MOVED: i32 = ErrorCode::SessionMoved as i32;
 
-pub fn check(case: &Case<'_>, model: &Model<'_>, report: &mut CheckReport) {
+/// A response to `getChildren`.
+struct Listing<'h> {
+    /// Index of the operation.
+    index: usize,
+    names: &'h [String],
+    stat: &'h Stat,
+}
+
+pub fn check(history: &IndexedHistory<'_>, model: &Model<'_>, report: &mut CheckReport) {
     let mut lists: HashMap<&str, Vec<Listing<'_>>> = HashMap::new();
-    for (path, over_time) in model.paths() {
-        writes(case, model, path, over_time, report);
+    for (path, node_history) in model.paths() {
+        check_writes(history, model, path, node_history, report);
     }
-    for (at, op) in case.ops.iter().enumerate() {
-        if op.is_refused() {
-            refusal(case, model, at, report);
+    for (index, op) in history.ops.iter().enumerate() {
+        if op.is_error() {
+            check_error(history, model, index, report);
             continue;
         }
         match (&op.request, &op.response) {
             (OpRequest::Get { path, .. }, OpResponse::Data(_, stat))
             | (OpRequest::Exists { path, .. }, OpResponse::Stat(stat)) => {
-                read(case, model.path(path), at, stat, report);
+                check_read(history, model.path(path), index, stat, report);
             }
             (OpRequest::Children { path, .. }, OpResponse::Children(names, stat)) => {
-                read(case, model.path(path), at, stat, report);
-                lists.entry(path).or_default().push((at, names, stat));
+                check_read(history, model.path(path), index, stat, report);
+                lists.entry(path).or_default().push(Listing { index, names, stat });
             }
             _ => {}
         }
     }
     for (path, lists) in lists {
-        children(case, model, path, lists, report);
+        check_child_lists(history, model, path, lists, report);
     }
 }
 
-fn by(case: &Case<'_>, change: Option<&Change>) -> String {
-    change
-        .map_or("it had no earlier change".into(), |change| format!("the previous change was {}", case.ops[change.op]))
+fn describe_previous(history: &IndexedHistory<'_>, change: Option<&Change>) -> String {
+    change.map_or("it had no earlier change".into(), |change| {
+        format!("the previous change was {}", history.ops[change.op])
+    })
 }
 
 /// Checks each change of a node against the state before it.
-fn writes(case: &Case<'_>, model: &Model<'_>, path: &str, over_time: &Path, report: &mut CheckReport) {
+fn check_writes(
+    history: &IndexedHistory<'_>,
+    model: &Model<'_>,
+    path: &str,
+    node_history: &NodeHistory,
+    report: &mut CheckReport,
+) {
     let mut before: Option<&Change> = None;
-    for change in &over_time.changes {
-        let op = case.ops[change.op];
-        let known = before.map_or(0, |before| before.zxid);
-        let uncertain = over_time.maybes.iter().any(|maybe| maybe.low < change.zxid && maybe.high > known);
-        if !uncertain && op.request != OpRequest::Close {
-            let was = before.and_then(|before| before.after);
-            if let Some(wrong) = misfit(op, path, change, was) {
-                report.broken(FITS, || format!("{op}: {path} {wrong}; {}", by(case, before)));
+    for change in &node_history.changes {
+        let op = history.ops[change.op];
+        let last_known = before.map_or(0, |before| before.zxid);
+        let is_uncertain =
+            node_history.uncertain.iter().any(|candidate| candidate.low < change.zxid && candidate.high > last_known);
+        if !is_uncertain && op.request != OpRequest::Close {
+            let old = before.and_then(|before| before.after);
+            if let Some(violation) = write_conflict(op, path, change, old) {
+                report.add_violation(WRITE_GUARANTEE, || {
+                    format!("{op}: {path} {violation}; {}", describe_previous(history, before))
+                });
             }
         }
-        let above = parent(path).map(|above| model.path(above)).filter(|above| !above.changes.is_empty());
+        let parent_node = parent(path)
+            .map(|parent_node| model.path(parent_node))
+            .filter(|parent_node| !parent_node.changes.is_empty());
         let just_before = change.zxid - 1;
         // A multi may have created the parent itself.
-        if let (Some(above), Some(_), true) = (above, change.after, op.request.parts().len() == 1)
-            && !above.may_be(just_before, just_before, |node| node.is_some())
+        if let Some(parent_node) = parent_node
+            && change.after.is_some()
+            && op.request.parts().len() == 1
+            && !parent_node.may_satisfy(just_before, just_before, |node| node.is_some())
         {
-            report.broken(FITS, || format!("{op}: its parent did not exist; {}", by(case, above.last(just_before))));
+            report.add_violation(WRITE_GUARANTEE, || {
+                format!(
+                    "{op}: its parent did not exist; {}",
+                    describe_previous(history, parent_node.last_through(just_before))
+                )
+            });
         }
         if change.after.is_none() && op.request.parts().len() == 1 && op.request != OpRequest::Close {
             for child in model.children.get(path).into_iter().flatten() {
                 let child = model.path(child);
-                if !child.may_be(just_before, just_before, |node| node.is_none()) {
-                    report.broken(FITS, || format!("{op}: it had a child; {}", by(case, child.last(just_before))));
+                if !child.may_satisfy(just_before, just_before, |node| node.is_none()) {
+                    report.add_violation(WRITE_GUARANTEE, || {
+                        format!("{op}: it had a child; {}", describe_previous(history, child.last_through(just_before)))
+                    });
                 }
             }
         }
@@ -80,70 +114,73 @@ fn writes(case: &Case<'_>, model: &Model<'_>, path: &str, over_time: &Path, repo
 }
 
 /// Returns the reason why a change is impossible for a node in this state.
-fn misfit(op: &Op, path: &str, change: &Change, was: Option<Node>) -> Option<String> {
-    let mut parts = op.request.parts().iter();
-    match parts.nth(change.part)? {
-        OpRequest::Create { .. } => was.map(|_| "already existed".into()),
+fn write_conflict(op: &Op, path: &str, change: &Change, old: Option<Node>) -> Option<String> {
+    match op.request.parts().get(change.part)? {
+        OpRequest::Create { .. } => old.map(|_| "already existed".into()),
         OpRequest::Set { version, .. } => {
-            let Some(was) = was else { return Some("did not exist".into()) };
-            let now = change.after?;
-            match (was.version, now.version) {
-                (Some(was), _) if *version >= 0 && was != *version => Some(format!("was at version {was}")),
-                (Some(was), Some(now)) if now != was + 1 => Some(format!("went from version {was} to {now}")),
-                _ if differ(was.czxid, now.czxid) => Some(format!("{path} was a different znode with the same path")),
+            let Some(old) = old else { return Some("did not exist".into()) };
+            let new = change.after?;
+            match (old.version, new.version) {
+                (Some(old), _) if *version >= 0 && old != *version => Some(format!("was at version {old}")),
+                (Some(old), Some(new)) if new != old + 1 => Some(format!("went from version {old} to {new}")),
+                _ if known_to_differ(old.czxid, new.czxid) => {
+                    Some(format!("{path} was a different znode with the same path"))
+                }
                 _ => None,
             }
         }
-        OpRequest::Delete { version, .. } => match was {
+        OpRequest::Delete { version, .. } => match old {
             None => Some("did not exist".into()),
-            Some(was) => {
-                was.version.filter(|was| *version >= 0 && was != version).map(|was| format!("was at version {was}"))
+            Some(old) => {
+                old.version.filter(|old| *version >= 0 && old != version).map(|old| format!("was at version {old}"))
             }
         },
         _ => None,
     }
 }
 
-fn differ<T: PartialEq>(a: Option<T>, b: Option<T>) -> bool {
+fn known_to_differ<T: PartialEq>(a: Option<T>, b: Option<T>) -> bool {
     matches!((a, b), (Some(a), Some(b)) if a != b)
 }
 
 /// Checks a node that a read found.
-fn read(case: &Case<'_>, path: &Path, at: usize, stat: &Stat, report: &mut CheckReport) {
-    let op = case.ops[at];
-    let change = path.last(stat.mzxid).filter(|change| change.zxid == stat.mzxid);
-    let wrong = match change {
-        None if path.maybes.iter().any(|maybe| maybe.low < stat.mzxid && stat.mzxid < maybe.high) => return,
+fn check_read(history: &IndexedHistory<'_>, path: &NodeHistory, index: usize, stat: &Stat, report: &mut CheckReport) {
+    let op = history.ops[index];
+    let change = path.last_through(stat.mzxid).filter(|change| change.zxid == stat.mzxid);
+    let violation = match change {
+        None if path.uncertain.iter().any(|candidate| candidate.low < stat.mzxid && stat.mzxid < candidate.high) => {
+            return;
+        }
         None => format!("its mzxid 0x{:x} matches no change of this znode", stat.mzxid),
         Some(change) => match change.after {
-            None => format!("it had been deleted by {}", case.ops[change.op]),
-            Some(node) if differ(node.version, Some(stat.version)) => {
+            None => format!("it had been deleted by {}", history.ops[change.op]),
+            Some(node) if known_to_differ(node.version, Some(stat.version)) => {
                 format!(
                     "version {}, but {} produced version {:?}",
                     stat.version,
-                    case.ops[change.op],
+                    history.ops[change.op],
                     node.version.unwrap_or(-1)
                 )
             }
-            Some(node) if differ(node.czxid, Some(stat.czxid)) => {
-                format!("czxid 0x{:x} is not that of {}", stat.czxid, case.ops[change.op])
+            Some(node) if known_to_differ(node.czxid, Some(stat.czxid)) => {
+                format!("czxid 0x{:x} is not that of {}", stat.czxid, history.ops[change.op])
             }
             Some(_) if stat.mzxid > op.zxid => {
                 format!("mzxid 0x{:x} is newer than the zxid of the response", stat.mzxid)
             }
-            Some(_) => match path.after(stat.mzxid).filter(|next| next.zxid <= case.seen[at]) {
-                Some(next) => format!("mzxid 0x{:x}, though the session had seen {}", stat.mzxid, case.ops[next.op]),
+            Some(_) => match path.first_after(stat.mzxid).filter(|next| next.zxid <= history.last_seen_zxid[index]) {
+                Some(next) => format!("mzxid 0x{:x}, though the session had seen {}", stat.mzxid, history.ops[next.op]),
                 None => return,
             },
         },
     };
-    report.broken(READS, || format!("{op}: {wrong}"));
+    report.add_violation(READ_GUARANTEE, || format!("{op}: {violation}"));
 }
 
-/// Checks an operation that was refused.
-fn refusal(case: &Case<'_>, model: &Model<'_>, at: usize, report: &mut CheckReport) {
-    let op = case.ops[at];
-    let low = if op.request.is_write() { case.low(at) } else { case.seen[at] };
+/// Checks that some state that the operation may have seen explains its error.
+fn check_error(history: &IndexedHistory<'_>, model: &Model<'_>, index: usize, report: &mut CheckReport) {
+    let op = history.ops[index];
+    let low = if op.request.is_write() { history.lower_bound(index) } else { history.last_seen_zxid[index] };
     let request = match &op.request {
         OpRequest::Multi(parts) => {
             let failed = parts.iter().zip(responses(op)).find(|(_, result)| **result == OpResponse::Error(op.err));
@@ -152,12 +189,13 @@ fn refusal(case: &Case<'_>, model: &Model<'_>, at: usize, report: &mut CheckRepo
         }
         request => request,
     };
-    let so = |path: &str, so: &dyn Fn(Option<Node>) -> bool| model.path(path).may_be(low, op.zxid, so);
-    let absent = |path: &str| so(path, &|node| node.is_none());
-    let (justified, whose) = match (op.err, request) {
+    let may_satisfy =
+        |path: &str, predicate: &dyn Fn(Option<Node>) -> bool| model.path(path).may_satisfy(low, op.zxid, predicate);
+    let absent = |path: &str| may_satisfy(path, &|node| node.is_none());
+    let (justified, subject) = match (op.err, request) {
         (NO_NODE, OpRequest::Create { path, .. }) => {
-            let above = parent(path).unwrap_or("/");
-            (absent(above), above)
+            let parent_path = parent(path).unwrap_or("/");
+            (absent(parent_path), parent_path)
         }
         (
             NO_NODE,
@@ -168,88 +206,93 @@ fn refusal(case: &Case<'_>, model: &Model<'_>, at: usize, report: &mut CheckRepo
             | OpRequest::Exists { path, .. }
             | OpRequest::Children { path, .. },
         ) => (absent(path), path.as_str()),
-        (NODE_EXISTS, OpRequest::Create { path, .. }) => (so(path, &|node| node.is_some()), path.as_str()),
+        (NODE_EXISTS, OpRequest::Create { path, .. }) => (may_satisfy(path, &|node| node.is_some()), path.as_str()),
         (
             BAD_VERSION,
             OpRequest::Set { path, version, .. }
             | OpRequest::Delete { path, version }
             | OpRequest::Check { path, version },
         ) => {
-            let other = |node: Option<Node>| node.is_some_and(|node| node.version.is_none_or(|is| is != *version));
-            (*version >= 0 && so(path, &other), path.as_str())
+            let has_other_version =
+                |node: Option<Node>| node.is_some_and(|node| node.version.is_none_or(|actual| actual != *version));
+            (*version >= 0 && may_satisfy(path, &has_other_version), path.as_str())
         }
         (NOT_EMPTY, OpRequest::Delete { path, .. }) => {
             let mut children = model.children.get(path.as_str()).into_iter().flatten();
-            let stray = model.stray.keys().any(|stray| parent(stray) == Some(path));
-            (stray || children.any(|child| so(child, &|node| node.is_some())), path.as_str())
+            let unresolved = model.unresolved_sequentials.keys().any(|unresolved| parent(unresolved) == Some(path));
+            (unresolved || children.any(|child| may_satisfy(child, &|node| node.is_some())), path.as_str())
         }
-        // The request arrived too late and was not executed: a server may response this at any time.
+        // The session had moved to another server, so the request was not executed. That is valid in any state.
         (SESSION_MOVED, _) => return,
         _ => (false, "/"),
     };
     if !justified {
-        let node = model.path(whose);
-        let guarantee = if op.request.is_write() { REASON } else { READS };
-        report.broken(guarantee, || {
+        let node = model.path(subject);
+        let guarantee = if op.request.is_write() { ERROR_GUARANTEE } else { READ_GUARANTEE };
+        report.add_violation(guarantee, || {
             format!(
-                "{op}: no state of {whose} since zxid 0x{low:x} explains this response; {}",
-                by(case, node.last(op.zxid))
+                "{op}: no state of {subject} since zxid 0x{low:x} explains this response; {}",
+                describe_previous(history, node.last_through(op.zxid))
             )
         });
     }
 }
 
-const NO_NODE: i32 = -101;
-const BAD_VERSION: i32 = -103;
-const NODE_EXISTS: i32 = -110;
-const NOT_EMPTY: i32 = -111;
-const SESSION_MOVED: i32 = -118;
-
 /// Checks the lists of a node's children. Each list is the state at its pzxid.
-fn children(case: &Case<'_>, model: &Model<'_>, path: &str, mut lists: Vec<Listing<'_>>, report: &mut CheckReport) {
+fn check_child_lists(
+    history: &IndexedHistory<'_>,
+    model: &Model<'_>,
+    path: &str,
+    mut lists: Vec<Listing<'_>>,
+    report: &mut CheckReport,
+) {
     let children = model.children.get(path).map_or(&[][..], Vec::as_slice);
     let mut changes: Vec<(&Change, &str)> = Vec::new();
     for &child in children {
-        changes.extend(comings_and_goings(&model.path(child).changes).map(|change| (change, child)));
+        changes.extend(creates_and_deletes(&model.path(child).changes).map(|change| (change, child)));
     }
     changes.sort_by_key(|(change, _)| (change.zxid, change.part));
-    lists.sort_by_key(|(_, _, stat)| stat.pzxid);
-    let (mut there, mut next) = (BTreeSet::new(), 0);
-    for (at, names, stat) in lists {
-        let op = case.ops[at];
+    lists.sort_by_key(|listing| listing.stat.pzxid);
+    let (mut existing, mut next) = (BTreeSet::new(), 0);
+    for Listing { index, names, stat } in lists {
+        let op = history.ops[index];
         while let Some((change, child)) = changes.get(next).filter(|(change, _)| change.zxid <= stat.pzxid) {
             if change.after.is_some() {
-                there.insert(*child)
+                existing.insert(*child)
             } else {
-                there.remove(child)
+                existing.remove(child)
             };
             next += 1;
         }
         let listed: BTreeSet<String> = names.iter().map(|name| format!("{path}/{name}")).collect();
         for child in &listed {
-            let stray = child.len() > 10 && model.stray.contains_key(&child[..child.len() - 10]);
-            if !there.contains(child.as_str()) && !stray && !model.path(child).is_uncertain(stat.pzxid, stat.pzxid) {
-                let last = by(case, model.path(child).last(stat.pzxid));
-                report.broken(LISTS, || format!("{op}: {child} should not be listed; {last}"));
+            let unresolved = child.len() > SEQUENCE_DIGITS
+                && model.unresolved_sequentials.contains_key(&child[..child.len() - SEQUENCE_DIGITS]);
+            if !existing.contains(child.as_str())
+                && !unresolved
+                && !model.path(child).is_uncertain(stat.pzxid, stat.pzxid)
+            {
+                let last = describe_previous(history, model.path(child).last_through(stat.pzxid));
+                report.add_violation(CHILDREN_GUARANTEE, || format!("{op}: {child} should not be listed; {last}"));
             }
         }
-        for child in there.iter().filter(|child| !listed.contains(**child)) {
+        for child in existing.iter().filter(|child| !listed.contains(**child)) {
             if !model.path(child).is_uncertain(stat.pzxid, stat.pzxid) {
-                let last = by(case, model.path(child).last(stat.pzxid));
-                report.broken(LISTS, || format!("{op}: {child} is missing; {last}"));
+                let last = describe_previous(history, model.path(child).last_through(stat.pzxid));
+                report.add_violation(CHILDREN_GUARANTEE, || format!("{op}: {child} is missing; {last}"));
             }
         }
-        let late = changes.get(next).filter(|(change, _)| change.zxid <= case.seen[at]);
-        if let Some((change, child)) = late {
-            report.broken(LISTS, || {
+        let missed = changes.get(next).filter(|(change, _)| change.zxid <= history.last_seen_zxid[index]);
+        if let Some((change, child)) = missed {
+            report.add_violation(CHILDREN_GUARANTEE, || {
                 format!(
                     "{op}: the list is as of zxid 0x{:x}, but the session had seen the change to {child} by {}",
-                    stat.pzxid, case.ops[change.op]
+                    stat.pzxid, history.ops[change.op]
                 )
             });
         }
         if stat.pzxid > op.zxid {
-            report.broken(LISTS, || {
+            report.add_violation(CHILDREN_GUARANTEE, || {
                 format!("{op}: the list is as of zxid 0x{:x}, which is newer than the zxid of the response", stat.pzxid)
             });
         }
@@ -257,7 +300,11 @@ fn children(case: &Case<'_>, model: &Model<'_>, path: &str, mut lists: Vec<Listi
 }
 
 /// Returns the changes that created or deleted a node.
-fn comings_and_goings(changes: &[Change]) -> impl Iterator<Item = &Change> {
-    let was = |at: usize| at > 0 && changes[at - 1].after.is_some();
-    changes.iter().enumerate().filter(move |(at, change)| change.after.is_some() != was(*at)).map(|(_, change)| change)
+fn creates_and_deletes(changes: &[Change]) -> impl Iterator<Item = &Change> {
+    let existed_before = |index: usize| index > 0 && changes[index - 1].after.is_some();
+    changes
+        .iter()
+        .enumerate()
+        .filter(move |(index, change)| change.after.is_some() != existed_before(*index))
+        .map(|(_, change)| change)
 }

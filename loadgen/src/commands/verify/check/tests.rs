@@ -14,7 +14,7 @@ const BEFORE: &str = "a watch fires before anything newer is seen";
 const ONCE: &str = "a watch fires once, and for a reason";
 
 fn check(entries: &[Entry]) -> CheckReport {
-    super::check(entries, true)
+    super::check_history(entries, true)
 }
 
 /// A history in progress: operations follow one another, and each takes one tick.
@@ -111,7 +111,7 @@ impl HistoryBuilder {
         self.op(session, request, Some((zxid, 0)), response)
     }
 
-    fn refused(self, session: i64, request: OpRequest, zxid: i64, err: i32) -> HistoryBuilder {
+    fn failed(self, session: i64, request: OpRequest, zxid: i64, err: i32) -> HistoryBuilder {
         self.op(session, request, Some((zxid, err)), OpResponse::Nothing)
     }
 
@@ -134,7 +134,7 @@ impl HistoryBuilder {
         self
     }
 
-    fn fine(self) -> HistoryBuilder {
+    fn assert_valid(self) -> HistoryBuilder {
         let report = check(&self.entries);
         assert!(report.violations.is_empty(), "{:#?}", report.violations);
         self
@@ -150,7 +150,7 @@ impl HistoryBuilder {
     /// Asserts that this guarantee is broken, perhaps among others, and that the proof contains `names`.
     fn breaks_also(self, guarantee: &str, names: &str) {
         let report = check(&self.entries);
-        let proof = report.violations.iter().find(|told| told.starts_with(guarantee));
+        let proof = report.violations.iter().find(|reported| reported.starts_with(guarantee));
         assert!(proof.is_some_and(|proof| proof.contains(names)), "{guarantee}, {names}: {:#?}", report.violations);
     }
 }
@@ -177,7 +177,10 @@ fn set_and_delete_must_match_the_existing_znode() {
     ] {
         HistoryBuilder::new().done(2, request, 2, response).breaks(FITS, why);
     }
-    HistoryBuilder::new().done(2, set_at(0), 2, changed(2, 1)).done(2, delete("/a"), 3, OpResponse::Nothing).fine();
+    HistoryBuilder::new()
+        .done(2, set_at(0), 2, changed(2, 1))
+        .done(2, delete("/a"), 3, OpResponse::Nothing)
+        .assert_valid();
 }
 
 #[test]
@@ -185,17 +188,17 @@ fn error_response_must_be_justified_by_the_state() {
     for (request, err) in
         [(delete("/a"), -101), (set_at(0), -103), (node("/b", "b1"), -110), (delete("/a"), -111), (set("/a", "a2"), -5)]
     {
-        HistoryBuilder::new().refused(2, request, 1, err).breaks(REASON, "client 2");
+        HistoryBuilder::new().failed(2, request, 1, err).breaks(REASON, "client 2");
     }
-    let builder = HistoryBuilder::new().refused(2, node("/a", "a2"), 1, -110).refused(2, set_at(4), 1, -103);
-    builder.refused(2, delete("/b"), 1, -101).fine();
+    let builder = HistoryBuilder::new().failed(2, node("/a", "a2"), 1, -110).failed(2, set_at(4), 1, -103);
+    builder.failed(2, delete("/b"), 1, -101).assert_valid();
 }
 
 #[test]
 fn multi_error_must_be_justified_by_its_failed_operation() {
     let multi = |version| OpRequest::Multi(vec![node("/b", "b1"), OpRequest::Check { path: "/a".into(), version }]);
     let failed = || OpResponse::Results(vec![OpResponse::Error(0), OpResponse::Error(-103)]);
-    let builder = HistoryBuilder::new().op(2, multi(4), Some((1, -103)), failed()).fine();
+    let builder = HistoryBuilder::new().op(2, multi(4), Some((1, -103)), failed()).assert_valid();
     builder.op(2, multi(0), Some((1, -103)), failed()).breaks(REASON, "check /a at version 0");
 }
 
@@ -204,7 +207,7 @@ fn a_read_is_not_older_than_what_the_session_has_seen() {
     // Another session may be behind.
     let builder =
         HistoryBuilder::new().done(1, set("/a", "a2"), 2, changed(2, 1)).done(2, get("/a", false), 1, data("a1", 1, 0));
-    builder.fine().done(1, get("/a", false), 2, data("a1", 1, 0)).breaks(READS, "set /a = a2");
+    builder.assert_valid().done(1, get("/a", false), 2, data("a1", 1, 0)).breaks(READS, "set /a = a2");
 }
 
 #[test]
@@ -212,7 +215,7 @@ fn lost_acknowledged_write_is_a_violation() {
     // Without the sync, the server might not have had the write yet.
     HistoryBuilder::new()
         .done(2, sync(), 1, OpResponse::Nothing)
-        .refused(2, get("/a", false), 1, -101)
+        .failed(2, get("/a", false), 1, -101)
         .breaks(READS, "create /a = a1");
     let builder = HistoryBuilder::new().done(1, node("/a/x", "x1"), 2, made("/a/x", 2)).done(
         1,
@@ -220,14 +223,14 @@ fn lost_acknowledged_write_is_a_violation() {
         2,
         listed(&["x"], 2),
     );
-    builder.fine().done(1, children(false), 2, listed(&[], 2)).breaks(LISTS, "/a/x is missing");
+    builder.assert_valid().done(1, children(false), 2, listed(&[], 2)).breaks(LISTS, "/a/x is missing");
 }
 
 #[test]
 fn read_value_must_come_from_an_accepted_write_to_that_znode() {
     HistoryBuilder::new().done(2, get("/a", false), 1, data("never", 1, 0)).breaks(WRITTEN, "no client wrote");
-    let refused = HistoryBuilder::new().refused(1, set_at(5), 1, -103);
-    refused.done(2, get("/a", false), 2, data("a2", 2, 1)).breaks_also(WRITTEN, "whose write was rejected");
+    let failed = HistoryBuilder::new().failed(1, set_at(5), 1, -103);
+    failed.done(2, get("/a", false), 2, data("a2", 2, 1)).breaks_also(WRITTEN, "whose write was rejected");
     let elsewhere = HistoryBuilder::new().done(1, node("/b", "b1"), 2, made("/b", 2));
     elsewhere.done(2, get("/a", false), 2, data("b1", 2, 1)).breaks_also(WRITTEN, "which was written to another znode");
 }
@@ -237,13 +240,13 @@ fn writes_with_unknown_outcomes_may_have_replaced_a_znode() {
     let read = |builder: HistoryBuilder| {
         builder.lost(2, set("/a", "a3")).done(3, get("/a", false), 4, OpResponse::Data("a3".into(), stat(3, 4, 1)))
     };
-    read(HistoryBuilder::new().lost(2, delete("/a")).lost(2, node("/a", "a2"))).fine();
+    read(HistoryBuilder::new().lost(2, delete("/a")).lost(2, node("/a", "a2"))).assert_valid();
     read(HistoryBuilder::new()).breaks(READS, "czxid 0x3 is not that of");
 }
 
 #[test]
 fn stat_must_match_an_actual_change() {
-    for (path, zxid, told, why) in [
+    for (path, zxid, reported, why) in [
         ("/a", 5, stat(1, 5, 1), "its mzxid 0x5 matches no change of this znode"),
         ("/a", 1, stat(7, 1, 0), "czxid 0x7 is not that of"),
         ("/a", 1, stat(1, 1, 4), "version 4, but"),
@@ -253,8 +256,8 @@ fn stat_must_match_an_actual_change() {
         let builder = HistoryBuilder::new().done(1, set("/a", "a2"), 2, changed(2, 1));
         let builder =
             builder.done(1, node("/gone", "g1"), 3, made("/gone", 3)).done(1, delete("/gone"), 4, OpResponse::Nothing);
-        let builder = builder.done(2, exists("/a", false), 1, changed(1, 0)).fine();
-        builder.done(2, exists(path, false), zxid, OpResponse::Stat(told)).breaks(READS, why);
+        let builder = builder.done(2, exists("/a", false), 1, changed(1, 0)).assert_valid();
+        builder.done(2, exists(path, false), zxid, OpResponse::Stat(reported)).breaks(READS, why);
     }
 }
 
@@ -272,15 +275,15 @@ fn child_list_must_match_a_state_that_the_session_may_see() {
             1,
             listed(&[], 1),
         );
-        builder.fine().done(session, children(false), zxid, response).breaks(LISTS, why);
+        builder.assert_valid().done(session, children(false), zxid, response).breaks(LISTS, why);
     }
 }
 
 #[test]
 fn write_with_unknown_outcome_applies_at_most_once_and_not_before_it_was_sent() {
     let lost = HistoryBuilder::new().lost(1, set("/a", "a2"));
-    lost.clone().done(2, get("/a", false), 2, data("a1", 1, 0)).fine();
-    let seen = lost.done(2, get("/a", false), 2, data("a2", 2, 1)).fine();
+    lost.clone().done(2, get("/a", false), 2, data("a1", 1, 0)).assert_valid();
+    let seen = lost.done(2, get("/a", false), 2, data("a2", 2, 1)).assert_valid();
     seen.done(2, get("/a", false), 4, data("a2", 4, 2)).breaks_also(WRITTEN, "took effect at another zxid");
     let late = HistoryBuilder::new().done(1, node("/b", "b1"), 3, made("/b", 3)).lost(1, set("/a", "a2"));
     late.done(2, get("/a", false), 3, data("a2", 2, 1)).breaks(WRITTEN, "which is older than");
@@ -291,11 +294,11 @@ fn ephemerals_disappear_exactly_when_their_session_closes() {
     let held =
         HistoryBuilder::new().done(1, lock("e1"), 2, locked(1, 2)).done(2, get("/a", false), 2, data("a1", 1, 0));
     // The session may have ended by itself, unless a later operation of it proves that it had not.
-    let gone = held.refused(2, get("/e", false), 3, -101).fine();
+    let gone = held.failed(2, get("/e", false), 3, -101).assert_valid();
     gone.done(1, set("/a", "a2"), 4, changed(4, 1)).breaks(READS, "create ephemeral /e = e1");
     let closed =
         HistoryBuilder::new().done(1, lock("e1"), 2, locked(1, 2)).done(1, OpRequest::Close, 3, OpResponse::Nothing);
-    let closed = closed.done(2, get("/a", false), 3, data("a1", 1, 0)).fine();
+    let closed = closed.done(2, get("/a", false), 3, data("a1", 1, 0)).assert_valid();
     let still = OpResponse::Data("e1".into(), Stat { owner: 1, ..stat(2, 2, 0) });
     closed.done(2, get("/e", false), 3, still).breaks(READS, "closeSession");
 }
@@ -305,16 +308,16 @@ fn observed_set_with_unknown_outcome_keeps_a_znode_ephemeral() {
     let seen = OpResponse::Data("e2".into(), Stat { owner: 1, ..stat(2, 3, 1) });
     let builder = HistoryBuilder::new().done(1, lock("e1"), 2, locked(1, 2)).lost(3, set("/e", "e2"));
     let builder = builder.done(2, get("/e", false), 3, seen).done(1, OpRequest::Close, 4, OpResponse::Nothing);
-    let builder = builder.done(2, set("/a", "a2"), 5, changed(5, 1)).refused(2, set("/e", "e3"), 5, -101);
-    builder.done(2, lock("e4"), 6, locked(2, 6)).fine();
+    let builder = builder.done(2, set("/a", "a2"), 5, changed(5, 1)).failed(2, set("/e", "e3"), 5, -101);
+    builder.done(2, lock("e4"), 6, locked(2, 6)).assert_valid();
 }
 
 #[test]
 fn session_close_need_not_fire_a_watch_on_a_possibly_deleted_ephemeral() {
     // The delete was done at 3: before the next write of its session.
     let builder = HistoryBuilder::new().done(1, lock("e1"), 2, locked(1, 2)).lost(3, delete("/e"));
-    let builder = builder.done(3, set("/a", "a2"), 4, changed(4, 1)).refused(2, exists("/e", true), 4, -101);
-    builder.done(1, OpRequest::Close, 5, OpResponse::Nothing).done(2, set("/a", "a3"), 6, changed(6, 2)).fine();
+    let builder = builder.done(3, set("/a", "a2"), 4, changed(4, 1)).failed(2, exists("/e", true), 4, -101);
+    builder.done(1, OpRequest::Close, 5, OpResponse::Nothing).done(2, set("/a", "a3"), 6, changed(6, 2)).assert_valid();
 }
 
 #[test]
@@ -325,7 +328,7 @@ fn session_must_not_expire_before_its_timeout() {
     early.entries.push(Entry::Expired { client: 1, session: 1, at: 999_000_000 });
     early.breaks("a session lives as long as it is heard", "create /a = a1");
     builder.entries.push(Entry::Expired { client: 1, session: 1, at: 1_001_000_000 });
-    builder.fine();
+    builder.assert_valid();
 }
 
 fn good() -> Vec<Entry> {
@@ -334,7 +337,7 @@ fn good() -> Vec<Entry> {
 
 /// Asserts that the check notices at least this share of all changes of a kind to the recorded history. Some make no
 /// difference.
-fn every(what: &str, share: f64, change: impl Fn(&mut Entry)) {
+fn assert_detected(what: &str, share: f64, change: impl Fn(&mut Entry)) {
     let history = good();
     let (mut tried, mut caught) = (0, 0);
     for at in 0..history.len() {
@@ -357,38 +360,38 @@ fn recorded_history_has_no_violations() {
 
 #[test]
 fn mutations_of_a_recorded_history_are_detected() {
-    every("a value that was read", 1.0, |entry| {
+    assert_detected("a value that was read", 1.0, |entry| {
         if let Entry::Op(Op { response: OpResponse::Data(data, _), .. }) = entry {
             data.push('x');
         }
     });
-    every("a version that was read", 1.0, |entry| {
+    assert_detected("a version that was read", 1.0, |entry| {
         if let Entry::Op(Op { response: OpResponse::Data(_, stat), .. }) = entry {
             stat.version += 1;
         }
     });
-    every("a name in a list", 1.0, |entry| {
+    assert_detected("a name in a list", 1.0, |entry| {
         if let Entry::Op(Op { response: OpResponse::Children(names, _), .. }) = entry {
             drop(names.pop());
         }
     });
-    every("a write that is forgotten", 0.9, |entry| {
+    assert_detected("a write that is forgotten", 0.9, |entry| {
         if let Entry::Op(op) = entry
-            && op.is_done()
+            && op.is_ok()
             && matches!(op.request, OpRequest::Set { .. })
         {
             op.err = -103;
         }
     });
-    every("a zxid that is too low", 0.9, |entry| {
+    assert_detected("a zxid that is too low", 0.9, |entry| {
         if let Entry::Op(op) = entry
-            && op.is_done()
+            && op.is_ok()
             && op.request.is_write()
         {
             op.zxid -= 1;
         }
     });
-    every("an event of another node", 1.0, |entry| {
+    assert_detected("an event of another node", 1.0, |entry| {
         if let Entry::Event { path, .. } = entry {
             path.push('x');
         }
@@ -421,7 +424,7 @@ fn two_writes_do_not_share_a_zxid() {
 fn sync_must_catch_up_with_earlier_writes() {
     let builder =
         HistoryBuilder::new().done(1, set("/a", "a2"), 2, changed(2, 1)).done(2, sync(), 1, OpResponse::Nothing);
-    assert!(super::check(&builder.entries, false).violations.is_empty());
+    assert!(super::check_history(&builder.entries, false).violations.is_empty());
     builder.breaks("after a sync nothing is older than what was seen before it", "set /a = a2");
 }
 
@@ -434,7 +437,7 @@ fn sequence_numbers_rise() {
         sequential: true,
     };
     let builder = HistoryBuilder::new().done(1, queued("x"), 2, made("/q/x-0000000004", 2));
-    let builder = builder.done(1, queued("y"), 3, made("/q/y-0000000005", 3)).fine();
+    let builder = builder.done(1, queued("y"), 3, made("/q/y-0000000005", 3)).assert_valid();
     let rise = "sequence numbers rise";
     builder.done(1, queued("z"), 4, made("/q/z-0000000005", 4)).breaks(rise, "create sequential /q/z- = z");
     HistoryBuilder::new().done(1, queued("x"), 2, made("/q/x-12", 2)).breaks(rise, "created /q/x-12");
@@ -446,20 +449,22 @@ fn writes_of_a_session_take_effect_in_the_order_in_which_they_were_asked() {
     let order = "a session's writes take effect in order: client 1's create /c = c1 ";
     builder.clone().done(1, node("/c", "c1"), 2, made("/c", 2)).at_once().breaks_also(order, "create /b = b1");
     // A concurrent create of another session may come first.
-    builder.done(2, node("/c", "c1"), 2, made("/c", 2)).at_once().fine();
+    builder.done(2, node("/c", "c1"), 2, made("/c", 2)).at_once().assert_valid();
 }
 
 #[test]
 fn error_response_must_be_as_current_as_a_write() {
-    let builder =
-        HistoryBuilder::new().done(1, set("/a", "a2"), 5, changed(5, 1)).refused(2, node("/a", "a3"), 5, -110).fine();
+    let builder = HistoryBuilder::new()
+        .done(1, set("/a", "a2"), 5, changed(5, 1))
+        .failed(2, node("/a", "a3"), 5, -110)
+        .assert_valid();
     let current = "refusals are as current as writes: client 2's create /a = a4";
-    builder.refused(2, node("/a", "a4"), 4, -110).breaks_also(current, "was sent after");
+    builder.failed(2, node("/a", "a4"), 4, -110).breaks_also(current, "was sent after");
 }
 
 #[test]
 fn operation_after_session_close_is_a_violation() {
-    let builder = HistoryBuilder::new().done(1, OpRequest::Close, 2, OpResponse::Nothing).fine();
+    let builder = HistoryBuilder::new().done(1, OpRequest::Close, 2, OpResponse::Nothing).assert_valid();
     let ended = "a session that has ended does nothing more";
     builder.done(1, get("/a", false), 2, data("a1", 1, 0)).breaks(ended, "get /a");
 }
@@ -472,7 +477,7 @@ fn watch_must_fire_once_and_before_newer_data_is_read() {
     let idle = HistoryBuilder::new().done(2, get("/a", true), 1, data("a1", 1, 0));
     let watched = idle.clone().done(1, set("/a", "a2"), 2, changed(2, 1));
     read(watched.clone()).breaks(BEFORE, "get /a");
-    let good = read(watched.event(2, 2, WatcherEvent::DATA_CHANGED, "/a")).fine();
+    let good = read(watched.event(2, 2, WatcherEvent::DATA_CHANGED, "/a")).assert_valid();
     good.event(2, 2, WatcherEvent::DATA_CHANGED, "/a").breaks(ONCE, "had already fired");
     idle.event(2, -1, WatcherEvent::DATA_CHANGED, "/a").breaks(ONCE, "no such change had happened");
 }
@@ -487,11 +492,11 @@ fn child_and_exists_watches_must_fire_before_newer_data_is_read() {
         made("/a/x", 2),
     );
     let absent =
-        HistoryBuilder::new().refused(2, exists("/b", true), 1, -101).done(1, node("/b", "b1"), 2, made("/b", 2));
+        HistoryBuilder::new().failed(2, exists("/b", true), 1, -101).done(1, node("/b", "b1"), 2, made("/b", 2));
     for (watched, kind, path) in [(parent, WatcherEvent::CHILDREN_CHANGED, "/a"), (absent, WatcherEvent::CREATED, "/b")]
     {
         read(watched.clone()).breaks(BEFORE, &format!("change of {path} at 0x2"));
-        read(watched.event(2, 2, kind, path)).fine();
+        read(watched.event(2, 2, kind, path)).assert_valid();
     }
 }
 
@@ -500,7 +505,10 @@ fn recreating_a_child_after_a_delete_with_unknown_outcome_fires_the_child_watch(
     // The delete was done at 3: before the next write of its session.
     let builder = HistoryBuilder::new().done(1, node("/a/x", "x1"), 2, made("/a/x", 2)).lost(2, delete("/a/x"));
     let builder = builder.done(2, node("/b", "b1"), 4, made("/b", 4)).done(3, children(true), 4, listed(&[], 3));
-    builder.done(1, node("/a/x", "x2"), 5, made("/a/x", 5)).event(3, 5, WatcherEvent::CHILDREN_CHANGED, "/a").fine();
+    builder
+        .done(1, node("/a/x", "x2"), 5, made("/a/x", 5))
+        .event(3, 5, WatcherEvent::CHILDREN_CHANGED, "/a")
+        .assert_valid();
 }
 
 #[test]
@@ -517,10 +525,10 @@ fn event_must_belong_to_the_first_change_after_the_watch() {
 fn restored_exists_watch_may_miss_a_znode_created_and_deleted_meanwhile() {
     let read = |builder: HistoryBuilder, zxid| builder.done(2, get("/a", false), zxid, data("a1", 1, 0));
     let builder =
-        HistoryBuilder::new().refused(2, exists("/b", true), 1, -101).done(1, node("/b", "b1"), 2, made("/b", 2));
+        HistoryBuilder::new().failed(2, exists("/b", true), 1, -101).done(1, node("/b", "b1"), 2, made("/b", 2));
     let (data, exist, child) = (Vec::new(), vec!["/b".to_owned()], Vec::new());
-    let taken_up = OpRequest::SetWatches { since: 1, data, exist, child };
-    let builder = builder.done(1, delete("/b"), 3, OpResponse::Nothing).done(2, taken_up, 3, OpResponse::Nothing);
-    let builder = read(builder, 3).fine().done(1, node("/b", "b2"), 4, made("/b", 4));
+    let set_watches = OpRequest::SetWatches { since: 1, data, exist, child };
+    let builder = builder.done(1, delete("/b"), 3, OpResponse::Nothing).done(2, set_watches, 3, OpResponse::Nothing);
+    let builder = read(builder, 3).assert_valid().done(1, node("/b", "b2"), 4, made("/b", 4));
     read(builder, 4).breaks(BEFORE, "change of /b at 0x4");
 }

@@ -1,17 +1,17 @@
 //! Bar charts: a metric of several systems, with its range over the repetitions.
 
-use super::draw::{Anchor, Axis, Chart, NARROW, Svg, fill, fitted, width_of};
-use super::sections::{Section, System, primary};
+use crate::reports::draw::{Anchor, Axis, Chart, ChartBuilder, NARROW_WIDTH, ellipsize, fill_class, text_width};
+use crate::reports::sections::{Section, System, primary_series};
 use crate::results::metric::{Better, Metric};
-use crate::results::verdict::{Finding, Outcome, factor};
+use crate::results::verdict::{Finding, Outcome, format_ratio};
 use itertools::Itertools;
 
-const ROW: f64 = 19.0;
+const ROW_HEIGHT: f64 = 19.0;
 const MARGIN: f64 = 8.0;
 /// Width of the ratio to the baseline and its verdict.
-const VERDICT: f64 = 118.0;
+const VERDICT_WIDTH: f64 = 118.0;
 /// Maximum number of loads in the overview; each has its own bars further down.
-const OVERVIEW: usize = 6;
+const MAX_OVERVIEW_LOADS: usize = 6;
 
 /// Draws each headline metric of a section, in two columns; `None` if there is nothing to compare.
 pub fn headlines(section: &Section, name: String) -> Option<Chart> {
@@ -19,58 +19,66 @@ pub fn headlines(section: &Section, name: String) -> Option<Chart> {
     if section.systems.len() < 2 || metrics.is_empty() {
         return None;
     }
-    let mut svg = Svg::new(&section.title, "medians and ranges");
+    let mut svg = ChartBuilder::new(&section.title, "medians and ranges");
     for row in metrics.chunks(2) {
         let top = svg.bottom;
-        for (metric, left) in row.iter().zip([MARGIN, NARROW + MARGIN]) {
+        for (metric, left) in row.iter().zip([MARGIN, NARROW_WIDTH + MARGIN]) {
             svg.bottom = top;
             let bars = Bars::new(metric, &[section], left, false);
-            bars.caption(&mut svg, "", &direction(metric));
+            bars.caption(&mut svg, "", &label_with_direction(metric));
             bars.draw(&mut svg, section);
         }
     }
     Some(svg.finish(name, metrics.iter().map(|metric| describe(metric, section)).join(" ")))
 }
 
-/// Draws the primary metric of the first loads, each with one scale for all disks; `None` if there is nothing to compare.
+/// Draws the primary metric of the first loads, each with one scale for all disks; `None` if there is nothing to
+/// compare.
 pub fn overview(sections: &[Section], with_verdicts: bool) -> Option<Chart> {
     let compared = sections.iter().filter(|section| section.systems.len() > 1).filter_map(|section| {
         let first = section.measurements().next()?;
-        Some(((first.load.as_ref().unwrap_or(&section.title), &primary(first)?.metric), section))
+        Some(((first.load.as_ref().unwrap_or(&section.title), &primary_series(first)?.metric), section))
     });
     let compared = compared.collect_vec();
     let loads = compared.iter().map(|(load, _)| *load).unique_by(|(name, metric)| (*name, &metric.key)).collect_vec();
-    let has_ratios = sections.iter().flat_map(Section::measurements).any(|one| one.baseline_ratio.is_some());
-    let part = if loads.len() > OVERVIEW { format!("the first {OVERVIEW} workloads") } else { String::new() };
+    let has_ratios =
+        sections.iter().flat_map(Section::measurements).any(|measurement| measurement.baseline_ratio.is_some());
+    let subtitle = if loads.len() > MAX_OVERVIEW_LOADS {
+        format!("the first {MAX_OVERVIEW_LOADS} workloads")
+    } else {
+        String::new()
+    };
     let with_verdicts = with_verdicts && has_ratios;
     let ratios = if with_verdicts { ", ratios to the baseline" } else { "" };
-    let mut svg = Svg::of_width(NARROW, &format!("Medians and ranges{ratios}"), &part);
-    let mut described = Vec::new();
-    for &(load, metric) in loads.iter().take(OVERVIEW) {
+    let mut svg = ChartBuilder::with_width(NARROW_WIDTH, &format!("Medians and ranges{ratios}"), &subtitle);
+    let mut descriptions = Vec::new();
+    for &(load, metric) in loads.iter().take(MAX_OVERVIEW_LOADS) {
         let disks =
             compared.iter().filter(|(key, _)| *key == (load, metric)).map(|(_, section)| *section).collect_vec();
         let bars = Bars::new(metric, &disks, MARGIN, with_verdicts);
-        let heading = format!("{load}: {}", direction(metric));
-        match width_of(&heading) > NARROW {
-            true => [load, &direction(metric)].into_iter().for_each(|line| bars.caption(&mut svg, "strong", line)),
-            false => bars.caption(&mut svg, "strong", &heading),
+        let heading = format!("{load}: {}", label_with_direction(metric));
+        if text_width(&heading) > NARROW_WIDTH {
+            bars.caption(&mut svg, "strong", load);
+            bars.caption(&mut svg, "strong", &label_with_direction(metric));
+        } else {
+            bars.caption(&mut svg, "strong", &heading);
         }
         for section in disks {
             if let Some(disk) = section.measurements().find_map(|measurement| measurement.disk.as_ref()) {
                 bars.caption(&mut svg, "soft", disk);
             }
             bars.draw(&mut svg, section);
-            described.push(format!("{}, {}", section.title, describe(metric, section)));
+            descriptions.push(format!("{}, {}", section.title, describe(metric, section)));
         }
     }
-    (!loads.is_empty()).then(|| svg.finish("00-overview".into(), described.join(" ")))
+    (!loads.is_empty()).then(|| svg.finish("00-overview".into(), descriptions.join(" ")))
 }
 
-fn direction(metric: &Metric) -> String {
+fn label_with_direction(metric: &Metric) -> String {
     format!("{} ({} is better)", metric.label, if metric.better == Better::More { "higher" } else { "lower" })
 }
 
-/// Bars of one metric on one scale. Names and values stand on the bars, which leaves room for both on a phone.
+/// Bars of one metric on one scale. Names and values are drawn over the bars, so that the chart fits a phone.
 struct Bars<'m> {
     metric: &'m Metric,
     axis: Axis,
@@ -82,38 +90,52 @@ struct Bars<'m> {
 impl<'m> Bars<'m> {
     fn new(metric: &'m Metric, sections: &[&Section], left: f64, with_verdicts: bool) -> Bars<'m> {
         let spreads = sections.iter().flat_map(|section| &section.systems).filter_map(|system| system.spread(metric));
-        // The range of a run that stalled is cut off, or it would leave no room for the bars.
+        // Clip the range of a run that stalled: it would shrink all bars.
         let values = spreads.map(|spread| spread.max.min(1.25 * spread.median));
-        let length = NARROW - 2.0 * MARGIN - if with_verdicts { VERDICT } else { 0.0 };
+        let length = NARROW_WIDTH - 2.0 * MARGIN - if with_verdicts { VERDICT_WIDTH } else { 0.0 };
         Bars { metric, axis: Axis::spanning("", metric.unit, values.chain([0.0])), left, length, with_verdicts }
     }
 
-    fn caption(&self, svg: &mut Svg, class: &str, text: &str) {
-        svg.canvas.text(class, (self.left, svg.bottom + 12.0), Anchor::Start, &fitted(text, NARROW));
+    fn caption(&self, svg: &mut ChartBuilder, class: &str, text: &str) {
+        svg.canvas.text(class, (self.left, svg.bottom + 12.0), Anchor::Start, &ellipsize(text, NARROW_WIDTH));
         svg.bottom += 17.0;
     }
 
-    fn draw(&self, svg: &mut Svg, section: &Section) {
-        let (left, place) = (self.left, |value: f64| self.left + self.axis.place(value) * self.length);
+    fn draw(&self, svg: &mut ChartBuilder, section: &Section) {
+        let left = self.left;
+        let to_x = |value: f64| left + self.axis.position(value) * self.length;
         for system in &section.systems {
-            let (top, spread) = (svg.bottom, system.spread(self.metric));
+            let top = svg.bottom;
+            let spread = system.spread(self.metric);
             let value = spread.map_or("–".into(), |spread| self.metric.unit.show(spread.median));
             if let Some(spread) = spread {
-                let (class, length) = (format!("bar {}", fill(system.style)), (place(spread.median) - left).max(1.0));
-                svg.canvas.rect(&class, (left, top), (length, ROW - 2.0), &median_and_range(self.metric, system));
-                svg.canvas.line("whisker", (place(spread.min), top + ROW - 3.0), (place(spread.max), top + ROW - 3.0));
+                let class = format!("bar {}", fill_class(system.style));
+                let length = (to_x(spread.median) - left).max(1.0);
+                svg.canvas.rect(
+                    &class,
+                    (left, top),
+                    (length, ROW_HEIGHT - 2.0),
+                    &median_and_range(self.metric, system),
+                );
+                svg.canvas.line(
+                    "whisker",
+                    (to_x(spread.min), top + ROW_HEIGHT - 3.0),
+                    (to_x(spread.max), top + ROW_HEIGHT - 3.0),
+                );
             }
-            let label = fitted(&system.label, self.length - width_of(&value) - MARGIN);
+            let label = ellipsize(&system.label, self.length - text_width(&value) - MARGIN);
             svg.canvas.text("", (left + 3.0, top + 12.0), Anchor::Start, &label);
             svg.canvas.text("", (left + self.length - 3.0, top + 12.0), Anchor::End, &value);
-            let ratio = system.measurements.first().and_then(|one| one.baseline_ratio);
-            if let Some(ratio) = ratio.filter(|_| self.with_verdicts) {
+            let ratio = system.measurements.first().and_then(|measurement| measurement.baseline_ratio);
+            if self.with_verdicts
+                && let Some(ratio) = ratio
+            {
                 let outcome = Finding { metric: self.metric, values: [0.0; 2], ratio: Some(ratio) }.outcome();
                 let class = if matches!(outcome, Outcome::Better | Outcome::Worse) { "strong" } else { "soft" };
-                let text = format!("{}×, {}", factor(ratio.estimate), outcome.name());
+                let text = format!("{}×, {}", format_ratio(ratio.estimate), outcome.name());
                 svg.canvas.text(class, (left + self.length + 6.0, top + 12.0), Anchor::Start, &text);
             }
-            svg.bottom += ROW;
+            svg.bottom += ROW_HEIGHT;
         }
         svg.bottom += MARGIN;
     }

@@ -1,0 +1,93 @@
+//! A history, indexed for the checks.
+
+use crate::commands::verify::history::{Entry, Op, OpRequest, OpResponse};
+use std::collections::HashMap;
+
+/// A history with the indexes that all checks need.
+#[derive(Default)]
+pub struct IndexedHistory<'h> {
+    pub entries: &'h [Entry],
+    pub ops: Vec<&'h Op>,
+    /// Index into `ops` for each entry.
+    pub op_index: Vec<usize>,
+    /// For each operation, the newest zxid that its session had seen before its response.
+    pub last_seen_zxid: Vec<i64>,
+    /// Like `last_seen_zxid`, but only from responses that reveal state. A failed write and a sync carry the newest
+    /// zxid that the server had applied when it responded, which may be newer than the state that decided them.
+    pub last_state_zxid: Vec<i64>,
+    /// The real-time floor of each operation.
+    pub floor: Vec<Floor>,
+}
+
+/// The newest zxid that any client had seen before an operation was sent.
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Floor {
+    pub zxid: i64,
+    /// Index of the operation that returned it.
+    pub op: usize,
+}
+
+impl<'h> IndexedHistory<'h> {
+    pub fn new(entries: &'h [Entry]) -> IndexedHistory<'h> {
+        let mut history = IndexedHistory { entries, ..IndexedHistory::default() };
+        let mut newest: HashMap<i64, (i64, i64)> = HashMap::new();
+        for entry in entries {
+            history.op_index.push(history.ops.len());
+            if let Entry::Op(op) = entry {
+                let (last_seen_zxid, last_state_zxid) = newest.entry(op.session).or_default();
+                history.last_seen_zxid.push(*last_seen_zxid);
+                history.last_state_zxid.push(*last_state_zxid);
+                if op.returned.is_some() {
+                    *last_seen_zxid = op.zxid.max(*last_seen_zxid);
+                }
+                if op.returned.is_some() && op.reveals_state() {
+                    *last_state_zxid = op.zxid.max(*last_state_zxid);
+                }
+                history.ops.push(op);
+            }
+        }
+        history.floor = history.compute_floors();
+        history
+    }
+
+    fn compute_floors(&self) -> Vec<Floor> {
+        let mut returned: Vec<(u64, usize)> =
+            (0..self.ops.len()).filter_map(|index| Some((self.ops[index].returned?, index))).collect();
+        let mut called: Vec<(u64, usize)> = (0..self.ops.len()).map(|index| (self.ops[index].called, index)).collect();
+        returned.sort_unstable();
+        called.sort_unstable();
+        let mut floors = vec![Floor::default(); self.ops.len()];
+        let mut newest = Floor::default();
+        let mut next = 0;
+        for (called_at, index) in called {
+            while next < returned.len() && returned[next].0 < called_at {
+                let earlier = returned[next].1;
+                newest = newest.max(Floor { zxid: self.ops[earlier].zxid, op: earlier });
+                next += 1;
+            }
+            floors[index] = newest;
+        }
+        floors
+    }
+
+    /// Returns the zxid after which an operation can have taken effect.
+    pub fn lower_bound(&self, index: usize) -> i64 {
+        self.last_state_zxid[index].max(self.floor[index].zxid)
+    }
+}
+
+/// Returns the creates of an operation, with the paths of the new nodes.
+pub fn created_nodes(op: &Op) -> impl Iterator<Item = (&OpRequest, &str)> {
+    op.request.parts().iter().zip(responses(op)).filter_map(|(request, response)| match response {
+        OpResponse::Created(path, _) => Some((request, path.as_str())),
+        _ => None,
+    })
+}
+
+/// Returns the responses to the parts of an operation.
+pub fn responses(op: &Op) -> &[OpResponse] {
+    match &op.response {
+        OpResponse::Results(results) => results,
+        single => std::slice::from_ref(single),
+    }
+}

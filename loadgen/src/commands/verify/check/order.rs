@@ -1,0 +1,134 @@
+//! Checks the guarantees that need only zxids and times: order, sequence numbers and session expiry.
+
+use super::indexed::{Floor, IndexedHistory, created_nodes};
+use super::model::SEQUENCE_DIGITS;
+use super::report::CheckReport;
+use crate::commands::verify::history::{Entry, Op, OpRequest};
+use std::collections::HashMap;
+
+pub fn check(history: &IndexedHistory<'_>, strict_sync: bool, report: &mut CheckReport) {
+    check_session_order(history, report);
+    check_real_time_order(history, strict_sync, report);
+    check_sequence_numbers(history, report);
+    check_expiry(history, report);
+}
+
+/// Checks that the zxids of a session never go back, and that its writes are in order.
+fn check_session_order(history: &IndexedHistory<'_>, report: &mut CheckReport) {
+    let mut newest: HashMap<i64, usize> = HashMap::new();
+    let mut last_write: HashMap<i64, usize> = HashMap::new();
+    let mut closed: HashMap<i64, usize> = HashMap::new();
+    for (index, op) in history.ops.iter().enumerate().filter(|(_, op)| op.returned.is_some()) {
+        if let Some(&previous) = newest.get(&op.session)
+            && history.ops[previous].zxid > op.zxid
+        {
+            report.add_violation("a session's zxids never go back", || {
+                format!("{op} came after {}", history.ops[previous])
+            });
+        }
+        newest.insert(op.session, index);
+        if let Some(&close) = closed.get(&op.session) {
+            report.add_violation("a session that has ended does nothing more", || {
+                format!("{op} received a response after {}", history.ops[close])
+            });
+        }
+        if op.is_ok() && op.request.is_write() {
+            if let Some(&previous) = last_write.get(&op.session)
+                && history.ops[previous].zxid >= op.zxid
+            {
+                report.add_violation("a session's writes take effect in order", || {
+                    format!("{op} was sent after {}", history.ops[previous])
+                });
+            }
+            last_write.insert(op.session, index);
+            if op.request == OpRequest::Close {
+                closed.insert(op.session, index);
+            }
+        }
+    }
+}
+
+/// Checks that each write has a unique zxid, above all that any client had seen before the write was sent. Syncs and
+/// failed writes must not be older than that either, but share the zxid of the preceding transaction.
+fn check_real_time_order(history: &IndexedHistory<'_>, strict_sync: bool, report: &mut CheckReport) {
+    let mut write_by_zxid: HashMap<i64, usize> = HashMap::new();
+    for (index, op) in history.ops.iter().enumerate().filter(|(_, op)| op.returned.is_some()) {
+        let Floor { zxid: floor, op: earlier } = history.floor[index];
+        let describe = || format!("{op} was sent after {} had completed", history.ops[earlier]);
+        if op.is_ok() && op.request.is_write() {
+            if op.zxid <= floor {
+                report.add_violation("writes are in real-time order", describe);
+            }
+            if let Some(other) = write_by_zxid.insert(op.zxid, index) {
+                report.add_violation("each write has a zxid of its own", || format!("{op} and {}", history.ops[other]));
+            }
+        } else if strict_sync && matches!(op.request, OpRequest::Sync { .. }) && op.is_ok() && op.zxid < floor {
+            report.add_violation("after a sync nothing is older than what was seen before it", describe);
+        } else if op.request.is_write() && op.zxid < floor {
+            report.add_violation("refusals are as current as writes", describe);
+        }
+    }
+}
+
+/// Checks that the numbers of sequential nodes rise under each parent.
+fn check_sequence_numbers(history: &IndexedHistory<'_>, report: &mut CheckReport) {
+    let mut by_parent: HashMap<&str, Vec<(i64, i64, &Op)>> = HashMap::new();
+    for op in history.ops.iter().filter(|op| op.is_ok()) {
+        for (request, path) in created_nodes(op) {
+            if let OpRequest::Create { path: prefix, sequential: true, .. } = request {
+                let parent = prefix.rsplit_once('/').map_or("", |(parent, _)| parent);
+                match path
+                    .strip_prefix(prefix.as_str())
+                    .filter(|digits| digits.len() == SEQUENCE_DIGITS)
+                    .map(str::parse)
+                {
+                    Some(Ok(number)) => by_parent.entry(parent).or_default().push((op.zxid, number, op)),
+                    _ => report.add_violation("sequence numbers rise", || format!("{op} created {path}")),
+                }
+            }
+        }
+    }
+    for nodes in by_parent.values_mut() {
+        nodes.sort_by_key(|(zxid, ..)| *zxid);
+        for pair in nodes.windows(2) {
+            let (_, earlier_number, earlier) = pair[0];
+            let (_, later_number, later) = pair[1];
+            if later_number <= earlier_number {
+                report.add_violation("sequence numbers rise", || {
+                    format!("{earlier} got number {earlier_number} and {later} number {later_number}")
+                });
+            }
+        }
+    }
+}
+
+/// Checks that no session expires before its timeout.
+fn check_expiry(history: &IndexedHistory<'_>, report: &mut CheckReport) {
+    let mut timeout: HashMap<i64, u64> = HashMap::new();
+    let mut last_op: HashMap<i64, &Op> = HashMap::new();
+    for entry in history.entries {
+        match entry {
+            Entry::Session { session, timeout_ms, .. } => {
+                timeout.insert(*session, *timeout_ms);
+            }
+            Entry::Op(op) if op.returned.is_some() => {
+                last_op.insert(op.session, op);
+            }
+            Entry::Expired { session, at, client } => {
+                // The server renewed the session when it received this operation, so no earlier than it was sent.
+                if let (Some(op), Some(limit)) = (last_op.get(session), timeout.get(session))
+                    && at.saturating_sub(op.called) < limit * 1_000_000
+                {
+                    report.add_violation("a session lives as long as it is heard", || {
+                        format!(
+                            "session 0x{session:x} of client {client} had expired at {:.6} s, less than its \
+                             timeout of {limit} ms after {op}",
+                            *at as f64 / 1e9
+                        )
+                    });
+                }
+            }
+            _ => {}
+        }
+    }
+}

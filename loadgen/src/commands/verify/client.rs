@@ -1,0 +1,223 @@
+//! A client of `verify`: sends requests, restores its watches after a reconnect, and records everything in the history.
+
+use super::history::{Entry, History, Op, OpRequest, OpResponse, WatchKind};
+use super::script::Script;
+use super::wire;
+use loadgen_driver::engine::pool::{ReconnectingSession, SessionHandler};
+use loadgen_driver::engine::{CheckResult, Connection, ConnectionEvent, Failure, InFlight, Nanos, OpKind, State};
+use loadgen_driver::keyspace::Random;
+use ringkeeper_protocol::error_code::ErrorCode;
+use ringkeeper_protocol::jute::WatcherEvent;
+use std::collections::{BTreeMap, VecDeque};
+
+/// Client that records its requests and observations.
+#[derive(Default)]
+pub struct Client {
+    number: u32,
+    /// Id of the present or last session; 0 before the first one.
+    session: i64,
+    /// Operations in flight, with the time of sending.
+    in_flight: VecDeque<(Nanos, OpRequest)>,
+    /// Operations that wait to be sent.
+    waiting: VecDeque<OpRequest>,
+    /// Watches that have not fired. The value is true if the node existed when the watch was set.
+    watches: BTreeMap<(String, WatchKind), bool>,
+    /// The watches must be set again on the new connection.
+    watches_lost: bool,
+    newest_zxid: i64,
+    script: Option<Script>,
+    /// The client reads the data and the children of each node that it finds in a list.
+    is_recursive: bool,
+}
+
+impl Client {
+    /// Makes a client that follows a script, one dispatched step at a time. It starts at the server `home`.
+    pub fn with_script(number: u32, home: usize, script: Script, random: Random) -> ReconnectingSession<Client> {
+        let mut client =
+            ReconnectingSession::new(Client { number, script: Some(script), ..Client::default() }, home, random);
+        client.unpin();
+        client
+    }
+
+    /// Makes a client that sends these operations to the server `home`. With `is_recursive`, it also reads all nodes
+    /// that it finds in lists.
+    pub fn with_requests(
+        number: u32,
+        home: usize,
+        requests: Vec<OpRequest>,
+        is_recursive: bool,
+    ) -> ReconnectingSession<Client> {
+        let client = Client { number, waiting: requests.into(), is_recursive, ..Client::default() };
+        ReconnectingSession::new(client, home, Random::new(0))
+    }
+
+    pub fn queue_next_step(&mut self, now: Nanos) {
+        if let Some(script) = &mut self.script {
+            self.waiting.extend(script.next(now));
+        }
+    }
+
+    pub fn discard_unsent(&mut self) {
+        self.waiting.clear();
+    }
+
+    /// Tracks a `closeSession`, which the pool sends on the client's behalf.
+    pub fn on_close_sent(&mut self, now: Nanos) {
+        self.in_flight.push_back((now, OpRequest::Close));
+    }
+
+    /// Returns the number of operations that are waiting or in flight.
+    pub fn unfinished(&self) -> usize {
+        self.waiting.len() + self.in_flight.len()
+    }
+
+    fn watched_paths(&self, kind: WatchKind, node_existed: bool) -> Vec<String> {
+        let matching = self.watches.iter().filter(|((_, other), existed)| *other == kind && **existed == node_existed);
+        matching.map(|((path, _), _)| path.clone()).collect()
+    }
+
+    /// Returns the record of an operation without a response.
+    fn op_without_response(&self, called: Nanos, request: OpRequest) -> Op {
+        let (client, session) = (self.number, self.session);
+        Op { client, session, called, returned: None, zxid: 0, err: 0, request, response: OpResponse::Nothing }
+    }
+
+    /// Records the operations in flight with an unknown outcome.
+    pub fn record_unknown_outcomes(&mut self, history: &mut History) {
+        while let Some((called, request)) = self.in_flight.pop_front() {
+            history.record(Entry::Op(self.op_without_response(called, request)));
+        }
+    }
+
+    /// Updates the client's watches and its further requests from a response.
+    fn apply_response(&mut self, request: &OpRequest, err: i32, response: &OpResponse) {
+        match request {
+            // A get of a missing node leaves no watch.
+            OpRequest::Get { path, watch: true } if err == 0 => {
+                self.watches.insert((path.clone(), WatchKind::Data), true);
+            }
+            OpRequest::Exists { path, watch: true } => {
+                self.watches.insert((path.clone(), WatchKind::Data), err == 0);
+            }
+            OpRequest::Children { path, watch: true } if err == 0 => {
+                self.watches.insert((path.clone(), WatchKind::Child), true);
+            }
+            _ => {}
+        }
+        if let Some(script) = &mut self.script {
+            match (request, response) {
+                (OpRequest::Create { sequential: true, .. }, OpResponse::Created(path, _)) => {
+                    script.record_sequential(path)
+                }
+                (
+                    OpRequest::Get { path, .. } | OpRequest::Set { path, .. },
+                    OpResponse::Data(_, stat) | OpResponse::Stat(stat),
+                ) => {
+                    script.record_version(path, stat.version);
+                }
+                _ => {}
+            }
+        }
+        if self.is_recursive
+            && let (OpRequest::Children { path, .. }, OpResponse::Children(names, _)) = (request, response)
+        {
+            for name in names {
+                let path = format!("{path}/{name}");
+                self.waiting.extend([
+                    OpRequest::Get { path: path.clone(), watch: false },
+                    OpRequest::Children { path, watch: false },
+                ]);
+            }
+        }
+    }
+}
+
+impl SessionHandler for Client {
+    type Observations = History;
+
+    fn established(&mut self, connection: &Connection, now: Nanos, history: &mut History) {
+        if self.session != connection.session() {
+            self.session = connection.session();
+            self.newest_zxid = 0;
+            self.watches.clear();
+        }
+        self.watches_lost = !self.watches.is_empty();
+        history.record(Entry::Session {
+            client: self.number,
+            session: self.session,
+            at: now,
+            timeout_ms: connection.timeout() / 1_000_000,
+            server: connection.server.to_string(),
+        });
+    }
+
+    fn send_requests(&mut self, connection: &mut Connection, now: Nanos, _: &mut History) {
+        if std::mem::take(&mut self.watches_lost) {
+            let data = self.watched_paths(WatchKind::Data, true);
+            let exist = self.watched_paths(WatchKind::Data, false);
+            let child = self.watched_paths(WatchKind::Child, true);
+            self.waiting.push_front(OpRequest::SetWatches { since: self.newest_zxid, data, exist, child });
+        }
+        while let Some(request) = self.waiting.pop_front() {
+            let (out, xid) = connection.request();
+            wire::encode_request(out, xid, &request);
+            // The kind and the tag are unused: `self.in_flight` identifies the reply.
+            connection.sent(InFlight { intended: now, sent: now, tag: 0, kind: OpKind::Get });
+            self.in_flight.push_back((now, request));
+        }
+    }
+
+    fn received(&mut self, event: ConnectionEvent<'_>, now: Nanos, history: &mut History) -> CheckResult {
+        match event {
+            ConnectionEvent::Reply { zxid, err, body, .. } => {
+                let Some((called, request)) = self.in_flight.pop_front() else {
+                    return Err("reply to a request that was not sent".into());
+                };
+                let response = wire::decode_response(&request, err, body)
+                    .map_err(|error| format!("reply to {request} of {} bytes: {error}", body.len()))?;
+                let err = wire::error_code(err, &response);
+                // Under memory pressure a request is rejected unexecuted: it shows no state, and leaves no watch.
+                if err == ErrorCode::ThrottledOp.wire() {
+                    return Ok(());
+                }
+                self.newest_zxid = self.newest_zxid.max(zxid);
+                self.apply_response(&request, err, &response);
+                let op = Op { returned: Some(now), zxid, err, response, ..self.op_without_response(called, request) };
+                history.record(Entry::Op(op));
+            }
+            ConnectionEvent::Event { zxid, event } => {
+                let (path, kind) = (event.path.into_owned(), event.kind);
+                if kind != WatcherEvent::CHILDREN_CHANGED {
+                    self.watches.remove(&(path.clone(), WatchKind::Data));
+                }
+                if [WatcherEvent::DELETED, WatcherEvent::CHILDREN_CHANGED].contains(&kind) {
+                    self.watches.remove(&(path.clone(), WatchKind::Child));
+                }
+                history.record(Entry::Event { client: self.number, session: self.session, at: now, zxid, kind, path });
+            }
+            ConnectionEvent::SessionClosed { zxid } => {
+                if let Some((called, request)) = self.in_flight.pop_front() {
+                    history.record(Entry::Op(Op {
+                        returned: Some(now),
+                        zxid,
+                        ..self.op_without_response(called, request)
+                    }));
+                }
+            }
+            ConnectionEvent::Session | ConnectionEvent::Pong { .. } => {}
+        }
+        Ok(())
+    }
+
+    fn lost(&mut self, connection: &Connection, failure: &Failure, now: Nanos, history: &mut History) {
+        self.record_unknown_outcomes(history);
+        if connection.state != State::Closing {
+            let (client, session) = (self.number, self.session);
+            history.record(Entry::Lost { client, session, at: now, why: failure.kind().into() });
+        }
+    }
+
+    fn expired(&mut self, now: Nanos, history: &mut History) {
+        history.record(Entry::Expired { client: self.number, session: self.session, at: now });
+    }
+}

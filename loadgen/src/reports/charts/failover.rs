@@ -1,0 +1,103 @@
+//! Draws the charts of a failover: the distribution of write downtimes (gaps), and the write rate around the fault.
+
+use crate::reports::draw::{Axis, Canvas, Chart, ChartBuilder, Panel};
+use crate::reports::model::RoundTimeline;
+use crate::reports::sections::{Section, System};
+use crate::results::metric::Unit;
+use crate::results::spread::Spread;
+use itertools::Itertools;
+
+/// Draws one chart for each group of clients.
+pub fn draw_gaps(section: &Section, name: &dyn Fn(&str) -> String) -> Vec<Chart> {
+    let first = section.measurements().find(|measurement| !measurement.gaps.is_empty());
+    let groups = first.into_iter().flat_map(|measurement| &measurement.gaps).enumerate();
+    groups.filter_map(|(index, (clients, _))| gaps_chart(section, clients, name(&format!("gaps-{index}")))).collect()
+}
+
+/// Returns the lengths of the gaps in all rounds of all repetitions, ascending.
+fn sorted_gaps(system: &System, clients: &str) -> Vec<f64> {
+    let gaps = system.measurements.iter().flat_map(|m| &m.gaps).filter(|(group, _)| *group == clients);
+    gaps.flat_map(|(_, lengths)| lengths).copied().filter(|ns| ns.is_finite()).sorted_by(f64::total_cmp).collect()
+}
+
+fn gaps_chart(section: &Section, clients: &str, name: String) -> Option<Chart> {
+    let lines = section.items_by_system(1, |system| sorted_gaps(system, clients));
+    let all = || lines.iter().flat_map(|(_, lengths)| lengths.iter().copied());
+    all().next()?;
+    let mut svg = ChartBuilder::new(&format!("Write downtime seen by {clients}"), &section.title);
+    svg.legend(lines.iter().map(|(system, gaps)| (system.style, format!("{} ({} samples)", system.label, gaps.len()))));
+    let x = Axis::log("write downtime around the fault", Unit::NANOS, all());
+    let panel =
+        svg.panel(230.0, x, Axis::from_zero("fraction of samples at or below this downtime", Unit::Share, [1.0]));
+    for (system, lengths) in &lines {
+        let share = |n: usize| n as f64 / lengths.len() as f64;
+        let step = |(index, ns): (usize, &f64)| [(*ns, share(index)), (*ns, share(index + 1))];
+        let path = panel.path(lengths.iter().enumerate().flat_map(step));
+        svg.canvas.polyline(system.style, "main", &path);
+        for quantile in [0.5, 0.9, 1.0] {
+            let rank = ((quantile * lengths.len() as f64).ceil() as usize).clamp(1, lengths.len());
+            let ns = lengths[rank - 1];
+            let percent = Unit::Share.short(quantile);
+            let tip = format!("{}: {percent} within {}", system.label, Unit::NANOS.show(ns));
+            svg.canvas.marker(system.style, panel.to_pixels(ns, share(rank)), &tip);
+        }
+    }
+    let mut sentences = lines.iter().map(|(system, lengths)| {
+        let [median, longest] = [*lower_median(lengths), lengths[lengths.len() - 1]].map(|ns| Unit::NANOS.show(ns));
+        format!("{}: median {median}, max {longest}.", system.label)
+    });
+    Some(svg.finish(name, sentences.join(" ")))
+}
+
+/// Returns the middle item of a list that is not empty, or the first of the two middle ones.
+fn lower_median<T>(sorted: &[T]) -> &T {
+    &sorted[(sorted.len() - 1) / 2]
+}
+
+/// Maximum number of rounds that are drawn in addition to the median one.
+const MAX_FAINT_ROUNDS: usize = 30;
+
+/// Draws the rounds; the median one of each system is highlighted. `None` if the documents have no timelines.
+pub fn draw_rounds(section: &Section, name: String) -> Option<Chart> {
+    let lines = section.items_by_system(1, |system| {
+        let rounds = system.measurements.iter().flat_map(|measurement| &measurement.rounds);
+        rounds.sorted_by(|a, b| a.gap.total_cmp(&b.gap)).collect()
+    });
+    let points = || lines.iter().flat_map(|(_, rounds)| rounds).flat_map(|round| round.writes.iter().copied());
+    points().next()?;
+    let mut svg = ChartBuilder::new("Acknowledged writes around the fault", &section.title);
+    svg.legend(lines.iter().map(|(system, _)| (system.style, &system.label)));
+    let x = Axis::spanning("time from the fault", Unit::NANOS, points().map(|point| point.0));
+    // The scale is limited: delayed writes are acknowledged in a burst that would flatten the rest of the curve.
+    let rates: Vec<f64> = points().map(|point| point.1).filter(|rate| *rate > 0.0).collect();
+    let max_rate = Spread::of(rates).map_or(1.0, |spread| spread.max.min(spread.median * 3.0));
+    let y = Axis::from_zero("writes per second (bursts are clipped)", Unit::Rate, [max_rate]);
+    let panel = svg.panel(240.0, x, y);
+    for (system, rounds) in &lines {
+        let median = *lower_median(rounds);
+        for round in rounds.iter().take(MAX_FAINT_ROUNDS).filter(|round| !std::ptr::eq(**round, median)) {
+            svg.canvas.polyline(system.style, "faint", &panel.path(round.writes.iter().copied()));
+        }
+        svg.canvas.polyline(system.style, "main", &panel.path(median.writes.iter().copied()));
+    }
+    mark_events(&mut svg.canvas, &panel, &lines);
+    let mut sentences = lines.iter().map(|(system, rounds)| {
+        format!(
+            "{}: write downtime of {} in the median round.",
+            system.label,
+            Unit::NANOS.show(lower_median(rounds).gap)
+        )
+    });
+    Some(svg.finish(name, sentences.join(" ")))
+}
+
+/// Marks the fault; for a single system, also the end of the fault and the server's return.
+fn mark_events(canvas: &mut Canvas, panel: &Panel, lines: &[(&System, Vec<&RoundTimeline>)]) {
+    let mut events = vec![(0.0, "fault")];
+    if let [(_, rounds)] = lines {
+        let median = *lower_median(rounds);
+        events.push((median.undone, "fault undone"));
+        events.extend(median.returned.map(|returned| (returned, "recovered")));
+    }
+    panel.mark_events(canvas, &events);
+}

@@ -1,0 +1,108 @@
+//! Draws latency by percentile.
+
+use crate::reports::draw::{Axis, Chart, ChartBuilder};
+use crate::reports::model::Curve;
+use crate::reports::sections::{Section, System};
+use crate::results::metric::Unit;
+use itertools::Itertools;
+
+/// Maximum number of operation kinds with a chart each; if there are more, one chart shows all together.
+const MAX_KINDS: usize = 3;
+/// Quantiles that get a mark: those with a label on the axis.
+const MARKED_QUANTILES: [f64; 6] = [0.5, 0.9, 0.99, 0.999, 0.9999, 0.99999];
+
+/// A line of a chart: the curve of one repetition.
+struct Line<'s> {
+    series: usize,
+    label: String,
+    is_highlighted: bool,
+    curve: &'s Curve,
+}
+
+/// Draws a chart for each kind of operation if several systems are compared, or one chart with all kinds.
+pub fn draw_curves(section: &Section, name: &dyn Fn(&str) -> String) -> Vec<Chart> {
+    if let [system] = section.systems.as_slice() {
+        let lines = lines_by_kind(system);
+        return curves_chart(&lines, "Latency by percentile", section, name("latency")).into_iter().collect();
+    }
+    let curves = section.measurements().flat_map(|measurement| &measurement.curves);
+    let mut kinds = curves.map(|curve| curve.name.as_str()).unique().collect_vec();
+    let kind_count = kinds.iter().filter(|kind| **kind != "all").count();
+    if kind_count > MAX_KINDS {
+        kinds.retain(|kind| *kind == "all");
+    } else if kind_count > 0 {
+        kinds.retain(|kind| *kind != "all");
+    }
+    let of_kind = |(index, kind): (usize, &&str)| {
+        let lines = lines_by_system(section, kind);
+        let title =
+            if *kind == "all" { "Latency by percentile".into() } else { format!("Latency of {kind} by percentile") };
+        curves_chart(&lines, &title, section, name(&format!("latency-{index}")))
+    };
+    kinds.iter().enumerate().filter_map(of_kind).collect()
+}
+
+/// Returns the curves of one system, one for each kind.
+fn lines_by_kind(system: &System) -> Vec<Line<'_>> {
+    let curves = system.median_repetition().into_iter().flat_map(|m| &m.curves).enumerate();
+    curves.map(|(series, curve)| Line { series, label: curve.name.clone(), is_highlighted: true, curve }).collect()
+}
+
+/// Returns the curves of one kind, of all repetitions of all systems; the median repetition of each is highlighted.
+fn lines_by_system<'s>(section: &'s Section, kind: &str) -> Vec<Line<'s>> {
+    let mut lines = Vec::new();
+    for system in &section.systems {
+        let median = system.median_repetition().map(std::ptr::from_ref);
+        for measurement in &system.measurements {
+            let is_highlighted = Some(std::ptr::from_ref(measurement)) == median;
+            let curve = measurement.curves.iter().find(|curve| curve.name == kind);
+            lines.extend(curve.map(|curve| Line {
+                series: system.style,
+                label: system.label.clone(),
+                is_highlighted,
+                curve,
+            }));
+        }
+    }
+    lines.sort_by_key(|line| line.is_highlighted);
+    lines
+}
+
+fn curves_chart(lines: &[Line<'_>], title: &str, section: &Section, name: String) -> Option<Chart> {
+    let max_count = lines.iter().map(|line| sample_count(line.curve)).max()?;
+    let mut svg = ChartBuilder::new(title, &section.title);
+    let legend =
+        lines.iter().filter(|line| line.is_highlighted).map(|line| (line.series, &line.label)).dedup().collect_vec();
+    svg.legend(legend.into_iter());
+    let times = lines.iter().flat_map(|line| &line.curve.points).map(|point| point.1);
+    let x = Axis::nines("fraction of operations at or below this latency", max_count);
+    let panel = svg.panel(300.0, x, Axis::log("latency", Unit::NANOS, times));
+    for line in lines {
+        // The last point is the maximum. Its position on the axis follows from the number of values.
+        let max_quantile = 1.0 - 1.0 / sample_count(line.curve).max(2) as f64;
+        let points = panel.path(line.curve.points.iter().map(|(q, ns)| (q.min(max_quantile), *ns)));
+        let kind = if line.is_highlighted { "main" } else { "faint" };
+        svg.canvas.polyline(line.series, kind, &points);
+        for (&(q, ns), pixel) in line.curve.points.iter().zip(points) {
+            if line.is_highlighted && (q >= 1.0 || MARKED_QUANTILES.iter().any(|marked| (q - marked).abs() < 1e-9)) {
+                let percentile = if q >= 1.0 { "maximum".to_owned() } else { format!("{} %", (q * 1e7).round() / 1e5) };
+                let tip = format!("{}: {percentile} {}", line.label, Unit::NANOS.show(ns));
+                svg.canvas.marker(line.series, pixel, &tip);
+            }
+        }
+    }
+    Some(svg.finish(name, lines.iter().filter(|line| line.is_highlighted).map(describe_curve).join(" ")))
+}
+
+/// Returns the number of values of a curve. If it is not known, it is estimated from the last quantile.
+fn sample_count(curve: &Curve) -> u64 {
+    let tail = curve.points.iter().rev().map(|(q, _)| 1.0 - q).find(|tail| *tail > 0.0).unwrap_or(0.1);
+    curve.count.unwrap_or((1.0 / tail).round() as u64 * 10)
+}
+
+fn describe_curve(line: &Line<'_>) -> String {
+    let latency_at =
+        |wanted: f64| line.curve.points.iter().find(|(q, _)| *q >= wanted - 1e-9).map_or(0.0, |point| point.1);
+    let [p50, p99, max] = [0.5, 0.99, 1.0].map(|q| Unit::NANOS.show(latency_at(q)));
+    format!("{}: p50 {p50}, p99 {p99}, max {max}.", line.label)
+}

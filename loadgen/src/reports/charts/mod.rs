@@ -1,0 +1,47 @@
+//! The charts of a report, one module for each kind.
+
+pub mod bars;
+mod failover;
+mod latency;
+pub mod throughput;
+mod timeline;
+
+use crate::reports::draw::Chart;
+use crate::reports::sections::Section;
+
+/// Returns all charts for which a section has the data.
+pub fn of_section(section: &Section, number: usize) -> Vec<Chart> {
+    let named = |suffix: &str| name(number, section, suffix);
+    let mut charts = Vec::new();
+    charts.extend(bars::headlines(section, named("compared")));
+    charts.extend(failover::draw_gaps(section, &named));
+    charts.extend(failover::draw_rounds(section, named("around-the-fault")));
+    charts.extend(latency::draw_curves(section, &named));
+    charts.extend(timeline::draw_timeline(section, named("over-time")));
+    charts
+}
+
+/// Returns a unique name for each chart, for files and for references on a page: letters, digits and hyphens.
+fn name(number: usize, section: &Section, suffix: &str) -> String {
+    let plain: String =
+        section.title.chars().map(|c| if c.is_ascii_alphanumeric() { c.to_ascii_lowercase() } else { '-' }).collect();
+    let words: Vec<&str> = plain.split('-').filter(|word| !word.is_empty()).take(6).collect();
+    let command: String = section.command.chars().filter(char::is_ascii_alphanumeric).take(20).collect();
+    let mut parts = vec![format!("{number:02}"), command];
+    parts.extend(words.iter().map(|word| word.chars().take(16).collect()));
+    parts.push(suffix.to_owned());
+    parts.join("-")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::reports::sections::sections;
+
+    #[test]
+    fn names_are_safe_for_files_and_pages() {
+        assert_eq!(sections(&[]).len(), 0);
+        let section = crate::reports::sections::Section::of_title("run", "1 × 1 deep, set/../\"<x>");
+        assert_eq!(name(3, &section, "compared"), "03-run-1-1-deep-set-x-compared");
+    }
+}

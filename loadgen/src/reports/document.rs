@@ -1,0 +1,49 @@
+//! Reads a JSON document that a command wrote with `--json`, and checks its schema version.
+
+use anyhow::{Context, Result, ensure};
+use serde::Deserialize;
+use serde_json::{Map, Value};
+use std::path::Path;
+
+/// Supported schema; see [`crate::results::document`].
+const SCHEMA: u64 = 1;
+/// A larger file cannot be a result of loadgen, and is not read into memory.
+const MAX_FILE_BYTES: u64 = 256 << 20;
+
+/// A document, with the fields that all commands share.
+#[derive(Clone, Debug, Deserialize)]
+pub struct Document {
+    pub command: String,
+    pub started_ms: u64,
+    pub settings: Map<String, Value>,
+    pub environment: Map<String, Value>,
+    pub result: Value,
+}
+
+/// Reads a document. An error says why the file cannot be shown.
+pub fn read(path: &Path) -> Result<Document> {
+    let file = path.display();
+    let error_context = || format!("cannot read {file}");
+    let size = std::fs::metadata(path).with_context(error_context)?.len();
+    ensure!(size <= MAX_FILE_BYTES, "{file} has {size} bytes: too large for a loadgen result");
+    let bytes = std::fs::read(path).with_context(error_context)?;
+    let value: Value = serde_json::from_slice(&bytes)
+        .with_context(|| format!("{file} is not JSON: expected a file that loadgen wrote with --json"))?;
+    let schema = value
+        .get("schema")
+        .with_context(|| format!("{file} was not written by loadgen's --json: it has no top-level \"schema\""))?;
+    let hint = format!("this loadgen reads schema {SCHEMA}: use the version that wrote it");
+    ensure!(schema.as_u64() == Some(SCHEMA), "{file} has schema {schema}; {hint}");
+    let command = value.get("command").and_then(Value::as_str).unwrap_or("?").to_owned();
+    let mut document: Document = serde_json::from_value(value).with_context(|| malformed(path, &command))?;
+    // The disk of loadgen's working directory says nothing about the servers.
+    if document.environment.get("data_directory").is_none_or(Value::is_null) {
+        document.environment.retain(|name, _| !["data_directory", "file_system", "disk"].contains(&name.as_str()));
+    }
+    Ok(document)
+}
+
+/// Returns the error for a document with missing or malformed fields.
+pub fn malformed(path: &Path, command: &str) -> String {
+    format!("{}: not in the format that `loadgen {command}` writes", path.display())
+}

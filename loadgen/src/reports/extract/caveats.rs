@@ -1,0 +1,54 @@
+//! Collects the failures and warnings that qualify the results of a measurement.
+
+use crate::results::guarantees::with_display_names;
+use crate::results::metric::{Metric, Unit};
+use serde_json::Value;
+
+/// Returns what a reader of the metrics must know about the repetitions of a measurement.
+pub fn caveats(results: &[Value]) -> Vec<String> {
+    let counters = [
+        ("/unsent", "scheduled operations were never sent: the latencies are lower bounds"),
+        ("/unanswered", "operations were sent but received no response"),
+        ("/reconnections", "connections lost"),
+        ("/all/errors/* /rows/*/errors/*", "error replies"),
+        ("/rows/*/setup_elections", "elections during setup and warm-up"),
+        ("/rows/*/setup_connections_lost", "connections lost during setup and warm-up"),
+        ("/verification/lost", "ACKNOWLEDGED WRITES LOST"),
+    ];
+    let counted = counters.into_iter().filter_map(|(paths, what)| {
+        let sum: f64 = results.iter().filter_map(|result| Metric::sum("", paths).of(result)).sum();
+        (sum > 0.0).then(|| format!("{} {what}", Unit::Count.show(sum)))
+    });
+    let warned = results.iter().filter_map(|result| result["warnings"].as_array()).filter(|all| !all.is_empty());
+    let with_warnings = warned.clone().count();
+    let all = results.len();
+    let how_often =
+        if all > 1 { format!(" ({with_warnings} of {all} repetitions had warnings)") } else { String::new() };
+    let warnings = warned.take(1).flatten().filter_map(Value::as_str).map(|warning| format!("{warning}{how_often}"));
+    results.iter().flat_map(status_remarks).chain(counted).chain(warnings).collect()
+}
+
+/// Returns the status of a measurement that did not complete, and its failures.
+pub fn status_remarks(result: &Value) -> Vec<String> {
+    let status = result.get("status").and_then(Value::as_str).filter(|status| *status != "complete");
+    let failures = result.get("failures").and_then(Value::as_array).into_iter().flatten();
+    let failures = failures.filter_map(Value::as_str).map(with_display_names);
+    status.map(|status| format!("status: {status}")).into_iter().chain(failures).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn caveats_add_up_over_the_repetitions() {
+        let results = [
+            json!({"unsent": 1_200, "all": {"errors": {"NoNode": 2, "BadVersion": 1}}, "status": "failed", "failures": ["no disk"]}),
+            json!({"unsent": 0, "all": {"errors": {"NoNode": 1}}, "warnings": ["behind"], "verification": {"lost": 1}}),
+        ];
+        let unsent = "1,200 scheduled operations were never sent: the latencies are lower bounds";
+        let rest = ["4 error replies", "1 ACKNOWLEDGED WRITES LOST", "behind (1 of 2 repetitions had warnings)"];
+        assert_eq!(super::caveats(&results), [["status: failed", "no disk", unsent], rest].concat());
+    }
+}

@@ -1,0 +1,79 @@
+//! Extracts the measurements and conclusions from a result of `compare`, which embeds results of other commands.
+
+use super::caveats::{caveats, status_remarks};
+use super::failover::from_failover;
+use super::generic::from_any_result;
+use super::load::from_load;
+use crate::reports::curve_position::CurvePosition;
+use crate::reports::model::{Conclusions, Measurement, series};
+use crate::results::metric::of_command;
+use crate::results::verdict::Ratio;
+use anyhow::Result;
+use serde::Deserialize;
+use serde_json::Value;
+
+#[derive(Deserialize)]
+struct Comparison {
+    cells: Vec<Cell>,
+    #[serde(flatten)]
+    conclusions: Conclusions,
+}
+
+/// The repetitions of one variant under one workload.
+#[derive(Deserialize)]
+struct Cell {
+    label: String,
+    workload: String,
+    #[serde(default)]
+    command: String,
+    repetitions: Vec<Value>,
+    #[serde(default)]
+    failures: Vec<String>,
+    #[serde(default)]
+    warnings: Vec<String>,
+    curve: Option<CurvePosition>,
+    primary_metric: Option<String>,
+    load: Option<String>,
+    disk: Option<String>,
+    baseline_ratio: Option<Ratio>,
+}
+
+/// Reads a result of `compare`: every repetition is a measurement.
+pub fn from_comparison(result: &Value, conclusions: &mut Conclusions) -> Result<Vec<Measurement>, serde_json::Error> {
+    let comparison = Comparison::deserialize(result)?;
+    conclusions.warnings.extend(comparison.conclusions.warnings.into_iter().chain(status_remarks(result)));
+    // The advice of one comparison does not hold for the charts of several.
+    conclusions.advice = if conclusions.verdicts.is_empty() { comparison.conclusions.advice } else { None };
+    conclusions.undecided = comparison.conclusions.undecided;
+    conclusions.verdicts.extend(comparison.conclusions.verdicts);
+    conclusions.findings.extend(comparison.conclusions.findings);
+    let mut measurements = Vec::new();
+    for cell in comparison.cells {
+        let failures = cell.failures.iter().map(|failure| format!("failed: {failure}"));
+        let mut remarks = caveats(&cell.repetitions).into_iter().chain(cell.warnings).chain(failures).collect();
+        // A cell without any result still has its failures to show.
+        for repetition in cell.repetitions.iter().map(Some).chain(cell.repetitions.is_empty().then_some(None)) {
+            let measured = match (repetition, cell.command.as_str()) {
+                (None, _) => Measurement::default(),
+                (Some(result), "failover") => from_failover(result)?,
+                // Older documents do not name the command.
+                (Some(result), "" | "run") => from_load(result)?,
+                (Some(result), other) => {
+                    Measurement { metrics: series(of_command(other), result), ..from_any_result(result) }
+                }
+            };
+            measurements.push(Measurement {
+                label: Some(cell.label.clone()),
+                workload: Some(cell.workload.clone()),
+                remarks: std::mem::take(&mut remarks),
+                position: cell.curve.clone(),
+                primary_metric: cell.primary_metric.clone().or(measured.primary_metric),
+                load: cell.load.clone(),
+                disk: cell.disk.clone(),
+                baseline_ratio: cell.baseline_ratio,
+                ..measured
+            });
+        }
+    }
+    Ok(measurements)
+}

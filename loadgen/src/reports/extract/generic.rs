@@ -1,0 +1,119 @@
+//! Extracts a measurement from the result of any other command, by treating each number as a metric.
+//!
+//! A metric's name is its path in the document. Its unit follows from a suffix such as `_ms`.
+
+use super::load::points_of;
+use crate::reports::model::{Curve, Measurement, Series, series};
+use crate::results::guarantees::with_display_names;
+use crate::results::metric::{Metric, Unit, of_command};
+use loadgen_driver::times::Percentiles;
+use serde::Deserialize;
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
+
+/// Maximum number of metrics: a table with more columns is unreadable.
+const MAX_METRICS: usize = 40;
+
+pub fn from_any_result(result: &Value) -> Measurement {
+    let mut measurement = Measurement::default();
+    collect_metrics(&mut measurement, "", result);
+    // A malformed timeline is left out.
+    measurement.timeline = Vec::deserialize(&result["course"]).unwrap_or_default();
+    measurement.metrics.truncate(MAX_METRICS);
+    measurement
+}
+
+fn collect_metrics(measurement: &mut Measurement, path: &str, value: &Value) {
+    if let Value::Array(items) = value {
+        // Only lists of uniquely named items hold metrics. If names repeat, the list is a timeline or a log.
+        let named: BTreeMap<&str, &Value> = items.iter().filter_map(|item| Some((name_of(item)?, item))).collect();
+        if named.len() == items.len() {
+            named.into_iter().for_each(|(name, item)| collect_metrics(measurement, name, item));
+        }
+        return;
+    }
+    let Value::Object(fields) = value else {
+        if let Some(number) = value.as_f64().filter(|number| number.is_finite()) {
+            let (name, unit) = split_unit(path);
+            let is_worst =
+                name.split(' ').any(|word| ["max", "missing", "lost", "expired", "elections"].contains(&word));
+            let metric = Metric::new(&name, "", unit).descriptive();
+            measurement
+                .metrics
+                .push(Series { metric: if is_worst { metric.worst() } else { metric }, values: vec![number] });
+        }
+        return;
+    };
+    if let Ok(times) = Percentiles::deserialize(value) {
+        let (name, _) = split_unit(path);
+        let points = points_of(times).into_iter().map(|(q, us)| (q, us * 1e3)).collect();
+        measurement.curves.push(Curve { name: name.clone(), count: None, points });
+        for mut series in series(of_command("run"), &json!({"all": {"latency_us": times}})) {
+            series.metric.label = format!("{name} {}", series.metric.label.trim_end_matches(" latency"));
+            series.metric.key = series.metric.label.clone();
+            measurement.metrics.push(series);
+        }
+        return;
+    }
+    for (key, value) in fields {
+        let path = if path.is_empty() { key.clone() } else { format!("{path} {key}") };
+        collect_metrics(measurement, &path, value);
+    }
+}
+
+/// Returns the name of a list's item: its first string field.
+fn name_of(item: &Value) -> Option<&str> {
+    item.as_object()?.values().find_map(Value::as_str)
+}
+
+/// Splits a name into the name without its unit, and the unit.
+fn split_unit(path: &str) -> (String, Unit) {
+    const UNIT_SUFFIXES: [(&str, Unit); 6] = [
+        ("_ns", Unit::NANOS),
+        ("_us", Unit::MICROS),
+        ("_ms", Unit::MILLIS),
+        ("_s", Unit::SECONDS),
+        ("_seconds", Unit::SECONDS),
+        ("_bytes", Unit::Bytes),
+    ];
+    // `latency_us p50`: the unit may stand before the last word.
+    for (suffix, unit) in UNIT_SUFFIXES {
+        if let Some((front, back)) = format!("{path} ").split_once(&format!("{suffix} ")) {
+            return (display_name(format!("{front} {back}").trim_end()), unit);
+        }
+    }
+    (display_name(path), if path.ends_with("rate") || path.ends_with("per_second") { Unit::Rate } else { Unit::Count })
+}
+
+fn display_name(name: &str) -> String {
+    with_display_names(name).replace('_', " ")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn numbers_become_metrics_with_the_unit_from_their_name() {
+        let measurement = from_any_result(&json!({
+            "sync_us": {"mean": 1.0, "min": 1.0, "p50": 200.0, "p90": 1.0, "p99": 900.0, "p99_9": 1.0, "p99_99": 1.0, "max": 2.0},
+            "rss_bytes": 1024, "hops": {"round_trip_ms": 2.5}, "name": "x", "list": [1, 2], "ways": [{"way": "fdatasync", "writes": 7}],
+            "course": [{"phase": "measure", "at_s": 1.0, "rate": 7.0, "p50_us": 1.0, "p99_us": 2.0},
+                       {"phase": "measure", "at_s": 2.0, "rate": 8.0, "p50_us": 1.0, "p99_us": 2.0}]
+        }));
+        let metrics: Vec<_> =
+            measurement.metrics.iter().map(|f| (f.metric.label.as_str(), f.metric.unit, f.values[0])).collect();
+        assert!(metrics.contains(&("hops round trip", Unit::MILLIS, 2.5)), "{metrics:?}");
+        assert!(metrics.contains(&("rss", Unit::Bytes, 1024.0)), "{metrics:?}");
+        assert!(metrics.contains(&("sync p99", Unit::MICROS, 900.0)), "{metrics:?}");
+        assert!(metrics.contains(&("fdatasync writes", Unit::Count, 7.0)), "{metrics:?}");
+        assert!(!metrics.iter().any(|(name, ..)| name.contains("rate")), "a timeline is not a metric: {metrics:?}");
+        assert_eq!((measurement.curves[0].name.as_str(), measurement.timeline.len()), ("sync", 2));
+    }
+
+    #[test]
+    fn number_of_metrics_is_capped() {
+        let many: serde_json::Map<_, _> = (0..500).map(|n| (format!("f{n}"), json!(n))).collect();
+        assert!(from_any_result(&many.into()).metrics.len() < 50);
+    }
+}

@@ -1,0 +1,47 @@
+//! Extracts the data for a report from a document of any command.
+
+mod caveats;
+mod comparison;
+mod failover;
+mod generic;
+mod load;
+
+use crate::reports::curve_position::CurvePosition;
+use crate::reports::document::{Document, malformed};
+use crate::reports::model::{Conclusions, Measurement};
+use anyhow::{Context, Result, ensure};
+use caveats::caveats;
+use comparison::from_comparison;
+use failover::from_failover;
+use generic::from_any_result;
+use load::from_load;
+use serde::Deserialize;
+use serde_json::Value;
+use std::path::Path;
+
+/// Extracts the measurements of a document, and adds its conclusions to `conclusions`.
+pub fn measurements(file: &Path, document: &Document, conclusions: &mut Conclusions) -> Result<Vec<Measurement>> {
+    let command = document.command.as_str();
+    let extracted = match command {
+        "run" | "fill" => {
+            let position = (command == "run").then(|| CurvePosition::of(&document.settings));
+            from_load(&document.result).map(|load| vec![Measurement { position, ..load }])
+        }
+        "failover" => from_failover(&document.result).map(|failover| vec![failover]),
+        "compare" => {
+            conclusions.omissions.extend(
+                Vec::deserialize(document.settings.get("warnings").unwrap_or(&Value::Null)).unwrap_or_default(),
+            );
+            from_comparison(&document.result, conclusions)
+        }
+        _ => Ok(vec![from_any_result(&document.result)]),
+    };
+    let mut measurements = extracted.with_context(|| malformed(file, command))?;
+    if command == "compare" {
+        return Ok(measurements);
+    }
+    measurements[0].remarks = caveats(std::slice::from_ref(&document.result));
+    let has_results = !measurements[0].metrics.is_empty();
+    ensure!(has_results, "{}: the output of `loadgen {command}` has no results to show", file.display());
+    Ok(measurements)
+}
