@@ -8,6 +8,7 @@
 pub mod engine;
 pub mod keyspace;
 mod op_kind;
+pub mod random;
 pub mod recorder;
 pub mod security;
 pub mod times;

@@ -52,9 +52,9 @@ pub struct Window {
 
 impl Window {
     /// Returns the window on a clock that shows `to` when this one shows `from`.
-    pub fn moved(self, from: Nanos, to: Nanos) -> Window {
-        let moved = |time: Nanos| if time == Nanos::MAX { time } else { time.saturating_sub(from) + to };
-        Window { start: moved(self.start), from: moved(self.from), until: moved(self.until) }
+    pub fn rebased(self, from: Nanos, to: Nanos) -> Window {
+        let rebased = |time: Nanos| if time == Nanos::MAX { time } else { time.saturating_sub(from) + to };
+        Window { start: rebased(self.start), from: rebased(self.from), until: rebased(self.until) }
     }
 }
 

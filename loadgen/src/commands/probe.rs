@@ -227,7 +227,7 @@ fn describe_machine(machine: &Machine) -> String {
 }
 
 /// Describes the baseline latencies in one sentence, for reports of other commands.
-pub fn floor(results: &ProbeResults) -> String {
+pub fn describe_baseline(results: &ProbeResults) -> String {
     let p50 = |times: &Times| times.percentiles().map(|metrics| duration(metrics.p50 * 1e3));
     let writes = results
         .disk

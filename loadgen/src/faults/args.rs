@@ -4,7 +4,7 @@ use crate::arguments::server_list::Server;
 use crate::arguments::values::seconds;
 use crate::units::parse_duration;
 use clap::Args;
-use loadgen_driver::keyspace::Random;
+use loadgen_driver::random::Random;
 use rustix::process::Signal;
 use serde::Serialize;
 use std::time::Duration;

@@ -9,7 +9,7 @@ use crate::servers::process;
 use crate::servers::role::{HEALTH_CHECK_TIMEOUT, await_leader};
 use anyhow::{Context, Result};
 use loadgen_driver::engine::{Clock, Nanos, Stop, nanos};
-use loadgen_driver::keyspace::Random;
+use loadgen_driver::random::Random;
 
 /// Prints the servers that loadgen restarted: they keep running after it exits, and their former supervisor does not
 /// know of them.

@@ -3,7 +3,7 @@
 use anyhow::{Context, Result};
 use loadgen_driver::engine::pool::{ReconnectingSession, SessionHandler, SessionPool};
 use loadgen_driver::engine::{CheckResult, Clock, ConnectOptions, Connection, ConnectionEvent, Nanos, Stop, nanos};
-use loadgen_driver::keyspace::Random;
+use loadgen_driver::random::Random;
 use loadgen_driver::security::Security;
 use loadgen_driver::times::Times;
 use serde::Serialize;
@@ -63,7 +63,7 @@ pub fn to_server(address: SocketAddr, security: &Security, trips: u32, stop: &St
     pool.reconnects = false;
     pool.connect_all(nanos(IO_TIMEOUT), 1, stop, |_| {})?;
     while pool.observations.0.len() < u64::from(trips) && !stop.is_set() {
-        pool.pass(Nanos::MAX)?;
+        pool.run_once(Nanos::MAX)?;
     }
     // The measurement is complete. A session that cannot be closed ends by its timeout.
     let _ = pool.close(nanos(IO_TIMEOUT));
@@ -79,7 +79,7 @@ impl SessionHandler for Pinger {
         connection.ping(now);
     }
 
-    fn received(&mut self, event: ConnectionEvent<'_>, now: Nanos, times: &mut Times) -> CheckResult {
+    fn on_received(&mut self, event: ConnectionEvent<'_>, now: Nanos, times: &mut Times) -> CheckResult {
         if let ConnectionEvent::Pong { sent } = event {
             times.record(now.saturating_sub(sent));
         }

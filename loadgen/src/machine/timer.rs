@@ -1,7 +1,7 @@
 //! Measures how late a thread wakes up from a timer. An open loop cannot be more punctual than this.
 
 use loadgen_driver::engine::{Arrival, Clock, Pacer, Stop, Timer};
-use loadgen_driver::keyspace::Random;
+use loadgen_driver::random::Random;
 use loadgen_driver::times::Times;
 use mio::{Events, Poll, Token};
 use std::io;
@@ -42,7 +42,7 @@ mod tests {
     #[test]
     fn interrupt_stops_the_timer_probe() {
         let stop = Stop::default();
-        stop.now();
+        stop.set();
         assert_eq!(lateness(u64::MAX, 1.0, &stop).unwrap().0.len(), 0);
     }
 }

@@ -106,7 +106,7 @@ mod tests {
     #[test]
     fn interrupt_stops_the_wake_up_probe() {
         let stop = Stop::default();
-        stop.now();
+        stop.set();
         assert_eq!(measure(u32::MAX / 4, &stop).same_core_us.unwrap().0.len(), 0);
     }
 }

@@ -10,7 +10,7 @@ use crate::servers::metrics::{Scrape, Scrapes, Source, scrape_all};
 use loadgen_driver::engine::{
     Arrival, Clock, Drive, Engine, Failure, Job, Length, Nanos, OpKind, Options, Pacer, SECOND, Stop, nanos,
 };
-use loadgen_driver::keyspace::Random;
+use loadgen_driver::random::Random;
 use loadgen_driver::recorder::{Interval, LoadEnd, Message, Recorder, Window};
 use std::net::SocketAddr;
 use std::ops::Range;
@@ -190,7 +190,7 @@ impl LoadSpec {
     fn pacer(&self, thread: usize, start: Nanos) -> Option<Pacer> {
         let (rate, arrival) = self.rate?;
         // The workload has a generator of its own: its requests must not depend on the schedule.
-        let random = Random::of_party(!self.seed, thread as u64);
+        let random = Random::stream(!self.seed, thread as u64);
         Some(Pacer::new(arrival, rate, thread, self.threads, start, random))
     }
 
@@ -242,7 +242,7 @@ impl LoadSpec {
             }
             self.collect_messages(&mut outcome, window, threads, messages, live);
         } else {
-            self.stop.now();
+            self.stop.set();
         }
         live.clear();
         outcome
@@ -324,7 +324,7 @@ impl LoadSpec {
             }
             Err(failure) => {
                 outcome.failures.push(failure);
-                self.stop.now();
+                self.stop.set();
             }
         }
     }

@@ -5,7 +5,8 @@ use super::progress::Progress;
 use crate::arguments::addresses::round_robin;
 use crate::arguments::target::TargetArgs;
 use loadgen_driver::engine::{CheckResult, Clock, Drive, Engine, Failure, Job, Next, OpKind, Result, Stop};
-use loadgen_driver::keyspace::{KeySpace, Random};
+use loadgen_driver::keyspace::KeySpace;
+use loadgen_driver::random::Random;
 use loadgen_driver::workload::{Sizes, Values, check_body, create};
 use ringkeeper_protocol::jute::{OpCode, Request, Response, SetData, append_request};
 use std::borrow::Cow;
@@ -186,7 +187,7 @@ impl Preparation<'_> {
         let check = |number, err, body: &[u8]| {
             match Response::decode(OpCode::Exists, body) {
                 _ if err == NO_NODE => missing.push(number as u32),
-                Ok(Response::Stat(stat)) if !sizes.admit(stat.data_length as usize) => missized.push(number as u32),
+                Ok(Response::Stat(stat)) if !sizes.contains(stat.data_length as usize) => missized.push(number as u32),
                 _ => {}
             }
             describe_unexpected(&[NO_NODE], err, || "exists".into())

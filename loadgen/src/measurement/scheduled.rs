@@ -82,7 +82,7 @@ impl SessionHandler for ScheduledClient {
         }
     }
 
-    fn received(&mut self, event: ConnectionEvent<'_>, now: Nanos, observations: &mut Observations) -> CheckResult {
+    fn on_received(&mut self, event: ConnectionEvent<'_>, now: Nanos, observations: &mut Observations) -> CheckResult {
         match event {
             ConnectionEvent::Reply { op: InFlight { kind, intended, .. }, zxid, err, body } => {
                 observations.epoch = observations.epoch.max(zxid >> 32);
@@ -97,7 +97,7 @@ impl SessionHandler for ScheduledClient {
         }
     }
 
-    fn lost(&mut self, connection: &Connection, failure: &Failure, now: Nanos, observations: &mut Observations) {
+    fn on_lost(&mut self, connection: &Connection, failure: &Failure, now: Nanos, observations: &mut Observations) {
         if connection.state != State::Closing && !matches!(failure, Failure::Abandoned) {
             observations.losses.push((self.group, now));
         }
@@ -108,7 +108,7 @@ impl SessionHandler for ScheduledClient {
         }
     }
 
-    fn expired(&mut self, now: Nanos, observations: &mut Observations) {
+    fn on_expired(&mut self, now: Nanos, observations: &mut Observations) {
         observations.expired.push((self.group, now));
     }
 }

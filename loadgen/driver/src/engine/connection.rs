@@ -199,8 +199,8 @@ impl Connection {
     }
 
     /// Returns the buffer to which the next request is to be appended, and its xid. Follow up with
-    /// [`Connection::sent`].
-    pub fn request(&mut self) -> (&mut Vec<u8>, i32) {
+    /// [`Connection::mark_sent`].
+    pub fn request_buffer(&mut self) -> (&mut Vec<u8>, i32) {
         (&mut self.out, self.next_xid)
     }
 
@@ -213,11 +213,11 @@ impl Connection {
     /// Appends a request to the output, and records it.
     pub fn send(&mut self, request: &Request<'_>, op: InFlight) {
         append_request(&mut self.out, self.next_xid, request);
-        self.sent(op);
+        self.mark_sent(op);
     }
 
     /// Records a request that was appended to the output.
-    pub fn sent(&mut self, op: InFlight) {
+    pub fn mark_sent(&mut self, op: InFlight) {
         self.next_xid = xid_after(self.next_xid);
         self.last_sent = op.sent;
         self.in_flight.push_back(op);

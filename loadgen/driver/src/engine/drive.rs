@@ -74,7 +74,7 @@ impl Gate {
         sent: Nanos,
         job: &mut dyn Job,
     ) -> bool {
-        let (out, xid) = connection.request();
+        let (out, xid) = connection.request_buffer();
         let (kind, tag) = match job.next(index, out, xid) {
             Next::Request(kind, tag) => (kind, tag),
             Next::NotNow => return false,
@@ -83,7 +83,7 @@ impl Gate {
                 return false;
             }
         };
-        connection.sent(InFlight { intended, sent, tag, kind });
+        connection.mark_sent(InFlight { intended, sent, tag, kind });
         self.issued += 1;
         if let Length::Operations { from, .. } = self.length
             && intended >= from

@@ -24,7 +24,7 @@ pub use failure::Failure;
 pub use pacer::{Arrival, Pacer};
 pub use timer::Timer;
 
-use crate::keyspace::Random;
+use crate::random::Random;
 use pool::{ReconnectingSession, SessionHandler, SessionPool};
 use reconnect_policy::ReconnectPolicy;
 use std::net::SocketAddr;
@@ -32,7 +32,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 /// Maximum number of concurrent handshakes. It is below the smallest usual listen backlog (ZooKeeper's 50).
-pub const HANDSHAKES: usize = 32;
+pub const MAX_HANDSHAKES: usize = 32;
 /// Time between two liveness checks of a session.
 const CHECK_INTERVAL: Nanos = SECOND / 4;
 /// Sessions are checked in batches of at least this size, spread over the interval so that they do not all ping at
@@ -85,7 +85,7 @@ pub struct Options {
 pub struct Stop(pub Arc<AtomicBool>);
 
 impl Stop {
-    pub fn now(&self) {
+    pub fn set(&self) {
         self.0.store(true, Ordering::Relaxed);
     }
 
@@ -127,16 +127,16 @@ struct SessionTracker {
 impl SessionHandler for SessionTracker {
     type Observations = Counters;
 
-    fn established(&mut self, _: &Connection, _: Nanos, counters: &mut Counters) {
+    fn on_established(&mut self, _: &Connection, _: Nanos, counters: &mut Counters) {
         counters.reconnected += u64::from(std::mem::take(&mut self.is_disconnected));
     }
 
     /// Outside a load, sessions are only kept alive, or closed.
-    fn received(&mut self, _: ConnectionEvent<'_>, _: Nanos, _: &mut Counters) -> CheckResult {
+    fn on_received(&mut self, _: ConnectionEvent<'_>, _: Nanos, _: &mut Counters) -> CheckResult {
         Ok(())
     }
 
-    fn lost(&mut self, connection: &Connection, _: &Failure, _: Nanos, counters: &mut Counters) {
+    fn on_lost(&mut self, connection: &Connection, _: &Failure, _: Nanos, counters: &mut Counters) {
         self.is_disconnected = true;
         counters.disconnected += 1;
         counters.settled += connection.in_flight.len() as u64;
@@ -156,12 +156,12 @@ impl Engine {
     ) -> Result<Engine> {
         let has_other_servers = options.connect_options.servers.len() > 1;
         let mut pool = SessionPool::new(options.connect_options, [], Counters::default(), clock)?;
-        pool.handshakes = HANDSHAKES;
+        pool.max_handshakes = MAX_HANDSHAKES;
         pool.reconnects = false;
         let mut engine = Engine { pool, depth: options.depth, stop, next_check: 0, check_from: 0 };
         while engine.pool.established < servers.len() && !engine.stop.is_set() {
             let before = engine.pool.established;
-            for server in servers.iter().take(before + HANDSHAKES).skip(engine.pool.clients.len()) {
+            for server in servers.iter().take(before + MAX_HANDSHAKES).skip(engine.pool.clients.len()) {
                 engine.add_session(*server)?;
             }
             engine.pool.wait(clock.now(), Nanos::MAX)?;
@@ -180,7 +180,7 @@ impl Engine {
             known.push(server);
             known.len() - 1
         });
-        let random = Random::of_party(u64::from(std::process::id()), index as u64);
+        let random = Random::stream(u64::from(std::process::id()), index as u64);
         let session =
             ReconnectingSession::with_policy(ReconnectPolicy::BENCHMARK, SessionTracker::default(), home, random);
         self.pool.clients.push(session);

@@ -1,7 +1,7 @@
 //! Schedule of an open loop: the intended start of each operation, independent of the server.
 
 use super::clock::{Nanos, SECOND};
-use crate::keyspace::Random;
+use crate::random::Random;
 use serde::Serialize;
 
 /// Distribution of the arrivals in time.

@@ -35,7 +35,7 @@ pub struct SessionPool<T: SessionHandler> {
     pub clients: Vec<ReconnectingSession<T>>,
     pub observations: T::Observations,
     /// Maximum number of concurrent handshakes.
-    pub handshakes: usize,
+    pub max_handshakes: usize,
     /// If false, the loss of a session's connection is an error that ends the pool's work.
     pub reconnects: bool,
 }
@@ -63,7 +63,7 @@ impl<T: SessionHandler> SessionPool<T> {
             connect_options,
             clients,
             observations,
-            handshakes: usize::MAX,
+            max_handshakes: usize::MAX,
             reconnects: true,
         })
     }
@@ -78,7 +78,7 @@ impl<T: SessionHandler> SessionPool<T> {
 
     /// Runs one pass: does all due work, waits for events until `until` at the latest, and handles them. It visits
     /// every session, which suits a pool that is idle most of the time.
-    pub fn pass(&mut self, until: Nanos) -> Result<()> {
+    pub fn run_once(&mut self, until: Nanos) -> Result<()> {
         let now = self.now();
         for index in 0..self.clients.len() {
             let ReconnectingSession { handler, connection, .. } = &mut self.clients[index];
@@ -91,7 +91,7 @@ impl<T: SessionHandler> SessionPool<T> {
         let next_attempt = self.connect_due(now)?;
         self.wait(self.now(), until.min(next_attempt))?;
         self.process_events(|_, handler, _, incoming, now, observations| {
-            incoming.map_or(Ok(()), |incoming| handler.received(incoming, now, observations))
+            incoming.map_or(Ok(()), |incoming| handler.on_received(incoming, now, observations))
         })
     }
 
@@ -102,7 +102,7 @@ impl<T: SessionHandler> SessionPool<T> {
         let mut next = Nanos::MAX;
         for index in 0..self.clients.len() {
             let client = &self.clients[index];
-            if client.connection.is_some() || connecting >= self.handshakes {
+            if client.connection.is_some() || connecting >= self.max_handshakes {
                 continue;
             }
             if client.reconnector.next_attempt() <= now {
@@ -174,7 +174,7 @@ impl<T: SessionHandler> SessionPool<T> {
                     match incoming {
                         Some(ConnectionEvent::Session) => {
                             self.established += usize::from(reconnector.on_connected());
-                            handler.established(connection, now, &mut self.observations);
+                            handler.on_established(connection, now, &mut self.observations);
                             return Ok(());
                         }
                         Some(ConnectionEvent::SessionClosed { .. }) => connection.state = State::Closed,
@@ -196,7 +196,7 @@ impl<T: SessionHandler> SessionPool<T> {
         let client = &mut self.clients[index];
         let Some(connection) = client.connection.take() else { return Ok(()) };
         if matches!(connection.state, State::Ready | State::Closing) {
-            client.handler.lost(&connection, &failure, now, &mut self.observations);
+            client.handler.on_lost(&connection, &failure, now, &mut self.observations);
         }
         match connection.state {
             State::Closing | State::Closed => {
@@ -208,7 +208,7 @@ impl<T: SessionHandler> SessionPool<T> {
             State::Connecting | State::Handshaking => {}
         }
         if matches!(failure, Failure::SessionExpired { .. }) {
-            client.handler.expired(now, &mut self.observations);
+            client.handler.on_expired(now, &mut self.observations);
         }
         self.schedule_retry(index, failure, now)
     }
@@ -239,7 +239,7 @@ impl<T: SessionHandler> SessionPool<T> {
             if now > deadline || stop.is_set() {
                 return Ok(false);
             }
-            self.pass(now + SECOND / 100)?;
+            self.run_once(now + SECOND / 100)?;
         }
         Ok(true)
     }
@@ -266,7 +266,7 @@ impl<T: SessionHandler> SessionPool<T> {
             }
             progress(open.saturating_sub(reported));
             reported = reported.max(open);
-            self.pass(self.now() + SECOND / 100)?;
+            self.run_once(self.now() + SECOND / 100)?;
         }
         Ok(())
     }
@@ -274,14 +274,14 @@ impl<T: SessionHandler> SessionPool<T> {
     /// Closes all sessions. It waits up to `timeout` for the responses.
     pub fn close(&mut self, timeout: Nanos) -> Result<()> {
         // Sessions without a connection do not connect again.
-        self.handshakes = 0;
+        self.max_handshakes = 0;
         for client in &mut self.clients {
             client.close_session();
         }
         let deadline = self.now() + timeout;
         let mut closed = Ok(());
         while !self.all(|client| !client.is_closing()) && self.now() < deadline {
-            closed = closed.and(self.pass(deadline));
+            closed = closed.and(self.run_once(deadline));
         }
         closed
     }

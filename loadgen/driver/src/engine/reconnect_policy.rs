@@ -4,7 +4,7 @@
 
 use super::connection::{ConnectOptions, Connection, Identity};
 use super::{Failure, Nanos, Result};
-use crate::keyspace::Random;
+use crate::random::Random;
 use mio::{Registry, Token};
 
 /// Backoff between attempts to connect, once every server was tried. Client libraries wait longer (Java's up to a

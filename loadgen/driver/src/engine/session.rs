@@ -2,7 +2,7 @@
 
 use super::reconnect_policy::{ReconnectPolicy, Reconnector};
 use super::{CheckResult, Connection, ConnectionEvent, Failure, Identity, Nanos, State};
-use crate::keyspace::Random;
+use crate::random::Random;
 
 /// Behaviour of a session: makes its requests and handles their replies.
 pub trait SessionHandler {
@@ -12,16 +12,16 @@ pub trait SessionHandler {
     fn send_requests(&mut self, _: &mut Connection, _: Nanos, _: &mut Self::Observations) {}
 
     /// Handles the beginning of a session, or its continuation on a new connection.
-    fn established(&mut self, _: &Connection, _: Nanos, _: &mut Self::Observations) {}
+    fn on_established(&mut self, _: &Connection, _: Nanos, _: &mut Self::Observations) {}
 
     /// Handles a reply, an event, or the end of a session.
-    fn received(&mut self, _: ConnectionEvent<'_>, _: Nanos, _: &mut Self::Observations) -> CheckResult;
+    fn on_received(&mut self, _: ConnectionEvent<'_>, _: Nanos, _: &mut Self::Observations) -> CheckResult;
 
     /// Handles the loss of a connection with a session. Operations in flight have an unknown outcome.
-    fn lost(&mut self, _: &Connection, _: &Failure, _: Nanos, _: &mut Self::Observations) {}
+    fn on_lost(&mut self, _: &Connection, _: &Failure, _: Nanos, _: &mut Self::Observations) {}
 
     /// Handles the expiry of the session. The next one is new.
-    fn expired(&mut self, _: Nanos, _: &mut Self::Observations) {}
+    fn on_expired(&mut self, _: Nanos, _: &mut Self::Observations) {}
 }
 
 /// A session with its current connection, if any. Servers are indices into
@@ -54,7 +54,7 @@ impl<T: SessionHandler> ReconnectingSession<T> {
     }
 
     /// Returns the server to which the session is connected, or which it tries next.
-    pub fn at(&self) -> usize {
+    pub fn server(&self) -> usize {
         self.reconnector.server()
     }
 
@@ -81,7 +81,7 @@ impl<T: SessionHandler> ReconnectingSession<T> {
     }
 
     /// Returns true if the session was closed, or lost its connection while it was being closed.
-    pub fn is_over(&self) -> bool {
+    pub fn is_closed(&self) -> bool {
         self.is_in_state(&[State::Closed]) || self.connection.is_none() && self.reconnector.next_attempt() == Nanos::MAX
     }
 
@@ -94,7 +94,7 @@ impl<T: SessionHandler> ReconnectingSession<T> {
     /// flight.
     pub fn pin_to_home(&mut self) {
         self.reconnector.pin(Some(self.home));
-        if !(self.is_connected() && self.at() == self.home) {
+        if !(self.is_connected() && self.server() == self.home) {
             debug_assert_eq!(self.in_flight(), 0, "a client moves when it has all answers");
             if let Some(connection) = self.connection.take_if(|connection| connection.state == State::Ready) {
                 self.reconnector.resume(connection.identity().clone());
@@ -118,7 +118,7 @@ impl<T: SessionHandler> ReconnectingSession<T> {
     pub fn abandon_in_flight(&mut self, now: Nanos, observations: &mut T::Observations) {
         if let Some(connection) = self.connection.take_if(|connection| !connection.in_flight.is_empty()) {
             self.reconnector.resume(connection.identity().clone());
-            self.handler.lost(&connection, &Failure::Abandoned, now, observations);
+            self.handler.on_lost(&connection, &Failure::Abandoned, now, observations);
         }
     }
 
@@ -132,6 +132,6 @@ impl<T: SessionHandler> ReconnectingSession<T> {
     pub fn reset(&mut self) {
         self.connection = None;
         self.reconnector.resume(Identity::default());
-        self.reconnector.restart_at(self.at());
+        self.reconnector.restart_at(self.server());
     }
 }

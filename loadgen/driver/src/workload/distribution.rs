@@ -1,6 +1,6 @@
 //! Chooses the key of each operation from a uniform, Zipfian or hot-set distribution.
 
-use crate::keyspace::Random;
+use crate::random::Random;
 use std::fmt;
 use std::str::FromStr;
 

@@ -9,8 +9,9 @@ pub use mix::Mix;
 pub use values::{Sizes, Values};
 
 use crate::engine::{CheckResult, Job, Next};
-use crate::keyspace::{CreatedNodes, EphemeralNodes, KeySpace, Random};
+use crate::keyspace::{CreatedNodes, EphemeralNodes, KeySpace};
 use crate::op_kind::OpKind;
+use crate::random::Random;
 use ringkeeper_protocol::jute::{Create, List, MultiOp, OPEN_ACL, OpCode, Request, Response, SetData, append_request};
 use std::borrow::Cow;
 

@@ -1,6 +1,6 @@
 //! The values that a workload writes, and the distribution of their sizes.
 
-use crate::keyspace::Random;
+use crate::random::Random;
 use crate::units::value_size;
 use serde::{Serialize, Serializer};
 use std::fmt;
@@ -32,7 +32,7 @@ impl Sizes {
         }
     }
 
-    pub fn admit(&self, size: usize) -> bool {
+    pub fn contains(&self, size: usize) -> bool {
         self.ranges.iter().any(|range| (range.min..=range.max).contains(&size))
     }
 
@@ -164,6 +164,6 @@ mod tests {
         assert!((5_800..6_200).contains(&counts[10]), "{counts:?}");
         assert!((20..=22).all(|size| counts[size] > 500), "{counts:?}");
         assert_eq!(counts.iter().sum::<i32>(), counts[10] + counts[20] + counts[21] + counts[22]);
-        assert!(sizes.admit(21) && !sizes.admit(15));
+        assert!(sizes.contains(21) && !sizes.contains(15));
     }
 }

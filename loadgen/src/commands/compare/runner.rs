@@ -59,7 +59,7 @@ impl ComparisonRun<'_> {
         let conclusions = conclusions::conclude(&mut self.results.cells, self.definition);
         let done = self.results.repetitions;
         let undecided = conclusions.undecided;
-        if conclusions.comparisons.is_empty() || undecided == 0 && done >= verdict::FEWEST_TO_STOP {
+        if conclusions.comparisons.is_empty() || undecided == 0 && done >= verdict::MIN_REPETITIONS_TO_STOP {
             return false;
         }
         let has_time = elapsed + elapsed / done <= limit;

@@ -24,7 +24,7 @@ pub fn setup(definition: &Definition, results: &CompareResults, environment: &En
         let mount = environment.file_system.as_deref().unwrap_or("unknown file system");
         facts.push(format!(
             "Data directory: {directory} ({mount}). Baseline without a server: {}.",
-            probe::floor(floor)
+            probe::describe_baseline(floor)
         ));
     }
     facts.extend(

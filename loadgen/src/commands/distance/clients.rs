@@ -3,7 +3,7 @@
 use crate::measurement::scheduled::{Observations, ScheduledClient, enqueue_due};
 use loadgen_driver::engine::pool::{ReconnectingSession, SessionPool};
 use loadgen_driver::engine::{Arrival, Clock, ConnectOptions, Nanos, OpKind, Pacer, Result, SECOND, Stop};
-use loadgen_driver::keyspace::Random;
+use loadgen_driver::random::Random;
 use loadgen_driver::security::Security;
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -39,7 +39,7 @@ impl Clients {
                 resends: false,
                 due: [].into(),
             };
-            ReconnectingSession::new(client, region, Random::of_party(1, number as u64))
+            ReconnectingSession::new(client, region, Random::stream(1, number as u64))
         };
         let connect_options = ConnectOptions::new(servers, &Security::default(), session_timeout, CONNECT_TIMEOUT);
         let pool = SessionPool::new(connect_options, (0..regions * 2).map(client), Observations::default(), clock)?;
@@ -70,7 +70,7 @@ impl Clients {
                 return Ok(false);
             }
             let next = enqueue_due(&mut self.pool, &mut self.pacers);
-            self.pool.pass(next.min(deadline).min(now + SECOND / 100))?;
+            self.pool.run_once(next.min(deadline).min(now + SECOND / 100))?;
         }
     }
 }

@@ -8,7 +8,7 @@
 use super::topology::{Jitter, Topology};
 use anyhow::{Context, Result};
 use loadgen_driver::engine::{Clock, Nanos, SECOND, Timer};
-use loadgen_driver::keyspace::Random;
+use loadgen_driver::random::Random;
 use mio::net::{TcpListener, TcpStream};
 use mio::{Events, Interest, Poll, Registry, Token, Waker};
 use std::collections::{BTreeMap, VecDeque};

@@ -7,7 +7,7 @@ use loadgen_driver::engine::pool::{SessionHandler, SessionPool};
 use loadgen_driver::engine::{
     Arrival, CheckResult, Connection, ConnectionEvent, Failure, InFlight, Nanos, OpKind, Pacer, Result, SECOND, State,
 };
-use loadgen_driver::keyspace::Random;
+use loadgen_driver::random::Random;
 use loadgen_driver::workload::{check_body, create};
 use ringkeeper_protocol::jute::{Request, append_request};
 use std::borrow::Cow;
@@ -78,7 +78,7 @@ impl SessionHandler for FailoverClient {
         let client = self.number;
         let history = &mut observations.history;
         while let Some((kind, intended)) = self.waiting.pop_front() {
-            let (out, xid) = connection.request();
+            let (out, xid) = connection.request_buffer();
             let tag = if kind == OpKind::Create {
                 let id = history.begin(client);
                 append_request(out, xid, &create(Cow::Owned(history.path(id)), &history.value(id)));
@@ -90,11 +90,11 @@ impl SessionHandler for FailoverClient {
                 append_request(out, xid, &Request::GetData { path, watch: false });
                 newest.unwrap_or(NO_WRITE)
             };
-            connection.sent(InFlight { intended, sent: now, tag, kind });
+            connection.mark_sent(InFlight { intended, sent: now, tag, kind });
         }
     }
 
-    fn received(&mut self, event: ConnectionEvent<'_>, now: Nanos, observations: &mut Observations) -> CheckResult {
+    fn on_received(&mut self, event: ConnectionEvent<'_>, now: Nanos, observations: &mut Observations) -> CheckResult {
         match event {
             ConnectionEvent::Reply { op, err, body, .. } => {
                 check_body(op.kind, err, body)?;
@@ -106,7 +106,7 @@ impl SessionHandler for FailoverClient {
         }
     }
 
-    fn lost(&mut self, connection: &Connection, failure: &Failure, _: Nanos, observations: &mut Observations) {
+    fn on_lost(&mut self, connection: &Connection, failure: &Failure, _: Nanos, observations: &mut Observations) {
         if connection.state == State::Closing {
             return;
         }
@@ -120,7 +120,7 @@ impl SessionHandler for FailoverClient {
         observations.recording.losses.push(Loss { client, kind: failure.kind(), unknown_writes, unanswered_reads });
     }
 
-    fn expired(&mut self, _: Nanos, observations: &mut Observations) {
+    fn on_expired(&mut self, _: Nanos, observations: &mut Observations) {
         observations.recording.expired.push(self.number);
     }
 }
@@ -228,6 +228,6 @@ impl Fleet {
             }
             wake = wake.min(schedule.pacer.next());
         }
-        self.pool.pass(wake)
+        self.pool.run_once(wake)
     }
 }

@@ -49,7 +49,7 @@ impl FailoverRun<'_> {
             return Ok(None);
         }
         let mut record = Record { target, leader, began, lost_between, ..Record::default() };
-        record.client_servers = self.fleet.pool.clients.iter().map(ReconnectingSession::at).collect();
+        record.client_servers = self.fleet.pool.clients.iter().map(ReconnectingSession::server).collect();
         record.fault = self.clock.now();
         record.fault_us = wall_us();
         let watch = (target != leader && self.args.faults.needs_effect_watch()).then(|| ensemble.clone().watch());

@@ -14,7 +14,8 @@ use crate::measurement::prepare::TreeSetup;
 use anyhow::Result;
 use loadgen_driver::engine::pool::{ReconnectingSession, SessionPool};
 use loadgen_driver::engine::{Clock, ConnectOptions, Failure, Stop};
-use loadgen_driver::keyspace::{KeySpace, Random};
+use loadgen_driver::keyspace::KeySpace;
+use loadgen_driver::random::Random;
 use std::process::Child;
 use std::time::Duration;
 
@@ -66,7 +67,7 @@ impl<'a> FailoverRun<'a> {
             ReconnectingSession::new(
                 FailoverClient::new(number),
                 number % servers.len(),
-                Random::of_party(seed, number as u64),
+                Random::stream(seed, number as u64),
             )
         };
         let observations = Observations { history, recording: Recording::default() };

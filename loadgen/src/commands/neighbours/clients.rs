@@ -7,10 +7,10 @@ use crate::measurement::setup::check_interrupt;
 use anyhow::{Result, bail};
 use loadgen_driver::engine::pool::{ReconnectingSession, SessionHandler, SessionPool};
 use loadgen_driver::engine::{
-    CheckResult, Clock, ConnectOptions, Connection, ConnectionEvent, Failure, HANDSHAKES, InFlight, Nanos, OpKind,
+    CheckResult, Clock, ConnectOptions, Connection, ConnectionEvent, Failure, InFlight, MAX_HANDSHAKES, Nanos, OpKind,
     SECOND, Stop, nanos,
 };
-use loadgen_driver::keyspace::Random;
+use loadgen_driver::random::Random;
 use loadgen_driver::times::Times;
 use loadgen_driver::workload::create;
 use ringkeeper_protocol::jute::{
@@ -51,12 +51,12 @@ impl Target<'_> {
         timeout: Duration,
     ) -> Result<SessionPool<T>> {
         let sessions =
-            handlers.zip(0..).map(|(handler, n)| ReconnectingSession::new(handler, server, Random::of_party(1, n)));
+            handlers.zip(0..).map(|(handler, n)| ReconnectingSession::new(handler, server, Random::stream(1, n)));
         let servers = &self.args.servers;
         let connect_options =
             ConnectOptions::new(server_list::addresses(servers), servers.security(), timeout, CONNECT_TIMEOUT);
         let mut pool = SessionPool::new(connect_options, sessions, T::Observations::default(), self.clock)?;
-        pool.handshakes = HANDSHAKES;
+        pool.max_handshakes = MAX_HANDSHAKES;
         if let Err(error) = pool.connect_all(nanos(self.args.timeout), MAX_CONNECT_ATTEMPTS, self.stop, |_| {}) {
             // The first error is the one to report.
             let _ = pool.close(CLOSE_TIMEOUT);
@@ -196,16 +196,16 @@ impl SessionHandler for Client {
             if matches!(step, Step::List(..)) {
                 connection.truncate_replies(LISTING_PREFIX_BYTES);
             }
-            let (out, xid) = connection.request();
+            let (out, xid) = connection.request_buffer();
             step.append(out, xid);
             // The kind is not used: `in_flight` identifies the request.
-            connection.sent(InFlight { intended: now, sent: now, tag: 0, kind: OpKind::Multi });
+            connection.mark_sent(InFlight { intended: now, sent: now, tag: 0, kind: OpKind::Multi });
             self.in_flight.push_back(step);
             self.expiry = now + connection.timeout();
         }
     }
 
-    fn received(&mut self, event: ConnectionEvent<'_>, now: Nanos, replies: &mut Replies) -> CheckResult {
+    fn on_received(&mut self, event: ConnectionEvent<'_>, now: Nanos, replies: &mut Replies) -> CheckResult {
         let ConnectionEvent::Reply { op, zxid, err, body } = event else { return Ok(()) };
         let step = self.in_flight.pop_front().expect("the connection has the same requests in flight");
         replies.zxid = zxid;
@@ -243,7 +243,7 @@ impl SessionHandler for Client {
         Ok(())
     }
 
-    fn lost(&mut self, _: &Connection, _: &Failure, _: Nanos, replies: &mut Replies) {
+    fn on_lost(&mut self, _: &Connection, _: &Failure, _: Nanos, replies: &mut Replies) {
         replies.connections_lost += 1;
         if self.repeat.is_none() {
             self.in_flight.append(&mut self.queue);
@@ -309,7 +309,7 @@ impl<'a> Clients<'a> {
     /// Sends due requests and handles replies, waiting for at most `timeout`.
     pub fn poll(&mut self, timeout: Nanos) -> Result<()> {
         check_interrupt(self.target.stop)?;
-        Ok(self.pool.pass(self.pool.now() + timeout)?)
+        Ok(self.pool.run_once(self.pool.now() + timeout)?)
     }
 
     /// Sends the close requests of all sessions, without waiting for replies.

@@ -7,7 +7,7 @@ use crate::measurement::scheduled::{Observations, Sample, ScheduledClient, enque
 use anyhow::Result;
 use loadgen_driver::engine::pool::SessionPool;
 use loadgen_driver::engine::{Arrival, Failure, Nanos, OpKind, Pacer, SECOND, Stop, nanos};
-use loadgen_driver::keyspace::Random;
+use loadgen_driver::random::Random;
 use loadgen_driver::times::Times;
 use std::thread::JoinHandle;
 
@@ -44,7 +44,7 @@ impl LightClient {
 
     /// Ends the schedule, and waits for the replies.
     pub fn finish(mut self) -> Result<Samples> {
-        self.finish.now();
+        self.finish.set();
         let thread = self.thread.take().expect("only finish and drop take the thread");
         Ok(thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))?)
     }
@@ -52,7 +52,7 @@ impl LightClient {
 
 impl Drop for LightClient {
     fn drop(&mut self) {
-        self.finish.now();
+        self.finish.set();
         if let Some(thread) = self.thread.take() {
             let _ = thread.join();
         }
@@ -85,7 +85,7 @@ fn run(
         if is_finished {
             break;
         }
-        pool.pass(next)?;
+        pool.run_once(next)?;
     }
     pool.await_all(pool.now() + timeout, stop, |client| client.handler.due.is_empty() && client.in_flight() == 0)?;
     let answered = pool.now();

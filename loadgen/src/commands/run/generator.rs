@@ -57,7 +57,7 @@ pub fn relay(
                 let Ok(window) = window.recv() else { return Ok(cpu_time) };
                 start = window.start;
                 let now = load_spec.clock.now().min(start);
-                worker.send(&Start(window.moved(now, 0)));
+                worker.send(&Start(window.rebased(now, 0)));
             }
             Report::Interval { mut interval, cpu } => {
                 if interval.phase() == Phase::Measure {

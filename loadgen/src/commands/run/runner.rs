@@ -11,7 +11,7 @@ use crate::measurement::totals::Totals;
 use crate::results::measured::Measured;
 use crate::results::status::Status;
 use loadgen_driver::engine::{Failure, Options, Stop};
-use loadgen_driver::keyspace::Random;
+use loadgen_driver::random::Random;
 use loadgen_driver::workload::{Nodes, Workload};
 use std::ops::Range;
 use std::time::Duration;
@@ -75,7 +75,7 @@ impl Run<'_> {
         let (keys, seed, id) = (self.setup.keys, self.seed, self.id.wrapping_add(step));
         move |thread, connections| {
             let nodes = connections.map(|connection| Nodes::new(prefix, id, connection)).collect();
-            let random = Random::of_party(seed, thread as u64);
+            let random = Random::stream(seed, thread as u64);
             Workload::new(mix, keys.clone(), (*key_distribution, value_size), random, nodes)
         }
     }

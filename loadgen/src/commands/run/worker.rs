@@ -56,7 +56,7 @@ fn run_assignment(stop: &Stop) -> Result<()> {
     // Kerberos is configured while there is only one thread.
     options.run.load_credentials(Variables::Ignore).map_err(anyhow::Error::msg)?;
     let closed = stop.clone();
-    let input = &lines(std::io::stdin(), move || closed.now());
+    let input = &lines(std::io::stdin(), move || closed.set());
     let mut plan = options.run.plan().map_err(anyhow::Error::msg)?;
     plan.threads = workers;
     allow_open_files(plan.connections.div_ceil(workers))?;
@@ -73,7 +73,7 @@ fn run_assignment(stop: &Stop) -> Result<()> {
         let thread = load_spec.spawn(scope, worker, out, &job);
         let reported = forward_messages(&messages, &thread.start_signal, input, load_spec.clock);
         // Also ends a load whose coordinator is gone.
-        stop.now();
+        stop.set();
         reported
     })
 }
@@ -95,7 +95,7 @@ fn forward_messages(
             Message::Ready => {
                 send(out, &Report::Ready {})?;
                 let Ok(line) = input.recv() else { break };
-                let window = serde_json::from_str::<Start>(&line)?.0.moved(0, clock.now());
+                let window = serde_json::from_str::<Start>(&line)?.0.rebased(0, clock.now());
                 start = window.start;
                 cpu_before = cpu::of_self();
                 start_signal.send(window)?;

@@ -19,9 +19,10 @@ use anyhow::{Result, bail};
 use args::SessionsArgs;
 use loadgen_driver::engine::pool::{ReconnectingSession, SessionHandler, SessionPool};
 use loadgen_driver::engine::{
-    CheckResult, Clock, ConnectOptions, Connection, ConnectionEvent, Failure, HANDSHAKES, Nanos, SECOND, Stop, nanos,
+    CheckResult, Clock, ConnectOptions, Connection, ConnectionEvent, Failure, MAX_HANDSHAKES, Nanos, SECOND, Stop,
+    nanos,
 };
-use loadgen_driver::keyspace::Random;
+use loadgen_driver::random::Random;
 use loadgen_driver::times::Times;
 use results::SessionsResults;
 use std::time::SystemTime;
@@ -56,9 +57,8 @@ fn sessions(args: &SessionsArgs, stop: &Stop) -> Result<Exit> {
         args.session_timeout,
         args.connect_timeout,
     );
-    let idle_session = |at: usize| {
-        ReconnectingSession::new(IdleSession::default(), at % servers.len(), Random::of_party(1, at as u64))
-    };
+    let idle_session =
+        |at: usize| ReconnectingSession::new(IdleSession::default(), at % servers.len(), Random::stream(1, at as u64));
     let mut pool = SessionPool::new(connect_options, (0..sessions).map(idle_session), Observations::default(), clock)?;
     let mut results = open_and_hold(args, &mut pool, stop)?;
     if let Some(injector) = injector
@@ -108,9 +108,9 @@ fn open_and_hold(args: &SessionsArgs, pool: &mut SessionPool<IdleSession>, stop:
     let without_sessions = usage();
     let began = pool.now();
     let mut progress = Progress::new("opening sessions", args.sessions, args.output.quiet);
-    pool.handshakes = HANDSHAKES;
+    pool.max_handshakes = MAX_HANDSHAKES;
     pool.connect_all(nanos(args.faults.timeout), MAX_CONNECT_ATTEMPTS, stop, |opened| progress.advance(opened as u64))?;
-    pool.handshakes = usize::MAX;
+    pool.max_handshakes = usize::MAX;
     progress.finish();
     let opening = (pool.now() - began).max(1);
     let before = usage();
@@ -136,7 +136,7 @@ fn open_and_hold(args: &SessionsArgs, pool: &mut SessionPool<IdleSession>, stop:
 fn hold(pool: &mut SessionPool<IdleSession>, time: Nanos, stop: &Stop) -> Result<()> {
     let until = pool.now() + time;
     while pool.now() < until && !stop.is_set() {
-        pool.pass(pool.now() + SECOND / 100)?;
+        pool.run_once(pool.now() + SECOND / 100)?;
         if pool.all(|client| !client.is_connected() && client.attempts() >= MAX_CONNECT_ATTEMPTS) {
             bail!("all sessions are disconnected: {}", pool.clients[0].last_error());
         }
@@ -156,7 +156,7 @@ fn measure_reconnect(
     let injection = injector.spawn(Random::new(1));
     while !injection.is_finished() {
         let were_all_connected = pool.all(ReconnectingSession::is_connected);
-        pool.pass(pool.now() + SECOND / 100)?;
+        pool.run_once(pool.now() + SECOND / 100)?;
         if !were_all_connected && pool.all(ReconnectingSession::is_connected) {
             all_connected_at = pool.now();
         }
@@ -188,13 +188,13 @@ struct Observations {
 impl SessionHandler for IdleSession {
     type Observations = Observations;
 
-    fn established(&mut self, _: &Connection, now: Nanos, observations: &mut Observations) {
+    fn on_established(&mut self, _: &Connection, now: Nanos, observations: &mut Observations) {
         if let Some(lost_at) = self.lost_at.take() {
             observations.reconnect_times.record(now - lost_at);
         }
     }
 
-    fn received(&mut self, event: ConnectionEvent<'_>, now: Nanos, observations: &mut Observations) -> CheckResult {
+    fn on_received(&mut self, event: ConnectionEvent<'_>, now: Nanos, observations: &mut Observations) -> CheckResult {
         match event {
             ConnectionEvent::Pong { sent } => observations.pings.record(now.saturating_sub(sent)),
             ConnectionEvent::Session | ConnectionEvent::SessionClosed { .. } => {}
@@ -205,12 +205,12 @@ impl SessionHandler for IdleSession {
         Ok(())
     }
 
-    fn lost(&mut self, _: &Connection, _: &Failure, now: Nanos, observations: &mut Observations) {
+    fn on_lost(&mut self, _: &Connection, _: &Failure, now: Nanos, observations: &mut Observations) {
         observations.lost += 1;
         self.lost_at = Some(now);
     }
 
-    fn expired(&mut self, _: Nanos, observations: &mut Observations) {
+    fn on_expired(&mut self, _: Nanos, observations: &mut Observations) {
         observations.expired += 1;
     }
 }

@@ -5,7 +5,7 @@ use super::script::Script;
 use super::wire;
 use loadgen_driver::engine::pool::{ReconnectingSession, SessionHandler};
 use loadgen_driver::engine::{CheckResult, Connection, ConnectionEvent, Failure, InFlight, Nanos, OpKind, State};
-use loadgen_driver::keyspace::Random;
+use loadgen_driver::random::Random;
 use ringkeeper_protocol::error_code::ErrorCode;
 use ringkeeper_protocol::jute::WatcherEvent;
 use std::collections::{BTreeMap, VecDeque};
@@ -135,7 +135,7 @@ impl Client {
 impl SessionHandler for Client {
     type Observations = History;
 
-    fn established(&mut self, connection: &Connection, now: Nanos, history: &mut History) {
+    fn on_established(&mut self, connection: &Connection, now: Nanos, history: &mut History) {
         if self.session != connection.session() {
             self.session = connection.session();
             self.newest_zxid = 0;
@@ -159,15 +159,15 @@ impl SessionHandler for Client {
             self.waiting.push_front(OpRequest::SetWatches { since: self.newest_zxid, data, exist, child });
         }
         while let Some(request) = self.waiting.pop_front() {
-            let (out, xid) = connection.request();
+            let (out, xid) = connection.request_buffer();
             wire::encode_request(out, xid, &request);
             // The kind and the tag are unused: `self.in_flight` identifies the reply.
-            connection.sent(InFlight { intended: now, sent: now, tag: 0, kind: OpKind::Get });
+            connection.mark_sent(InFlight { intended: now, sent: now, tag: 0, kind: OpKind::Get });
             self.in_flight.push_back((now, request));
         }
     }
 
-    fn received(&mut self, event: ConnectionEvent<'_>, now: Nanos, history: &mut History) -> CheckResult {
+    fn on_received(&mut self, event: ConnectionEvent<'_>, now: Nanos, history: &mut History) -> CheckResult {
         match event {
             ConnectionEvent::Reply { zxid, err, body, .. } => {
                 let Some((called, request)) = self.in_flight.pop_front() else {
@@ -209,7 +209,7 @@ impl SessionHandler for Client {
         Ok(())
     }
 
-    fn lost(&mut self, connection: &Connection, failure: &Failure, now: Nanos, history: &mut History) {
+    fn on_lost(&mut self, connection: &Connection, failure: &Failure, now: Nanos, history: &mut History) {
         self.record_unknown_outcomes(history);
         if connection.state != State::Closing {
             let (client, session) = (self.number, self.session);
@@ -217,7 +217,7 @@ impl SessionHandler for Client {
         }
     }
 
-    fn expired(&mut self, now: Nanos, history: &mut History) {
+    fn on_expired(&mut self, now: Nanos, history: &mut History) {
         history.record(Entry::Expired { client: self.number, session: self.session, at: now });
     }
 }

@@ -9,7 +9,7 @@ use crate::faults::task::{self, Task};
 use anyhow::{Result, bail};
 use loadgen_driver::engine::pool::{ReconnectingSession, SessionPool};
 use loadgen_driver::engine::{Arrival, Clock, ConnectOptions, Failure, Nanos, Pacer, SECOND, Stop, nanos};
-use loadgen_driver::keyspace::Random;
+use loadgen_driver::random::Random;
 use std::collections::BTreeSet;
 
 /// Time to wait for the last responses after the load.
@@ -37,7 +37,7 @@ pub fn run_clients(
 }
 
 fn finish(pool: &mut SessionPool<Client>) -> Result<(), Failure> {
-    let done = |client: &ReconnectingSession<Client>| client.handler.unfinished() == 0 || client.is_over();
+    let done = |client: &ReconnectingSession<Client>| client.handler.unfinished() == 0 || client.is_closed();
     pool.await_all(pool.now() + DRAIN_TIMEOUT, &Stop::default(), done)?;
     let now = pool.now();
     pool.clients.iter_mut().for_each(|client| close(client, now));
@@ -66,7 +66,7 @@ pub fn await_responses(pool: &mut SessionPool<Client>, timeout: Nanos, stop: &St
     }
     match pool.clients.iter().find(|client| client.handler.unfinished() > 0) {
         Some(client) if !stop.is_set() => {
-            let server = pool.connect_options.servers[client.at()];
+            let server = pool.connect_options.servers[client.server()];
             bail!("{server} has not responded within {} s: {}", timeout / SECOND, client.last_error())
         }
         _ => bail!(Failure::Interrupted),
@@ -84,10 +84,10 @@ pub fn run_load(
 ) -> Result<()> {
     let origin = pool.now();
     let fault_every = nanos(args.fault_every);
-    let mut pacer = Pacer::new(Arrival::Poisson, args.rate, 0, 1, origin, Random::of_party(seed, 1));
-    let mut random = Random::of_party(seed, 2);
+    let mut pacer = Pacer::new(Arrival::Poisson, args.rate, 0, 1, origin, Random::stream(seed, 1));
+    let mut random = Random::stream(seed, 2);
     let mut fault_delay = move || fault_every / 2 + random.below(fault_every.max(1));
-    let mut step_random = Random::of_party(seed, 3);
+    let mut step_random = Random::stream(seed, 3);
     let mut active_fault: Option<Task<InjectedFault>> = None;
     let mut next_fault = injector.map_or(Nanos::MAX, |_| origin + fault_delay());
     loop {
@@ -107,7 +107,7 @@ pub fn run_load(
             && now >= next_fault
             && active_fault.is_none()
         {
-            active_fault = Some(injector.spawn(Random::of_party(seed, now)));
+            active_fault = Some(injector.spawn(Random::stream(seed, now)));
         }
         while pacer.next() <= now {
             pacer.take();
@@ -121,14 +121,14 @@ pub fn run_load(
                 }
             }
         }
-        pool.pass(pacer.next().min(now + SECOND / 100))?;
+        pool.run_once(pacer.next().min(now + SECOND / 100))?;
     }
 }
 
 /// Queues the next step of a client's script, unless it has `depth` unfinished operations. With `ends_session` it
 /// closes the session instead; the client's next step then opens a new one.
 fn dispatch_step(client: &mut ReconnectingSession<Client>, depth: usize, ends_session: bool, now: Nanos) {
-    if client.is_over() {
+    if client.is_closed() {
         client.reset();
     } else if ends_session {
         close(client, now);

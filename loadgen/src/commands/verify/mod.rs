@@ -28,7 +28,8 @@ use client::Client;
 use history::{Entry, History, OpRequest};
 use load::{await_responses, cleanup_requests, run_clients, run_load};
 use loadgen_driver::engine::{Clock, ConnectOptions, Nanos, SECOND, Stop, nanos};
-use loadgen_driver::keyspace::{KeySpace, Random};
+use loadgen_driver::keyspace::KeySpace;
+use loadgen_driver::random::Random;
 use loadgen_driver::times::Times;
 use results::{FaultRecord, VerifyResults, summary};
 use script::{Load, Script};
@@ -141,7 +142,7 @@ impl<'a> Run<'a> {
         let start = self.clock.now();
         let new_client = |index: usize| {
             let number = index as u32 + 1;
-            let random = |purpose| Random::of_party(seed ^ purpose, u64::from(number));
+            let random = |purpose| Random::stream(seed ^ purpose, u64::from(number));
             let script = Script::new(args.load, &self.root, args.keys as u64, number, random(1));
             Client::with_script(number, index % servers, script, random(2))
         };
@@ -182,7 +183,8 @@ impl<'a> Run<'a> {
             failures.push("the run ended before the first fault: raise --duration, or lower --fault-every".into());
         }
         let entries = std::mem::take(&mut self.history).finish()?;
-        let results = VerifyResults { seconds: Some(seconds), faults, ..evaluate(args, &entries, failures, interrupted) };
+        let results =
+            VerifyResults { seconds: Some(seconds), faults, ..evaluate(args, &entries, failures, interrupted) };
         // After a failure the nodes stay, for inspection.
         if args.keep || results.status == Status::Failed {
             eprintln!("loadgen: the znodes under {} were not deleted", self.root);

@@ -15,7 +15,7 @@
 
 use super::history::OpRequest;
 use loadgen_driver::engine::{Nanos, SECOND};
-use loadgen_driver::keyspace::Random;
+use loadgen_driver::random::Random;
 use serde::Serialize;
 use std::collections::HashMap;
 

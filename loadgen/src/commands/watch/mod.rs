@@ -18,8 +18,9 @@ use crate::units::count;
 use anyhow::Result;
 use args::WatchArgs;
 use loadgen_driver::engine::pool::{ReconnectingSession, SessionPool};
-use loadgen_driver::engine::{Clock, HANDSHAKES, SECOND, Stop};
-use loadgen_driver::keyspace::{KeySpace, Random};
+use loadgen_driver::engine::{Clock, MAX_HANDSHAKES, SECOND, Stop};
+use loadgen_driver::keyspace::KeySpace;
+use loadgen_driver::random::Random;
 use results::WatchResults;
 use round::{Watcher, round};
 use std::time::SystemTime;
@@ -54,7 +55,7 @@ fn watch(args: &WatchArgs, stop: &Stop) -> Result<Exit> {
     };
     let connect_options = args.target.connect_options(servers.clone());
     let mut pool = SessionPool::new(connect_options, (0..=watchers).map(watcher), node.clone(), clock)?;
-    pool.handshakes = HANDSHAKES;
+    pool.max_handshakes = MAX_HANDSHAKES;
     pool.reconnects = false;
     let results = measure(args, &mut pool, stop);
     // Errors of a session that is being closed do not matter.

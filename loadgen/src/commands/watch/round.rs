@@ -70,11 +70,11 @@ impl SessionHandler for Watcher {
         }
     }
 
-    fn established(&mut self, _: &Connection, _: Nanos, _: &mut String) {
+    fn on_established(&mut self, _: &Connection, _: Nanos, _: &mut String) {
         self.has_request = !self.is_writer;
     }
 
-    fn received(&mut self, event: ConnectionEvent<'_>, now: Nanos, _: &mut String) -> CheckResult {
+    fn on_received(&mut self, event: ConnectionEvent<'_>, now: Nanos, _: &mut String) -> CheckResult {
         match event {
             ConnectionEvent::Reply { err: 0, .. } => self.ready_at = Some(now),
             ConnectionEvent::Reply { err, .. } => {

@@ -49,6 +49,6 @@ mod tests {
         ];
         let unsent = "1,200 scheduled operations were never sent: the latencies are lower bounds";
         let rest = ["4 error replies", "1 ACKNOWLEDGED WRITES LOST", "behind (1 of 2 repetitions had warnings)"];
-        assert_eq!(super::caveats(&results), [["status: failed", "no disk", unsent], rest].concat());
+        assert_eq!(caveats(&results), [["status: failed", "no disk", unsent], rest].concat());
     }
 }

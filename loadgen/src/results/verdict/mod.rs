@@ -21,7 +21,7 @@ const MIN_DIFFERENT_RATIO: f64 = 1.05;
 const MAX_EQUIVALENT_RATIO: f64 = 1.10;
 /// Fewest repetitions after which a comparison may stop because it is decided. Each look at the data is another chance
 /// of a false alarm, and most of those come while the noise is still unknown.
-pub const FEWEST_TO_STOP: u32 = 10;
+pub const MIN_REPETITIONS_TO_STOP: u32 = 10;
 /// Up to this many variants or metrics are named in one list; more are counted.
 const MAX_LISTED: usize = 6;
 

@@ -66,7 +66,7 @@ fn stopping_at_the_first_decision_keeps_false_alarms_rare() {
     for (recording, most) in [(IDLE, 30), (BUSY, 15)] {
         for values in columns(recording) {
             let first_decision = |pairs: &Vec<(f64, f64)>| {
-                let mut verdicts = (FEWEST_TO_STOP..=most).map(|done| verdict(&pairs[..done as usize]));
+                let mut verdicts = (MIN_REPETITIONS_TO_STOP..=most).map(|done| verdict(&pairs[..done as usize]));
                 verdicts.find(|verdict| *verdict != Verdict::Undecided)
             };
             let all = comparisons(&values, most, 1.0);
