@@ -9,7 +9,7 @@ use std::task::{Wake, Waker};
 use std::thread::Thread;
 use std::time::Instant;
 
-/// Runs the log's jobs beside its writes, such as saving the epoch record, making snapshots and reading back.
+/// Runs the log's jobs alongside its writes, such as saving the epoch record, making snapshots and reading back.
 pub trait Background {
     /// Starts a job, whose [`Job::step`] must be called until it is done. The waker resumes a job after [`Step::Wait`].
     ///
@@ -32,10 +32,11 @@ pub enum Step<E = ()> {
 
 /// A task that runs in steps, and queues a [`Completion`] when it is done.
 pub struct Job {
+    /// Name of the job's thread.
     pub(crate) name: &'static str,
     /// Bytes per second that it should write at most; 0 for no bound.
     rate: u64,
-    /// Lifts that bound, once the job is woken.
+    /// Lifts that bound, once the job is woken. It guards no other data, so `Relaxed` is enough.
     pub(crate) is_urgent: Arc<AtomicBool>,
     /// Runs the next step. `None` after the last one.
     task: Option<Box<dyn FnMut() -> Step<Completion> + Send>>,

@@ -15,9 +15,9 @@ pub enum Durability {
     /// When the device has confirmed that it is on stable storage. Survives power loss.
     #[default]
     Always,
-    /// When it has been handed to the device (or, where the file system refuses direct I/O, to the kernel); a sync
-    /// follows at most this long after the write. **Power loss can take acknowledged transactions of about the last
-    /// interval**; a crash of the process takes none.
+    /// When it has been handed to the device (or, where the file system does not support direct I/O, to the kernel); a
+    /// sync follows at most this long after the write. **Power loss can take acknowledged transactions of about the
+    /// last interval**; a crash of the process takes none.
     Interval(Duration),
     /// When it has been handed to the device or the kernel; nothing but a change of segment syncs. **Power loss or a
     /// crash of the kernel can take any number of acknowledged transactions of the current segment**; a crash of the
@@ -28,7 +28,7 @@ pub enum Durability {
 /// Driver that carries out the log's writes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum DriverKind {
-    /// `UringDsync`; `Thread` where the kernel refuses io_uring, or the file system has no direct I/O.
+    /// `UringDsync`; `Thread` where the kernel denies io_uring, or the file system has no direct I/O.
     #[default]
     Auto,
     /// io_uring, `O_DIRECT` write with `RWF_DSYNC`: one operation per commit.

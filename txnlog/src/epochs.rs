@@ -1,4 +1,4 @@
-//! The epoch record: the epochs that this server has promised to leaders, and the ensemble that it belongs to. It is
+//! The epoch record: the epochs that this server has accepted from leaders, and the ensemble that it belongs to. It is
 //! replaced as a whole, durably, or not at all.
 
 use crate::bug::InjectedBug;
@@ -11,6 +11,7 @@ pub use ringkeeper_protocol::ids::{Epochs, Standing};
 use ringkeeper_protocol::voters::VoterSets;
 use std::io;
 
+/// File name of the record. `docs/internals/formats.md` lists the offsets of its fields.
 pub const EPOCHS: &str = "epochs";
 /// Name of a new record while it is being written.
 pub const EPOCHS_TMP: &str = "epochs.tmp";
@@ -107,10 +108,11 @@ fn decode(block: &[u8]) -> Result<Epochs, OpenError> {
     violation(&epochs).map_or(Ok(epochs), |violation| Err(bad(violation)))
 }
 
+/// Reason why a new record was not saved.
 #[derive(Debug)]
 pub enum SaveError {
     /// The disk was full, and the old record is there as before.
-    NoRoom(String),
+    NoSpace(String),
     /// Either record may be found, and the process must not continue as if it knew which.
     Failed(String),
 }
@@ -154,6 +156,7 @@ fn ensure_reserve(disk: &dyn Disk) {
     let made =
         disk.create(RESERVE).and_then(|file| file.write_at(0, &zeros(RESERVE_BYTES)).and_then(|()| file.sync_data()));
     if made.is_err() {
+        // The reserve is optional, and the next save tries again.
         let _ = disk.remove(RESERVE);
     }
 }
@@ -164,7 +167,7 @@ pub(crate) fn try_save(disk: &dyn Disk, epochs: Epochs, bug: InjectedBug) -> Res
     let mut rename_started = false;
     replace(disk, epochs, bug, &mut rename_started).map_err(|e| {
         let what = format!("saving {}: {e}", disk.describe(EPOCHS));
-        if is_full(&e) && !rename_started { SaveError::NoRoom(what) } else { SaveError::Failed(what) }
+        if is_full(&e) && !rename_started { SaveError::NoSpace(what) } else { SaveError::Failed(what) }
     })
 }
 
@@ -173,7 +176,8 @@ pub fn load(disk: &dyn Disk) -> Result<Option<Epochs>, OpenError> {
     read(disk, EPOCHS)
 }
 
-/// Reads the copy of the record, which may be older: more may have been promised since.
+/// Reads the copy of the record, which may be older: a later epoch may have been accepted since. It is never synced, so
+/// an unreadable copy counts as none.
 pub(crate) fn load_copy(disk: &dyn Disk) -> Option<Epochs> {
     read(disk, COPY).ok().flatten()
 }
@@ -184,6 +188,7 @@ fn read(disk: &dyn Disk, name: &str) -> Result<Option<Epochs>, OpenError> {
         Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(None),
         Err(source) => return Err(OpenError::Io { what: format!("opening {}", disk.describe(name)), source }),
     };
+    // The second block reveals a file that is too long.
     let mut block = zeros(2 * BLOCK);
     let got = file.read_at(0, &mut block).map_err(|e| Corruption::unreadable(name, 0, &e))?;
     decode(&block[..got]).map(Some)
@@ -233,7 +238,7 @@ mod tests {
         }
         disk.remove(RESERVE).unwrap();
         disk.set_capacity(taken as u64 - RESERVE_BYTES as u64);
-        assert!(matches!(try_save(&disk, epochs(10), InjectedBug::default()), Err(SaveError::NoRoom(_))));
+        assert!(matches!(try_save(&disk, epochs(10), InjectedBug::default()), Err(SaveError::NoSpace(_))));
     }
 
     #[test]

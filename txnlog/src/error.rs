@@ -63,7 +63,7 @@ pub enum OpenError {
     InUse(String),
     #[error("{0}")]
     Config(String),
-    /// The state machine that was being rebuilt refused its data.
+    /// The state machine has rejected intact data, or the log's state does not allow the operation.
     #[error("stored data was read intact but rejected: {0}")]
     Refused(String),
     #[error("{what}: {source}")]
@@ -116,6 +116,7 @@ impl<T> IoContext<T> for io::Result<T> {
 #[derive(Clone, PartialEq, Eq, Debug, Error)]
 #[error("the transaction log failed: {what}: {error}; the last durable transaction is {durable}")]
 pub struct LogFailed {
+    /// The operation that has failed.
     pub what: String,
     pub error: String,
     /// Everything up to here is safe.

@@ -14,12 +14,14 @@ pub const BATCH_HEADER: usize = 64;
 pub const SEGMENT_VERSION: u32 = 1;
 
 const SEGMENT_MAGIC: &[u8; 8] = b"RK-SEGMT";
+/// Bytes of the segment header that its checksum covers: one sector.
 const SEGMENT_CHECKED: usize = 512;
 const BATCH_MAGIC: &[u8; 3] = b"RKB";
 
 /// A buffer that direct I/O accepts.
 pub type BlockBuf = rkyv::util::AlignedVec<BLOCK>;
 
+/// Rounds a length up to whole blocks.
 pub const fn padded(len: usize) -> usize {
     len.next_multiple_of(BLOCK)
 }
@@ -97,6 +99,7 @@ pub struct SegmentHeader {
     pub generation: u64,
     /// Position of the segment in the log; equals the number in the name.
     pub sequence: u64,
+    /// Length of the file, with this header.
     pub len: u64,
 }
 

@@ -4,18 +4,27 @@ use ringkeeper_protocol::ids::{WallMs, Zxid};
 
 const MAGIC: &[u8; 8] = b"RK-FRAMS";
 const VERSION: u32 = 1;
+/// Length of the header in bytes.
 pub const HEADER: usize = 64;
 
+/// The fields of the header, in their stored order. They follow the magic number, the version and the checksum.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Head {
+    /// The transaction before the first one in the file.
     pub prev: Zxid,
+    /// The last transaction in the file.
     pub last: Zxid,
+    /// Number of transactions.
     pub frames: u64,
+    /// Their total length.
     pub bytes: u64,
+    /// ID of the ensemble that committed them.
     pub ensemble: u64,
+    /// Time of the last transaction.
     pub wall: WallMs,
 }
 
+/// Returns the checksum of all bytes except 12..16, where it is stored.
 fn crc(header: &[u8; HEADER]) -> u32 {
     crc32c::crc32c_append(crc32c::crc32c(&header[..12]), &header[16..])
 }

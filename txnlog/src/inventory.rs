@@ -51,7 +51,7 @@ pub(crate) fn remove(disk: &dyn Disk) -> Result<(), OpenError> {
     removed.and_then(|()| disk.sync_dir()).context(|| format!("removing {}", disk.describe(SEGMENTS)))
 }
 
-/// Reads the record, as far as it can be read.
+/// Reads the record, as far as it can be read. It is never synced, so a missing or torn one is not an error.
 pub(crate) fn load(disk: &dyn Disk) -> Vec<EnteredSegment> {
     let mut block = zeros(BLOCK);
     let read = disk.open(SEGMENTS).and_then(|file| file.read_at(0, &mut block));

@@ -43,18 +43,19 @@ impl LogReader {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct ReadTicket(pub(crate) u64);
 
+/// Result of reading the transactions after a requested one.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum ReadOutcome {
-    /// The transactions directly after the one asked for, all verified, at least one.
+    /// The transactions directly after the requested one, all verified, at least one.
     Frames(Arc<FrameBatch>),
-    /// There were none: the one asked for was the last that was durable.
+    /// There were none: the requested one was the last that was durable.
     End,
-    /// The one asked for is no transaction of this log, whose newest one before it is this.
+    /// The requested one is no transaction of this log, whose newest one before it is this.
     Diverged(Zxid),
     /// The log does not reach back to it, it is not durable yet, or the log was cut back or restarted meanwhile. The
     /// state must come from a snapshot.
     Gone,
-    /// The transactions after the one asked for cannot be read any more.
+    /// The transactions after the requested one cannot be read any more.
     Damaged(Corruption),
 }
 
@@ -63,10 +64,12 @@ pub enum ReadOutcome {
 struct ReadPosition {
     /// Generation of the log, which counts its resets.
     log_generation: u32,
+    /// Generation and number of the segment.
     generation: u64,
     sequence: u64,
     /// The next batch to read.
     expected: Expected,
+    /// See [`LogReader::fingerprint`].
     before: Option<Fingerprint>,
 }
 
@@ -82,6 +85,7 @@ pub(crate) struct Reading {
     pub(crate) through: Zxid,
     pub(crate) after: Zxid,
     pub(crate) max_bytes: usize,
+    /// `None` until the first segment is open.
     pub(crate) progress: Option<Progress>,
 }
 
@@ -98,6 +102,7 @@ pub(crate) struct Progress {
 struct Collected {
     bytes: FrameBuf,
     last: Zxid,
+    /// The read has reached its size limit or its last transaction.
     full: bool,
     /// The transaction before them.
     before: Option<Fingerprint>,
@@ -218,15 +223,15 @@ impl Reading {
                 Found::NoBatch(..) if self.segments.get(*index + 1).is_some_and(|next| next.prev <= expected.last) => {
                     return Ok(());
                 }
-                Found::NoBatch(slot, why) => {
-                    return Err(self.read_failure(*index, segment, *expected, &format!("{slot:?} {why}")));
+                Found::NoBatch(slot, reason) => {
+                    return Err(self.read_failure(*index, segment, *expected, &format!("{slot:?} {reason}")));
                 }
             };
-            match self.take(&header, payload, limit, collected) {
+            match self.collect_frames(&header, payload, limit, collected) {
                 Ok(()) if collected.full => return Ok(()),
                 Ok(()) => {}
                 Err(FrameMismatch::Diverged(before)) => return Err(ReadOutcome::Diverged(before)),
-                Err(FrameMismatch::Bad(why)) => return Err(self.read_failure(*index, segment, *expected, &why)),
+                Err(FrameMismatch::Bad(reason)) => return Err(self.read_failure(*index, segment, *expected, &reason)),
             }
             expected.offset += header.padded_len();
             expected.sequence = header.sequence + 1;
@@ -234,8 +239,8 @@ impl Reading {
         }
     }
 
-    /// Collects frames of a batch. When that is enough, the place stays at the batch: something may be left of it.
-    fn take(
+    /// Collects frames of a batch. When that is enough, the position stays at the batch: something may be left of it.
+    fn collect_frames(
         &self,
         header: &BatchHeader,
         payload: &[u8],
@@ -243,7 +248,7 @@ impl Reading {
         collected: &mut Collected,
     ) -> Result<(), FrameMismatch> {
         for frame in BatchFrames::new(header, payload, self.bug) {
-            let frame = frame.map_err(|bad| FrameMismatch::Bad(bad.why))?;
+            let frame = frame.map_err(|bad| FrameMismatch::Bad(bad.reason))?;
             if frame.zxid() > self.after && frame.zxid() <= limit {
                 self.add(&frame, collected)?;
             } else if frame.zxid() == self.after && frame.zxid() <= limit {
@@ -279,8 +284,8 @@ impl Reading {
         Ok(())
     }
 
-    fn read_failure(&self, index: usize, segment: &Segment, expected: Expected, why: &str) -> ReadOutcome {
-        let what = format!("cannot read transactions that were durable: {why}");
+    fn read_failure(&self, index: usize, segment: &Segment, expected: Expected, reason: &str) -> ReadOutcome {
+        let what = format!("cannot read transactions that were durable: {reason}");
         let corruption = Corruption::new(&segment.name, expected.offset, what);
         self.gone_or_corrupt(index, Some(segment), corruption.between(Some(expected.last), Some(self.through)))
     }

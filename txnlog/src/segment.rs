@@ -43,6 +43,7 @@ fn quarantine(disk: &dyn Disk, op: &PrepareOp) {
     let has_space = disk.space().is_none_or(|space| space.free >= (RESERVE_SEGMENTS + 1) * op.len);
     let names = (1..=MAX_BAD_FILES).map(|n| format!("{}.unusable.{n}.damaged", segment_name(segment)));
     let free = names.into_iter().find(|name| disk.open(name).is_err());
+    // The caller reports the write error. If the temporary file stays, the next start removes it.
     let _ = match free {
         Some(name) if has_space => disk.rename(&tmp, &name),
         _ => disk.remove(&tmp),
@@ -77,25 +78,24 @@ fn create(
     pace: &mut dyn FnMut(u64),
 ) -> io::Result<Arc<dyn DiskFile>> {
     let tmp = segment_tmp_name(op.segment);
-    let reused = match op.reuse.map(|old| disk.rename(&segment_name(old), &tmp)) {
+    let is_reused = match op.reuse.map(|old| disk.rename(&segment_name(old), &tmp)) {
+        Some(Ok(())) => true,
         // The old segment was removed from outside.
-        Some(Err(error)) if error.kind() == io::ErrorKind::NotFound => None,
-        reused => reused.transpose()?,
+        Some(Err(error)) if error.kind() == io::ErrorKind::NotFound => false,
+        Some(Err(error)) => return Err(error),
+        None => false,
     };
-    let file = match reused {
-        Some(()) => {
-            // The new header must not show under the old name.
-            sync_dir(disk, bug)?;
-            disk.open(&tmp)?
+    let file = if is_reused {
+        // The new header must not show under the old name.
+        sync_dir(disk, bug)?;
+        disk.open(&tmp)?
+    } else {
+        let file = disk.create(&tmp)?;
+        let reads_as_zeros = file.reserve(op.len)?;
+        if op.filled || !reads_as_zeros {
+            write_zeros(&*file, BLOCK as u64, op.len, pace)?;
         }
-        None => {
-            let file = disk.create(&tmp)?;
-            let reads_as_zeros = file.reserve(op.len)?;
-            if op.filled || !reads_as_zeros {
-                write_zeros(&*file, BLOCK as u64, op.len, pace)?;
-            }
-            file
-        }
+        file
     };
     let header = SegmentHeader { generation: op.generation, sequence: op.segment, len: op.len };
     file.write_at(0, &header.encode())?;

@@ -50,13 +50,15 @@ pub(crate) struct Release {
 /// Chooses among the files that recovery does not need, oldest first, until they cover the shortage. `segments` has
 /// their lengths. A snapshot goes before the log that follows it, without which it is useless.
 pub(crate) fn plan(shortage: Shortage, segments: &[u64], snapshots: impl Iterator<Item = OldSnapshot>) -> Release {
-    let (mut release, mut snapshots) = (Release { shortage, ..Release::default() }, snapshots.peekable());
+    let mut release = Release { shortage, ..Release::default() };
+    let mut snapshots = snapshots.peekable();
     while release.shortage.total() > 0 {
         let Shortage { log, data } = &mut release.shortage;
-        let segment = segments.get(release.segments).filter(|_| *log > 0);
+        let segment = if *log > 0 { segments.get(release.segments) } else { None };
         let is_next = |snapshot: &OldSnapshot| match segment {
             Some(_) => snapshot.first_segment <= release.segments,
-            None => *data != Some(0),
+            // Deleting a snapshot helps if it shares the disk with the log, or if its disk lacks space.
+            None => data.is_none_or(|missing| missing > 0),
         };
         let (missing, len) = if let Some(snapshot) = snapshots.next_if(is_next) {
             release.snapshots += 1;

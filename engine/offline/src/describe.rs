@@ -18,6 +18,7 @@ const MAX_VALUE_CHARS: usize = 60;
 /// JSON object whose fields keep their order.
 pub type Object = Map<String, Value>;
 
+/// Unwraps the result of `json!({..})`. Panics on any other value.
 pub fn object(value: Value) -> Object {
     let Value::Object(fields) = value else { unreachable!("{value} is no object") };
     fields
@@ -28,7 +29,7 @@ pub fn zxid(zxid: impl Into<i128>) -> Value {
     format!("0x{:x}", zxid.into()).into()
 }
 
-/// Formats a time in UTC, to the millisecond.
+/// Formats a time in UTC, to the millisecond. Times before 1970 appear as its start.
 pub fn moment(at: WallMs) -> String {
     let since = Duration::from_millis(u64::try_from(at.0).unwrap_or(0));
     UNIX_EPOCH.checked_add(since).map_or_else(String::new, |at| humantime::format_rfc3339_millis(at).to_string())
@@ -121,6 +122,7 @@ fn header_fields(number: i128, at: WallMs, session: i64, cxid: i32) -> Object {
     object(json!({"zxid": zxid(number), "time": moment(at), "session": SessionId(session).to_string(), "cxid": cxid}))
 }
 
+/// Returns `None` if the type is unknown or the body cannot be decoded, so that a dump continues past it.
 fn body(frame: &Frame<'_>) -> Option<Value> {
     let body = frame.body();
     Some(match TxnType::from_wire(frame.txn_type())? {

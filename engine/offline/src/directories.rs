@@ -17,6 +17,7 @@ pub const IGNORED_NAMES: [&str; 2] = ["myid", "lost+found"];
 pub struct Directories {
     /// Snapshots and the epoch record.
     pub data: PathBuf,
+    /// Segments of the transaction log.
     pub log: PathBuf,
 }
 
@@ -57,7 +58,7 @@ pub(crate) fn sync(path: &Path) -> io::Result<()> {
     File::open(path)?.sync_all()
 }
 
-/// Returns a random number other than 0.
+/// Returns a random ID. It is never 0, which stands for no ID.
 pub fn new_identity() -> u64 {
     RandomState::new().hash_one(std::process::id()) | 1
 }

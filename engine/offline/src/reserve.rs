@@ -11,6 +11,9 @@ use ringkeeper_txnlog::space::{RESERVE_SEGMENTS, SNAPSHOTS_PER_DISK};
 use std::io::{self, ErrorKind, Write};
 use std::path::{Path, PathBuf};
 
+/// Margins are 1/N of a snapshot or segment.
+const MARGIN_DIVISOR: u64 = 4;
+
 /// Bytes that must stay free in a directory. The default is none.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Reserve {
@@ -29,6 +32,7 @@ struct Sizes {
     old_snapshots: u64,
     /// Upper bound on how much larger the next snapshot can be.
     growth: u64,
+    /// One segment; 0 if the log is on another file system.
     segment: u64,
 }
 
@@ -45,16 +49,17 @@ impl Sizes {
             Err(_) => vec![LogConfig::default().segment_bytes],
         };
         // On a disk that holds only a few segments, the server keeps less than its full reserve.
-        let interval = log.total.min(target.total) / SNAPSHOTS_PER_DISK;
-        let segment = if log.device == target.device { interval.min(*segments.last()?) } else { 0 };
+        let snapshot_interval_bytes = log.total.min(target.total) / SNAPSHOTS_PER_DISK;
+        let segment = if log.device == target.device { snapshot_interval_bytes.min(*segments.last()?) } else { 0 };
         if space_of(&server.data)?.device != target.device {
             return Some(Sizes { segment, ..Sizes::default() });
         }
+        // If the directory cannot be listed, the snapshot is estimated from the log alone.
         let entries = ViewDisk::new(&server.data).list().unwrap_or_default();
         let mut snapshots = lengths(&entries, |name| snapshot_zxid(name).is_some());
         let unfinished = lengths(&entries, |name| name.strip_suffix(".tmp").and_then(snapshot_zxid).is_some());
-        let growth = interval.min(segments.iter().sum());
-        let next = snapshots.pop().map_or(growth, |newest| newest + growth.min(newest) / 4);
+        let growth = snapshot_interval_bytes.min(segments.iter().sum());
+        let next = snapshots.pop().map_or(growth, |newest| newest + growth.min(newest) / MARGIN_DIVISOR);
         let snapshot = next.saturating_sub(unfinished.iter().sum());
         Some(Sizes { snapshot, old_snapshots: snapshots.iter().sum(), growth, segment })
     }
@@ -66,14 +71,14 @@ impl Reserve {
     pub fn for_backups(server: &Directories, dir: &Path) -> Reserve {
         let Sizes { snapshot, growth, segment, .. } = Sizes::estimate(server, dir).unwrap_or_default();
         let max_bytes = snapshot + growth + (RESERVE_SEGMENTS + 1) * segment;
-        Reserve { dir: dir.to_owned(), bytes: snapshot + segment / 4, max_bytes }
+        Reserve { dir: dir.to_owned(), bytes: snapshot + segment / MARGIN_DIVISOR, max_bytes }
     }
 
     /// Returns the reserve for the audit log and temporary files. It is below the threshold at which the server deletes
     /// old files, so that happens before these writes are rejected.
     pub fn minimum(server: &Directories, dir: &Path) -> Reserve {
         let Sizes { snapshot, old_snapshots, segment, .. } = Sizes::estimate(server, dir).unwrap_or_default();
-        let bytes = snapshot.saturating_sub(old_snapshots) + segment / 4;
+        let bytes = snapshot.saturating_sub(old_snapshots) + segment / MARGIN_DIVISOR;
         Reserve { dir: dir.to_owned(), bytes, max_bytes: bytes }
     }
 
@@ -87,7 +92,7 @@ impl Reserve {
         }
     }
 
-    /// Returns the free bytes beyond the reserve.
+    /// Returns the free bytes beyond the reserve; `u64::MAX` if the file system does not report them.
     pub fn available(&self) -> u64 {
         space_of(&self.dir).map_or(u64::MAX, |space| space.free.saturating_sub(self.bytes))
     }
@@ -105,11 +110,11 @@ impl Reserve {
             return Ok(());
         }
         let (dir, mib) = (self.dir.display(), self.bytes.div_ceil(1 << 20));
-        let why = format!(
+        let message = format!(
             "not enough disk space: {dir} is on the server's file system, whose last {mib} MiB are reserved for the \
              server; free some space, or use another file system"
         );
-        Err(io::Error::new(ErrorKind::StorageFull, why))
+        Err(io::Error::new(ErrorKind::StorageFull, message))
     }
 
     /// Returns a writer that checks before each write, because the server writes meanwhile.
@@ -118,6 +123,7 @@ impl Reserve {
     }
 }
 
+/// A writer that fails like a full disk rather than use the reserve.
 pub struct Guarded<W> {
     pub file: W,
     reserve: Reserve,

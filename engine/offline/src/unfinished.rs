@@ -13,6 +13,7 @@ use ringkeeper_txnlog::format::BLOCK;
 use ringkeeper_txnlog::recovery::Dirs;
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Write as _};
+use std::ops::Range;
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
 
@@ -27,49 +28,69 @@ const MAGIC: &[u8; 8] = b"RK-EPOCH";
 /// Version of the record. A server that finds a higher version than its own reports data of a newer release, and never
 /// corruption.
 const VERSION: u32 = u32::MAX;
-/// Message about an unfinished directory, and its remedy.
+/// Error message for an unfinished directory; it follows the path.
 pub const REASON: &str = "is incomplete: a restore or an import into it was interrupted, or is still running";
+/// Hint that is printed with [`REASON`].
 pub const REMEDY: &str = "run the same `ringkeeper restore` or `ringkeeper import` again";
+/// Text in the marker, for an operator who opens the file.
 const NOTE: &[u8] = b"An interrupted restore or import left this directory. Run the same command again.\n";
+
+// Positions of the marker's fields, in bytes.
+const VERSION_FIELD: Range<usize> = 8..12;
+const CRC_FIELD: Range<usize> = 12..16;
+const ID_FIELD: Range<usize> = 24..32;
+const NOTE_OFFSET: usize = 64;
+
+/// The marker of an unfinished data directory.
+#[derive(Clone, Copy)]
+enum Marker {
+    /// A crash or power failure came before the content was on the disk. The run has written nothing else.
+    Blank,
+    /// `id` is random, and also names the run's staging folders.
+    Written { id: u64 },
+}
 
 /// Encodes the marker, in the layout of an epoch record (`docs/internals/formats.md`).
 fn encode_marker(id: u64) -> Vec<u8> {
     let mut block = vec![0; BLOCK];
-    block[..8].copy_from_slice(MAGIC);
-    block[8..12].copy_from_slice(&VERSION.to_le_bytes());
-    block[24..32].copy_from_slice(&id.to_le_bytes());
-    block[64..64 + NOTE.len()].copy_from_slice(NOTE);
-    let crc = crc32c::crc32c_append(crc32c::crc32c(&block[..12]), &block[16..]);
-    block[12..16].copy_from_slice(&crc.to_le_bytes());
+    block[..MAGIC.len()].copy_from_slice(MAGIC);
+    block[VERSION_FIELD].copy_from_slice(&VERSION.to_le_bytes());
+    block[ID_FIELD].copy_from_slice(&id.to_le_bytes());
+    block[NOTE_OFFSET..][..NOTE.len()].copy_from_slice(NOTE);
+    let crc = crc32c::crc32c_append(crc32c::crc32c(&block[..CRC_FIELD.start]), &block[CRC_FIELD.end..]);
+    block[CRC_FIELD].copy_from_slice(&crc.to_le_bytes());
     block
 }
 
-/// Returns the ID in the directory's marker, if it has one; 0 if a power failure has left the marker blank.
-fn read_marker(data: &Path) -> io::Result<Option<u64>> {
-    let found = match fs::read(data.join(EPOCHS)) {
+/// Returns `None` if the directory has no epoch record, or that of a server.
+fn read_marker(data: &Path) -> io::Result<Option<Marker>> {
+    let record = match fs::read(data.join(EPOCHS)) {
         Err(e) if matches!(e.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => return Ok(None),
-        found => found?,
+        record => record?,
     };
-    let id = found.get(24..32).and_then(|id| id.first_chunk()).map_or(0, |id| u64::from_le_bytes(*id));
-    if found == encode_marker(id) {
-        return Ok(Some(id));
+    let id = record.get(ID_FIELD).and_then(|id| id.first_chunk()).map(|id| u64::from_le_bytes(*id));
+    if let Some(id) = id
+        && record == encode_marker(id)
+    {
+        return Ok(Some(Marker::Written { id }));
     }
     // If there are other files, a blank record is a server's corrupt epoch record, not a marker.
-    let is_blank = found.iter().all(|byte| *byte == 0);
-    let is_alone = is_blank && names(data)?.iter().all(|name| name == EPOCHS || IGNORED_NAMES.contains(&&**name));
-    Ok(is_alone.then_some(0))
+    let is_blank = record.iter().all(|byte| *byte == 0);
+    let is_alone = is_blank && names(data)?.iter().all(|name| name == EPOCHS || IGNORED_NAMES.contains(&name.as_str()));
+    Ok(is_alone.then_some(Marker::Blank))
 }
 
 /// Returns true if a restore or an import into this data directory was interrupted, or is still running.
 pub fn is_unfinished(data: &Path) -> bool {
-    read_marker(data).is_ok_and(|id| id.is_some())
+    // A read error is reported when the caller opens the epoch record itself.
+    read_marker(data).is_ok_and(|marker| marker.is_some())
 }
 
 impl Directories {
     /// Fails if a directory holds anything but the leftovers of an interrupted run.
     pub fn must_be_empty(&self) -> anyhow::Result<()> {
-        let marker_id = read_marker(&self.data).with_context(|| format!("reading {}", self.data.display()))?;
-        self.each().try_for_each(|dir| leftovers(self, dir, marker_id).map(drop))
+        let marker = read_marker(&self.data).with_context(|| format!("reading {}", self.data.display()))?;
+        self.each().try_for_each(|dir| leftovers(self, dir, marker).map(drop))
     }
 }
 
@@ -78,19 +99,23 @@ impl Directories {
 ///
 /// # Errors
 /// The directory holds anything else.
-fn leftovers(to: &Directories, dir: &Path, marker_id: Option<u64>) -> anyhow::Result<Vec<String>> {
+fn leftovers(to: &Directories, dir: &Path, marker: Option<Marker>) -> anyhow::Result<Vec<String>> {
     let mut names = match names(dir) {
         Err(e) if e.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
         names => names.with_context(|| format!("reading {}", dir.display()))?,
     };
-    names.retain(|name| !IGNORED_NAMES.contains(&&**name) && !to.is_below(&dir.join(name)));
-    let is_ours = marker_id.is_some_and(|id| dir == to.data || names.contains(&staging_name(id)));
-    let left = |name: &str| match marker_id {
+    names.retain(|name| !IGNORED_NAMES.contains(&name.as_str()) && !to.is_below(&dir.join(name)));
+    let is_ours = match marker {
+        Some(Marker::Written { id }) => dir == to.data || names.contains(&staging_name(id)),
+        Some(Marker::Blank) => dir == to.data,
+        None => false,
+    };
+    let is_leftover = |name: &str| match marker {
         Some(_) if is_ours => LEFTOVER_PREFIXES.iter().any(|ours| name.starts_with(ours)),
         Some(_) => LOG_METADATA_FILES.contains(&name),
         None => false,
     };
-    ensure_no_files(dir, names.iter().filter(|name| !left(name)))?;
+    ensure_no_files(dir, names.iter().filter(|name| !is_leftover(name)))?;
     Ok(names)
 }
 
@@ -114,13 +139,13 @@ impl Unfinished {
     /// The directories hold anything else, another process uses them, or the file system fails.
     pub(super) fn begin(to: &Directories) -> anyhow::Result<Unfinished> {
         to.must_be_empty()?;
-        let failed = || format!("preparing {}", to.data.display());
-        create_dir_durably(&to.data).and_then(|()| write_marker(&to.data)).with_context(failed)?;
+        let context = || format!("preparing {}", to.data.display());
+        create_dir_durably(&to.data).and_then(|()| write_marker(&to.data)).with_context(context)?;
         let (locks, _) = to.open_locked()?;
         // Read under the lock: another run may have written its own record before.
-        let id = read_marker(&to.data)?
-            .filter(|id| *id != 0)
-            .with_context(|| format!("{} was modified by another process", to.data.display()))?;
+        let Some(Marker::Written { id }) = read_marker(&to.data)? else {
+            anyhow::bail!("{} was modified by another process", to.data.display());
+        };
         for dir in to.each() {
             remove_leftovers(to, dir, id)?;
         }
@@ -162,8 +187,8 @@ fn write_marker(data: &Path) -> io::Result<()> {
     let mut file = match read_marker(data)? {
         // A server may have been started on the empty directory: its record must not be replaced.
         None => File::options().write(true).create_new(true).mode(0o600).open(path)?,
-        Some(0) => create(&path)?,
-        Some(_) => return sync(data),
+        Some(Marker::Blank) => create(&path)?,
+        Some(Marker::Written { .. }) => return sync(data),
     };
     file.write_all(&encode_marker(new_identity()))?;
     file.sync_all()?;
@@ -173,8 +198,8 @@ fn write_marker(data: &Path) -> io::Result<()> {
 /// Removes the remains of an interrupted run, except the record and the locks. The folder goes last, since it proves
 /// that the other files belong to that run.
 fn remove_leftovers(to: &Directories, dir: &Path, id: u64) -> anyhow::Result<()> {
-    let mut names = leftovers(to, dir, Some(id))?;
-    names.retain(|name| !([LOCK, PROBE].contains(&&**name) || dir == to.data && name == EPOCHS));
+    let mut names = leftovers(to, dir, Some(Marker::Written { id }))?;
+    names.retain(|name| !([LOCK, PROBE].contains(&name.as_str()) || dir == to.data && name == EPOCHS));
     names.sort_by_key(|name| name.starts_with(STAGING_PREFIX));
     for path in names.iter().map(|name| dir.join(name)) {
         let removed = if path.is_dir() { fs::remove_dir_all(&path) } else { fs::remove_file(&path) };
@@ -204,27 +229,27 @@ mod tests {
         let (dirs, _) = to.open_locked().unwrap();
         let opened = Recovery::open(dirs, LogConfig::default(), SnapshotConfig::default());
         assert!(matches!(opened, Err(OpenError::Version { version: VERSION, .. })));
-        let said = to.must_exist().unwrap_err().to_string();
-        assert!(said.contains("was interrupted") && said.contains("again"), "{said}");
+        let message = to.must_exist().unwrap_err().to_string();
+        assert!(message.contains("was interrupted") && message.contains("again"), "{message}");
     }
 
     #[test]
     fn only_leftovers_of_an_interrupted_run_are_removed() {
         let tmp = tempfile::tempdir().unwrap();
         let to = interrupted(tmp.path());
-        let said = |to: &Directories| Unfinished::begin(to).map(drop).map_err(|error| format!("{error:#}"));
+        let message = |to: &Directories| Unfinished::begin(to).map(drop).map_err(|error| format!("{error:#}"));
         fs::write(to.log.join("segment.0000000000000000"), "moved up").unwrap();
         fs::write(to.data.join("myid"), "1").unwrap();
-        assert_eq!(said(&to), Ok(()));
+        assert_eq!(message(&to), Ok(()));
         assert!(!to.log.join("segment.0000000000000000").exists() && to.data.join("myid").exists());
 
         // The log of another server, or an operator's notes.
         let other = Directories::new(&to.data, Some(&tmp.path().join("other")));
         fs::create_dir(&other.log).unwrap();
         fs::write(other.log.join("segment.0000000000000000"), "of another server").unwrap();
-        assert!(said(&other).unwrap_err().contains("other is not empty (it contains segment.0"));
+        assert!(message(&other).unwrap_err().contains("other is not empty (it contains segment.0"));
         fs::write(to.data.join("notes.txt"), "").unwrap();
-        assert!(said(&to).unwrap_err().contains("notes.txt"));
+        assert!(message(&to).unwrap_err().contains("notes.txt"));
     }
 
     #[test]

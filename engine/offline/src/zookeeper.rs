@@ -50,7 +50,7 @@ impl ZooKeeperDirs {
         let (mut in_snapshots, in_logs) = (read_names(&snapshots)?, read_names(&logs)?);
         in_snapshots.retain(|name| !name.ends_with(REPAIRED_SUFFIX));
         let any = |names: &[String], zxid: fn(&str) -> Option<i64>| names.iter().any(|name| zxid(name).is_some());
-        // ZooKeeper also refuses to start on these.
+        // ZooKeeper does not start either if a file is in the wrong directory.
         if logs.canonicalize()? != snapshots.canonicalize()? {
             let (snapshots, logs) = (snapshots.display(), logs.display());
             let (has_misplaced_logs, has_misplaced_snapshots) =
@@ -60,15 +60,15 @@ impl ZooKeeperDirs {
                 !is_swapped,
                 "{snapshots} has the transaction logs and {logs} the snapshots: swap the two directories"
             );
-            let remedy = "move away those that are not needed";
+            let hint = "move away those that are not needed";
             // A dataLogDir was added later, or was once forgotten.
             anyhow::ensure!(
                 !has_misplaced_logs,
-                "there are transaction logs (log.*) in {snapshots}, which belong in {logs}: {remedy}"
+                "there are transaction logs (log.*) in {snapshots}, which belong in {logs}: {hint}"
             );
             anyhow::ensure!(
                 !has_misplaced_snapshots,
-                "there are snapshots (snapshot.*) in {logs}, which belong in {snapshots}: {remedy}"
+                "there are snapshots (snapshot.*) in {logs}, which belong in {snapshots}: {hint}"
             );
         }
         let ignored = in_logs.iter().filter_map(|name| describe_ignored_log(name, &in_logs)).collect();
@@ -98,7 +98,7 @@ impl ZooKeeperDirs {
         Ok(Converted { tree, report, repairs, findings })
     }
 
-    /// Returns the name and length of the newest snapshot.
+    /// Returns the name and length of the newest snapshot, to detect one that is growing. `load` reports read errors.
     fn newest_snapshot(&self) -> Option<(String, u64)> {
         let name = self.names().ok()?.into_iter().max_by_key(|name| snapshot_zxid(name))?;
         let length = self.snapshots.join(&name).metadata().ok()?.len();
@@ -122,7 +122,7 @@ impl ZooKeeperDirs {
         )
     }
 
-    /// Returns the paths for an error message. An ignored file may be the cause, or the remedy.
+    /// Returns the paths for an error message. An ignored file may be the cause, or the fix.
     pub fn describe_with_ignored(&self) -> String {
         self.ignored.iter().fold(self.describe(), |text, ignored| format!("{text} ({ignored})"))
     }
@@ -193,6 +193,7 @@ fn has_ringkeeper_files(dir: &Path) -> bool {
     has_name(dir, |name| name.starts_with("segment.") || name.starts_with("snap.") || name == EPOCHS)
 }
 
+/// Returns false also if `dir` cannot be listed, since callers probe paths that need not exist.
 fn has_name(dir: &Path, is_wanted: fn(&str) -> bool) -> bool {
     names(dir).is_ok_and(|names| names.iter().any(|name| is_wanted(name)))
 }
@@ -211,7 +212,7 @@ pub fn must_be_empty(target: &Directories) -> anyhow::Result<()> {
             names => names.with_context(|| format!("reading {}", dir.display()))?,
         };
         if let Some(name) =
-            names.iter().find(|name| !IGNORED_NAMES.contains(&&***name) && !target.is_below(&dir.join(name)))
+            names.iter().find(|name| !IGNORED_NAMES.contains(&name.as_str()) && !target.is_below(&dir.join(name)))
         {
             anyhow::bail!(
                 "{} is not empty (it contains {name}): existing files are never overwritten, move everything but myid \

@@ -30,7 +30,7 @@ pub struct Repairs {
 }
 
 /// Converts the state into a Ringkeeper tree, as ZooKeeper's next start would leave it: drops ephemeral nodes whose
-/// session is gone, counts the usage of quotas, and adds the server's own nodes that old versions did not have.
+/// session is gone, counts the usage of quotas, and adds the system znodes that old versions did not have.
 ///
 /// Sessions keep their ids and timeouts. Their passwords follow from the ids.
 ///
@@ -49,13 +49,13 @@ impl DataTree {
     /// Gives each ephemeral znode whose session is gone a session with this timeout. A running ZooKeeper keeps such
     /// znodes, so a copy must, too. They expire after a takeover.
     pub fn adopt_orphans(&mut self, timeout_ms: i32) {
-        self.sessions.extend(self.lost_sessions().into_iter().map(|session| (session, timeout_ms)));
+        self.sessions.extend(self.missing_sessions().into_iter().map(|session| (session, timeout_ms)));
     }
 }
 
 /// Source: `ZooKeeperServer.loadData`.
 fn drop_orphans(source: &mut DataTree) -> Vec<String> {
-    source.lost_sessions().into_iter().flat_map(|session| source.delete_owned(session, source.last_zxid)).collect()
+    source.missing_sessions().into_iter().flat_map(|session| source.delete_owned(session, source.last_zxid)).collect()
 }
 
 /// Source: `DataTree` (constructor), `ZKDatabase.initConfigInZKDatabase`.
@@ -100,10 +100,10 @@ fn build(source: &DataTree, repairs: &mut Repairs) -> Result<Tree, FileError> {
     let deny_all = [Acl::new(0, "world", "anyone")];
     let mut builder = Builder::default();
     let mut acl_numbers: HashMap<i64, u32> = HashMap::from([(OPEN_ACL, 0)]);
-    let mut numbers: HashMap<&str, u32> = HashMap::with_capacity(source.nodes.len());
+    let mut node_numbers: HashMap<&str, u32> = HashMap::with_capacity(source.nodes.len());
     for (path, node) in &source.nodes {
         let node_error = |what: &str| FileError::Node { path: display(path), what: what.to_owned() };
-        let Some(parent_number) = parent(path).map_or(Some(0), |parent| numbers.get(parent).copied()) else {
+        let Some(parent_number) = parent(path).map_or(Some(0), |parent| node_numbers.get(parent).copied()) else {
             repairs.unreachable.push(display(path));
             continue;
         };
@@ -118,7 +118,7 @@ fn build(source: &DataTree, repairs: &mut Repairs) -> Result<Tree, FileError> {
         }
         let number =
             builder.node(parent_number, &node_state(path, node, acl)).map_err(|error| node_error(reason(&error)))?;
-        numbers.insert(path, number);
+        node_numbers.insert(path, number);
     }
     for (id, timeout_ms) in &source.sessions {
         let id = SessionId(*id);
@@ -154,6 +154,7 @@ fn node_state<'a>(path: &'a str, node: &'a Node, acl: u32) -> NodeState<'a> {
     }
 }
 
+/// Returns a stored path as clients write it: the root is "/".
 pub(crate) fn display(path: &str) -> String {
     if path.is_empty() { "/".to_owned() } else { path.to_owned() }
 }

@@ -8,7 +8,7 @@ use crate::acl_table::AclTable;
 use crate::convert::{self, display};
 use crate::digest::{TreeDigest, node_digest};
 use crate::snapshot::{Item, Node, OPEN_ACL, Stat};
-use crate::txn::{Txn, TxnHeader};
+use crate::txn::{NO_OWNER, Txn, TxnHeader, UNKNOWN_CVERSION};
 use ringkeeper_core::acl::Acl;
 use ringkeeper_core::tree::Kind;
 use std::collections::{BTreeMap, BTreeSet};
@@ -16,16 +16,17 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The znodes, ACLs and sessions of a ZooKeeper server.
 #[derive(Default)]
 pub struct DataTree {
-    /// By path; the root's is "". So parents come before their children.
+    /// Znodes by path, which sorts parents before their children. The root's path is "".
     pub(crate) nodes: BTreeMap<String, Node>,
     pub(crate) acls: AclTable,
     /// Timeouts in milliseconds by session.
     pub(crate) sessions: BTreeMap<i64, i32>,
     /// Paths by owner: a session, or the marker of a container or TTL node.
-    owned: BTreeMap<i64, BTreeSet<String>>,
+    paths_by_owner: BTreeMap<i64, BTreeSet<String>>,
+    /// Newest transaction that was applied, or the snapshot's zxid.
     pub(crate) last_zxid: i64,
     /// Path of the last node that a transaction needed and did not find.
-    missing: Option<String>,
+    missing_path: Option<String>,
 }
 
 impl DataTree {
@@ -53,20 +54,24 @@ impl DataTree {
     /// Returns the path of a node that a transaction since the last call needed and did not find. After a snapshot this
     /// is normal: the snapshot may contain later transactions.
     pub(crate) fn take_missing(&mut self) -> Option<String> {
-        self.missing.take()
+        self.missing_path.take()
     }
 
     /// Adds an item of a snapshot. Fails if a znode comes before its parent.
     pub fn load_item(&mut self, item: Item) -> Result<(), String> {
         match item {
-            Item::Session(id, timeout) => drop(self.sessions.insert(id, timeout)),
+            Item::Session(id, timeout) => {
+                self.sessions.insert(id, timeout);
+            }
             Item::Acl(number, acl) => self.acls.insert(number, &acl),
             Item::Node(mut node) => {
                 let parent_missing = parent(&node.path).is_some_and(|parent| !self.nodes.contains_key(parent));
                 if parent_missing {
                     return Err(format!("znode {} has no parent", node.path));
                 }
-                if node.path.is_empty() == self.nodes.contains_key("") {
+                let is_root = node.path.is_empty();
+                let expects_root = !self.nodes.contains_key("");
+                if is_root != expects_root {
                     return Err(format!("znode {:?} precedes the root or is a second root", node.path));
                 }
                 node.acl = self.acls.resolve(node.acl);
@@ -94,10 +99,12 @@ impl DataTree {
     /// Applies a transaction, as far as the state does not have it yet.
     pub fn apply(&mut self, header: &TxnHeader, txn: &Txn) {
         match txn {
-            Txn::CreateSession { timeout_ms } => drop(self.sessions.insert(header.session, *timeout_ms)),
+            Txn::CreateSession { timeout_ms } => {
+                self.sessions.insert(header.session, *timeout_ms);
+            }
             Txn::CloseSession { paths } => self.close_session(header, paths.as_deref().unwrap_or_default()),
-            Txn::Multi(_) if txn.is_refused() => {}
-            Txn::Multi(steps) => steps.iter().for_each(|step| self.apply_op(header, step)),
+            Txn::Multi(_) if txn.is_rejected() => {}
+            Txn::Multi(ops) => ops.iter().for_each(|op| self.apply_op(header, op)),
             _ => self.apply_op(header, txn),
         }
         self.last_zxid = self.last_zxid.max(header.zxid);
@@ -107,7 +114,7 @@ impl DataTree {
         if let Some(path) = required_path(txn)
             && !self.nodes.contains_key(path)
         {
-            self.missing = Some(display(path));
+            self.missing_path = Some(display(path));
         }
         match txn {
             Txn::Create { path, data, acl, owner, parent_cversion } => {
@@ -127,25 +134,33 @@ impl DataTree {
             Txn::SetData { path, data, version } => {
                 if let Some(node) = self.nodes.get_mut(stored_path(path)) {
                     node.data.clone_from(data);
-                    (node.stat.mzxid, node.stat.mtime, node.stat.version) = (header.zxid, header.time, *version);
+                    node.stat.mzxid = header.zxid;
+                    node.stat.mtime = header.time;
+                    node.stat.version = *version;
                 }
             }
             Txn::SetAcl { path, acl, aversion } => self.set_acl(path, acl.as_deref(), *aversion),
             Txn::Check { .. } | Txn::Error(_) => {}
             Txn::CreateSession { .. } | Txn::CloseSession { .. } | Txn::Multi(_) => {
-                unreachable!("the reader refuses these within a multi")
+                unreachable!("the reader rejects these within a multi")
             }
         }
     }
 
     fn create(&mut self, path: &str, data: Option<Vec<u8>>, acl: Option<&[Acl]>, stat: Stat, parent_cversion: i32) {
         let Some(parent_node) = parent(path).and_then(|parent| self.nodes.get_mut(parent)) else { return };
-        let count = if parent_cversion == -1 { parent_node.stat.cversion.wrapping_add(1) } else { parent_cversion };
-        if count > parent_node.stat.cversion {
-            (parent_node.stat.cversion, parent_node.stat.pzxid) = (count, stat.czxid);
+        let cversion = if parent_cversion == UNKNOWN_CVERSION {
+            parent_node.stat.cversion.wrapping_add(1)
+        } else {
+            parent_cversion
+        };
+        if cversion > parent_node.stat.cversion {
+            parent_node.stat.cversion = cversion;
+            parent_node.stat.pzxid = stat.czxid;
         }
         let acl = self.acls.intern(acl);
         match self.nodes.get_mut(path) {
+            // The fuzzy snapshot has the znode already, but may lack its ACL: see `acl_table`.
             Some(existing) => existing.acl = acl,
             None => {
                 self.add_owned(stat.owner, path);
@@ -180,7 +195,7 @@ impl DataTree {
 
     /// Deletes all nodes of this owner. Returns their paths.
     pub(crate) fn delete_owned(&mut self, owner: i64, zxid: i64) -> BTreeSet<String> {
-        let paths = self.owned.remove(&owner).unwrap_or_default();
+        let paths = self.paths_by_owner.remove(&owner).unwrap_or_default();
         for path in &paths {
             self.delete(path, zxid);
         }
@@ -188,23 +203,27 @@ impl DataTree {
     }
 
     /// Returns the sessions that own ephemeral nodes, but do not exist.
-    pub(crate) fn lost_sessions(&self) -> Vec<i64> {
-        // An invalid TTL marker is the ID of a session: see `server_ids`.
+    pub(crate) fn missing_sessions(&self) -> Vec<i64> {
+        // An owner that begins like a TTL marker, but is not a valid one, is a session ID: see `server_ids`.
         let is_session = |owner: &i64| matches!(Kind::from_owner(*owner), Some(Kind::Ephemeral(_)) | None);
-        self.owned.keys().copied().filter(|owner| is_session(owner) && !self.sessions.contains_key(owner)).collect()
+        self.paths_by_owner
+            .keys()
+            .copied()
+            .filter(|owner| is_session(owner) && !self.sessions.contains_key(owner))
+            .collect()
     }
 
     fn add_owned(&mut self, owner: i64, path: &str) {
-        if owner != 0 {
-            self.owned.entry(owner).or_default().insert(path.to_owned());
+        if owner != NO_OWNER {
+            self.paths_by_owner.entry(owner).or_default().insert(path.to_owned());
         }
     }
 
     fn remove_owned(&mut self, owner: i64, path: &str) {
-        if let Some(paths) = self.owned.get_mut(&owner) {
+        if let Some(paths) = self.paths_by_owner.get_mut(&owner) {
             paths.remove(path);
             if paths.is_empty() {
-                self.owned.remove(&owner);
+                self.paths_by_owner.remove(&owner);
             }
         }
     }

@@ -5,7 +5,7 @@ use crate::snapshot::Node;
 use ringkeeper_core::tree::{Tree, zookeeper_digest};
 
 /// The only version of the digest so far.
-const VERSION: i32 = 2;
+pub(crate) const VERSION: i32 = 2;
 
 /// A digest and the version of its algorithm.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

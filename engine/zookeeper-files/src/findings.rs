@@ -7,6 +7,7 @@ use crate::load::{DigestCheck, Report};
 const MAX_PATHS: usize = 100;
 const COMPARE_ADVICE: &str = "import from another server of the ensemble, and compare";
 
+/// A problem to report to the operator.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Finding {
     pub text: String,
@@ -66,7 +67,8 @@ impl Report {
 
     fn defects(&self) -> Vec<String> {
         let fallback = if self.snapshot.is_empty() { "no snapshot was used" } else { "an older snapshot was used" };
-        let mut defects: Vec<String> = self.skipped_snapshots.iter().map(|why| format!("{fallback}: {why}")).collect();
+        let mut defects: Vec<String> =
+            self.skipped_snapshots.iter().map(|reason| format!("{fallback}: {reason}")).collect();
         for what in &self.harmless {
             defects.push(format!("ignored corruption that lost no data, because the snapshot is newer: {what}"));
         }

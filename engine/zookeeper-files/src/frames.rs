@@ -2,7 +2,7 @@
 
 use crate::error::FileError;
 use crate::server_ids::check_session_id;
-use crate::txn::{Entry, Txn, TxnHeader};
+use crate::txn::{ERROR, Entry, Txn, TxnHeader};
 use ringkeeper_core::acl::Acl;
 use ringkeeper_core::frame::{Frame, FrameBuf, FrameHeader, MAX_LEN, encode};
 use ringkeeper_core::ids::{Epoch, SessionId, Tag, WallMs, Zxid};
@@ -12,6 +12,10 @@ use ringkeeper_core::txn::{self, TxnType, v1};
 
 /// Upper bound on a frame's size without its paths, data and ACLs.
 const FRAME_OVERHEAD: usize = 4096;
+/// Upper bound on the size of an operation without its path, data and ACL.
+const OP_OVERHEAD: usize = 64;
+/// Upper bound on the size of an ACL entry without its scheme and ID.
+const ACL_ENTRY_OVERHEAD: usize = 32;
 
 /// Appends the frame of a transaction that follows `prev`. A failed request becomes an empty multi, because it has used
 /// a zxid.
@@ -58,9 +62,9 @@ pub fn append_frame(out: &mut FrameBuf, entry: &Entry, prev: Zxid) -> Result<(),
             encode(out, &header(TxnType::CreateSession), |out| txn::write_create_session(out, &txn))
         }
         Txn::CloseSession { .. } => encode(out, &header(TxnType::CloseSession), |_| {}),
-        Txn::Multi(steps) if !entry.txn.is_refused() => {
+        Txn::Multi(steps) if !entry.txn.is_rejected() => {
             let acls: Vec<Vec<v1::AclEntry<'_>>> = steps.iter().map(acl_of).collect();
-            let ops: Vec<v1::Op<'_>> = steps.iter().zip(&acls).map(|(step, acl)| convert_op(step, acl)).collect();
+            let ops: Vec<v1::Op<'_>> = steps.iter().zip(&acls).map(|(op, acl)| convert_op(op, acl)).collect();
             encode(out, &header(TxnType::Multi), |out| txn::write_multi(out, &v1::Multi { ops: &ops }))
         }
         Txn::Multi(_) | Txn::Check { .. } | Txn::Error(_) => {
@@ -77,15 +81,15 @@ pub fn advance_to_epoch(tree: &mut Tree, epoch: Epoch) {
     if zxid <= tree.last_zxid().wire() {
         return;
     }
-    let header = TxnHeader { session: 0, cxid: 0, zxid, time: 0, kind: -1 };
+    let header = TxnHeader { session: 0, cxid: 0, zxid, time: 0, kind: ERROR };
     let no_change = Entry { offset: 0, header, txn: Txn::Error(0), digest: None };
     let mut frame = FrameBuf::new();
     append_frame(&mut frame, &no_change, tree.last_zxid()).expect("an empty transaction fits a frame");
     tree.apply(&Frame::trusted(&frame), &mut Applied::default()).expect("an empty transaction fits any tree");
 }
 
-fn convert_op<'a>(step: &'a Txn, acl: &'a [v1::AclEntry<'a>]) -> v1::Op<'a> {
-    match step {
+fn convert_op<'a>(op: &'a Txn, acl: &'a [v1::AclEntry<'a>]) -> v1::Op<'a> {
+    match op {
         Txn::Create { path, data, owner, parent_cversion, .. } => {
             let (data, owner, parent_cversion) = (data.as_deref(), *owner, *parent_cversion);
             v1::Op::Create { txn: v1::Create { path, data, acl, owner, parent_cversion }, create2: false }
@@ -99,8 +103,8 @@ fn convert_op<'a>(step: &'a Txn, acl: &'a [v1::AclEntry<'a>]) -> v1::Op<'a> {
     }
 }
 
-fn acl_of(step: &Txn) -> Vec<v1::AclEntry<'_>> {
-    if let Txn::Create { acl, .. } = step { acl_entries(acl) } else { Vec::new() }
+fn acl_of(op: &Txn) -> Vec<v1::AclEntry<'_>> {
+    if let Txn::Create { acl, .. } = op { acl_entries(acl) } else { Vec::new() }
 }
 
 fn acl_entries(acl: &Option<Vec<Acl>>) -> Vec<v1::AclEntry<'_>> {
@@ -123,13 +127,15 @@ fn path_of(txn: &Txn) -> &str {
 /// Returns an upper bound of the bytes that a transaction takes in a frame.
 fn max_encoded_size(txn: &Txn) -> usize {
     let acl_size = |acl: &Option<Vec<Acl>>| -> usize {
-        acl.iter().flatten().map(|entry| 32 + entry.scheme.len() + entry.id.len()).sum()
+        acl.iter().flatten().map(|entry| ACL_ENTRY_OVERHEAD + entry.scheme.len() + entry.id.len()).sum()
     };
     match txn {
-        Txn::Create { path, data, acl, .. } => 64 + path.len() + data.as_ref().map_or(0, Vec::len) + acl_size(acl),
-        Txn::SetData { path, data, .. } => 64 + path.len() + data.as_ref().map_or(0, Vec::len),
-        Txn::SetAcl { path, acl, .. } => 64 + path.len() + acl_size(acl),
+        Txn::Create { path, data, acl, .. } => {
+            OP_OVERHEAD + path.len() + data.as_ref().map_or(0, Vec::len) + acl_size(acl)
+        }
+        Txn::SetData { path, data, .. } => OP_OVERHEAD + path.len() + data.as_ref().map_or(0, Vec::len),
+        Txn::SetAcl { path, acl, .. } => OP_OVERHEAD + path.len() + acl_size(acl),
         Txn::Multi(steps) => steps.iter().map(max_encoded_size).sum(),
-        _ => 64 + path_of(txn).len(),
+        _ => OP_OVERHEAD + path_of(txn).len(),
     }
 }

@@ -15,7 +15,9 @@ pub(crate) struct Input<R> {
     /// Bytes that were put back. They come before those of `from`.
     put_back: Cursor<Vec<u8>>,
     from: R,
+    /// Name of the stream in error messages.
     file: String,
+    /// Offset of the next byte.
     at: u64,
     adler: Adler32,
 }
@@ -34,7 +36,7 @@ impl<R: BufRead> Input<R> {
     }
 
     /// Puts back the last bytes that were read.
-    pub fn unread(&mut self, bytes: Vec<u8>) {
+    pub fn put_back(&mut self, bytes: Vec<u8>) {
         self.at -= bytes.len() as u64;
         self.put_back = Cursor::new(bytes);
     }
@@ -48,7 +50,7 @@ impl<R: BufRead> Input<R> {
     }
 
     /// Adler-32 of everything so far.
-    pub fn sum(&self) -> Adler32 {
+    pub fn checksum(&self) -> Adler32 {
         self.adler.clone()
     }
 
@@ -118,7 +120,7 @@ impl<R: BufRead> Input<R> {
     }
 
     /// A length or a count; -1 stands for null.
-    fn len(&mut self) -> Result<Option<usize>, FileError> {
+    fn read_len(&mut self) -> Result<Option<usize>, FileError> {
         let start = self.at;
         match self.int()? {
             -1 => Ok(None),
@@ -127,7 +129,7 @@ impl<R: BufRead> Input<R> {
     }
 
     pub fn buffer(&mut self) -> Result<Option<Vec<u8>>, FileError> {
-        self.len()?.map(|len| self.bytes(len)).transpose()
+        self.read_len()?.map(|len| self.bytes(len)).transpose()
     }
 
     /// Null reads as empty: ZooKeeper never writes a null string.
@@ -146,7 +148,7 @@ impl<R: BufRead> Input<R> {
         &mut self,
         mut element: impl FnMut(&mut Input<R>) -> Result<T, FileError>,
     ) -> Result<Option<Vec<T>>, FileError> {
-        let Some(count) = self.len()? else { return Ok(None) };
+        let Some(count) = self.read_len()? else { return Ok(None) };
         let mut elements = Vec::with_capacity(count.min(MAX_PREALLOCATED_ELEMENTS));
         for _ in 0..count {
             elements.push(element(self)?);

@@ -86,8 +86,8 @@ pub fn log_zxid(name: &str) -> Option<i64> {
 }
 
 fn zxid(hex: &str) -> Option<i64> {
-    let digits = !hex.is_empty() && hex.bytes().all(|byte| byte.is_ascii_hexdigit());
-    digits.then(|| i64::from_str_radix(hex, 16).ok())?
+    let is_hex = !hex.is_empty() && hex.bytes().all(|byte| byte.is_ascii_hexdigit());
+    if is_hex { i64::from_str_radix(hex, 16).ok() } else { None }
 }
 
 /// Reads the state of a server after its last transaction, or after `through` if that comes before. `progress` is
@@ -180,8 +180,8 @@ fn read_snapshot(
     loop {
         let offset = reader.offset();
         let Some(item) = reader.next_item()? else { break };
-        let damaged = |what| FileError::Damaged { file: name.to_owned(), offset, what };
-        tree.load_item(item).map_err(damaged)?;
+        let corrupt = |what| FileError::Damaged { file: name.to_owned(), offset, what };
+        tree.load_item(item).map_err(corrupt)?;
         progress();
     }
     tree.finish_snapshot(zxid);

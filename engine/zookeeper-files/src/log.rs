@@ -12,7 +12,6 @@
 
 use crate::error::FileError;
 use crate::input::Input;
-
 use crate::txn::{Entry, read_entry};
 use ringkeeper_core::jute::Reader;
 use std::io::BufRead;
@@ -21,6 +20,9 @@ const MAGIC: [u8; 4] = *b"ZKLG";
 const VERSION: i32 = 2;
 /// Magic, version, and the id of a database, which ZooKeeper does not use.
 const FILE_HEADER_LEN: usize = 4 + 4 + 8;
+/// Bytes read at once while skipping the zeros at the end of a file.
+const SCAN_BYTES: u64 = 1 << 20;
+/// The byte that ends each transaction.
 const TRAILER: u8 = 0x42;
 /// Checksum and length.
 const PREFIX_LEN: usize = 8 + 4;
@@ -45,11 +47,14 @@ pub enum LogEnd {
 /// Reads a log file. Takes memory for its largest transaction; after corruption, for the rest of the file.
 pub struct LogReader<R> {
     input: Input<R>,
-    last: i64,
+    /// Newest transaction that was read.
+    last_zxid: i64,
     /// A snapshot has all transactions up to this zxid.
     covered: i64,
+    /// Descriptions of the corruption that was skipped.
     harmless: Vec<String>,
     end: Option<LogEnd>,
+    /// Bytes of the transaction that was returned last.
     payload: Vec<u8>,
 }
 
@@ -73,13 +78,13 @@ impl<R: BufRead> LogReader<R> {
         {
             return Err(FileError::Version { file: file.to_owned(), version, known: VERSION });
         }
-        Ok(LogReader { input, last: 0, covered: 0, harmless: Vec::new(), end, payload: Vec::new() })
+        Ok(LogReader { input, last_zxid: 0, covered: 0, harmless: Vec::new(), end, payload: Vec::new() })
     }
 
     /// Makes the reader skip corruption that affects only transactions through `covered`, which a snapshot has. `first`
     /// is the zxid in the file's name.
     pub fn behind_snapshot(self, first: i64, covered: i64) -> LogReader<R> {
-        LogReader { last: first - 1, covered, ..self }
+        LogReader { last_zxid: first - 1, covered, ..self }
     }
 
     /// The next transaction; `None` at the end, see [`LogReader::end`].
@@ -104,14 +109,14 @@ impl<R: BufRead> LogReader<R> {
             }
             match read_entry(self.input.file(), offset + PREFIX_LEN as u64, &payload[..len]) {
                 Ok(entry) => {
-                    self.last = self.last.max(entry.header.zxid);
+                    self.last_zxid = self.last_zxid.max(entry.header.zxid);
                     payload.truncate(len);
                     self.payload = payload;
                     return Ok(Some(Entry { offset, ..entry }));
                 }
                 Err(error) => match zxid_of(&payload).filter(|zxid| *zxid <= self.covered) {
                     Some(zxid) => {
-                        self.last = self.last.max(zxid);
+                        self.last_zxid = self.last_zxid.max(zxid);
                         self.harmless.push(error.to_string());
                     }
                     None => return Err(error),
@@ -137,7 +142,7 @@ impl<R: BufRead> LogReader<R> {
     }
 
     /// Handles an incomplete transaction at `offset`, of which `consumed` was read. It is the end of the log, unless a
-    /// complete transaction follows.
+    /// complete transaction follows. `len` is the length that it states, or 0 if that cannot be parsed.
     fn handle_incomplete(&mut self, offset: u64, consumed: Vec<u8>, len: usize) -> Result<(), FileError> {
         let what = match (consumed.len(), len) {
             (0, _) => None,
@@ -159,7 +164,7 @@ impl<R: BufRead> LogReader<R> {
         match self.find_next_intact(offset, consumed)? {
             Some(next) => self.resume_at(offset, what, next),
             // The corrupt transaction was the last one of the file, and the snapshot has it.
-            None if self.last < self.covered => {
+            None if self.last_zxid < self.covered => {
                 self.harmless.push(format!("{} at offset {offset}: {what}", self.input.file()));
                 self.end = Some(LogEnd::Clean);
                 Ok(())
@@ -174,7 +179,7 @@ impl<R: BufRead> LogReader<R> {
             return Err(self.input.corrupt_at(offset, what));
         }
         self.harmless.push(format!("{} at offset {offset}: {what}", self.input.file()));
-        self.input.unread(next.bytes);
+        self.input.put_back(next.bytes);
         Ok(())
     }
 
@@ -184,7 +189,7 @@ impl<R: BufRead> LogReader<R> {
         let mut start = offset;
         // Usually only zeros follow, which are dropped. The last 8 stay, since a checksum begins with zeros.
         while bytes.iter().all(|byte| *byte == 0) {
-            let next = self.input.read_up_to(1 << 20)?;
+            let next = self.input.read_up_to(SCAN_BYTES)?;
             if next.is_empty() {
                 return Ok(None);
             }
@@ -194,10 +199,10 @@ impl<R: BufRead> LogReader<R> {
             bytes.extend(next);
         }
         bytes.extend(self.input.read_up_to(u64::MAX)?);
-        let mut tries = 0;
+        let mut attempts = 0;
         for at in 0..bytes.len().saturating_sub(PREFIX_LEN + TXN_HEADER_LEN) {
-            let Some(zxid) = transaction_at(&bytes[at..], &mut tries) else { continue };
-            if zxid > self.last && (at > 0 || start > offset) {
+            let Some(zxid) = transaction_at(&bytes[at..], &mut attempts) else { continue };
+            if zxid > self.last_zxid && (at > 0 || start > offset) {
                 return Ok(Some(IntactTxn { at: start + at as u64, zxid, bytes: bytes.split_off(at) }));
             }
         }
@@ -220,13 +225,13 @@ fn parse_prefix(prefix: &[u8]) -> Option<(i64, usize)> {
 }
 
 /// Returns the zxid of the transaction that `bytes` begin with, if it is whole.
-fn transaction_at(bytes: &[u8], tries: &mut usize) -> Option<i64> {
+fn transaction_at(bytes: &[u8], attempts: &mut usize) -> Option<i64> {
     let mut from = Reader::new(bytes);
     let (adler, payload) = (u32::try_from(from.i64().ok()?).ok()?, from.buffer().ok()??);
-    if payload.len() < TXN_HEADER_LEN || from.byte() != Ok(TRAILER) || *tries == MAX_RESYNC_ATTEMPTS {
+    if payload.len() < TXN_HEADER_LEN || from.byte() != Ok(TRAILER) || *attempts == MAX_RESYNC_ATTEMPTS {
         return None;
     }
-    *tries += 1;
+    *attempts += 1;
     (simd_adler32::adler32(&payload) == adler).then(|| zxid_of(payload))?
 }
 

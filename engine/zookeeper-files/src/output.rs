@@ -9,20 +9,19 @@ use std::io::{self, Write};
 /// A stream with the length and a checksum of all bytes written.
 pub(crate) struct Output<W> {
     to: W,
-    /// Bytes so far.
-    at: u64,
+    bytes_written: u64,
     adler: Adler32,
 }
 
 impl<W: Write> Output<W> {
     pub fn new(to: W) -> Output<W> {
-        Output { to, at: 0, adler: Adler32::new() }
+        Output { to, bytes_written: 0, adler: Adler32::new() }
     }
 
     /// Flushes the stream, and returns the number of bytes written.
     pub fn finish(mut self) -> io::Result<u64> {
         self.to.flush()?;
-        Ok(self.at)
+        Ok(self.bytes_written)
     }
 
     #[cfg(test)]
@@ -36,7 +35,7 @@ impl<W: Write> Output<W> {
     }
 
     fn bytes(&mut self, bytes: &[u8]) -> io::Result<()> {
-        self.at += bytes.len() as u64;
+        self.bytes_written += bytes.len() as u64;
         self.adler.write(bytes);
         self.to.write_all(bytes)
     }

@@ -18,6 +18,7 @@ pub(crate) struct Replay {
     base: i64,
     /// Newest zxid that the fuzzy snapshot reflects.
     fuzzy_end: i64,
+    /// The replay stops after this transaction.
     through: i64,
     /// Newest transaction in the logs that were read, also if the snapshot has it.
     log_end: Option<i64>,
@@ -75,6 +76,7 @@ impl Replay {
         first: i64,
         progress: &mut dyn FnMut(),
     ) -> Result<(), FileError> {
+        // Logs are never compressed: without a name, `decompressed` only buffers the file.
         let mut reader = LogReader::open(name, decompressed("", open(files, name)?))?.behind_snapshot(first, self.base);
         self.report.logs += 1;
         self.log_end = self.log_end.max(Some(first - 1));
@@ -115,7 +117,7 @@ impl Replay {
                 );
                 return Err(FileError::Damaged { file: name.to_owned(), offset: entry.offset, what });
             }
-            if !entry.txn.is_refused() {
+            if !entry.txn.is_rejected() {
                 self.digest = entry.digest;
             }
             self.report.transactions += 1;

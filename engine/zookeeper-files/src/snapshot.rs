@@ -66,6 +66,7 @@ pub struct Tail {
     pub last_zxid: Option<i64>,
 }
 
+/// The section that is being read, with the number of items that are left in it.
 enum Part {
     Sessions(i32),
     Acls(i32),
@@ -162,9 +163,9 @@ impl<R: BufRead> SnapshotReader<R> {
     }
 
     fn read_tail(&mut self) -> Result<Tail, FileError> {
-        let (at, mut sum) = (self.input.offset(), self.input.sum());
+        let (at, mut checksum) = (self.input.offset(), self.input.checksum());
         let seal: [u8; SEAL_LEN] = self.input.array()?;
-        self.check_seal(at, &mut sum, &seal)?;
+        self.check_seal(at, &mut checksum, &seal)?;
         // The other parts are optional, depending on version and settings; the length shows which of them exist.
         let start = self.input.offset();
         let rest = self.input.read_up_to(MAX_TAIL_LEN)?;
@@ -182,10 +183,11 @@ impl<R: BufRead> SnapshotReader<R> {
         for part in [digest, last, added].into_iter().filter(|part| !part.is_empty()) {
             let (content, seal) =
                 part.split_last_chunk::<SEAL_LEN>().ok_or_else(|| self.input.corrupt_at(at, UNKNOWN_TAIL))?;
-            sum.write(content);
-            self.check_seal(at + content.len() as u64, &mut sum, seal)?;
+            checksum.write(content);
+            self.check_seal(at + content.len() as u64, &mut checksum, seal)?;
             at += part.len() as u64;
         }
+        // A part that the file lacks is empty, so reading it fails and leaves its field `None`.
         let mut digest = Reader::new(digest);
         if let (Ok(zxid), Ok(version), Ok(value)) = (digest.i64(), digest.i32(), digest.i64().map(i64::cast_unsigned)) {
             // Zeros were written before there was any transaction.
@@ -195,10 +197,10 @@ impl<R: BufRead> SnapshotReader<R> {
         Ok(tail)
     }
 
-    /// Checks the seal at `at`. `sum` is that of all bytes before the seal, and afterwards includes the seal.
-    fn check_seal(&self, at: u64, sum: &mut Adler32, seal: &[u8; SEAL_LEN]) -> Result<(), FileError> {
+    /// Checks the seal at `at`. `checksum` is that of all bytes before the seal, and afterwards includes the seal.
+    fn check_seal(&self, at: u64, checksum: &mut Adler32, seal: &[u8; SEAL_LEN]) -> Result<(), FileError> {
         let (computed, stored) =
-            (u64::from(sum.finish()), u64::from_be_bytes(*seal.first_chunk().expect("a seal is longer")));
+            (u64::from(checksum.finish()), u64::from_be_bytes(*seal.first_chunk().expect("a seal is longer")));
         if stored != computed {
             let what = format!("checksum mismatch: stored {stored:x}, computed {computed:x}");
             return Err(self.input.corrupt_at(at, what));
@@ -206,7 +208,7 @@ impl<R: BufRead> SnapshotReader<R> {
         if seal[8..] != *b"\0\0\0\x01/" {
             return Err(self.input.corrupt_at(at + 8, "missing end marker after the checksum"));
         }
-        sum.write(seal);
+        checksum.write(seal);
         Ok(())
     }
 }

@@ -2,16 +2,21 @@
 //!
 //! Source: `SerializeUtils.deserializeTxn`, `DataTree.processTxn`.
 
-use crate::digest::TreeDigest;
+use crate::digest::{self, TreeDigest};
 use crate::error::FileError;
 use crate::input::Input;
 use ringkeeper_core::acl::Acl;
 
 /// High byte of the owner marker of TTL nodes; the rest is the TTL.
 const TTL_MARKER: i64 = 0xFF << 56;
-const TTL_MAX: i64 = (1 << 40) - 1;
+/// Largest TTL, which has 40 bits in the marker.
+const MAX_TTL_MS: i64 = (1 << 40) - 1;
 /// Owner marker of containers.
 const CONTAINER_MARKER: i64 = i64::MIN;
+/// Owner of a persistent znode.
+pub(crate) const NO_OWNER: i64 = 0;
+/// `parent_cversion` of a create that does not record it: the parent's cversion is incremented instead.
+pub(crate) const UNKNOWN_CVERSION: i32 = -1;
 /// Length of the digest after a transaction: version and value.
 const DIGEST_LEN: usize = 4 + 8;
 
@@ -27,7 +32,7 @@ const RECONFIG: i32 = 16;
 const CREATE_CONTAINER: i32 = 19;
 const DELETE_CONTAINER: i32 = 20;
 const CREATE_TTL: i32 = 21;
-const ERROR: i32 = -1;
+pub(crate) const ERROR: i32 = -1;
 const CREATE_SESSION: i32 = -10;
 const CLOSE_SESSION: i32 = -11;
 
@@ -56,10 +61,11 @@ pub struct TxnHeader {
     pub kind: i32,
 }
 
-/// A transaction. Versions are the new ones.
+/// The body of a transaction. Except in a check, a version is the one that the znode has afterwards.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Txn {
-    /// `owner` is the stored marker. A `parent_cversion` of -1 stands for one more than the parent has.
+    /// `owner` is the stat's `ephemeralOwner`: a session ID, a container or TTL marker, or 0. A `parent_cversion` of -1
+    /// increments the parent's cversion.
     Create {
         path: String,
         data: Option<Vec<u8>>,
@@ -71,7 +77,7 @@ pub enum Txn {
     Delete {
         path: String,
     },
-    /// Also a reconfiguration.
+    /// Also covers a reconfiguration, which sets the data of `/zookeeper/config`.
     SetData {
         path: String,
         data: Option<Vec<u8>>,
@@ -82,7 +88,7 @@ pub enum Txn {
         acl: Option<Vec<Acl>>,
         aversion: i32,
     },
-    /// A check within a multi, which leaves no trace.
+    /// A check within a multi, which changes nothing.
     Check {
         path: String,
         version: i32,
@@ -96,16 +102,16 @@ pub enum Txn {
     },
     /// A request that was rejected, with the code; it has a zxid all the same.
     Error(i32),
-    /// All with one zxid; a rejected multi consists of errors.
+    /// Operations that share one zxid. A rejected multi consists of errors.
     Multi(Vec<Txn>),
 }
 
 impl Txn {
     /// Returns true if the request was rejected: the transaction changes nothing.
-    pub fn is_refused(&self) -> bool {
+    pub fn is_rejected(&self) -> bool {
         match self {
             Txn::Error(_) => true,
-            Txn::Multi(steps) => steps.iter().any(|step| matches!(step, Txn::Error(_))),
+            Txn::Multi(ops) => ops.iter().any(|op| matches!(op, Txn::Error(_))),
             _ => false,
         }
     }
@@ -119,8 +125,8 @@ impl Entry {
 }
 
 /// Reads a whole payload: header, transaction, digest if there is one.
-pub(crate) fn read_entry(file: &str, at: u64, payload: &[u8]) -> Result<Entry, FileError> {
-    let mut input = Input::new(payload, file, at);
+pub(crate) fn read_entry(file: &str, offset: u64, payload: &[u8]) -> Result<Entry, FileError> {
+    let mut input = Input::new(payload, file, offset);
     let header = TxnHeader {
         session: input.long()?,
         cxid: input.int()?,
@@ -135,14 +141,14 @@ pub(crate) fn read_entry(file: &str, at: u64, payload: &[u8]) -> Result<Entry, F
         DIGEST_LEN => Some(TreeDigest { version: input.int()?, value: input.long()? as u64 }),
         _ => return Err(input.corrupt(format!("{rest} unexpected bytes after a transaction of type {}", header.kind))),
     };
-    Ok(Entry { offset: at, header, txn, digest })
+    Ok(Entry { offset, header, txn, digest })
 }
 
 /// Reads a closeSession, whose body is optional. A digest could be mistaken for a list of two paths, since it begins
 /// with the version 2, but no such list is that short.
 fn read_close_session(input: &mut Input<&[u8]>) -> Result<Txn, FileError> {
     let body = input.rest();
-    let is_digest = body.len() == DIGEST_LEN && body[..4] == [0, 0, 0, 2];
+    let is_digest = body.len() == DIGEST_LEN && body.starts_with(&digest::VERSION.to_be_bytes());
     Ok(Txn::CloseSession { paths: if body.is_empty() || is_digest { None } else { input.vector(Input::string)? } })
 }
 
@@ -171,27 +177,28 @@ fn read_create(input: &mut Input<&[u8]>, kind: i32, session: i64) -> Result<Txn,
     let (owner, parent_cversion) = match kind {
         CREATE_CONTAINER => (CONTAINER_MARKER, input.int()?),
         CREATE_TTL => match (input.int()?, input.long()?) {
-            (parent_cversion, ttl @ 1..=TTL_MAX) => (TTL_MARKER | ttl, parent_cversion),
+            (parent_cversion, ttl @ 1..=MAX_TTL_MS) => (TTL_MARKER | ttl, parent_cversion),
             (_, ttl) => return Err(input.corrupt(format!("invalid TTL of {ttl} ms"))),
         },
         _ => {
-            let owner = if input.bool()? { session } else { 0 };
-            let is_old = kind == CREATE && input.rest().is_empty();
-            (owner, if is_old { -1 } else { input.int()? })
+            let owner = if input.bool()? { session } else { NO_OWNER };
+            let lacks_cversion = kind == CREATE && input.rest().is_empty();
+            (owner, if lacks_cversion { UNKNOWN_CVERSION } else { input.int()? })
         }
     };
     Ok(Txn::Create { path, data, acl, owner, parent_cversion })
 }
 
 fn read_multi(input: &mut Input<&[u8]>, session: i64) -> Result<Vec<Txn>, FileError> {
-    let steps = input.vector(|input| {
-        let (kind, at) = (input.int()?, input.offset());
+    let ops = input.vector(|input| {
+        let (kind, offset) = (input.int()?, input.offset());
+        // A null buffer is decoded as an empty one, and fails as truncated.
         let bytes = input.buffer()?.unwrap_or_default();
         if matches!(kind, MULTI | CREATE_SESSION | CLOSE_SESSION | SET_ACL | RECONFIG) {
-            return Err(input.corrupt_at(at, format!("transaction type {kind} is not allowed within a multi")));
+            return Err(input.corrupt_at(offset, format!("transaction type {kind} is not allowed within a multi")));
         }
         // The operation begins after its 4-byte length.
-        read_txn(&mut Input::new(&bytes[..], input.file(), at + 4), kind, session)
+        read_txn(&mut Input::new(&bytes[..], input.file(), offset + 4), kind, session)
     })?;
-    Ok(steps.unwrap_or_default())
+    Ok(ops.unwrap_or_default())
 }

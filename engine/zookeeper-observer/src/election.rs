@@ -34,12 +34,12 @@ pub struct Vote {
     pub membership: Option<String>,
 }
 
-/// Requests a server's vote. `observer_id` must be higher than all IDs in the ensemble. `login` is needed if the server
-/// requires SASL.
+/// Requests a server's vote. `observer_id` must be higher than all IDs in the ensemble. `initiator` is needed if the
+/// server requires SASL.
 pub fn request_vote(
     mut stream: impl Read + Write,
     observer_id: i64,
-    login: Option<&mut dyn Initiator>,
+    initiator: Option<&mut dyn Initiator>,
 ) -> io::Result<Vote> {
     // Nobody dials this address: it only has to have the right form.
     let address = b"127.0.0.1:1";
@@ -48,9 +48,9 @@ pub fn request_vote(
     bytes.extend_from_slice(&observer_id.to_be_bytes());
     bytes.extend_from_slice(&(address.len() as i32).to_be_bytes());
     bytes.extend_from_slice(address);
-    if let Some(login) = login {
+    if let Some(initiator) = initiator {
         stream.write_all(&bytes)?;
-        log_in(&mut stream, login)?;
+        log_in(&mut stream, initiator)?;
         bytes.clear();
     }
     // A vote for itself: the state LOOKING; candidate, zxid, round and epoch; and the format version.

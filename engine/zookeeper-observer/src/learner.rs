@@ -25,6 +25,7 @@ const MAX_BATCH_LEN: usize = 1000;
 /// In `INFORM_AND_ACTIVATE`, the ID of the designated leader precedes the transaction.
 const LEADER_ID_LEN: usize = 8;
 
+/// Reason why the learner cannot join or follow the leader.
 #[derive(Debug, Error)]
 pub enum Error {
     #[error("connection lost")]
@@ -58,6 +59,7 @@ pub struct Joined<S> {
     pub membership: Option<String>,
 }
 
+/// What the leader sends to a learner that is up to date.
 #[derive(Debug)]
 pub enum LeaderEvent {
     /// Committed transactions, in order and without a gap.
@@ -82,6 +84,7 @@ impl<S: Read + Write> Learner<S> {
     /// or 0.
     pub fn join(stream: S, observer_id: i64, last: i64) -> Result<Joined<S>, Error> {
         let mut packets = Packets::new(stream);
+        // ZooKeeper's `LearnerInfo`: server ID, protocol version and configuration version.
         let info = [&observer_id.to_be_bytes()[..], &PROTOCOL_VERSION.to_be_bytes(), &0_i64.to_be_bytes()].concat();
         // Epoch 0 is sent, because a higher one than the leader's would make it start a new epoch.
         packets.send(OBSERVER_INFO, 0, Some(&info))?;
@@ -154,6 +157,7 @@ impl<S: Read + Write> Learner<S> {
 #[derive(Default)]
 struct CatchingUp {
     last: i64,
+    /// The snapshot, if the leader has sent one. Commits are then applied to it, not added to `transactions`.
     state: Option<Box<DataTree>>,
     /// Transactions that are proposed, and not committed yet.
     proposed: BTreeMap<i64, Packet>,
@@ -169,7 +173,9 @@ impl CatchingUp {
             DIFF | SYNC => {}
             TRUNC => return Err(Error::Diverged { to: packet.zxid, last: self.last }),
             SNAP => self.state = Some(Box::new(read_snapshot(packets, packet.zxid)?)),
-            PROPOSAL => drop(self.proposed.insert(packet.zxid, packet)),
+            PROPOSAL => {
+                self.proposed.insert(packet.zxid, packet);
+            }
             COMMIT => {
                 let proposed = self.proposed.remove(&packet.zxid);
                 let proposed = proposed.ok_or_else(|| {
@@ -220,6 +226,7 @@ fn try_advance(last: &mut i64, entry: &Entry) -> Result<bool, Error> {
 /// Decodes the transaction in a packet, after a prefix of `skipped` bytes.
 fn decode_entry(packet: &Packet, skipped: usize) -> Result<Entry, Error> {
     let bytes = packet.data.as_deref().and_then(|data| data.get(skipped..));
+    // Missing data is decoded as empty, and fails as truncated.
     Ok(Entry::read(SOURCE_NAME, bytes.unwrap_or_default())?)
 }
 

@@ -14,10 +14,11 @@ const STATUS_SUCCESS: i32 = 1;
 ///
 /// # Errors
 /// The connection fails, or either side rejects the other.
-pub fn log_in(stream: &mut (impl Read + Write), login: &mut dyn Initiator) -> io::Result<()> {
-    let auth_error =
-        |why: String| io::Error::new(io::ErrorKind::PermissionDenied, format!("SASL authentication failed: {why}"));
-    let mut token = login.answer(&[]).map_err(auth_error)?;
+pub fn log_in(stream: &mut (impl Read + Write), initiator: &mut dyn Initiator) -> io::Result<()> {
+    let auth_error = |reason: String| {
+        io::Error::new(io::ErrorKind::PermissionDenied, format!("SASL authentication failed: {reason}"))
+    };
+    let mut token = initiator.answer(&[]).map_err(auth_error)?;
     loop {
         let (status, length) = (STATUS_IN_PROGRESS.to_be_bytes(), (token.len() as i32).to_be_bytes());
         stream.write_all(&[&MAGIC.to_be_bytes()[..], &status, &length, &token].concat())?;
@@ -27,8 +28,8 @@ pub fn log_in(stream: &mut (impl Read + Write), login: &mut dyn Initiator) -> io
         }
         let (status, challenge) = (read_int(stream)?, read_buffer(stream)?.unwrap_or_default());
         match status {
-            STATUS_SUCCESS => return login.finish(&challenge).map_err(auth_error),
-            STATUS_IN_PROGRESS => token = login.answer(&challenge).map_err(auth_error)?,
+            STATUS_SUCCESS => return initiator.finish(&challenge).map_err(auth_error),
+            STATUS_IN_PROGRESS => token = initiator.answer(&challenge).map_err(auth_error)?,
             _ => return Err(auth_error("the server rejected this user".to_owned())),
         }
     }

@@ -4,6 +4,7 @@
 
 use std::io::{self, BufRead, BufReader, Read, Write};
 
+// Packet types, from `Leader`.
 pub const PROPOSAL: i32 = 2;
 pub const ACK: i32 = 3;
 pub const COMMIT: i32 = 4;
@@ -20,6 +21,8 @@ pub const LEADER_INFO: i32 = 17;
 pub const ACK_EPOCH: i32 = 18;
 pub const INFORM_AND_ACTIVATE: i32 = 19;
 
+/// Length that encodes a null buffer or list.
+const NULL_LEN: i32 = -1;
 const BUFFER_BYTES: usize = 256 << 10;
 /// Largest number of identities in a packet that is accepted.
 const MAX_IDENTITIES: i32 = 1024;
@@ -59,6 +62,7 @@ impl<S: Read + Write> Packets<S> {
                 format!("too many identities in a packet: {identities}"),
             ));
         }
+        // Each identity is a scheme and an ID, which an observer does not need. A null list has the count -1.
         for _ in 0..2 * identities.max(0) {
             read_buffer(&mut self.0)?;
         }
@@ -69,9 +73,10 @@ impl<S: Read + Write> Packets<S> {
         let mut bytes = Vec::new();
         bytes.extend_from_slice(&kind.to_be_bytes());
         bytes.extend_from_slice(&zxid.to_be_bytes());
-        bytes.extend_from_slice(&data.map_or(-1, |data| data.len() as i32).to_be_bytes());
+        bytes.extend_from_slice(&data.map_or(NULL_LEN, |data| data.len() as i32).to_be_bytes());
         bytes.extend_from_slice(data.unwrap_or_default());
-        bytes.extend_from_slice(&(-1_i32).to_be_bytes());
+        // The list of identities.
+        bytes.extend_from_slice(&NULL_LEN.to_be_bytes());
         let stream = self.0.get_mut();
         stream.write_all(&bytes)?;
         stream.flush()

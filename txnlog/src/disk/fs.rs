@@ -25,6 +25,7 @@ pub const LOCK: &str = "lock";
 /// pushes nothing out of the cache.
 pub struct FsDisk {
     dir: PathBuf,
+    /// Files are opened with `O_DIRECT`.
     direct: bool,
     /// A direct write with `RWF_DSYNC` is on stable storage when it returns.
     synchronous_writes: bool,
@@ -88,6 +89,7 @@ impl FsDisk {
 const DSYNC_FILE_SYSTEMS: [i64; 4] =
     [libc::EXT4_SUPER_MAGIC, libc::XFS_SUPER_MAGIC, libc::BTRFS_SUPER_MAGIC, libc::F2FS_SUPER_MAGIC];
 
+/// An unknown file system yields false, which is safe: each write is then followed by an fsync.
 fn has_synchronous_writes(dir: &File) -> bool {
     fstatfs(dir).is_ok_and(|found| DSYNC_FILE_SYSTEMS.contains(&found.f_type))
 }
@@ -223,7 +225,10 @@ pub(super) fn list(dir: &Path) -> io::Result<Vec<Entry>> {
             Err(e) if e.kind() == io::ErrorKind::NotFound => continue,
             meta => meta?,
         };
-        if let (true, Ok(name)) = (meta.is_file(), entry.file_name().into_string()) {
+        // A name that is not UTF-8 is not one of the server's.
+        if meta.is_file()
+            && let Ok(name) = entry.file_name().into_string()
+        {
             entries.push(Entry { name, len: meta.len() });
         }
     }
@@ -231,11 +236,12 @@ pub(super) fn list(dir: &Path) -> io::Result<Vec<Entry>> {
     Ok(entries)
 }
 
-/// Asks the kernel to forget the clean pages of a file. Only advice: a refusal changes nothing.
+/// Asks the kernel to forget the clean pages of a file. This is only advice, so a failure is ignored.
 pub(super) fn drop_cache(file: &File) {
     let _ = fadvise(file, 0, None, Advice::DontNeed);
 }
 
+/// An open file. Its atomics guard no other data, so `Relaxed` is enough.
 pub(super) struct FsFile {
     file: File,
     direct: bool,
@@ -252,21 +258,19 @@ impl FsFile {
     }
 
     fn read_fully(&self, offset: u64, buf: &mut [u8]) -> io::Result<usize> {
-        read_fully(
-            offset,
-            buf,
-            |offset, buf| self.file.read_at(buf, offset),
-            || {
-                let left =
-                    self.retries_left.try_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1));
-                left.is_ok_and(|left| {
-                    thread::sleep(READ_RETRY_DELAYS[READ_RETRY_DELAYS.len() - left]);
-                    true
-                })
-            },
-        )
+        read_fully(offset, buf, |offset, buf| self.file.read_at(buf, offset), || self.wait_for_retry())
     }
 
+    /// Sleeps before the next attempt at a failed read. Returns false if no retries are left.
+    fn wait_for_retry(&self) -> bool {
+        let decremented =
+            self.retries_left.try_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1));
+        let Ok(left) = decremented else { return false };
+        thread::sleep(READ_RETRY_DELAYS[READ_RETRY_DELAYS.len() - left]);
+        true
+    }
+
+    /// Returns true if direct I/O needs an aligned copy of this buffer.
     fn must_copy(&self, buf: &[u8]) -> bool {
         self.direct && !((buf.as_ptr() as usize).is_multiple_of(BLOCK) && buf.len().is_multiple_of(BLOCK))
     }

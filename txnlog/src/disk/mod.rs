@@ -6,9 +6,11 @@
 mod fs;
 pub(crate) mod sim;
 mod view;
+mod window;
 
 pub use fs::{FsDisk, LOCK, PROBE, space_of};
 pub use view::ViewDisk;
+pub(crate) use window::Window;
 
 use std::io;
 use std::sync::Arc;
@@ -81,8 +83,8 @@ pub trait DiskFile: Send + Sync {
     }
 }
 
-/// Returns true if an error means that there is no room: the disk is full, or a quota or the limit on the size of files
-/// (`RLIMIT_FSIZE`) is reached.
+/// Returns true if an error means that there is no space: the disk is full, or a quota or the limit on the size of
+/// files (`RLIMIT_FSIZE`) is reached.
 pub fn is_full(error: &io::Error) -> bool {
     use io::ErrorKind::{FileTooLarge, QuotaExceeded, StorageFull};
     matches!(error.kind(), StorageFull | QuotaExceeded | FileTooLarge)

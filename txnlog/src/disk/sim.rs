@@ -81,12 +81,14 @@ impl Pending {
 
 #[derive(Default)]
 struct Content {
-    /// Copies of the disk share it until either is written to.
+    /// The bytes on the medium. Copies of the disk share them until either is written to.
     durable: Arc<Vec<u8>>,
+    /// The bytes that reads return.
     current: Arc<Vec<u8>>,
     pending: Vec<Pending>,
     /// A failed sync has dropped writes that `current` still shows.
     stale: bool,
+    /// Numbers of the bad sectors.
     unreadable: BTreeSet<usize>,
 }
 
@@ -103,11 +105,13 @@ struct State {
     boot: u32,
     powered: bool,
     operations: u64,
+    /// Number of the operation during which the power fails.
     crash_at: Option<u64>,
     /// For each injected fault, the number of operations to skip, and the number seen so far.
     faults: BTreeMap<Fault, (u64, u64)>,
     faults_triggered: u64,
     writes: u64,
+    /// Limit on the sum of all file lengths; `u64::MAX` for none.
     capacity: u64,
     /// Overwriting takes free space, too.
     is_copy_on_write: bool,
@@ -175,7 +179,7 @@ impl SimDisk {
         self.state().faults.insert(fault, (skip, 0));
     }
 
-    /// Withdraws all faults and crashes that have not struck.
+    /// Withdraws all faults and crashes that have not occurred yet.
     pub fn heal(&self) {
         let mut state = self.state();
         state.faults.clear();
@@ -187,7 +191,7 @@ impl SimDisk {
         self.state().faults.remove(&fault);
     }
 
-    /// Returns the number of faults that have struck since the last [`SimDisk::heal`].
+    /// Returns the number of faults that were triggered since the last [`SimDisk::heal`].
     pub fn faults_struck(&self) -> u64 {
         self.state().faults_triggered
     }
@@ -203,7 +207,7 @@ impl SimDisk {
         self.state().is_copy_on_write = is_copy_on_write;
     }
 
-    /// From now on nothing can be written, and removing files does not help: others take the room at once.
+    /// From now on nothing can be written, and removing files does not help: others take the space at once.
     pub fn fill_for_good(&self) {
         let mut state = self.state();
         state.is_copy_on_write = true;
@@ -292,23 +296,23 @@ impl State {
         self.changes.push(self.names.clone());
     }
 
-    /// Returns true if the fault strikes this operation of its kind.
+    /// Returns true if the fault is due at this operation.
     fn should_fail(&mut self, fault: Fault) -> bool {
         let Some((skip, seen)) = self.faults.get_mut(&fault) else { return false };
         *seen += 1;
-        let now = *seen > *skip;
-        if now {
+        let is_due = *seen > *skip;
+        if is_due {
             self.faults.remove(&fault);
             self.faults_triggered += 1;
         }
-        now
+        is_due
     }
 
     fn file(&mut self, name: &str) -> &mut Content {
         self.files.get_mut(&self.names[name]).expect("a name leads to a file")
     }
 
-    fn has_room(&self, more: u64) -> bool {
+    fn has_space(&self, more: u64) -> bool {
         more == 0 || !self.is_permanently_full && (self.capacity == u64::MAX || self.used() + more <= self.capacity)
     }
 
@@ -395,7 +399,7 @@ impl Content {
     }
 
     fn lose_power(&mut self, style: CrashStyle, rng: &mut Rng) {
-        let whole = rng.next_u64();
+        let write_seed = rng.next_u64();
         for p in std::mem::take(&mut self.pending) {
             for (i, mut data) in p.data.chunks(SECTOR).enumerate() {
                 let kept = match style {
@@ -403,7 +407,7 @@ impl Content {
                     CrashStyle::All => true,
                     CrashStyle::Half | CrashStyle::Torn => rng.percent(50),
                     CrashStyle::Most => rng.below(8) != 0,
-                    CrashStyle::Writes => Rng::new(whole ^ p.write).percent(50),
+                    CrashStyle::Writes => Rng::new(write_seed ^ p.write).percent(50),
                 };
                 if style == CrashStyle::Torn && rng.below(4) == 0 {
                     data = &data[..rng.below(data.len() as u64) as usize];
@@ -514,9 +518,9 @@ impl DiskFile for SimFile {
 
     fn write_at(&self, offset: u64, buf: &[u8]) -> io::Result<()> {
         let mut state = self.disk.state();
-        let before = state.powered && self.boot == state.boot;
+        let was_open = state.powered && self.boot == state.boot;
         let crashes = state.begin_operation(self.boot).is_err();
-        if !before {
+        if !was_open {
             return Err(power_loss_error());
         }
         state.writes += 1;
@@ -526,7 +530,7 @@ impl DiskFile for SimFile {
         let len = state.files.get(&self.id).ok_or_else(power_loss_error)?.current.len() as u64;
         let end = offset + buf.len() as u64;
         let more = if state.is_copy_on_write { buf.len() as u64 } else { end.saturating_sub(len) };
-        if !state.has_room(more) {
+        if !state.has_space(more) {
             return Err(io::Error::from(io::ErrorKind::StorageFull));
         }
         let mut offset = offset as usize;
@@ -565,7 +569,7 @@ impl DiskFile for SimFile {
         let mut state = self.disk.state();
         state.begin_operation(self.boot)?;
         let have = state.files.get(&self.id).ok_or_else(power_loss_error)?.current.len() as u64;
-        if !state.has_room(len.saturating_sub(have)) {
+        if !state.has_space(len.saturating_sub(have)) {
             return Err(io::Error::from(io::ErrorKind::StorageFull));
         }
         Ok(false)

@@ -34,26 +34,36 @@ impl ViewDisk {
         let mut files: BTreeMap<String, Entry> =
             entries.iter().map(|entry| (entry.name.clone(), entry.clone())).collect();
         if self.shows_damaged {
-            let mut aside: Vec<((String, u64), Entry)> =
-                entries.into_iter().filter_map(|entry| Some((former_name(&entry.name)?, entry))).collect();
+            let mut aside: Vec<MovedFile> = entries.into_iter().filter_map(MovedFile::parse).collect();
             // The file that was moved aside first is the one wanted, so it is inserted last.
-            aside.sort_by_key(|((_, time), _)| Reverse(*time));
-            files.extend(aside.into_iter().map(|((former, _), entry)| (former, entry)));
+            aside.sort_by_key(|file| Reverse(file.ordinal));
+            files.extend(aside.into_iter().map(|file| (file.original_name, file.entry)));
         }
         Ok(files)
     }
 }
 
-/// Name that a file had before it was moved aside, and which file of that name it is: `(f, 1)` for `f.damaged`, `(f,
-/// 2)` for `f.2.damaged`. A file with bad blocks has nothing to read.
-fn former_name(name: &str) -> Option<(String, u64)> {
-    let name = name.strip_suffix(".damaged").filter(|name| !name.contains(".unusable"))?;
-    let numbered = name.rsplit_once('.').and_then(|(former, n)| {
-        // Segments and snapshots end with 16 digits.
-        let n = (n.len() < 16).then(|| n.parse().ok())??;
-        Some((former.to_owned(), n))
-    });
-    Some(numbered.unwrap_or_else(|| (name.to_owned(), 1)))
+/// A file that the server has moved aside.
+struct MovedFile {
+    original_name: String,
+    /// 1 for `f.damaged`, 2 for `f.2.damaged`, and so on.
+    ordinal: u64,
+    entry: Entry,
+}
+
+impl MovedFile {
+    /// Returns `None` for other files, and for `*.unusable.*` segments, which never held transactions.
+    fn parse(entry: Entry) -> Option<MovedFile> {
+        let stem = entry.name.strip_suffix(".damaged").filter(|stem| !stem.contains(".unusable"))?;
+        // A suffix of 16 digits is part of the name of a segment or snapshot.
+        if let Some((name, suffix)) = stem.rsplit_once('.')
+            && suffix.len() < 16
+            && let Ok(ordinal) = suffix.parse()
+        {
+            return Some(MovedFile { original_name: name.to_owned(), ordinal, entry });
+        }
+        Some(MovedFile { original_name: stem.to_owned(), ordinal: 1, entry })
+    }
 }
 
 fn read_only_error<T>() -> io::Result<T> {

@@ -16,9 +16,9 @@ use std::task::{Context, Poll, Waker};
 pub enum Completion {
     /// A request of the log's writer.
     Log(Done),
-    /// The epoch record was replaced, or not.
+    /// Result of saving this epoch record.
     Epochs(Epochs, Result<(), SaveError>),
-    /// A snapshot has its name, or failed.
+    /// A snapshot was published, or has failed.
     Snapshot(SnapshotEnd),
     /// The result of a job for the log's owner is [ready](crate::log::Pending::take).
     Ready,
@@ -26,19 +26,22 @@ pub enum Completion {
     Recorded,
     /// The directories were listed.
     Listing(Result<Listing, String>),
-    /// The files that a snapshot made obsolete were removed, or not.
+    /// Result of removing the files that a snapshot made obsolete.
     Purged(Result<(), String>),
     /// The disks were measured.
     Space(Measurement),
-    /// Snapshots were removed for lack of space, or not.
+    /// Result of removing snapshots for lack of space.
     Released(Result<(), ReleaseError>),
     /// The log was read, as it was when it had been cut back or restarted `generation` times.
     Read { ticket: ReadTicket, generation: u32, outcome: ReadOutcome },
 }
 
+/// A queue with many producers, and the executor as its only consumer.
 #[derive(Default)]
 pub struct Completions {
     queue: SegQueue<Completion>,
+    /// Set with `Release` after a push, and cleared with `AcqRel`, so an executor that sees it also sees the
+    /// completion.
     is_notified: AtomicBool,
     waker: Mutex<Option<Waker>>,
 }

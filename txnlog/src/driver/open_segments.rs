@@ -15,6 +15,7 @@ use std::os::unix::fs::MetadataExt as _;
 use std::sync::mpsc::{Receiver, channel};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+/// The open segment files by sequence number.
 pub(super) struct OpenSegments {
     disk: Arc<FsDisk>,
     /// Never locked during a system call.
@@ -36,6 +37,7 @@ impl OpenSegments {
 
     pub(super) fn open(&self, segment: u64) -> io::Result<()> {
         let file = Arc::new(self.disk.open_file(&segment_name(segment))?);
+        // The binding closes a replaced file only after the lock is released.
         let _replaced = self.files().insert(segment, file);
         Ok(())
     }
@@ -57,6 +59,7 @@ impl OpenSegments {
     }
 
     fn close_before(&self, segment: u64) {
+        // The binding closes the files only after the lock is released.
         let _finished: Vec<_> = self.files().extract_if(..segment, |_, _| true).collect();
     }
 }
@@ -88,7 +91,7 @@ impl SegmentSwitch {
         self.thread.submit(first);
     }
 
-    /// Returns the write when its segment is ready, or cannot be.
+    /// Returns the write when its segment is ready, or with the error that prevents that.
     pub(super) fn take_ready(&self) -> Option<(WriteOp, io::Result<()>)> {
         self.ready.try_recv().ok()
     }

@@ -14,10 +14,14 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Wake, Waker};
 
+// Indexes into `Inner::queues`.
+const SYNC_QUEUE: usize = 0;
+const SEGMENT_QUEUE: usize = 1;
+
 /// Request or job that can be carried out next.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Waiting {
-    /// A write at this place in the segment; `written`: it lacks only the sync that belongs to it.
+    /// A write at this offset in the segment; `written`: it lacks only the sync that belongs to it.
     Write { header: BatchHeader, segment: u64, offset: u64, written: bool },
     /// A sync of the segment's finished writes.
     Sync { segment: u64 },
@@ -51,6 +55,7 @@ struct Running {
     asleep: Arc<Asleep>,
 }
 
+/// True while a job waits for its waker. A simulation has one thread, so `Relaxed` is enough.
 struct Asleep(AtomicBool);
 
 impl Wake for Asleep {
@@ -67,7 +72,8 @@ impl Running {
 
 impl SimDevice {
     pub fn new(disk: Arc<dyn Disk>, bug: InjectedBug, completions: Arc<Completions>) -> SimDevice {
-        let (files, queues) = (Files::new(disk, bug), <[VecDeque<LogOp>; 2]>::default());
+        let files = Files::new(disk, bug);
+        let queues = [VecDeque::new(), VecDeque::new()];
         let inner = Inner { completions, files, writes: Vec::new(), queues, jobs: Vec::new() };
         SimDevice { inner: Arc::new(Mutex::new(inner)) }
     }
@@ -100,7 +106,7 @@ impl SimDevice {
     pub fn step(&self, index: usize) -> bool {
         let mut inner = self.inner();
         let writes = inner.writes.len();
-        let fronts: Vec<usize> = (0..2).filter(|&queue| !inner.queues[queue].is_empty()).collect();
+        let fronts: Vec<usize> = (0..inner.queues.len()).filter(|&queue| !inner.queues[queue].is_empty()).collect();
         let done = if index < writes {
             inner.write(index)
         } else if let Some(&queue) = fronts.get(index - writes) {
@@ -161,7 +167,9 @@ impl Inner {
         match running.job.step() {
             Step::More { .. } => {}
             Step::Wait => running.asleep.0.store(true, Ordering::Relaxed),
-            Step::Done(()) => drop(self.jobs.remove(index)),
+            Step::Done(()) => {
+                self.jobs.remove(index);
+            }
         }
     }
 }
@@ -171,8 +179,8 @@ impl LogDevice for SimDevice {
         let mut inner = self.inner();
         match op {
             LogOp::Write(op) => inner.writes.push((op, false)),
-            LogOp::Sync { .. } => inner.queues[0].push_back(op),
-            LogOp::Prepare(_) | LogOp::Delete { .. } => inner.queues[1].push_back(op),
+            LogOp::Sync { .. } => inner.queues[SYNC_QUEUE].push_back(op),
+            LogOp::Prepare(_) | LogOp::Delete { .. } => inner.queues[SEGMENT_QUEUE].push_back(op),
         }
     }
 }

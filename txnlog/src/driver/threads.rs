@@ -21,6 +21,7 @@ pub(super) struct Worker<J> {
 
 struct Jobs<J> {
     queue: SegQueue<J>,
+    /// Set with `Release` after the last push, so a thread that acquires it also sees all jobs.
     closed: AtomicBool,
 }
 
@@ -61,6 +62,7 @@ impl<J> Drop for Worker<J> {
 /// A thread that makes and removes segments in the background.
 pub(super) struct Preparer {
     thread: Worker<LogOp>,
+    /// Lifts the rate limit. It guards no other data, so `Relaxed` is enough.
     hurry: Arc<AtomicBool>,
 }
 
@@ -72,13 +74,15 @@ impl Preparer {
         completions: Arc<Completions>,
         finish: impl Fn(Done) -> Done + Send + 'static,
     ) -> io::Result<Preparer> {
-        let (rate, mut files) = (config.prepare_rate, Files::new(disk, config.bug));
+        let rate = config.prepare_rate;
+        let mut files = Files::new(disk, config.bug);
         let hurry = Arc::new(AtomicBool::new(false));
         let is_urgent = Arc::clone(&hurry);
         let thread = Worker::start("log-prepare", move |op| {
-            let (started, mut pacer) = (Instant::now(), Pacer::new(rate));
+            let started_at = Instant::now();
+            let mut pacer = Pacer::new(rate);
             let mut pace = |bytes| {
-                let pause = pacer.pause(bytes, started.elapsed());
+                let pause = pacer.pause(bytes, started_at.elapsed());
                 if !is_urgent.load(Ordering::Relaxed) {
                     // The sleep is capped so that a call of `hurry` takes effect soon.
                     std::thread::sleep(pause.min(Duration::from_millis(100)));

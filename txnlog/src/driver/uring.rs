@@ -146,7 +146,10 @@ impl LogDevice for UringDevice {
     }
 
     fn poll(&mut self) {
-        let Some((first, result)) = self.held.as_ref().and_then(|_| self.switch.take_ready()) else { return };
+        if self.held.is_none() {
+            return;
+        }
+        let Some((first, result)) = self.switch.take_ready() else { return };
         match result {
             Ok(()) => self.write(&first),
             Err(error) => {
@@ -171,14 +174,14 @@ impl LogDevice for UringDevice {
 struct LastWrite(Option<(u64, Timespec)>);
 
 impl LastWrite {
-    /// Notes the next write, and returns its flags. `has_ended` refers to the last one.
-    fn next(&mut self, segment: u64, now: Timespec, has_ended: bool) -> squeue::Flags {
-        let is_time_current = self.0.replace((segment, now)) == Some((segment, now)) && has_ended;
+    /// Notes the next write, and returns its flags. `has_completed` refers to the last one.
+    fn next(&mut self, segment: u64, now: Timespec, has_completed: bool) -> squeue::Flags {
+        let is_time_current = self.0.replace((segment, now)) == Some((segment, now)) && has_completed;
         if is_time_current { squeue::Flags::empty() } else { squeue::Flags::ASYNC }
     }
 }
 
-/// Operation in flight. It owns the file and the buffer until the kernel has answered.
+/// Operation in flight. It owns the file and the buffer until the kernel has completed the operation.
 struct Operation {
     id: u64,
     step: Step,
@@ -203,6 +206,7 @@ enum Step {
 enum Delay {
     /// The operation does not sync.
     No,
+    /// The delay starts when the disk has finished.
     Due,
     /// The disk has finished with this result, and a timeout is in the ring.
     Running(i32),
@@ -247,21 +251,21 @@ impl Ring {
             self.in_flight.len() - 1
         });
         self.in_flight[number] = Some(operation);
-        // SAFETY: the file and the buffer are in `in_flight` until the kernel has answered, or for ever.
+        // SAFETY: the file and the buffer are in `in_flight` until the kernel has completed the operation, or for ever.
         unsafe { self.uring.submission().push(&entry.user_data(number as u64)) }
             .expect("what was asked before is submitted");
         enter(&self.uring);
     }
 
-    /// Takes completed operations out of the ring and answers them.
+    /// Takes completed operations out of the ring and reports their results.
     fn reap(&mut self) {
         loop {
             let Some(entry) = self.uring.completion().next() else { return };
-            self.completed(entry.user_data() as usize, entry.result());
+            self.on_completion(entry.user_data() as usize, entry.result());
         }
     }
 
-    fn completed(&mut self, number: usize, result: i32) {
+    fn on_completion(&mut self, number: usize, result: i32) {
         let operation = self.in_flight[number].take().expect("the kernel answers once");
         match (operation.delay, self.sync_delay) {
             (Delay::Running(result), _) => self.finish(operation, result),
@@ -278,6 +282,7 @@ impl Ring {
     fn finish(&mut self, operation: Operation, result: i32) {
         let written = operation.len;
         let result = match usize::try_from(result) {
+            // A negative result is an errno.
             Err(_) => Err(io::Error::from_raw_os_error(-result)),
             // A short write means that the disk is full; only the next write would return `ENOSPC`.
             Ok(part) if matches!(operation.step, Step::Write | Step::WriteThenSync) && part != written => {
@@ -322,7 +327,7 @@ impl Drop for Ring {
     fn drop(&mut self) {
         // A hung disk may still execute the operations in flight, so their buffers are leaked.
         if self.is_idle() {
-            // SAFETY: it is not used any more.
+            // SAFETY: the field is not used after this, and the kernel holds none of its buffers.
             unsafe { ManuallyDrop::drop(&mut self.in_flight) };
         }
     }
@@ -347,8 +352,9 @@ mod tests {
     fn a_worker_takes_each_write_that_may_update_the_modification_time() {
         let mut last = LastWrite::default();
         let writes = [(1, 4, true), (1, 4, true), (1, 8, true), (1, 8, false), (2, 8, true)];
-        let flags =
-            writes.map(|(segment, tv_nsec, has_ended)| last.next(segment, Timespec { tv_sec: 0, tv_nsec }, has_ended));
+        let flags = writes.map(|(segment, tv_nsec, has_completed)| {
+            last.next(segment, Timespec { tv_sec: 0, tv_nsec }, has_completed)
+        });
         assert_eq!(flags.map(|flags| flags.contains(squeue::Flags::ASYNC)), [true, false, true, true, true]);
     }
 }

@@ -1,7 +1,7 @@
 //! Memory in which a batch is laid out for direct I/O.
 //!
-//! The device gets one address for each contiguous piece of physical memory. From a huge page, a large batch is one
-//! piece instead of hundreds, which makes its write faster by a third on a virtual disk.
+//! The device gets one address for each contiguous range of physical memory. From a huge page, a large batch is one
+//! range instead of hundreds, which makes its write faster by a third on a virtual disk.
 
 use memmap2::{Advice, MmapMut};
 
@@ -11,6 +11,7 @@ pub(super) const DEFAULT_BUFFER_BYTES: usize = 4 << 20;
 
 #[derive(Default)]
 pub(super) struct WriteBuffer {
+    /// `None` until the buffer is first used.
     mapping: Option<MmapMut>,
     /// Offset of the buffer in the mapping.
     start: usize,
@@ -23,6 +24,7 @@ impl WriteBuffer {
         let mut mapping = map(HUGE_PAGE + DEFAULT_BUFFER_BYTES);
         let start = mapping.as_ptr().align_offset(HUGE_PAGE);
         if mapping.advise_range(Advice::HugePage, start, HUGE_PAGE).is_ok() {
+            // Touching the page allocates it now, instead of during the first commit.
             mapping[start] = 1;
         }
         WriteBuffer { mapping: Some(mapping), start }

@@ -11,8 +11,8 @@ use std::sync::Arc;
 /// Operators name this target in `logging.level`, so it does not follow the name of the module.
 const LOG_TARGET: &str = "ringkeeper_txnlog::log";
 
-/// The epoch record, while it is being replaced. Records requested meanwhile are saved next, as one: the newest holds
-/// all that the ones before it promised.
+/// The epoch record, while it is being replaced. Records requested meanwhile are saved next, as one: the newest one
+/// supersedes the others.
 #[derive(Debug, Default)]
 pub(super) struct Saving {
     /// The record that is being written.
@@ -25,8 +25,8 @@ pub(super) struct Saving {
 
 impl Saving {
     pub(super) fn invariants(&self) {
-        let follows: bool = self.next.is_some() || self.retry_at.is_some();
-        assert!(self.current.is_some() || !follows, "{self:?}: no record is being written that these wait for");
+        let is_waiting: bool = self.next.is_some() || self.retry_at.is_some();
+        assert!(self.current.is_some() || !is_waiting, "{self:?}: no record is being written that these wait for");
     }
 
     /// Returns the record requested last, if it is not durable yet.
@@ -38,8 +38,8 @@ impl Saving {
         self.current.is_none()
     }
 
-    /// Gives up a record for which the disk had no room. Its promises were never sent.
-    pub(super) fn give_up_retrying(&mut self) {
+    /// Discards a record that did not fit on the disk. That is safe, because its epochs were never acknowledged.
+    pub(super) fn cancel_retry(&mut self) {
         if self.retry_at.is_some() {
             *self = Saving::default();
         }
@@ -48,7 +48,7 @@ impl Saving {
 
 impl Log {
     /// Replaces the epoch record; [`LogEvent::EpochsSaved`] follows when it is durable. Of several that are asked for
-    /// in a row, some may be skipped in favour of later ones. A full disk is tried again until it has room.
+    /// in a row, some may be skipped in favour of later ones. On a full disk, the write is retried until it succeeds.
     pub fn save_epochs(&mut self, epochs: Epochs) {
         epochs::assert_follows(&epochs, &self.saving.newest().unwrap_or(self.epochs));
         if self.saving.is_idle() {
@@ -71,7 +71,7 @@ impl Log {
         }
     }
 
-    pub(super) fn epochs_ended(
+    pub(super) fn on_epochs_saved(
         &mut self,
         now: Instant,
         epochs: Epochs,
@@ -87,10 +87,10 @@ impl Log {
                     self.start_saving(next);
                 }
             }
-            Err(SaveError::NoRoom(why)) => {
+            Err(SaveError::NoSpace(reason)) => {
                 tracing::error!(
                     target: LOG_TARGET,
-                    why,
+                    why = reason,
                     "no disk space for the epoch record: this server cannot follow a new leader until space is \
                      available"
                 );

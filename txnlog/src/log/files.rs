@@ -14,7 +14,9 @@ pub(super) struct Files {
     entered: Vec<EnteredSegment>,
     /// Number of the last segment in that record, or in the one that is being written.
     last_recorded: u64,
+    /// A job is writing the record.
     recording: bool,
+    /// Time of the next listing of the directories.
     pub(super) check_at: Instant,
     /// Files that should exist, while the directories are being listed.
     expected: Option<Listing>,
@@ -51,6 +53,7 @@ impl Log {
                 }
                 Completion::Recorded
             });
+            // If the job cannot start, this segment is recorded together with the next one.
             self.files.recording = self.background.start(job).is_ok();
         }
         let Some(interval) = self.log_config.look_every else { return };
@@ -67,6 +70,7 @@ impl Log {
         let job = Job::once("files", Arc::clone(&self.completions), move || {
             Completion::Listing(Listing::scan_or_recreate(&*log, &*data).map_err(|error| error.to_string()))
         });
+        // If the job cannot start, the check is repeated after the interval.
         self.files.expected =
             self.background.start(job).is_ok().then_some(Listing { segments, snapshots, epochs: true });
     }
@@ -111,7 +115,7 @@ impl Log {
         );
         self.snapshots.retain(|zxid| !snapshots.contains(zxid));
         for segment in segments {
-            self.writer.segments.lost(segment);
+            self.writer.segments.mark_lost(segment);
             self.files.removed.insert(segment);
         }
         self.files.uncovered = Some(self.writer.written());

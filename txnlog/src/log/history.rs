@@ -11,15 +11,16 @@ use crate::snapshot::{Chunk, Origin, SnapshotHead, StateCheck, purge, snapshot_n
 use ringkeeper_protocol::ids::{Instant, Zxid};
 use std::sync::Arc;
 
+/// The snapshot that is being written.
 pub(super) struct Snapshot {
     head: SnapshotHead,
     origin: Origin,
     /// `None` until it can begin: an installed snapshot waits until the log is quiescent.
     task: Option<SnapshotTask>,
     /// All bytes were handed over.
-    complete: bool,
+    has_all_bytes: bool,
     /// The task was asked to finish or to abort.
-    finished: bool,
+    is_ending: bool,
     /// The log was truncated to before this snapshot, which must be ignored even if it is still published.
     void: bool,
 }
@@ -27,7 +28,7 @@ pub(super) struct Snapshot {
 impl Snapshot {
     /// Returns true if the snapshot may get its final name at any moment, and can no longer be aborted.
     fn is_being_published(&self) -> bool {
-        self.finished && self.complete && self.task.is_some()
+        self.is_ending && self.has_all_bytes && self.task.is_some()
     }
 }
 
@@ -107,7 +108,8 @@ impl Log {
             Origin::Local => assert!(head.zxid <= self.writer.appended(), "a snapshot is of what the log has"),
             Origin::Installed => self.writer.freeze(),
         }
-        self.snapshot = Some(Snapshot { head, origin, task: None, complete: false, finished: false, void: false });
+        self.snapshot =
+            Some(Snapshot { head, origin, task: None, has_all_bytes: false, is_ending: false, void: false });
         self.start_task()
     }
 
@@ -119,7 +121,7 @@ impl Log {
         }
         let Some(snapshot) = &mut self.snapshot else { return Ok(()) };
         let local = snapshot.origin == Origin::Local;
-        if snapshot.task.is_some() || snapshot.finished || !(local || self.writer.is_quiescent()) {
+        if snapshot.task.is_some() || snapshot.is_ending || !(local || self.writer.is_quiescent()) {
             return Ok(());
         }
         let job = SnapshotJob {
@@ -173,7 +175,7 @@ impl Log {
     /// Returns true if the snapshot that is being made takes more bytes now.
     pub fn snapshot_wants_more(&mut self) -> bool {
         let Some(snapshot) = &mut self.snapshot else { return false };
-        !snapshot.complete && !snapshot.finished && snapshot.task.as_mut().is_some_and(SnapshotTask::wants_more)
+        !snapshot.has_all_bytes && !snapshot.is_ending && snapshot.task.as_mut().is_some_and(SnapshotTask::wants_more)
     }
 
     /// Returns an empty buffer for the next bytes.
@@ -186,7 +188,7 @@ impl Log {
     pub fn snapshot_chunk(&mut self, chunk: Chunk, last: bool) {
         let snapshot = self.snapshot.as_mut().expect("a snapshot is being made");
         snapshot.task.as_mut().expect("and wants bytes").chunk(chunk);
-        snapshot.complete = last;
+        snapshot.has_all_bytes = last;
     }
 
     /// Aborts the snapshot that is being made. [`LogEvent::SnapshotFailed`] follows, unless it had just ended.
@@ -195,14 +197,14 @@ impl Log {
         match &mut snapshot.task {
             Some(task) => task.abandon(),
             // It was already aborted, and its completion is queued.
-            None if snapshot.finished => {}
+            None if snapshot.is_ending => {}
             None => {
                 let result = Err(Failure::Aborted);
                 let end = SnapshotEnd { zxid: snapshot.head.zxid, result, named: false };
                 self.completions.push(Completion::Snapshot(end));
             }
         }
-        snapshot.finished = true;
+        snapshot.is_ending = true;
     }
 
     /// A local snapshot gets its name only when the log is on stable storage through its transaction: otherwise a
@@ -222,18 +224,18 @@ impl Log {
         }
         let Some(task) = &mut snapshot.task else { return };
         // This also retries a message that did not fit into the channel.
-        let has_room = task.wants_more();
-        if snapshot.complete && !snapshot.finished && has_room && covered && !self.reserve.is_releasing() {
+        let can_send = task.wants_more();
+        if snapshot.has_all_bytes && !snapshot.is_ending && can_send && covered && !self.reserve.is_releasing() {
             task.finish();
-            snapshot.finished = true;
+            snapshot.is_ending = true;
         }
     }
 
-    pub(super) fn snapshot_ended(&mut self, now: Instant, end: SnapshotEnd, events: &mut Vec<LogEvent>) {
+    pub(super) fn on_snapshot_done(&mut self, now: Instant, end: SnapshotEnd, events: &mut Vec<LogEvent>) {
         let Some(snapshot) = self.snapshot.take() else { return };
         let SnapshotEnd { zxid, result, named } = end;
         let installed = snapshot.origin == Origin::Installed;
-        self.review_reserve();
+        self.schedule_measurement();
         match result {
             // The next snapshot removes the file. Until then, the truncation marker makes recovery ignore it.
             Ok(()) if snapshot.void => {
@@ -246,8 +248,8 @@ impl Log {
                 let what = format!("installing the snapshot of {zxid}");
                 self.fail(LogFailed { what, error: error.to_string(), durable: self.writer.durable() }, events);
             }
-            Err(Failure::WrongState(why)) if installed => {
-                self.snapshot_failed(zxid, SnapshotError::Unloadable(why), events);
+            Err(Failure::WrongState(reason)) if installed => {
+                self.snapshot_failed(zxid, SnapshotError::Unloadable(reason), events);
             }
             // Every later snapshot would be as wrong. A restart rebuilds the state from the files, which are all still
             // there.
@@ -258,7 +260,7 @@ impl Log {
             Err(error) => {
                 match error {
                     Failure::Aborted => {}
-                    _ if installed => self.reserve.has_refused_install = error.is_disk_full(),
+                    _ if installed => self.reserve.install_hit_full_disk = error.is_disk_full(),
                     _ => self.reserve.pause_snapshots(now, self.log_config.retry_after),
                 }
                 self.snapshot_failed(zxid, SnapshotError::Other(error.to_string()), events);
@@ -279,16 +281,16 @@ impl Log {
             self.retention.unneeded_through = Zxid::ZERO;
             self.generation += 1;
             self.writer.restart_at(zxid);
-            self.reserve.caught_up();
+            self.reserve.on_caught_up();
         } else if let Some(previous) = self.snapshots.last() {
             // The next interval will need as many segments, and a new one would have to be filled with zeros.
             let interval = self.writer.segments_before(zxid).saturating_sub(self.writer.segments_before(*previous));
-            self.writer.segments.set_interval(interval);
+            self.writer.segments.set_segments_per_snapshot(interval);
         }
         self.reserve.verified = Some(zxid);
         self.snapshots.retain(|&z| z != zxid);
         self.snapshots.push(zxid);
-        self.retention.snapshot_taken(now, &self.snapshot_config, self.reserve.is_half_free());
+        self.retention.on_snapshot_taken(now, &self.snapshot_config, self.reserve.is_half_free());
         let plan = purge::plan(&self.snapshots, self.retention.keep(&self.snapshot_config));
         self.snapshots.retain(|z| !plan.snapshots.contains(z));
         self.purging = Some(zxid);

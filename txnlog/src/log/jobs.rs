@@ -72,16 +72,20 @@ impl Log {
         bytes: fn(&T) -> u64,
     ) -> Pending<T> {
         let (sender, receiver) = channel();
-        let (mut work, mut result) = (Some(work), None);
+        let mut work = Some(work);
+        let mut result = None;
         let step = move || {
             if let Some(work) = work.take() {
                 return Step::More { written: bytes(result.insert(work())) };
             }
             // The owner may have dropped its `Pending`.
-            let _ = result.take().map(|result| sender.send(result));
+            if let Some(result) = result.take() {
+                let _ = sender.send(result);
+            }
             Step::Done(Completion::Ready)
         };
         let job = Job::new(name, self.snapshot_config.rate, Box::new(step), Arc::clone(&self.completions));
+        // A job that cannot start drops its sender, which `Pending::take` reports as an error.
         if self.background.start(job).is_err() {
             self.completions.push(Completion::Ready);
         }

@@ -60,7 +60,7 @@ use std::time::Duration;
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum LogEvent {
     /// Everything through this transaction is durable, as the durability policy defines it. `generation` counts how
-    /// often the log had been cut back or restarted when the promise was made: all of that is durable, too.
+    /// often the log had been cut back or restarted by then; those truncations and restarts are durable, too.
     Durable { through: Zxid, generation: u32 },
     /// The disk is full and no new transactions can be taken (`false`), or there is space again (`true`).
     Room(bool),
@@ -74,7 +74,7 @@ pub enum LogEvent {
     SnapshotFailed { zxid: Zxid, reason: SnapshotError },
     /// A snapshot should be made at once: files were removed that the next start would need, or disk space is low.
     SnapshotNeeded,
-    /// The answer to [`Log::read_after`].
+    /// The result of [`Log::read_after`].
     Read { ticket: ReadTicket, outcome: ReadOutcome },
     /// Durability can no longer be guaranteed: the process must exit.
     Failed(LogFailed),
@@ -92,24 +92,30 @@ pub struct Log {
     dirs: Dirs,
     log_config: LogConfig,
     snapshot_config: SnapshotConfig,
+    /// The epoch record that is durable.
     epochs: Epochs,
     saving: Saving,
     files: Files,
     /// Snapshots that exist, oldest first. Invariant: none is of a later transaction than the log's last written one.
     snapshots: Vec<Zxid>,
+    /// The snapshot that is being written.
     snapshot: Option<Snapshot>,
     state_check: Option<StateCheck>,
     retention: retention::Retention,
     reserve: reserve::Reserve,
     /// The newest snapshot, while the files that it makes obsolete are being removed.
     purging: Option<Zxid>,
-    /// Reads in flight, and the number of the newest.
+    /// Number of reads in flight.
     reads: u32,
-    next_ticket: u64,
+    /// Number of the newest read.
+    last_ticket: u64,
+    /// Number of truncations and restarts since the start.
     generation: u32,
     /// Last [`LogEvent::Durable`]. Invariant: while the generation is the same, the log stays durable through it.
     reported_durable: (Zxid, u32),
-    reported_room: bool,
+    /// Value of the last [`LogEvent::Room`].
+    reported_has_space: bool,
+    /// [`LogEvent::Failed`] was reported.
     failed: bool,
 }
 
@@ -184,10 +190,10 @@ impl Log {
             state_check: None,
             purging: None,
             reads: 0,
-            next_ticket: 0,
+            last_ticket: 0,
             generation: 0,
             reported_durable,
-            reported_room: true,
+            reported_has_space: true,
             failed: false,
         };
         log.invariants();
@@ -217,7 +223,7 @@ impl Log {
     pub fn append(&mut self, batch: Arc<FrameBatch>) {
         let epoch = batch.last().epoch();
         assert!(epoch <= self.epochs.accepted, "{epoch:?} is accepted durably before anything of it is logged");
-        self.reserve.caught_up();
+        self.reserve.on_caught_up();
         self.writer.append(batch);
     }
 
@@ -272,26 +278,26 @@ impl Log {
     fn on_completion(&mut self, now: Instant, completion: Completion, events: &mut Vec<LogEvent>) {
         match completion {
             Completion::Log(done) => {
-                self.report_unusable(&done);
+                self.report_failed_segment(&done);
                 let slow = self.writer.measures().slow;
                 self.writer.done(done);
                 if self.writer.measures().slow > slow {
                     self.report_slow();
                 }
             }
-            Completion::Epochs(epochs, result) => self.epochs_ended(now, epochs, result, events),
-            Completion::Snapshot(end) => self.snapshot_ended(now, end, events),
+            Completion::Epochs(epochs, result) => self.on_epochs_saved(now, epochs, result, events),
+            Completion::Snapshot(end) => self.on_snapshot_done(now, end, events),
             Completion::Ready => {}
             Completion::Recorded => self.on_segments_recorded(),
             Completion::Listing(found) => self.on_listing(found, events),
             Completion::Purged(result) => self.on_purged(result, events),
             Completion::Space(found) => self.on_measured(now, &found, events),
             Completion::Released(result) => self.on_released(result, events),
-            Completion::Read { ticket, generation, outcome } => self.read_ended(ticket, generation, outcome, events),
+            Completion::Read { ticket, generation, outcome } => self.on_read_done(ticket, generation, outcome, events),
         }
     }
 
-    fn report_unusable(&self, done: &Done) {
+    fn report_failed_segment(&self, done: &Done) {
         if let Done::Prepared { segment, result: Err(WriteError::Failed(error)) } = done {
             let file = self.dirs.log.describe(&segment_name(*segment));
             tracing::error!(
@@ -342,11 +348,11 @@ impl Log {
             self.reported_durable = durable;
             events.push(LogEvent::Durable { through: durable.0, generation: durable.1 });
         }
-        let room = self.writer.has_room();
-        if room != self.reported_room {
-            self.reported_room = room;
+        let has_space = self.writer.has_room();
+        if has_space != self.reported_has_space {
+            self.reported_has_space = has_space;
             let log = self.dirs.log.describe("");
-            if room {
+            if has_space {
                 tracing::info!(log, "disk space is available again: transaction log writes resume");
             } else {
                 let needed_bytes = self.log_config.segment_bytes;
@@ -356,7 +362,7 @@ impl Log {
                     "the disk is full: transaction log writes are paused until space is available"
                 );
             }
-            events.push(LogEvent::Room(room));
+            events.push(LogEvent::Room(has_space));
         }
         if let Some(failure) = self.writer.failure().cloned() {
             self.fail(failure, events);
@@ -366,9 +372,9 @@ impl Log {
     /// Returns the time at which [`poll`](Self::poll) is due even if nothing happens, and the reason.
     pub fn next_deadline(&self) -> Option<(Instant, &'static str)> {
         let retry = self.saving.retry_at.map(|at| (at, "epoch record retry"));
-        let look = self.log_config.look_every.map(|_| (self.files.check_at, "data directory check"));
+        let file_check = self.log_config.look_every.map(|_| (self.files.check_at, "data directory check"));
         let space = self.reserve_deadline().map(|at| (at, "disk space check"));
-        self.writer.next_deadline().into_iter().chain(retry).chain(look).chain(space).min()
+        self.writer.next_deadline().into_iter().chain(retry).chain(file_check).chain(space).min()
     }
 
     /// Completes when [`poll`](Self::poll) has something to process.
@@ -382,12 +388,12 @@ impl Log {
         self.abort_snapshot();
         // On a slow disk one check of the directories could follow another, and the log would never be finished.
         self.log_config.look_every = None;
-        self.saving.give_up_retrying();
+        self.saving.cancel_retry();
         self.writer.finish();
     }
 
     /// Returns true if, after [`finish`](Self::finish), everything is done that can be and no request is in flight.
-    /// Transactions for which a full disk has no room were never acknowledged.
+    /// Transactions for which a full disk has no space were never acknowledged.
     pub fn is_finished(&self) -> bool {
         let written = self.writer.is_finished() || self.writer.waits_for_space();
         let saved = self.saving.is_idle() || self.saving.retry_at.is_some();
@@ -407,7 +413,8 @@ impl Log {
         self.finish();
         wake_periodically(&self.completions);
         let mut events = Vec::new();
-        let mut progress = (self.writer.durable_before(), now());
+        let mut durable_before = self.writer.durable_before();
+        let mut progress_at = now();
         loop {
             let time = now();
             self.poll(time, &mut events);
@@ -425,10 +432,11 @@ impl Log {
                 }
                 return Ok(());
             }
-            if self.writer.durable_before() != progress.0 {
-                progress = (self.writer.durable_before(), time);
+            if self.writer.durable_before() != durable_before {
+                durable_before = self.writer.durable_before();
+                progress_at = time;
             }
-            if time.since(progress.1) >= CLOSE_TIMEOUT {
+            if time.since(progress_at) >= CLOSE_TIMEOUT {
                 let (what, error) = ("closing the transaction log".into(), "the disk has stopped responding".into());
                 let failure = LogFailed { what, error, durable: self.writer.durable() };
                 // The device's threads wait for the disk, and dropping the device would wait for them.
@@ -445,7 +453,7 @@ impl Log {
     }
 }
 
-/// Wakes the executor that closes the log at regular intervals, also if the disk does not answer.
+/// Wakes the executor that closes the log at regular intervals, also if the disk does not respond.
 fn wake_periodically(completions: &Arc<Completions>) {
     let completions = Arc::downgrade(completions);
     let wake = move || {

@@ -12,13 +12,13 @@ const LOG_TARGET: &str = "ringkeeper_txnlog::log";
 
 impl Log {
     /// Reads the transactions directly after `after` that are durable now: about `max_bytes` of them, and at least one
-    /// if there is one. [`LogEvent::Read`] follows. `reader` remembers the place for the next read; one reader's reads
-    /// should follow each other.
+    /// if there is one. [`LogEvent::Read`] follows. `reader` remembers the position for the next read; one reader's
+    /// reads should follow each other.
     ///
-    /// While a cut or a restart of the log is on its way to the disk, the answer is [`ReadOutcome::Gone`].
+    /// While a cut or a restart of the log is on its way to the disk, the outcome is [`ReadOutcome::Gone`].
     pub fn read_after(&mut self, reader: &LogReader, after: Zxid, max_bytes: usize) -> ReadTicket {
-        self.next_ticket += 1;
-        let ticket = ReadTicket(self.next_ticket);
+        self.last_ticket += 1;
+        let ticket = ReadTicket(self.last_ticket);
         self.reads += 1;
         let through = self.writer.durable();
         let outcome = if self.writer.is_resetting() || after > through {
@@ -61,7 +61,7 @@ impl Log {
         ticket
     }
 
-    pub(super) fn read_ended(
+    pub(super) fn on_read_done(
         &mut self,
         ticket: ReadTicket,
         generation: u32,

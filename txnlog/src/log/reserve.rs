@@ -17,6 +17,10 @@ use std::time::Duration;
 /// Interval of the measurements of an idle log, and pause after a failed snapshot, in units of
 /// `LogConfig::retry_after`.
 const LONG_PAUSE_FACTOR: u32 = 10;
+// Indexes into `Reserve::disks`.
+const LOG_DISK: usize = 0;
+const DATA_DISK: usize = 1;
+/// Shortest time between two warnings about low disk space.
 const WARNING_INTERVAL: Duration = Duration::from_secs(600);
 
 /// The free space and the sizes of the snapshots, as measured by a background job.
@@ -32,6 +36,7 @@ pub struct Measurement {
 impl Measurement {
     fn take(dirs: &Dirs) -> Measurement {
         let mut measurement = Measurement::default();
+        // The periodic check of the directories reports one that cannot be listed.
         for entry in dirs.data.list().unwrap_or_default() {
             if let Some(zxid) = snapshot_zxid(&entry.name) {
                 measurement.snapshot_lens.insert(zxid, entry.len);
@@ -51,6 +56,7 @@ impl Measurement {
     }
 }
 
+/// Reason why old snapshots were not removed to free space.
 #[derive(Debug)]
 pub enum ReleaseError {
     /// The snapshot that would remain cannot be read. Nothing was removed.
@@ -77,16 +83,18 @@ pub(super) struct Reserve {
     held_since: Instant,
     /// True if the last measurement is outdated.
     is_due: bool,
+    /// Time of the next periodic measurement.
     measure_at: Option<Instant>,
     /// The disks of the log and of the snapshots, as last measured.
     disks: [Option<DiskUse>; 2],
+    /// Value of the last [`LogEvent::SpaceLow`].
     is_low: bool,
     /// Upper bound of the state's uncompressed size.
     state_bytes: u64,
     /// Size of the leader's snapshot, until this server has caught up.
     incoming: Option<u64>,
     /// True if the last attempt to store that snapshot found the disk full.
-    pub(super) has_refused_install: bool,
+    pub(super) install_hit_full_disk: bool,
     /// The snapshot that this process has loaded or checked last. Files are released only after it.
     pub(super) verified: Option<Zxid>,
     /// A snapshot of this transaction or a later one would free space that is needed.
@@ -114,9 +122,9 @@ impl Reserve {
         self.disks.iter().all(|disk| disk.is_some_and(|disk| disk.space.is_half_free()))
     }
 
-    pub(super) fn caught_up(&mut self) {
+    pub(super) fn on_caught_up(&mut self) {
         self.incoming = None;
-        self.has_refused_install = false;
+        self.install_hit_full_disk = false;
     }
 
     pub(super) fn pause_snapshots(&mut self, now: Instant, retry_after: Duration) {
@@ -138,19 +146,19 @@ impl Log {
     /// Begins to make space for the leader's snapshot, before [`begin_snapshot`](Self::begin_snapshot). Leaders of
     /// earlier releases do not announce its size: if it did not fit before, it gets all the space that can be freed.
     pub fn expect_snapshot(&mut self, bytes: Option<u64>) {
-        self.reserve.incoming = bytes.or(self.reserve.has_refused_install.then_some(u64::MAX));
+        self.reserve.incoming = bytes.or(self.reserve.install_hit_full_disk.then_some(u64::MAX));
         self.reserve.is_due = true;
     }
 
     /// Returns true if a snapshot should not be written yet, because files may have to be deleted for it.
     pub(super) fn is_making_space(&self) -> bool {
         let is_busy = self.reserve.is_due || !self.reserve.is_idle() || self.writer.segments.is_deleting();
-        is_busy && self.reserve.disks[1].is_some()
+        is_busy && self.reserve.disks[DATA_DISK].is_some()
     }
 
     /// Returns true if this server cannot catch up, because the leader's snapshot did not fit on its disk.
     pub fn lacks_space_to_install(&self) -> bool {
-        self.reserve.has_refused_install
+        self.reserve.install_hit_full_disk
     }
 
     pub(super) fn reserve_deadline(&self) -> Option<Instant> {
@@ -219,7 +227,7 @@ impl Log {
     }
 
     /// Notes that a snapshot has ended, with or without success.
-    pub(super) fn review_reserve(&mut self) {
+    pub(super) fn schedule_measurement(&mut self) {
         self.reserve.is_due = true;
         self.reserve.wanted_snapshot = None;
     }
@@ -230,6 +238,7 @@ impl Log {
         let dirs = self.dirs.clone();
         let job =
             Job::once("space", Arc::clone(&self.completions), move || Completion::Space(Measurement::take(&dirs)));
+        // An empty measurement shows no shortage, so the log does not wait for a job that cannot start.
         if self.background.start(job).is_err() {
             self.completions.push(Completion::Space(Measurement::default()));
         }
@@ -237,8 +246,8 @@ impl Log {
 
     pub(super) fn on_measured(&mut self, now: Instant, measurement: &Measurement, events: &mut Vec<LogEvent>) {
         self.reserve.phase = Phase::Idle;
-        let shortage = self.shortage(measurement);
-        let is_low = self.reserve.disks[0]
+        let shortage = self.update_disks(measurement);
+        let is_low = self.reserve.disks[LOG_DISK]
             .is_some_and(|disk| disk.space.free.saturating_sub(disk.reserve) < self.log_config.segment_bytes);
         if std::mem::replace(&mut self.reserve.is_low, is_low) != is_low {
             events.push(LogEvent::SpaceLow(is_low));
@@ -267,7 +276,7 @@ impl Log {
     }
 
     /// Records the disks, and returns what they lack for the reserve and for a segment that is to be made.
-    fn shortage(&mut self, measurement: &Measurement) -> Shortage {
+    fn update_disks(&mut self, measurement: &Measurement) -> Shortage {
         let (snapshot, segment) = (self.next_snapshot_bytes(measurement), self.log_config.segment_bytes);
         let both = snapshot.saturating_add(RESERVE_SEGMENTS * segment);
         let (log, data) = if measurement.is_one_disk() { (both, both) } else { (RESERVE_SEGMENTS * segment, snapshot) };
@@ -297,11 +306,12 @@ impl Log {
             space::plan(shortage, &lens[..if is_blocked { spare } else { segments }], older.iter().map(old))
         };
         // A new segment may take the part of the reserve that is meant for segments, but not the snapshot's.
-        let leaves_snapshot =
+        let leaves_snapshot_space =
             |release: &Release| release.shortage.log <= RESERVE_SEGMENTS * self.log_config.segment_bytes;
         let for_learner = self.retention.kept_after.map(|kept| plan(self.writer.segments_before(kept).min(obsolete)));
-        let release = for_learner.filter(leaves_snapshot).unwrap_or_else(|| plan(obsolete));
+        let release = for_learner.filter(leaves_snapshot_space).unwrap_or_else(|| plan(obsolete));
 
+        // A snapshot is requested once it would free more segments than can still be deleted without it.
         let cuts_retention = release.segments > spare || release.snapshots > 0 || release.shortage.total() > 0;
         let needs_log = release.segments > spare || release.shortage.log > 0;
         let still_deletable = obsolete - release.segments;
@@ -309,14 +319,16 @@ impl Log {
         let wants_snapshot =
             needs_log && still_deletable < freed_by_snapshot && now >= self.reserve.snapshots_paused_until;
         let newer = self.snapshots.last().map_or(Zxid::ZERO, |newest| Zxid(newest.0 + 1));
-        let wanted = self.writer.segments.end_of(obsolete).filter(|_| wants_snapshot).map(|end| end.max(newer));
-        let allows_segment = leaves_snapshot(&release) || wanted.is_none() && !is_blocked;
+        let wanted =
+            if wants_snapshot { self.writer.segments.end_of(obsolete).map(|end| end.max(newer)) } else { None };
+        let allows_segment = leaves_snapshot_space(&release) || wanted.is_none() && !is_blocked;
         self.reserve.wanted_snapshot = wanted;
         self.reserve.has_requested_snapshot = false;
         if cuts_retention {
             self.warn_of_shortage(now, shortage);
         }
 
+        // Segments are numbered from 1, so 0 deletes none.
         let through = numbers[..release.segments].last().copied().unwrap_or(0);
         if release.segments > spare || release.snapshots > 0 {
             self.reserve.dropped = self.snapshots.drain(..release.snapshots).collect();
@@ -336,7 +348,7 @@ impl Log {
         // The newest snapshot may be weeks old. It is verified again before files that recovery could fall back on are
         // deleted.
         let has_fallback = !self.reserve.dropped.is_empty() || self.reaches_back_to() == Some(Zxid::ZERO);
-        let base = self.verified_snapshot().filter(|_| has_fallback).map(snapshot_name);
+        let base = if has_fallback { self.verified_snapshot().map(snapshot_name) } else { None };
         let (disk, kept, bug) = (Arc::clone(&self.dirs.data), self.snapshots.clone(), self.log_config.bug);
         let job = Job::once("purge", Arc::clone(&self.completions), move || {
             let checked = base.map_or(Ok(()), |base| verify_copy(&*disk, &base));
@@ -358,7 +370,7 @@ impl Log {
         let dropped = std::mem::take(&mut self.reserve.dropped);
         match result {
             Ok(()) if self.verified_snapshot().is_some() => self.delete_segments(through, allows_segment),
-            Ok(()) => self.review_reserve(),
+            Ok(()) => self.schedule_measurement(),
             Err(ReleaseError::NotRemoved(error)) => {
                 tracing::warn!(error, "cannot remove the files that the snapshot made obsolete");
                 self.writer.segments.allow_next();
@@ -372,7 +384,7 @@ impl Log {
                 if let Some(base) = self.reserve.verified.take() {
                     self.forget_snapshot(base);
                 }
-                self.review_reserve();
+                self.schedule_measurement();
                 events.push(LogEvent::SnapshotNeeded);
             }
         }
@@ -386,7 +398,7 @@ impl Log {
     }
 
     fn warn_of_shortage(&mut self, now: Instant, shortage: Shortage) {
-        let (dir, disk) = if shortage.log > 0 { (&self.dirs.log, 0) } else { (&self.dirs.data, 1) };
+        let (dir, disk) = if shortage.log > 0 { (&self.dirs.log, LOG_DISK) } else { (&self.dirs.data, DATA_DISK) };
         let Some(disk) = self.reserve.disks[disk] else { return };
         if now < self.reserve.next_warning_at {
             return;

@@ -5,7 +5,7 @@ use crate::config::SnapshotConfig;
 use ringkeeper_protocol::ids::{Instant, Zxid};
 
 pub(super) struct Retention {
-    last_purge: Instant,
+    last_purge_at: Instant,
     /// True if the newest snapshot has removed nothing.
     is_deferred: bool,
     /// No kept snapshot needs the log through this transaction.
@@ -17,7 +17,7 @@ pub(super) struct Retention {
 impl Retention {
     /// A start purges, as in ZooKeeper.
     pub(super) fn new(now: Instant) -> Retention {
-        Retention { last_purge: now, is_deferred: false, unneeded_through: Zxid::ZERO, kept_after: None }
+        Retention { last_purge_at: now, is_deferred: false, unneeded_through: Zxid::ZERO, kept_after: None }
     }
 
     /// Returns the transaction through which the log may be removed.
@@ -26,10 +26,10 @@ impl Retention {
     }
 
     /// Decides whether a new snapshot removes older ones.
-    pub(super) fn snapshot_taken(&mut self, now: Instant, config: &SnapshotConfig, has_space: bool) {
-        self.is_deferred = now.since(self.last_purge) < config.purge_interval && has_space;
+    pub(super) fn on_snapshot_taken(&mut self, now: Instant, config: &SnapshotConfig, has_space: bool) {
+        self.is_deferred = now.since(self.last_purge_at) < config.purge_interval && has_space;
         if !self.is_deferred {
-            self.last_purge = now;
+            self.last_purge_at = now;
         }
     }
 
@@ -49,7 +49,7 @@ mod tests {
         let config = SnapshotConfig { purge_interval: Duration::from_nanos(100), ..SnapshotConfig::default() };
         let mut retention = Retention::new(Instant(0));
         for (now, has_space, purges) in [(99, true, false), (100, true, true), (150, true, false), (160, false, true)] {
-            retention.snapshot_taken(Instant(now), &config, has_space);
+            retention.on_snapshot_taken(Instant(now), &config, has_space);
             assert_eq!(retention.keep(&config) == config.keep, purges, "at {now}");
         }
     }

@@ -10,7 +10,7 @@ use ringkeeper_protocol::ids::Zxid;
 pub(crate) struct BadFrames {
     /// Last frame that is intact.
     pub(crate) after: Zxid,
-    pub(crate) why: String,
+    pub(crate) reason: String,
 }
 
 /// Iterates over the frames of a batch. The first error is also the end.
@@ -32,14 +32,14 @@ impl<'p> BatchFrames<'p> {
         self.last
     }
 
-    fn fail(&mut self, why: String) -> Option<Result<Frame<'p>, BadFrames>> {
+    fn fail(&mut self, reason: String) -> Option<Result<Frame<'p>, BadFrames>> {
         self.is_done = true;
-        Some(Err(BadFrames { after: self.last, why }))
+        Some(Err(BadFrames { after: self.last, reason }))
     }
 
     fn end(&mut self) -> Option<Result<Frame<'p>, BadFrames>> {
-        let whole = self.last == self.header.last && self.count == self.header.frames;
-        if self.is_done || whole {
+        let matches_header = self.last == self.header.last && self.count == self.header.frames;
+        if self.is_done || matches_header {
             self.is_done = true;
             return None;
         }

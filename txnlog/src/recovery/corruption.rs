@@ -28,7 +28,7 @@ pub struct CorruptRange {
     /// Everything through this transaction is intact.
     pub good_through: Zxid,
     /// The first transactions after the corruption that are intact: those after the first zxid, through the second.
-    pub good_again: Option<(Zxid, Zxid)>,
+    pub next_intact: Option<(Zxid, Zxid)>,
     /// Index of the segment, and the position in it up to which everything is intact.
     at: (usize, Expected),
 }
@@ -43,7 +43,7 @@ impl Recovery {
     pub(super) fn locate_corruption(&self, corruption: Corruption, at: (usize, Expected)) -> CorruptRange {
         let (index, expected) = at;
         let good_through = expected.last.min(self.limit(index));
-        CorruptRange { corruption, good_through, good_again: self.next_intact_range(index, expected), at }
+        CorruptRange { corruption, good_through, next_intact: self.next_intact_range(index, expected), at }
     }
 
     /// The first unbroken run of transactions after the corruption.
@@ -87,10 +87,11 @@ impl Recovery {
             return Err(OpenError::Refused("a standalone server has no peer from which to fetch the lost data".into()));
         }
         self.check_base_remains(&range)?;
-        let again = range.good_again.map_or("nothing".into(), |(after, through)| format!("after {after} to {through}"));
+        let intact_range =
+            range.next_intact.map_or("nothing".into(), |(after, through)| format!("after {after} to {through}"));
         tracing::error!(target: LOG_TARGET,
             file = range.corruption.file, offset = range.corruption.offset, damage = %range.corruption,
-            %good_through, intact_behind = again,
+            %good_through, intact_behind = intact_range,
             "the transaction log is corrupt: discarding everything after the last valid transaction, to fetch it \
              again from the other servers"
         );
@@ -107,22 +108,23 @@ impl Recovery {
     /// Checks that the remaining log continues an intact snapshot, or begins with the empty state.
     fn check_base_remains(&self, range: &CorruptRange) -> Result<(), OpenError> {
         let (index, expected) = range.at;
-        let no_base = |why: String| Err(OpenError::Refused(format!("{why}: this server must discard all its data")));
+        let no_base =
+            |reason: String| Err(OpenError::Refused(format!("{reason}: this server must discard all its data")));
         if expected.last > self.limit(index) {
             return no_base("the truncation marker that ends the history before the corruption would be lost".into());
         }
         // A segment that is corrupt from its first batch on becomes blank.
         let kept = if expected.offset == BLOCK as u64 { index } else { index + 1 };
-        let begins = |base: Zxid| {
+        let log_reaches = |base: Zxid| {
             let usable = self.segments.iter().take(kept).skip(self.restart_index());
             usable.filter_map(|s| s.first.as_ref()).any(|first| first.prev <= base)
         };
         let data = &*self.dirs.data;
         let intact = self.snapshots.iter().rev().any(|c| {
-            let fits = !c.void && c.head.is_ok() && c.zxid <= range.good_through && begins(c.zxid);
+            let fits = !c.void && c.head.is_ok() && c.zxid <= range.good_through && log_reaches(c.zxid);
             fits && snapshot::verify(data, &c.name).is_ok()
         });
-        if intact || begins(Zxid::ZERO) {
+        if intact || log_reaches(Zxid::ZERO) {
             return Ok(());
         }
         no_base(format!("neither a snapshot nor the log reaches back to {}", range.good_through))
@@ -193,7 +195,7 @@ pub fn start_over(dirs: &Dirs) -> Result<Epochs, OpenError> {
     Ok(epochs)
 }
 
-/// Puts files aside from the first one on, each durably before the next: the files that a crash leaves then never pass
+/// Moves files aside from the first one on, each durably before the next: the files that a crash leaves then never pass
 /// for a whole log, and a mark that ends a part of the history does not go before that part.
 ///
 /// `is_repeated`: the server has not caught up since it last started over. A third file of one name then has only what
@@ -221,7 +223,7 @@ pub(super) fn delete_redundant(disk: &dyn Disk, name: &str) -> Result<(), OpenEr
 }
 
 /// Removes files that were moved aside before the server became a member again: its peers have sent all of that again,
-/// and a disk that damages files often would fill up. Files with bad blocks stay.
+/// and a disk that corrupts files often would fill up. Files with bad blocks stay.
 fn delete_old_damaged_files(dirs: &Dirs) -> Result<(), OpenError> {
     for disk in [&dirs.log, &dirs.data] {
         let entries = disk.list().context(|| format!("listing {}", disk.describe("")))?;
@@ -241,12 +243,12 @@ pub(super) fn move_aside<'n>(
     bug: InjectedBug,
 ) -> Result<(), OpenError> {
     let entries = disk.list().context(|| format!("listing {}", disk.describe("")))?;
-    let taken: BTreeSet<String> = entries.into_iter().map(|e| e.name).collect();
+    let existing: BTreeSet<String> = entries.into_iter().map(|e| e.name).collect();
     let mut renamed = false;
     for name in names {
         let mut aside = format!("{name}.damaged");
         for n in 2.. {
-            if !taken.contains(&aside) {
+            if !existing.contains(&aside) {
                 break;
             }
             aside = format!("{name}.{n}.damaged");

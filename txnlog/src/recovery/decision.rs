@@ -7,10 +7,12 @@ pub enum Slot {
     Torn,
     /// An intact header of this segment that does not belong here: another batch's, or one that breaks the chain.
     Stray,
+    /// Only zeros.
     Blank,
     /// Bytes that are no batch of this segment: an earlier use of the file, or a batch whose header is torn.
     Foreign,
     Unreadable,
+    /// The segment has no further block.
     End,
 }
 
@@ -29,12 +31,14 @@ pub enum LaterEvidence {
     Unreadable,
 }
 
+/// How recovery continues where the next batch is missing.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum RecoveryDecision {
     /// The log continues in the next segment.
     NextSegment,
+    /// The log ends here cleanly.
     End,
-    /// The log ends here; remains of writes that were never acknowledged stand here and must go.
+    /// The log ends here; remains of writes that were never acknowledged must be overwritten.
     CutAndWipe,
     /// The log is corrupt, for this reason.
     Corrupt(&'static str),

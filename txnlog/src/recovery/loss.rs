@@ -20,7 +20,7 @@ pub struct Loss {
     /// Corruption of the epoch record.
     pub epochs: Option<Corruption>,
     /// Corruption that was skipped in order to save the rest; none at a start.
-    pub passed_over: Vec<String>,
+    pub skipped: Vec<String>,
 }
 
 /// A log that lacks its end.
@@ -38,7 +38,7 @@ pub struct ShortLog {
 impl fmt::Display for Loss {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let parts = [self.log.as_ref().map(ShortLog::to_string), self.epochs.as_ref().map(Corruption::to_string)];
-        let parts: Vec<String> = parts.into_iter().flatten().chain(self.passed_over.iter().cloned()).collect();
+        let parts: Vec<String> = parts.into_iter().flatten().chain(self.skipped.iter().cloned()).collect();
         f.write_str(&parts.join("; "))
     }
 }
@@ -69,7 +69,8 @@ impl Recovery {
     pub(super) fn short_log(&self, base: Base, outcome: &Outcome) -> Option<ShortLog> {
         let ends_with = outcome.summary.last;
         let newest = self.segments.last().map_or(0, |segment| segment.sequence());
-        // Earlier releases left a blank segment in the record when they had it made again, and could crash there.
+        // Earlier releases left a blank segment in the record while they recreated it under its temporary name. After a
+        // crash at that point, it is not lost.
         let is_being_made = |segment| self.dirs.log.open(&segment_tmp_name(segment)).is_ok();
         let is_missing = |entered: &&EnteredSegment| entered.segment > newest && !is_being_made(entered.segment);
         let missing = || self.entered.iter().filter(is_missing);
@@ -82,7 +83,7 @@ impl Recovery {
     }
 
     /// Makes the server continue with the data that is there, after [`replay`](Recovery::replay) has found a
-    /// [loss](super::Summary::loss). A server of an ensemble may have promised or acknowledged the lost part: its epoch
+    /// [loss](super::Summary::loss). A server of an ensemble may have acknowledged the lost part: its epoch
     /// record marks the data loss, and whether only the end of its history is missing. Then open the directories again.
     ///
     /// # Errors
@@ -116,7 +117,7 @@ impl Recovery {
         Ok(epochs)
     }
 
-    /// `newest` is the epoch of the last transaction.
+    /// Returns the epoch record to save after a loss. `newest` is the epoch of the last transaction.
     fn epochs_after(&self, loss: &Loss, newest: Epoch) -> Epochs {
         let known = self.epochs();
         let mut epochs = known;
@@ -126,8 +127,8 @@ impl Recovery {
             epochs.current = known.current.max(newest);
         }
         // A copy from before the server joined an ensemble says nothing of the history that has come since.
-        let unaware = loss.epochs.is_some() && !known.is_member() && known.current < newest;
-        if unaware || !known.stands_alone() {
+        let is_copy_outdated = loss.epochs.is_some() && !known.is_member() && known.current < newest;
+        if is_copy_outdated || !known.stands_alone() {
             // The last transaction alone tells which history is the longest.
             epochs.current = epochs.current.min(newest);
             // Without the ensemble's identity it is unknown whose history this is.

@@ -2,7 +2,7 @@
 //! makes the directories ready to be written.
 //!
 //! A torn tail is cut. Everything else that fails a check is [`Corruption`]: nothing that was acknowledged is ever
-//! dropped silently. A member of an ensemble can decide to give up the corrupt part, and get it again from its peers:
+//! dropped silently. A member of an ensemble can decide to discard the corrupt part, and get it again from its peers:
 //! see [`Recovery::discard_after`] and [`start_over`].
 
 mod batch_frames;
@@ -60,7 +60,7 @@ impl Dirs {
 pub trait Rebuild {
     /// A snapshot begins: forget everything given before.
     fn begin(&mut self, _head: &SnapshotHead) {}
-    /// The next bytes of the snapshot, in pieces of any size.
+    /// The next bytes of the snapshot, in chunks of any size.
     fn chunk(&mut self, _bytes: &[u8]) -> Result<(), String> {
         Ok(())
     }
@@ -116,7 +116,7 @@ pub struct Summary {
     pub disk_bytes: u64,
     /// Name and offset of a torn tail that is to be wiped.
     pub torn: Option<(String, u64)>,
-    /// Data that is missing. The log continues only after the caller has accepted them: see
+    /// Data that is missing. The log continues only after the caller has accepted the loss: see
     /// [`Recovery::go_on_without`].
     pub loss: Option<Loss>,
 }
@@ -126,7 +126,7 @@ pub struct Summary {
 enum Purpose {
     Start,
     /// Start of a server that has no peers.
-    StartAlone,
+    StartStandalone,
     /// Salvage of the intact part of corrupt directories.
     Salvage,
 }
@@ -135,7 +135,7 @@ enum Purpose {
 pub struct Recovery {
     purpose: Purpose,
     /// Corruption that a salvage has skipped.
-    passed_over: Vec<String>,
+    skipped: Vec<String>,
     dirs: Dirs,
     log_config: LogConfig,
     snapshot_config: SnapshotConfig,
@@ -146,6 +146,7 @@ pub struct Recovery {
     entered: Vec<EnteredSegment>,
     segments: Vec<Segment>,
     snapshots: Vec<Candidate>,
+    /// `None` until the replay has succeeded.
     outcome: Option<Outcome>,
     /// Transactions that are not known to be committed.
     tail: Vec<Arc<FrameBatch>>,
@@ -159,6 +160,7 @@ struct Outcome {
     /// Index of the segment that the log ends in, the position of the next batch, and what it must be; `None` for a log
     /// that has not begun.
     end: Option<(usize, Expected)>,
+    /// Kind of the last batch.
     kind: BatchKind,
     /// An installed snapshot waits for the log to be restarted at it.
     restart_at: Option<Zxid>,
@@ -166,7 +168,7 @@ struct Outcome {
     damaged: Vec<String>,
     /// Files of snapshots that could not be read.
     unreadable: Vec<String>,
-    /// Place at which reading the valid part of the log has failed: index of the segment, and the position in it.
+    /// Position at which reading the valid part of the log has failed: index of the segment, and the position in it.
     broken: Option<(usize, Expected)>,
 }
 
@@ -177,28 +179,28 @@ impl Recovery {
     }
 
     /// Like [`open`](Self::open). If neither the epoch record nor its copy can be read, a standalone server
-    /// needs none: its promises were to itself.
+    /// needs none: no other server relies on its accepted epoch.
     pub fn open_alone(dirs: Dirs, log: LogConfig, snapshot: SnapshotConfig) -> Result<Recovery, OpenError> {
-        Recovery::open_for(Purpose::StartAlone, dirs, log, snapshot)
+        Recovery::open_for(Purpose::StartStandalone, dirs, log, snapshot)
     }
 
     /// Opens corrupt directories to take out what can be saved: the newest good snapshot, and the log after it up to
     /// the first corruption. [The loss](Summary::loss) names the corruption that was skipped. The directories can then
     /// be read, and nothing else.
-    pub fn open_to_save(dirs: Dirs) -> Result<Recovery, OpenError> {
+    pub fn open_for_salvage(dirs: Dirs) -> Result<Recovery, OpenError> {
         let mut recovery = Recovery::open_for(Purpose::Salvage, dirs, LogConfig::default(), SnapshotConfig::default())?;
         // Segments behind a gap are of use only with a snapshot that covers it.
-        while let Some(behind) = recovery.index_after_gap() {
-            let first = recovery.segments[behind..].iter().find_map(|segment| segment.first.as_ref());
+        while let Some(after_gap) = recovery.index_after_gap() {
+            let first = recovery.segments[after_gap..].iter().find_map(|segment| segment.first.as_ref());
             let is_covered = |first: &BatchHeader| {
                 recovery.snapshots.iter().any(|c| !c.void && c.head.is_ok() && c.zxid >= first.prev)
             };
             if first.is_some_and(is_covered) {
                 break;
             }
-            let missing = recovery.describe_gap(behind);
-            recovery.passed_over.push(missing);
-            recovery.segments.truncate(behind);
+            let missing = recovery.describe_gap(after_gap);
+            recovery.skipped.push(missing);
+            recovery.segments.truncate(after_gap);
         }
         Ok(recovery)
     }
@@ -217,12 +219,12 @@ impl Recovery {
             loaded => (loaded?, None),
         };
         let entered = inventory::load(&*dirs.data);
-        let mut passed_over = Vec::new();
-        let segments = open_segments(&dirs.log, (purpose == Purpose::Salvage).then_some(&mut passed_over))?;
+        let mut skipped = Vec::new();
+        let segments = open_segments(&dirs.log, (purpose == Purpose::Salvage).then_some(&mut skipped))?;
         let snapshots = snapshots::list(&*dirs.data)?;
         let mut recovery = Recovery {
             purpose,
-            passed_over,
+            skipped,
             dirs,
             log_config: log,
             snapshot_config: snapshot,
@@ -243,7 +245,7 @@ impl Recovery {
         Ok(recovery)
     }
 
-    /// The epochs that this server has promised; zeros if it never promised any.
+    /// Returns the epoch record; zeros if there is none yet.
     pub fn epochs(&self) -> Epochs {
         self.epochs.unwrap_or_default()
     }
@@ -278,7 +280,7 @@ impl Recovery {
         }
         let missing = || Corruption::new(EPOCHS, 0, "the epoch record is missing");
         match self.purpose {
-            Purpose::StartAlone | Purpose::Salvage if has_history => {
+            Purpose::StartStandalone | Purpose::Salvage if has_history => {
                 self.record_corruption.get_or_insert_with(missing);
                 self.epochs = Some(Epochs::default());
                 Ok(())
@@ -298,10 +300,14 @@ impl Recovery {
                 }
             };
         }
-        // The record is made before the log is begun, with zeros; a server that starts over has promises, no history.
-        let promised = self.epochs.filter(|e| e.current.0 > 0);
-        let Some(first) = self.segments.first().filter(|_| promised.is_some() || !self.snapshots.is_empty()) else {
-            return self.check_no_history(promised);
+        // The record is made before the log is begun, with zeros; a server that starts over has an accepted epoch, but
+        // no current one.
+        let used_epochs = self.epochs.filter(|e| e.current.0 > 0);
+        if used_epochs.is_none() && self.snapshots.is_empty() {
+            return Ok(());
+        }
+        let Some(first) = self.segments.first() else {
+            return self.check_no_history(used_epochs);
         };
         let what = "this segment does not begin with a batch, although the epoch record or a snapshot shows that the \
                     log was started";
@@ -311,7 +317,7 @@ impl Recovery {
     }
 
     /// Checks that neither a snapshot nor the epoch record shows that there once was a log.
-    fn check_no_history(&self, promised: Option<Epochs>) -> Result<(), OpenError> {
+    fn check_no_history(&self, used_epochs: Option<Epochs>) -> Result<(), OpenError> {
         if let Some(snapshot) = self.snapshots.last() {
             return Err(OpenError::Incomplete(format!(
                 "there is a snapshot at {} but no transaction log in {}",
@@ -319,7 +325,7 @@ impl Recovery {
                 self.dirs.log.describe("")
             )));
         }
-        if let Some(epochs) = promised {
+        if let Some(epochs) = used_epochs {
             return Err(OpenError::Incomplete(format!(
                 "the epoch record shows that this server participated up to epoch {}, but there is neither a snapshot \
                  nor a transaction log",
@@ -333,9 +339,9 @@ impl Recovery {
     /// The others are left for [`take_tail`](Self::take_tail).
     pub fn replay(&mut self, state: &mut impl Rebuild) -> Result<Summary, OpenError> {
         let mut outcome = Outcome::default();
-        if self.record_corruption.is_some() || !self.passed_over.is_empty() {
-            let (epochs, passed_over) = (self.record_corruption.clone(), self.passed_over.clone());
-            outcome.summary.loss = Some(Loss { log: None, epochs, passed_over });
+        if self.record_corruption.is_some() || !self.skipped.is_empty() {
+            let (epochs, skipped) = (self.record_corruption.clone(), self.skipped.clone());
+            outcome.summary.loss = Some(Loss { log: None, epochs, skipped });
         }
         let base = self.load_snapshot(state, &mut outcome)?;
         outcome.summary.committed = base.zxid;
@@ -384,17 +390,18 @@ impl Recovery {
     }
 
     /// Names the gap before the segment of this index.
-    fn describe_gap(&self, behind: usize) -> String {
-        let (before, behind) = (&self.segments[behind - 1], &self.segments[behind]);
-        let (first, last) = (segment_name(before.sequence() + 1), segment_name(behind.sequence() - 1));
+    fn describe_gap(&self, after_gap: usize) -> String {
+        let (before, after_gap) = (&self.segments[after_gap - 1], &self.segments[after_gap]);
+        let (first, last) = (segment_name(before.sequence() + 1), segment_name(after_gap.sequence() - 1));
         format!("transaction log files are missing, {first} to {last}")
     }
 
     /// Index of the segment to start reading in for a state at `base`: the last one that begins at or before it, if
     /// none is missing after it.
     fn start_for(&self, base: Zxid) -> Option<usize> {
-        let whole = self.restart_index().max(self.index_after_gap().unwrap_or(0));
-        let usable = |(i, s): &(usize, &Segment)| *i >= whole && s.first.as_ref().is_some_and(|b| b.prev <= base);
+        let first_usable = self.restart_index().max(self.index_after_gap().unwrap_or(0));
+        let usable =
+            |(i, s): &(usize, &Segment)| *i >= first_usable && s.first.as_ref().is_some_and(|b| b.prev <= base);
         self.segments.iter().enumerate().filter(usable).map(|(i, _)| i).next_back()
     }
 
@@ -428,7 +435,7 @@ impl Recovery {
         Ok(pending)
     }
 
-    /// Returns true if the log was given up for a snapshot with that batch or a later one.
+    /// Returns true if the log was discarded for a snapshot with that batch or a later one.
     fn restarted_after(&self, batch: u64) -> bool {
         let mut first = self.segments.iter().filter_map(|s| s.first.as_ref());
         first.any(|b| b.kind == BatchKind::Restart && b.sequence >= batch)
@@ -441,8 +448,9 @@ impl Recovery {
         let sequence = |s: &Segment| s.first.as_ref().map(|b| b.sequence);
         let before = |s: &Segment| sequence(s).is_some_and(|n| n < base.log_batch);
         let start = self.segments.iter().rposition(before);
-        if let Some(behind) = self.index_after_gap().filter(|behind| start.is_none_or(|start| *behind > start)) {
-            return Err(OpenError::Incomplete(self.describe_gap(behind)));
+        if let Some(after_gap) = self.index_after_gap().filter(|after_gap| start.is_none_or(|start| *after_gap > start))
+        {
+            return Err(OpenError::Incomplete(self.describe_gap(after_gap)));
         }
         if let Some(start) = start {
             // A missing mark shows at the end of the batches before it.
@@ -495,7 +503,7 @@ impl Recovery {
             }
         };
         if let Some(corruption) = run.ended_by.take() {
-            outcome.summary.loss.get_or_insert_default().passed_over.push(corruption.to_string());
+            outcome.summary.loss.get_or_insert_default().skipped.push(corruption.to_string());
         }
         outcome.kind = run.kind;
         outcome.end = Some((index, run.expected));

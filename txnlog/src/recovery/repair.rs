@@ -22,7 +22,7 @@ use std::collections::VecDeque;
 pub struct Repaired {
     /// For the writer.
     pub tail: Tail,
-    /// The log must be given up for this installed snapshot before anything is appended.
+    /// The log must be restarted at this installed snapshot before anything is appended.
     pub restart_at: Option<Zxid>,
     /// Snapshots that exist, can be relied on and are to be kept, oldest first.
     pub snapshots: Vec<Zxid>,
@@ -105,6 +105,7 @@ impl Recovery {
         for candidate in self.snapshots.iter().filter(|c| c.void) {
             data.remove(&candidate.name).context(|| format!("removing {}", data.describe(&candidate.name)))?;
         }
+        // The lengths only estimate the next snapshot, so files that cannot be opened are skipped.
         let lengths = outcome.damaged.iter().filter_map(|name| data.open(name).and_then(|file| file.len()).ok());
         let reserve = lengths.max().unwrap_or(0) + RESERVE_SEGMENTS * self.log_config.segment_bytes;
         if data.space().is_none_or(|space| space.free >= 2 * reserve) {
@@ -123,10 +124,10 @@ impl Recovery {
         let keep =
             self.segments.get(end).filter(|s| clean && !s.rebuilt && s.header.len == self.log_config.segment_bytes);
         let keep = keep.map(|s| s.header.len);
-        let first_to_go = end + usize::from(keep.is_some());
+        let first_deleted = end + usize::from(keep.is_some());
         let disk = &*self.dirs.log;
         // From the last one on, so that a crash leaves no gap.
-        for segment in self.segments.drain(first_to_go..).rev() {
+        for segment in self.segments.drain(first_deleted..).rev() {
             segment::delete(disk, segment.sequence(), self.log_config.bug)
                 .context(|| format!("removing {}", disk.describe(&segment.name)))?;
         }
@@ -180,7 +181,7 @@ impl Recovery {
     }
 
     /// Begins a log: the first segment, with a first batch that only says that the log has begun. Without it, a log
-    /// that was lost could not be told from one that never was.
+    /// that was lost could not be distinguished from one that never existed.
     fn create_log(&mut self, salt: u64) -> Result<Tail, OpenError> {
         let disk = &*self.dirs.log;
         inventory::remove(&*self.dirs.data)?;

@@ -30,10 +30,12 @@ struct Evidence {
 /// One pass over the log.
 pub(super) struct Run<'a, S> {
     recovery: &'a Recovery,
+    /// Last transaction of the snapshot that the log is replayed onto.
     base: Zxid,
     /// A transaction that follows the base directly has been seen, or the base itself.
     pub(super) joined: bool,
     pub(super) expected: Expected,
+    /// Kind of the last batch.
     pub(super) kind: BatchKind,
     /// Newest transaction known to be committed.
     pub(super) committed: Zxid,
@@ -77,12 +79,12 @@ impl<'a, S: Rebuild> Run<'a, S> {
         loop {
             let (slot, detail) = match scanner.read(self.expected) {
                 Found::Batch(header, payload) => {
-                    let taken = self.replay_batch(segment, &header, payload, limit);
+                    let replayed = self.replay_batch(segment, &header, payload, limit);
                     // Small batches are collected, so that the state can look ahead.
-                    if taken.is_err() || self.pending.has_full_buffer() {
+                    if replayed.is_err() || self.pending.has_full_buffer() {
                         self.release()?;
                     }
-                    taken?;
+                    replayed?;
                     continue;
                 }
                 Found::NoBatch(slot, detail) => (slot, detail),
@@ -96,8 +98,8 @@ impl<'a, S: Rebuild> Run<'a, S> {
                 }
                 RecoveryDecision::End => return Ok(SegmentEnd::Log { torn: false }),
                 RecoveryDecision::CutAndWipe => return Ok(SegmentEnd::Log { torn: true }),
-                RecoveryDecision::Corrupt(why) => {
-                    let corruption = self.corruption(index, slot, &evidence, why, &detail);
+                RecoveryDecision::Corrupt(reason) => {
+                    let corruption = self.corruption(index, slot, &evidence, reason, &detail);
                     match self.next_covered(index, &mut scanner) {
                         None if self.recovery.purpose == Purpose::Salvage => {
                             self.ended_by = Some(corruption);
@@ -191,7 +193,7 @@ impl<'a, S: Rebuild> Run<'a, S> {
         }
         let mut frames = BatchFrames::new(header, payload, self.recovery.log_config.bug);
         for frame in &mut frames {
-            let frame = frame.map_err(|bad| self.bad_frame(segment, header, bad.after, &bad.why))?;
+            let frame = frame.map_err(|bad| self.bad_frame(segment, header, bad.after, &bad.reason))?;
             if frame.zxid() <= limit {
                 self.replay_frame(&frame)?;
             }
@@ -206,14 +208,14 @@ impl<'a, S: Rebuild> Run<'a, S> {
         Ok(())
     }
 
-    fn corruption(&self, index: usize, slot: Slot, evidence: &Evidence, why: &str, detail: &str) -> Corruption {
+    fn corruption(&self, index: usize, slot: Slot, evidence: &Evidence, reason: &str, detail: &str) -> Corruption {
         // The missing batch stood here, or at the start of a later segment.
         let missing = matches!(slot, Slot::Blank | Slot::Foreign | Slot::End);
         let (file, offset) = match evidence.index {
             later if later > index && missing => (&self.recovery.segments[later].name, BLOCK as u64),
             _ => (&self.recovery.segments[index].name, self.expected.offset),
         };
-        let what = if detail.is_empty() { why.into() } else { format!("{why}: {detail}") };
+        let what = if detail.is_empty() { reason.into() } else { format!("{reason}: {detail}") };
         let unreadable = slot == Slot::Unreadable || evidence.kind == LaterEvidence::Unreadable;
         let found = Corruption::new(file, offset, what).between(Some(self.expected.last), evidence.until);
         Corruption { unreadable, ..found }
@@ -248,8 +250,8 @@ impl<'a, S: Rebuild> Run<'a, S> {
         })
     }
 
-    fn bad_frame(&self, segment: &Segment, header: &BatchHeader, last: Zxid, why: &str) -> OpenError {
-        let what = format!("a batch with a valid checksum contains invalid frames: {why}");
+    fn bad_frame(&self, segment: &Segment, header: &BatchHeader, last: Zxid, reason: &str) -> OpenError {
+        let what = format!("a batch with a valid checksum contains invalid frames: {reason}");
         Corruption::new(&segment.name, self.expected.offset, what).between(Some(last), Some(header.last)).into()
     }
 }

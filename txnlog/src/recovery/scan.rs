@@ -2,19 +2,14 @@
 
 use super::decision::{LaterEvidence, Slot};
 use crate::bug::{InjectedBug, inject_bug};
-use crate::disk::{Disk, DiskFile, read_exact_at};
+use crate::disk::{Disk, DiskFile, Window};
 use crate::error::{Corruption, IoContext, OpenError};
 use crate::format::{
-    self, BATCH_HEADER, BLOCK, BatchHeader, BatchKind, BlockBuf, NoBatch, SegmentHeader, segment_name,
-    segment_sequence, zeros,
+    self, BATCH_HEADER, BLOCK, BatchHeader, BatchKind, NoBatch, SegmentHeader, segment_name, segment_sequence, zeros,
 };
 use ringkeeper_protocol::ids::Zxid;
 use std::io;
-use std::ops::Deref;
 use std::sync::Arc;
-
-/// Bytes read at once.
-const READ_AHEAD_BYTES: usize = 1 << 20;
 
 /// A segment file under its final name, with a valid header.
 pub(crate) struct Segment {
@@ -75,7 +70,8 @@ impl Segment {
     }
 
     /// Opens a segment with a corrupt header as an unused one, provided that it has no batch newer than the first one
-    /// of `before`. Batches from an earlier use of the file are ignored.
+    /// of `before`. Batches from an earlier use of the file are ignored. Returns `None` also after a read error, which
+    /// could hide a newer batch.
     fn open_unused(disk: &dyn Disk, sequence: u64, len: u64, before: &Segment) -> Option<Segment> {
         let newest = before.first.as_ref()?.sequence;
         let name = segment_name(sequence);
@@ -100,55 +96,6 @@ impl Segment {
     }
 }
 
-/// A read-ahead buffer for sequential reads of a file.
-pub(crate) struct Window<F> {
-    file: F,
-    pub(crate) buf: BlockBuf,
-    /// Offset in the file at which the buffer begins.
-    pub(crate) start: u64,
-    end: u64,
-    file_len: u64,
-}
-
-impl<F: Deref<Target = dyn DiskFile>> Window<F> {
-    pub(crate) fn new(file: F, file_len: u64) -> Window<F> {
-        Window { file, buf: BlockBuf::new(), start: 0, end: 0, file_len }
-    }
-
-    /// The bytes from `offset` on, `len` of them; both are multiples of a block and inside the file.
-    pub(crate) fn slice(&mut self, offset: u64, len: usize) -> io::Result<&[u8]> {
-        if offset < self.start || offset + len as u64 > self.end {
-            self.load(offset, len)?;
-        }
-        let at = (offset - self.start) as usize;
-        Ok(&self.buf[at..at + len])
-    }
-
-    fn load(&mut self, offset: u64, len: usize) -> io::Result<()> {
-        let kept = if (self.start..self.end).contains(&offset) { (self.end - offset) as usize } else { 0 };
-        if kept > 0 {
-            let from = (offset - self.start) as usize;
-            self.buf.copy_within(from..from + kept, 0);
-        }
-        let whole = (READ_AHEAD_BYTES.max(len) as u64).min(self.file_len - offset) as usize;
-        if self.buf.len() < whole {
-            self.buf.resize(whole, 0);
-        }
-        self.start = offset;
-        self.end = offset + kept as u64;
-        let mut read = read_exact_at(&*self.file, self.end, &mut self.buf[kept..whole]);
-        let mut got = whole;
-        if read.is_err() && len < whole {
-            // One bad sector far ahead must not fail the read of the bytes that are wanted here.
-            got = len.max(kept);
-            read = read_exact_at(&*self.file, self.end, &mut self.buf[kept..got]);
-        }
-        read?;
-        self.end = offset + got as u64;
-        Ok(())
-    }
-}
-
 /// The position of the next batch, and what it must be.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Expected {
@@ -157,6 +104,7 @@ pub(crate) struct Expected {
     pub(crate) last: Zxid,
 }
 
+/// What is at the position of the expected batch.
 pub(crate) enum Found<'b> {
     /// The batch, with its frames' bytes.
     Batch(BatchHeader, &'b [u8]),
@@ -164,6 +112,7 @@ pub(crate) enum Found<'b> {
     NoBatch(Slot, String),
 }
 
+/// Reads the batches of one segment.
 pub(crate) struct Scanner<'a> {
     segment: &'a Segment,
     window: io::Result<Window<Arc<dyn DiskFile>>>,
@@ -192,8 +141,8 @@ impl<'a> Scanner<'a> {
             Ok(Err(NoBatch::Foreign)) => return Found::NoBatch(Slot::Foreign, String::new()),
             Ok(Ok(header)) => header,
         };
-        if let Some(why) = self.header_mismatch(&header, expected) {
-            return Found::NoBatch(Slot::Stray, why);
+        if let Some(reason) = self.header_mismatch(&header, expected) {
+            return Found::NoBatch(Slot::Stray, reason);
         }
         let (generation, bug) = (header.generation, self.bug);
         let padded = header.padded_len() as usize;
@@ -205,12 +154,13 @@ impl<'a> Scanner<'a> {
         inject_bug!(bug, NoChecksum => return Found::Batch(header, payload));
         let crc = crc32c::crc32c_append(format::seed(generation), payload);
         if crc != header.payload_crc {
-            let why = format!("payload checksum mismatch: stored {:08x}, computed {crc:08x}", header.payload_crc);
-            return Found::NoBatch(Slot::Torn, why);
+            let reason = format!("payload checksum mismatch: stored {:08x}, computed {crc:08x}", header.payload_crc);
+            return Found::NoBatch(Slot::Torn, reason);
         }
         Found::Batch(header, payload)
     }
 
+    /// The outer error is a failed read; the inner one describes a readable block that starts no batch.
     fn header_at(&mut self, offset: u64) -> io::Result<Result<BatchHeader, NoBatch>> {
         let (generation, bug) = (self.segment.header.generation, self.bug);
         let block = self.slice(offset, BLOCK)?;
@@ -286,10 +236,10 @@ pub(crate) fn classify_later_segment(first: &BatchHeader, expected: Expected) ->
     }
 }
 
-/// Reads the beginning of each segment. With `passed_over`, corrupt ones are named there and left out.
+/// Reads the beginning of each segment. With `skipped`, corrupt ones are named there and left out.
 pub(super) fn open_segments(
     shared: &Arc<dyn Disk>,
-    mut passed_over: Option<&mut Vec<String>>,
+    mut skipped: Option<&mut Vec<String>>,
 ) -> Result<Vec<Segment>, OpenError> {
     let disk = &**shared;
     let entries = disk.list().context(|| format!("listing {}", disk.describe("")))?;
@@ -309,9 +259,9 @@ pub(super) fn open_segments(
             }
             (opened, _) => opened,
         };
-        let segment = match (segment, &mut passed_over) {
-            (Err(OpenError::Corrupt(corruption)), Some(passed_over)) => {
-                passed_over.push(corruption.to_string());
+        let segment = match (segment, &mut skipped) {
+            (Err(OpenError::Corrupt(corruption)), Some(skipped)) => {
+                skipped.push(corruption.to_string());
                 continue;
             }
             (segment, _) => segment?,

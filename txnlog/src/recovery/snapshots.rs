@@ -73,7 +73,7 @@ impl Recovery {
                     outcome.summary.snapshot = Some(base.zxid);
                     return Ok(base);
                 }
-                Err(UnusableSnapshot::Damaged(e)) => {
+                Err(UnusableSnapshot::Corrupt(e)) => {
                     tracing::warn!(
                         target: LOG_TARGET, snapshot = %candidate.name, error = %e,
                         "snapshot cannot be used, trying an older one"
@@ -89,7 +89,7 @@ impl Recovery {
                     outcome.summary.damaged_snapshots.push(format!("{}: {e}", candidate.name));
                     outcome.unreadable.push(candidate.name.clone());
                 }
-                Err(UnusableSnapshot::OutOfReach) => outcome
+                Err(UnusableSnapshot::OlderThanLog) => outcome
                     .summary
                     .damaged_snapshots
                     .push(format!("{}: the log does not reach back to it", candidate.name)),
@@ -106,7 +106,7 @@ impl Recovery {
             reasons => reasons.join("; "),
         };
         let missing = match self.index_after_gap() {
-            Some(behind) => self.describe_gap(behind),
+            Some(after_gap) => self.describe_gap(after_gap),
             None => "the log does not reach back to the beginning".to_owned(),
         };
         Err(OpenError::Incomplete(format!("{missing}, and {reasons}")))
@@ -125,35 +125,35 @@ impl Recovery {
         let base = Base { zxid: candidate.zxid, installed, log_batch: head.log_batch };
         let begins_log = installed && !self.restarted_after(head.log_batch);
         if !begins_log && self.start_for(base.zxid).is_none() && self.purpose != Purpose::Salvage {
-            return Err(UnusableSnapshot::OutOfReach);
+            return Err(UnusableSnapshot::OlderThanLog);
         }
         let reader = SnapshotReader::open(&*self.dirs.data, &candidate.name).map_err(|e| match e {
             OpenError::Io { .. } => UnusableSnapshot::Fatal(e),
             _ => UnusableSnapshot::from(&e),
         })?;
         state.begin(reader.head());
-        let read = reader.read_in_parallel(&self.snapshot_config, |piece, position| {
+        let read = reader.read_in_parallel(&self.snapshot_config, |chunk, position| {
             self.snapshot_config.recovery_progress.set(Stage::LoadingSnapshot, position);
-            state.chunk(piece)
+            state.chunk(chunk)
         });
         let crc = read.map_err(|e| UnusableSnapshot::from(&e))?;
-        state.end(crc).map_err(UnusableSnapshot::Damaged)?;
+        state.end(crc).map_err(UnusableSnapshot::Corrupt)?;
         Ok(base)
     }
 }
 
 /// Reason why a snapshot is not the one to start from.
 enum UnusableSnapshot {
-    Damaged(String),
+    Corrupt(String),
     /// The file is kept, because the read error may be transient.
     Unreadable(String),
-    OutOfReach,
+    OlderThanLog,
     Fatal(OpenError),
 }
 
 impl From<&OpenError> for UnusableSnapshot {
     fn from(error: &OpenError) -> UnusableSnapshot {
         let text = error.to_string();
-        if error.is_read_error() { UnusableSnapshot::Unreadable(text) } else { UnusableSnapshot::Damaged(text) }
+        if error.is_read_error() { UnusableSnapshot::Unreadable(text) } else { UnusableSnapshot::Corrupt(text) }
     }
 }

@@ -17,12 +17,17 @@ pub(crate) enum Codec {
     End = 255,
 }
 
+/// The header of a block. `docs/internals/formats.md` lists the offsets of its fields.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct BlockHeader {
+    /// Position of the block in the file, from 0.
     pub(crate) index: u64,
+    /// Uncompressed length in bytes.
     pub(crate) raw: u32,
+    /// Length in the file, without this header.
     pub(crate) stored: u32,
     pub(crate) codec: Codec,
+    /// CRC-32C of the uncompressed bytes.
     pub(crate) raw_crc: u32,
 }
 
@@ -30,6 +35,7 @@ pub(crate) struct BlockHeader {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Totals {
     pub(crate) blocks: u64,
+    /// Length and CRC-32C of all uncompressed bytes.
     pub(crate) raw: u64,
     pub(crate) raw_crc: u32,
 }
@@ -51,8 +57,8 @@ impl Totals {
         out
     }
 
-    pub(crate) fn decode(b: &[u8]) -> Totals {
-        Totals { blocks: u64_at(b, 0), raw: u64_at(b, 8), raw_crc: u32_at(b, 16) }
+    pub(crate) fn decode(bytes: &[u8]) -> Totals {
+        Totals { blocks: u64_at(bytes, 0), raw: u64_at(bytes, 8), raw_crc: u32_at(bytes, 16) }
     }
 }
 
@@ -72,19 +78,19 @@ impl BlockHeader {
     }
 
     /// Reads a header whose checksum is still to be compared by [`BlockHeader::check`].
-    pub(crate) fn parse(b: &[u8]) -> Option<BlockHeader> {
-        let codec = match b[24] {
+    pub(crate) fn parse(bytes: &[u8]) -> Option<BlockHeader> {
+        let codec = match bytes[24] {
             0 => Codec::Raw,
             1 => Codec::Zstd,
             255 => Codec::End,
             _ => return None,
         };
-        (b[0..4] == *BLOCK_MAGIC).then(|| BlockHeader {
-            index: u64_at(b, 8),
-            raw: u32_at(b, 16),
-            stored: u32_at(b, 20),
+        (bytes[0..4] == *BLOCK_MAGIC).then(|| BlockHeader {
+            index: u64_at(bytes, 8),
+            raw: u32_at(bytes, 16),
+            stored: u32_at(bytes, 20),
             codec,
-            raw_crc: u32_at(b, 28),
+            raw_crc: u32_at(bytes, 28),
         })
     }
 

@@ -34,6 +34,7 @@ pub struct SnapshotHead {
     pub wall: WallMs,
 }
 
+/// Where a snapshot came from.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Origin {
     /// Made from this server's own state: its log holds the snapshot's transaction.
@@ -42,6 +43,7 @@ pub enum Origin {
     Installed,
 }
 
+/// The first block of a snapshot file.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct FileHead {
     pub(crate) head: SnapshotHead,
@@ -94,8 +96,7 @@ impl FileHead {
     }
 }
 
-/// Returns the transaction of a snapshot, from the first bytes of its file, of which only the first eight are checked.
-/// `None`: it is no snapshot.
-pub fn zxid_of_file(begin: &[u8]) -> Option<Zxid> {
-    (begin.len() >= BLOCK && begin[0..8] == *MAGIC).then(|| Zxid(u64_at(begin, 16)))
+/// Returns the zxid in the first block of a snapshot file; `None` for another file. Checks only the magic number.
+pub fn zxid_of_file(first_block: &[u8]) -> Option<Zxid> {
+    (first_block.len() >= BLOCK && first_block[0..8] == *MAGIC).then(|| Zxid(u64_at(first_block, 16)))
 }

@@ -7,8 +7,8 @@ use crate::error::{IoContext, OpenError};
 use crate::segment::sync_dir;
 use ringkeeper_protocol::ids::Zxid;
 
-/// Removes all snapshots but those kept, which are durable and verified: older ones, and those of a history that was
-/// cut off, because the mark that says so is in the part of the log that may go next. Oldest first.
+/// Removes all snapshots except `kept`, which must be durable and verified, oldest first. That includes snapshots of a
+/// truncated history: the marker that invalidates them is in a part of the log that may be deleted next.
 pub(crate) fn remove_all_except(disk: &dyn Disk, kept: &[Zxid], bug: InjectedBug) -> Result<(), OpenError> {
     for entry in disk.list().context(|| format!("listing {}", disk.describe("")))? {
         if snapshot_zxid(&entry.name).is_some_and(|zxid| !kept.contains(&zxid)) {

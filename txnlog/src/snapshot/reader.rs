@@ -3,10 +3,9 @@
 use super::block::{BLOCK_HEADER, BlockHeader, Codec, TOTALS_BYTES, Totals};
 use super::{FileHead, MAX_BLOCK, SnapshotHead, snapshot_name};
 use crate::config::SnapshotConfig;
-use crate::disk::{Disk, DiskFile};
+use crate::disk::{Disk, DiskFile, Window};
 use crate::error::{Corruption, IoContext, OpenError};
 use crate::format::{BLOCK, zeros};
-use crate::recovery::scan::Window;
 use ringkeeper_base::workers::{Serial, Workers};
 use ringkeeper_protocol::ids::Zxid;
 use std::sync::Arc;
@@ -56,7 +55,7 @@ impl SnapshotReader {
     /// Reads everything into `sink`, in the calling thread.
     ///
     /// # Errors
-    /// Corruption, or what `sink` refused as [`OpenError::Refused`].
+    /// Corruption, or an error of `sink` as [`OpenError::Refused`].
     pub fn read(&self, mut sink: impl FnMut(&[u8]) -> Result<(), String>) -> Result<(), OpenError> {
         let (mut blocks, mut state) = (self.blocks(), Vec::new());
         while !blocks.has_ended() {
@@ -66,8 +65,8 @@ impl SnapshotReader {
         Ok(())
     }
 
-    /// As [`SnapshotReader::read`], in larger pieces, of which workers read the next one while `sink` takes one. It
-    /// also gets the [position](Blocks::position) after the piece. Returns the CRC-32C of the state.
+    /// As [`SnapshotReader::read`], in larger chunks. Workers read the next chunk while `sink` processes one. `sink`
+    /// also gets the [position](Blocks::position) after its chunk. Returns the CRC-32C of the state.
     pub fn read_in_parallel(
         &self,
         config: &SnapshotConfig,
@@ -77,11 +76,11 @@ impl SnapshotReader {
         let (min_bytes, workers) = (config.piece_bytes(), config.workers());
         blocks.read_state(min_bytes, workers, &mut chunk)?;
         while !blocks.has_ended() {
-            let (position, mut taken, mut read) = (blocks.position(), Ok(()), Ok(()));
-            workers.run_beside(&mut || taken = sink(&chunk, position), &mut || {
+            let (position, mut consumed, mut read) = (blocks.position(), Ok(()), Ok(()));
+            workers.run_beside(&mut || consumed = sink(&chunk, position), &mut || {
                 read = blocks.read_state(min_bytes, workers, &mut next);
             });
-            taken.map_err(OpenError::Refused).and(read)?;
+            consumed.map_err(OpenError::Refused).and(read)?;
             std::mem::swap(&mut chunk, &mut next);
         }
         sink(&chunk, blocks.position()).map(|()| blocks.state_crc()).map_err(OpenError::Refused)
@@ -99,8 +98,8 @@ pub fn verify(disk: &dyn Disk, name: &str) -> Result<(), OpenError> {
     SnapshotReader::open(disk, name)?.read(|_| Ok(()))
 }
 
-/// As [`verify`], without decompressing. For a copy of a file that has passed that: each block is bound to its place,
-/// and to the checksum of its uncompressed bytes.
+/// As [`verify`], without decompressing. For a copy of a file that has passed that: each block is bound to its
+/// position, and to the checksum of its uncompressed bytes.
 pub(crate) fn verify_copy(disk: &dyn Disk, name: &str) -> Result<(), OpenError> {
     let mut blocks = SnapshotReader::open(disk, name)?.blocks();
     while !blocks.has_ended() {
@@ -148,13 +147,15 @@ impl Blocks {
         Blocks::new(snapshot_name(zxid), zxid, source, total.saturating_add(BLOCK as u64))
     }
 
-    /// Returns false at the end, and while the next chunk has not arrived.
+    /// Moves on to the next chunk if the current one is used up. Returns false at the end, and while that chunk has not
+    /// arrived.
     pub fn has_more(&mut self) -> bool {
         if let Source::Chunks { chunk, start, others } = &mut self.source
             && self.at == *start + chunk.len() as u64
         {
             let Ok(next) = others.try_recv() else { return false };
-            (*chunk, *start) = (next, self.at);
+            *chunk = next;
+            *start = self.at;
         }
         !self.has_ended
     }
@@ -164,7 +165,7 @@ impl Blocks {
         self.has_ended
     }
 
-    /// Returns the number of bytes that were read, and that there are, without the file's header.
+    /// Returns the bytes read so far and the total, both without the file's header.
     pub fn position(&self) -> (u64, u64) {
         (self.at - BLOCK as u64, self.len - BLOCK as u64)
     }
@@ -178,7 +179,7 @@ impl Blocks {
     pub fn read_stored(&mut self, min_bytes: usize) -> Result<Vec<u8>, OpenError> {
         let mut stored = Vec::new();
         while !self.has_ended && stored.len() < min_bytes {
-            self.next(&mut stored)?;
+            self.read_block(&mut stored)?;
         }
         Ok(stored)
     }
@@ -196,7 +197,7 @@ impl Blocks {
         let (mut headers, mut len) = (Vec::new(), 0);
         while len < min_bytes && self.has_more() {
             let at = stored.len();
-            let header = self.next(&mut stored)?;
+            let header = self.read_block(&mut stored)?;
             if header.codec != Codec::End {
                 headers.push((at, header));
                 len += header.raw as usize;
@@ -231,7 +232,7 @@ impl Blocks {
         Corruption::new(&self.name, at, what).between(None, Some(self.zxid)).into()
     }
 
-    /// Returns `len` bytes from the current place.
+    /// Returns `len` bytes from the current offset.
     fn peek(&mut self, len: usize) -> Result<&[u8], OpenError> {
         let (at, end) = (self.at, self.at + len as u64);
         let is_inside = end <= self.len;
@@ -251,7 +252,7 @@ impl Blocks {
     }
 
     /// Appends the next block to `out`, with its header, and the last one with its padding.
-    fn next(&mut self, out: &mut Vec<u8>) -> Result<BlockHeader, OpenError> {
+    fn read_block(&mut self, out: &mut Vec<u8>) -> Result<BlockHeader, OpenError> {
         let Some(header) = BlockHeader::parse(self.peek(BLOCK_HEADER)?) else {
             return Err(self.corruption("invalid block header"));
         };

@@ -16,6 +16,7 @@ use std::task::Waker;
 /// Chunks that may wait for the job.
 const MAX_QUEUED_CHUNKS: usize = 2;
 
+/// Result of the job.
 #[derive(Debug)]
 pub struct SnapshotEnd {
     pub zxid: Zxid,
@@ -45,7 +46,7 @@ impl Failure {
 
 impl From<OpenError> for Failure {
     fn from(error: OpenError) -> Failure {
-        if let OpenError::Refused(why) = error { Failure::WrongState(why) } else { Failure::Disk(error) }
+        if let OpenError::Refused(reason) = error { Failure::WrongState(reason) } else { Failure::Disk(error) }
     }
 }
 
@@ -66,15 +67,18 @@ enum Message {
 
 /// The executor's handle of the job. Dropping it before [`finish`](Self::finish) abandons the snapshot.
 pub struct SnapshotTask {
-    /// `None` when the snapshot was given up.
+    /// `None` when the snapshot was aborted.
     to_job: Option<SyncSender<Message>>,
+    /// Empty buffers that the job returns for reuse.
     spare: Receiver<Vec<u8>>,
-    /// Message for which the channel had no room yet.
+    /// Message for which the channel had no space yet.
     held: Option<Message>,
     waker: Waker,
+    /// Lifts the job's rate limit. It guards no other data, so `Relaxed` is enough.
     is_urgent: Arc<AtomicBool>,
 }
 
+/// Parameters of the job.
 pub(crate) struct SnapshotJob {
     pub(crate) disk: Arc<dyn Disk>,
     pub(crate) head: SnapshotHead,
@@ -109,8 +113,9 @@ impl SnapshotTask {
         }
     }
 
+    /// Sends the held message if it fits now, and returns true if another one can be taken.
     pub fn wants_more(&mut self) -> bool {
-        self.retry();
+        self.try_send_held();
         self.held.is_none()
     }
 
@@ -131,7 +136,7 @@ impl SnapshotTask {
     fn send(&mut self, message: Message) {
         assert!(self.held.is_none(), "chunks are handed over when they are wanted");
         self.held = Some(message);
-        self.retry();
+        self.try_send_held();
     }
 
     /// Aborts the snapshot, unless it was finished before.
@@ -141,7 +146,7 @@ impl SnapshotTask {
         self.waker.wake_by_ref();
     }
 
-    fn retry(&mut self) {
+    fn try_send_held(&mut self) {
         let Some(to_job) = &self.to_job else { return };
         if let Some(message) = self.held.take() {
             match to_job.try_send(message) {
@@ -168,6 +173,7 @@ enum Stage {
     Done,
 }
 
+/// The job's side of a [`SnapshotTask`].
 struct Writing {
     params: SnapshotJob,
     messages: Receiver<Message>,
@@ -212,6 +218,7 @@ impl Writing {
             Ok(Message::Chunk(Chunk::State(mut bytes))) => {
                 let written = writer.write(&bytes)?;
                 bytes.clear();
+                // Reuse is optional: if the channel is full or closed, the buffer is freed.
                 let _ = self.used.try_send(bytes);
                 Ok(Step::More { written })
             }
@@ -223,6 +230,7 @@ impl Writing {
                 Ok(Step::More { written: 0 })
             }
             Err(TryRecvError::Empty) => {
+                // Wakes the executor, so that it sends the next chunk.
                 self.completions.notify();
                 Ok(Step::Wait)
             }

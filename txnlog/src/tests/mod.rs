@@ -264,8 +264,8 @@ fn member(seed: u64) -> Option<(World, SimDisk, Epochs)> {
     Some((world, disk, epochs))
 }
 
-/// Damages one batch of transactions. Returns `None` if that does not matter; otherwise the reported corruption, if it can
-/// be given up alone.
+/// Damages one batch of transactions. Returns `None` if that does not matter; otherwise the reported corruption, if it
+/// can be given up alone.
 fn damage_a_batch(world: &mut World, disk: &SimDisk) -> Option<Option<CorruptRange>> {
     let segments: Vec<String> = disk.names().into_iter().filter(|n| segment_sequence(n).is_some()).collect();
     let placed: Vec<_> = segments.iter().flat_map(|n| batches(disk, n).into_iter().map(move |b| (n, b))).collect();
@@ -285,7 +285,7 @@ fn damage_a_batch(world: &mut World, disk: &SimDisk) -> Option<Option<CorruptRan
     assert!(error.is_corruption(), "{error}");
     let Some(damage) = recovery.corrupt_range().cloned() else { return Some(None) };
     assert!(damage.good_through <= batch.header.prev, "{damage:?}, but {:?} is hit", batch.header);
-    if let Some((after, through)) = damage.good_again {
+    if let Some((after, through)) = damage.next_intact {
         assert!(damage.good_through <= after && after < through, "{damage:?}");
     }
     Some(Some(damage))
@@ -349,8 +349,8 @@ impl World {
         }
     }
 
-    /// Gives up corruption that is still reported after a crash, as before. It may have become less: a sector that could
-    /// not be read can be read again when zeros in it were written over with zeros.
+    /// Gives up corruption that is still reported after a crash, as before. It may have become less: a sector that
+    /// could not be read can be read again when zeros in it were written over with zeros.
     fn give_up_again(&self, disk: &SimDisk, damage: &CorruptRange) {
         let mut recovery = self.open(disk).expect("no gap is left");
         recovery.replay(&mut world::State::default()).expect_err("it was just reported");
@@ -636,7 +636,7 @@ impl World {
         let now = &self.model.now;
         assert_eq!(now.stable, now.entries.len(), "all is durable after a clean end");
         // A seal is not waited for when the segment is full to the last block and the next one is not there yet.
-        let seals = self.log.seal_after.is_some() && life.log.writer().has_room_for_seal();
+        let seals = self.log.seal_after.is_some() && life.log.writer().has_space_for_seal();
         assert!(!seals || now.stated.1 == now.told, "and the log says what is committed: {:?}", life.stating);
     }
 }

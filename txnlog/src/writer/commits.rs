@@ -23,13 +23,13 @@ impl LogWriter {
     }
 
     /// Returns true if a seal can be written at once. A seal does not wait until a segment is made.
-    pub(crate) fn has_room_for_seal(&self) -> bool {
-        self.segments.room() >= BLOCK as u64 || self.segments.next_is_ready()
+    pub(crate) fn has_space_for_seal(&self) -> bool {
+        self.segments.free_bytes() >= BLOCK as u64 || self.segments.next_is_ready()
     }
 
     /// Returns true if a seal would state a newer committed transaction than the last batch does. On a full disk that
     /// is not worth a block, which transactions may need, except when the log is closed.
-    pub(super) fn committed_moved(&self) -> bool {
+    pub(super) fn has_unlogged_commit(&self) -> bool {
         let moved = self.committed.min(self.written) > self.logged_commit;
         moved && (self.finishing || !self.segments.is_full())
     }

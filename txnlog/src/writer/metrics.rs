@@ -5,13 +5,14 @@ use ringkeeper_protocol::ids::Instant;
 use std::time::Duration;
 
 /// Counters since start or the last reset. Times are in nanoseconds, from the iteration that submits a request to the
-/// iteration that takes its answer: that is how long a commit waits for the log.
+/// iteration that processes its completion: that is how long a commit waits for the log.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct LogMeasures {
     /// Writes that are on stable storage when they end, and syncs of earlier writes.
     pub synced: Histogram,
     /// Writes that are not synced by themselves (`log.durability` other than `always`).
     pub unsynced: Histogram,
+    /// Transactions in each write.
     pub batch_frames: Histogram,
     /// Bytes of each write, as they are on disk.
     pub batch_bytes: Histogram,
@@ -20,10 +21,10 @@ pub struct LogMeasures {
 }
 
 impl LogMeasures {
-    pub(super) fn record_latency(&mut self, now: Instant, since: Instant, synced: bool, slow: Duration) {
-        let took = now.since(since);
-        self.slow += u64::from(took > slow);
-        (if synced { &mut self.synced } else { &mut self.unsynced }).record_time(took);
+    pub(super) fn record_latency(&mut self, now: Instant, started_at: Instant, synced: bool, slow_threshold: Duration) {
+        let latency = now.since(started_at);
+        self.slow += u64::from(latency > slow_threshold);
+        (if synced { &mut self.synced } else { &mut self.unsynced }).record_time(latency);
     }
 
     /// Counts a batch that is given to the device, unless it holds no transactions.

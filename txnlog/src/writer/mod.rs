@@ -1,5 +1,5 @@
 //! State machine that writes the log: it places batches in segments, and decides when transactions are durable. It uses
-//! no files, threads or clocks. A device carries out its requests and returns the answers.
+//! no files, threads or clocks. A device carries out its requests and returns completions.
 //!
 //! Group commit needs no timer: transactions that are appended while a write is in flight form the next write.
 
@@ -37,28 +37,31 @@ pub struct Tail {
     pub committed: Zxid,
 }
 
+/// A write that was submitted, and is not acknowledged yet.
 struct InFlight {
     id: u64,
     sequence: u64,
     last: Zxid,
     /// The write is on stable storage when it is done.
     synced: bool,
+    /// The write has completed, but waits for earlier ones.
     done: bool,
     /// Start of the measured time: that of the write, plus the stalls of the executor since then.
-    since: Instant,
+    started_at: Instant,
     /// Request, kept to submit it again if the disk was full.
     op: WriteOp,
-    /// The disk had no room for the write.
-    refused: bool,
+    /// The disk had no space for the write.
+    hit_full_disk: bool,
 }
 
+/// The fsync in flight.
 struct Syncing {
     id: u64,
     /// The sync makes every batch before this number durable.
     covers: u64,
     /// The sync makes every transaction through this one durable.
     through: Zxid,
-    since: Instant,
+    started_at: Instant,
     /// Stalls of the executor since then.
     stalled: Duration,
 }
@@ -78,17 +81,19 @@ pub struct LogWriter {
     now: Instant,
     /// Appended frames that were not given to the device yet.
     pub(crate) queue: Queue,
+    /// Start of the batch delay.
     queued_since: Instant,
     mark: Option<Mark>,
     /// Number of the batch that held the last mark; 0 for none since the start.
     last_mark: u64,
     pub(crate) segments: Segments,
     in_flight: VecDeque<InFlight>,
-    /// Time of the next attempt at writes for which the disk had no room.
+    /// Time of the next attempt at writes for which the disk had no space.
     ///
     /// Invariant: it is set while one of them waits for that attempt.
-    refused_until: Option<Instant>,
+    retry_writes_at: Option<Instant>,
     syncing: Option<Syncing>,
+    /// ID of the next write or sync.
     next_id: u64,
     next_batch: u64,
     /// Every batch before this number is on stable storage. Invariant: no write in flight has a lower number.
@@ -110,19 +115,24 @@ pub struct LogWriter {
     /// commit transactions that this log does not have yet. It falls only where another history takes the place of the
     /// log's, and the log is never cut back to before it.
     committed: Zxid,
-    /// Newest committed transaction that the last batch states. Invariant: `stated <= committed` and
-    /// `stated <= written`.
+    /// Newest committed transaction that the last batch states. Invariant: `logged_commit <= committed` and
+    /// `logged_commit <= written`.
     logged_commit: Zxid,
     /// The log is not needed through this transaction: the snapshots that are kept hold it. Invariant:
     /// `released <= written`.
     released: Zxid,
+    /// Kind of the last batch.
     kind: BatchKind,
+    /// A sync was requested, whatever the durability policy.
     sync_wanted: bool,
+    /// See [`LogWriter::freeze`].
     frozen: bool,
+    /// See [`LogWriter::finish`].
     finishing: bool,
+    /// Completion time of the last write or sync, from which the delay of a seal counts.
     idle_since: Instant,
     failed: Option<LogFailed>,
-    measures: LogMeasures,
+    metrics: LogMeasures,
     /// Bytes of the batches since [`LogWriter::take_growth`], padding included.
     growth: u64,
 }
@@ -173,8 +183,11 @@ impl LogWriter {
         assert_eq!(self.queue.is_empty(), all_written, "appended through {appended}, written through {written}");
         let oldest: u64 = self.in_flight.front().map_or(self.next_batch, |write| write.sequence);
         assert!(self.synced_before <= oldest, "batch {oldest} is in flight, and not on stable storage");
-        let refused: bool = self.in_flight.iter().any(|write| write.refused);
-        assert!(!refused || self.refused_until.is_some(), "a write for which the disk had no room is tried again");
+        let hit_full_disk: bool = self.in_flight.iter().any(|write| write.hit_full_disk);
+        assert!(
+            !hit_full_disk || self.retry_writes_at.is_some(),
+            "a write for which the disk had no room is tried again"
+        );
     }
 
     /// Takes frames to be written. They must follow the last ones.
@@ -196,15 +209,15 @@ impl LogWriter {
 
     fn on_completion(&mut self, done: Done) {
         let (what, error) = match done {
-            Done::Write { id, result: Ok(()) } => return self.write_done(id),
-            Done::Write { id, result: Err(WriteError::NoSpace) } => return self.write_refused(id),
+            Done::Write { id, result: Ok(()) } => return self.on_write_done(id),
+            Done::Write { id, result: Err(WriteError::NoSpace) } => return self.on_disk_full(id),
             Done::Write { result: Err(WriteError::Failed(e)), .. } => ("writing a batch".into(), e),
-            Done::Sync { id, result: Ok(()) } => return self.sync_done(id),
+            Done::Sync { id, result: Ok(()) } => return self.on_sync_done(id),
             Done::Sync { result: Err(e), .. } => ("syncing a segment".into(), e),
             Done::Prepared { segment, result } => {
-                return self.segments.prepared(segment, result, self.now, self.config.retry_after);
+                return self.segments.on_prepared(segment, result, self.now, self.config.retry_after);
             }
-            Done::Deleted { result: Ok(()), .. } => return self.segments.deleted(),
+            Done::Deleted { result: Ok(()), .. } => return self.segments.on_deleted(),
             Done::Deleted { segment, result: Err(e) } => (format!("removing segment {segment:016x}"), e),
         };
         self.failed.get_or_insert(LogFailed { what, error, durable: self.durable });
@@ -219,12 +232,12 @@ impl LogWriter {
         self.in_flight.iter_mut().find(|w| w.id == id).expect("an answer to a write that was asked for")
     }
 
-    fn write_done(&mut self, id: u64) {
+    fn on_write_done(&mut self, id: u64) {
         let write = self.in_flight_mut(id);
         assert!(!write.done, "a write is answered once");
         write.done = true;
-        let InFlight { since, synced, last, .. } = *write;
-        self.measures.record_latency(self.now, since, synced, self.config.slow_write);
+        let InFlight { started_at, synced, last, .. } = *write;
+        self.metrics.record_latency(self.now, started_at, synced, self.config.slow_write);
         inject_bug!(self.config.bug, AckOutOfOrder => self.durable = self.durable.max(last));
         while self.in_flight.front().is_some_and(|w| w.done) {
             let write = self.in_flight.pop_front().expect("the front was just seen");
@@ -235,50 +248,50 @@ impl LogWriter {
                 self.stable = self.durable;
             }
         }
-        if !self.in_flight.iter().any(|w| w.refused) {
-            self.refused_until = None;
+        if !self.in_flight.iter().any(|w| w.hit_full_disk) {
+            self.retry_writes_at = None;
         }
         if self.in_flight.is_empty() {
             self.idle_since = self.now;
         }
     }
 
-    /// Schedules another attempt at a write for which the disk had no room. Until then nothing else is written.
-    fn write_refused(&mut self, id: u64) {
-        self.in_flight_mut(id).refused = true;
-        self.refused_until = Some(self.now.plus(self.config.retry_after));
+    /// Schedules another attempt at a write for which the disk had no space. Until then nothing else is written.
+    fn on_disk_full(&mut self, id: u64) {
+        self.in_flight_mut(id).hit_full_disk = true;
+        self.retry_writes_at = Some(self.now.plus(self.config.retry_after));
     }
 
     /// Returns the next write to try again after the disk was full, in order, once it is time.
-    fn poll_refused(&mut self) -> Option<LogOp> {
-        if self.refused_until.is_some_and(|until| self.now < until) {
+    fn poll_retry(&mut self) -> Option<LogOp> {
+        if self.retry_writes_at.is_some_and(|until| self.now < until) {
             return None;
         }
-        let write = self.in_flight.iter_mut().find(|w| w.refused)?;
-        write.refused = false;
-        write.since = self.now;
+        let write = self.in_flight.iter_mut().find(|w| w.hit_full_disk)?;
+        write.hit_full_disk = false;
+        write.started_at = self.now;
         Some(LogOp::Write(write.op.clone()))
     }
 
-    fn sync_done(&mut self, id: u64) {
+    fn on_sync_done(&mut self, id: u64) {
         let syncing = self.syncing.take().expect("an answer to a sync that was asked for");
         assert_eq!(id, syncing.id, "one sync at a time");
-        self.measures.record_latency(self.now, syncing.since.plus(syncing.stalled), true, self.config.slow_write);
+        self.metrics.record_latency(self.now, syncing.started_at.plus(syncing.stalled), true, self.config.slow_write);
         self.synced_before = self.synced_before.max(syncing.covers);
         self.stable = self.stable.max(syncing.through.min(self.durable));
         // Batches that still need a sync are acknowledged after this one began.
-        self.unsynced_since = syncing.since;
+        self.unsynced_since = syncing.started_at;
         self.idle_since = self.now;
     }
 
     /// Leaves this much time out of the measured duration of the writes and the sync in flight.
     pub fn discount_stall(&mut self, stall: Duration) {
-        self.in_flight.iter_mut().for_each(|write| write.since = write.since.plus(stall));
+        self.in_flight.iter_mut().for_each(|write| write.started_at = write.started_at.plus(stall));
         self.syncing.iter_mut().for_each(|syncing| syncing.stalled += stall);
     }
 
     pub fn measures(&self) -> &LogMeasures {
-        &self.measures
+        &self.metrics
     }
 
     pub(crate) fn take_growth(&mut self) -> u64 {
@@ -286,7 +299,7 @@ impl LogWriter {
     }
 
     pub fn reset_measures(&mut self) {
-        self.measures = LogMeasures::default();
+        self.metrics = LogMeasures::default();
     }
 
     /// Advances the clock. Call it before appending, and when [`next_deadline`](Self::next_deadline) has come.
@@ -333,10 +346,10 @@ impl LogWriter {
         self.is_idle() && self.synced_before == self.next_batch
     }
 
-    /// Returns false if the disk is so full that new transactions should be refused. It turns false while everything
-    /// accepted still has room, and true again when a next segment could be made.
+    /// Returns false if the disk is so full that new transactions should be rejected. It turns false while everything
+    /// accepted still has space, and true again when a next segment could be made.
     pub fn has_room(&self) -> bool {
-        if self.refused_until.is_some() {
+        if self.retry_writes_at.is_some() {
             return false;
         }
         if !self.segments.is_full() {
@@ -344,7 +357,7 @@ impl LogWriter {
         }
         // Frames that do not combine well can take three times their length, padding included.
         let waiting = 3 * self.queue.bytes() as u64 + 2 * BLOCK as u64;
-        self.mark.is_none() && self.segments.room() >= waiting.saturating_add(self.config.reserve_bytes)
+        self.mark.is_none() && self.segments.free_bytes() >= waiting.saturating_add(self.config.reserve_bytes)
     }
 
     /// The log through `zxid` is no longer needed: a snapshot holds it.
@@ -425,11 +438,11 @@ impl LogWriter {
         !self.segments.next_is_ready() && (half_used || self.must_rotate())
     }
 
-    /// Returns true if appended transactions wait for room on a full disk, and no other request is in flight.
+    /// Returns true if appended transactions wait for space on a full disk, and no other request is in flight.
     pub fn waits_for_space(&self) -> bool {
         let no_segment = self.segments.is_full() && self.waits_for_segment();
-        let refused = !self.in_flight.is_empty() && self.in_flight.iter().all(|w| w.refused);
-        self.syncing.is_none() && (refused || no_segment && self.in_flight.is_empty())
+        let hit_full_disk = !self.in_flight.is_empty() && self.in_flight.iter().all(|w| w.hit_full_disk);
+        self.syncing.is_none() && (hit_full_disk || no_segment && self.in_flight.is_empty())
     }
 
     /// Asks for everything written so far to be made durable, also under a policy that does not sync by itself.
@@ -450,7 +463,7 @@ impl LogWriter {
 
     /// Returns true if nothing is left to be done after [`finish`](Self::finish).
     pub fn is_finished(&self) -> bool {
-        self.is_synced() && self.seal_due().is_none()
+        self.is_synced() && self.seal_due_at().is_none()
     }
 
     /// Returns the next request to the device, if one is due.
@@ -461,7 +474,9 @@ impl LogWriter {
     }
 
     fn next_op(&mut self) -> Option<LogOp> {
-        if let Some(error) = self.segments.failure().filter(|_| self.waits_for_segment()) {
+        if let Some(error) = self.segments.failure()
+            && self.waits_for_segment()
+        {
             let what = "creation of the next log segment, which appended transactions are waiting for".to_owned();
             self.failed.get_or_insert(LogFailed { what, error: error.to_owned(), durable: self.durable });
         }
@@ -480,43 +495,43 @@ impl LogWriter {
     }
 
     /// Returns the time at which [`tick`](Self::tick) is due next, and the reason. Call it after
-    /// [`poll_op`](Self::poll_op): work that was due before has then been started, or waits for an answer.
+    /// [`poll_op`](Self::poll_op): work that was due before has then been started, or waits for a completion.
     pub fn next_deadline(&self) -> Option<(Instant, &'static str)> {
         let due = [
             (self.segments.retry_at(self.waits_for_segment()), "next attempt to create a log segment"),
-            (self.refused_until, "next attempt to write a batch"),
-            (self.sync_due(), "periodic log fsync"),
-            (self.seal_due(), "seal of an idle log"),
-            (self.delay_ends(), "log batch delay"),
+            (self.retry_writes_at, "next attempt to write a batch"),
+            (self.sync_due_at(), "periodic log fsync"),
+            (self.seal_due_at(), "seal of an idle log"),
+            (self.batch_delay_ends_at(), "log batch delay"),
         ];
-        let coming = due.into_iter().filter_map(|(at, why)| Some((at.filter(|at| *at > self.now)?, why)));
+        let coming = due.into_iter().filter_map(|(at, reason)| Some((at.filter(|at| *at > self.now)?, reason)));
         coming.min_by_key(|(at, _)| *at)
     }
 
-    fn delay_ends(&self) -> Option<Instant> {
+    fn batch_delay_ends_at(&self) -> Option<Instant> {
         let waits =
             !self.frozen && !self.queue.is_empty() && self.in_flight.is_empty() && !self.config.batch_delay.is_zero();
         waits.then(|| self.queued_since.plus(self.config.batch_delay))
     }
 
-    fn sync_due(&self) -> Option<Instant> {
+    fn sync_due_at(&self) -> Option<Instant> {
         match self.config.durability {
-            Durability::Interval(every) if self.synced_before < self.next_batch && self.syncing.is_none() => {
-                Some(self.unsynced_since.plus(every))
+            Durability::Interval(interval) if self.synced_before < self.next_batch && self.syncing.is_none() => {
+                Some(self.unsynced_since.plus(interval))
             }
             _ => None,
         }
     }
 
     /// A seal says "all before is durable", so it waits until that is true.
-    fn seal_due(&self) -> Option<Instant> {
-        let wanted = self.kind != BatchKind::Seal || self.committed_moved();
+    fn seal_due_at(&self) -> Option<Instant> {
+        let wanted = self.kind != BatchKind::Seal || self.has_unlogged_commit();
         let due = wanted && !self.frozen && self.is_synced();
         // A mark is sealed at once. If it were corrupted with no batch after it, it would look like a torn write, and
         // the discarded history would return.
         let marked = matches!(self.kind, BatchKind::Cut | BatchKind::Restart);
-        let after = if marked { Some(Duration::ZERO) } else { self.config.seal_after };
-        after.filter(|_| due && self.has_room_for_seal()).map(|after| self.idle_since.plus(after))
+        let delay = if marked { Duration::ZERO } else { self.config.seal_after? };
+        (due && self.has_space_for_seal()).then(|| self.idle_since.plus(delay))
     }
 
     fn poll_sync(&mut self) -> Option<LogOp> {
@@ -526,14 +541,15 @@ impl LogWriter {
         }
         // A sync covers the writes that have ended; the ones in progress belong to the next.
         let covers = self.in_flight.front().map_or(self.next_batch, |w| w.sequence);
-        let due = self.sync_due().is_some_and(|at| self.now >= at);
+        let due = self.sync_due_at().is_some_and(|at| self.now >= at);
         let wanted = (self.sync_wanted || self.finishing) && self.in_flight.is_empty();
         if !(due || wanted || self.must_sync_to_rotate()) || covers <= self.synced_before {
             return None;
         }
         self.sync_wanted &= !wanted;
         let id = self.take_id();
-        self.syncing = Some(Syncing { id, covers, through: self.durable, since: self.now, stalled: Duration::ZERO });
+        self.syncing =
+            Some(Syncing { id, covers, through: self.durable, started_at: self.now, stalled: Duration::ZERO });
         let segment = self.segments.current().map_or(0, |current| current.header.sequence);
         Some(LogOp::Sync { id, segment })
     }
@@ -544,17 +560,17 @@ impl LogWriter {
     }
 
     fn must_rotate(&self) -> bool {
-        self.mark.is_some() || (!self.queue.is_empty() && !self.fits())
+        self.mark.is_some() || (!self.queue.is_empty() && !self.next_frame_fits())
     }
 
-    /// Returns true if the next frame has room in the current segment.
-    fn fits(&self) -> bool {
-        padded(BATCH_HEADER + self.queue.first_len()) as u64 <= self.segments.room()
+    /// Returns true if the next frame fits into the current segment.
+    fn next_frame_fits(&self) -> bool {
+        padded(BATCH_HEADER + self.queue.first_len()) as u64 <= self.segments.free_bytes()
     }
 
     fn poll_write(&mut self) -> Option<LogOp> {
-        if self.refused_until.is_some() {
-            return self.poll_refused();
+        if self.retry_writes_at.is_some() {
+            return self.poll_retry();
         }
         let full = self.in_flight.len() >= self.config.writes_in_flight;
         if full || self.frozen || self.last_mark >= self.synced_before {
@@ -564,26 +580,26 @@ impl LogWriter {
             return self.write_mark();
         }
         if self.queue.is_empty() {
-            let due = self.seal_due().is_some_and(|at| self.now >= at);
-            let fits = due && (self.segments.room() >= BLOCK as u64 || self.try_rotate(self.written, false));
-            return fits.then(|| self.start_batch(BatchKind::Seal, self.written, None));
+            let due = self.seal_due_at().is_some_and(|at| self.now >= at);
+            let can_seal = due && (self.segments.free_bytes() >= BLOCK as u64 || self.try_rotate(self.written, false));
+            return can_seal.then(|| self.start_batch(BatchKind::Seal, self.written, None));
         }
-        if self.delay_ends().is_some_and(|at| self.now < at) && self.queue.bytes() < self.config.batch_bytes {
+        if self.batch_delay_ends_at().is_some_and(|at| self.now < at) && self.queue.bytes() < self.config.batch_bytes {
             return None;
         }
-        if !self.fits() {
+        if !self.next_frame_fits() {
             self.segments.require(padded(BATCH_HEADER + self.queue.first_len()) as u64);
             if !self.try_rotate(self.written, false) {
                 return None;
             }
-            if !self.fits() {
+            if !self.next_frame_fits() {
                 // The segment at hand is too small for this frame: it is skipped, with a seal so that the chain of
                 // batches leads through it.
                 return Some(self.start_batch(BatchKind::Seal, self.written, None));
             }
         }
-        let room = (self.config.batch_bytes as u64).min(self.segments.room()) as usize - BATCH_HEADER;
-        let taken = self.queue.take(room);
+        let max_bytes = (self.config.batch_bytes as u64).min(self.segments.free_bytes()) as usize - BATCH_HEADER;
+        let taken = self.queue.take(max_bytes);
         Some(self.start_batch(BatchKind::Frames, self.written, Some(taken)))
     }
 
@@ -652,7 +668,7 @@ impl LogWriter {
         self.queued_since = self.now;
         self.segments.advance(batch.padded_len() as u64);
         self.growth += batch.padded_len() as u64;
-        self.measures.record_batch(batch.header.frames, batch.padded_len());
+        self.metrics.record_batch(batch.header.frames, batch.padded_len());
         // Cuts and restarts are made durable under every policy, before anything follows them.
         let synced =
             self.config.durability == Durability::Always || matches!(kind, BatchKind::Cut | BatchKind::Restart);
@@ -660,8 +676,16 @@ impl LogWriter {
         inject_bug!(self.config.bug, AckBeforeSync => sync = false);
         let SegmentHeader { sequence: segment, len: segment_len, .. } = current.header;
         let op = WriteOp { id, segment, segment_len, offset: current.offset, sync, batch };
-        let write =
-            InFlight { id, sequence, last, synced, done: false, since: self.now, op: op.clone(), refused: false };
+        let write = InFlight {
+            id,
+            sequence,
+            last,
+            synced,
+            done: false,
+            started_at: self.now,
+            op: op.clone(),
+            hit_full_disk: false,
+        };
         self.in_flight.push_back(write);
         LogOp::Write(op)
     }

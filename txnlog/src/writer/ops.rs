@@ -7,7 +7,7 @@ use std::io;
 use std::ops::Range;
 use std::sync::Arc;
 
-/// One request to a device; `id` or `segment` comes back with the answer. Requests are carried out in order where they
+/// One request to a device; `id` or `segment` comes back in its [`Done`]. Requests are carried out in order where they
 /// concern the same file.
 #[derive(Debug)]
 pub enum LogOp {
@@ -30,7 +30,7 @@ pub struct WriteOp {
     pub segment_len: u64,
     /// Offset in the segment, in bytes; a multiple of 4 KiB.
     pub offset: u64,
-    /// The write must be durable before it is answered.
+    /// The write must be durable before it completes.
     pub sync: bool,
     pub batch: BatchWrite,
 }
@@ -42,6 +42,7 @@ impl WriteOp {
     }
 }
 
+/// A segment to be created. See [`SegmentHeader`](crate::format::SegmentHeader) for its number, generation and length.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct PrepareOp {
     pub segment: u64,
@@ -97,10 +98,11 @@ impl BatchWrite {
 /// Reason why a batch was not written, or a segment not made.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum WriteError {
-    /// There is no room for it. That can happen to a batch even if its segment was filled with zeros: some file systems
-    /// never write in place. Nothing that was written before is affected. It is tried again, from its beginning.
+    /// There is no space for it. That can happen to a batch even if its segment was filled with zeros: some file
+    /// systems never write in place. Nothing that was written before is affected. It is tried again, from its
+    /// beginning.
     NoSpace,
-    /// Anything else ends the log.
+    /// Any other error. It is fatal for a batch; the creation of a segment is retried.
     Failed(String),
 }
 
@@ -113,12 +115,12 @@ impl From<io::Error> for WriteError {
 /// The result of a [`LogOp`].
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Done {
-    /// To [`LogOp::Write`].
+    /// Completes [`LogOp::Write`].
     Write { id: u64, result: Result<(), WriteError> },
-    /// To [`LogOp::Sync`].
+    /// Completes [`LogOp::Sync`].
     Sync { id: u64, result: Result<(), String> },
-    /// To [`LogOp::Prepare`]: the segment is on the disk under its name, and open.
+    /// Completes [`LogOp::Prepare`]: the segment is on the disk under its name, and open.
     Prepared { segment: u64, result: Result<(), WriteError> },
-    /// To [`LogOp::Delete`].
+    /// Completes [`LogOp::Delete`].
     Deleted { segment: u64, result: Result<(), String> },
 }

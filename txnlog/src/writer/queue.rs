@@ -1,7 +1,7 @@
 //! Frames that wait to be written.
 
 use super::ops::Part;
-use ringkeeper_protocol::frame::{FrameBatch, Frames};
+use ringkeeper_protocol::frame::{FrameBatch, FrameBuf, Frames};
 use ringkeeper_protocol::ids::Zxid;
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -10,18 +10,21 @@ use std::sync::Arc;
 #[derive(Default)]
 pub(crate) struct Queue {
     batches: VecDeque<Arc<FrameBatch>>,
-    /// Bytes of the first batch that are taken already, a frame boundary.
-    taken: usize,
-    /// Frames that these bytes hold.
-    taken_frames: u32,
+    /// Offset in the first batch of the first frame that is still queued.
+    front_offset: usize,
+    /// Number of frames before that offset.
+    front_frames_taken: u32,
+    /// Total length of the queued frames.
     bytes: usize,
 }
 
 /// Frames that one write takes from the queue.
 pub(crate) struct TakenFrames {
+    /// One range for each appended batch that the frames come from.
     pub(crate) parts: Vec<Part>,
     pub(crate) bytes: usize,
     pub(crate) frames: u32,
+    /// Zxid of the last frame.
     pub(crate) last: Zxid,
 }
 
@@ -39,22 +42,22 @@ impl Queue {
         self.bytes
     }
 
-    /// Length of the first frame, the least that a write must have room for; 0 if nothing waits.
+    /// Returns the length of the first frame, which is the smallest payload of the next write; 0 if the queue is empty.
     pub(crate) fn first_len(&self) -> usize {
         self.rest_of_first().next().map_or(0, |f| f.as_bytes().len())
     }
 
     /// The frames of the first batch that are not taken yet.
     fn rest_of_first(&self) -> Frames<'_> {
-        Frames { rest: self.batches.front().map_or(&[][..], |b| &b.as_bytes()[self.taken..]) }
+        Frames { rest: self.batches.front().map_or(&[][..], |b| &b.as_bytes()[self.front_offset..]) }
     }
 
-    /// Takes frames of up to `room` bytes together, at least one. The queue must not be empty.
-    pub(crate) fn take(&mut self, room: usize) -> TakenFrames {
+    /// Takes as many frames as fit into `max_bytes`, but at least one. The queue must not be empty.
+    pub(crate) fn take(&mut self, max_bytes: usize) -> TakenFrames {
         let first = self.rest_of_first().next().expect("take() is called when something waits").zxid();
         let mut taken = TakenFrames { parts: Vec::new(), bytes: 0, frames: 0, last: first };
-        while !self.batches.is_empty() && (taken.bytes < room || taken.frames == 0) {
-            if !self.take_from_first(room, &mut taken) {
+        while !self.batches.is_empty() && (taken.bytes < max_bytes || taken.frames == 0) {
+            if !self.take_from_first(max_bytes, &mut taken) {
                 break;
             }
         }
@@ -62,17 +65,22 @@ impl Queue {
         taken
     }
 
-    /// Moves frames of the first batch; false if not all of them had room.
-    fn take_from_first(&mut self, room: usize, taken: &mut TakenFrames) -> bool {
+    /// Takes the first frame. The queue must not be empty.
+    fn take_one(&mut self) -> TakenFrames {
+        self.take(self.first_len())
+    }
+
+    /// Moves frames of the first batch into `taken`. Returns true if that batch is used up.
+    fn take_from_first(&mut self, max_bytes: usize, taken: &mut TakenFrames) -> bool {
         let batch = Arc::clone(&self.batches[0]);
-        let rest = batch.as_bytes().len() - self.taken;
-        let (mut bytes, mut frames, mut last) = (rest, batch.count() - self.taken_frames, batch.last());
-        let whole = taken.bytes + rest <= room;
-        if !whole {
+        let rest = batch.as_bytes().len() - self.front_offset;
+        let (mut bytes, mut frames, mut last) = (rest, batch.count() - self.front_frames_taken, batch.last());
+        let all_fit = taken.bytes + rest <= max_bytes;
+        if !all_fit {
             (bytes, frames) = (0, 0);
             for frame in self.rest_of_first() {
                 let len = frame.as_bytes().len();
-                if taken.bytes + bytes + len > room && taken.frames + frames > 0 {
+                if taken.bytes + bytes + len > max_bytes && taken.frames + frames > 0 {
                     break;
                 }
                 bytes += len;
@@ -83,31 +91,32 @@ impl Queue {
         if frames == 0 {
             return false;
         }
-        taken.parts.push(Part { batch, range: self.taken..self.taken + bytes });
+        taken.parts.push(Part { batch, range: self.front_offset..self.front_offset + bytes });
         taken.bytes += bytes;
         taken.frames += frames;
         taken.last = last;
         if bytes == rest {
             self.batches.pop_front();
-            self.taken = 0;
-            self.taken_frames = 0;
+            self.front_offset = 0;
+            self.front_frames_taken = 0;
             return true;
         }
-        self.taken += bytes;
-        self.taken_frames += frames;
+        self.front_offset += bytes;
+        self.front_frames_taken += frames;
         false
     }
 
-    /// Drops everything after `to`. Only whole appended batches or whole frames are dropped, never a part of a frame.
+    /// Drops the frames after `to`. Appended batches are shared and cannot be shortened, so the other frames are
+    /// copied.
     pub(crate) fn drop_after(&mut self, to: Zxid) {
         let mut kept = Queue::default();
         while !self.batches.is_empty() {
-            let next = self.take(0);
+            let next = self.take_one();
             if next.last > to {
                 break;
             }
             let bytes = &next.parts[0].batch.as_bytes()[next.parts[0].range.clone()];
-            let mut buf = ringkeeper_protocol::frame::FrameBuf::new();
+            let mut buf = FrameBuf::new();
             buf.extend_from_slice(bytes);
             kept.push(Arc::new(FrameBatch::new(buf)));
         }

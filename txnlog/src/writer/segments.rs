@@ -57,15 +57,15 @@ enum Next {
     /// To be asked for as soon as that is [allowed](Permit).
     #[default]
     Wanted,
-    /// Being prepared. `full`: the disk had no room for it before.
+    /// Being prepared. `full`: the disk had no space for it before.
     Preparing { header: SegmentHeader, full: bool },
     /// On the disk and open.
     Ready(SegmentHeader),
     /// The disk is full; to be asked for again at the given time.
     NoSpace { retry_at: Instant },
     /// It could not be written, for example because of a bad block. It is requested again as another file, after a
-    /// pause that doubles with each failure, or at `if_urgent` if transactions wait for it.
-    Failed { retry_at: Instant, if_urgent: Instant },
+    /// pause that doubles with each failure, or at `urgent_retry_at` if transactions wait for it.
+    Failed { retry_at: Instant, urgent_retry_at: Instant },
 }
 
 /// Permission to make the next segment, which the log gives when it has checked the disk space.
@@ -96,6 +96,16 @@ pub struct Chain {
     pub blank: Option<u64>,
 }
 
+/// Everything that the result of [`Segments::retire`] depends on.
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct RetireInputs {
+    released: Zxid,
+    next_sequence: u64,
+    /// The first batch of the current segment is on stable storage.
+    is_start_synced: bool,
+}
+
+/// Tracks each segment from its preparation until it is reused or deleted.
 #[derive(Default)]
 pub(crate) struct Segments {
     chain: Chain,
@@ -105,17 +115,19 @@ pub(crate) struct Segments {
     /// Retired segments through this number are not kept for reuse: their space is needed.
     unwanted_through: u64,
     /// Number of segments that the log filled between the last two snapshots.
-    interval: usize,
+    segments_per_snapshot: usize,
     /// Removals in flight.
     deleting: usize,
     /// What the last [`Segments::retire`] depended on.
-    retired_for: Option<(Zxid, u64, bool)>,
+    retired_for: Option<RetireInputs>,
     next: Next,
     permit: Permit,
     /// Length that the next segment must have at least.
     min_len: u64,
+    /// Random seed of the generations.
     salt: u64,
-    prepared: u64,
+    /// Number of prepare requests so far, which makes each generation unique.
+    prepare_count: u64,
     /// Number of attempts to make the next segment that have failed in a row.
     failures: u32,
     last_error: String,
@@ -145,7 +157,7 @@ impl Segments {
     }
 
     /// Bytes left in the current segment.
-    pub(crate) fn room(&self) -> u64 {
+    pub(crate) fn free_bytes(&self) -> u64 {
         self.chain.current.map_or(0, |c| c.header.len - c.offset)
     }
 
@@ -153,6 +165,7 @@ impl Segments {
         matches!(self.next, Next::Ready(_))
     }
 
+    /// Returns true if the disk had no space for the next segment.
     pub(crate) fn is_full(&self) -> bool {
         matches!(self.next, Next::NoSpace { .. } | Next::Preparing { full: true, .. })
     }
@@ -160,7 +173,7 @@ impl Segments {
     pub(crate) fn retry_at(&self, urgent: bool) -> Option<Instant> {
         match self.next {
             Next::NoSpace { retry_at } => Some(retry_at),
-            Next::Failed { if_urgent, .. } if urgent => Some(if_urgent),
+            Next::Failed { urgent_retry_at, .. } if urgent => Some(urgent_retry_at),
             Next::Failed { retry_at, .. } => Some(retry_at),
             _ => None,
         }
@@ -171,7 +184,7 @@ impl Segments {
         (self.failures >= MAX_PREPARE_ATTEMPTS).then_some(&self.last_error)
     }
 
-    /// Makes sure that the next segment has room for a batch of this size, also if that is more than usual.
+    /// Makes sure that the next segment has space for a batch of this size, also if that is more than usual.
     pub(crate) fn require(&mut self, batch: u64) {
         self.min_len = self.min_len.max(batch + BLOCK as u64);
     }
@@ -200,9 +213,9 @@ impl Segments {
         let sequence = self.chain.next_sequence;
         // A blank segment found at start has the number already. If its length does not fit, the new one replaces it.
         let blank = self.chain.blank.take().filter(|&blank_len| blank_len == len).map(|_| sequence);
-        let reuse = blank.or_else(|| self.reusable(len));
-        self.prepared += 1;
-        let generation = generation(self.salt, self.prepared);
+        let reuse = blank.or_else(|| self.take_reusable(len));
+        self.prepare_count += 1;
+        let generation = generation(self.salt, self.prepare_count);
         self.next = Next::Preparing { header: SegmentHeader { generation, sequence, len }, full: self.is_full() };
         Some(LogOp::Prepare(PrepareOp {
             segment: sequence,
@@ -223,6 +236,7 @@ impl Segments {
         is_new
     }
 
+    /// Returns true while the next segment waits for [`Segments::allow_next`].
     pub(crate) fn is_held(&self) -> bool {
         self.permit == Permit::Pending
     }
@@ -250,12 +264,12 @@ impl Segments {
     }
 
     /// Takes the oldest retired segment, if it has this length.
-    fn reusable(&mut self, len: u64) -> Option<u64> {
+    fn take_reusable(&mut self, len: u64) -> Option<u64> {
         let &(_, oldest_len) = self.retired.front()?;
         if oldest_len == len { self.retired.pop_front().map(|(s, _)| s) } else { None }
     }
 
-    pub(crate) fn prepared(
+    pub(crate) fn on_prepared(
         &mut self,
         segment: u64,
         result: Result<(), WriteError>,
@@ -273,7 +287,7 @@ impl Segments {
                 self.failures += 1;
                 self.last_error = error;
                 let later = retry_after * (1 << self.failures.min(MAX_BACKOFF_DOUBLINGS));
-                Next::Failed { retry_at: now.plus(later), if_urgent: now.plus(retry_after) }
+                Next::Failed { retry_at: now.plus(later), urgent_retry_at: now.plus(retry_after) }
             }
         };
         if !matches!(self.next, Next::Failed { .. }) {
@@ -294,7 +308,7 @@ impl Segments {
     }
 
     /// Notes that the file of this segment was removed from outside. Nothing more is written to it.
-    pub(crate) fn lost(&mut self, sequence: u64) {
+    pub(crate) fn mark_lost(&mut self, sequence: u64) {
         if self.next_is_ready() && sequence == self.chain.next_sequence {
             self.next = Next::Wanted;
         }
@@ -326,8 +340,8 @@ impl Segments {
     /// Retires the segments that recovery from a snapshot of `zxid` or later would not read.
     pub(crate) fn retire(&mut self, zxid: Zxid, synced_before: u64, bug: InjectedBug) {
         // This runs for every write, and a long retention keeps thousands of segments.
-        let is_begun = self.chain.segments.back().and_then(|s| s.first).is_some_and(|f| f.batch < synced_before);
-        let inputs = (zxid, self.chain.next_sequence, is_begun);
+        let is_start_synced = self.chain.segments.back().and_then(|s| s.first).is_some_and(|f| f.batch < synced_before);
+        let inputs = RetireInputs { released: zxid, next_sequence: self.chain.next_sequence, is_start_synced };
         if self.retired_for.replace(inputs) != Some(inputs) {
             self.retire_oldest(self.first_needed(zxid, synced_before, bug));
         }
@@ -371,7 +385,7 @@ impl Segments {
         // The last one that has to go becomes the next segment, if one is to be made.
         let is_reused = segment == self.unwanted_through && self.permit == Permit::Given && self.chain.blank.is_none();
         let is_unwanted = segment <= self.unwanted_through && !(is_reused && len >= self.min_len);
-        let is_surplus = self.retired.len() > config.recycle.max(self.interval);
+        let is_surplus = self.retired.len() > config.recycle.max(self.segments_per_snapshot);
         (is_unwanted || is_surplus || len != config.segment_bytes).then(|| {
             self.retired.pop_front();
             self.deleting += 1;
@@ -379,7 +393,7 @@ impl Segments {
         })
     }
 
-    pub(crate) fn deleted(&mut self) {
+    pub(crate) fn on_deleted(&mut self) {
         self.deleting -= 1;
     }
 
@@ -387,8 +401,8 @@ impl Segments {
         self.deleting > 0 || self.retired.front().is_some_and(|&(segment, _)| segment <= self.unwanted_through)
     }
 
-    pub(crate) fn set_interval(&mut self, segments: usize) {
-        self.interval = segments;
+    pub(crate) fn set_segments_per_snapshot(&mut self, segments: usize) {
+        self.segments_per_snapshot = segments;
     }
 
     /// Frees the space of the segments through this number, which no recovery may need.

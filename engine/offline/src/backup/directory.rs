@@ -20,7 +20,10 @@ use std::path::{Path, PathBuf};
 
 pub(super) const IDENTITY_FILE: &str = "backup.json";
 const FORMAT: u64 = 1;
+/// Unit of `st_blocks`, on every file system.
+const STAT_BLOCK_BYTES: u64 = 512;
 
+/// An open backup directory.
 pub struct BackupDir {
     pub path: PathBuf,
     /// 0 until the first run has reached a server.
@@ -73,14 +76,17 @@ impl BackupDir {
 
     /// Opens or begins a backup, and locks it against other writers.
     pub(super) fn lock(path: &Path) -> anyhow::Result<BackupDir> {
-        let (file, is_new) = (path.join(IDENTITY_FILE), !path.exists());
+        let file = path.join(IDENTITY_FILE);
+        let is_new = !path.exists();
         if !file.exists() {
-            lost_identity_error(path).map_or(Ok(()), Err)?;
+            if let Some(error) = lost_identity_error(path) {
+                return Err(error);
+            }
             fs::create_dir_all(path).with_context(|| format!("creating {}", path.display()))?;
             let names = names(path).with_context(|| format!("reading {}", path.display()))?;
             // Release 0.2.0 left `backup.json.tmp` on a full disk.
             if let Some(name) =
-                names.iter().find(|name| !IGNORED_NAMES.contains(&&***name) && !name.starts_with(IDENTITY_FILE))
+                names.iter().find(|name| !IGNORED_NAMES.contains(&name.as_str()) && !name.starts_with(IDENTITY_FILE))
             {
                 anyhow::bail!("{} is not empty (it contains {name}): choose another directory", path.display());
             }
@@ -104,6 +110,7 @@ impl BackupDir {
 
     /// Removes what a first run has created, if it has not reached a server.
     pub(super) fn remove_if_unused(&self) {
+        // Errors only skip the cleanup: the caller is about to report why the run has failed.
         let is_unused = self.identity.metadata().is_ok_and(|file| file.len() == 0)
             && self.inventory().is_ok_and(|inventory| inventory.reached == Zxid::ZERO);
         if is_unused && self.remove(IDENTITY_FILE).is_ok() && self.is_new {
@@ -149,7 +156,9 @@ impl BackupDir {
         let mut contents = Contents { inventory: inventory.clone(), file_info: BTreeMap::new(), damaged: Vec::new() };
         for file in inventory.files() {
             match self.file_info(file) {
-                Ok(file_info) => drop(contents.file_info.insert(file, file_info)),
+                Ok(file_info) => {
+                    contents.file_info.insert(file, file_info);
+                }
                 Err(error) => contents.exclude(file, error)?,
             }
         }
@@ -185,7 +194,7 @@ impl BackupDir {
 
     /// Returns the disk space that a file takes; 0 if that is not known.
     pub(super) fn disk_bytes(&self, file: DataFile) -> u64 {
-        fs::metadata(self.path.join(file.name())).map_or(0, |metadata| metadata.blocks() * 512)
+        fs::metadata(self.path.join(file.name())).map_or(0, |metadata| metadata.blocks() * STAT_BLOCK_BYTES)
     }
 
     /// As [`BackupDir::file_info`], but a truncated file is an error.
@@ -243,7 +252,11 @@ impl BackupDir {
             self.set_corrupt_marker(&name, false);
             Ok(sync_directory(&self.path)?)
         });
-        written.inspect_err(|_| drop(self.remove(&tmp))).with_context(|| format!("writing {}", path.display()))
+        if written.is_err() {
+            // If this fails too, the next run removes the file.
+            let _ = self.remove(&tmp);
+        }
+        written.with_context(|| format!("writing {}", path.display()))
     }
 
     /// Removes a file, if it exists, and its marker.
@@ -266,7 +279,9 @@ fn read_identity(mut file: &File, dir: &Path) -> anyhow::Result<u64> {
     let identity: Value = match serde_json::from_slice(&text) {
         Ok(identity) => identity,
         Err(error) => {
-            lost_identity_error(dir).map_or(Ok(()), Err)?;
+            if let Some(error) = lost_identity_error(dir) {
+                return Err(error);
+            }
             return if text.is_empty() { Ok(0) } else { Err(error.into()) };
         }
     };
@@ -298,6 +313,7 @@ fn identity_content(ensemble: u64) -> Value {
 
 /// Returns the error for a missing or corrupt `backup.json`, if its content can be derived from the other files.
 fn lost_identity_error(dir: &Path) -> Option<anyhow::Error> {
+    // Any one intact header has the ensemble ID, so unreadable files are skipped.
     let names = names(dir).ok()?.into_iter().filter(|name| matches!(DataFile::parse(name), Some(DataFile::Frames(_))));
     let mut heads = names.filter_map(|name| read_head(&mut File::open(dir.join(name)).ok()?).ok());
     let (file, content) = (dir.join(IDENTITY_FILE), identity_content(heads.next()?.ensemble));

@@ -17,6 +17,8 @@ use std::path::{Path, PathBuf};
 
 const TEMP_FILE: &str = "frames.tmp";
 const BUFFER_BYTES: usize = 1 << 20;
+/// Size of the length field that a frame begins with. The length includes the field.
+const LENGTH_BYTES: usize = 4;
 
 impl From<Head> for Span {
     fn from(head: Head) -> Span {
@@ -41,6 +43,7 @@ pub(super) struct FramesWriter {
     file: Option<BufWriter<Guarded<File>>>,
     reserve: Reserve,
     head: Head,
+    /// The first error, after which nothing more is written.
     error: Option<anyhow::Error>,
 }
 
@@ -66,6 +69,7 @@ impl FramesWriter {
             None => {
                 let file = self.reserve.guard(create(&self.dir.join(TEMP_FILE))?);
                 let file = self.file.insert(BufWriter::with_capacity(BUFFER_BYTES, file));
+                // `finish` fills in the header, when the totals are known.
                 file.write_all(&[0; HEADER])?;
                 file
             }
@@ -115,21 +119,23 @@ pub(super) fn read(path: &Path, mut each: impl FnMut(&Frame<'_>) -> anyhow::Resu
 pub fn read_frames(file: impl Read, each: &mut impl FnMut(&Frame<'_>) -> anyhow::Result<bool>) -> anyhow::Result<()> {
     let mut file = BufReader::with_capacity(BUFFER_BYTES, file);
     let head = read_head(&mut file)?;
-    let (mut last, mut at, mut frame) = (head.prev, HEADER as u64, FrameBuf::new());
+    let mut last = head.prev;
+    let mut at = HEADER as u64;
+    let mut frame = FrameBuf::new();
     for _ in 0..head.frames {
         let offset = || format!("at offset {at}, after transaction {last}");
-        let mut len = [0; 4];
+        let mut len = [0; LENGTH_BYTES];
         read_exact(&mut file, &mut len).with_context(offset)?;
         let frame_len = u32::from_le_bytes(len) as usize;
         anyhow::ensure!(
-            (4..=MAX_LEN).contains(&frame_len),
+            (LENGTH_BYTES..=MAX_LEN).contains(&frame_len),
             "{}: invalid transaction length of {frame_len} bytes",
             offset()
         );
         frame.clear();
         frame.extend_from_slice(&len);
         frame.resize(frame_len, 0);
-        read_exact(&mut file, &mut frame[4..]).with_context(offset)?;
+        read_exact(&mut file, &mut frame[LENGTH_BYTES..]).with_context(offset)?;
         let parsed = Frame::parse(&frame).with_context(offset)?;
         let (prev, zxid) = (parsed.prev_zxid(), parsed.zxid());
         anyhow::ensure!(prev == last, "at offset {at}: transaction {zxid} follows {prev}, not {last}");

@@ -16,6 +16,8 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 /// Time between two heartbeats.
 pub const INTERVAL: Duration = Duration::from_secs(1);
+/// Age beyond which a heartbeat has been missed.
+const MAX_AGE: Duration = INTERVAL.saturating_mul(2);
 /// Prefix of the second line, which holds [`Heartbeat::defers_fsync`]. Earlier releases read only the first line.
 const DEFERS_FSYNC: &str = "defers-fsync=";
 /// The third line, which a graceful shutdown removes. It repeats the checksum of the first line, so it does not apply
@@ -61,13 +63,15 @@ impl Heartbeat {
     ///
     /// A heartbeat may look old only because of clock skew, as on a shared volume, so this waits for the next one.
     pub(crate) fn read_current(data_dir: &Path) -> io::Result<Option<Heartbeat>> {
-        let (first, started) = (Heartbeat::read(data_dir)?, Instant::now());
+        let first = Heartbeat::read(data_dir)?;
+        let started_at = Instant::now();
         let mut newest = first;
         while newest == first && first.is_some_and(|first| !first.is_recent()) {
-            if started.elapsed() > 2 * INTERVAL {
+            if started_at.elapsed() > MAX_AGE {
                 return Err(io::ErrorKind::TimedOut.into());
             }
             std::thread::sleep(INTERVAL / 10);
+            // A read fails if it overlaps a write; the next iteration repeats it.
             newest = Heartbeat::read(data_dir).unwrap_or(first);
         }
         Ok(newest)
@@ -76,14 +80,14 @@ impl Heartbeat {
     /// Returns true if no heartbeat was missed, by this machine's clock.
     fn is_recent(&self) -> bool {
         // The clock may have been set back.
-        self.at.elapsed().unwrap_or_else(|ahead| ahead.duration()) <= 2 * INTERVAL
+        self.at.elapsed().unwrap_or_else(|ahead| ahead.duration()) <= MAX_AGE
     }
 }
 
 /// How a server that is not running has stopped.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Shutdown {
-    /// It left no heartbeat.
+    /// It left no heartbeat that can be read.
     Unknown,
     Crashed,
     /// It shut down this long ago. Earlier releases do not record crashes, so theirs also appear as graceful.
@@ -116,6 +120,7 @@ pub(crate) fn request_snapshot(data_dir: &Path) -> io::Result<File> {
 
 /// Returns true while a backup asks for a snapshot. `file` is from [`Heartbeat::open`].
 pub fn is_snapshot_requested(file: &File) -> bool {
+    // On a file system without record locks, no backup can have made a request.
     fcntl_getlk(file, &FlockType::WriteLock.into())
         .is_ok_and(|held| held.is_some_and(|lock| lock.typ == FlockType::ReadLock))
 }

@@ -112,7 +112,9 @@ impl Inventory {
                 Some(DataFile::Frames(span)) => inventory.spans.push(span),
                 None if name.ends_with(".tmp") => {
                     let is_ours = ["snap.", "frames.", REACHED_PREFIX].iter().any(|prefix| name.starts_with(prefix));
-                    inventory.temporary.extend(is_ours.then_some(name));
+                    if is_ours {
+                        inventory.temporary.push(name);
+                    }
                 }
                 None => {
                     inventory.markers.extend(name.strip_prefix(REACHED_PREFIX).and_then(parse_zxid));
@@ -164,7 +166,7 @@ impl Inventory {
         self.spans.iter().copied().max_by_key(|span| span.last)
     }
 
-    /// Returns the states at which chains begin, oldest first.
+    /// Returns the states at which chains begin, oldest first. `None` is the empty state.
     pub(super) fn bases(&self) -> impl DoubleEndedIterator<Item = Option<Zxid>> {
         let empty_base = self.spans.first().is_some_and(|span| span.prev == Zxid::ZERO).then_some(None);
         empty_base.into_iter().chain(self.snapshots.iter().copied().map(Some))

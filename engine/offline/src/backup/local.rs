@@ -26,6 +26,7 @@ const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(5);
 const COLD_BACKUP_WINDOW: Duration = Duration::from_secs(600);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
+/// A [`Source`] that reads the server's files directly.
 pub struct LocalSource<'a> {
     pub from: &'a Directories,
     /// Called for each transaction.
@@ -39,22 +40,25 @@ impl LocalSource<'_> {
     /// Tries to get a snapshot after which the log is intact, and requests one from a running server if necessary.
     /// Returns true if there is one.
     fn try_snapshot_past_corruption(&self) -> bool {
+        // Any error here yields false, and the caller then reports the corruption that it has found.
         let newest =
             || with_log(self.from, |recovery| Ok(recovery.snapshots().last().map(|(_, zxid)| zxid))).ok().flatten();
-        let is_intact_after = |zxid| read_log(self.from, zxid, &mut None, &mut |_| true).1.is_ok();
-        let (before, started) = (newest(), Instant::now());
+        let is_intact_after = |zxid| read_log(self.from, zxid, &mut None, &mut |_| true).reach.is_ok();
+        let before = newest();
+        let started_at = Instant::now();
         if before.is_some_and(is_intact_after) {
             return true;
         }
+        // The request stays in effect while the returned file is open.
         let request = self.from.in_use().then(|| request_snapshot(&self.from.data));
-        while matches!(request, Some(Ok(_))) && newest() == before && started.elapsed() < SNAPSHOT_TIMEOUT {
+        while matches!(request, Some(Ok(_))) && newest() == before && started_at.elapsed() < SNAPSHOT_TIMEOUT {
             std::thread::sleep(POLL_INTERVAL);
         }
         newest().filter(|zxid| Some(*zxid) != before).is_some_and(is_intact_after)
     }
 
     fn stopped_member_state(&self) -> ServerState {
-        let not_running = |why: &str| ServerState::Stale(format!("is not running ({why})"));
+        let not_running = |reason: &str| ServerState::Stale(format!("is not running ({reason})"));
         match Shutdown::read(&self.from.data) {
             Shutdown::Crashed => not_running("it did not shut down gracefully"),
             Shutdown::Graceful(ago) if ago > COLD_BACKUP_WINDOW => not_running("for more than ten minutes"),
@@ -67,6 +71,7 @@ impl LocalSource<'_> {
 
     /// Checks that a stopped server still has the end of its log. Other corruption shows when the log is read.
     fn stopped_state(&self) -> ServerState {
+        // Errors are ignored here, because the backup reads the files next, and reports those that affect it.
         let open = |dirs| Recovery::open(dirs, LogConfig::default(), SnapshotConfig::default()).ok();
         let summary =
             self.from.open_read_only().ok().and_then(open).and_then(|mut recovery| recovery.replay(&mut Ignore).ok());
@@ -78,23 +83,24 @@ impl LocalSource<'_> {
 impl Source for LocalSource<'_> {
     fn state(&mut self) -> anyhow::Result<ServerState> {
         let is_member = with_log(self.from, |recovery| Ok(recovery.epochs().shared))?;
-        let started = Instant::now();
+        let started_at = Instant::now();
         loop {
             if !self.from.in_use() {
                 return Ok(if is_member { self.stopped_member_state() } else { self.stopped_state() });
             }
-            let why = match Heartbeat::read_current(&self.from.data) {
+            let reason = match Heartbeat::read_current(&self.from.data) {
                 Ok(None) => return Ok(ServerState::Serving(None)),
                 Ok(Some(heartbeat)) if heartbeat.serving => {
                     return Ok(ServerState::Serving(Some(heartbeat.applied)));
                 }
                 Ok(Some(_)) => "is not serving (see `ringkeeper status`)",
+                // The heartbeat is outdated, partly written or unreadable.
                 Err(_) => {
                     "is starting or does not respond (if it was rolled back to release 0.2.0, empty its file `lock`)"
                 }
             };
-            if started.elapsed() > SERVING_TIMEOUT {
-                return Ok(ServerState::Stale(why.to_owned()));
+            if started_at.elapsed() > SERVING_TIMEOUT {
+                return Ok(ServerState::Stale(reason.to_owned()));
             }
             std::thread::sleep(POLL_INTERVAL);
         }
@@ -105,6 +111,7 @@ impl Source for LocalSource<'_> {
     }
 
     fn defers_fsync(&self) -> bool {
+        // False is the safe default: the backup is then never rolled back.
         Heartbeat::read(&self.from.data).ok().flatten().is_some_and(|heartbeat| heartbeat.defers_fsync)
     }
 
@@ -123,7 +130,7 @@ impl Source for LocalSource<'_> {
             (self.progress)();
             each(frame)
         };
-        let (ensemble, read) = read_log(self.from, after, &mut self.omitted, &mut counted);
+        let LogRead { ensemble, reach: read } = read_log(self.from, after, &mut self.omitted, &mut counted);
         if read.as_ref().is_err_and(is_corruption) && self.try_snapshot_past_corruption() {
             return Ok(Fetched { ensemble, reach: Reach::Gone });
         }
@@ -159,14 +166,19 @@ pub fn take_after(from: &Directories, to: &Path, after: Zxid) -> (Option<u64>, a
     let max_bytes = reserve.available() / 2;
     let (mut bytes, mut count) = (0, 0);
     let mut writer = FramesWriter::new(to, after, reserve);
-    let (ensemble, read) = read_log(from, after, &mut None, &mut |frame| {
+    let LogRead { ensemble, reach: read } = read_log(from, after, &mut None, &mut |frame| {
         bytes += frame.as_bytes().len() as u64;
         count += 1;
         // A backup requests its last transaction again, so it needs at least two to make progress.
         (bytes <= max_bytes || count <= 2) && writer.add(frame)
     });
-    let finish = |reach| (reach == Reach::Continues).then(|| writer.finish(ensemble.unwrap_or(0))).transpose();
-    (ensemble, if read.as_ref().is_err_and(is_corruption) { Ok(None) } else { read.and_then(finish) })
+    let head = match read {
+        Ok(Reach::Continues) => writer.finish(ensemble.unwrap_or(0)).map(Some),
+        Ok(_) => Ok(None),
+        Err(error) if is_corruption(&error) => Ok(None),
+        Err(error) => Err(error),
+    };
+    (ensemble, head)
 }
 
 fn is_corruption(error: &anyhow::Error) -> bool {
@@ -179,17 +191,24 @@ fn with_log<T>(from: &Directories, mut read: impl FnMut(&Recovery) -> anyhow::Re
     read.with_context(|| from.data.display().to_string())
 }
 
-/// Passes the committed transactions after `after` to `each`. Also returns the ensemble ID, which may be known even if
-/// reading fails.
+/// Result of [`read_log`].
+struct LogRead {
+    /// The ensemble ID, which may be known even if reading has failed.
+    ensemble: Option<u64>,
+    reach: anyhow::Result<Reach>,
+}
+
+/// Passes the committed transactions after `after` to `each`, until it returns false. Sets `omitted` to the
+/// uncommitted ones, unless the server is serving.
 fn read_log(
     from: &Directories,
     mut after: Zxid,
     omitted: &mut Option<Uncommitted>,
     each: &mut dyn FnMut(&Frame<'_>) -> bool,
-) -> (Option<u64>, anyhow::Result<Reach>) {
+) -> LogRead {
     let mut ensemble = None;
     // What a serving server has applied is committed. An idle log records that only after an fsync, which may never
-    // come.
+    // come. Without a readable heartbeat, only the commits that the files record count.
     let heartbeat = if from.in_use() { Heartbeat::read_current(&from.data).ok().flatten() } else { None };
     let applied = heartbeat.filter(|beat| beat.serving).map_or(Zxid::ZERO, |beat| beat.applied.zxid);
     // A repeated attempt continues after the transactions that `each` already has.
@@ -212,6 +231,7 @@ fn read_log(
             } else if applied == Zxid::ZERO {
                 *omitted = Some(Uncommitted { after, through: frame.zxid() });
             }
+            // An error is the only way to stop the iteration. It is discarded below.
             if is_stopped { Err(String::new()) } else { Ok(()) }
         });
         let reach = if is_stopped || read?.is_some() { Reach::Continues } else { Reach::Gone };
@@ -221,5 +241,5 @@ fn read_log(
         anyhow::ensure!(!is_all_committed || !from.in_use(), "a server was started on the directory during the backup");
         Ok(reach)
     });
-    (ensemble, checked)
+    LogRead { ensemble, reach: checked }
 }

@@ -70,20 +70,23 @@ fn find_txn_at_time(
 /// clock was wrong for a while is outvoted by the other transactions.
 fn split_at_time(states: &[(Zxid, WallMs)], wanted: WallMs) -> Option<TxnBeforeTime> {
     let mut contradicting = states.iter().filter(|(_, wall)| *wall <= wanted).count() as u64;
-    let mut best = (contradicting, None);
+    let mut fewest = contradicting;
+    let mut best = None;
     for (zxid, wall) in states {
         if *wall <= wanted {
             contradicting -= 1;
         } else {
             contradicting += 1;
         }
-        if contradicting <= best.0 {
-            best = (contradicting, Some(*zxid));
+        if contradicting <= fewest {
+            fewest = contradicting;
+            best = Some(*zxid);
         }
     }
-    best.1.map(|zxid| TxnBeforeTime { zxid, contradicting: best.0 })
+    best.map(|zxid| TxnBeforeTime { zxid, contradicting: fewest })
 }
 
+/// A state that was rebuilt from a backup.
 pub struct Restored {
     /// Files of the backup that cannot be read, with the errors.
     pub damaged: Vec<String>,
@@ -107,7 +110,8 @@ pub fn rebuild(from: &BackupDir, target: Target, progress: &mut dyn FnMut()) -> 
     let intact = all.clone().without_known_corruption();
     let is_same = intact.inventory == all.inventory;
     match rebuild_from(from, intact, target, progress) {
-        // The first part of a corrupt file may be enough.
+        // The first part of a corrupt file may be enough. If not, the first error is kept, which names the corrupt
+        // files.
         Err(error) if !is_same => rebuild_from(from, all, target, progress).map_err(|_| error),
         rebuilt => rebuilt,
     }
@@ -139,7 +143,8 @@ fn rebuild_from(
         contents.inventory.bases().rev().map(|base| contents.inventory.chain(base)).filter(contains_target);
     let chain = candidates.next().with_context(|| describe_missing_state(&contents))?;
     let (last, last_wall, reached) = (chain.last(), contents.last_wall(&chain), contents.reached());
-    let (mut damaged, reported) = (contents.damaged.clone(), contents.inventory.reported);
+    let mut damaged = contents.damaged.clone();
+    let reported = contents.inventory.reported;
     // Transactions after the end of the chain may be lost, and may belong to the wanted state.
     let is_end = !matches!(target, Target::Zxid(_)) && wanted.is_none_or(|zxid| zxid == last);
     anyhow::ensure!(
@@ -191,7 +196,9 @@ fn describe_missing_state(contents: &Contents) -> String {
 /// # Errors
 /// A file is corrupt, or the file system fails.
 pub fn count_after(from: &BackupDir, state: Zxid) -> anyhow::Result<Option<u64>> {
-    let (inventory, mut last, mut count) = (from.inventory()?, state, 0);
+    let inventory = from.inventory()?;
+    let mut last = state;
+    let mut count = 0;
     for span in inventory.chain(Some(state)).spans {
         read(&from.path.join(span.name()), |frame| {
             count += u64::from(frame.zxid() > last);
@@ -226,7 +233,8 @@ pub(super) fn replay(
     compare(&tree)?;
     let mut restored =
         Restored { damaged: Vec::new(), contradicting: 0, reached: chain.last(), tree, wall, transactions: 0 };
-    let (mut applied, mut done) = (Applied::default(), wanted == Some(chain.first()));
+    let mut applied = Applied::default();
+    let mut done = wanted == Some(chain.first());
     for span in &chain.spans {
         if done {
             break;

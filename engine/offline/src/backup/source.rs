@@ -13,7 +13,7 @@ pub struct Checkpoint {
     pub digest: u64,
 }
 
-/// Says whether a server has its ensemble's newest transactions.
+/// Whether a server has its ensemble's newest transactions.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum ServerState {
     /// It serves clients, and has applied this state, if it reports one.
@@ -60,6 +60,7 @@ pub struct Fetched {
 #[error("{0}")]
 pub struct NoNewerSnapshot(pub String);
 
+/// A server from which a backup fetches transactions and snapshots.
 pub trait Source {
     fn state(&mut self) -> anyhow::Result<ServerState>;
 

@@ -12,7 +12,9 @@ use ringkeeper_txnlog::error::OpenError;
 use ringkeeper_txnlog::snapshot::{SnapshotReader, snapshot_name};
 use std::io;
 
+/// Result of a successful verification.
 pub struct Verified {
+    /// Number of the files that were checked.
     pub files: usize,
     /// Ranges of the states that can be restored, oldest first.
     pub ranges: Vec<Chain>,
@@ -75,7 +77,8 @@ fn check_files(dir: &BackupDir, inventory: &Inventory, progress: &mut dyn FnMut(
 
 fn replay_all(dir: &BackupDir, inventory: &Inventory, progress: &mut dyn FnMut()) -> anyhow::Result<Verified> {
     let reported = inventory.reported;
-    let (mut bases, mut newest) = (inventory.bases().peekable(), None);
+    let mut bases = inventory.bases().peekable();
+    let mut newest = None;
     while let Some(base) = bases.next() {
         // One tree at a time is in memory.
         drop(newest.take());

@@ -70,6 +70,7 @@ impl Directories {
 
     /// Returns true if a server runs on the directories.
     pub fn in_use(&self) -> bool {
+        // A path that cannot be opened counts as unlocked; reading the directory then reports the error.
         let is_locked = |path: &Path| {
             File::open(path).is_ok_and(|file| matches!(file.try_lock_shared(), Err(TryLockError::WouldBlock)))
         };
@@ -102,7 +103,7 @@ impl Directories {
         loss.into_iter().chain(recovering).collect()
     }
 
-    /// Returns true if the log's directory has a file of the log.
+    /// Returns true if the log's directory can be listed, and has a segment.
     pub fn has_log(&self) -> bool {
         names(&self.log).is_ok_and(|names| names.iter().any(|name| name.starts_with("segment.")))
     }
@@ -127,18 +128,19 @@ impl Directories {
         );
         let is_data_file = |name: &String| name == EPOCHS || name.starts_with("snap.");
         let is_log_file = |name: &String| name.starts_with("segment.");
-        let mut has_data_and_log = Vec::new();
-        for dir in [&self.data, &self.log] {
+        let list = |dir: &Path| {
             let names = names(dir).map_err(|e| anyhow::anyhow!("reading {}: {e}", dir.display()))?;
-            has_data_and_log.push((names.iter().any(is_data_file), names.iter().any(is_log_file)));
-            if has_data_and_log.last() == Some(&(false, false)) {
+            if !names.iter().any(|name| is_data_file(name) || is_log_file(name)) {
                 let is_zookeeper_dir = names.iter().any(|name| name == "version-2");
                 let hint =
                     if is_zookeeper_dir { "; it is a ZooKeeper directory: `ringkeeper import` reads it" } else { "" };
                 anyhow::bail!("{} contains no Ringkeeper data{hint}", dir.display());
             }
-        }
-        if has_data_and_log == [(false, true), (true, false)] {
+            Ok(names)
+        };
+        let in_data = list(&self.data)?;
+        let in_log = list(&self.log)?;
+        if !in_data.iter().any(is_data_file) && !in_log.iter().any(is_log_file) {
             let (data, log) = (self.data.display(), self.log.display());
             anyhow::bail!("the transaction log is in {data} and the data in {log}: swap the two directories");
         }

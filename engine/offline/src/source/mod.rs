@@ -138,7 +138,7 @@ pub fn check_snapshot(path: &Path) -> anyhow::Result<()> {
 /// As [`check_snapshot`]. A server with corrupt memory can write a file whose checksums are right.
 pub(crate) fn verify_snapshot(disk: &dyn Disk, name: &str) -> anyhow::Result<()> {
     match ringkeeper_node::verify_state(&SnapshotReader::open(disk, name)?) {
-        Err(OpenError::Refused(why)) => anyhow::bail!("{name} cannot be loaded: {why}"),
+        Err(OpenError::Refused(reason)) => anyhow::bail!("{name} cannot be loaded: {reason}"),
         verified => Ok(verified?),
     }
 }
@@ -167,8 +167,8 @@ fn load(disk: &dyn Disk, name: &str, progress: &mut dyn FnMut()) -> Result<Tree,
     })?;
     let tree = loader.finish_with_crc(crc).map_err(|error| OpenError::Refused(error.to_string()))?;
     if (tree.last_zxid(), tree.digest()) != (reader.head().zxid, reader.head().digest) {
-        let why = "the zxid or digest in the snapshot header does not match its contents";
-        return Err(OpenError::Refused(why.to_owned()));
+        let reason = "the zxid or digest in the snapshot header does not match its contents";
+        return Err(OpenError::Refused(reason.to_owned()));
     }
     Ok(tree)
 }

@@ -58,11 +58,12 @@ pub fn read(dirs: Dirs) -> Result<Stored, OpenError> {
 /// Salvages as much as possible from corrupt directories, including transactions that may be uncommitted. Files that
 /// the server has set aside as `*.damaged` are read too, unless it has since caught up with a leader.
 pub fn read_damaged(from: &Directories) -> anyhow::Result<Stored> {
+    // A corrupt epoch record must not stop a salvage; the recovery below reports it.
     let has_lost_data = epochs::load(&*ViewDisk::new(&from.data))
         .is_ok_and(|epochs| epochs.is_some_and(|epochs| epochs.has_lost_data()));
     let view = |dir: &Path| if has_lost_data { ViewDisk::before_repair(dir) } else { ViewDisk::new(dir) };
     let dirs = Dirs { log: view(&from.log), data: view(&from.data) };
-    Ok(recover_state(Recovery::open_to_save(dirs)?, true)?)
+    Ok(recover_state(Recovery::open_for_salvage(dirs)?, true)?)
 }
 
 /// Reads the state of a stopped server with its whole log. A server acknowledges a write before its log records the

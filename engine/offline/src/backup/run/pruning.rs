@@ -19,7 +19,7 @@ impl Run<'_> {
 
     /// Repeats a step that runs into the server's reserve, as long as old chains can be deleted for it.
     pub(super) fn retry_with_pruning(&mut self, step: impl Fn(&mut Self) -> anyhow::Result<()>) -> anyhow::Result<()> {
-        let mut wanted = FIRST_RETRY_BYTES;
+        let mut wanted_bytes = FIRST_RETRY_BYTES;
         loop {
             self.estimate_reserve();
             let result = step(self);
@@ -27,23 +27,31 @@ impl Run<'_> {
                 return result;
             }
             // The step's size is not known in advance, only that what is free now was too little.
-            while self.dir.reserve.shortage(wanted) == 0 && wanted < u64::MAX {
-                wanted = wanted.saturating_mul(2);
+            while self.dir.reserve.shortage(wanted_bytes) == 0 && wanted_bytes < u64::MAX {
+                wanted_bytes = wanted_bytes.saturating_mul(2);
             }
-            if !self.prune(wanted)? {
+            if !self.prune(wanted_bytes)? {
                 return result;
             }
         }
     }
 
-    /// Deletes expired chains, and then more until `wanted` bytes can be written. Returns true if anything was deleted.
-    pub(super) fn prune(&mut self, wanted: u64) -> anyhow::Result<bool> {
+    /// Deletes expired chains, and then more until `wanted_bytes` bytes can be written. Returns true if anything was
+    /// deleted.
+    pub(super) fn prune(&mut self, wanted_bytes: u64) -> anyhow::Result<bool> {
         let Some(keep_from) = self.keep_from else { return Ok(false) };
-        let has_expired = self.newest_snapshot_at(keep_from).map_or(Ok(false), |kept| self.delete_before(kept))?;
+        let mut has_deleted = false;
+        if let Some(oldest_kept) = self.newest_snapshot_at(keep_from) {
+            has_deleted |= self.delete_before(oldest_kept)?;
+        }
         self.estimate_reserve();
-        Ok(self.oldest_snapshot_to_keep(wanted).map_or(Ok(false), |kept| self.delete_early(kept))? || has_expired)
+        if let Some(oldest_kept) = self.oldest_snapshot_to_keep(wanted_bytes) {
+            has_deleted |= self.delete_early(oldest_kept)?;
+        }
+        Ok(has_deleted)
     }
 
+    /// As [`Run::delete_before`], with a warning, for states that have not expired yet.
     fn delete_early(&mut self, oldest_kept: Zxid) -> anyhow::Result<bool> {
         let has_deleted = self.delete_before(oldest_kept)?;
         if has_deleted {
@@ -67,6 +75,7 @@ impl Run<'_> {
         let Some(server) = &self.server else { return Ok(false) };
         // The old chain is about to be deleted, so it does not count.
         self.dir.reserve = Reserve::for_backups(server, &self.dir.path);
+        // If this fails, the caller reports the full disk that led here.
         let Ok(zxid) = self.source.snapshot(chain.first(), &self.dir) else { return Ok(false) };
         self.record_snapshot(zxid)?;
         let has_deleted = self.delete_early(zxid)?;
@@ -74,6 +83,7 @@ impl Run<'_> {
         Ok(has_deleted)
     }
 
+    /// Returns the newest snapshot up to this time. Unreadable ones are skipped, so that older files are kept instead.
     fn newest_snapshot_at(&self, time: WallMs) -> Option<Zxid> {
         let dated = self.inventory.snapshots.iter().filter_map(|zxid| {
             let file_info = self.dir.check_length(DataFile::Snapshot(*zxid)).ok()?;
@@ -82,10 +92,13 @@ impl Run<'_> {
         dated.take_while(|(_, wall)| *wall <= time).last().map(|(zxid, _)| zxid)
     }
 
-    /// Returns the oldest snapshot to keep so that `wanted` bytes fit, or the newest if that is not enough. Returns
-    /// `None` if there is no shortage, or deleting would hardly help.
-    fn oldest_snapshot_to_keep(&self, wanted: u64) -> Option<Zxid> {
-        let shortage = Some(self.dir.reserve.shortage(wanted)).filter(|shortage| *shortage > 0)?;
+    /// Returns the oldest snapshot to keep so that `wanted_bytes` bytes fit, or the newest if that is not enough.
+    /// Returns `None` if there is no shortage, or deleting would hardly help.
+    fn oldest_snapshot_to_keep(&self, wanted_bytes: u64) -> Option<Zxid> {
+        let shortage = self.dir.reserve.shortage(wanted_bytes);
+        if shortage == 0 {
+            return None;
+        }
         let newest = *self.inventory.snapshots.last()?;
         let mut freed = 0;
         for file in self.inventory.obsolete_files(newest).into_iter().rev() {

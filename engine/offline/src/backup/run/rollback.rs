@@ -1,7 +1,9 @@
 //! Lets a backup continue after its server has dropped transactions in an ordinary way: in a power failure without
 //! fsync, or by joining an ensemble after it had run standalone without data.
 
-use super::{Anchor, DataFile, MAX_REPLAY_LOG_BYTES, MAX_REPLAY_SNAPSHOT_BYTES, Reach, Run, Span, frames_file, replay};
+use super::{Anchor, DataFile, MAX_REPLAY_LOG_BYTES, MAX_REPLAY_SNAPSHOT_BYTES, Run, Span};
+use crate::backup::restore::replay;
+use crate::backup::{Reach, frames_file};
 use anyhow::Context as _;
 use ringkeeper_core::ids::{WallMs, Zxid};
 use ringkeeper_node::WRITE_BACK;
@@ -43,6 +45,8 @@ impl Run<'_> {
         self.exclude_corrupt_files().map(|()| true)
     }
 
+    /// Returns true if no client has written a znode, so that the backup may be discarded. One that cannot be replayed
+    /// is kept.
     fn has_only_sessions(&self) -> bool {
         let chain = self.inventory.newest();
         let is_small = self.sizes.snapshot <= MAX_REPLAY_SNAPSHOT_BYTES && self.sizes.log <= MAX_REPLAY_LOG_BYTES;
@@ -78,7 +82,9 @@ impl Run<'_> {
     fn server_lacks_last_of(&mut self, span: Span, before: WallMs) -> anyhow::Result<bool> {
         let (mut in_backup, mut on_server) = (None, None);
         frames_file::read(&self.dir.path.join(span.name()), |frame| {
-            in_backup = (frame.wall() < before).then(|| Anchor::of(frame)).or(in_backup);
+            if frame.wall() < before {
+                in_backup = Some(Anchor::of(frame));
+            }
             Ok(true)
         })?;
         let Some(in_backup) = in_backup else { return Ok(false) };
