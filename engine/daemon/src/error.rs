@@ -25,12 +25,15 @@ pub enum ServerFailed {
         source: io::Error,
     },
     /// The server cannot listen on an address.
-    #[error("{setting}: cannot listen for {whom} on {address}: {source}; {remedy}", remedy = listen_remedy(source, whom))]
+    #[error(
+        "{setting}: cannot listen for {audience} on {address}: {source}; {hint}",
+        hint = listen_hint(source, audience)
+    )]
     Listen {
         /// The setting with its source and value.
         setting: String,
         /// Peers that the port is for: clients, or the other servers.
-        whom: &'static str,
+        audience: &'static str,
         /// As configured.
         address: String,
         source: io::Error,
@@ -48,9 +51,9 @@ pub enum ServerFailed {
     #[error("cannot start: {what}: {source}")]
     Start { what: &'static str, source: io::Error },
     /// The stored state cannot be loaded.
-    #[error("{}", storage_failed(.0))]
+    #[error("{}", storage_message(.0))]
     Storage(OpenError),
-    /// The stored state is damaged.
+    /// The stored state is corrupt.
     #[error("{error}; {advice}")]
     Damaged { error: OpenError, advice: &'static str },
     /// The server would leave its ensemble without `--leave`.
@@ -89,15 +92,15 @@ impl ServerFailed {
     }
 }
 
-/// Value of `whom` for the port of a server's own `server.N` entry.
+/// Value of `audience` for the port of a server's own `server.N` entry.
 pub(crate) const OTHER_SERVERS: &str = "the other servers";
 
-fn listen_remedy(error: &io::Error, whom: &str) -> &'static str {
+fn listen_hint(error: &io::Error, audience: &str) -> &'static str {
     match error.kind() {
         io::ErrorKind::AddrInUse => {
             "another process is using the port: stop it (`ss -ltnp` shows which one), or choose another port"
         }
-        io::ErrorKind::AddrNotAvailable if whom == OTHER_SERVERS => {
+        io::ErrorKind::AddrNotAvailable if audience == OTHER_SERVERS => {
             "this machine has no such address: check that the server ID (myid) is that of this machine's entry. If it \
              is, correct the entry, or behind NAT set quorumListenOnAllIPs=true"
         }
@@ -107,9 +110,9 @@ fn listen_remedy(error: &io::Error, whom: &str) -> &'static str {
     }
 }
 
-fn storage_failed(error: &OpenError) -> String {
+fn storage_message(error: &OpenError) -> String {
     match error {
-        OpenError::Io { source, .. } => format!("{error}; {}", directory::remedy(source)),
+        OpenError::Io { source, .. } => format!("{error}; {}", directory::io_error_hint(source)),
         OpenError::InUse(_) => format!("{error}; stop that process, or give each server its own directory"),
         _ => error.to_string(),
     }
@@ -117,7 +120,7 @@ fn storage_failed(error: &OpenError) -> String {
 
 /// A setting asks for io_uring, and the machine does not offer it.
 #[derive(Debug, Error)]
-#[error("{setting}: {cause}. {remedy}", remedy = remedy(.cause, *.is_runtime))]
+#[error("{setting}: {cause}. {hint}", hint = uring_hint(.cause, *.is_runtime))]
 pub struct UringUnavailable {
     /// Reason why there is no io_uring.
     pub(crate) cause: Unavailable,
@@ -127,8 +130,8 @@ pub struct UringUnavailable {
     pub(crate) is_runtime: bool,
 }
 
-fn remedy(cause: &Unavailable, is_runtime: bool) -> String {
-    let remedy = match cause {
+fn uring_hint(cause: &Unavailable, is_runtime: bool) -> String {
+    let hint = match cause {
         Unavailable::Refused(_) => {
             "In a container, the usual cause is the seccomp profile: allow io_uring_setup, io_uring_enter and \
              io_uring_register (docker run --security-opt seccomp=PROFILE, or =unconfined for a test). Otherwise, \
@@ -139,10 +142,10 @@ fn remedy(cause: &Unavailable, is_runtime: bool) -> String {
             "Raise the limit with ulimit -l, LimitMEMLOCK= in a systemd unit, or docker run --ulimit memlock=-1"
         }
     };
-    let without = if is_runtime {
+    let alternative = if is_runtime {
         "Alternatively, set runtime=auto, which selects epoll"
     } else {
         "Alternatively, set log.driver=auto, which does not require io_uring"
     };
-    format!("{remedy}. {without}")
+    format!("{hint}. {alternative}")
 }

@@ -20,12 +20,15 @@ const REPLY_TIMEOUT: Duration = Duration::from_secs(600);
 const SESSION_TIMEOUT_MS: i32 = 60_000;
 /// Maximum length of a reply; no request that is sent here has a longer one.
 const MAX_REPLY_BYTES: usize = 32 << 20;
+/// Password in the request for a new session.
+const NO_PASSWORD: [u8; 16] = [0; 16];
 
 #[derive(Debug, Error)]
 pub(crate) enum InternalSessionError {
     /// The leader rejected the request.
     #[error("{what}: {}", .code.map_or_else(|| "request rejected".to_owned(), |code| format!("{code:?}")))]
     Rejected {
+        /// Description of the request.
         what: String,
         /// Error code; `None` if the number is unknown.
         code: Option<ErrorCode>,
@@ -46,12 +49,14 @@ pub(crate) struct Reply {
 pub(crate) struct InternalSession {
     stream: UnixStream,
     pub(crate) id: i64,
+    /// Xid of the last request.
     xid: i32,
 }
 
 impl InternalSession {
+    /// Opens a session with the permissions of the server itself.
     pub(crate) fn open(progress: &Progress) -> Result<InternalSession, InternalSessionError> {
-        let session = InternalSession::connect(progress, REPLY_TIMEOUT, SessionId::NONE, &[0; 16])?;
+        let session = InternalSession::connect(progress, REPLY_TIMEOUT, SessionId::NONE, &NO_PASSWORD)?;
         session.ok_or_else(|| io::Error::other("cannot open an internal session").into())
     }
 
@@ -63,15 +68,15 @@ impl InternalSession {
         client: SocketAddr,
         who: &[Id],
     ) -> Result<InternalSession, InternalSessionError> {
-        let session = InternalSession::connect(progress, timeout, SessionId::NONE, &[0; 16])?;
+        let session = InternalSession::connect(progress, timeout, SessionId::NONE, &NO_PASSWORD)?;
         let mut session = session.ok_or_else(|| io::Error::other("cannot open an internal session"))?;
         session.write(|bytes, xid| append_act_for_request(bytes, xid, client, who))?;
         session.reply(|| "acting on behalf of a client".to_owned())?;
         Ok(session)
     }
 
-    /// Ends the session, and waits until it has ended.
-    pub(crate) fn end(mut self) -> Result<(), InternalSessionError> {
+    /// Closes the session, and waits for the confirmation.
+    pub(crate) fn close(mut self) -> Result<(), InternalSessionError> {
         self.send(&jute::Request::CloseSession)?;
         self.reply(|| "closing the session".to_owned()).map(drop)
     }
@@ -102,6 +107,7 @@ impl InternalSession {
         opened.stream.write_all(&bytes)?;
         let payload = opened.read_payload()?;
         opened.id = ConnectResponse::decode(&payload).map_err(io::Error::other)?.session_id;
+        // The server responds with session ID 0 if the session is closed or expired.
         Ok(Some(opened).filter(|opened| opened.id != 0))
     }
 

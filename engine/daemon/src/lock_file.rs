@@ -13,14 +13,15 @@ use std::{io, thread};
 
 /// Interval while the server is starting or has no leader, so that a backup need not wait long after that.
 const SHORT_INTERVAL: Duration = Duration::from_millis(200);
-/// Until the first heartbeat, a backup cannot recognize a crash.
+/// Interval of checks for the end of startup. It is short, because a backup cannot recognize a crash before the first
+/// heartbeat.
 const START_POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// Longest wait for the executors.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(crate) struct LockFile {
     data_dir: PathBuf,
-    /// Locked during a write.
+    /// True after the shutdown. It is locked during each write, so that no heartbeat overwrites the shutdown record.
     is_finished: Arc<Mutex<bool>>,
 }
 
@@ -34,21 +35,23 @@ impl LockFile {
     }
 }
 
-pub(crate) fn start(status: Arc<ServerContext>, executors: Executors, defers_fsync: bool) -> io::Result<LockFile> {
+/// Starts the heartbeat thread. `defers_fsync` is true if writes may be acknowledged before they are durable.
+pub(crate) fn start(context: Arc<ServerContext>, executors: Executors, defers_fsync: bool) -> io::Result<LockFile> {
     let is_finished = Arc::<Mutex<bool>>::default();
-    let lock_file = LockFile { data_dir: status.data.dir.clone(), is_finished: Arc::clone(&is_finished) };
+    let lock_file = LockFile { data_dir: context.data.dir.clone(), is_finished: Arc::clone(&is_finished) };
     thread::Builder::new().name("lock-file".to_owned()).spawn(move || {
         // Until then, the directory may belong to another process.
-        while !status.progress.is_started() {
+        while !context.progress.is_started() {
             thread::sleep(START_POLL_INTERVAL);
         }
-        let file = match Heartbeat::open(&status.data.dir) {
+        let file = match Heartbeat::open(&context.data.dir) {
             Ok(file) => file,
             Err(error) => {
                 return warn!(%error, "cannot open the lock file: a backup cannot tell if this server is current");
             }
         };
-        let (mut previous, mut was_requested) = (Instant::now(), false);
+        let mut previous_at = Instant::now();
+        let mut was_requested = false;
         loop {
             let at = SystemTime::now();
             let is_requested = is_snapshot_requested(&file);
@@ -60,8 +63,8 @@ pub(crate) fn start(status: Arc<ServerContext>, executors: Executors, defers_fsy
             let server = executors
                 .query(Needs::default(), is_new_request.then_some(AdminCommand::TakeSnapshot))
                 .wait(QUERY_TIMEOUT);
-            // After a pause, the server takes a moment to learn what it has missed.
-            let was_paused = std::mem::replace(&mut previous, Instant::now()).elapsed() > 2 * INTERVAL;
+            // A process that was suspended may still report that it is serving although it has fallen behind.
+            let was_paused = std::mem::replace(&mut previous_at, Instant::now()).elapsed() > 2 * INTERVAL;
             let serving = server.as_ref().is_some_and(|server| server.serving);
             if let Some(&(zxid, digest)) = server.as_ref().and_then(|server| server.tree.digests.last()) {
                 let is_finished = is_finished.lock();

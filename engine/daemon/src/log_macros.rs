@@ -7,10 +7,12 @@
 
 const CRATE: &str = env!("CARGO_CRATE_NAME");
 const PROGRAM: &str = "ringkeeper";
+/// A longer target fails to compile.
+const MAX_TARGET_BYTES: usize = 96;
 
-/// A module's path, with the name of the program in place of this crate's.
+/// A module's path, with the name of the program instead of this crate's.
 pub(crate) struct Target {
-    bytes: [u8; 96],
+    bytes: [u8; MAX_TARGET_BYTES],
     len: usize,
 }
 

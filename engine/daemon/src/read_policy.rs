@@ -5,9 +5,11 @@ use ringkeeper_config::Config;
 /// The settings that decide which clients may read, as far as they are fixed at startup.
 #[derive(Debug)]
 pub(crate) struct ReadPolicy {
+    /// ACLs are not checked (`skipACL`).
     pub(crate) skip_acl: bool,
     /// A client needs an identity of one of these schemes, if there are any.
     pub(crate) required_schemes: Vec<String>,
+    /// There is no plaintext client port.
     pub(crate) tls_only: bool,
 }
 
@@ -16,7 +18,10 @@ impl ReadPolicy {
         let access = &config.access;
         ReadPolicy {
             skip_acl: access.skip_acl,
-            required_schemes: access.required_schemes.clone().filter(|_| !access.only_report).unwrap_or_default(),
+            required_schemes: match &access.required_schemes {
+                Some(schemes) if !access.only_report => schemes.clone(),
+                _ => Vec::new(),
+            },
             tls_only: !config.clients.plain,
         }
     }

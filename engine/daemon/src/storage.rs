@@ -50,6 +50,7 @@ impl StorageSettings {
                     .and_then(parse_purge_interval)
                     .unwrap_or_default(),
                 level: snapshots.zstd_level,
+                // 0 means no limit.
                 rate: snapshots.max_rate.unwrap_or(0),
                 ..SnapshotConfig::default()
             },
@@ -72,7 +73,7 @@ impl StorageSettings {
         Ok(())
     }
 
-    /// Returns advice for an operator whose data is damaged.
+    /// Returns advice for an operator whose data is corrupt.
     pub(crate) fn advice(&self) -> &'static str {
         match self.storage_dirs.on_corruption {
             OnCorruption::Alone => {
@@ -97,7 +98,7 @@ impl StorageSettings {
 /// Loads the newest snapshot and the log after it, and prepares the log for new writes. Blocks the executor: the server
 /// accepts no clients before this is done.
 pub(crate) async fn recover(settings: StorageSettings, clock: Clock) -> Result<(Recovered, Log), OpenError> {
-    let started = Instant::now();
+    let started_at = Instant::now();
     let storage_dirs = &settings.storage_dirs;
     let data = FsDisk::open(&storage_dirs.data)?;
     let log_disk =
@@ -109,7 +110,7 @@ pub(crate) async fn recover(settings: StorageSettings, clock: Clock) -> Result<(
         if storage_dirs.on_corruption == OnCorruption::Alone { recover_or_discard } else { recover_for_ensemble };
     let (recovery, state) = recover(&dirs, &settings.log, &settings.snapshot, storage_dirs.on_corruption)?;
     let log = Log::go_live(recovery, &log_disk, settings.driver, clock.now()).await?;
-    log_summary(&state, started);
+    log_summary(&state, started_at);
     if settings.bootstrap && state.epochs.shared {
         warn!(
             "ensemble.bootstrap has no effect while any other server has data: this server already belongs to its \
@@ -119,10 +120,10 @@ pub(crate) async fn recover(settings: StorageSettings, clock: Clock) -> Result<(
     Ok((state, log))
 }
 
-fn log_summary(state: &Recovered, started: Instant) {
+fn log_summary(state: &Recovered, started_at: Instant) {
     let summary = &state.summary;
-    for damaged in &summary.damaged_snapshots {
-        error!("snapshot not usable: {damaged}");
+    for corrupt in &summary.damaged_snapshots {
+        error!("snapshot not usable: {corrupt}");
     }
     if let Some((file, offset)) = &summary.torn {
         warn!(
@@ -133,7 +134,7 @@ fn log_summary(state: &Recovered, started: Instant) {
         );
     }
     let snapshot = summary.snapshot.map_or("none".to_owned(), |zxid| zxid.to_string());
-    let (ms, nodes) = (started.elapsed().as_millis() as u64, state.tree.node_count());
+    let (ms, nodes) = (started_at.elapsed().as_millis() as u64, state.tree.node_count());
     let (replayed, committed) = (summary.frames, summary.committed);
     info!(snapshot, replayed, %committed, last_zxid = %summary.last, nodes, ms, "state recovered");
 }

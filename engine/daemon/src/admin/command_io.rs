@@ -9,7 +9,7 @@ use serde_json::Value;
 pub(super) struct CommandInput<'a> {
     /// The status, restricted to what the caller may see.
     pub(super) server: &'a ServerStatus,
-    pub(super) status: &'a ServerContext,
+    pub(super) context: &'a ServerContext,
     pub(super) request: &'a Request,
 }
 
@@ -20,7 +20,7 @@ pub(super) type Fields = Result<Value, String>;
 pub(super) fn response(name: &str, status: Status, error: Option<String>, mut fields: Value) -> Response {
     fields["command"] = name.into();
     fields["error"] = error.into();
-    let mut text = serde_json::to_vec_pretty(&fields).unwrap_or_default();
+    let mut text = serde_json::to_vec_pretty(&fields).expect("a JSON value can always be serialized");
     text.push(b'\n');
     Response::new(status, "application/json; charset=utf-8", text)
 }

@@ -48,7 +48,7 @@ impl Command {
         self
     }
 
-    const fn after(mut self, command: AdminCommand) -> Command {
+    const fn preceded_by(mut self, command: AdminCommand) -> Command {
         self.before = Some(command);
         self
     }
@@ -63,7 +63,8 @@ const TAKEOVER: &str = "takeover";
 
 /// All commands except snapshot, restore, transactions, log and takeover, which have handlers of their own.
 static COMMANDS: &[Command] = &[
-    command(&["connection_stat_reset", "crst"], NOTHING, json::nothing).after(AdminCommand::Reset(Reset::Connections)),
+    command(&["connection_stat_reset", "crst"], NOTHING, json::nothing)
+        .preceded_by(AdminCommand::Reset(Reset::Connections)),
     command(&["configuration", "conf", "config"], DIRECTORIES, json::configuration),
     command(&["connections", "cons"], CONNECTIONS, json::connections),
     command(&["hash"], NOTHING, json::hash),
@@ -84,7 +85,7 @@ static COMMANDS: &[Command] = &[
     command(&["set_trace_mask", "stmk"], NOTHING, json::set_trace_mask).always_available(),
     command(&["slow_requests"], PATHS, json::slow_requests),
     command(&["stats", "stat"], Needs { directories: true, metrics: true, connections: true, ..NOTHING }, json::stats),
-    command(&["stat_reset", "srst"], NOTHING, json::nothing).after(AdminCommand::Reset(Reset::Server)),
+    command(&["stat_reset", "srst"], NOTHING, json::nothing).preceded_by(AdminCommand::Reset(Reset::Server)),
     command(&["system_properties", "sysp"], NOTHING, json::system_properties).always_available(),
     command(&["voting_view"], NOTHING, json::voting_view),
     command(&["watches", "wchc"], WATCHES, json::watches),
@@ -167,7 +168,7 @@ fn run(command: &Command, name: &str, call: Call<'_>) -> Response {
         let reason = Some(&server.consensus.why_no_leader).filter(|why_no_leader| !why_no_leader.is_empty());
         return response(name, Status::OK, Some(error), reason.map_or(Value::Null, |reason| json!({"reason": reason})));
     }
-    match (command.fields)(&CommandInput { server: &server, status: &call.context.status, request: call.request }) {
+    match (command.fields)(&CommandInput { server: &server, context: &call.context.server, request: call.request }) {
         Ok(fields) => response(primary_name, Status::OK, None, fields),
         Err(error) => response(primary_name, Status::OK, Some(error), Value::Null),
     }

@@ -21,7 +21,7 @@ use std::time::Duration;
 use thiserror::Error;
 use tokio::sync::OwnedSemaphorePermit;
 
-/// Executors that take longer to answer are reported as stuck.
+/// Executors that take longer to respond are reported as stuck.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(5);
 /// Longest wait for earlier listings of the same kind.
 const LANE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -40,7 +40,7 @@ pub(crate) enum StatusError {
 
 pub(crate) struct AdminContext {
     pub(crate) executors: Executors,
-    pub(crate) status: Arc<ServerContext>,
+    pub(crate) server: Arc<ServerContext>,
     /// Set if this server takes over a ZooKeeper ensemble.
     pub(crate) takeover: Option<Arc<Takeover>>,
     pub(crate) reports: Arc<Reports>,
@@ -61,13 +61,13 @@ impl AdminContext {
     pub(crate) fn new(
         config: &Config,
         executors: Executors,
-        status: Arc<ServerContext>,
+        server: Arc<ServerContext>,
         takeover: Option<Arc<Takeover>>,
         reports: Arc<Reports>,
     ) -> AdminContext {
         AdminContext {
             executors,
-            status,
+            server,
             takeover,
             reports,
             settings: config.admin.clone(),
@@ -84,7 +84,7 @@ impl AdminContext {
     /// Collects the status from all executors, after they have run the command. It contains only paths that anyone may
     /// see.
     pub(crate) fn query(&self, needs: Needs, before: Option<AdminCommand>) -> Result<ServerStatus, StatusError> {
-        self.query_for(&Viewer::anonymous(&self.status), needs, before)
+        self.query_for(&Viewer::anonymous(&self.server), needs, before)
     }
 
     /// Returns the status with the ACL of the root, which decides who may access all data.
@@ -99,11 +99,11 @@ impl AdminContext {
         needs: Needs,
         before: Option<AdminCommand>,
     ) -> Result<ServerStatus, StatusError> {
-        if !self.status.progress.is_started() {
-            return Err(StatusError::Starting(self.status.progress.loading()));
+        if !self.server.progress.is_started() {
+            return Err(StatusError::Starting(self.server.progress.loading()));
         }
         let status = self
-            .status
+            .server
             .collect(viewer, &self.executors, needs, before, QUERY_TIMEOUT)
             .ok_or(StatusError::Unresponsive)?;
         if status.listings.is_too_large { Err(StatusError::TooLarge) } else { Ok(status) }
@@ -128,7 +128,7 @@ impl AdminContext {
     }
 }
 
-/// A request, its caller, and the server that answers it.
+/// A request, its caller, and the server that handles it.
 #[derive(Clone, Copy)]
 pub(super) struct Call<'a> {
     pub(super) request: &'a Request,
@@ -169,7 +169,8 @@ impl Call<'_> {
             return None;
         }
         let (user, password) = credential.trim().split_once(':')?;
-        Some(self.context.status.live.current().sasl.as_ref()?.log_in(user, password).unwrap_or_default())
+        // A wrong password proves no identity.
+        Some(self.context.server.live.current().sasl.as_ref()?.log_in(user, password).unwrap_or_default())
     }
 
     /// Returns what the caller may see by its address, its certificate and the password in `Authorization`.
@@ -187,7 +188,7 @@ impl Call<'_> {
         {
             who.extend(self.context.digest_identities(credential.trim()).unwrap_or_default());
         }
-        Ok(Viewer::new(&self.context.status, who, &self.context.query_root_acl()?.tree.root_acl))
+        Ok(Viewer::new(&self.context.server, who, &self.context.query_root_acl()?.tree.root_acl))
     }
 }
 

@@ -19,7 +19,7 @@ pub(super) fn metrics(site: Site, call: Call<'_>) -> Response {
     match viewer.and_then(|viewer| call.context.query_for(&viewer, Needs { metrics: true, ..Needs::default() }, None)) {
         Ok(server) => {
             let mut families = metrics::families(&server);
-            call.context.status.quantile_window.lock().apply(server.process.uptime_ms, &mut families);
+            call.context.server.quantile_window.lock().apply(server.process.uptime_ms, &mut families);
             let text = prometheus::text(&families);
             Response::new(Status::OK, prometheus::CONTENT_TYPE, text.into_bytes())
         }
@@ -27,7 +27,7 @@ pub(super) fn metrics(site: Site, call: Call<'_>) -> Response {
     }
 }
 
-/// Reports whether the process is alive: its executors answer, or it is still starting. A server without a quorum is
+/// Reports whether the process is alive: its executors respond, or it is still starting. A server without a quorum is
 /// alive, too, because a restart would not help it.
 pub(super) fn live(context: &AdminContext) -> Response {
     match context.query(Needs::default(), None) {
@@ -47,9 +47,10 @@ pub(super) fn ready(context: &AdminContext) -> Response {
 
 /// Reports readiness in the format of ClickHouse Keeper's `/ready`.
 pub(super) fn clickhouse_ready(context: &AdminContext) -> Response {
+    // A server that is starting or stuck counts as not serving. Keeper's format has no field for the cause.
     let server = context.query(Needs::default(), None).unwrap_or_default();
     // The status of a server that is still starting has no settings, so they are read from the live state.
-    let is_compatible = context.status.live.current().settings.is_on(&keys::CLICKHOUSE_COMPATIBILITY);
+    let is_compatible = context.server.live.current().settings.is_on(&keys::CLICKHOUSE_COMPATIBILITY);
     // A server that is not a member yet serves clients, but Keeper's scripts add it only while it is not ready.
     let is_ready = server.serving && (!is_compatible || server.is_member(ServerId(server.consensus.server_id)));
     let (role, failure) =
@@ -75,7 +76,7 @@ fn readiness(server: &ServerStatus) -> Response {
     }
     let reason = match server.consensus.why_no_leader.as_str() {
         "" => "no leader; the first epoch has not been written to disk yet".to_owned(),
-        how if server.consensus.has_diverged => format!("diverged; {how}"),
+        reason if server.consensus.has_diverged => format!("diverged; {reason}"),
         reason if server.consensus.is_catching_up => format!("catching up; {reason}"),
         reason if matches!(server.consensus.role, Some(RoleChange::Following { .. })) => reason.to_owned(),
         reason => format!("no leader; {reason}"),

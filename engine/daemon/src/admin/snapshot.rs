@@ -26,11 +26,11 @@ pub(super) fn handle(name: &str, call: Call<'_>, upload: &Upload<'_>) -> Result<
     call.admit("the server has no leader, so it does not know yet which state is committed")?;
     upload.protect_connection();
     if !context.snapshots.try_acquire(Instant::now()) {
-        context.status.live.count_admin(|measures| measures.snapshots_too_soon += 1);
+        context.server.live.count_admin(|metrics| metrics.snapshots_too_soon += 1);
         return Err(context.rate_limit_exceeded("one snapshot"));
     }
     let (zxid, file, size) = take_snapshot(context)
-        .inspect_err(|_| context.status.live.count_admin(|measures| measures.snapshot_errors += 1))?;
+        .inspect_err(|_| context.server.live.count_admin(|metrics| metrics.snapshot_errors += 1))?;
     let streams = call.request.argument("streaming").is_none_or(|text| !text.eq_ignore_ascii_case("false"));
     info!(peer = %call.caller.addr, %zxid, size, streams, "snapshot taken for the admin server");
     let headers = vec![("last_zxid", zxid.to_string()), ("snapshot_size", size.to_string())];
@@ -40,11 +40,11 @@ pub(super) fn handle(name: &str, call: Call<'_>, upload: &Upload<'_>) -> Result<
     Ok(Response { headers, ..command_io::response(name, Status::OK, None, Value::Null) })
 }
 
-/// Takes a snapshot that includes all transactions applied so far. Returns the open file and its length.
+/// Takes a snapshot that includes all transactions applied so far. Returns its zxid, open file and length.
 pub(super) fn take_snapshot(context: &AdminContext) -> Result<(Zxid, File, u64), Rejection> {
     let zxid = request_and_wait(context)?;
     // An open file can be read to its end, even if it is removed because of a newer snapshot.
-    let file = File::open(context.status.data.dir.join(snapshot_name(zxid)));
+    let file = File::open(context.server.data.dir.join(snapshot_name(zxid)));
     let opened = file.and_then(|file| file.metadata().map(|metadata| (zxid, file, metadata.len())));
     opened.map_err(|error| Rejection::new(Status::INTERNAL_SERVER_ERROR, format!("cannot read the snapshot: {error}")))
 }

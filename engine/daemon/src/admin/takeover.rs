@@ -7,9 +7,10 @@ use super::{command_io, snapshot};
 use crate::internal_session::{InternalSession, InternalSessionError};
 use crate::takeover::Takeover;
 use crate::takeover::receipt::{MAX_RECEIPT_BYTES, Receipt};
-use crate::takeover::record::{DecisionState, Record};
+use crate::takeover::record::{DecisionState, Progress, Record};
 use ringkeeper_status::Needs;
 use serde_json::{Value, json};
+use std::collections::BTreeSet;
 
 /// Maximum size of the body of a vote request.
 const MAX_VOTE_BYTES: u64 = 64 << 10;
@@ -53,10 +54,11 @@ fn status(context: &AdminContext) -> Result<Value, Rejection> {
     let mut status = match &context.takeover {
         Some(takeover) => takeover.status(server.consensus.ensemble_id),
         // The rollback needs the decision long after `takeover.from` was removed. This server does not vote any more.
-        None => match Record::read(&context.status.data.dir) {
+        None => match Record::read(&context.server.data.dir) {
             Some(record) => {
-                let (voters, progress) = Default::default();
-                json!({"state": "none", "decision": DecisionState { server: server.consensus.server_id, voters, progress, record }})
+                let server = server.consensus.server_id;
+                let decision = DecisionState { server, voters: BTreeSet::new(), progress: Progress::default(), record };
+                json!({"state": "none", "decision": decision})
             }
             None => json!({"state": "none"}),
         },
@@ -110,7 +112,8 @@ fn probe(context: &AdminContext) -> Result<Value, Rejection> {
 }
 
 fn vote(disk: &str, upload: &mut Upload<'_>, context: &AdminContext) -> Result<Value, Rejection> {
-    let (takeover, mut bytes) = (require_takeover(context)?, Vec::new());
+    let takeover = require_takeover(context)?;
+    let mut bytes = Vec::new();
     let mut cast = || {
         anyhow::ensure!(
             upload.length.is_some_and(|length| length <= MAX_VOTE_BYTES),
@@ -142,7 +145,7 @@ fn stop_for_rollback(Call { caller, context, .. }: Call<'_>) -> Result<Value, Re
             peer = %caller.addr,
             "stopping the service permanently: a ZooKeeper ensemble will continue with this data"
         );
-        let ended = InternalSession::open(&context.status.progress).and_then(|mut session| session.end_service());
+        let ended = InternalSession::open(&context.server.progress).and_then(|mut session| session.end_service());
         // Stopping the service may close the session before the reply arrives, so only a rejection is an error.
         if let Err(InternalSessionError::Rejected { what, code }) = ended {
             return Err(Rejection::new(Status::SERVICE_UNAVAILABLE, format!("{what}: {code:?}")));

@@ -14,6 +14,7 @@ impl TempDirectory {
     /// Creates an empty directory. Remains of a server that was killed are removed first.
     pub(super) fn new(data_dir: &Path, name: &str) -> io::Result<TempDirectory> {
         let path = data_dir.join(name);
+        // Usually there is nothing to remove. After any other failure, `create_dir` fails, too.
         let _ = fs::remove_dir_all(&path);
         fs::create_dir(&path)?;
         Ok(TempDirectory(path))

@@ -34,7 +34,7 @@ pub(super) fn handle(call: Call<'_>, upload: &Upload<'_>) -> Result<Response, Re
     let failed = |error: anyhow::Error| {
         Rejection::new(Status::INTERNAL_SERVER_ERROR, format!("cannot read the transaction log: {error:#}"))
     };
-    let data = &context.status.data;
+    let data = &context.server.data;
     let folder = TempDirectory::new(&data.dir, TEMP_DIR).map_err(|error| failed(error.into()))?;
     let (ensemble, head) = backup::take_after(&Directories::new(&data.dir, Some(&data.log_dir)), folder.path(), after);
     // With the ensemble's ID, the caller can tell a backup of another ensemble from a server that is behind.

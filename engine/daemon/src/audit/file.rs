@@ -13,6 +13,7 @@ pub(super) struct AuditFile {
     /// Number of rotated files that are kept.
     max_rotated: u32,
     file: File,
+    /// Current size of `file`.
     bytes: u64,
 }
 
@@ -31,16 +32,16 @@ impl AuditFile {
         let mut rest = lines;
         while !rest.is_empty() {
             let free_bytes = usize::try_from(self.max_bytes.saturating_sub(self.bytes)).unwrap_or(usize::MAX);
-            let fits = match rest.len() <= free_bytes {
+            let fitting_bytes = match rest.len() <= free_bytes {
                 true => rest.len(),
                 false => rest.as_bytes()[..free_bytes].iter().rposition(|byte| *byte == b'\n').map_or(0, |end| end + 1),
             };
-            if fits == 0 && self.bytes > 0 {
+            if fitting_bytes == 0 && self.bytes > 0 {
                 self.rotate()?;
                 continue;
             }
             // A line that is longer than the limit gets a file of its own.
-            let end = if fits > 0 { fits } else { rest.find('\n').map_or(rest.len(), |end| end + 1) };
+            let end = if fitting_bytes > 0 { fitting_bytes } else { rest.find('\n').map_or(rest.len(), |end| end + 1) };
             self.file.write_all(&rest.as_bytes()[..end])?;
             self.bytes += end as u64;
             rest = &rest[end..];

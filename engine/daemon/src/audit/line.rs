@@ -26,7 +26,7 @@ impl LineFormat {
         }
     }
 
-    /// Appends the record's line.
+    /// Appends the record's line. Writing to a `String` cannot fail, so those results are ignored.
     pub(super) fn write(&self, out: &mut String, time: &str, record: &AuditRecord) {
         let fields = self.fields(record).into_iter().filter_map(|(name, value)| Some((name, value?)));
         if self.json {

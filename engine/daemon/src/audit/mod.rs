@@ -52,12 +52,15 @@ pub(crate) struct AuditLog {
     writer: Mutex<Option<(Sender<Batch>, JoinHandle<()>)>>,
 }
 
+/// State of the executors and the writer thread. The atomics are counters that guard no other data, so `Relaxed`
+/// suffices.
 #[derive(Debug, Default)]
 struct Shared {
-    waiting: AtomicUsize,
+    waiting_records: AtomicUsize,
     waiting_bytes: AtomicUsize,
     /// Memory that the server has left.
-    headroom: AtomicUsize,
+    headroom_bytes: AtomicUsize,
+    /// Records dropped since the last report.
     lost: AtomicU64,
     failures: FailureLimit,
     /// The last records, oldest first.
@@ -71,8 +74,8 @@ impl Shared {
             true => format!("{}…", &path[..path.floor_char_boundary(RECENT_PATH_BYTES)]).into(),
             false => path,
         };
-        let shown = |record: AuditRecord| AuditRecord { path: record.path.map(shortened), acl: None, ..record };
-        recent.extend(records.into_iter().map(|record| (now, shown(record))));
+        let for_console = |record: AuditRecord| AuditRecord { path: record.path.map(shortened), acl: None, ..record };
+        recent.extend(records.into_iter().map(|record| (now, for_console(record))));
         let surplus = recent.len().saturating_sub(RECENT_RECORDS);
         recent.drain(..surplus);
     }
@@ -106,20 +109,21 @@ impl AuditLog {
 
     /// Sets the memory that the server has left, which limits the records that wait.
     pub(crate) fn set_headroom(&self, bytes: usize) {
-        self.shared.headroom.store(bytes, Ordering::Relaxed);
+        self.shared.headroom_bytes.store(bytes, Ordering::Relaxed);
     }
 
+    /// Queues records for the writer thread. If the queue is full, they are dropped and counted.
     pub(crate) fn write(&self, now: WallMs, mut records: Vec<AuditRecord>) {
         self.shared.failures.apply(&mut records);
         if records.is_empty() {
             return;
         }
         let (count, bytes) = (records.len(), bytes_of(&records));
-        let limit = (self.shared.headroom.load(Ordering::Relaxed) / HEADROOM_FRACTION).max(MIN_WAITING_BYTES);
-        let waiting = self.shared.waiting.fetch_add(count, Ordering::Relaxed);
+        let limit = (self.shared.headroom_bytes.load(Ordering::Relaxed) / HEADROOM_FRACTION).max(MIN_WAITING_BYTES);
+        let waiting_records = self.shared.waiting_records.fetch_add(count, Ordering::Relaxed);
         let waiting_bytes = self.shared.waiting_bytes.fetch_add(bytes, Ordering::Relaxed);
-        if waiting > MAX_WAITING_RECORDS || waiting_bytes > limit {
-            self.shared.waiting.fetch_sub(count, Ordering::Relaxed);
+        if waiting_records > MAX_WAITING_RECORDS || waiting_bytes > limit {
+            self.shared.waiting_records.fetch_sub(count, Ordering::Relaxed);
             self.shared.waiting_bytes.fetch_sub(bytes, Ordering::Relaxed);
             self.shared.lost.fetch_add(count as u64, Ordering::Relaxed);
             return;
@@ -152,6 +156,7 @@ impl AuditLog {
         let writer = self.writer.lock().take();
         if let Some((sender, thread)) = writer {
             drop(sender);
+            // Joining fails only after a panic, which the thread has already printed.
             let _ = thread.join();
         }
     }
@@ -200,8 +205,7 @@ impl Writer {
                 for record in &records {
                     self.format.write(&mut lines, &time, record);
                     count += 1;
-                    // Each line repeats the client's identities, so the lines of one multi can be far longer than it
-                    // is.
+                    // Each line repeats the client's identities, so one multi can produce a lot of text.
                     if lines.len() > FLUSH_BYTES {
                         self.flush(&mut lines, &mut count);
                     }
@@ -225,7 +229,7 @@ impl Writer {
             self.error = Some(error);
             self.report_losses();
         }
-        self.shared.waiting.fetch_sub(std::mem::take(count), Ordering::Relaxed);
+        self.shared.waiting_records.fetch_sub(std::mem::take(count), Ordering::Relaxed);
         lines.clear();
     }
 
@@ -255,7 +259,10 @@ mod tests {
             AuditRecord { path: Some("x".repeat(1 << 20).into()), ..server_record("delete", AuditOutcome::Success) };
         log.set_headroom(160 << 20);
         (0..30).for_each(|_| log.write(WallMs(0), vec![long.clone()]));
-        assert_eq!((log.shared.waiting.load(Ordering::Relaxed), log.shared.lost.load(Ordering::Relaxed)), (10, 20));
+        assert_eq!(
+            (log.shared.waiting_records.load(Ordering::Relaxed), log.shared.lost.load(Ordering::Relaxed)),
+            (10, 20)
+        );
         log.shared.add_recent(WallMs(0), vec![long]);
         assert!(log.recent()[0]["path"].as_str().unwrap().len() < 2 * RECENT_PATH_BYTES);
     }

@@ -10,14 +10,15 @@ use std::time::{Duration, Instant};
 const ESTIMATE_LIFETIME: Duration = Duration::from_secs(1);
 
 pub(super) struct SpaceCheck {
-    server: Directories,
-    dir: PathBuf,
+    server_dirs: Directories,
+    audit_dir: PathBuf,
+    /// The disk space that the server needs, and the time at which that was estimated.
     estimate: Option<(Instant, Reserve)>,
 }
 
 impl SpaceCheck {
-    pub(super) fn new(server: Directories, file: &Path) -> SpaceCheck {
-        SpaceCheck { server, dir: directory_of(file).to_owned(), estimate: None }
+    pub(super) fn new(server_dirs: Directories, file: &Path) -> SpaceCheck {
+        SpaceCheck { server_dirs, audit_dir: directory_of(file).to_owned(), estimate: None }
     }
 
     /// Fails unless this many bytes may be written.
@@ -28,8 +29,10 @@ impl SpaceCheck {
         if self.estimate.as_ref().is_some_and(allows) {
             return Ok(());
         }
-        // A cached estimate must not cause records to be dropped: a snapshot may since have used the space reserved for
-        // it.
-        self.estimate.insert((Instant::now(), Reserve::minimum(&self.server, &self.dir))).1.check(bytes as u64)
+        // Only a fresh estimate may reject a write: a snapshot may since have used the space reserved for it.
+        let reserve = Reserve::minimum(&self.server_dirs, &self.audit_dir);
+        let result = reserve.check(bytes as u64);
+        self.estimate = Some((Instant::now(), reserve));
+        result
     }
 }

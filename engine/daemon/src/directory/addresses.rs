@@ -1,5 +1,5 @@
 //! The record of the server entries with which a data directory last ran. It shows that the directory was copied or
-//! moved, and has the own entry of a server that was removed from its ensemble.
+//! moved, and keeps the entry of a server that was removed from its ensemble.
 
 use super::record::{self, FORMAT};
 use ringkeeper_config::Ensemble;
@@ -16,7 +16,7 @@ use std::path::{Path, PathBuf};
 #[derive(Clone, Debug)]
 pub(crate) struct Addresses {
     dir: PathBuf,
-    own_id: ServerId,
+    local_id: ServerId,
     configured: Membership,
 }
 
@@ -24,22 +24,26 @@ impl Addresses {
     /// Returns `None` if the entries are of a form that no ensemble could replicate.
     pub(crate) fn new(dir: &Path, ensemble: &Ensemble) -> Option<Addresses> {
         let (configured, _) = Membership::read(&ensemble.zookeeper_text())?;
-        Some(Addresses { dir: dir.to_owned(), own_id: ServerId(ensemble.id), configured })
+        Some(Addresses { dir: dir.to_owned(), local_id: ServerId(ensemble.id), configured })
     }
 
     /// Reports to the replica which addresses have changed since its data last ran. May resolve host names.
     pub(crate) fn check(&self, replica: &mut Replica) {
         replica.check_addresses(&self.configured, recorded(&self.dir).as_ref(), |entries| {
-            let own =
-                self.configured.get(self.own_id).filter(|own| !own.is_wildcard()).map(resolve).unwrap_or_default();
-            entries.former(self.own_id).flat_map(resolve).any(|former| own.contains(&former))
+            let addresses = self
+                .configured
+                .get(self.local_id)
+                .filter(|entry| !entry.is_wildcard())
+                .map(resolve)
+                .unwrap_or_default();
+            entries.former(self.local_id).flat_map(resolve).any(|former| addresses.contains(&former))
         });
     }
 
     /// Returns true if the entries differ from the recorded ones as those of a copy would.
     pub(crate) fn have_changed(&self) -> bool {
         let recorded = recorded(&self.dir);
-        Entries { own: self.own_id, configured: &self.configured, recorded: recorded.as_ref(), replicated: None }
+        Entries { own: self.local_id, configured: &self.configured, recorded: recorded.as_ref(), replicated: None }
             .has_moved()
     }
 
@@ -51,6 +55,7 @@ impl Addresses {
             "# The server entries with which this directory last ran. They show whether it was copied or moved.\n\
              format={FORMAT}\n{lines}"
         );
+        // An unreadable record is replaced like an outdated one.
         if fs::read(self.dir.join(FILE)).is_ok_and(|before| before == text.as_bytes()) {
             return;
         }
@@ -60,6 +65,7 @@ impl Addresses {
     }
 }
 
+/// Returns a member's quorum addresses. Unresolvable names are skipped: a former host may no longer exist.
 fn resolve(member: &Member) -> Vec<SocketAddr> {
     member
         .peers

@@ -62,11 +62,12 @@ impl Contents {
                 contents.has_corrupt_record |= part.identity.is_none();
             }
         }
-        // Recovery reports an epoch record that is damaged or newer.
+        // Recovery reports an epoch record that is corrupt or newer.
         let epochs = epochs::load(&*ViewDisk::new(dir)).ok().flatten();
         contents.has_history |= epochs.is_some_and(|epochs| epochs.current.0 > 0);
-        let below = fs::read_dir(dir.join(ZOOKEEPER_DIR)).into_iter().flatten().flatten();
-        contents.has_zookeeper_files = below.map(|entry| entry.file_name()).any(|name| {
+        // ZooKeeper's subdirectory usually does not exist. One that cannot be listed counts as empty.
+        let zookeeper_files = fs::read_dir(dir.join(ZOOKEEPER_DIR)).into_iter().flatten().flatten();
+        contents.has_zookeeper_files = zookeeper_files.map(|entry| entry.file_name()).any(|name| {
             let name = name.to_string_lossy();
             name.starts_with("snapshot.") || name.starts_with("log.")
         });

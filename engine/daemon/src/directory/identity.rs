@@ -61,11 +61,11 @@ pub(super) fn record_start(data: &Path, log: &Path, before: Option<Identity>) ->
 /// Parses an identity record. Returns `None` if its checksum is wrong; records of older releases have none, and are
 /// accepted.
 pub(super) fn parse(name: &str, record: &[u8]) -> Result<Option<Identity>, Diagnosis> {
-    let remedy = format!(
+    let hint = format!(
         "remove the files {DATA_FILE} and {LOG_FILE} in both directories if they belong to the same server; they will be \
          recreated"
     );
-    let record = Record::parse(name, record, &remedy)?;
+    let record = Record::parse(name, record, &hint)?;
     let number =
         |key: &str| record.value(key).map(|text| text.parse::<u64>().map_err(|_| record.parse_error())).transpose();
     let id = record.value("identity").and_then(|hex| u64::from_str_radix(hex, 16).ok());

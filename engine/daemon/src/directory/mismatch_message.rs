@@ -42,7 +42,7 @@ pub(super) fn describe(mismatch: &PairMismatch, config: &Config, dirs: &StorageD
         PairMismatch::LogElsewhere => "has the data of a server but not its transaction log".to_owned(),
         PairMismatch::DataElsewhere => "has a transaction log but no data".to_owned(),
     };
-    let remedy = match mismatch {
+    let hint = match mismatch {
         PairMismatch::LogMissing | PairMismatch::DataMissing => mount_hint("disk"),
         PairMismatch::Strangers | PairMismatch::OlderLog | PairMismatch::OlderData | PairMismatch::Unfit(_) => {
             mount_hint("right disk")
@@ -67,5 +67,5 @@ pub(super) fn describe(mismatch: &PairMismatch, config: &Config, dirs: &StorageD
     use PairMismatch::{LogMissing, LogWithData, OlderLog, Strangers, Unfit};
     let concerns_log = matches!(mismatch, LogMissing | Strangers | OlderLog | Unfit(_) | LogWithData);
     let setting = config.settings.named(if concerns_log { &keys::DATA_LOG_DIR } else { &keys::DATA_DIR });
-    UnusablePath { setting, reason, remedy, status: Status::Mismatch }
+    UnusablePath { setting, reason, remedy: hint, status: Status::Mismatch }
 }

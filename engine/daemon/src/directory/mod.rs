@@ -35,8 +35,8 @@ struct RequiredDirectory<'a> {
 }
 
 impl RequiredDirectory<'_> {
-    fn unusable(&self, Diagnosis { status, reason, remedy }: Diagnosis) -> UnusablePath {
-        UnusablePath { setting: self.setting.clone(), reason, remedy, status }
+    fn unusable(&self, Diagnosis { status, reason, hint }: Diagnosis) -> UnusablePath {
+        UnusablePath { setting: self.setting.clone(), reason, remedy: hint, status }
     }
 
     fn io_error(&self, error: &io::Error) -> UnusablePath {
@@ -49,18 +49,18 @@ impl RequiredDirectory<'_> {
 struct Diagnosis {
     status: Status,
     reason: String,
-    remedy: String,
+    hint: String,
 }
 
 impl Diagnosis {
-    fn new(status: Status, reason: String, remedy: String) -> Diagnosis {
-        Diagnosis { status, reason, remedy }
+    fn new(status: Status, reason: String, hint: String) -> Diagnosis {
+        Diagnosis { status, reason, hint }
     }
 }
 
 /// Diagnosis of a directory that the system cannot read or write.
 fn diagnose_io_error(error: &io::Error) -> Diagnosis {
-    Diagnosis::new(Status::Directory, format!("cannot be used: {error}"), remedy(error).to_owned())
+    Diagnosis::new(Status::Directory, format!("cannot be used: {error}"), io_error_hint(error).to_owned())
 }
 
 /// Reason why the server cannot use its directories.
@@ -102,7 +102,7 @@ fn check_directories(config: &Config) -> Result<(), DirectoryError> {
         check_contents(&contents, claim.as_ref()).map_err(|diagnosis| required.unusable(diagnosis))?;
         all.push(contents);
     }
-    let log = all.get(1).filter(|_| !dirs.is_single_directory());
+    let log = if dirs.is_single_directory() { None } else { all.get(1) };
     match dirs.compare(&all[0], log) {
         Ok(_) => Ok(()),
         Err(mismatch) => Err(DirectoryError {
@@ -127,8 +127,8 @@ pub fn examine_access(config: &Config) -> Result<(), UnusablePath> {
     Ok(())
 }
 
-/// Returns the remedy for an error of the system on a data directory.
-pub fn remedy(error: &io::Error) -> &'static str {
+/// Returns a hint on how to fix an I/O error in a data directory.
+pub fn io_error_hint(error: &io::Error) -> &'static str {
     match error.kind() {
         io::ErrorKind::PermissionDenied => "make the user that the server runs as its owner (chown), with mode 700",
         io::ErrorKind::NotADirectory | io::ErrorKind::AlreadyExists => {
@@ -145,6 +145,7 @@ pub fn remedy(error: &io::Error) -> &'static str {
     }
 }
 
+/// Returns the data directory, followed by the log directory if that has another path.
 fn required_directories(config: &Config) -> Vec<RequiredDirectory<'_>> {
     let mut all = vec![RequiredDirectory { path: &config.data.dir, setting: config.settings.named(&keys::DATA_DIR) }];
     if config.data.log_dir != config.data.dir {
@@ -157,18 +158,18 @@ fn check_autocreate(config: &Config, required: &RequiredDirectory<'_>) -> Result
     if config.data.create {
         return Ok(());
     }
-    let remedy = "create it, or correct the path: with datadir.autocreate=false the server does not create directories"
+    let hint = "create it, or correct the path: with datadir.autocreate=false the server does not create directories"
         .to_owned();
-    Err(required.unusable(Diagnosis::new(Status::Directory, "does not exist".to_owned(), remedy)))
+    Err(required.unusable(Diagnosis::new(Status::Directory, "does not exist".to_owned(), hint)))
 }
 
 /// Checks that the directory is this server's, or has no owner. `claim` is this server's ID and ensemble. A standalone
 /// server has none, and accepts any owner.
 fn check_contents(contents: &Contents, claim: Option<&Owner>) -> Result<(), Diagnosis> {
     if contents.has_zookeeper_files && !contents.has_ringkeeper_files() {
-        let remedy = "use an empty directory to start without data, or convert this one with `ringkeeper import`";
+        let hint = "use an empty directory to start without data, or convert this one with `ringkeeper import`";
         let reason = format!("holds the data of a ZooKeeper server ({ZOOKEEPER_DIR}/)");
-        return Err(Diagnosis::new(Status::Foreign, reason, remedy.to_owned()));
+        return Err(Diagnosis::new(Status::Foreign, reason, hint.to_owned()));
     }
     match (&contents.owner, claim) {
         (Some(record), Some(claim)) => owner::check_owner(record, claim),
@@ -193,8 +194,8 @@ mod tests {
         let missing = top.path().join("a/b");
         assert_eq!(examine(&load(&missing, "")), Ok(()));
         assert_eq!(examine_access(&load(&missing, "")), Ok(()));
-        let refused = examine(&load(&missing, "datadir.autocreate=false")).unwrap_err();
-        assert_eq!((refused.status, refused.reason.as_str()), (Status::Directory, "does not exist"));
+        let error = examine(&load(&missing, "datadir.autocreate=false")).unwrap_err();
+        assert_eq!((error.status, error.reason.as_str()), (Status::Directory, "does not exist"));
     }
 
     #[test]
@@ -203,10 +204,10 @@ mod tests {
         let file = top.path().join("file");
         fs::write(&file, "").unwrap();
         for path in [file.clone(), file.join("below")] {
-            let said = examine(&load(&path, "")).and_then(|()| examine_access(&load(&path, ""))).unwrap_err();
-            assert_eq!(said.status, Status::Directory);
-            assert!(said.to_string().starts_with(&format!("zoo.cfg:1: dataDir={} cannot be used", path.display())));
-            assert!(said.remedy.starts_with("a file is in the way"), "{said}");
+            let error = examine(&load(&path, "")).and_then(|()| examine_access(&load(&path, ""))).unwrap_err();
+            assert_eq!(error.status, Status::Directory);
+            assert!(error.to_string().starts_with(&format!("zoo.cfg:1: dataDir={} cannot be used", path.display())));
+            assert!(error.remedy.starts_with("a file is in the way"), "{error}");
         }
     }
 
@@ -217,8 +218,8 @@ mod tests {
         fs::create_dir(&below).unwrap();
         assert_eq!(examine(&load(top.path(), "")), Ok(()), "nothing in it yet");
         fs::write(below.join("snapshot.0"), "").unwrap();
-        let said = examine(&load(top.path(), "")).unwrap_err();
-        assert_eq!(said.status, Status::Foreign);
+        let error = examine(&load(top.path(), "")).unwrap_err();
+        assert_eq!(error.status, Status::Foreign);
         for file in ["epochs", "segment.1"] {
             fs::write(top.path().join(file), "").unwrap();
         }
@@ -234,8 +235,8 @@ mod tests {
         let config = load(&data, &format!("dataLogDir={}", log.display()));
         Owner::of(&config).unwrap().record(&data).unwrap();
         Owner { ensemble: "ringkeeper".into(), server: 2 }.record(&log).unwrap();
-        let said = examine(&config).unwrap_err();
-        assert_eq!(said.status, Status::Foreign);
-        assert!(said.to_string().contains("dataLogDir=") && said.to_string().contains("server 2"), "{said}");
+        let error = examine(&config).unwrap_err();
+        assert_eq!(error.status, Status::Foreign);
+        assert!(error.to_string().contains("dataLogDir=") && error.to_string().contains("server 2"), "{error}");
     }
 }

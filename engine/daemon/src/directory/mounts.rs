@@ -49,6 +49,7 @@ pub(super) fn is_on_volatile_volume(dir: &Path) -> bool {
     mountinfo().is_some_and(|mounts| is_volatile(&mounts, &resolve_symlinks(dir)))
 }
 
+/// Returns `None` if `/proc` is unavailable. The checks of mounts are then skipped, as they are without `/etc/fstab`.
 fn mountinfo() -> Option<String> {
     fs::read_to_string("/proc/self/mountinfo").ok()
 }
@@ -56,8 +57,8 @@ fn mountinfo() -> Option<String> {
 /// Resolves the symbolic links in the existing part of a path.
 fn resolve_symlinks(dir: &Path) -> PathBuf {
     let absolute = std::path::absolute(dir).unwrap_or_else(|_| dir.to_owned());
-    let existing = absolute.ancestors().find_map(|above| Some((above, above.canonicalize().ok()?)));
-    existing.map_or(absolute.clone(), |(above, real)| match absolute.strip_prefix(above) {
+    let existing = absolute.ancestors().find_map(|ancestor| Some((ancestor, ancestor.canonicalize().ok()?)));
+    existing.map_or(absolute.clone(), |(ancestor, real)| match absolute.strip_prefix(ancestor) {
         Ok(rest) if !rest.as_os_str().is_empty() => real.join(rest),
         _ => real,
     })
@@ -67,8 +68,8 @@ fn find_unmounted(fstab: &str, mountinfo: &str, dir: &Path) -> Option<PathBuf> {
     let mounted: Vec<PathBuf> = Mount::all(mountinfo).map(|mount| mount.point.into()).collect();
     let lines = fstab.lines().map(str::trim).filter(|line| !line.starts_with('#'));
     let points = lines.filter_map(|line| line.split_whitespace().nth(1)).map(|point| PathBuf::from(unescape(point)));
-    let mut above = points.filter(|point| point.is_absolute() && dir.starts_with(point));
-    above.find(|point| !mounted.contains(point))
+    let mut ancestors = points.filter(|point| point.is_absolute() && dir.starts_with(point));
+    ancestors.find(|point| !mounted.contains(point))
 }
 
 fn is_volatile(mountinfo: &str, dir: &Path) -> bool {

@@ -39,8 +39,8 @@ impl Owner {
 
 /// Checks that the record allows `claim` to take the directory.
 pub(super) fn check_owner(record: &[u8], claim: &Owner) -> Result<(), Diagnosis> {
-    let remedy = format!("if the data is this server's, remove the file {FILE}; it will be recreated");
-    let record = Record::parse(FILE, record, &remedy)?;
+    let hint = format!("if the data is this server's, remove the file {FILE}; it will be recreated");
+    let record = Record::parse(FILE, record, &hint)?;
     let server = record.value("server").and_then(parse_int).and_then(|id| u8::try_from(id).ok());
     let server = server.ok_or_else(|| record.parse_error())?;
     let owner = Owner { ensemble: record.value("ensemble").ok_or_else(|| record.parse_error())?.to_owned(), server };
@@ -51,12 +51,12 @@ pub(super) fn check_owner(record: &[u8], claim: &Owner) -> Result<(), Diagnosis>
         "holds the data of server {} of ensemble {}, but this is server {} of ensemble {}",
         owner.server, owner.ensemble, claim.server, claim.ensemble
     );
-    let remedy = if owner.ensemble == claim.ensemble {
+    let hint = if owner.ensemble == claim.ensemble {
         format!("correct the directory, myid or --id; if the data was moved here on purpose, remove the file {FILE}")
     } else {
         format!("correct the directory or ensemble.name; if the ensemble was renamed, remove the file {FILE}")
     };
-    Err(Diagnosis::new(Status::Foreign, reason, remedy))
+    Err(Diagnosis::new(Status::Foreign, reason, hint))
 }
 
 #[cfg(test)]
@@ -74,10 +74,10 @@ mod tests {
         owner("red", 3).record(dir.path()).unwrap();
         let record = std::fs::read(dir.path().join(FILE)).unwrap();
         assert_eq!(check_owner(&record, &owner("blue", 2)), Ok(()));
-        let Diagnosis { status, reason, remedy } = check_owner(&record, &owner("blue", 1)).unwrap_err();
+        let Diagnosis { status, reason, hint } = check_owner(&record, &owner("blue", 1)).unwrap_err();
         assert_eq!(status, Status::Foreign);
         assert_eq!(reason, "holds the data of server 2 of ensemble blue, but this is server 1 of ensemble blue");
-        assert!(remedy.contains("myid"), "{remedy}");
-        assert!(check_owner(&record, &owner("red", 2)).unwrap_err().remedy.contains("ensemble.name"));
+        assert!(hint.contains("myid"), "{hint}");
+        assert!(check_owner(&record, &owner("red", 2)).unwrap_err().hint.contains("ensemble.name"));
     }
 }

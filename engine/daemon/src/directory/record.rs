@@ -14,15 +14,16 @@ pub(super) const FORMAT: i64 = 1;
 
 pub(super) struct Record<'a> {
     name: &'a str,
-    /// Remedy if the record cannot be parsed.
-    remedy: &'a str,
+    /// What the operator should do if the record cannot be parsed.
+    hint: &'a str,
     entries: Vec<Entry>,
 }
 
 impl<'a> Record<'a> {
     /// Parses the content of the file `name`.
-    pub(super) fn parse(name: &'a str, bytes: &[u8], remedy: &'a str) -> Result<Record<'a>, Diagnosis> {
-        let mut record = Record { name, remedy, entries: Vec::new() };
+    pub(super) fn parse(name: &'a str, bytes: &[u8], hint: &'a str) -> Result<Record<'a>, Diagnosis> {
+        let mut record = Record { name, hint, entries: Vec::new() };
+        // The kind of syntax error does not matter: the server writes these files, and the fix is the same.
         let text = properties::decode(bytes).map_err(|_| record.parse_error())?.text;
         record.entries = properties::parse(&text).map_err(|_| record.parse_error())?;
         match record.value("format").and_then(parse_int) {
@@ -41,11 +42,7 @@ impl<'a> Record<'a> {
 
     /// Returns the diagnosis of a record that cannot be parsed.
     pub(super) fn parse_error(&self) -> Diagnosis {
-        Diagnosis::new(
-            Status::Damaged,
-            format!("has a file {} that cannot be parsed", self.name),
-            self.remedy.to_owned(),
-        )
+        Diagnosis::new(Status::Damaged, format!("has a file {} that cannot be parsed", self.name), self.hint.to_owned())
     }
 }
 

@@ -91,7 +91,7 @@ impl StorageDirs {
         }
     }
 
-    /// Checks that files without identity records fit together. Damage is reported and repaired later, by recovery.
+    /// Checks that files without identity records fit together. Recovery handles all other errors later.
     fn verify_files_match(&self) -> Result<(), PairMismatch> {
         // The files of a running server change while they are read.
         if Directories::new(&self.data, Some(&self.log)).in_use() {

@@ -29,7 +29,7 @@ pub(crate) fn wait_until_usable(
     let Some(mut failure) = transient_failure(&config)? else { return Ok(Some(config)) };
     let signals = BlockedSignals::block();
     let mut last_logged: Option<(Instant, String)> = None;
-    let mut pause = MIN_POLL_INTERVAL;
+    let mut poll_interval = MIN_POLL_INTERVAL;
     loop {
         let message = failure.unusable.to_string();
         if last_logged.as_ref().is_none_or(|(at, before)| *before != message || at.elapsed() >= LOG_INTERVAL) {
@@ -38,7 +38,7 @@ pub(crate) fn wait_until_usable(
             let _ = sd_notify::notify(&[NotifyState::Status(&format!("waiting: {message}"))]);
             last_logged = Some((Instant::now(), message));
         }
-        match signals.next(pause) {
+        match signals.next(poll_interval) {
             Some(libc::SIGHUP) => match reload() {
                 Ok((reloaded, _)) => config = reloaded,
                 Err(errors) => errors.iter().for_each(|line| tracing::error!(target: LOG_TARGET, "{line}")),
@@ -55,7 +55,7 @@ pub(crate) fn wait_until_usable(
             return Ok(Some(config));
         };
         failure = remaining;
-        pause = MIN_POLL_INTERVAL.max(started.elapsed() * POLL_BACKOFF_FACTOR);
+        poll_interval = MIN_POLL_INTERVAL.max(started.elapsed() * POLL_BACKOFF_FACTOR);
     }
 }
 
@@ -72,6 +72,7 @@ fn transient_failure(config: &Config) -> Result<Option<DirectoryError>, Unusable
 /// calls of `next` is not lost; one that is still pending at the end takes its usual effect.
 struct BlockedSignals {
     blocked: libc::sigset_t,
+    /// The signal mask to restore.
     before: libc::sigset_t,
 }
 

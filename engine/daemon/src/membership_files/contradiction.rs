@@ -6,12 +6,13 @@ use ringkeeper_core::membership::{Member, Membership};
 
 /// Members in the configuration at the start.
 pub(super) struct ConfiguredMembers {
-    own: ServerId,
+    local_id: ServerId,
     members: Membership,
     /// Version in the name of their file; `None` if the operator wrote the list.
     version: Option<Zxid>,
     /// Where the first `server.N` entry is configured.
     source: Source,
+    /// This server's TLS client port, which its `server.N` entry may name.
     tls_port: Option<u16>,
 }
 
@@ -19,7 +20,7 @@ impl ConfiguredMembers {
     /// Returns `None` if the configuration has lines that no ensemble could agree on.
     pub(super) fn new(settings: &Settings, ensemble: &Ensemble) -> Option<ConfiguredMembers> {
         Some(ConfiguredMembers {
-            own: ServerId(ensemble.id),
+            local_id: ServerId(ensemble.id),
             members: Membership::read(&ensemble.zookeeper_text())?.0,
             tls_port: settings.tls_entry_port(),
             version: written_version(settings),
@@ -29,21 +30,22 @@ impl ConfiguredMembers {
 
     /// Returns a warning if the operator has configured other members than the ensemble has.
     pub(super) fn contradiction(&self, members: &Membership, version: Zxid) -> Option<String> {
-        let members = &match self.members.get(self.own).filter(|own| own.is_wildcard()) {
-            Some(own) => members.clone().with_peers(self.own, &own.peers),
+        let members = &match self.members.get(self.local_id).filter(|entry| entry.is_wildcard()) {
+            Some(entry) => members.clone().with_peers(self.local_id, &entry.peers),
             None => members.clone(),
         };
         // The server was off or had no leader while the members changed, and writes them now.
         let is_older = self.version.is_some_and(|written| written < version);
-        let is_member = members.members().any(|(id, _)| id == self.own);
+        let is_member = members.members().any(|(id, _)| id == self.local_id);
         // A server that is not a member has its own entry in addition to those of the members.
-        let configured = || self.members.members().filter(|(id, _)| is_member || *id != self.own);
-        // A file may leave out TLS ports, so that released servers can read it.
-        let own_client = members.get(self.own).and_then(|own| own.client.as_ref());
-        let has_tls_ports = own_client.is_some_and(|client| Some(client.port) == self.tls_port);
+        let configured = || self.members.members().filter(|(id, _)| is_member || *id != self.local_id);
+        // A file may leave out TLS ports, so that earlier releases can read it.
+        let local_client = members.get(self.local_id).and_then(|entry| entry.client.as_ref());
+        let has_tls_ports = local_client.is_some_and(|client| Some(client.port) == self.tls_port);
         let actual = members.members().map(|(id, member)| {
             let is_omitted = has_tls_ports && self.members.get(id).is_some_and(|entry| entry.client.is_none());
-            (id, Member { client: member.client.clone().filter(|_| !is_omitted), ..member.clone() })
+            let client = if is_omitted { None } else { member.client.clone() };
+            (id, Member { client, ..member.clone() })
         });
         if is_older || configured().map(|(id, member)| (id, member.clone())).eq(actual) {
             return None;

@@ -60,11 +60,12 @@ fn write(path: &Path, bytes: &[u8], template: Option<&Path>) -> io::Result<()> {
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
         _ => {}
     }
+    // The configuration may hold secrets, so the file is private until it has the template's permissions.
     let mode = if template.is_some() { 0o600 } else { 0o644 };
     let mut file = OpenOptions::new().write(true).create_new(true).mode(mode).open(path)?;
     if let Some(template) = template {
-        let (template, own) = (fs::metadata(template)?, file.metadata()?);
-        if (template.uid(), template.gid()) != (own.uid(), own.gid()) {
+        let (template, created) = (fs::metadata(template)?, file.metadata()?);
+        if (template.uid(), template.gid()) != (created.uid(), created.gid()) {
             fchown(&file, Some(Uid::from_raw(template.uid())), Some(Gid::from_raw(template.gid())))?;
         }
         file.set_permissions(template.permissions())?;
@@ -76,14 +77,17 @@ fn write(path: &Path, bytes: &[u8], template: Option<&Path>) -> io::Result<()> {
 fn check(inputs: &Inputs, members: &Membership) -> io::Result<()> {
     let invalid =
         |reason: String| io::Error::other(format!("the server could not start with the new content: {reason}"));
+    // The number of CPUs does not affect the members.
     let (config, _) = Config::load(inputs, 1)
         .map_err(|problems| invalid(problems.errors.first().map_or_else(String::new, ToString::to_string)))?;
     let read =
         config.ensemble.and_then(|ensemble| Some((ensemble.id, Membership::read(&ensemble.zookeeper_text())?.0)));
     // A removed server has its own entry in addition.
-    let is_listed = |own: u8, id: ServerId| id.0 != own || members.get(id).is_some();
+    let is_listed = |local_id: u8, id: ServerId| id.0 != local_id || members.get(id).is_some();
     match read {
-        Some((own, read)) if read.members().filter(|(id, _)| is_listed(own, *id)).eq(members.members()) => Ok(()),
+        Some((local_id, read)) if read.members().filter(|(id, _)| is_listed(local_id, *id)).eq(members.members()) => {
+            Ok(())
+        }
         _ => Err(invalid("other settings override the member list".to_owned())),
     }
 }

@@ -13,7 +13,7 @@ use std::{fs, io};
 
 /// Writes the files of one server.
 pub(super) struct Writer {
-    own: ServerId,
+    local_id: ServerId,
     inputs: Inputs,
     /// Configuration file that names the file with the members. `None` if there is no file, or if flags or variables
     /// have members: these would be mixed with those in the files.
@@ -23,13 +23,14 @@ pub(super) struct Writer {
     /// This server's addresses, if they are wildcards. It keeps listening on them, whatever the others know it as.
     wildcard: Option<Vec<QuorumAddress>>,
     is_tls_only: bool,
+    /// This server's TLS client port, which its `server.N` entry may name.
     tls_port: Option<u16>,
     /// Settings of the TLS port that only this server's entry had. The written entries do not have them.
     tls_settings: Vec<(&'static str, String)>,
     /// True once this server has been a member. Until then, its files are those with which the operator made it join.
     was_member: bool,
     /// True once the reason for not updating the configuration file has been logged.
-    has_explained: bool,
+    has_logged_fallback: bool,
 }
 
 impl Writer {
@@ -37,10 +38,13 @@ impl Writer {
         let inputs: Inputs = settings.inputs().clone();
         let mut lists = settings.members(&keys::SERVER).chain(settings.given(&keys::DYNAMIC_CONFIG_FILE));
         let only_in_files = lists.all(|given| matches!(given.source, Source::File { .. }));
-        let config = inputs.file.as_ref().filter(|_| only_in_files).map(|(path, _)| std::path::absolute(path));
+        let config = match &inputs.file {
+            Some((path, _)) if only_in_files => Some(std::path::absolute(path)?),
+            _ => None,
+        };
         let data_dir: &str = settings.text(&keys::DATA_DIR).unwrap_or_default();
-        let own = Membership::read(&ensemble.me().zookeeper_line())
-            .and_then(|(own, _)| own.get(ServerId(ensemble.id)).cloned());
+        let entry = Membership::read(&ensemble.me().zookeeper_line())
+            .and_then(|(entry, _)| entry.get(ServerId(ensemble.id)).cloned());
         let derived_settings =
             [&keys::SECURE_CLIENT_PORT, &keys::SECURE_CLIENT_PORT_ADDRESS].into_iter().filter_map(|key| {
                 let derived = settings.given(key).filter(|given| matches!(given.source, Source::Derived(_)))?;
@@ -50,12 +54,12 @@ impl Writer {
             is_tls_only: settings.is_tls_only(),
             tls_port: settings.tls_entry_port(),
             tls_settings: derived_settings.collect(),
-            wildcard: own.filter(|own| own.is_wildcard()).map(|own| own.peers),
+            wildcard: entry.filter(|entry| entry.is_wildcard()).map(|entry| entry.peers),
             was_member: written_version(settings).is_some(),
-            own: ServerId(ensemble.id),
-            config: config.transpose()?,
+            local_id: ServerId(ensemble.id),
+            config,
             data_dir: std::path::absolute(data_dir)?,
-            has_explained: false,
+            has_logged_fallback: false,
             inputs,
         })
     }
@@ -63,23 +67,24 @@ impl Writer {
     /// Writes the members to a new file, and its name to the configuration file. A removed server's file has no entry
     /// for it, which operators' scripts rely on.
     pub(super) fn write(&mut self, members: &Membership, version: Zxid) {
-        self.was_member |= members.get(self.own).is_some();
+        self.was_member |= members.get(self.local_id).is_some();
         if !self.was_member {
             return;
         }
         let members = &match &self.wildcard {
-            Some(wildcard) => members.clone().with_peers(self.own, wildcard),
+            Some(wildcard) => members.clone().with_peers(self.local_id, wildcard),
             None => members.clone(),
         };
         if let Some(config) = self.config.clone() {
             let (config_path, fallback_dir) = (config.display(), self.data_dir.display());
-            let is_first: bool = !self.has_explained;
+            let is_first: bool = !self.has_logged_fallback;
             match read_only_reason(&config) {
                 None => match self.rewrite(&config, members, version) {
                     Ok(()) => return,
                     Err(error) if is_first => {
                         warn!("cannot update {config_path}: {error}; membership changes are written to {fallback_dir}");
                     }
+                    // The fallback is logged only once.
                     Err(_) => {}
                 },
                 Some(reason) if is_first => {
@@ -89,7 +94,7 @@ impl Writer {
                 }
                 Some(_) => {}
             }
-            self.has_explained = true;
+            self.has_logged_fallback = true;
         }
         let name: &OsStr = self.config.as_deref().and_then(Path::file_name).unwrap_or(OsStr::new("zoo.cfg"));
         let path: PathBuf = dynamic_file_path(&self.data_dir.join(name), &version_text(version));
@@ -108,16 +113,18 @@ impl Writer {
         Ok(())
     }
 
-    /// Returns the file for the next start, and its members. This server's entry has only a plaintext port that is
-    /// open: another one would open at that start, and a released server does not start with its TLS port there. Such a
-    /// file has its own name, because a released server would put the port back into the usual one.
+    /// Returns the path and the members of the dynamic file for the next start. This server's entry keeps its client
+    /// port only if that is an open plaintext port: otherwise the next start would open it, and earlier releases do not
+    /// start with their TLS port there. A file without the port gets another name, because an earlier release would
+    /// write the port back into the usual file.
     fn dynamic_file(&self, config: &Path, members: &Membership, version: Zxid) -> (PathBuf, Membership) {
-        let omits_port =
-            |own: &&Member| own.client.as_ref().is_some_and(|at| self.is_tls_only || Some(at.port) == self.tls_port);
-        let Some(own) = members.get(self.own).filter(omits_port) else {
+        let omits_port = |entry: &&Member| {
+            entry.client.as_ref().is_some_and(|at| self.is_tls_only || Some(at.port) == self.tls_port)
+        };
+        let Some(entry) = members.get(self.local_id).filter(omits_port) else {
             return (dynamic_file_path(config, &version_text(version)), members.clone());
         };
-        let members = members.clone().with_addresses(self.own, &Member { client: None, ..own.clone() });
+        let members = members.clone().with_addresses(self.local_id, &Member { client: None, ..entry.clone() });
         (dynamic_file_path(&config.with_added_extension("tls"), &version_text(version)), members)
     }
 
@@ -125,7 +132,7 @@ impl Writer {
     pub(super) fn steps(&self, config: &Path, members: &Membership, version: Zxid) -> io::Result<Vec<Step>> {
         let (path, ref members) = self.dynamic_file(config, members, version);
         let name: &str = path.to_str().ok_or_else(|| io::Error::other("its path is not valid UTF-8"))?;
-        let has_client_address = members.members().any(|(id, member)| id == self.own && member.client.is_some());
+        let has_client_address = members.members().any(|(id, member)| id == self.local_id && member.client.is_some());
         let before: Vec<u8> = fs::read(config)?;
         let after: Vec<u8> = with_dynamic_file(&before, name, has_client_address)
             .and_then(|after| with_defaults(after, &self.tls_settings))
@@ -156,7 +163,7 @@ impl Writer {
         template: Option<&Path>,
     ) -> Vec<Step> {
         let text: String = members.text(version);
-        // ZooKeeper refuses the file if it has the version, which is the last line.
+        // ZooKeeper rejects the file if it has the version, which is the last line.
         let lines: Vec<String> = text.lines().filter(|line| !line.starts_with("version=")).map(escaped).collect();
         let bytes: Vec<u8> = lines.join("\n").into_bytes();
         if fs::read(path).is_ok_and(|before| before == bytes) {
@@ -167,7 +174,7 @@ impl Writer {
 
     /// Returns the name of the temporary file for `path`. Servers on one machine may share a directory.
     fn temporary(&self, path: &Path) -> PathBuf {
-        path.with_file_name(format!(".ringkeeper-{}.tmp", self.own.0))
+        path.with_file_name(format!(".ringkeeper-{}.tmp", self.local_id.0))
     }
 }
 

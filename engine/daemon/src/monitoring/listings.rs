@@ -17,7 +17,7 @@ use std::time::Duration;
 
 impl ServerContext {
     /// Runs the command, and collects the parts of the status that are needed and that the viewer may see. Blocks, so
-    /// no executor may call it. Returns `None` if an executor does not answer within the timeout.
+    /// no executor may call it. Returns `None` if an executor does not respond within the timeout.
     pub(crate) fn collect(
         &self,
         viewer: &Viewer,
@@ -74,6 +74,7 @@ impl ByteBudget {
     const LINE_BYTES: usize = 32;
 
     fn of(memory: MemoryUse) -> ByteBudget {
+        // A limit of 0 is unknown.
         let headroom = if memory.limit == 0 { u64::MAX } else { memory.limit.saturating_sub(memory.used) };
         ByteBudget(Some(usize::try_from(headroom / Self::HEADROOM_FRACTION).unwrap_or(usize::MAX).max(Self::MIN_BYTES)))
     }
@@ -121,7 +122,7 @@ impl Reader<'_> {
     /// Returns the password of a global or local session, or zeros if there is no such session.
     pub(crate) fn session_password(self, session: SessionId) -> Option<[u8; 16]> {
         self.read_at(REPLICA, move |view, _| {
-            let replica = view.event_loop.replica().expect("it is on this executor");
+            let replica = view.event_loop.replica().expect("REPLICA runs the replica");
             replica.io.replica.session_password(&replica.tree(), session).unwrap_or_default()
         })
     }
@@ -183,6 +184,7 @@ impl Reader<'_> {
             },
         )?;
         let mut counts = self.read_each(|frontend, _| frontend.watched_paths())?;
+        // Executors without watches do not matter. `None` means that an executor has no exact count.
         counts.retain(|count| *count != Some(0));
         let paths = match counts[..] {
             [] => 0,
@@ -243,7 +245,7 @@ impl Reader<'_> {
             REPLICA,
             DeadlineCursor::START,
             |view, from, budget| {
-                view.event_loop.replica().expect("it is on this executor").io.replica.list_deadlines(from, budget)
+                view.event_loop.replica().expect("REPLICA runs the replica").io.replica.list_deadlines(from, budget)
             },
             |batch| sessions.extend(batch.into_iter().map(|deadline| (deadline.session, deadline))),
         )?;

@@ -22,20 +22,22 @@ use std::sync::Arc;
 /// Levels and bytes of a path that are checked. The rest is hidden.
 const MAX_LEVELS: usize = 64;
 const MAX_BYTES: usize = 4 << 10;
+/// Long ACLs have an index, so the cost of a check stops growing at this length.
+const MAX_CHARGED_ACL_ENTRIES: usize = 64;
 /// Parent of the znodes that hold the limits and the usage of quotas.
 const QUOTAS: &str = "/zookeeper/quota";
 
 /// Returns true if all clients need a certificate, and the caller has neither one nor another verified identity. An
 /// address is not verified, and anyone can make up a `digest` user.
-pub(crate) fn lacks_certificate(status: &ServerContext, who: &[Id]) -> bool {
-    let settings = &status.live.current().settings;
+pub(crate) fn lacks_certificate(context: &ServerContext, who: &[Id]) -> bool {
+    let settings = &context.live.current().settings;
     let is_needed = settings.text(&keys::SSL_CLIENT_AUTH).is_some_and(|mode| mode.eq_ignore_ascii_case("need"));
-    status.read_policy.tls_only && is_needed && !who.iter().any(|id| matches!(&*id.scheme, "x509" | "sasl" | "super"))
+    context.read_policy.tls_only && is_needed && !who.iter().any(|id| matches!(&*id.scheme, "x509" | "sasl" | "super"))
 }
 
 /// Returns true if clients must authenticate, and the caller has no identity of a required scheme.
-pub(crate) fn lacks_authentication(status: &ServerContext, who: &[Id]) -> bool {
-    let required = &status.read_policy.required_schemes;
+pub(crate) fn lacks_authentication(context: &ServerContext, who: &[Id]) -> bool {
+    let required = &context.read_policy.required_schemes;
     !required.is_empty() && !required.iter().any(|scheme| who.iter().any(|id| *id.scheme == **scheme))
 }
 
@@ -60,9 +62,9 @@ enum MissingAncestor {
 
 impl Viewer {
     /// Returns the viewer with these identities. `root` is the ACL of `/`.
-    pub(crate) fn new(status: &ServerContext, who: Vec<Id>, root: &AclRef) -> Viewer {
-        let ReadPolicy { skip_acl, .. } = &status.read_policy;
-        let is_admitted = !lacks_authentication(status, &who) && !lacks_certificate(status, &who);
+    pub(crate) fn new(context: &ServerContext, who: Vec<Id>, root: &AclRef) -> Viewer {
+        let ReadPolicy { skip_acl, .. } = &context.read_policy;
+        let is_admitted = !lacks_authentication(context, &who) && !lacks_certificate(context, &who);
         // Every caller has an address, so it does not replace required authentication.
         let is_admin =
             |id: &Id| (is_admitted || &*id.scheme != "ip") && has_full_access(root, std::slice::from_ref(id));
@@ -79,8 +81,8 @@ impl Viewer {
     }
 
     /// Returns the viewer without any identity.
-    pub(crate) fn anonymous(status: &ServerContext) -> Viewer {
-        Viewer::new(status, Vec::new(), &None)
+    pub(crate) fn anonymous(context: &ServerContext) -> Viewer {
+        Viewer::new(context, Vec::new(), &None)
     }
 
     pub(crate) fn sees_everything(&self) -> bool {
@@ -92,8 +94,8 @@ impl Viewer {
         let Viewer::Client(who) = self else { return Some(self.sees_everything()) };
         budget.charge(path_work(path));
         let node = tree.get(path)?;
-        // Long ACLs have an index.
-        budget.charge(node.acl().as_ref().map_or(0, |acl| acl.len().min(64)) as Work * work::EVENT);
+        budget
+            .charge(node.acl().as_ref().map_or(0, |acl| acl.len().min(MAX_CHARGED_ACL_ENTRIES)) as Work * work::EVENT);
         Some(allows(node.acl(), perms::READ, who))
     }
 
@@ -183,14 +185,16 @@ impl Viewer {
         if self.sees_everything() || status.tree.quotas.is_empty() && exceeded.is_empty() {
             return Some(());
         }
+        // `hidden` gets the NAME of each unreadable `/zookeeper/quota/NAME/...`, and `None` if the quota root itself is
+        // unreadable, which hides all quotas.
         let (viewer, mut hidden) = (self.clone(), BTreeSet::new());
         reader.list(
             vec![(QUOTAS.to_owned(), ChildCursor::default())],
             move |_, tree, pending, budget| viewer.unreadable(tree, pending, budget),
             |paths| hidden.extend(paths.iter().map(|path| path.split('/').nth(3).map(str::to_owned))),
         )?;
-        let is_shown = |name: &str| !hidden.contains(&None) && !hidden.contains(&Some(name.to_owned()));
-        status.tree.quotas.retain(|name, _| is_shown(name));
+        let is_visible = |name: &str| !hidden.contains(&None) && !hidden.contains(&Some(name.to_owned()));
+        status.tree.quotas.retain(|name, _| is_visible(name));
         // Once a quota is removed, no ACL says who may know its name.
         exceeded.retain(|name, _| status.tree.quotas.contains_key(&**name));
         Some(())

@@ -14,7 +14,7 @@ const TRIM_INTERVAL: Duration = Duration::from_secs(5);
 /// The process is idle if it uses less than this fraction of a core.
 const IDLE_FRACTION: u32 = 10;
 /// Growth that is worth a trim: at least this many bytes, and this fraction of the memory in use.
-const MIN_GROWTH: u64 = 16 << 20;
+const MIN_GROWTH_BYTES: u64 = 16 << 20;
 const GROWTH_FRACTION: u64 = 16;
 
 /// Decides when unused memory is returned. That locks the allocator, and busy executors would soon need the pages
@@ -29,7 +29,7 @@ pub(super) struct TrimSchedule {
     /// Least memory in use since the last burst.
     baseline: Option<u64>,
     /// Earliest time of the next trim, and the pause after it.
-    next: Option<(Instant, Duration)>,
+    next_trim: Option<(Instant, Duration)>,
     /// Lowest amount of memory freed by the tree since deletes last scheduled a trim.
     freed: u64,
 }
@@ -38,18 +38,18 @@ impl TrimSchedule {
     /// Notes how far the tree is below its largest size. Many deletes are worth a trim, as a burst is.
     pub(super) fn record_freed(&mut self, now: Instant, freed: u64) {
         self.freed = self.freed.min(freed);
-        if freed - self.freed >= MIN_GROWTH {
+        if freed - self.freed >= MIN_GROWTH_BYTES {
             self.freed = freed;
-            self.next = Some((now, TRIM_INTERVAL));
+            self.next_trim = Some((now, TRIM_INTERVAL));
         }
     }
 
     /// Records a measurement, and returns true if the caller should trim now. `cpu` is the CPU time of the process.
     pub(super) fn poll(&mut self, now: Instant, cpu: Duration, used: u64, is_pressure_near: bool) -> bool {
         let baseline = self.baseline.insert(self.baseline.map_or(used, |baseline| baseline.min(used)));
-        if used - *baseline >= MIN_GROWTH.max(used / GROWTH_FRACTION) {
+        if used - *baseline >= MIN_GROWTH_BYTES.max(used / GROWTH_FRACTION) {
             *baseline = used;
-            self.next = Some((now, TRIM_INTERVAL));
+            self.next_trim = Some((now, TRIM_INTERVAL));
         }
         let (since, cpu_before) = *self.last_decision.get_or_insert((now, cpu));
         if now - since < TRIM_INTERVAL {
@@ -57,9 +57,9 @@ impl TrimSchedule {
         }
         self.last_decision = Some((now, cpu));
         let is_idle = cpu.saturating_sub(cpu_before) < (now - since) / IDLE_FRACTION;
-        match self.next {
+        match self.next_trim {
             Some((due, pause)) if is_idle && due <= now => {
-                self.next = Some((now + pause, 2 * pause));
+                self.next_trim = Some((now + pause, 2 * pause));
                 true
             }
             _ => is_pressure_near,
@@ -89,7 +89,11 @@ impl Allocator {
             0 => MAX_MMAP_THRESHOLD,
             _ => (limit / KEPT_BLOCK_FRACTION).clamp(MIN_MMAP_THRESHOLD, MAX_MMAP_THRESHOLD),
         };
-        (wanted != self.mmap_threshold.unwrap_or(MAX_MMAP_THRESHOLD)).then(|| *self.mmap_threshold.insert(wanted))
+        if wanted == self.mmap_threshold.unwrap_or(MAX_MMAP_THRESHOLD) {
+            return None;
+        }
+        self.mmap_threshold = Some(wanted);
+        Some(wanted)
     }
 }
 

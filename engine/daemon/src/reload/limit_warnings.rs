@@ -14,7 +14,7 @@ const LOG_INTERVAL: Duration = Duration::from_secs(10);
 #[derive(Debug, Default)]
 pub(crate) struct LimitWarnings {
     logged: Cell<LimitCounts>,
-    last: Cell<Option<Instant>>,
+    logged_at: Cell<Option<Instant>>,
 }
 
 impl LimitWarnings {
@@ -25,10 +25,12 @@ impl LimitWarnings {
     }
 
     fn take_due(&self, now: Instant, counts: LimitCounts) -> Vec<String> {
-        if counts == self.logged.get() || self.last.get().is_some_and(|last| now.duration_since(last) < LOG_INTERVAL) {
+        if counts == self.logged.get()
+            || self.logged_at.get().is_some_and(|last| now.duration_since(last) < LOG_INTERVAL)
+        {
             return Vec::new();
         }
-        self.last.set(Some(now));
+        self.logged_at.set(Some(now));
         let before = self.logged.replace(counts);
         limit_lines(&before, &counts)
     }
@@ -94,7 +96,10 @@ pub(crate) fn limit_lines(before: &LimitCounts, now: &LimitCounts) -> Vec<String
 /// otherwise a sign of lost data.
 fn clients_ahead_line(before: &LimitCounts, now: &LimitCounts) -> Option<String> {
     let times = now.clients_ahead - before.clients_ahead;
-    let ClientAhead { peer, seen, applied } = now.last_ahead.filter(|_| times > 0)?;
+    if times == 0 {
+        return None;
+    }
+    let ClientAhead { peer, seen, applied } = now.last_ahead?;
     Some(format!(
         "{times} connections closed: their clients have seen newer data than this server has; the last client ({peer}) \
          has seen zxid {seen}, but {applied} is the latest here; such clients came from a server that is ahead of this \

@@ -11,6 +11,7 @@ use std::os::unix::fs::FileExt;
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Measurement {
     pub(crate) bound: MemoryBound,
+    /// Anonymous resident memory in bytes.
     pub(crate) used: u64,
     /// The server is under memory pressure.
     pub(crate) short: bool,
@@ -53,12 +54,14 @@ impl MemoryMeter {
         self.last.lock().freed = bytes;
     }
 
+    /// Measures the memory in use. Without `/proc`, that counts as 0, so the limit is not enforced.
     pub(super) fn measure(&self) -> Measurement {
         self.record(self.used().unwrap_or(0))
     }
 
     /// Returns the anonymous memory of this process in bytes, which the kernel cannot take back.
     fn used(&self) -> Option<u64> {
+        // The file has seven numbers of up to 20 digits, in pages: total size, resident, file-backed, and others.
         let mut text = [0; 160];
         let length = self.statm.as_ref()?.read_at(&mut text, 0).ok()?;
         let mut pages = str::from_utf8(&text[..length]).ok()?.split(' ').skip(1).map(str::parse::<u64>);

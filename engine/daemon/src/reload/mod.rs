@@ -39,9 +39,9 @@ pub(crate) struct Current {
     pub(crate) settings: Arc<Settings>,
     /// Limits for clients.
     pub(crate) limits: Limits,
-    /// Four-letter words that are answered.
+    /// Four-letter words that are enabled.
     pub(crate) words: Whitelist,
-    /// SASL for clients' logins; `None` if there is none.
+    /// SASL authentication of clients; `None` if there is none.
     pub(crate) sasl: Option<Arc<Sasl>>,
 }
 
@@ -53,7 +53,8 @@ impl Current {
     }
 }
 
-/// State that the operator's thread and the executors share.
+/// State that the operator's thread and the executors share. The versions use `Release` and `Acquire`, so that whoever
+/// sees a version also sees its settings. The other atomics are independent values, for which `Relaxed` suffices.
 #[derive(Debug)]
 pub(crate) struct Live {
     /// Incremented with each change of `current`.
@@ -67,10 +68,11 @@ pub(crate) struct Live {
     /// [`ORACLE_ABSENT`], [`ORACLE_DENIES`] or [`ORACLE_PERMITS`].
     oracle: AtomicU8,
     expiries: Mutex<Arc<Expiries>>,
+    /// The other servers would reject a new link with the reloaded certificate.
     is_rejected_by_peers: AtomicBool,
     has_reload_failed: AtomicBool,
     /// Milliseconds by which this server's clock is ahead of those of most servers.
-    clock_difference: AtomicI64,
+    clock_difference_ms: AtomicI64,
     admin: Mutex<AdminMeasures>,
     loaded: OnceLock<Loaded>,
 }
@@ -87,7 +89,7 @@ impl Live {
             expiries: Mutex::default(),
             is_rejected_by_peers: AtomicBool::new(false),
             has_reload_failed: AtomicBool::new(false),
-            clock_difference: AtomicI64::new(0),
+            clock_difference_ms: AtomicI64::new(0),
             admin: Mutex::default(),
             loaded: OnceLock::new(),
         }
@@ -122,11 +124,11 @@ impl Live {
     }
 
     pub(crate) fn set_clock_difference(&self, ms: i64) {
-        self.clock_difference.store(ms, Ordering::Relaxed);
+        self.clock_difference_ms.store(ms, Ordering::Relaxed);
     }
 
     pub(crate) fn clock_difference(&self) -> i64 {
-        self.clock_difference.load(Ordering::Relaxed)
+        self.clock_difference_ms.load(Ordering::Relaxed)
     }
 
     /// Returns the expiries of the TLS certificates and CRLs.
@@ -158,6 +160,7 @@ impl Live {
         self.admin.lock().clone()
     }
 
+    /// Updates the metrics of the admin server.
     pub(crate) fn count_admin(&self, change: impl FnOnce(&mut AdminMeasures)) {
         change(&mut self.admin.lock());
     }
@@ -183,7 +186,8 @@ pub(crate) struct LiveView {
     version: Cell<u64>,
     /// Copy of `version` for the operator's thread; `u64::MAX` until the executor has clients.
     applied_version: Arc<AtomicU64>,
-    short: Cell<bool>,
+    // The values that this executor has last seen, to detect changes.
+    under_pressure: Cell<bool>,
     leader_lacks_clickhouse: Cell<bool>,
     oracle: Cell<u8>,
 }
@@ -194,9 +198,16 @@ impl LiveView {
         let applied_version = Arc::new(AtomicU64::new(u64::MAX));
         live.applied_version.lock().push(Arc::downgrade(&applied_version));
         let version = Cell::new(0);
-        let short = Cell::new(false);
+        let under_pressure = Cell::new(false);
         let leader_lacks_clickhouse = Cell::new(false);
-        LiveView { version, applied_version, short, leader_lacks_clickhouse, oracle: Cell::new(ORACLE_ABSENT), live }
+        LiveView {
+            version,
+            applied_version,
+            under_pressure,
+            leader_lacks_clickhouse,
+            oracle: Cell::new(ORACLE_ABSENT),
+            live,
+        }
     }
 
     /// Passes the current settings to `apply` if they have changed since the last call.
@@ -235,7 +246,7 @@ impl LiveView {
 
     /// Returns whether there is memory pressure, if that has changed since the last call.
     pub(crate) fn memory_changed(&self, memory: &Measurement) -> Option<bool> {
-        (self.short.replace(memory.short) != memory.short).then_some(memory.short)
+        (self.under_pressure.replace(memory.short) != memory.short).then_some(memory.short)
     }
 }
 

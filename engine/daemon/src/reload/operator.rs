@@ -39,11 +39,11 @@ pub(crate) struct Operator {
     pub(crate) live: Arc<Live>,
     pub(crate) limiter: ConnectionLimiter,
     /// Number of connections for which there are file descriptors.
-    pub(crate) descriptors: u32,
+    pub(crate) max_connections: u32,
     pub(crate) reload: Reload,
     pub(crate) logging: logging::Handle,
     pub(crate) tls: TlsReloader,
-    pub(crate) users: SaslReloader,
+    pub(crate) sasl: SaslReloader,
     pub(crate) admission: Option<ringkeeper_net::links::Admission>,
     /// File that permits this server to continue without the other one of two voters.
     pub(crate) oracle: Option<PathBuf>,
@@ -105,10 +105,10 @@ impl Operator {
             return false;
         }
         problems.warnings.iter().for_each(|warning| warn!("{warning}"));
-        let servers = self.users.reload_servers(&config).inspect_err(|reason| {
+        let servers = self.sasl.reload_servers(&config).inspect_err(|reason| {
             error!("cannot reload the server-to-server SASL credentials; keeping the previous ones: {reason}");
         });
-        let clients = self.users.reload_clients(&config).inspect_err(|reason| {
+        let clients = self.sasl.reload_clients(&config).inspect_err(|reason| {
             error!("cannot reload the client SASL credentials; keeping the previous ones: {reason}");
         });
         let mut succeeded = servers.is_ok() && clients.is_ok();
@@ -140,7 +140,7 @@ impl Operator {
     }
 
     fn apply(&self, running: &Current, config: Config, waiting: &[Group]) {
-        self.limiter.set_limits(connection_limits(&config.limits, self.descriptors));
+        self.limiter.set_limits(connection_limits(&config.limits, self.max_connections));
         if !waiting.contains(&Group::PeerTls)
             && let Some((admission, rules)) = self.admission.as_ref().zip(crate::admission::rules(&config))
         {
@@ -166,10 +166,11 @@ fn log_changes(changes: &[Change]) {
 }
 
 /// Returns the limits of the listening socket. Each connection needs a file descriptor.
-pub(crate) fn connection_limits(limits: &Limits, descriptors: u32) -> ConnectionLimits {
+pub(crate) fn connection_limits(limits: &Limits, max_connections: u32) -> ConnectionLimits {
     ConnectionLimits {
+        // 0 means no limit.
         per_address: limits.connections_per_address.unwrap_or(0),
-        total: limits.connections.unwrap_or(u32::MAX).min(descriptors),
+        total: limits.connections.unwrap_or(u32::MAX).min(max_connections),
     }
 }
 
@@ -195,6 +196,7 @@ impl MemoryWatch {
         }
     }
 
+    /// Returns the memory of the machine or its cgroup in bytes, from a cache; 0 if it is unknown.
     fn limit(&mut self, now: Instant) -> u64 {
         self.system_limit.take_if(|(read, _)| now - *read >= LIMIT_REFRESH_INTERVAL);
         self.system_limit.get_or_insert_with(|| (now, memory_limit().unwrap_or(0))).1
@@ -218,7 +220,7 @@ mod tests {
 
     #[test]
     fn connection_limit_is_capped_by_file_descriptors() {
-        let total = |lines, descriptors| connection_limits(&configured(lines).limits, descriptors).total;
+        let total = |lines, max_connections| connection_limits(&configured(lines).limits, max_connections).total;
         assert_eq!((total("", 100), total("maxCnxns=7", 100), total("maxCnxns=700", 100)), (100, 7, 100));
         assert_eq!(connection_limits(&configured("maxClientCnxns=0").limits, 100).per_address, 0, "no limit");
     }

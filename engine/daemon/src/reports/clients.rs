@@ -16,7 +16,7 @@ const PERIOD: Duration = Duration::from_secs(10);
 
 /// Turns samples of cumulative work into a ranking.
 pub(super) struct Ranking {
-    sampled: Instant,
+    sampled_at: Instant,
     /// Work at the last sample, by executor and address. Each executor forgets an address at its own time.
     totals: HashMap<(usize, IpAddr), Work>,
     /// Start of each interval of the last [`PERIOD`], with its work by address; the oldest first.
@@ -25,7 +25,7 @@ pub(super) struct Ranking {
 
 impl Ranking {
     pub(super) fn new(now: Instant) -> Ranking {
-        Ranking { sampled: now, totals: HashMap::new(), intervals: VecDeque::new() }
+        Ranking { sampled_at: now, totals: HashMap::new(), intervals: VecDeque::new() }
     }
 
     /// Takes the usage of each executor, and returns the busiest addresses in descending order.
@@ -39,12 +39,15 @@ impl Ranking {
             {
                 // A lower total is that of an address that was forgotten and has come back.
                 let earlier = before.get(&(executor, *address)).filter(|earlier| *earlier <= work);
-                interval.extend(Some((*address, work - earlier.unwrap_or(&0))).filter(|(_, work)| *work > 0));
+                let added = work - earlier.unwrap_or(&0);
+                if added > 0 {
+                    interval.push((*address, added));
+                }
                 self.totals.insert((executor, *address), *work);
                 *connections.entry(*address).or_insert(0) += open;
             }
         }
-        self.intervals.push_back((std::mem::replace(&mut self.sampled, now), interval));
+        self.intervals.push_back((std::mem::replace(&mut self.sampled_at, now), interval));
         while self.intervals.get(1).is_some_and(|(start, _)| now.duration_since(*start) >= PERIOD) {
             self.intervals.pop_front();
         }
@@ -58,6 +61,7 @@ impl Ranking {
         let ranked = sums.into_iter().take(MAX_RANKED).map(|(address, work)| ClientLoad {
             address,
             connections: connections.get(&address).copied().unwrap_or(0),
+            // The share of one core, rounded to six decimal places.
             load: (work as f64 / nanos * 1e6).round() / 1e6,
         });
         ranked.collect()

@@ -48,25 +48,26 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(2);
 const REPORTS_PER_POINT: u32 = 5;
 /// Time after which a report is old: its server may be gone.
 pub(crate) const STALE_AFTER: Duration = Duration::from_secs(7);
-/// Timeout for the answers of the executors.
+/// Timeout for the responses of the executors.
 const EXECUTOR_TIMEOUT: Duration = Duration::from_secs(5);
-/// Timeout for the answers of other servers.
+/// Timeout for the responses of other servers.
 const PEER_TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum number of queued queries; further ones are dropped.
 const MAX_QUEUED_QUERIES: usize = 32;
 
-/// Longest JSON of a report, query or answer that is read.
+/// Longest JSON of a report, query or response that is read.
 const MAX_BYTES: usize = 256 << 10;
 
 /// Newest reports of all servers, and the history of their load.
 #[derive(Debug, Default)]
 pub(crate) struct Reports {
-    /// Number of this server's reports so far. It spares executors the lock while there is none to send.
+    /// Number of this server's reports so far. It spares executors the lock while there is none to send. It is
+    /// incremented with `Release` after the report is stored.
     published: AtomicU64,
     cache: Mutex<ReportCache>,
     /// This server's busiest client addresses.
     busiest_clients: Mutex<Vec<ClientLoad>>,
-    /// Queries and answers to be sent, with the server that they are for.
+    /// Queries and responses to be sent, with the server that they are for.
     outgoing: SegQueue<(ServerId, Vec<u8>)>,
     /// Queries of other servers.
     incoming: SegQueue<(ServerId, PeerQuery)>,
@@ -74,7 +75,7 @@ pub(crate) struct Reports {
     responder: OnceLock<Thread>,
     /// Number of the next query that this server sends.
     next_query: AtomicU64,
-    /// Threads that wait for answers, by the number of their query.
+    /// Threads that wait for responses, by the number of their query.
     waiting: Mutex<HashMap<u64, Sender<(u8, PeerResponse)>>>,
 }
 
@@ -82,6 +83,7 @@ pub(crate) struct Reports {
 struct ReportCache {
     /// This server's newest report as a message.
     message: Arc<[u8]>,
+    /// Each server's last report, and the time of its arrival.
     reports: BTreeMap<u8, (Instant, Report)>,
     links: BTreeMap<u8, LinkState>,
     /// Servers that have missed a query, and have not been heard from since.
@@ -235,11 +237,11 @@ fn disk_usage(dir: &Path) -> Usage {
 }
 
 fn encode(kind: ConsoleMessage, content: &impl Serialize) -> Vec<u8> {
-    kind.head(&serde_json::to_vec(content).expect("numbers and strings"))
+    kind.head(&serde_json::to_vec(content).expect("the messages consist of numbers and strings"))
 }
 
 /// Starts the thread that makes the reports of this server, and answers the others' queries.
-pub(crate) fn start(reports: Arc<Reports>, status: Arc<ServerContext>, executors: Executors) -> io::Result<()> {
+pub(crate) fn start(reports: Arc<Reports>, context: Arc<ServerContext>, executors: Executors) -> io::Result<()> {
     let needs = Needs { metrics: true, ..Needs::default() };
     thread::Builder::new().name("reports".to_owned()).spawn(move || {
         reports.responder.get_or_init(thread::current);
@@ -254,7 +256,7 @@ pub(crate) fn start(reports: Arc<Reports>, status: Arc<ServerContext>, executors
                 thread::park_timeout(next.saturating_duration_since(Instant::now()));
             }
             while let Some((from, query)) = reports.incoming.pop() {
-                if let Some(response) = peer_queries::run_query(&status, &executors, &query.kind()) {
+                if let Some(response) = peer_queries::run_query(&context, &executors, &query.kind()) {
                     let response = PeerResponse { number: query.number, ..response };
                     reports.outgoing.push((from, encode(ConsoleMessage::Response, &response)));
                     executors.wake(REPLICA);
@@ -264,16 +266,16 @@ pub(crate) fn start(reports: Arc<Reports>, status: Arc<ServerContext>, executors
                 continue;
             }
             next = Instant::now() + REPORT_INTERVAL;
-            if !status.progress.is_started() {
+            if !context.progress.is_started() {
                 continue;
             }
             reports.rank_clients(&mut ranking, &executors);
             let Some(server) = executors.query(needs, None).wait(EXECUTOR_TIMEOUT) else { continue };
-            status.quantile_window.lock().observe(&server);
+            context.quantile_window.lock().observe(&server);
             sequences.warn(Instant::now(), &server.tree.highest_sequences);
-            let disk = disk_usage(&status.data.log_dir);
+            let disk = disk_usage(&context.data.log_dir);
             let now = Instant::now();
-            reports.publish(reporter.report(&status, &server, disk, now), now);
+            reports.publish(reporter.report(&context, &server, disk, now), now);
             published += 1;
             if published.is_multiple_of(REPORTS_PER_POINT) {
                 reports.add_history_point(now);

@@ -16,11 +16,12 @@ use std::time::Duration;
 pub(crate) const MAX_ENTRIES: usize = 200;
 /// Maximum total size of the entries of one list.
 const MAX_LIST_BYTES: usize = 32 << 10;
-/// Timeout for the answers of the executors.
+/// Timeout for the responses of the executors.
 pub(super) const EXECUTOR_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Serialize, Deserialize, Debug, Clone, PartialEq)]
 pub(crate) struct PeerQuery {
+    /// ID of the query, which its response repeats.
     pub(super) number: u64,
     #[serde(rename = "wanted")]
     kind: QueryKind,
@@ -84,8 +85,8 @@ pub(crate) struct PeerResponse {
     pub(crate) changes: Option<Vec<Value>>,
 }
 
-/// Answers a query for this server; `None` if an executor does not answer.
-pub(crate) fn run_query(status: &ServerContext, executors: &Executors, kind: &QueryKind) -> Option<PeerResponse> {
+/// Runs a query on this server; `None` if an executor does not respond, or a session ID is invalid.
+pub(crate) fn run_query(context: &ServerContext, executors: &Executors, kind: &QueryKind) -> Option<PeerResponse> {
     match kind {
         QueryKind::Sessions(query) => sessions::connected(executors, query),
         QueryKind::Connected(text) => {
@@ -108,21 +109,22 @@ pub(crate) fn run_query(status: &ServerContext, executors: &Executors, kind: &Qu
             Some(PeerResponse { names, ..PeerResponse::default() })
         }
         QueryKind::Requests { sees_all } => {
-            let viewer = if *sees_all { Viewer::Everything } else { Viewer::anonymous(status) };
-            let server = status.collect(
+            let viewer = if *sees_all { Viewer::Everything } else { Viewer::anonymous(context) };
+            let server = context.collect(
                 &viewer,
                 executors,
                 Needs { paths: true, ..Needs::default() },
                 None,
                 EXECUTOR_TIMEOUT,
             )?;
-            let refused = Some(server.measures.sockets.refused).filter(|refused| *refused > 0);
-            let refused = refused.map(|n| format!("{n} connections closed: maxClientCnxns or maxCnxns reached"));
+            let count = server.measures.sockets.refused;
+            let rejected =
+                (count > 0).then(|| format!("{count} connections closed: maxClientCnxns or maxCnxns reached"));
             let others = limit_lines(&LimitCounts::default(), &server.measures.limits);
-            let audit = status.audit.as_ref().filter(|_| *sees_all);
+            let audit = if *sees_all { context.audit.as_ref() } else { None };
             let json_length = |entry: &Value| entry.to_string().len();
             Some(PeerResponse {
-                names: refused.into_iter().chain(others).collect(),
+                names: rejected.into_iter().chain(others).collect(),
                 clients: server.clients.busiest_clients.clone(),
                 hot: truncate_list(json::hot(&server), json_length),
                 slow: truncate_list(json::slow(&server), json_length),

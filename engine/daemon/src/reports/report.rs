@@ -13,7 +13,9 @@ use std::time::{Duration, Instant};
 
 /// Period that the load is measured over.
 const PERIOD: Duration = Duration::from_secs(10);
+const DAY_MS: i64 = 86_400_000;
 
+/// A server's status, as it is sent to the others in JSON, so the field names cannot change.
 /// Fields that a release does not know are ignored, and missing ones have their defaults.
 #[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Default)]
 #[serde(default, rename_all = "camelCase")]
@@ -22,7 +24,7 @@ pub(crate) struct Report {
     pub(crate) version: String,
     /// ZooKeeper's name of the role; empty while the server does not serve.
     pub(crate) role: String,
-    /// Reason for not serving.
+    /// Reason for not serving; empty while it serves.
     pub(crate) why: String,
     /// Epoch and number of the last transaction in the tree.
     pub(crate) zxid: (u32, u32),
@@ -53,6 +55,7 @@ pub(crate) struct Report {
     pub(crate) resident_bytes: Option<u64>,
     /// The part that counts toward the limit.
     pub(crate) memory: Usage,
+    /// The server is under memory pressure.
     pub(crate) memory_short: bool,
     /// Space on the disk of the log.
     pub(crate) disk: Usage,
@@ -109,14 +112,14 @@ pub(super) struct Reporter {
 impl Reporter {
     pub(super) fn report(
         &mut self,
-        status: &ServerContext,
+        context: &ServerContext,
         server: &ServerStatus,
         disk: Usage,
         now: Instant,
     ) -> Report {
-        let (memory, measures) = (status.live.memory(), &server.measures);
-        let (expiries, wall) = (status.live.expiries(), clock::wall());
-        let certificate = expiries.certificate_ends().map(|ends| (ends.0 - wall.0).div_euclid(86_400_000));
+        let (memory, metrics) = (context.live.memory(), &server.measures);
+        let (expiries, wall) = (context.live.expiries(), clock::wall());
+        let certificate = expiries.certificate_ends().map(|ends| (ends.0 - wall.0).div_euclid(DAY_MS));
         let host_key = if server.clients.client_port.is_some() {
             &keys::CLIENT_PORT_ADDRESS
         } else {
@@ -133,15 +136,15 @@ impl Reporter {
             client_port: server.clients.client_port,
             secure_client_port: server.clients.secure_client_port,
             uptime_seconds: server.process.uptime_ms / 1_000,
-            leader_changes: measures.io.role.without_leader.count(),
+            leader_changes: metrics.io.role.without_leader.count(),
             connections: server.clients.alive_connections,
             sessions: server.clients.global_sessions + server.clients.local_sessions,
             nodes: server.tree.node_count,
             data_bytes: server.tree.data_size,
             watches: server.clients.watch_count,
-            clock_ms: status.live.clock_difference(),
+            clock_ms: context.live.clock_difference(),
             certificate_days: certificate,
-            expiry_warning: status.live.rejoin_warning(wall),
+            expiry_warning: context.live.rejoin_warning(wall),
             expiry_notes: Some(expiries.notes(wall)),
             resident_bytes: Some(resident_bytes()),
             memory: Usage { used: memory.used, limit: memory.limit },
@@ -149,24 +152,25 @@ impl Reporter {
             disk,
             disk_full: !server.storage.log_room,
             followers: server.consensus.learners.iter().map(lag).collect(),
-            load: self.load(CounterSample {
+            load: self.record_sample(CounterSample {
                 at: now,
-                reads: measures.frontend.reads.clone(),
-                writes: measures.frontend.updates.clone(),
+                reads: metrics.frontend.reads.clone(),
+                writes: metrics.frontend.updates.clone(),
                 stages: [
-                    &measures.io.replica.queue,
-                    &measures.io.stages.prepare,
-                    &measures.io.stages.log,
-                    &measures.io.stages.quorum,
-                    &measures.io.stages.apply,
-                    &measures.io.stages.reply,
+                    &metrics.io.replica.queue,
+                    &metrics.io.stages.prepare,
+                    &metrics.io.stages.log,
+                    &metrics.io.stages.quorum,
+                    &metrics.io.stages.apply,
+                    &metrics.io.stages.reply,
                 ]
                 .map(Clone::clone),
             }),
         }
     }
 
-    fn load(&mut self, now: CounterSample) -> Load {
+    /// Stores the sample, and returns the load since the oldest one.
+    fn record_sample(&mut self, now: CounterSample) -> Load {
         while self.samples.len() > 1 && now.at.duration_since(self.samples[1].at) >= PERIOD {
             self.samples.pop_front();
         }
@@ -180,6 +184,7 @@ fn lag(learner: &Learner) -> (u8, Lag) {
     (learner.status.id.0, Lag { transactions: learner.lag_transactions, ms: learner.lag.as_millis() as u64 })
 }
 
+/// Converts nanoseconds to milliseconds, rounded to three decimal places.
 fn millis(nanos: f64) -> f32 {
     (nanos / 1e3).round() as f32 / 1e3
 }
@@ -217,14 +222,14 @@ mod tests {
     fn the_load_is_that_of_the_last_ten_seconds() {
         let (mut reporter, start) = (Reporter::default(), Instant::now());
         let after = |seconds| start + Duration::from_secs(seconds);
-        assert_eq!(reporter.load(samples(start, 1_000)), Load::default(), "one count is no rate");
-        let load = reporter.load(samples(after(5), 1_500));
+        assert_eq!(reporter.record_sample(samples(start, 1_000)), Load::default(), "one count is no rate");
+        let load = reporter.record_sample(samples(after(5), 1_500));
         assert_eq!((load.writes_per_second, load.reads_per_second), (100.0, 0.0));
         assert!(load.write_p99 >= 2.0 && load.write_p99 < 2.5, "{load:?}");
         assert_eq!(load.stages, [0.0, 0.0, 2.0, 0.0, 0.0, 0.0]);
         for second in [10, 15, 20] {
             assert_eq!(
-                reporter.load(samples(after(second), 1_500)).writes_per_second,
+                reporter.record_sample(samples(after(second), 1_500)).writes_per_second,
                 if second == 10 { 50.0 } else { 0.0 }
             );
         }

@@ -21,9 +21,11 @@ pub(crate) struct Connected {
     pub(crate) address: String,
     pub(crate) secure: bool,
     pub(crate) timeout_ms: u32,
+    /// Time since the last reply on the connection.
     pub(crate) silent_ms: u64,
+    /// Number of packets received.
     pub(crate) received: u64,
-    /// Requests without an answer yet.
+    /// Number of outstanding requests.
     pub(crate) waiting: u64,
     /// Estimated server time of the connection since it was opened.
     pub(crate) server_time_us: Option<u64>,
@@ -130,7 +132,7 @@ pub(crate) fn user_names(who: &[Id]) -> Option<String> {
     Some(text).filter(|text| !text.is_empty())
 }
 
-/// Answers a query for this server; `None` if an executor does not answer.
+/// Lists the matching sessions on this server; `None` if an executor does not respond.
 pub(super) fn connected(executors: &Executors, query: &SessionQuery) -> Option<PeerResponse> {
     let reader = executors.reader("console: sessions", EXECUTOR_TIMEOUT);
     let mut ephemerals = HashMap::new();
@@ -147,7 +149,7 @@ pub(super) fn connected(executors: &Executors, query: &SessionQuery) -> Option<P
         move |view, info| {
             let frontend = view.event_loop.frontend()?;
             let watches = frontend.watched_count(info.id);
-            let who = frontend.identities(info.id).filter(|_| with_users);
+            let who = if with_users { frontend.identities(info.id) } else { None };
             Some((crate::monitoring::listed_connection(view, info)?, info.work, watches, who))
         },
         |batch| {
@@ -161,6 +163,7 @@ pub(super) fn connected(executors: &Executors, query: &SessionQuery) -> Option<P
                     silent_ms: connection.silent_ms,
                     received: connection.received,
                     waiting: connection.queued,
+                    // A unit of work is about one nanosecond.
                     server_time_us: Some(work / 1_000),
                     watches: Some(watches),
                     user: who.and_then(|who| user_names(&who)),
@@ -173,6 +176,7 @@ pub(super) fn connected(executors: &Executors, query: &SessionQuery) -> Option<P
                     first.push((ListedSession { id: session.id, timeout_ms, ephemerals }, row));
                 }
             }
+            // All rows are from this server, so any server ID gives the same order.
             query.keep_first(&mut first, |(session, row)| (*session, Some((0, row))));
         },
     )?;

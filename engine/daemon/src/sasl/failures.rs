@@ -1,4 +1,4 @@
-//! Logs clients that fail to log in. Repeated attempts must not fill the disk.
+//! Logs clients that fail to authenticate. Repeated attempts must not fill the disk.
 
 use ringkeeper_core::frontend::AuthFailure;
 use std::time::{Duration, Instant};
@@ -11,11 +11,12 @@ const MAX_LINES_PER_INTERVAL: u64 = 10;
 #[derive(Debug, Default)]
 pub(crate) struct LoginFailures {
     interval_start: Option<Instant>,
+    /// Failures in the current interval, logged or not.
     failed: u64,
 }
 
 impl LoginFailures {
-    /// Logs failed logins. Called at every tick, with the failures since the last one.
+    /// Logs authentication failures. Called at every tick, with the failures since the last one.
     pub(crate) fn log(&mut self, now: Instant, failures: Vec<AuthFailure>) {
         let (suppressed, to_log) = self.admit(now, failures);
         if suppressed > 0 {
@@ -23,12 +24,14 @@ impl LoginFailures {
                 "suppressed {suppressed} more messages about clients that failed authentication or would be rejected"
             );
         }
-        for AuthFailure { client, scheme, why } in to_log {
+        for AuthFailure { client, scheme, why: reason } in to_log {
+            // Without a scheme, no attempt has failed: the client lacks required authentication, which is only
+            // reported.
             if scheme.is_empty() {
-                warn!(%client, "{why}");
+                warn!(%client, "{reason}");
                 continue;
             }
-            warn!(%client, "client authentication failed ({scheme}): {why}");
+            warn!(%client, "client authentication failed ({scheme}): {reason}");
         }
     }
 

@@ -51,17 +51,20 @@ pub fn check(config: &Config) -> Result<Option<String>, ServerFailed> {
 /// Returns a warning if ZooKeeper's rule `DEFAULT` would shorten the names of another realm.
 pub(crate) fn realm_warning(config: &Config, names: &NameRules) -> Option<String> {
     let is_relevant = config.settings.given(&keys::SERVER_REALM).is_none() && !(names.with_host && names.with_realm);
-    let own = names.default_realm.as_ref().filter(|_| is_relevant)?;
-    let default = kerberos::default_realm().filter(|default| default != own)?;
+    if !is_relevant {
+        return None;
+    }
+    let realm = names.default_realm.as_ref()?;
+    let default = kerberos::default_realm().filter(|default| default != realm)?;
     Some(format!(
-        "the names of principals in the server's realm {own} are shortened, but ZooKeeper shortens those in the \
+        "the names of principals in the server's realm {realm} are shortened, but ZooKeeper shortens those in the \
          default realm {default} of krb5.conf; set server.realm to the realm that is intended"
     ))
 }
 
 /// Returns the initiator with which this server authenticates to a ZooKeeper server.
-pub(crate) fn zookeeper_initiator(own: &OwnCredentials, host: &str) -> Box<dyn Initiator> {
-    match own {
+pub(crate) fn zookeeper_initiator(credentials: &OwnCredentials, host: &str) -> Box<dyn Initiator> {
+    match credentials {
         OwnCredentials::Password { user, password } => {
             Box::new(DigestMd5Login::new(user, password.expose(), nonce()).between_servers())
         }
@@ -90,6 +93,7 @@ fn mechanism(logins: &Logins, names: &mut NameRules) -> Result<Box<dyn Mechanism
 /// Active credentials of clients and servers. Their file is read again on SIGHUP. If the new ones are unusable, the
 /// old ones stay active, so that a typing error cannot lock all users out.
 pub(crate) struct SaslReloader {
+    /// The configured credentials, to detect a change, and what was built from them.
     clients: Option<(Logins, Arc<Sasl>)>,
     servers: Option<(PeerSasl, Arc<PeerLogin>)>,
 }
@@ -104,11 +108,11 @@ impl SaslReloader {
     }
 
     pub(crate) fn reload_servers(&mut self, config: &Config) -> Result<(), String> {
-        if let Some((running, login)) = &mut self.servers
+        if let Some((running, authenticator)) = &mut self.servers
             && let Some(sasl) = config.ensemble.as_ref().and_then(|ensemble| ensemble.sasl.as_ref())
             && (&sasl.servers, &sasl.own) != (&running.servers, &running.own)
         {
-            login.renew(sasl)?;
+            authenticator.renew(sasl)?;
             *running = sasl.clone();
             info!("reloaded the server-to-server SASL credentials from the JAAS file");
         }

@@ -18,19 +18,21 @@ pub(crate) struct PeerLogin(Mutex<Arc<Credentials>>);
 
 #[derive(Debug)]
 struct Credentials {
+    /// Verifies the peers that connect to this server.
     mechanism: Box<dyn Mechanism>,
-    own: OwnCredentials,
+    /// Credentials with which this server authenticates to its peers.
+    local: OwnCredentials,
 }
 
 impl Credentials {
     fn new(config: &PeerSasl) -> Result<Arc<Credentials>, String> {
-        let mut own = config.own.clone();
+        let mut local = config.own.clone();
         let mechanism: Box<dyn Mechanism> = match &config.servers {
             Logins::Passwords(users) => Box::new(Scram::new(users.expose(), random())),
             Logins::Kerberos { principal, key_table } => {
                 let kerberos = Kerberos::open(principal, key_table)?;
                 // Peers are compared with this principal, and a trusted realm may have one of the same name.
-                if let OwnCredentials::Kerberos { client, service } = &mut own {
+                if let OwnCredentials::Kerberos { client, service } = &mut local {
                     for name in client.principal.iter_mut().chain([service]).filter(|name| !name.contains('@')) {
                         *name = format!("{name}@{}", kerberos.realm);
                     }
@@ -39,9 +41,9 @@ impl Credentials {
             }
         };
         if config.dial {
-            check_credentials_offline(&own)?;
+            check_credentials_offline(&local)?;
         }
-        Ok(Arc::new(Credentials { mechanism, own }))
+        Ok(Arc::new(Credentials { mechanism, local }))
     }
 }
 
@@ -70,19 +72,19 @@ impl LinkLogin for PeerLogin {
     }
 
     fn admits(&self, principal: &str, hosts: &[String]) -> Result<(), String> {
-        match &self.current().own {
+        match &self.current().local {
             OwnCredentials::Password { .. } => Ok(()),
-            own => check_server_principal(principal, own.principal().unwrap_or_default(), hosts),
+            local => check_server_principal(principal, local.principal().unwrap_or_default(), hosts),
         }
     }
 
     fn host_of(&self, principal: &str) -> Option<String> {
-        let is_kerberos = matches!(self.current().own, OwnCredentials::Kerberos { .. });
-        Principal::parse(principal)?.host.filter(|_| is_kerberos).map(str::to_owned)
+        let is_kerberos = matches!(self.current().local, OwnCredentials::Kerberos { .. });
+        if is_kerberos { Principal::parse(principal)?.host.map(str::to_owned) } else { None }
     }
 
     fn initiate(&self, hosts: &[String]) -> Result<Box<dyn Initiator>, String> {
-        Ok(match &self.current().own {
+        Ok(match &self.current().local {
             OwnCredentials::Password { user, password } => Box::new(ScramLogin::new(user, password.expose(), nonce())),
             OwnCredentials::Kerberos { client, service } => {
                 kerberos_initiator(client, service, hosts.first().map_or("", |host| host))
@@ -94,9 +96,9 @@ impl LinkLogin for PeerLogin {
 /// Checks that a principal belongs to a server: any user of a realm can get a ticket for a server. The principal must
 /// have this server's name and realm, and one of the peer's hosts. If this server's principal has no host, all servers
 /// share one principal, and only that is accepted. (ZooKeeper checks the host alone, and accepts every principal
-/// without one.)
-fn check_server_principal(principal: &str, own: &str, hosts: &[String]) -> Result<(), String> {
-    let (Some(theirs), Some(ours)) = (Principal::parse(principal), Principal::parse(own)) else {
+/// without one.) The error is a clause that the caller appends to a sentence about the principal.
+fn check_server_principal(principal: &str, local: &str, hosts: &[String]) -> Result<(), String> {
+    let (Some(theirs), Some(ours)) = (Principal::parse(principal), Principal::parse(local)) else {
         return Err("which is not a valid Kerberos principal".to_owned());
     };
     let service_matches = theirs.first == ours.first && theirs.realm == ours.realm;
@@ -107,9 +109,9 @@ fn check_server_principal(principal: &str, own: &str, hosts: &[String]) -> Resul
     };
     match (service_matches, host_matches) {
         (true, true) => Ok(()),
-        (false, _) => Err(format!("but a peer must have the same service name and realm as this server ({own})")),
+        (false, _) => Err(format!("but a peer must have the same service name and realm as this server ({local})")),
         (true, false) if theirs.host.is_some() != ours.host.is_some() => {
-            Err(format!("but a peer's principal must have a host if and only if this server's has one ({own})"))
+            Err(format!("but a peer's principal must have a host if and only if this server's has one ({local})"))
         }
         (true, false) => Err(format!("but the host in its server.N entry is {}", hosts.join(" or "))),
     }
@@ -122,13 +124,13 @@ mod tests {
     #[test]
     fn only_principals_of_member_hosts_are_accepted_as_peers() {
         let hosts = ["zk2.example.com".to_owned(), "10.0.0.2".to_owned()];
-        let own = "learner/zk1.example.com@EXAMPLE.COM";
+        let local = "learner/zk1.example.com@EXAMPLE.COM";
         for good in [
             "learner/zk2.example.com@EXAMPLE.COM",
             "learner/ZK2.example.com@EXAMPLE.COM",
             "learner/10.0.0.2@EXAMPLE.COM",
         ] {
-            assert_eq!(check_server_principal(good, own, &hosts), Ok(()), "{good}");
+            assert_eq!(check_server_principal(good, local, &hosts), Ok(()), "{good}");
         }
         for bad in [
             "learner/zk3.example.com@EXAMPLE.COM",
@@ -138,7 +140,7 @@ mod tests {
             "alice@EXAMPLE.COM",
             "a@b@c",
         ] {
-            assert!(check_server_principal(bad, own, &hosts).is_err(), "{bad}");
+            assert!(check_server_principal(bad, local, &hosts).is_err(), "{bad}");
         }
         assert_eq!(check_server_principal("learner@EXAMPLE.COM", "learner@EXAMPLE.COM", &hosts), Ok(()));
         assert!(check_server_principal("alice@EXAMPLE.COM", "learner@EXAMPLE.COM", &hosts).is_err());

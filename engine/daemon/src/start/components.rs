@@ -142,7 +142,8 @@ pub(super) fn replica_config(config: &Config, seed: u64) -> ReplicaConfig {
             clickhouse: config.clients.clickhouse.is_some(),
         },
         snap_count: u64::from(snapshots.every_transactions),
-        // Many files spell out ZooKeeper's default. Only a lower count asks for short restarts at any price.
+        // Many files spell out ZooKeeper's default `snapCount`. Only a lower one shows that the operator wants frequent
+        // snapshots whatever they cost, so it disables the ratio (0).
         snap_log_ratio: if u64::from(snapshots.every_transactions) < base.snap_count { 0 } else { SNAPSHOT_LOG_RATIO },
         snap_bytes: snapshot_bytes(config),
         reap_interval: tree.container_check_interval,

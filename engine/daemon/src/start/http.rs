@@ -19,7 +19,8 @@ pub(super) fn ruok_address(config: &Config) -> Option<Address> {
     let address = settings.address(&keys::ADMIN_ADDRESS, &keys::ADMIN_PORT);
     let is_configured = config.admin.listen.is_some() || settings.given(&keys::ADMIN_ENABLE).is_some();
     // The quorum port is the only one that opens later.
-    let is_quorum_port = config.ensemble.iter().flat_map(|own| &own.me().peer).any(|(_, port)| *port == address.port);
+    let is_quorum_port =
+        config.ensemble.iter().flat_map(|ensemble| &ensemble.me().peer).any(|(_, port)| *port == address.port);
     (!is_configured && !is_quorum_port && config.admin.or_plain).then_some(address)
 }
 
@@ -40,7 +41,7 @@ pub(super) fn serve_http(
         (secure_metrics, Site::Metrics, "metricsProvider.httpsPort", metrics_tls),
         (ruok, Site::Ruok, "admin.serverPort", None),
     ];
-    for (address, site, key, secure) in sites {
+    for (address, site, key, tls) in sites {
         let Some(address) = address else { continue };
         let failed = |source| ServerFailed::ListenHttp { address: address.to_string(), key, source };
         let listener = match address.resolve().and_then(|addresses| TcpListener::bind(&*addresses)) {
@@ -56,8 +57,8 @@ pub(super) fn serve_http(
         };
         let local = listener.local_addr().map_err(failed)?;
         let port = local.port();
-        let protocols = secure.as_ref().map_or("HTTP", PortTls::protocols);
-        admin::serve(listener, site, Arc::clone(&context), secure).map_err(failed)?;
+        let protocols = tls.as_ref().map_or("HTTP", PortTls::protocols);
+        admin::serve(listener, site, Arc::clone(&context), tls).map_err(failed)?;
         match site {
             Site::Admin => {
                 tracing::info!(target: LOG_TARGET, port, commands = settings.command_url, speaks = protocols, "admin server listening")

@@ -49,15 +49,17 @@ impl Ports {
 /// Opens the sockets for clients. During a takeover, a port that ZooKeeper uses on this machine stays closed for now.
 pub(super) fn bind_client_ports(config: &Config, shared: &SharedPorts) -> Result<Vec<(Listening, Port)>, ServerFailed> {
     let (clients, takes_over) = (&config.clients, !config.takeover.is_empty());
-    let open = |setting_keys, whom, address: &Address, protocol| {
+    let open = |setting_keys, audience, address: &Address, protocol| {
         let is_shared = takes_over && shared.shared().contains(&address.port);
-        let bound = match (!is_shared).then(|| bind_one(config, setting_keys, whom, address)) {
-            Some(Err(ServerFailed::Listen { source, .. }))
-                if takes_over && source.kind() == io::ErrorKind::AddrInUse =>
-            {
-                None
+        let bound = if is_shared {
+            None
+        } else {
+            match bind_one(config, setting_keys, audience, address) {
+                Err(ServerFailed::Listen { source, .. }) if takes_over && source.kind() == io::ErrorKind::AddrInUse => {
+                    None
+                }
+                result => Some(result?),
             }
-            bound => bound.transpose()?,
         };
         let port =
             Port { address: address.clone(), is_secure: protocol == ListenerProtocol::Tls, is_open: bound.is_some() };
@@ -65,8 +67,11 @@ pub(super) fn bind_client_ports(config: &Config, shared: &SharedPorts) -> Result
             tracing::info!(target: LOG_TARGET, wanted = address.port, "ZooKeeper uses the client port: it will be opened at the takeover");
             shared.share([address.port]);
         }
-        let socket =
-            bound.map_or_else(|| bind_one(config, setting_keys, whom, &Address { port: 0, ..address.clone() }), Ok)?;
+        let socket = match bound {
+            Some(socket) => socket,
+            // Until the takeover, the server listens on a port that the kernel picks.
+            None => bind_one(config, setting_keys, audience, &Address { port: 0, ..address.clone() })?,
+        };
         Ok((Listening::new(socket, protocol), port))
     };
     let plain = clients.plain.then(|| {
@@ -82,7 +87,7 @@ pub(super) fn bind_client_ports(config: &Config, shared: &SharedPorts) -> Result
 fn bind_one(
     config: &Config,
     (port, host): (&'static Key, &'static Key),
-    whom: &'static str,
+    audience: &'static str,
     address: &Address,
 ) -> Result<TcpListener, ServerFailed> {
     let setting = || {
@@ -95,7 +100,7 @@ fn bind_one(
             io::ErrorKind::AddrNotAvailable => setting(),
             _ => config.settings.named(port),
         },
-        whom,
+        audience,
         address: address.to_string(),
         source,
     })
@@ -106,7 +111,7 @@ pub(super) fn client_port_options(config: &Config) -> ListenOptions {
     ListenOptions { backlog, receive_buffer: memory_bound(config).receive_buffer() }
 }
 
-/// Returns the memory limit at the start.
+/// Returns the memory limit at startup; a limit of 0 is unknown.
 pub(super) fn memory_bound(config: &Config) -> MemoryBound {
     let memory = config.limits.memory;
     MemoryBound { limit: memory.bytes.or_else(cgroup::memory_limit).unwrap_or(0), percent: memory.percent }
@@ -119,13 +124,13 @@ pub(super) fn open_own_entry<T>(
     open: impl Fn(Vec<SocketAddr>) -> io::Result<T>,
 ) -> Result<Vec<T>, ServerFailed> {
     let setting = || {
-        let own = format!("{}{}", keys::SERVER.name, ensemble.id);
-        config.settings.members(&keys::SERVER).find(|line| line.name == own).map_or(own.clone(), ToString::to_string)
+        let key = format!("{}{}", keys::SERVER.name, ensemble.id);
+        config.settings.members(&keys::SERVER).find(|line| line.name == key).map_or(key.clone(), ToString::to_string)
     };
-    let own = ensemble.resolve().map_err(|source| ServerFailed::Resolve { setting: setting(), source })?;
-    own.into_iter().map(open).collect::<io::Result<_>>().map_err(|source| ServerFailed::Listen {
+    let addresses = ensemble.resolve().map_err(|source| ServerFailed::Resolve { setting: setting(), source })?;
+    addresses.into_iter().map(open).collect::<io::Result<_>>().map_err(|source| ServerFailed::Listen {
         setting: setting(),
-        whom: OTHER_SERVERS,
+        audience: OTHER_SERVERS,
         address: ensemble.me().peer_text(),
         source,
     })
@@ -136,19 +141,20 @@ pub(super) fn open_own_entry<T>(
 /// # Errors
 /// The error with which the startup would fail.
 pub fn check_addresses(config: &Config) -> Result<(), ServerFailed> {
-    let is_local = |address: &SocketAddr| UdpSocket::bind((address.ip(), 0)).map(drop);
-    let any_is_local = |addresses: Vec<SocketAddr>| {
-        let tried = addresses.iter().map(is_local).reduce(Result::or);
-        // Other errors say nothing about the address.
-        tried
-            .filter(|tried| tried.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::AddrNotAvailable))
-            .unwrap_or(Ok(()))
+    let try_bind = |address: &SocketAddr| UdpSocket::bind((address.ip(), 0)).map(drop);
+    let check_any_local = |addresses: Vec<SocketAddr>| {
+        match addresses.iter().map(try_bind).reduce(Result::or) {
+            Some(Err(error)) if error.kind() == io::ErrorKind::AddrNotAvailable => Err(error),
+            // Other errors say nothing about the address.
+            _ => Ok(()),
+        }
     };
-    for (key, whom, address) in config.listeners() {
+    for (key, audience, address) in config.listeners() {
         let setting = || config.settings.named(key);
         let all = address.resolve().map_err(|source| ServerFailed::Resolve { setting: setting(), source })?;
-        let failed = |source| ServerFailed::Listen { setting: setting(), whom, address: address.to_string(), source };
-        any_is_local(all).map_err(failed)?;
+        let failed =
+            |source| ServerFailed::Listen { setting: setting(), audience, address: address.to_string(), source };
+        check_any_local(all).map_err(failed)?;
     }
-    config.ensemble.iter().try_for_each(|ensemble| open_own_entry(config, ensemble, any_is_local).map(drop))
+    config.ensemble.iter().try_for_each(|ensemble| open_own_entry(config, ensemble, check_any_local).map(drop))
 }

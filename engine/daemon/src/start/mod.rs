@@ -40,6 +40,7 @@ use std::sync::Arc;
 
 /// File descriptors reserved for the log, snapshots and the executor itself.
 const RESERVED_DESCRIPTORS: u64 = 128;
+
 /// Handles that change the settings and the log level of a running server.
 pub struct RuntimeControls {
     /// Reads the configuration again.
@@ -64,14 +65,14 @@ pub fn run(config: Config, controls: RuntimeControls) -> Result<(), ServerFailed
         warn!("{warning}");
     }
     let peer_sasl = config.ensemble.as_ref().and_then(|ensemble| ensemble.sasl.as_ref());
-    let peer_login = peer_sasl.map(PeerLogin::new).transpose()?;
+    let peer_authenticator = peer_sasl.map(PeerLogin::new).transpose()?;
     let link_sasl = |(sasl, login): (&PeerSasl, &Arc<PeerLogin>)| LinkSasl {
         login: Arc::clone(login) as Arc<dyn LinkLogin>,
         dial: sasl.dial,
         required: sasl.required,
     };
-    let peer_sasl = peer_sasl.zip(peer_login.as_ref()).map(link_sasl);
-    let users = SaslReloader::new(&config, sasl.clone(), peer_login);
+    let peer_sasl = peer_sasl.zip(peer_authenticator.as_ref()).map(link_sasl);
+    let sasl_reloader = SaslReloader::new(&config, sasl.clone(), peer_authenticator);
     let admission = crate::admission::rules(&config).map(Admission::new);
     let (endpoint, peer_endpoint) = (tls.for_clients(), tls.for_peers());
     let admin_tls = tls.for_admin().map(|endpoint| PortTls { endpoint, or_plain: config.admin.or_plain });
@@ -91,11 +92,11 @@ pub fn run(config: Config, controls: RuntimeControls) -> Result<(), ServerFailed
     let operator = Operator {
         live: Arc::clone(&live),
         limiter: limiter.clone(),
-        descriptors: max_connections,
+        max_connections,
         reload,
         logging,
         tls,
-        users,
+        sasl: sasl_reloader,
         admission: admission.clone(),
         oracle,
     };
@@ -105,16 +106,20 @@ pub fn run(config: Config, controls: RuntimeControls) -> Result<(), ServerFailed
     let directories = Directories::new(&config.data.dir, Some(&config.data.log_dir));
     let audit = config.audit.as_ref().map(|audit| AuditLog::open(audit, directories, &environment.user_name, wall()));
     let audit = audit.transpose().map_err(failed("the audit log"))?.map(Arc::new);
-    let given = |open: u16, address: &Address| if address.port == 0 { open } else { address.port };
-    let given_plain = ports.plain.map(|open| given(open, &config.clients.address));
+    // During a takeover the open port may be temporary, so the configured one counts, unless that is 0 (any port).
+    let advertised_port = |open: u16, address: &Address| if address.port == 0 { open } else { address.port };
+    let advertised_plain = ports.plain.map(|open| advertised_port(open, &config.clients.address));
     let access = &config.access;
     let context = Arc::new(ServerContext {
         live,
         environment,
         data: config.data.clone(),
         quantile_window: parking_lot::Mutex::default(),
-        client_port: Arc::new(ClientPort::new(ports.plain, given_plain, client_port_options(&config))),
-        secure_client_port: ports.secure.zip(config.clients.secure.as_ref()).map(|(open, at)| given(open, at)),
+        client_port: Arc::new(ClientPort::new(ports.plain, advertised_plain, client_port_options(&config))),
+        secure_client_port: ports
+            .secure
+            .zip(config.clients.secure.as_ref())
+            .map(|(open, at)| advertised_port(open, at)),
         tls: endpoint.clone(),
         certificate_names: CertificateNames::new(access.super_subject.as_deref(), access.alternative_name.as_ref()),
         ensemble: config.ensemble.clone().map(Arc::new),
@@ -146,7 +151,11 @@ pub fn run(config: Config, controls: RuntimeControls) -> Result<(), ServerFailed
         frontend: FrontendConfig { sasl, ..frontend_config(&config) },
         sockets,
         storage: StorageSettings::of(&config),
-        links: config.ensemble.as_ref().map(|own| links_config(&config, own, peer_endpoint, seed)).transpose()?,
+        links: config
+            .ensemble
+            .as_ref()
+            .map(|ensemble| links_config(&config, ensemble, peer_endpoint, seed))
+            .transpose()?,
         peer_sasl,
         admission,
         context,

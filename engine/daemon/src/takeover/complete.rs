@@ -27,6 +27,7 @@ impl Takeover {
         let (last, votes) = (shared.last(), shared.votes());
         let Ok(Continuation { missing, digest, fences, completion }) = shared.receipts.continuation(last, &votes)
         else {
+            // `Takeover::status` reports the reason to the operator.
             return true;
         };
         let differs_since = shared.report.and_then(|report| report.differs_since);
@@ -36,6 +37,7 @@ impl Takeover {
             Ok(Some((step, digests))) => {
                 info!(transactions = missing.len(), "all ZooKeeper voters are fenced: completing the copy");
                 shared.inputs.push(Input::Copy(step, digests));
+                // The size only throttles further inputs, and no more transactions follow.
                 shared.unapplied.push_back((completion.last, 0));
             }
             Ok(None)
@@ -83,7 +85,7 @@ impl Takeover {
         shared.blocker = Some(blocker);
         shared.ready = None;
         shared.probed_at = None;
-        shared.found_running = Some(Instant::now());
+        shared.found_running_at = Some(Instant::now());
         shared.receipts.clear();
         self.remove_receipts();
         false

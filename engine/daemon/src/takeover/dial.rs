@@ -25,7 +25,7 @@ impl<T: Read + Write + Send> Stream for T {}
 #[derive(Clone, Debug)]
 pub struct Dialler {
     tls: Option<TlsEndpoint>,
-    login: Option<OwnCredentials>,
+    credentials: Option<OwnCredentials>,
 }
 
 impl Dialler {
@@ -34,26 +34,26 @@ impl Dialler {
         let ensemble = config.ensemble.as_ref();
         let dials_with_tls = ensemble.and_then(|ensemble| ensemble.tls.as_ref()).is_some_and(|tls| tls.dial);
         let tls = if dials_with_tls { tls } else { None };
-        let login =
+        let credentials =
             ensemble.and_then(|ensemble| ensemble.sasl.as_ref()).filter(|sasl| sasl.dial).map(|sasl| sasl.own.clone());
-        Dialler { tls, login }
+        Dialler { tls, credentials }
     }
 
     /// Returns a dialler that uses neither TLS nor SASL.
     pub fn plain() -> Dialler {
-        Dialler { tls: None, login: None }
+        Dialler { tls: None, credentials: None }
     }
 
     /// Returns the SASL initiator for this host; `None` if SASL is not configured.
-    pub fn login(&self, host: &str) -> Option<Box<dyn Initiator>> {
-        self.login.as_ref().map(|credentials| sasl::zookeeper_initiator(credentials, host))
+    pub fn initiator(&self, host: &str) -> Option<Box<dyn Initiator>> {
+        self.credentials.as_ref().map(|credentials| sasl::zookeeper_initiator(credentials, host))
     }
 
     /// Connects to the leader's quorum port, and authenticates. Returns the same as [`Dialler::connect`].
     pub fn connect_to_leader(&self, leader: &Origin) -> io::Result<(Box<dyn Stream>, TcpStream)> {
         let (mut stream, socket) = self.connect(&leader.host, leader.quorum)?;
-        if let Some(mut login) = self.login(&leader.host) {
-            log_in(&mut stream, &mut *login)?;
+        if let Some(mut initiator) = self.initiator(&leader.host) {
+            log_in(&mut stream, &mut *initiator)?;
         }
         Ok((stream, socket))
     }
@@ -63,7 +63,7 @@ impl Dialler {
         let socket = connect(host, port)?;
         socket.set_read_timeout(Some(IO_TIMEOUT))?;
         let handle = socket.try_clone()?;
-        let Some((config, is_verified)) = self.tls.as_ref().and_then(TlsEndpoint::client_config) else {
+        let Some((config, verifies_host)) = self.tls.as_ref().and_then(TlsEndpoint::client_config) else {
             return Ok((Box::new(socket), handle));
         };
         let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
@@ -72,7 +72,7 @@ impl Dialler {
             stream.conn.complete_io(&mut stream.sock)?;
         }
         let certificate = stream.conn.peer_certificates().and_then(<[_]>::first);
-        if is_verified && let Some(certificate) = certificate {
+        if verifies_host && let Some(certificate) = certificate {
             let name_mismatch =
                 |names| io::Error::other(format!("its certificate is for {names} (ssl.quorum.hostnameVerification)"));
             verify_hosts(certificate, &[host.to_owned()]).map_err(name_mismatch)?;

@@ -74,6 +74,7 @@ impl Fence {
         Fence { name, ensemble, recipients, disks, is_undoing: false, after: None }
     }
 
+    /// Returns the ID; 0 if the stored name is not a hexadecimal number.
     pub fn id(&self) -> FenceId {
         FenceId::from_str_radix(&self.name, 16).unwrap_or(0)
     }
@@ -84,9 +85,9 @@ impl OldServer {
     pub fn open(file: &Path) -> anyhow::Result<OldServer> {
         let config = ZooCfg::read(file)?;
         let id = config.id;
-        let own = config.members.servers.get(&id);
-        let own = own.with_context(|| format!("server {id} is not a member of its ensemble: just stop it"))?;
-        anyhow::ensure!(own.votes, "server {id} is an observer: only voters are fenced; just stop it");
+        let member = config.members.servers.get(&id);
+        let member = member.with_context(|| format!("server {id} is not a member of its ensemble: just stop it"))?;
+        anyhow::ensure!(member.votes, "server {id} is an observer: only voters are fenced; just stop it");
         let version_dir = config.data.join(VERSION_DIR);
         anyhow::ensure!(
             version_dir.join(EPOCH_FILE).exists(),
@@ -94,6 +95,7 @@ impl OldServer {
             version_dir.display()
         );
         let lock = File::open(&config.data).with_context(|| config.data.display().to_string())?;
+        // Any other error means that locks are unavailable here, which must not prevent a takeover.
         if let Err(fs::TryLockError::WouldBlock) = lock.try_lock() {
             eprintln!("waiting for another takeover command on this server");
             lock.lock()?;
@@ -113,9 +115,9 @@ impl OldServer {
     /// The server still accepts connections after [`STOP_TIMEOUT`].
     pub fn wait_until_stopped(&self) -> anyhow::Result<bool> {
         let started = Instant::now();
-        let own = &self.config.members.servers[&self.id()].addresses;
-        let mut is_proven = !own.is_empty();
-        for Origin { host, election, .. } in own {
+        let addresses = &self.config.members.servers[&self.id()].addresses;
+        let mut is_proven = !addresses.is_empty();
+        for Origin { host, election, .. } in addresses {
             let resolved: Vec<_> = (host.as_str(), *election).to_socket_addrs().into_iter().flatten().collect();
             is_proven &= !resolved.is_empty() && !is_wildcard(host);
             for at in resolved {
@@ -160,6 +162,7 @@ impl OldServer {
         let backup = self.version_dir.join(EPOCH_BACKUP_FILE);
         let blocking_dir = self.version_dir.join(BLOCKING_DIR);
         let text = fs::read_to_string(&epoch).with_context(|| epoch.display().to_string())?;
+        // A file without a number is fenced already.
         if text.trim().parse::<u32>().is_ok() {
             // This overwrites the backup of an earlier fence, with whose epoch the server would not start after an
             // undo.
@@ -214,6 +217,7 @@ impl OldServer {
             let text = fs::read_to_string(&path).with_context(|| path.display().to_string())?;
             text.trim().parse().with_context(|| format!("{} does not contain a valid epoch", path.display()))
         };
+        // A fenced server has its epoch in the backup. If both fail, the error names the regular file.
         Ok((read(EPOCH_FILE).or_else(|error| read(EPOCH_BACKUP_FILE).map_err(|_| error))?, read("acceptedEpoch")?))
     }
 

@@ -27,7 +27,7 @@ const MIN_BACKOFF: Duration = Duration::from_secs(5);
 const MAX_BACKOFF: Duration = Duration::from_secs(300);
 /// Time from which a failed attempt to join is taken to have cost the leader a snapshot.
 const COSTLY_JOIN_TIME: Duration = Duration::from_secs(2);
-/// Marks that are kept, so that a server whose log lags has some of them.
+/// Number of marks that are kept. The log of a lagging ZooKeeper server contains only the older ones.
 const MAX_MARKS: usize = 64;
 /// Timeout of the sessions that orphaned ephemeral znodes get.
 pub const ORPHAN_TIMEOUT_MS: i32 = 30_000;
@@ -39,16 +39,16 @@ type DigestedChunk = (CopyStep, Vec<(Zxid, u64)>);
 
 /// When and how the next attempt to follow is made.
 struct RetryState {
-    due: Instant,
+    due_at: Instant,
     backoff: Duration,
     /// True if only a snapshot can continue the copy.
     has_diverged: bool,
 }
 
 impl RetryState {
-    fn schedule_next(&mut self, is_wasted: bool, has_followed: bool) {
-        self.due = Instant::now() + if is_wasted { self.backoff } else { RETRY_DELAY };
-        if is_wasted {
+    fn schedule_next(&mut self, wasted_snapshot: bool, has_followed: bool) {
+        self.due_at = Instant::now() + if wasted_snapshot { self.backoff } else { RETRY_DELAY };
+        if wasted_snapshot {
             self.backoff = (2 * self.backoff).min(MAX_BACKOFF);
         } else if has_followed {
             self.backoff = MIN_BACKOFF;
@@ -94,18 +94,21 @@ impl Takeover {
 
     fn run(&self, executors: &Executors) {
         let mut last_logged = None;
-        let mut retry = RetryState { due: Instant::now(), backoff: MIN_BACKOFF, has_diverged: false };
+        let mut retry = RetryState { due_at: Instant::now(), backoff: MIN_BACKOFF, has_diverged: false };
         while !self.is_finished.load(Ordering::Relaxed) {
             let report = self.shared.lock().report;
             if let Some(report) = report
                 && !report.status.complete
                 && !self.try_complete(executors)
-                && retry.due <= Instant::now()
+                && retry.due_at <= Instant::now()
             {
-                let mut is_wasted = false;
-                let result = self.follow(executors, report.status.last, &mut retry, &mut is_wasted);
+                let mut wasted_snapshot = false;
+                let result = self.follow(executors, report.status.last, &mut retry, &mut wasted_snapshot);
                 let mut shared = self.shared.lock();
-                retry.schedule_next(is_wasted || shared.store_failure.is_some(), shared.source.since.is_some());
+                retry.schedule_next(
+                    wasted_snapshot || shared.store_failure.is_some(),
+                    shared.source.following_since.is_some(),
+                );
                 let failure = shared.store_failure.clone().or(result.err().map(|error| format!("{error:#}")));
                 if failure.is_some() && failure != last_logged {
                     warn!(trouble = failure, "not replicating from the ZooKeeper ensemble");
@@ -118,33 +121,35 @@ impl Takeover {
         self.remove_receipts();
     }
 
-    /// Follows the present leader until the connection ends. `last` is the last transaction of the copy. `is_wasted` is
-    /// set if the leader has sent a snapshot that was not taken.
+    /// Follows the current leader until the connection is closed. `last` is the last transaction of the copy.
+    /// `wasted_snapshot` is set if the leader may have sent a snapshot that was not applied.
     fn follow(
         &self,
         executors: &Executors,
         last: Zxid,
         retry: &mut RetryState,
-        is_wasted: &mut bool,
+        wasted_snapshot: &mut bool,
     ) -> anyhow::Result<()> {
         let (leader, stream, socket) = self.old.connect_to_leader()?;
         info!(%leader, after = %last, "replicating from the ZooKeeper ensemble");
         self.shared.lock().source.leader = Some((leader.to_string(), socket));
         let started = Instant::now();
+        // Claiming zxid 0 makes the leader send a snapshot.
         let known = if retry.has_diverged { 0 } else { last.wire() };
         let joined = Learner::join(stream, self.old.own, known).inspect_err(|error| {
             // After an undo, the copy may have transactions of the fenced logs that were never committed.
             retry.has_diverged |= matches!(error, Error::Diverged { .. });
-            *is_wasted = matches!(error, Error::Data(_) | Error::Protocol(_)) || started.elapsed() > COSTLY_JOIN_TIME;
+            *wasted_snapshot =
+                matches!(error, Error::Data(_) | Error::Protocol(_)) || started.elapsed() > COSTLY_JOIN_TIME;
         });
         let Joined { mut learner, start, epoch, membership } = joined.with_context(|| format!("following {leader}"))?;
-        *is_wasted = true;
+        *wasted_snapshot = true;
         OldMembers::parse(membership.as_deref().unwrap_or_default()).check_ids()?;
         let mut last = match start {
             Start::State(state) => self.submit_snapshot(executors, *state, last)?,
             Start::Transactions(entries) => self.submit_transactions(executors, &entries, last)?,
         };
-        *is_wasted = false;
+        *wasted_snapshot = false;
         retry.has_diverged = false;
         info!(%leader, epoch, at = %last, "caught up with the ZooKeeper leader; following it");
         self.store_members(membership.unwrap_or_default())?;
@@ -155,7 +160,7 @@ impl Takeover {
             let source = &mut shared.source;
             source.epoch = epoch;
             source.proposed = last.wire();
-            source.since = Some(Instant::now());
+            source.following_since = Some(Instant::now());
             source.failure = None;
             if let Some((_, stream)) = &source.leader {
                 stream.set_read_timeout(Some(READ_TIMEOUT))?;
@@ -194,7 +199,7 @@ impl Takeover {
         let Some((step, digests)) = encode_batch(entries, last, &self.shared.lock().initial_sessions)? else {
             return Ok(last);
         };
-        let CopyStep::Transactions(batch) = &step else { unreachable!("a batch was made") };
+        let CopyStep::Transactions(batch) = &step else { unreachable!("`encode_batch` returns transactions") };
         let (last, bytes) = (batch.last(), batch.as_bytes().len());
         if let Some(entry) = entries.last() {
             self.add_mark(Mark::of(entry));
@@ -234,8 +239,9 @@ impl Takeover {
     }
 }
 
-/// Encodes the transactions after `last`, and collects the digests that ZooKeeper's servers had after them; `None`
-/// without any. The transactions that create `initial_sessions` sessions change nothing: the copy has these already.
+/// Encodes the transactions after `last`, and collects the digests that ZooKeeper's servers had after them; `None` if
+/// there are none. A transaction that creates one of `initial_sessions` becomes a no-op, because the copy already has
+/// that session.
 pub(super) fn encode_batch(
     entries: &[Entry],
     last: Zxid,
@@ -257,16 +263,16 @@ pub(super) fn encode_batch(
 /// Serializes the tree in chunks. Also returns their total size in bytes.
 fn encode_snapshot(tree: &mut Tree) -> (CopyStep, usize) {
     let head = tree.snapshot_begin();
-    let mut pieces = Vec::new();
+    let mut chunks = Vec::new();
     let mut bytes = 0;
     let mut is_last = false;
     while !is_last {
         let mut chunk = Vec::new();
         is_last = tree.snapshot_slice(SLICE_NODES, &mut chunk);
         bytes += chunk.len();
-        pieces.push(chunk.into());
+        chunks.push(chunk.into());
     }
-    (CopyStep::State { head, pieces }, bytes)
+    (CopyStep::State { head, pieces: chunks }, bytes)
 }
 
 #[cfg(test)]

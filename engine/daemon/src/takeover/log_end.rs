@@ -26,10 +26,11 @@ pub enum HistoryMatch {
 pub struct LogEnd {
     /// The newest zxid in the log or in a snapshot.
     pub last: i64,
-    /// The last transaction up to the wanted one, and all later ones, with their zxids.
+    /// Zxid and payload of the last transaction up to the requested zxid, and of all later ones.
     entries: Vec<(i64, Vec<u8>)>,
+    /// Result of comparing the last transaction that has a mark.
     by_transaction: HistoryMatch,
-    /// Counts only without a common transaction: now and then, ZooKeeper logs a wrong digest.
+    /// Result of comparing a snapshot's digest. It is only a fallback, because ZooKeeper sometimes logs a wrong digest.
     by_digest: HistoryMatch,
 }
 

@@ -60,6 +60,7 @@ impl OldMembers {
 
     /// Returns the client ports of the servers on this machine.
     pub(crate) fn local_client_ports(&self) -> BTreeSet<u16> {
+        // Binding succeeds only for an address of this machine.
         let is_local = |address: &Origin| resolve(&address.host).into_iter().any(|ip| UdpSocket::bind((ip, 0)).is_ok());
         let with_port = self.servers.values().filter_map(|member| Some((member.client_port?, member)));
         with_port.filter(|(_, member)| member.addresses.iter().any(is_local)).map(|(port, _)| port).collect()
@@ -94,6 +95,7 @@ pub(crate) fn is_wildcard(host: &str) -> bool {
     host.parse::<IpAddr>().is_ok_and(|ip| ip.is_unspecified())
 }
 
+/// Returns the addresses of a host; none for a wildcard or an unresolvable name, which callers treat as unknown.
 fn resolve(host: &str) -> BTreeSet<IpAddr> {
     let all = (host, 0).to_socket_addrs().into_iter().flatten();
     all.map(|address| address.ip()).filter(|ip| !ip.is_unspecified()).collect()

@@ -7,6 +7,7 @@
 //! | `follow`, `complete` | the thread that copies, and its last steps |
 //! | `requests`, `record` | what the commands ask of a server, and what it stores for them |
 //! | `receipt` | with which transactions a copy is complete |
+//! | `ids` | IDs of fences, data directories and the new ensemble |
 //! | `ports` | client ports that ZooKeeper uses, too |
 //! | `old_ensemble`, `members`, `dial` | the ZooKeeper servers, their leader, and connections to them |
 //! | `zoo_cfg`, `fence`, `log_end`, `rollback` | the files of a ZooKeeper server, for the commands on its machine |
@@ -15,6 +16,7 @@ mod complete;
 pub mod dial;
 pub mod fence;
 pub mod follow;
+mod ids;
 pub mod log_end;
 pub mod members;
 pub mod old_ensemble;
@@ -42,11 +44,10 @@ use ringkeeper_node::REPLICA;
 use ringkeeper_offline::directories::names;
 use ringkeeper_status::TakeoverMeasures;
 use ringkeeper_status::four_letter::Environment;
-use sha2::{Digest as _, Sha256};
 use std::collections::{BTreeSet, VecDeque};
 use std::io;
 use std::net::{Shutdown, TcpStream};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -60,14 +61,14 @@ const MAX_UNAPPLIED_BYTES: usize = 32 << 20;
 #[derive(Debug)]
 pub(crate) struct Takeover {
     old: OldEnsemble,
-    /// Name of this server's own ensemble.
+    /// Fingerprint of this server's ensemble; see [`ensemble_fingerprint`].
     ensemble: String,
     server: u8,
     voters: BTreeSet<u8>,
     /// Directory of the record and the receipts: with them, a server that starts again can complete its copy.
     dir: PathBuf,
     ports: Arc<SharedPorts>,
-    /// True once this server takes part in consensus.
+    /// True once this server takes part in consensus. It is set while `shared` is locked, so `Relaxed` suffices.
     is_finished: AtomicBool,
     /// True if it had data of its own at its start, and was never a copy.
     is_unused: AtomicBool,
@@ -99,7 +100,7 @@ struct Shared {
     /// Why the copy is not ready, although every voter is fenced.
     blocker: Option<String>,
     /// Time at which the receipts were last discarded, because ZooKeeper was running.
-    found_running: Option<Instant>,
+    found_running_at: Option<Instant>,
     /// Set from a failure to store the copy until the next success.
     store_failure: Option<String>,
     /// True once the replica was instructed to become a member.
@@ -112,12 +113,13 @@ struct Shared {
 /// The old ensemble, as the thread that copies it sees it.
 #[derive(Default, Debug)]
 struct Source {
-    /// Leader that this server follows.
+    /// Address of the leader that this server follows, and a handle to the socket.
     leader: Option<(String, TcpStream)>,
     epoch: i64,
     /// Last transaction that the leader has proposed.
     proposed: i64,
-    since: Option<Instant>,
+    /// Time at which the copy caught up with this leader; `None` until then.
+    following_since: Option<Instant>,
     /// Reason that there is no leader to follow.
     failure: Option<String>,
 }
@@ -166,6 +168,7 @@ impl Takeover {
     }
 
     fn receipt_files(&self) -> Vec<PathBuf> {
+        // If the directory cannot be listed, the receipts count as missing, which only delays the takeover.
         let names = names(&self.dir).unwrap_or_default();
         names.iter().filter(|name| name.starts_with(RECEIPT_PREFIX)).map(|name| self.dir.join(name)).collect()
     }
@@ -176,15 +179,17 @@ impl Takeover {
         for path in self.receipt_files() {
             let read = || Receipt::decode(&std::fs::read(&path)?);
             match read() {
-                Ok((receipt, log)) if Some(receipt.disk) == disk => _ = shared.receipts.insert(receipt, log),
-                // An unfinished file, or one that is of no use any more.
-                _ => drop(std::fs::remove_file(&path)),
+                Ok((receipt, log)) if Some(receipt.disk) == disk => {
+                    shared.receipts.insert(receipt, log);
+                }
+                // The file is incomplete, or for a former data directory. A repeated `takeover fence` replaces it.
+                _ => remove_receipt(&path),
             }
         }
     }
 
     fn remove_receipts(&self) {
-        self.receipt_files().iter().for_each(|path| drop(std::fs::remove_file(path)));
+        self.receipt_files().iter().for_each(|path| remove_receipt(path));
     }
 
     fn notify(&self, mut shared: MutexGuard<'_, Shared>) {
@@ -201,14 +206,18 @@ impl Takeover {
     }
 }
 
+fn remove_receipt(path: &Path) {
+    // Best effort: the next start examines any file that remains.
+    let _ = std::fs::remove_file(path);
+}
+
 /// Returns a name that all servers of an ensemble have, and no others.
 fn ensemble_fingerprint(config: &Config) -> String {
     let text = match &config.ensemble {
         Some(ensemble) => format!("{}\n{}", ensemble.name, ensemble.zookeeper_text()),
         None => format!("{}\n{}", Environment::gather().host_name, config.data.dir.display()),
     };
-    let bytes = Sha256::digest(text);
-    format!("{:016x}", u64::from_be_bytes(*bytes.first_chunk().expect("a hash has 32 bytes")))
+    format!("{:016x}", ids::hash64(text.as_bytes()))
 }
 
 impl Shared {

@@ -15,6 +15,10 @@ const JOIN_TIMEOUT: Duration = Duration::from_secs(120);
 const VOTE_TIMEOUT: Duration = Duration::from_secs(5);
 /// On the election port, ZooKeeper accepts connections only from servers with a higher ID than its own.
 const OBSERVER_ID_BASE: i64 = 1 << 40;
+/// Number of server IDs through which the vote requests of one observer rotate.
+const CALLER_IDS: i64 = 16;
+/// Gap between those IDs. It exceeds every observer number, so two observers never share an ID.
+const CALLER_ID_STRIDE: i64 = 1 << 16;
 
 #[derive(Clone, Debug)]
 pub struct OldEnsemble {
@@ -34,15 +38,16 @@ impl OldEnsemble {
     pub fn votes(&self) -> Vec<io::Result<Vote>> {
         // ZooKeeper keeps one connection for each server ID, and several threads may ask at once.
         static ROUNDS: AtomicI64 = AtomicI64::new(0);
-        let own = self.own + (ROUNDS.fetch_add(1, Ordering::Relaxed) % 16) * (1 << 16);
+        let caller_id = self.own + (ROUNDS.fetch_add(1, Ordering::Relaxed) % CALLER_IDS) * CALLER_ID_STRIDE;
         let vote = |origin: &Origin| {
             let (stream, socket) = self.dialler.connect(&origin.host, origin.election)?;
             socket.set_read_timeout(Some(VOTE_TIMEOUT))?;
-            let mut login = self.dialler.login(&origin.host);
-            request_vote(stream, own, login.as_deref_mut().map(|login| login as _))
+            let mut initiator = self.dialler.initiator(&origin.host);
+            request_vote(stream, caller_id, initiator.as_deref_mut().map(|initiator| initiator as _))
         };
         std::thread::scope(|scope| {
             let threads: Vec<_> = self.servers.iter().map(|origin| scope.spawn(move || vote(origin))).collect();
+            // Joining fails only after a panic, which the thread has already printed.
             let no_response = |_| Err(io::Error::other("no response"));
             threads.into_iter().map(|vote| vote.join().unwrap_or_else(no_response)).collect()
         })

@@ -32,9 +32,10 @@ pub(crate) struct SharedPorts {
 
 #[derive(Debug, Default)]
 struct State {
+    /// Ports that a ZooKeeper server on this machine uses, too.
     shared: BTreeSet<u16>,
     /// True between the takeover and a rollback; `None` until the server has loaded its data.
-    are_ours: Option<bool>,
+    should_listen: Option<bool>,
 }
 
 impl SharedPorts {
@@ -52,13 +53,15 @@ impl SharedPorts {
         let this = Arc::clone(self);
         let run = move || loop {
             let needs_switch = |port: &Port, state: &State| {
-                state.shared.contains(&port.address.port) && state.are_ours.is_some_and(|ours| ours != port.is_open)
+                state.shared.contains(&port.address.port)
+                    && state.should_listen.is_some_and(|should_listen| should_listen != port.is_open)
             };
             let mut state = this.state.lock();
             this.changed.wait_while(&mut state, |state| !ports.iter().any(|port| needs_switch(port, state)));
             let to_switch: Vec<&mut Port> = ports.iter_mut().filter(|port| needs_switch(port, &state)).collect();
             drop(state);
             for port in to_switch {
+                // An open port is released by moving its listener to a port that the kernel picks.
                 let address =
                     Address { port: if port.is_open { 0 } else { port.address.port }, ..port.address.clone() };
                 match address.resolve().and_then(|addresses| listen_on_first(addresses, clients.options())) {
@@ -79,8 +82,8 @@ impl SharedPorts {
 }
 
 impl PortSharing for SharedPorts {
-    fn set_should_listen(&self, are_ours: bool) {
-        if self.state.lock().are_ours.replace(are_ours) != Some(are_ours) {
+    fn set_should_listen(&self, should_listen: bool) {
+        if self.state.lock().should_listen.replace(should_listen) != Some(should_listen) {
             self.changed.notify_one();
         }
     }

@@ -1,13 +1,13 @@
 //! Decides when a copy is complete: every voter of the old ensemble is fenced, and the copy has all that they had
 //! committed.
 //!
-//! A fenced server has ended, and cannot start. It hands over the end of its log. What the old ensemble has
+//! A fenced server has stopped, and cannot restart. It hands over the end of its log. What the old ensemble has
 //! acknowledged is in the logs of a majority of its voters, so the log that would win ZooKeeper's election has all of
 //! it.
 
+use super::ids::ensemble_id;
 use super::log_end::is_epoch_start;
 use super::members::OldMembers;
-use super::record::ensemble_id;
 use anyhow::Context as _;
 use ringkeeper_core::ids::{Epoch, Zxid};
 use ringkeeper_core::takeover::{Acceptor, FenceId, Fences};
@@ -75,6 +75,7 @@ impl Receipt {
 /// Receipts of one takeover, by the fenced server.
 #[derive(Default, Debug)]
 pub(crate) struct Receipts {
+    /// Each server's receipt, and the end of its transaction log.
     held: BTreeMap<i64, (Receipt, Vec<Entry>)>,
     /// Members that the old ensemble's leader has sent; none before 3.5.
     copied: OldMembers,
@@ -85,12 +86,14 @@ pub(crate) struct Receipts {
 pub enum Incomplete {
     /// These voters are not fenced.
     NotFenced(BTreeSet<i64>),
+    /// The fenced logs do not continue the copy, for this reason.
     Contradiction(String),
 }
 
 /// How a copy is completed.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Continuation {
+    /// Transactions of the fenced logs that the copy lacks.
     pub missing: Vec<Entry>,
     /// ZooKeeper's digest of the tree after the last transaction.
     pub digest: Option<u64>,
@@ -113,6 +116,7 @@ impl Receipts {
         self.held.clear();
     }
 
+    /// Returns the fences of all stored receipts, including undone ones.
     pub fn held(&self) -> Fences {
         self.held.values().map(|(receipt, _)| receipt.fence).collect()
     }
@@ -188,12 +192,14 @@ impl Receipts {
         // transaction brings the other copies to the same zxid.
         let zxid = end_zxid.max(end_epoch << 32);
         if zxid > end_zxid.max(last) {
+            // Type -1 is ZooKeeper's error transaction, which changes nothing.
             let header = TxnHeader { session: 0, cxid: 0, zxid, time: 0, kind: -1 };
             missing.push(Entry { offset: 0, header, txn: Txn::Error(0), digest: None });
         }
         let final_entry = log.last().filter(|entry| entry.header.zxid == end_zxid);
         let digest = final_entry.and_then(|entry| entry.digest).filter(|digest| digest.is_known());
         let epochs = set.iter().map(|receipt| receipt.epoch.max(receipt.accepted).max(receipt.last >> 32));
+        // An epoch that is out of range is clamped, so that it can still be incremented.
         let epoch = Epoch(u32::try_from(epochs.max().unwrap_or_default()).unwrap_or(u32::MAX - 1));
         let fences = set.iter().map(|receipt| receipt.fence).collect();
         let completion = Completion { ensemble: ensemble_id(&fences), epoch, last: Zxid(zxid.cast_unsigned()) };

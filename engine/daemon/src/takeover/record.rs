@@ -1,16 +1,20 @@
 //! The stored record of a takeover, and the messages with which the `takeover` commands reach a decision.
 
-use ringkeeper_core::takeover::{Acceptor, Ballot, FenceId, Fences, Reply, successor_id};
+pub use super::ids::{ensemble_id, is_successor, random};
+
+use super::ids::hash64;
+use ringkeeper_core::takeover::{Acceptor, Ballot, FenceId, Fences, Reply};
 use ringkeeper_offline::directories::write_atomically;
 use serde::{Deserialize, Serialize};
-use sha2::{Digest as _, Sha256};
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs::File;
+use std::fs::{self, File};
+use std::io;
 use std::path::Path;
 
 const FILE: &str = "takeover";
 const FORMAT: u32 = 1;
 
+/// The serialized form of [`Acceptor`].
 #[derive(Serialize, Deserialize)]
 #[serde(remote = "Acceptor")]
 struct AcceptorFields {
@@ -26,6 +30,7 @@ pub struct Record {
     pub(super) format: u32,
     /// Random identity of this directory.
     pub disk: u64,
+    /// This server's Paxos state in the decision to complete or undo the takeover.
     #[serde(with = "AcceptorFields")]
     pub votes: Acceptor,
     /// The ZooKeeper ensemble's members, as its leader has sent them; empty before 3.5.
@@ -41,17 +46,37 @@ pub struct Record {
 impl Record {
     #[expect(clippy::new_without_default, reason = "two new records differ")]
     pub fn new() -> Record {
-        let (votes, membership, shared_ports) = Default::default();
-        Record { format: FORMAT, disk: random(), votes, membership, shared_ports, lost_acls: None }
+        Record {
+            format: FORMAT,
+            disk: random(),
+            votes: Acceptor::default(),
+            membership: String::new(),
+            shared_ports: BTreeSet::new(),
+            lost_acls: None,
+        }
     }
 
-    /// Returns `None` if there is no readable record. A new record gets another `disk` ID, so lost votes cannot be cast
-    /// again.
+    /// Returns the record in `dir`, if there is one. An unreadable or corrupt record is logged, and counts as missing:
+    /// its replacement gets another `disk` ID, so the lost votes cannot be cast again.
     pub fn read(dir: &Path) -> Option<Record> {
-        let record: Record = serde_json::from_slice(&std::fs::read(dir.join(FILE)).ok()?).ok()?;
-        (record.format == FORMAT).then_some(record)
+        let path = dir.join(FILE);
+        Record::try_read(&path).unwrap_or_else(|error| {
+            warn!(file = %path.display(), %error, "cannot read the takeover record: ignoring it");
+            None
+        })
     }
 
+    fn try_read(path: &Path) -> anyhow::Result<Option<Record>> {
+        let bytes = match fs::read(path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+            result => result?,
+        };
+        let record: Record = serde_json::from_slice(&bytes)?;
+        anyhow::ensure!(record.format == FORMAT, "it has format {}, but this release reads {FORMAT}", record.format);
+        Ok(Some(record))
+    }
+
+    /// Replaces the record in `dir`, atomically and durably.
     pub fn write(&self, dir: &Path) -> anyhow::Result<()> {
         write_atomically(&dir.join(FILE), |file| Ok(serde_json::to_writer(file, self)?))?;
         Ok(File::open(dir)?.sync_all()?)
@@ -61,13 +86,16 @@ impl Record {
 /// A point in the copied history, by which a fenced server's log is recognized.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Mark {
+    /// A transaction, by the fields of its header. `time` is in milliseconds since 1970.
     Transaction { zxid: i64, time: i64, cxid: i32 },
+    /// A snapshot, with ZooKeeper's digest of its tree.
     Snapshot { zxid: i64, digest: u64 },
 }
 
 /// The field `decision` of the admin command `takeover`.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct DecisionState {
+    /// ID of the server that reports this state.
     pub server: u8,
     /// Voters of the new ensemble.
     pub voters: BTreeSet<u8>,
@@ -78,13 +106,16 @@ pub struct DecisionState {
 /// The part of a [`DecisionState`] that is not stored.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Progress {
+    /// Fences whose receipts the server has stored.
     pub held: Fences,
+    /// Fences with which the server has completed and verified its copy; `None` until it could take over.
     pub ready: Option<Fences>,
+    /// The most recent points of the copied history, oldest first.
     pub marks: Vec<Mark>,
 }
 
 impl DecisionState {
-    /// Returns `None` for an observer.
+    /// Converts the state to a voter's reply; `None` for an observer, which has no vote.
     pub fn reply(&self) -> Option<Reply> {
         self.voters.contains(&self.server).then(|| Reply {
             server: self.server,
@@ -99,37 +130,19 @@ impl DecisionState {
 /// A request in the vote on completing or undoing a takeover, sent by a `takeover` command.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Vote {
+    /// Paxos phase 1: requests a promise to accept no lower ballot.
     Prepare(Ballot),
+    /// Paxos phase 2: proposes to take over with these fences.
     Complete(Ballot, Fences),
+    /// Paxos phase 2: proposes to remove this fence.
     Undo(Ballot, FenceId),
+    /// Announces that a majority has accepted the takeover with these fences.
     Learn(Fences),
 }
 
-/// Returns the ID of the ensemble that continues after these fences.
-pub fn ensemble_id(fences: &Fences) -> u64 {
-    successor_id(hash_of(fences))
-}
-
-/// Returns true if the ensemble with this ID has continued after these fences. Earlier builds used the whole hash as
-/// the ID.
-pub fn is_successor(ensemble: u64, fences: &Fences) -> bool {
-    [ensemble_id(fences), hash_of(fences)].contains(&ensemble)
-}
-
-fn hash_of(fences: &Fences) -> u64 {
-    let mut hash = Sha256::new();
-    fences.iter().for_each(|fence| hash.update(fence.to_be_bytes()));
-    u64::from_be_bytes(*hash.finalize().first_chunk().expect("a hash has 32 bytes")) | 1
-}
-
-/// Returns the value for [`Record::lost_acls`].
+/// Returns the value for [`Record::lost_acls`]; `None` without any paths.
 pub(super) fn hash_paths(paths: &[String]) -> Option<u64> {
-    let hash = Sha256::digest(paths.join("\0"));
-    hash.first_chunk().copied().map(u64::from_be_bytes).filter(|_| !paths.is_empty())
-}
-
-pub fn random() -> u64 {
-    getrandom::u64().expect("the system has random numbers")
+    (!paths.is_empty()).then(|| hash64(paths.join("\0").as_bytes()))
 }
 
 #[cfg(test)]
@@ -138,25 +151,18 @@ mod tests {
     use ringkeeper_core::takeover::Proposal;
 
     #[test]
-    fn a_successor_is_recognized_by_its_id_and_by_that_of_earlier_builds() {
-        let (fences, others) = ([7].into(), [8].into());
-        assert!(ringkeeper_core::takeover::is_successor_id(ensemble_id(&fences)));
-        for id in [ensemble_id(&fences), 0xa3eb_8db8_9fc5_123d] {
-            assert!(is_successor(id, &fences) && !is_successor(id, &others));
-        }
-    }
-
-    #[test]
     fn votes_survive_the_file_and_the_admin_command() {
         let (dir, mut record) = (tempfile::tempdir().unwrap(), Record::new());
         record.votes.accept(1, &Proposal::Undo(u64::MAX));
         record.votes.accept(2, &Proposal::Complete([1, u64::MAX - 1].into()));
+        assert_eq!(Record::try_read(&dir.path().join(FILE)).unwrap(), None);
         record.write(dir.path()).unwrap();
         assert_eq!(Record::read(dir.path()).as_ref(), Some(&record));
-        let standing = DecisionState { server: 1, voters: [1].into(), progress: Progress::default(), record };
-        let sent: DecisionState = serde_json::from_value(serde_json::json!(standing)).unwrap();
-        assert_eq!(sent.reply(), standing.reply());
+        let state = DecisionState { server: 1, voters: [1].into(), progress: Progress::default(), record };
+        let sent: DecisionState = serde_json::from_value(serde_json::json!(state)).unwrap();
+        assert_eq!(sent.reply(), state.reply());
         std::fs::write(dir.path().join(FILE), "{").unwrap();
+        assert!(Record::try_read(&dir.path().join(FILE)).is_err());
         assert_eq!(Record::read(dir.path()), None);
     }
 }

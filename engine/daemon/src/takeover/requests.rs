@@ -1,9 +1,10 @@
 //! The server's side of the `ringkeeper takeover` commands: it reports its state, stores receipts, and votes.
 
+use super::ids::is_successor;
 use super::log_end::is_epoch_start;
 use super::members::{OldMembers, is_same};
 use super::receipt::{Incomplete, Receipt};
-use super::record::{DecisionState, Progress, Record, Vote, is_successor};
+use super::record::{DecisionState, Progress, Record, Vote};
 use super::{RECEIPT_PREFIX, Shared, Takeover};
 use anyhow::Context as _;
 use ringkeeper_config::Origin;
@@ -20,6 +21,7 @@ const DISCARD_NOTICE_PERIOD: std::time::Duration = std::time::Duration::from_sec
 
 /// Returns the number of transactions between two zxids; at most 1 across epochs, where they cannot be counted.
 pub fn lag(last: i64, proposed: i64) -> i64 {
+    // The upper 32 bits of a zxid are its epoch.
     if last >> 32 == proposed >> 32 {
         (proposed - last).max(0)
     } else {
@@ -32,7 +34,7 @@ impl Takeover {
         match (self.is_finished.load(Ordering::Relaxed), shared.votes().decided) {
             (false, None) => TakeoverStage::Copying,
             (true, Some(fences)) if is_successor(ensemble, &fences) => TakeoverStage::Over,
-            // It is joining the leader of the others.
+            // It has no ensemble ID yet, because it is still joining the leader of the others.
             (true, Some(_)) if ensemble == 0 => TakeoverStage::Completing,
             (true, _) => TakeoverStage::OwnData,
             (false, Some(_)) => TakeoverStage::Completing,
@@ -44,8 +46,8 @@ impl Takeover {
         let shared = self.shared.lock();
         TakeoverMeasures {
             stage: self.stage(&shared, ensemble),
-            is_following: shared.source.since.is_some() && shared.store_failure.is_none(),
-            lag: shared.report.map_or(0, |_| lag(shared.last(), shared.source.proposed)),
+            is_following: shared.source.following_since.is_some() && shared.store_failure.is_none(),
+            lag: if shared.report.is_some() { lag(shared.last(), shared.source.proposed) } else { 0 },
             differs: shared.report.is_some_and(|report| report.differs_since.is_some()),
             fenced: shared.receipts.active(&shared.votes()).count(),
         }
@@ -64,8 +66,8 @@ impl Takeover {
         }
         let zxid = |zxid: i64| format!("0x{zxid:x}");
         let (source, last, report) = (&shared.source, shared.last(), shared.report);
-        let is_recent = shared.found_running.is_some_and(|found| found.elapsed() < DISCARD_NOTICE_PERIOD);
-        let blocker = shared.blocker.clone().filter(|_| is_recent || shared.is_fenced());
+        let is_recent = shared.found_running_at.is_some_and(|found| found.elapsed() < DISCARD_NOTICE_PERIOD);
+        let blocker = if is_recent || shared.is_fenced() { shared.blocker.clone() } else { None };
         let fenced = shared.receipts.active(&votes).map(|receipt| {
             let server = receipt.server;
             let fence = format!("{:016x}", receipt.fence);
@@ -82,7 +84,7 @@ impl Takeover {
             "state": state,
             "leader": source.leader.as_ref().map(|(leader, _)| leader),
             "leader_epoch": source.epoch,
-            "following_seconds": source.since.map(|since| since.elapsed().as_secs()),
+            "following_seconds": source.following_since.map(|since| since.elapsed().as_secs()),
             "last_zxid": zxid(last),
             "proposed_zxid": zxid(source.proposed.max(last)),
             "voters": shared.receipts.voters(&votes),

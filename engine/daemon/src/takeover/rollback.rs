@@ -21,7 +21,7 @@ impl OldServer {
             let version_dir = dir.join(VERSION_DIR);
             let scratch = private_dir(dir, "takeover-rehearsal");
             let scratch = scratch.with_context(|| format!("cannot write to {}", dir.display()))?;
-            // An earlier attempt has moved the transaction logs away if there is no folder.
+            // The directory is missing if an earlier attempt has already moved the transaction logs away.
             if let Ok(found) = fs::symlink_metadata(&version_dir) {
                 anyhow::ensure!(
                     found.is_dir() && found.dev() == fs::metadata(dir)?.dev(),

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 pub struct ZooCfg {
+    /// The server's ID, from `myid` or else from the key `server.id`.
     pub id: i64,
     pub data: PathBuf,
     /// `None` if the transaction logs are in `data`.
@@ -25,6 +26,7 @@ impl ZooCfg {
         let dynamic = path("dynamicConfigFile").map(|path| read_entries(&locate(path))).transpose()?;
         let listed = dynamic.as_ref().unwrap_or(&entries);
         let mut members = OldMembers::of(listed.iter().map(|(key, value)| (key.as_str(), value.as_str())));
+        // ZooKeeper puts the version of the membership into the name of the dynamic file.
         let suffix = entries.get("dynamicConfigFile").and_then(|name| name.rsplit_once(".dynamic."));
         members.version = suffix.and_then(|(_, hex)| i64::from_str_radix(hex, 16).ok()).unwrap_or(members.version);
         anyhow::ensure!(

@@ -25,7 +25,7 @@ pub struct Expiry {
     /// The setting with its source, for the log.
     setting: String,
     warn_from: WallMs,
-    pub(super) ends: WallMs,
+    pub(super) expires_at: WallMs,
     /// After the expiry, a restarted server cannot rejoin its ensemble.
     pub(super) blocks_rejoin: bool,
 }
@@ -48,7 +48,7 @@ impl Expiry {
                 peer_kind,
                 setting: tls.key_store.setting.clone(),
                 warn_from: WallMs(info.not_after.0 - WARNING_DAYS * DAY_MS),
-                ends: info.not_after,
+                expires_at: info.not_after,
                 blocks_rejoin: is_for_servers,
             });
         let Some((revocations, config)) = revocations.zip(tls.revocation.as_ref()) else {
@@ -56,14 +56,17 @@ impl Expiry {
         };
         let lists = revocations.validities(path, u64::try_from(now.0 / 1000).unwrap_or(0), &crypto_provider());
         let lists = lists.into_iter().map(|CrlValidity { issuer, this_update, next_update, is_on_path }| {
-            let [begins, ends] = [this_update, next_update].map(|seconds| seconds.cast_signed() * 1000);
+            let [issued_at, expires_at] = [this_update, next_update].map(|seconds| seconds.cast_signed() * 1000);
             Expiry {
                 kind: Kind::Crl,
+                // The name is only for messages, so it stays empty if it cannot be parsed.
                 name: X509Name::from_der(&issuer).map(|(_, name)| java_name(&name)).unwrap_or_default(),
                 peer_kind,
                 setting: if config.file.is_some() { config.setting.clone() } else { "CRL download".to_owned() },
-                warn_from: WallMs(ends - ((ends - begins) / CRL_WARNING_DIVISOR).clamp(0, WARNING_DAYS * DAY_MS)),
-                ends: WallMs(ends),
+                warn_from: WallMs(
+                    expires_at - ((expires_at - issued_at) / CRL_WARNING_DIVISOR).clamp(0, WARNING_DAYS * DAY_MS),
+                ),
+                expires_at: WallMs(expires_at),
                 blocks_rejoin: is_for_servers && is_on_path,
             }
         });
@@ -75,8 +78,9 @@ impl Expiry {
         now.0 >= self.warn_from.0
     }
 
+    /// Returns true if it has expired.
     pub fn is_over(&self, now: WallMs) -> bool {
-        now.0 >= self.ends.0
+        now.0 >= self.expires_at.0
     }
 
     /// Describes it in one line. It has no file names, because `srvr` needs no authentication.
@@ -94,7 +98,7 @@ impl Expiry {
             (_, false) => ": renew it".to_owned(),
         };
         let verb = if self.is_over(now) { "expired" } else { "expires" };
-        format!("the {what} ({name}) for TLS with {peers} {verb} on {} UTC{advice}", date::minute(self.ends))
+        format!("the {what} ({name}) for TLS with {peers} {verb} on {} UTC{advice}", date::minute(self.expires_at))
     }
 
     /// Describes it for the log and for checks of the configuration.
@@ -109,10 +113,10 @@ pub struct Expiries(Vec<Expiry>);
 
 impl Expiries {
     pub fn new(mut all: Vec<Expiry>) -> Expiries {
-        all.sort_by_key(|expiry| (expiry.ends.0, !expiry.blocks_rejoin));
+        all.sort_by_key(|expiry| (expiry.expires_at.0, !expiry.blocks_rejoin));
         // Ports often share their files.
         let mut seen = BTreeSet::new();
-        all.retain(|expiry| seen.insert((expiry.kind, expiry.name.clone(), expiry.ends.0)));
+        all.retain(|expiry| seen.insert((expiry.kind, expiry.name.clone(), expiry.expires_at.0)));
         Expiries(all)
     }
 
@@ -124,12 +128,14 @@ impl Expiries {
         self.0.iter().filter(move |expiry| expiry.is_due(now))
     }
 
+    /// Returns the earliest expiry of a certificate.
     pub(crate) fn certificate_ends(&self) -> Option<WallMs> {
-        self.0.iter().find(|expiry| expiry.kind != Kind::Crl).map(|expiry| expiry.ends)
+        self.0.iter().find(|expiry| expiry.kind != Kind::Crl).map(|expiry| expiry.expires_at)
     }
 
+    /// Returns the earliest expiry of a CRL.
     pub(crate) fn crl_ends(&self) -> Option<WallMs> {
-        self.0.iter().find(|expiry| expiry.kind == Kind::Crl).map(|expiry| expiry.ends)
+        self.0.iter().find(|expiry| expiry.kind == Kind::Crl).map(|expiry| expiry.expires_at)
     }
 
     pub(crate) fn is_crl_overdue(&self, now: WallMs) -> bool {

@@ -18,15 +18,18 @@ pub(crate) struct CertificateNames {
 
 #[derive(Debug, Clone)]
 struct AltNameRule {
+    /// Type of the name, by its number in RFC 5280.
     kind: u8,
+    /// Selects the name.
     matching: Regex,
+    /// Its capture group `group` is the client's identity.
     extract: Regex,
     group: usize,
 }
 
 impl CertificateNames {
     pub(crate) fn new(super_user: Option<&str>, alternative: Option<&AlternativeName>) -> CertificateNames {
-        let pattern = |text: &str| Regex::new(text).expect("the table checks patterns");
+        let pattern = |text: &str| Regex::new(text).expect("the configuration has checked the pattern");
         let alternative = alternative.map(|rule| AltNameRule {
             kind: rule.kind,
             matching: pattern(&rule.matching),
@@ -38,6 +41,7 @@ impl CertificateNames {
 
     /// Returns the identities of a client with this certificate (DER). Without a certificate there are none.
     pub(crate) fn identities(&self, der: Option<&[u8]>) -> Vec<Id> {
+        // A certificate that cannot be parsed proves no identity.
         let certificate = der.and_then(|der| parse_x509_certificate(der).ok());
         let name = certificate.and_then(|(_, certificate)| match &self.alternative {
             None => Some(java_name(certificate.subject())),

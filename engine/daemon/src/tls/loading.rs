@@ -18,6 +18,7 @@ use rustls::{ClientConfig, ServerConfig, SupportedCipherSuite, SupportedProtocol
 use std::fmt;
 use std::sync::Arc;
 
+/// Value of `Loaded::rejected_until` for a rejection that waiting does not fix.
 pub(super) const FOREVER: WallMs = WallMs(i64::MAX);
 
 /// The contents of the TLS files of one port, and the problems found in them.
@@ -25,6 +26,7 @@ pub(super) const FOREVER: WallMs = WallMs(i64::MAX);
 pub struct Loaded {
     pub(crate) tls_config: TlsConfig,
     pub(crate) served: ServedCertificate,
+    /// The certification path of this server's certificate.
     pub(super) path: OwnPath,
     /// Lists of revoked certificates, if the configuration asks for them.
     pub(crate) revocations: Option<Arc<Revocations>>,
@@ -44,18 +46,18 @@ pub(crate) struct ServedCertificate {
     pub(crate) peer_kind: PeerKind,
     pub(crate) subject: String,
     /// End of its validity.
-    pub ends: WallMs,
+    pub expires_at: WallMs,
     /// Hash of the certificate, to recognise a change.
     pub(crate) fingerprint: u32,
     /// Subjects of the CAs that sign the certificates of connecting parties.
-    pub authorities: Vec<String>,
+    pub trusted_cas: Vec<String>,
 }
 
 impl fmt::Display for ServedCertificate {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let until = ringkeeper_host::date::minute(self.ends);
+        let until = ringkeeper_host::date::minute(self.expires_at);
         write!(f, "certificate of {}, valid until {until} UTC; ", self.subject)?;
-        match self.authorities.as_slice() {
+        match self.trusted_cas.as_slice() {
             [] => write!(f, "{} need no certificates", self.peer_kind.name()),
             all => write!(f, "trusted CAs for {}: {}", self.peer_kind.name(), all.join(" and ")),
         }
@@ -81,7 +83,7 @@ pub fn load(tls: &Tls, now: WallMs) -> Result<Loaded, UnusablePath> {
         let ignored = revocations.verify_configured(u64::try_from(now.0 / 1000).unwrap_or(0), &provider);
         warnings.extend(ignored.iter().map(|warning| format!("{}: {warning}", config.setting)));
     }
-    let unusable = |problem: String, remedy: &str| UnusablePath::file(&tls.key_store.setting, problem, remedy);
+    let unusable = |problem: String, hint: &str| UnusablePath::file(&tls.key_store.setting, problem, hint);
     if tls.peer_kind == PeerKind::Servers
         && let Some(trust) = &trust
     {
@@ -108,7 +110,9 @@ pub fn load(tls: &Tls, now: WallMs) -> Result<Loaded, UnusablePath> {
     // TLS sessions are never resumed: connections live long, and each must be checked by the current settings.
     accept.session_storage = Arc::new(NoServerSessionStorage {});
     accept.send_tls13_tickets = 0;
-    let connect = trust.filter(|_| tls.peer_kind == PeerKind::Servers).map(|trust| {
+    // Only links between servers have outgoing connections.
+    let peer_trust = if tls.peer_kind == PeerKind::Servers { trust } else { None };
+    let connect = peer_trust.map(|trust| {
         let builder = ClientConfig::builder_with_provider(Arc::clone(&provider));
         let builder = builder.with_protocol_versions(versions(tls)).map_err(no_usable_protocol)?;
         let builder = builder.dangerous().with_custom_certificate_verifier(trust.peer_verifier());
@@ -124,13 +128,13 @@ pub fn load(tls: &Tls, now: WallMs) -> Result<Loaded, UnusablePath> {
         verify_accepted: tls.verify_accepted,
         verify_connected: tls.verify_connected,
     };
-    let authorities = if tls.client_auth == ClientAuth::None { Vec::new() } else { names };
+    let trusted_cas = if tls.client_auth == ClientAuth::None { Vec::new() } else { names };
     let served = ServedCertificate {
         peer_kind: tls.peer_kind,
         subject: info.subject,
-        ends: info.not_after,
+        expires_at: info.not_after,
         fingerprint,
-        authorities,
+        trusted_cas,
     };
     Ok(Loaded { tls_config, served, path, revocations, warnings, rejections, rejected_until, expiries })
 }
@@ -155,7 +159,7 @@ fn not_valid_yet(
 }
 
 fn own_path(tls: &Tls, chain: &[CertificateDer<'_>], trust: Option<&Trust>, provider: &CryptoProvider) -> OwnPath {
-    // A trust store that this port does not need still shows which CAs are roots.
+    // A trust store that this port does not need still shows which CAs are roots. It may be unreadable, though.
     let unneeded = || StoreReader(tls.trust_store.as_ref()?).certificates().ok();
     let store = trust.map(|trust| trust.certificates().to_vec()).or_else(unneeded).unwrap_or_default();
     match tls.peer_kind {
@@ -171,12 +175,15 @@ fn load_trust(
     revocations: Option<Arc<Revocations>>,
 ) -> Result<(Option<Arc<Trust>>, Vec<String>), UnusablePath> {
     let is_needed = tls.client_auth != ClientAuth::None || tls.peer_kind == PeerKind::Servers;
-    let Some(store) = tls.trust_store.as_ref().filter(|_| is_needed) else { return Ok((None, Vec::new())) };
+    let store = match &tls.trust_store {
+        Some(store) if is_needed => store,
+        _ => return Ok((None, Vec::new())),
+    };
     let certificates = StoreReader(store).certificates()?;
     let names = certificates.iter().filter_map(|der| certificate_info(der)).map(|info| info.subject).collect();
     let trust = Trust::with_revocations(certificates, provider, revocations).map_err(|reason| {
-        let remedy = format!("provide the certificates of the CAs that issue certificates to {}", tls.peer_kind.name());
-        UnusablePath::file(&store.setting, format!("cannot be used: {reason}"), remedy)
+        let hint = format!("provide the certificates of the CAs that issue certificates to {}", tls.peer_kind.name());
+        UnusablePath::file(&store.setting, format!("cannot be used: {reason}"), hint)
     })?;
     Ok((Some(trust), names))
 }
@@ -201,8 +208,8 @@ fn provider(tls: &Tls, warnings: &mut Vec<String>) -> Result<CryptoProvider, Unu
     let known = || all.cipher_suites.iter().map(java_name).collect::<Vec<_>>().join(", ");
     if suites.is_empty() {
         let setting = format!("{name}={}", wanted.join(","));
-        let remedy = format!("use one or more of {}", known());
-        return Err(UnusablePath::file(&setting, "contains no supported cipher suite", remedy));
+        let hint = format!("use one or more of {}", known());
+        return Err(UnusablePath::file(&setting, "contains no supported cipher suite", hint));
     }
     if !missing.is_empty() {
         warnings.push(format!(

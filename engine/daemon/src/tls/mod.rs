@@ -41,6 +41,7 @@ pub struct TlsReloader {
 }
 
 impl TlsReloader {
+    /// Loads the TLS files of all configured ports.
     pub fn begin(config: &Config) -> Result<TlsReloader, UnusablePath> {
         let begin = |tls: Option<&Tls>| tls.cloned().map(ReloadableTls::begin).transpose();
         let (clients, peers) = (begin(config.tls.as_ref())?, begin(config.peer_tls())?);
@@ -142,13 +143,13 @@ struct ReloadableTls {
     path: OwnPath,
     revocations: Option<Arc<Revocations>>,
     fetcher: RevocationFetcher,
-    /// `None` if the files at the start looked wrong already. A server that serves with such files has peers whose
-    /// trust stores differ from its own.
+    /// Time until which peers are expected to reject the certificate. `None` disables this prediction, because the
+    /// check already failed at startup: if the server works anyway, its peers have other trust stores.
     rejected_until: Option<WallMs>,
     polled_at: Option<Instant>,
     /// Stamps of the files when they were last read, and at the last check.
-    read: Vec<Stamp>,
-    seen: Vec<Stamp>,
+    loaded_stamps: Vec<Stamp>,
+    polled_stamps: Vec<Stamp>,
 }
 
 /// Length and modification time of a file, which reveal a change; `None` if the file is missing.
@@ -171,8 +172,8 @@ impl ReloadableTls {
             fetcher,
             rejected_until: Some(rejected_until).filter(|until| *until != FOREVER),
             polled_at: None,
-            seen: stamps.clone(),
-            read: stamps,
+            polled_stamps: stamps.clone(),
+            loaded_stamps: stamps,
         })
     }
 
@@ -188,8 +189,8 @@ impl ReloadableTls {
             new.take_over(before);
         }
         self.revocations = revocations;
-        self.read = stamps.clone();
-        self.seen = stamps;
+        self.loaded_stamps = stamps.clone();
+        self.polled_stamps = stamps;
         self.endpoint.replace(tls_config);
         match served == self.served {
             true => info!("TLS: read again, certificate unchanged: {served}"),
@@ -212,16 +213,16 @@ impl ReloadableTls {
         }
         self.polled_at = Some(at);
         let stamps = stamps(&self.config);
-        let is_stable = stamps == self.seen;
-        self.seen.clone_from(&stamps);
-        if is_stable && stamps != self.read {
+        let is_stable = stamps == self.polled_stamps;
+        self.polled_stamps.clone_from(&stamps);
+        if is_stable && stamps != self.loaded_stamps {
             info!("TLS files have changed; reloading");
             let config = self.config.clone();
             match StampedFiles::of(&config) {
                 Ok(read) => self.renew(&config, read),
                 Err(unusable) => {
                     // They are read again once they change again.
-                    self.read.clone_from(&stamps);
+                    self.loaded_stamps.clone_from(&stamps);
                     error!("{unusable}");
                     error!(
                         "TLS reload failed; still using the {}; fix the files, or send SIGHUP to retry",
@@ -246,7 +247,7 @@ fn stamps(config: &Tls) -> Vec<Stamp> {
 fn log_findings(loaded: &Loaded) {
     loaded.warnings.iter().chain(&loaded.rejections).for_each(|warning| warn!("{warning}"));
     // The expiry of the server's own certificate is logged elsewhere, and so is any expiry that is near.
-    let first = loaded.expiries.iter().min_by_key(|expiry| expiry.ends.0);
+    let first = loaded.expiries.iter().min_by_key(|expiry| expiry.expires_at.0);
     let now = clock::wall();
     if let Some(first) = first.filter(|first| first.kind != Kind::Leaf && !first.is_due(now)) {
         info!("{}", first.message(now));

@@ -18,8 +18,12 @@ const MAX_CRL_BYTES: u64 = 64 << 20;
 const RETRY_DELAY: Duration = Duration::from_secs(30);
 /// Age at which a list is fetched again, so that new revocations take effect soon.
 const CRL_REFRESH_INTERVAL: Duration = Duration::from_secs(3600);
+/// A list that expires soon is fetched again after this fraction of its remaining validity.
+const CRL_REFRESH_DIVISOR: u32 = 5;
 /// OCSP responses are renewed if they expire within this time.
 const OCSP_RENEWAL_MARGIN: Duration = Duration::from_secs(600);
+/// Minimum time before a successful OCSP request is repeated. It allows four attempts within the margin.
+const OCSP_MIN_INTERVAL: Duration = Duration::from_secs(OCSP_RENEWAL_MARGIN.as_secs() / 4);
 const MAX_OCSP_RESPONSE_BYTES: u64 = 1 << 20;
 const HTTP_TIMEOUT: Duration = Duration::from_secs(10);
 /// Limit on the lists in one download.
@@ -49,6 +53,7 @@ pub(super) fn read(config: &Revocation) -> Result<Arc<Revocations>, UnusablePath
 
 /// Returns the DER of each list: one in DER, or any number in PEM.
 fn split(bytes: &[u8]) -> Result<Vec<CertificateRevocationListDer<'_>>, BadRevocationList> {
+    // Bytes that are not text are taken for DER.
     let text = properties::decode(bytes).map(|decoded| decoded.text).unwrap_or_default();
     if !text.contains("-----BEGIN ") {
         return Ok(vec![bytes.into()]);
@@ -68,7 +73,7 @@ struct Schedule {
 /// The URL of a CRL.
 struct Source {
     /// Last time at which a certificate needed the list.
-    wanted: Instant,
+    needed_at: Instant,
     /// Time of the last attempt, and the pause after it.
     attempt: Option<(Instant, Duration)>,
     has_ever_worked: bool,
@@ -78,13 +83,13 @@ impl Schedule {
     /// Adds the URLs that certificates need, and returns those to download now.
     fn due_urls(&mut self, wanted: &BTreeSet<String>, now: Instant) -> Vec<String> {
         for url in wanted {
-            let new = Source { wanted: now, attempt: None, has_ever_worked: false };
-            self.urls.entry(url.clone()).or_insert(new).wanted = now;
+            let new = Source { needed_at: now, attempt: None, has_ever_worked: false };
+            self.urls.entry(url.clone()).or_insert(new).needed_at = now;
         }
-        self.urls.retain(|_, source| source.has_ever_worked || now.duration_since(source.wanted) < RETRY_PERIOD);
+        self.urls.retain(|_, source| source.has_ever_worked || now.duration_since(source.needed_at) < RETRY_PERIOD);
         while self.urls.len() > MAX_URLS {
             // New URLs must get their attempt, and those that fail must not displace those that work.
-            let rank = |source: &Source| (source.attempt.is_none(), source.has_ever_worked, source.wanted);
+            let rank = |source: &Source| (source.attempt.is_none(), source.has_ever_worked, source.needed_at);
             let evicted = self.urls.iter().min_by_key(|(_, source)| rank(source)).map(|(url, _)| url.clone());
             self.urls.remove(&evicted.expect("there are more than MAX_URLS"));
         }
@@ -100,7 +105,10 @@ impl Schedule {
     /// successor arrives before the list is overdue.
     fn record_download(&mut self, url: &str, valid_for: Option<Duration>, now: Instant) {
         if let Some(source) = self.urls.get_mut(url) {
-            source.attempt = Some((now, (valid_for.unwrap_or_default() / 5).clamp(RETRY_DELAY, CRL_REFRESH_INTERVAL)));
+            source.attempt = Some((
+                now,
+                (valid_for.unwrap_or_default() / CRL_REFRESH_DIVISOR).clamp(RETRY_DELAY, CRL_REFRESH_INTERVAL),
+            ));
             source.has_ever_worked |= valid_for.is_some();
         }
     }
@@ -113,7 +121,7 @@ impl Schedule {
     }
 
     fn record_request(&mut self, ocsp_request: OcspRequest, succeeded: bool, now: Instant) {
-        self.requests.insert(ocsp_request.request, now + if succeeded { OCSP_RENEWAL_MARGIN / 4 } else { RETRY_DELAY });
+        self.requests.insert(ocsp_request.request, now + if succeeded { OCSP_MIN_INTERVAL } else { RETRY_DELAY });
     }
 }
 
@@ -121,6 +129,7 @@ impl Schedule {
 #[derive(Default)]
 pub(super) struct RevocationFetcher {
     schedule: Arc<Mutex<Schedule>>,
+    /// True while the thread runs. Its results are passed under locks, so `Relaxed` suffices.
     busy: Arc<AtomicBool>,
 }
 
@@ -212,6 +221,7 @@ fn download(url: &str, revocations: &Revocations) -> Result<Duration, String> {
     let provider = crypto_provider();
     let results = lists.iter().take(MAX_LISTS).map(|der| revocations.add_downloaded(der, unix_seconds(), &provider));
     let next_update = results.reduce(Result::or).expect("there is at least one list")?;
+    // A list without `nextUpdate` never expires.
     Ok(Duration::from_secs(next_update.unwrap_or(u64::MAX).saturating_sub(unix_seconds())))
 }
 

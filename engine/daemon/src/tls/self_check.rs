@@ -29,6 +29,7 @@ pub(super) fn check_certificate(
              the extended key usages serverAuth and clientAuth"
         )
     });
+    // The configuration has already rejected an invalid pattern.
     let pattern = tls.server_names.as_deref().and_then(|text| server_names(text).ok());
     let unmatched = pattern.filter(|pattern| !certificate_matches(&chain[0], pattern)).map(|_| {
         format!(
@@ -44,6 +45,7 @@ pub(super) fn check_certificate(
 fn verify(trust: &Arc<Trust>, chain: &[CertificateDer<'_>], now: WallMs) -> Result<(), Error> {
     let now = UnixTime::since_unix_epoch(Duration::from_millis(u64::try_from(now.0).unwrap_or(0)));
     let (leaf, intermediates) = (&chain[0], &chain[1..]);
+    // The verifier ignores the name; `host_mismatch` checks it.
     let any_name = ServerName::from(IpAddr::from([127, 0, 0, 1]));
     trust.peer_verifier().verify_server_cert(leaf, intermediates, &any_name, &[], now)?;
     trust.client_verifier(true).verify_client_cert(leaf, intermediates, now).map(drop)

@@ -90,7 +90,7 @@ fn pem_store_may_have_chain_and_key_in_any_order() {
     for (at, text) in [format!("{certificate}{key}"), format!("{key}{certificate}")].iter().enumerate() {
         let loaded = load(&bench.tls(bench.file(&format!("{at}.pem"), text)), NOW).unwrap();
         assert_eq!((loaded.served.subject.as_str(), loaded.warnings.len()), ("CN=server", 0));
-        assert_eq!(loaded.served.authorities.len(), 1);
+        assert_eq!(loaded.served.trusted_cas.len(), 1);
         assert!(loaded.served.to_string().contains("valid until 2040-01-01 00:00 UTC"), "{}", loaded.served);
     }
 }
@@ -151,15 +151,16 @@ fn an_expiry_is_logged_daily_for_two_weeks_and_when_it_happens() {
     let bench = Bench::new();
     let (certificate, key) = bench.certificate(server_name(), 2027);
     let loaded = load(&bench.tls(bench.file("k.pem", &format!("{certificate}{key}"))), NOW).unwrap();
-    let (ends, expiries, mut reminders) = (loaded.served.ends, Expiries::new(loaded.expiries), Reminders::default());
-    let mut logged = |hours: i64| reminders.take_due(&expiries, WallMs(ends.0 + hours * 3_600_000)).concat();
+    let (expires_at, expiries, mut reminders) =
+        (loaded.served.expires_at, Expiries::new(loaded.expiries), Reminders::default());
+    let mut logged = |hours: i64| reminders.take_due(&expiries, WallMs(expires_at.0 + hours * 3_600_000)).concat();
     assert_eq!(logged(-15 * 24), "");
     assert!(logged(-30).ends_with("expires on 2027-01-01 00:00 UTC: renew it"));
     assert_eq!(logged(-7), "");
     assert!(logged(-6).ends_with("renew it"));
     assert!(logged(0).ends_with("expired on 2027-01-01 00:00 UTC: clients will reject it"));
     assert_eq!(logged(1), "");
-    assert_eq!((expiries.warning(ends), expiries.notes(ends).len()), (None, 1), "servers do not need it");
+    assert_eq!((expiries.warning(expires_at), expiries.notes(expires_at).len()), (None, 1), "servers do not need it");
 }
 
 type Ca<'a> = CertifiedIssuer<'static, &'a KeyPair>;

@@ -98,14 +98,14 @@ impl Permissions {
 
 /// Returns a znode's ACL like getACL. Unlike the znode itself, it is also shown to a user who may only administer it.
 pub(super) fn handle(call: &ConsoleRequest<'_>) -> Result<WithAcl, Rejection> {
-    let server = super::tree::server(call)?;
+    let server = super::tree::server_status(call)?;
     let path = call.argument("path").to_owned();
-    let rights = Permissions::of(call, &server)?;
+    let permissions = Permissions::of(call, &server)?;
     let read = call.reader("console: ACL").read(move |frontend, tree, budget| {
-        let shown = super::tree::visible(frontend, tree, &path, &rights.who, budget);
-        let (node, entries) = match (shown, tree.get(&path)) {
-            (Ok(shown), _) => (shown.node, Entry::list_for(&shown)),
-            (Err(ErrorCode::NoAuth), Some(node)) if rights.permits(node.acl(), perms::ADMIN) => {
+        let visible = super::tree::visible(frontend, tree, &path, &permissions.who, budget);
+        let (node, entries) = match (visible, tree.get(&path)) {
+            (Ok(visible), _) => (visible.node, Entry::list_for(&visible)),
+            (Err(ErrorCode::NoAuth), Some(node)) if permissions.permits(node.acl(), perms::ADMIN) => {
                 let entry = |entry: &Acl| Entry {
                     scheme: entry.scheme.to_string(),
                     id: entry.id.to_string(),
@@ -115,7 +115,7 @@ pub(super) fn handle(call: &ConsoleRequest<'_>) -> Result<WithAcl, Rejection> {
             }
             (Err(code), _) => return Err(code),
         };
-        Ok((entries, node.stat().aversion, rights.granted(node.acl())))
+        Ok((entries, node.stat().aversion, permissions.granted(node.acl())))
     });
     let (acl, aversion, permissions) = read.ok_or(StatusError::Unresponsive)??;
     Ok(WithAcl { fields: json!({ "aversion": aversion, "permissions": permissions, "stale": !server.serving }), acl })

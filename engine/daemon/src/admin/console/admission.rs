@@ -6,6 +6,7 @@ use crate::admin::http::{Method, Request, Response, Status};
 use crate::admin::routes::BodyLimit;
 use ringkeeper_config::keys;
 
+/// Error for a request without a valid session cookie and CSRF token.
 pub(super) const EXPIRED: &str = "the console session has expired: reload the page";
 
 /// Limit of a body with credentials or a session ID.
@@ -22,6 +23,7 @@ pub(in crate::admin) fn body_limit(
     request: &Request,
     context: &AdminContext,
 ) -> Result<Option<BodyLimit>, Response> {
+    // `visit` starts the browser session, so it has no token to check yet.
     let name = match path.strip_prefix("/api/") {
         Some(name) if request.method == Method::POST && name != "visit" => name,
         _ => return Ok(None),
@@ -41,8 +43,9 @@ pub(in crate::admin) fn body_limit(
         "end-session" => Ok(Some(limit_to(MAX_SHORT_BODY_BYTES))),
         "create" | "set" => {
             let max_buffer =
-                usize::try_from(context.status.live.current().settings.int(&keys::MAX_BUFFER)).unwrap_or(0);
+                usize::try_from(context.server.live.current().settings.int(&keys::MAX_BUFFER)).unwrap_or(0);
             let error = format!("the data is too large for a znode: the limit is {max_buffer} bytes (jute.maxbuffer)");
+            // The data is sent in base64, which takes four bytes for every three.
             Ok(Some(BodyLimit { bytes: max_buffer.div_ceil(3) * 4 + MAX_METADATA_BYTES, error }))
         }
         _ => Ok(Some(limit_to(MAX_METADATA_BYTES))),

@@ -20,16 +20,19 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(60 * 60);
 const MAX_SESSIONS: usize = 1_000;
 /// Maximum login attempts per address within [`LOGIN_WINDOW`].
 const MAX_LOGIN_ATTEMPTS: usize = 10;
+/// Maximum length of the user name in the log entry of a failed login.
 const LOGGED_USER_CHARS: usize = 128;
 const LOGIN_WINDOW: Duration = Duration::from_secs(60);
 
 #[derive(Clone)]
 pub(super) struct BrowserSession {
+    /// Value of the session cookie.
     key: String,
+    /// CSRF token, which the page sends in `X-Console-Token`.
     token: String,
     /// Identities that the user has proved with a password.
     pub(super) identities: Vec<Id>,
-    last_used: Instant,
+    last_used_at: Instant,
 }
 
 impl BrowserSession {
@@ -58,18 +61,18 @@ impl BrowserSessions {
     /// Returns the session with this cookie, and resets its idle time.
     pub(super) fn find(&self, key: &str) -> Option<BrowserSession> {
         let mut open = self.open.lock();
-        let session = open.get_mut(key).filter(|session| session.last_used.elapsed() < IDLE_TIMEOUT)?;
-        session.last_used = Instant::now();
+        let session = open.get_mut(key).filter(|session| session.last_used_at.elapsed() < IDLE_TIMEOUT)?;
+        session.last_used_at = Instant::now();
         Some(session.clone())
     }
 
     fn begin(&self, identities: Vec<Id>) -> BrowserSession {
         let session =
-            BrowserSession { key: random_token(), token: random_token(), identities, last_used: Instant::now() };
+            BrowserSession { key: random_token(), token: random_token(), identities, last_used_at: Instant::now() };
         let mut open = self.open.lock();
-        open.retain(|_, session| session.last_used.elapsed() < IDLE_TIMEOUT);
+        open.retain(|_, session| session.last_used_at.elapsed() < IDLE_TIMEOUT);
         if open.len() >= MAX_SESSIONS {
-            let priority = |session: &&BrowserSession| (!session.identities.is_empty(), session.last_used);
+            let priority = |session: &&BrowserSession| (!session.identities.is_empty(), session.last_used_at);
             let evicted = open.values().min_by_key(priority).map(|session| session.key.clone());
             if let Some(key) = evicted {
                 open.remove(&key);
@@ -103,7 +106,7 @@ impl BrowserSessions {
 /// share a host, directly or through port forwarding.
 fn cookie_name(context: &AdminContext) -> String {
     let port = context.settings.listen.as_ref().map_or(0, |address| address.port);
-    format!("ringkeeper-console-{port}-{}", context.status.ensemble.as_ref().map_or(0, |ensemble| ensemble.id))
+    format!("ringkeeper-console-{port}-{}", context.server.ensemble.as_ref().map_or(0, |ensemble| ensemble.id))
 }
 
 /// Returns the session that the request's cookie names.
@@ -112,9 +115,9 @@ pub(super) fn for_request(request: &Request, context: &AdminContext) -> Option<B
 }
 
 /// Returns true if these identities may not read the tree, and a SASL login would change that.
-fn needs_sasl(AdminContext { status, .. }: &AdminContext, who: &[Id]) -> bool {
-    let is_admitted = |who: &[Id]| !lacks_authentication(status, who) && !lacks_certificate(status, who);
-    status.live.current().sasl.is_some() && !is_admitted(who) && is_admitted(&[who, &[Id::new("sasl", "")]].concat())
+fn needs_sasl(AdminContext { server, .. }: &AdminContext, who: &[Id]) -> bool {
+    let is_admitted = |who: &[Id]| !lacks_authentication(server, who) && !lacks_certificate(server, who);
+    server.live.current().sasl.is_some() && !is_admitted(who) && is_admitted(&[who, &[Id::new("sasl", "")]].concat())
 }
 
 /// Returns the response that describes a session and sets its cookie.
@@ -127,7 +130,7 @@ fn session_response(call: &ConsoleRequest<'_>, session: &BrowserSession) -> Resp
         "identities": names,
         "super": who.iter().any(|id| &*id.scheme == "super"),
         "mayWrite": call.context.settings.console_writes,
-        "hasSasl": call.context.status.live.current().sasl.is_some(),
+        "hasSasl": call.context.server.live.current().sasl.is_some(),
         "needsSasl": needs_sasl(call.context, &who),
         "hasDigest": call.context.digest.is_some(),
     })));
@@ -166,13 +169,14 @@ pub(super) fn log_in(call: &ConsoleRequest<'_>, session: &BrowserSession, body: 
         let reason = format!("too many login attempts (limit: {MAX_LOGIN_ATTEMPTS} per minute): try again later");
         return error(Status::TOO_MANY_REQUESTS, reason);
     }
+    // The parser's error is not passed on, because it may quote the password.
     let Ok(Login { scheme, user, password }) = &serde_json::from_slice(body) else {
         let reason = "the request body must be a JSON object with the strings scheme, user and password";
         return error(Status::BAD_REQUEST, reason);
     };
     let authenticated = match scheme.as_str() {
         _ if user.is_empty() => None,
-        "sasl" => context.status.live.current().sasl.as_ref().and_then(|sasl| sasl.log_in(user, password)),
+        "sasl" => context.server.live.current().sasl.as_ref().and_then(|sasl| sasl.log_in(user, password)),
         _ => context.digest_identities(&format!("{user}:{password}")),
     };
     let Some(identities) = authenticated else {

@@ -20,6 +20,8 @@ use std::time::Duration;
 
 /// Time limit for a change. After that its outcome is unknown.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(15);
+/// Maximum length of a JSON parse error in a response.
+const MAX_ERROR_CHARS: usize = 200;
 
 impl From<InternalSessionError> for Rejection {
     fn from(error: InternalSessionError) -> Rejection {
@@ -39,7 +41,7 @@ impl From<InternalSessionError> for Rejection {
 pub(super) fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, Rejection> {
     serde_json::from_slice(body).map_err(|error| {
         // The error may quote a string of the body.
-        let error: String = error.to_string().chars().take(200).collect();
+        let error: String = error.to_string().chars().take(MAX_ERROR_CHARS).collect();
         Rejection::new(Status::BAD_REQUEST, format!("invalid request body: {error}"))
     })
 }
@@ -47,7 +49,7 @@ pub(super) fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, Rejection> {
 /// Returns the identities of a user whom the client port would admit.
 fn authenticated_identities(call: &ConsoleRequest<'_>) -> Result<Vec<Id>, Rejection> {
     let who = call.reader_identities()?;
-    if lacks_authentication(&call.context.status, &who) {
+    if lacks_authentication(&call.context.server, &who) {
         return Err(ErrorCode::SessionClosedRequireSaslAuth.into());
     }
     Ok(who)
@@ -56,7 +58,7 @@ fn authenticated_identities(call: &ConsoleRequest<'_>) -> Result<Vec<Id>, Reject
 /// Opens a session with the user's identities.
 pub(super) fn open_session(call: &ConsoleRequest<'_>) -> Result<InternalSession, Rejection> {
     Ok(InternalSession::open_for(
-        &call.context.status.progress,
+        &call.context.server.progress,
         TIMEOUT,
         call.caller.addr,
         &authenticated_identities(call)?,
@@ -109,7 +111,7 @@ impl Precondition<'_> {
 
 /// Sends the request for the user, and waits for its reply.
 fn send(call: &ConsoleRequest<'_>, request: &Request<'_>, precondition: &Precondition<'_>) -> JsonResult {
-    check_length(request, &tree::server(call)?)?;
+    check_length(request, &tree::server_status(call)?)?;
     let mut session = open_session(call)?;
     precondition.check(&mut session)?;
     session.send(request)?;
@@ -117,7 +119,7 @@ fn send(call: &ConsoleRequest<'_>, request: &Request<'_>, precondition: &Precond
     Ok(json!({}))
 }
 
-fn decode(data: Option<String>) -> Result<Option<Vec<u8>>, Rejection> {
+fn decode_base64(data: Option<String>) -> Result<Option<Vec<u8>>, Rejection> {
     let decoded = data.map(|text| BASE64.decode(text)).transpose();
     decoded.map_err(|_| Rejection::new(Status::BAD_REQUEST, "the data is not valid base64"))
 }
@@ -139,7 +141,7 @@ struct Change {
 
 pub(super) fn set(call: &ConsoleRequest<'_>, body: &[u8]) -> JsonResult {
     let Change { path, data, version, czxid, aversion } = parse(body)?;
-    let (data, version) = (decode(data)?, require_version(version)?);
+    let (data, version) = (decode_base64(data)?, require_version(version)?);
     let request = Request::SetData(SetData { path: (&path).into(), data: data.as_deref(), version });
     send(call, &request, &Precondition { path: &path, czxid: czxid.as_deref(), aversion })
 }
@@ -160,7 +162,7 @@ struct NewZnode {
 /// Creates a persistent znode. Its ACL is given, or that of its parent.
 pub(super) fn create(call: &ConsoleRequest<'_>, body: &[u8]) -> JsonResult {
     let NewZnode { path, data, acl } = parse(body)?;
-    let data = decode(data)?;
+    let data = decode_base64(data)?;
     let acl = match acl {
         Some(entries) => acl::parse(&entries)?,
         None => acl_of_parent(call, &path)?,
@@ -196,8 +198,8 @@ struct NewAcl {
 pub(super) fn set_acl(call: &ConsoleRequest<'_>, body: &[u8]) -> JsonResult {
     let NewAcl { path, acl, aversion, czxid, dry_run } = parse(body)?;
     let (acl, version) = (acl::parse(&acl)?, require_version(aversion)?);
-    let rights = Permissions::of(call, &tree::server(call)?)?;
-    // The leader rejects schemes that it does not have.
+    let rights = Permissions::of(call, &tree::server_status(call)?)?;
+    // All schemes are accepted here: the leader rejects those that are not enabled.
     let schemes = Schemes { without_digest: false, x509: true, x509_names: true, sasl: true };
     let permissions = rights.granted(&fixup(&acl, &rights.who, schemes)?);
     if !dry_run {

@@ -1,7 +1,7 @@
 //! Lists a znode's children page by page. Sorting a long list is expensive, so the admin server's threads do it instead
 //! of an executor, and cache the result.
 
-use super::tree::{child_path, kind_name, readable_stat, server, visible};
+use super::tree::{child_path, kind_name, readable_stat, server_status, visible};
 use super::{ConsoleRequest, JsonResult, Rejection};
 use crate::admin::context::StatusError;
 use crate::executor::Lane;
@@ -24,6 +24,8 @@ const PAGE_SIZE: usize = 200;
 const MAX_CACHED_LISTS: usize = 8;
 /// Number of children from which only one list is built at a time.
 const LARGE_LIST_LEN: i32 = 10_000;
+/// Length of the suffix of a sequential znode.
+const SEQUENCE_DIGITS: usize = 10;
 
 /// Names of a node's children, in alphabetical order.
 type Names = Arc<[Box<str>]>;
@@ -57,7 +59,7 @@ impl ChildListCache {
 
 /// Returns the sequence number that ends the name of a sequential znode.
 fn sequence_number(name: &str) -> Option<u64> {
-    let digits = name.get(name.len().checked_sub(10)?..)?;
+    let digits = name.get(name.len().checked_sub(SEQUENCE_DIGITS)?..)?;
     digits.bytes().all(|digit| digit.is_ascii_digit()).then(|| digits.parse().ok())?
 }
 
@@ -65,7 +67,7 @@ fn sequence_number(name: &str) -> Option<u64> {
 /// `order=newest`, sequential ones follow the others, by descending sequence number.
 pub(super) fn list(call: &ConsoleRequest<'_>) -> JsonResult {
     let (path, who) = (call.argument("path").to_owned(), call.reader_identities()?);
-    let stale = !server(call)?.serving;
+    let stale = !server_status(call)?.serving;
     let names = sorted_names(call, &path, &who)?;
     let wanted = call.argument("find").to_lowercase();
     let is_wanted = |name: &&str| wanted.is_empty() || name.to_lowercase().contains(&wanted);
@@ -73,24 +75,25 @@ pub(super) fn list(call: &ConsoleRequest<'_>) -> JsonResult {
     if call.argument("order") == "newest" {
         found.sort_by_cached_key(|name| sequence_number(name).map(Reverse));
     }
+    // Without a valid offset, the first page is returned.
     let from = call.argument("from").parse().unwrap_or(0).min(found.len());
     let page: Vec<String> = found[from..].iter().take(PAGE_SIZE).map(|name| (*name).to_owned()).collect();
     let look_up = move |frontend: &Frontend, tree: &Tree, name: String, budget: &mut Budget| {
         match visible(frontend, tree, &child_path(&path, &name), &who, budget) {
-            Ok(shown) => Some((name, Some((kind_name(shown.node.kind()), shown.stat)))),
+            Ok(child) => Some((name, Some((kind_name(child.node.kind()), child.stat)))),
             Err(ErrorCode::NoNode) => None,
             // A client gets the name from getChildren, but no stat from exists.
             Err(_) => Some((name, None)),
         }
     };
     let children = call.reader("console: children").filter_map(page, look_up).ok_or(StatusError::Unresponsive)?;
-    let fields = |(name, shown): (String, Option<(&str, Stat)>)| {
+    let fields = |(name, details): (String, Option<(&str, Stat)>)| {
         json!({
             "name": name,
-            "readable": shown.is_some(),
-            "kind": shown.map(|(kind, _)| kind),
-            "bytes": shown.map(|(_, stat)| stat.data_length),
-            "children": shown.map(|(_, stat)| stat.num_children),
+            "readable": details.is_some(),
+            "kind": details.map(|(kind, _)| kind),
+            "bytes": details.map(|(_, stat)| stat.data_length),
+            "children": details.map(|(_, stat)| stat.num_children),
         })
     };
     let children: Vec<Value> = children.into_iter().map(fields).collect();

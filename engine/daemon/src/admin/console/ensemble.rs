@@ -19,40 +19,41 @@ pub(super) fn overview(call: &ConsoleRequest<'_>) -> JsonResult {
     let reports = &call.context.reports;
     let mut latest = reports.last();
     let status = call.context.query(Needs::default(), None);
-    let own_id = call.server_id();
-    let configured = call.context.status.ensemble.as_deref();
+    let local_id = call.server_id();
+    let configured = call.context.server.ensemble.as_deref();
     let members = match &status {
         Ok(status) => status.consensus.members.clone(),
+        // The error is listed among the problems below.
         Err(_) => configured.map(|ensemble| Members::of(ensemble, None)),
     };
-    let voters = members.as_ref().map_or_else(|| [ServerId(own_id)].into_iter().collect(), voters);
+    let voters = members.as_ref().map_or_else(|| [ServerId(local_id)].into_iter().collect(), voters);
     let members = members.map(|members| members.all).unwrap_or_default();
     let mut server = |id: u8, name: String, votes: bool| {
         let (age, report) = latest.remove(&id).unzip();
         let is_fresh = age.is_some_and(|age| age < STALE_AFTER);
         let link = reports.link(id);
         let state = match link {
-            _ if id == own_id => State::Reporting,
+            _ if id == local_id => State::Reporting,
             Some(LinkState::Down) => State::Unreachable,
             Some(LinkState::Up(version)) if version < REPORTS_SINCE_VERSION => State::OldRelease,
             _ if is_fresh => State::Reporting,
             _ => State::Unresponsive,
         };
-        let report = report.filter(|_| state == State::Reporting && is_fresh);
+        let report = if state == State::Reporting && is_fresh { report } else { None };
         (Server { id, name, state, age, report }, votes)
     };
     let servers: Vec<_> = match members.is_empty() {
-        true => vec![server(own_id, "this server".to_owned(), true)],
+        true => vec![server(local_id, "this server".to_owned(), true)],
         false => members.iter().map(|member| server(member.id, member.peer_text(), member.votes)).collect(),
     };
-    let why = match &status {
+    let not_serving = match &status {
         Ok(status) if status.serving => None,
         Ok(status) => Some(status.why_not_serving().unwrap_or_else(|| "it has no leader yet".to_owned())),
-        Err(why) => Some(why.to_string()),
+        Err(error) => Some(error.to_string()),
     };
-    let problems = problems::list(own_id, why.as_deref(), servers.iter().map(|(server, _)| server));
+    let problems = problems::list(local_id, not_serving.as_deref(), servers.iter().map(|(server, _)| server));
     let mode = status.as_ref().ok().filter(|status| status.serving).map(|status| status.mode);
-    let up = voters_up(own_id, mode, &servers.iter().map(|(server, _)| server).collect::<Vec<_>>());
+    let up = voters_up(local_id, mode, &servers.iter().map(|(server, _)| server).collect::<Vec<_>>());
     let has_oracle = configured.is_some_and(|ensemble| ensemble.oracle.is_some()) && voters.len() == 2;
     let headroom = quorum::headroom(&voters, |id| up.contains(&id.0));
     let quorum = json!({
@@ -60,6 +61,7 @@ pub(super) fn overview(call: &ConsoleRequest<'_>) -> JsonResult {
         "up": voters.iter().filter(|id| up.contains(&id.0)).count(),
         // A server that serves is in touch with a quorum, even before the others' reports have arrived.
         "hasQuorum": headroom.is_some() || mode.is_some(),
+        // With an oracle, one of two voters can serve without a majority, but tolerates no further failure.
         "tolerates": headroom.or((has_oracle && mode.is_some()).then_some(0)),
         "weighted": voters.is_weighted(),
         "oracle": has_oracle,
@@ -79,7 +81,7 @@ pub(super) fn overview(call: &ConsoleRequest<'_>) -> JsonResult {
         })
     });
     Ok(json!({
-        "own": own_id,
+        "own": local_id,
         "name": configured.map(|ensemble| &ensemble.name),
         "serving": mode.is_some(),
         "quorum": quorum,
@@ -95,15 +97,16 @@ fn voters(members: &Members) -> VoterSet {
 }
 
 /// Returns the servers that lead or follow. `mode` is the role of this server while it serves.
-fn voters_up(own_id: u8, mode: Option<Mode>, servers: &[&Server]) -> Vec<u8> {
+fn voters_up(local_id: u8, mode: Option<Mode>, servers: &[&Server]) -> Vec<u8> {
     let reports = || servers.iter().filter_map(|server| server.report.as_ref());
     let leader = reports().filter(|report| report.role == "leader").max_by_key(|report| report.zxid);
     let is_up = |server: &&&Server| match (&server.report, server.state, leader) {
-        _ if server.id == own_id => mode.is_some_and(|mode| mode != Mode::ReadOnly),
+        _ if server.id == local_id => mode.is_some_and(|mode| mode != Mode::ReadOnly),
         (Some(report), ..) => matches!(&*report.role, "leader" | "follower"),
         // The leader may reach a server that this one does not.
         (None, State::Unreachable | State::OldRelease, Some(leader)) => {
-            leader.followers.contains_key(&server.id) && (leader.server != own_id || server.state == State::OldRelease)
+            leader.followers.contains_key(&server.id)
+                && (leader.server != local_id || server.state == State::OldRelease)
         }
         (None, State::OldRelease, None) => mode.is_some(),
         _ => false,
@@ -201,7 +204,7 @@ mod tests {
     fn a_wildcard_client_address_has_the_host_of_the_quorum_address() {
         let all = members("").all;
         let report = Report { client_port: Some(7), client_host: Some("::1".to_owned()), ..Report::default() };
-        let shown = [(0, None), (1, None), (1, Some(&report))].map(|(at, report)| client_address(&all[at], report));
-        assert_eq!(shown, [Some("a:2181".to_owned()), None, Some("[::1]:7".to_owned())]);
+        let addresses = [(0, None), (1, None), (1, Some(&report))].map(|(at, report)| client_address(&all[at], report));
+        assert_eq!(addresses, [Some("a:2181".to_owned()), None, Some("[::1]:7".to_owned())]);
     }
 }

@@ -73,16 +73,16 @@ impl ConsoleRequest<'_> {
     /// Returns what the user may see of paths that it has not named itself.
     fn viewer(&self) -> Result<Viewer, Rejection> {
         let server = self.context.query_root_acl()?;
-        Ok(Viewer::new(&self.context.status, self.identities(), &server.tree.root_acl))
+        Ok(Viewer::new(&self.context.server, self.identities(), &server.tree.root_acl))
     }
 
     /// Queries this server and all others. Returns the responses by server ID, and true if none is missing.
     fn query_all_servers(&self, query: QueryKind) -> Result<(Vec<(u8, PeerResponse)>, bool), Rejection> {
         let (executors, reports) = (&self.context.executors, &self.context.reports);
-        if !self.context.status.progress.is_started() {
-            return Err(StatusError::Starting(self.context.status.progress.loading()).into());
+        if !self.context.server.progress.is_started() {
+            return Err(StatusError::Starting(self.context.server.progress.loading()).into());
         }
-        let local = reports::run_query(&self.context.status, executors, &query).ok_or(StatusError::Unresponsive)?;
+        let local = reports::run_query(&self.context.server, executors, &query).ok_or(StatusError::Unresponsive)?;
         let (mut responses, is_complete) = reports.query_peers(query, executors);
         responses.insert(0, (self.server_id(), local));
         Ok((responses, is_complete))
@@ -95,7 +95,7 @@ impl ConsoleRequest<'_> {
 
     /// Returns the ID of this server; 0 if it is standalone.
     fn server_id(&self) -> u8 {
-        self.context.status.ensemble.as_ref().map_or(0, |ensemble| ensemble.id)
+        self.context.server.ensemble.as_ref().map_or(0, |ensemble| ensemble.id)
     }
 
     fn argument(&self, name: &str) -> &str {
@@ -108,7 +108,7 @@ impl ConsoleRequest<'_> {
     /// Every client needs a certificate, and the user has proved no identity.
     fn reader_identities(&self) -> Result<Vec<Id>, Rejection> {
         let who = self.identities();
-        if lacks_certificate(&self.context.status, &who) {
+        if lacks_certificate(&self.context.server, &who) {
             let reason =
                 "this server requires a client certificate: present one, or log in as a SASL user or the super user";
             return Err(Rejection::new(Status::FORBIDDEN, reason));

@@ -11,11 +11,12 @@ use std::time::Duration;
 #[derive(Debug)]
 pub(super) struct Server {
     pub(super) id: u8,
+    /// Its quorum address, or a placeholder for a standalone server.
     pub(super) name: String,
     pub(super) state: State,
     /// Age of its last report, if there was one.
     pub(super) age: Option<Duration>,
-    /// Its last report; `None` if that is old.
+    /// Its last report; `None` if that is stale.
     pub(super) report: Option<Report>,
 }
 
@@ -35,12 +36,12 @@ mod help {
         "Until you correct the clock, a leader uses the other servers' time for TTLs and znode timestamps";
     pub(super) const CERTIFICATE: &str = "Renew the certificate";
 
-    /// Returns the help for a server that does not serve; empty if there is nothing to do but wait.
-    pub(super) fn for_reason(why: &str) -> &'static str {
-        match NotServing::parse(why) {
-            NotServing::DiskFull => DISK,
-            NotServing::NoLeader(_) => NO_LEADER,
-            _ => "",
+    /// Returns the help for a server that does not serve; `None` if there is nothing to do but wait.
+    pub(super) fn for_reason(reason: &str) -> Option<&'static str> {
+        match NotServing::parse(reason) {
+            NotServing::DiskFull => Some(DISK),
+            NotServing::NoLeader(_) => Some(NO_LEADER),
+            _ => None,
         }
     }
 
@@ -48,50 +49,83 @@ mod help {
     pub(super) const ALL: [&str; 7] = [NO_LEADER, UNREACHABLE, UNRESPONSIVE, DISK, MEMORY, CLOCK, CERTIFICATE];
 }
 
-/// Returns the problems, the worst first. `why` is the reason why this server does not serve. As in
-/// `ringkeeper status`, a note leaves the ensemble healthy.
-pub(super) fn list<'s>(own_id: u8, why: Option<&str>, servers: impl Iterator<Item = &'s Server>) -> Vec<Value> {
-    let mut severe: Vec<(String, &str)> = Vec::new();
-    if let Some(why) = why {
-        severe.push((format!("This server is not serving: {why}"), help::for_reason(why)));
+/// Severity of a problem, in the order of display.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Severity {
+    Severe,
+    Minor,
+    /// Needs attention but, as in `ringkeeper status`, leaves the ensemble healthy.
+    Note,
+}
+
+struct Problem {
+    severity: Severity,
+    message: String,
+    /// A sentence from the manual, if there is one for this problem.
+    help: Option<&'static str>,
+}
+
+/// Returns the problems, the most severe first. `local_id` is the ID of this server, or 0 if it is standalone.
+/// `not_serving` is the reason why it does not serve clients.
+pub(super) fn list<'s>(
+    local_id: u8,
+    not_serving: Option<&str>,
+    servers: impl Iterator<Item = &'s Server>,
+) -> Vec<Value> {
+    let mut problems = Vec::new();
+    if let Some(reason) = not_serving {
+        let message = format!("This server is not serving: {reason}");
+        problems.push(Problem { severity: Severity::Severe, message, help: help::for_reason(reason) });
     }
-    let (mut minor, mut notes) = (Vec::new(), Vec::new());
-    for server in servers {
-        let name = if own_id == 0 { "This server".to_owned() } else { format!("Server {}", server.id) };
-        if server.state == State::Unreachable {
-            severe
-                .push((format!("{name} ({}) cannot be reached from server {own_id}", server.name), help::UNREACHABLE));
-        }
-        if let (State::Unresponsive, Some(age)) = (server.state, server.age) {
-            severe.push((format!("{name} has not reported its status for {} s", age.as_secs()), help::UNRESPONSIVE));
-        }
-        let Some(report) = &server.report else { continue };
-        if report.disk_full {
-            severe.push((format!("{name}: the disk is full"), help::DISK));
-        } else if !report.why.is_empty() && server.id != own_id {
-            severe.push((format!("{name} is not serving: {}", report.why), help::for_reason(&report.why)));
-        }
-        if report.memory_short {
-            severe.push((format!("{name} is under memory pressure"), help::MEMORY));
-        }
-        if report.clock_ms.abs() > TOLERATED_MS {
-            let side = if report.clock_ms > 0 { "ahead of" } else { "behind" };
-            let seconds = report.clock_ms.unsigned_abs() as f64 / 1_000.0;
-            minor.push((format!("{name}: the clock is {seconds:.1} s {side} most other servers"), help::CLOCK));
-        }
-        severe.extend(report.expiry_warning.iter().map(|warning| (format!("{name}: {warning}"), "")));
-        match (&report.expiry_notes, report.certificate_days) {
-            (Some(all), _) => notes.extend(all.iter().map(|note| (format!("{name}: {note}"), ""))),
-            (None, Some(..0)) => severe.push((format!("{name}: a certificate has expired"), help::CERTIFICATE)),
-            (None, Some(days @ ..WARNING_DAYS)) => {
-                let unit = if days == 1 { "day" } else { "days" };
-                notes.push((format!("{name}: a certificate expires in {days} {unit}"), help::CERTIFICATE));
-            }
-            _ => {}
-        }
+    problems.extend(servers.flat_map(|server| server_problems(server, local_id)));
+    problems.sort_by_key(|problem| problem.severity);
+    problems.iter().map(to_json).collect()
+}
+
+fn to_json(Problem { severity, message, help }: &Problem) -> Value {
+    json!({ "what": message, "help": help.unwrap_or_default(), "isNote": *severity == Severity::Note })
+}
+
+fn server_problems(server: &Server, local_id: u8) -> Vec<Problem> {
+    use Severity::{Minor, Note, Severe};
+    let mut problems = Vec::new();
+    let mut add = |severity, message, help| problems.push(Problem { severity, message, help });
+    let name = if local_id == 0 { "This server".to_owned() } else { format!("Server {}", server.id) };
+    if server.state == State::Unreachable {
+        let message = format!("{name} ({}) cannot be reached from server {local_id}", server.name);
+        add(Severe, message, Some(help::UNREACHABLE));
     }
-    let entry = |is_note: bool| move |(what, help)| json!({ "what": what, "help": help, "isNote": is_note });
-    severe.into_iter().chain(minor).map(entry(false)).chain(notes.into_iter().map(entry(true))).collect()
+    if let (State::Unresponsive, Some(age)) = (server.state, server.age) {
+        add(Severe, format!("{name} has not reported its status for {} s", age.as_secs()), Some(help::UNRESPONSIVE));
+    }
+    let Some(report) = &server.report else { return problems };
+    if report.disk_full {
+        add(Severe, format!("{name}: the disk is full"), Some(help::DISK));
+    } else if !report.why.is_empty() && server.id != local_id {
+        add(Severe, format!("{name} is not serving: {}", report.why), help::for_reason(&report.why));
+    }
+    if report.memory_short {
+        add(Severe, format!("{name} is under memory pressure"), Some(help::MEMORY));
+    }
+    if report.clock_ms.abs() > TOLERATED_MS {
+        let side = if report.clock_ms > 0 { "ahead of" } else { "behind" };
+        let seconds = report.clock_ms.unsigned_abs() as f64 / 1_000.0;
+        add(Minor, format!("{name}: the clock is {seconds:.1} s {side} most other servers"), Some(help::CLOCK));
+    }
+    if let Some(warning) = &report.expiry_warning {
+        add(Severe, format!("{name}: {warning}"), None);
+    }
+    match (&report.expiry_notes, report.certificate_days) {
+        (Some(notes), _) => notes.iter().for_each(|note| add(Note, format!("{name}: {note}"), None)),
+        // Earlier releases send no notes, only the days until their first certificate expires.
+        (None, Some(..0)) => add(Severe, format!("{name}: a certificate has expired"), Some(help::CERTIFICATE)),
+        (None, Some(days @ ..WARNING_DAYS)) => {
+            let unit = if days == 1 { "day" } else { "days" };
+            add(Note, format!("{name}: a certificate expires in {days} {unit}"), Some(help::CERTIFICATE));
+        }
+        _ => {}
+    }
+    problems
 }
 
 #[cfg(test)]
@@ -123,10 +157,10 @@ mod tests {
             server(4, State::Unresponsive, report()),
             server(3, State::Reporting, Report { disk_full: true, why: "disk full: no space".to_owned(), ..report() }),
         ];
-        let told = list(1, None, servers.iter());
-        let told: Vec<&str> = told.iter().map(|problem| problem["what"].as_str().unwrap()).collect();
+        let problems = list(1, None, servers.iter());
+        let problems: Vec<&str> = problems.iter().map(|problem| problem["what"].as_str().unwrap()).collect();
         assert_eq!(
-            told,
+            problems,
             [
                 "Server 2 (zk2:2888) cannot be reached from server 1",
                 "Server 4 has not reported its status for 9 s",
@@ -136,7 +170,7 @@ mod tests {
             ]
         );
         assert!(list(1, None, [server(1, State::Reporting, report())].iter()).is_empty());
-        let help = |why| list(1, Some(why), std::iter::empty())[0]["help"].as_str().unwrap().to_owned();
+        let help = |reason| list(1, Some(reason), std::iter::empty())[0]["help"].as_str().unwrap().to_owned();
         assert_eq!(help("disk full: no space for the transaction log"), help::DISK);
         assert_eq!(
             (help("no leader: no quorum"), help("the server is starting")),

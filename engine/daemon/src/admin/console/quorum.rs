@@ -4,19 +4,28 @@ use ringkeeper_core::ids::ServerId;
 use ringkeeper_core::voters::VoterSet;
 use std::collections::BTreeMap;
 
+#[derive(Default)]
+struct Group {
+    total_weight: u32,
+    /// Weight of each voter that is up.
+    up_weights: Vec<u32>,
+}
+
 /// Returns the number of further voters that may fail, whichever they are; `None` if those that are up are no quorum.
 ///
 /// A quorum has more than half of the weight in more than half of the groups that have any weight. A plain majority is
 /// the case of one group with equal weights.
 pub(super) fn headroom(voters: &VoterSet, is_up: impl Fn(ServerId) -> bool) -> Option<usize> {
-    let mut groups: BTreeMap<usize, (u32, Vec<u32>)> = BTreeMap::new();
+    let mut groups: BTreeMap<usize, Group> = BTreeMap::new();
     for (id, group, weight) in voters.shares().filter(|(_, _, weight)| *weight > 0) {
-        let (total, up) = groups.entry(group).or_default();
-        *total += weight;
-        up.extend(is_up(id).then_some(weight));
+        let group = groups.entry(group).or_default();
+        group.total_weight += weight;
+        if is_up(id) {
+            group.up_weights.push(weight);
+        }
     }
     let half = groups.len() / 2;
-    let costs = groups.into_values().map(|(total, up)| failures_to_lose(total, up));
+    let costs = groups.into_values().map(|group| failures_to_lose(group.total_weight, group.up_weights));
     let mut costs: Vec<usize> = costs.filter(|failures| *failures > 0).collect();
     costs.sort_unstable();
     // The quorum is lost once only half of the groups are left; the worst case takes the weakest ones.

@@ -58,10 +58,10 @@ pub(super) fn handle(call: &ConsoleRequest<'_>) -> JsonResult {
         "isComplete": is_complete,
         "clients": clients.collect::<Vec<_>>(),
         "hot": hot.collect::<Vec<_>>(),
-        "slowMs": call.context.status.live.current().settings.int(&keys::SLOW_REQUEST),
+        "slowMs": call.context.server.live.current().settings.int(&keys::SLOW_REQUEST),
         "slow": newest(slow, "answered"),
         "refusals": rejections,
-        "hasAudit": call.context.status.audit.is_some(),
+        "hasAudit": call.context.server.audit.is_some(),
         // Audit records name znodes and users, so only administrators may see them.
         "changes": viewer.sees_everything().then(|| newest(changes, "at")),
     }))

@@ -38,7 +38,7 @@ fn parse_query(call: &ConsoleRequest<'_>, with_users: bool) -> SessionQuery {
 pub(super) fn list(call: &ConsoleRequest<'_>) -> JsonResult {
     let server = call.context.query_root_acl()?;
     // The client protocol tells a client only its own identities.
-    let sees_all = Viewer::new(&call.context.status, call.identities(), &server.tree.root_acl).sees_everything();
+    let sees_all = Viewer::new(&call.context.server, call.identities(), &server.tree.root_acl).sees_everything();
     let query = parse_query(call, sees_all);
     let (responses, is_complete) = call.query_all_servers(QueryKind::Sessions(query.clone()))?;
     let connected: usize = responses.iter().map(|(_, response)| response.connected).sum();
@@ -46,7 +46,7 @@ pub(super) fn list(call: &ConsoleRequest<'_>) -> JsonResult {
     // A server of an earlier release sends its lowest IDs, whatever the order.
     let is_sorted = query.order == SessionOrder::Id && !query.descending
         || responses.iter().all(|(_, response)| response.found.is_some() || response.sessions.len() < MAX_ENTRIES);
-    // Each server has sent its first sessions in this order, so nothing is missing among the first of all.
+    // Each server has sent its top sessions in this order, so their union contains the overall top sessions.
     let mut reported: BTreeMap<SessionId, Row> = BTreeMap::new();
     for (server_id, response) in responses {
         for connection in response.sessions.into_iter().chain(response.busiest) {
@@ -103,9 +103,10 @@ pub(super) fn details(call: &ConsoleRequest<'_>) -> JsonResult {
     let id = SessionId::parse(&id_text).ok_or_else(invalid_session_id)?;
     let (responses, _) = call.query_all_servers(QueryKind::WatchesOf(id_text))?;
     let watched: Vec<String> = responses.into_iter().flat_map(|(_, response)| response.names).collect();
+    // This rejects a user who lacks a required certificate.
     call.reader_identities()?;
     let (viewer, reader) = (call.viewer()?, call.reader("console: session"));
-    let is_shown = move |tree: &Tree, path: &str, budget: &mut Budget| viewer.sees_znode(tree, path, budget);
+    let is_visible = move |tree: &Tree, path: &str, budget: &mut Budget| viewer.sees_znode(tree, path, budget);
 
     // Only the oldest ones are kept between slices.
     let (mut oldest, mut next): (Vec<ListedEphemeral>, _) = (Vec::new(), Some(EphemeralCursor::of(id)));
@@ -113,11 +114,11 @@ pub(super) fn details(call: &ConsoleRequest<'_>) -> JsonResult {
         let mut slice =
             reader.read(move |_, tree, budget| tree.list_ephemerals(from, budget)).ok_or(StatusError::Unresponsive)?;
         slice.entries.retain(|ephemeral| oldest.get(MAX_ENTRIES - 1).is_none_or(|last| ephemeral < last));
-        let is_shown = is_shown.clone();
-        let shown = reader.filter_map(slice.entries, move |_, tree, ephemeral, budget| {
-            is_shown(tree, &ephemeral.path, budget).then_some(ephemeral)
+        let is_visible = is_visible.clone();
+        let visible = reader.filter_map(slice.entries, move |_, tree, ephemeral, budget| {
+            is_visible(tree, &ephemeral.path, budget).then_some(ephemeral)
         });
-        oldest.extend(shown.ok_or(StatusError::Unresponsive)?);
+        oldest.extend(visible.ok_or(StatusError::Unresponsive)?);
         oldest.sort_unstable();
         oldest.truncate(MAX_ENTRIES);
         next = slice.next;
@@ -125,7 +126,7 @@ pub(super) fn details(call: &ConsoleRequest<'_>) -> JsonResult {
     let ephemerals: Vec<String> = oldest.into_iter().map(|ephemeral| ephemeral.path).collect();
 
     let watches =
-        reader.filter_map(watched, move |_, tree, path, budget| is_shown(tree, &path, budget).then_some(path));
+        reader.filter_map(watched, move |_, tree, path, budget| is_visible(tree, &path, budget).then_some(path));
     let mut watches = watches.ok_or(StatusError::Unresponsive)?;
     watches.truncate(MAX_ENTRIES);
     Ok(json!({ "id": id.to_string(), "ephemerals": ephemerals, "watches": watches }))
@@ -137,13 +138,13 @@ fn invalid_session_id() -> Rejection {
 
 /// Body of `end-session`.
 #[derive(Deserialize)]
-struct Ending {
+struct CloseRequest {
     id: String,
 }
 
 /// Ends a session as its client would: the server takes it over, and closes it.
 pub(super) fn end(call: &ConsoleRequest<'_>, body: &[u8]) -> JsonResult {
-    let id = SessionId::parse(&changes::parse::<Ending>(body)?.id).ok_or_else(invalid_session_id)?;
+    let id = SessionId::parse(&changes::parse::<CloseRequest>(body)?.id).ok_or_else(invalid_session_id)?;
     if !call.viewer()?.sees_everything() {
         let reason = "permission denied: to close a session, you must be the super user, or the ACL of / must explicitly \
             grant you all permissions";
@@ -158,7 +159,7 @@ pub(super) fn end(call: &ConsoleRequest<'_>, body: &[u8]) -> JsonResult {
 
 /// Records who has closed a session. The session's own records name only its client.
 fn audit(call: &ConsoleRequest<'_>, session: SessionId, closed: &JsonResult) {
-    let Some(log) = &call.context.status.audit else { return };
+    let Some(log) = &call.context.server.audit else { return };
     let outcome = match closed {
         Ok(_) => AuditOutcome::Success,
         Err(rejection) if rejection.status == Status::SERVICE_UNAVAILABLE => AuditOutcome::Invoked,
@@ -171,14 +172,15 @@ fn audit(call: &ConsoleRequest<'_>, session: SessionId, closed: &JsonResult) {
     log.write(now, vec![record]);
 }
 
+/// Maximum attempts to close a session whose client keeps reconnecting.
 const CLOSE_ATTEMPTS: u32 = 5;
 
 fn close(call: &ConsoleRequest<'_>, id: SessionId) -> JsonResult {
     // Without a password, the attempt fails as for any session that has ended.
     let password = call.reader("console: session").session_password(id).ok_or(StatusError::Unresponsive)?;
     let close = || {
-        let session = InternalSession::connect(&call.context.status.progress, changes::TIMEOUT, id, &password)?;
-        session.map(InternalSession::end).transpose()
+        let session = InternalSession::connect(&call.context.server.progress, changes::TIMEOUT, id, &password)?;
+        session.map(InternalSession::close).transpose()
     };
     // A client that reconnects at once may take its session back before it is closed.
     let was_taken_back = |error: &InternalSessionError| match error {

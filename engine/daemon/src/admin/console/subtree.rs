@@ -47,18 +47,25 @@ struct Content {
     acl: Vec<Entry>,
 }
 
+struct PendingZnode {
+    path: String,
+    /// See [`Znode::is_deletable`].
+    is_deletable: bool,
+}
+
 /// A walk through a subtree, which an executor continues slice by slice.
 struct Walk {
-    rights: Permissions,
+    permissions: Permissions,
     with_content: bool,
-    /// Znodes to read, each with the user's permission to delete it.
-    unread: Vec<(String, bool)>,
+    /// Znodes that are still to be read.
+    to_read: Vec<PendingZnode>,
     /// Znodes whose children are to be listed.
-    unlisted: Vec<(String, ChildCursor)>,
+    to_list: Vec<(String, ChildCursor)>,
     /// Sorted by path, so each znode comes before its descendants.
     znodes: BTreeMap<String, Znode>,
     /// Znodes that the user may not read. Nothing below them is visited.
     unreadable: BTreeSet<String>,
+    /// Bytes collected so far, which count towards [`MAX_BYTES`].
     bytes: usize,
 }
 
@@ -68,23 +75,23 @@ impl Walk {
     }
 
     fn is_finished(&self) -> bool {
-        self.is_too_large() || self.unread.is_empty() && self.unlisted.is_empty()
+        self.is_too_large() || self.to_read.is_empty() && self.to_list.is_empty()
     }
 
     fn advance(&mut self, frontend: &Frontend, tree: &Tree, budget: &mut Budget) {
         while !budget.is_exhausted() && !self.is_finished() {
             budget.charge(work::REQUEST);
-            if let Some(unread) = self.unread.pop() {
-                self.read(frontend, tree, unread, budget);
-            } else if let Some(unlisted) = self.unlisted.pop() {
-                self.list(frontend, tree, unlisted, budget);
+            if let Some(to_read) = self.to_read.pop() {
+                self.read(frontend, tree, to_read, budget);
+            } else if let Some(to_list) = self.to_list.pop() {
+                self.list(frontend, tree, to_list, budget);
             }
         }
     }
 
     fn list(&mut self, frontend: &Frontend, tree: &Tree, (parent, from): (String, ChildCursor), budget: &mut Budget) {
-        let shown = match visible(frontend, tree, &parent, &self.rights.who, budget) {
-            Ok(shown) => shown,
+        let znode = match visible(frontend, tree, &parent, &self.permissions.who, budget) {
+            Ok(znode) => znode,
             Err(ErrorCode::NoNode) => return,
             // Its ACL has changed since it was read.
             Err(_) => {
@@ -93,40 +100,42 @@ impl Walk {
                 return;
             }
         };
-        let is_deletable = self.rights.permits(shown.node.acl(), perms::DELETE);
-        let listed = shown.node.list_children(&parent, &from, budget);
+        let is_deletable = self.permissions.permits(znode.node.acl(), perms::DELETE);
+        let listed = znode.node.list_children(&parent, &from, budget);
         for child in listed.entries {
             let path = tree::child_path(&parent, &child.name);
             budget.charge(work::bytes(path.len()));
             self.bytes += path.len();
-            self.unread.push((path, is_deletable));
+            self.to_read.push(PendingZnode { path, is_deletable });
             if self.is_too_large() {
                 return;
             }
         }
-        self.unlisted.extend(listed.next.map(|next| (parent, next)));
+        self.to_list.extend(listed.next.map(|next| (parent, next)));
     }
 
-    fn read(&mut self, frontend: &Frontend, tree: &Tree, (path, is_deletable): (String, bool), budget: &mut Budget) {
-        let shown = match visible(frontend, tree, &path, &self.rights.who, budget) {
-            Ok(shown) => shown,
+    fn read(&mut self, frontend: &Frontend, tree: &Tree, pending: PendingZnode, budget: &mut Budget) {
+        let PendingZnode { path, is_deletable } = pending;
+        let znode = match visible(frontend, tree, &path, &self.permissions.who, budget) {
+            Ok(znode) => znode,
             Err(ErrorCode::NoNode) => return,
+            // Any other error denies access.
             Err(_) => {
                 self.unreadable.insert(path);
                 return;
             }
         };
         let content =
-            self.with_content.then(|| Content { data: shown.data.map(<[u8]>::to_vec), acl: Entry::list_for(&shown) });
+            self.with_content.then(|| Content { data: znode.data.map(<[u8]>::to_vec), acl: Entry::list_for(&znode) });
         if let Some(Content { data, acl }) = &content {
             let bytes = data.as_ref().map_or(0, Vec::len) + acl.iter().map(Entry::bytes).sum::<usize>();
             budget.charge(work::bytes(bytes));
             self.bytes += bytes;
         }
-        if shown.stat.num_children > 0 {
-            self.unlisted.push((path.clone(), ChildCursor::default()));
+        if znode.stat.num_children > 0 {
+            self.to_list.push((path.clone(), ChildCursor::default()));
         }
-        self.znodes.insert(path, Znode { stat: shown.stat, kind: kind_name(shown.node.kind()), is_deletable, content });
+        self.znodes.insert(path, Znode { stat: znode.stat, kind: kind_name(znode.node.kind()), is_deletable, content });
     }
 
     fn count(&self) -> usize {
@@ -161,20 +170,22 @@ fn check_root(root: &str) -> Result<(), Rejection> {
 /// Reads a subtree, up to its limits.
 fn walk(call: &ConsoleRequest<'_>, root: &str, with_content: bool) -> Result<FinishedWalk, Rejection> {
     check_root(root)?;
-    let server = tree::server(call)?;
-    let rights = Permissions::of(call, &server)?;
+    let server = tree::server_status(call)?;
+    let permissions = Permissions::of(call, &server)?;
     let reader = call.reader("console: subtree");
-    let (path, user) = (root.to_owned(), rights.clone());
+    let (path, user) = (root.to_owned(), permissions.clone());
     let is_deletable = reader.read(move |frontend, tree, budget| {
         visible(frontend, tree, &path, &user.who, budget)?;
+        // If the user cannot read the parent, its ACL must not be revealed. The delete itself is still checked.
         let parent = visible(frontend, tree, path::parent(&path), &user.who, budget).ok();
         Ok::<_, ErrorCode>(parent.is_none_or(|parent| user.permits(parent.node.acl(), perms::DELETE)))
     });
+    let is_deletable = is_deletable.ok_or(StatusError::Unresponsive)??;
     let mut walk = Walk {
-        rights,
+        permissions,
         with_content,
-        unread: vec![(root.to_owned(), is_deletable.ok_or(StatusError::Unresponsive)??)],
-        unlisted: Vec::new(),
+        to_read: vec![PendingZnode { path: root.to_owned(), is_deletable }],
+        to_list: Vec::new(),
         znodes: BTreeMap::new(),
         unreadable: BTreeSet::new(),
         bytes: root.len(),
@@ -239,7 +250,7 @@ pub(super) fn export(call: &ConsoleRequest<'_>) -> Result<Export, Rejection> {
 }
 
 #[derive(Deserialize)]
-struct Deletion {
+struct DeleteRequest {
     path: String,
     /// Number of znodes that the user has confirmed.
     count: usize,
@@ -253,15 +264,26 @@ struct Outcome {
     missing: usize,
     /// Deletes without a reply.
     unknown: usize,
-    /// Znodes that are still there, deepest first, with the reason.
-    kept: Vec<(String, String)>,
-    /// Znodes that are still there only because they have children.
-    not_empty: Vec<String>,
+    /// Znodes that could not be deleted: first the unreadable ones, then those whose delete was rejected.
+    failed: Vec<FailedDelete>,
+    /// Znodes that remain only because they have children. They are reported last, after the causes.
+    not_empty: Vec<FailedDelete>,
+}
+
+struct FailedDelete {
+    path: String,
+    reason: String,
+}
+
+impl FailedDelete {
+    fn new(path: &str, reason: impl Into<String>) -> FailedDelete {
+        FailedDelete { path: path.to_owned(), reason: reason.into() }
+    }
 }
 
 impl Outcome {
     /// Sends one batch and counts its replies. Fails if the session is lost.
-    fn delete(
+    fn delete_batch(
         &mut self,
         session: &mut InternalSession,
         batch: &[(&String, &Znode)],
@@ -275,10 +297,10 @@ impl Outcome {
                 Ok(_) => self.deleted += 1,
                 Err(InternalSessionError::Rejected { code: Some(ErrorCode::NoNode), .. }) => self.missing += 1,
                 Err(InternalSessionError::Rejected { code: Some(ErrorCode::NotEmpty), .. }) => {
-                    self.not_empty.push((*path).clone())
+                    self.not_empty.push(FailedDelete::new(path, "it still has children"))
                 }
                 Err(rejected @ InternalSessionError::Rejected { .. }) => {
-                    self.kept.push(((*path).clone(), Rejection::from(rejected).reason))
+                    self.failed.push(FailedDelete::new(path, Rejection::from(rejected).reason))
                 }
                 Err(lost) => return Err(lost),
             }
@@ -290,7 +312,7 @@ impl Outcome {
 
 /// Deletes a subtree from its leaves up, as a client would: znode by znode, each with its own ACL check.
 pub(super) fn delete(call: &ConsoleRequest<'_>, body: &[u8]) -> JsonResult {
-    let Deletion { path, count } = changes::parse(body)?;
+    let DeleteRequest { path, count } = changes::parse(body)?;
     check_root(&path)?;
     let mut session = changes::open_session(call)?;
     // The walk reads this server's tree, which must not lag behind the leader's.
@@ -302,30 +324,35 @@ pub(super) fn delete(call: &ConsoleRequest<'_>, body: &[u8]) -> JsonResult {
         let reason = format!("nothing was deleted: the subtree now has {total} znodes, but you confirmed {count}");
         return Err(Rejection::new(Status::CONFLICT, reason));
     }
-    let denied = |path: &String| (path.clone(), "permission denied: you may not read the znode".to_owned());
-    let mut outcome = Outcome { kept: walk.unreadable.iter().map(denied).collect(), ..Outcome::default() };
-    let (started, znodes) = (Instant::now(), walk.znodes.iter().rev().collect::<Vec<_>>());
-    let mut stopped = None;
+    let denied = |path: &String| FailedDelete::new(path, "permission denied: you may not read the znode");
+    let mut outcome = Outcome { failed: walk.unreadable.iter().map(denied).collect(), ..Outcome::default() };
+    let started_at = Instant::now();
+    // In reverse path order, each znode comes after its descendants.
+    let znodes: Vec<_> = walk.znodes.iter().rev().collect();
+    let mut stop_reason = None;
     for batch in znodes.chunks(DELETE_BATCH_SIZE) {
-        if started.elapsed() > DELETE_TIMEOUT {
-            stopped = Some(format!("stopped after {} s", DELETE_TIMEOUT.as_secs()));
+        if started_at.elapsed() > DELETE_TIMEOUT {
+            stop_reason = Some(format!("stopped after {} s", DELETE_TIMEOUT.as_secs()));
             break;
         }
-        if outcome.delete(&mut session, batch).is_err() {
-            stopped = Some("no response, possibly because there is no leader".to_owned());
+        // The only error is a lost session: a timeout or a closed socket, which adds nothing to this message.
+        if outcome.delete_batch(&mut session, batch).is_err() {
+            stop_reason = Some("no response, possibly because there is no leader".to_owned());
             break;
         }
     }
-    let Outcome { deleted, missing, unknown, kept, not_empty } = outcome;
-    let errors = kept.into_iter().chain(not_empty.into_iter().map(|path| (path, "it still has children".to_owned())));
-    let errors: Vec<Value> =
-        errors.take(MAX_LISTED_ERRORS).map(|(path, reason)| json!({ "path": path, "error": reason })).collect();
+    let Outcome { deleted, missing, unknown, failed, not_empty } = outcome;
+    let errors = failed.into_iter().chain(not_empty);
+    let errors: Vec<Value> = errors
+        .take(MAX_LISTED_ERRORS)
+        .map(|FailedDelete { path, reason }| json!({ "path": path, "error": reason }))
+        .collect();
     Ok(json!({
         "complete": deleted + missing == total,
         "deleted": deleted,
         "remaining": total - deleted - missing - unknown,
         "unknown": unknown,
-        "stopped": stopped,
+        "stopped": stop_reason,
         "errors": errors,
     }))
 }

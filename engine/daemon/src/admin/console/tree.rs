@@ -20,13 +20,13 @@ use serde_json::{Value, json};
 const ACL_ENTRY_COST: Work = 200;
 
 /// Returns this server's state. While it is not serving, its tree may be stale, and responses say so.
-pub(super) fn server(call: &ConsoleRequest<'_>) -> Result<ServerStatus, StatusError> {
+pub(super) fn server_status(call: &ConsoleRequest<'_>) -> Result<ServerStatus, StatusError> {
     call.context.query(Needs::default(), None)
 }
 
 /// Fails while the server loads its tree: znodes would seem not to exist.
 pub(super) fn require_tree(call: &ConsoleRequest<'_>) -> Result<(), StatusError> {
-    let progress = &call.context.status.progress;
+    let progress = &call.context.server.progress;
     if progress.has_tree() { Ok(()) } else { Err(StatusError::Starting(progress.loading())) }
 }
 
@@ -37,20 +37,20 @@ pub(super) fn child_path(parent: &str, name: &str) -> String {
 /// Returns a znode's data, stat, ACL and quota and, unless `watchers=false`, the sessions that watch it.
 pub(super) fn node(call: &ConsoleRequest<'_>) -> Result<WithAcl, Rejection> {
     require_tree(call)?;
-    let server = server(call)?;
+    let server = server_status(call)?;
     let path = call.argument("path").to_owned();
-    let rights = Permissions::of(call, &server)?;
+    let permissions = Permissions::of(call, &server)?;
     let read = move |frontend: &Frontend, tree: &Tree, budget: &mut Budget| {
-        let node = visible(frontend, tree, &path, &rights.who, budget)?;
+        let node = visible(frontend, tree, &path, &permissions.who, budget)?;
         let data = node.data.map(<[u8]>::to_vec);
         budget.charge(work::bytes(data.as_ref().map_or(0, Vec::len)));
         // A client learns of a quota from these two znodes, which have ACLs of their own.
         let quota = tree.quota_for(&path).filter(|quota| {
             let paths = ["limits", "stats"].map(|leaf| format!("/zookeeper/quota{}/zookeeper_{leaf}", quota.root));
-            paths.iter().all(|path| visible(frontend, tree, path, &rights.who, budget).is_ok())
+            paths.iter().all(|path| visible(frontend, tree, path, &permissions.who, budget).is_ok())
         });
         let mut fields = fields(&path, &node, quota);
-        fields["permissions"] = rights.granted(node.node.acl()).into();
+        fields["permissions"] = permissions.granted(node.node.acl()).into();
         Ok::<_, ErrorCode>((fields, Entry::list_for(&node), data))
     };
     let (mut node, acl, data) = call.reader("console: znode").read(read).ok_or(StatusError::Unresponsive)??;
@@ -70,6 +70,7 @@ pub(super) fn watchers(call: &ConsoleRequest<'_>) -> JsonResult {
     Ok(json!({ "watchers": watchers, "isComplete": is_complete }))
 }
 
+/// Returns the IDs of the sessions that watch the requested path, and true if every server has responded.
 fn watching_sessions(call: &ConsoleRequest<'_>) -> Result<(Vec<String>, bool), Rejection> {
     let (responses, is_complete) = call.query_all_servers(QueryKind::WatchersOf(call.argument("path").to_owned()))?;
     Ok((responses.into_iter().flat_map(|(_, response)| response.names).collect(), is_complete))
@@ -92,6 +93,7 @@ pub(super) fn visible<'t>(
     budget: &mut Budget,
 ) -> Result<VisibleNode<'t>, ErrorCode> {
     let entries = tree.get(path).and_then(|node| node.acl().as_ref()).map_or(1, |acl| acl.len());
+    // The path is looked up twice: above, and by the frontend.
     budget.charge(2 * path_work(path) + entries as Work * ACL_ENTRY_COST);
     frontend.visible(tree, path, who)
 }
@@ -113,6 +115,7 @@ fn fields(path: &str, node: &VisibleNode<'_>, quota: Option<QuotaUse<'_>>) -> Va
     })
 }
 
+/// Formats a zxid of a stat as text: a JavaScript number cannot hold it exactly.
 pub(super) fn zxid(zxid: i64) -> String {
     Zxid(zxid.cast_unsigned()).to_string()
 }

@@ -4,6 +4,7 @@
 //! takes that connection from the address that uses the most.
 
 use parking_lot::Mutex;
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -11,13 +12,13 @@ use tokio::sync::oneshot;
 
 const MAX_CONNECTIONS: usize = 128;
 /// Limit for all request and response bodies in memory. A single body may exceed it.
-const MAX_BUFFERED: usize = 32 << 20;
+const MAX_BUFFERED_BYTES: usize = 32 << 20;
 /// Smaller bodies, such as those of probes, are bounded by the number of connections alone.
-const SMALL_BODY: usize = 64 << 10;
+const SMALL_BODY_BYTES: usize = 64 << 10;
 
 struct Entry {
     peer: SocketAddr,
-    buffered: usize,
+    buffered_bytes: usize,
     /// The connection transfers a file for a caller with access to all data.
     is_protected: bool,
     /// Dropping this closes the connection.
@@ -27,6 +28,7 @@ struct Entry {
 #[derive(Default)]
 struct Table {
     next_id: u64,
+    /// Connections by ID, and so oldest first.
     entries: BTreeMap<u64, Entry>,
 }
 
@@ -39,7 +41,7 @@ impl Table {
             *totals.entry(entry.peer.ip()).or_default() += weight(entry);
         }
         let candidates = self.entries.iter().filter(|(id, entry)| **id != spared && weight(entry) > 0);
-        let victim = candidates.min_by_key(|(_, entry)| (entry.is_protected, usize::MAX - totals[&entry.peer.ip()]));
+        let victim = candidates.min_by_key(|(_, entry)| (entry.is_protected, Reverse(totals[&entry.peer.ip()])));
         let Some(entry) = victim.map(|(id, _)| *id).and_then(|id| self.entries.remove(&id)) else { return false };
         warn!(peer = %entry.peer, limit, "HTTP port overloaded: closed the oldest connection of the busiest address");
         true
@@ -57,7 +59,7 @@ impl Connections {
         let mut table = self.0.lock();
         let id = table.next_id;
         table.next_id += 1;
-        table.entries.insert(id, Entry { peer, buffered: 0, is_protected: false, _open: open });
+        table.entries.insert(id, Entry { peer, buffered_bytes: 0, is_protected: false, _open: open });
         if table.entries.len() > MAX_CONNECTIONS {
             table.evict(id, |_| 1, "connections");
         }
@@ -76,9 +78,14 @@ impl Slot {
     pub(super) fn set_buffered(&self, bytes: usize) {
         let mut table = self.connections.0.lock();
         let Some(entry) = table.entries.get_mut(&self.id) else { return };
-        entry.buffered = if bytes > SMALL_BODY { bytes } else { 0 };
-        let is_over = |table: &Table| table.entries.values().map(|entry| entry.buffered).sum::<usize>() > MAX_BUFFERED;
-        while bytes > SMALL_BODY && is_over(&table) && table.evict(self.id, |entry| entry.buffered, "memory") {}
+        entry.buffered_bytes = if bytes > SMALL_BODY_BYTES { bytes } else { 0 };
+        let is_over = |table: &Table| {
+            table.entries.values().map(|entry| entry.buffered_bytes).sum::<usize>() > MAX_BUFFERED_BYTES
+        };
+        while bytes > SMALL_BODY_BYTES
+            && is_over(&table)
+            && table.evict(self.id, |entry| entry.buffered_bytes, "memory")
+        {}
     }
 
     /// Makes this connection the last to be evicted.
@@ -127,9 +134,9 @@ mod tests {
         let (mut scrape, mut readers) = (open(&connections, 1, 1), open(&connections, 2, 5));
         scrape[0].0.set_buffered(1 << 20);
         readers[0].0.set_buffered(100);
-        readers[1..].iter().for_each(|(slot, _)| slot.set_buffered(MAX_BUFFERED / 3));
+        readers[1..].iter().for_each(|(slot, _)| slot.set_buffered(MAX_BUFFERED_BYTES / 3));
         assert_eq!([evicted(&mut scrape), evicted(&mut readers)], [vec![], vec![1, 2]]);
-        readers[4].0.set_buffered(2 * MAX_BUFFERED);
+        readers[4].0.set_buffered(2 * MAX_BUFFERED_BYTES);
         readers[0].0.set_buffered(200);
         assert_eq!([evicted(&mut scrape), evicted(&mut readers)], [vec![0], vec![1, 2, 3]], "one body may exceed it");
     }

@@ -31,7 +31,7 @@ pub(super) async fn respond(
     };
     match &response.body {
         Body::Bytes(bytes) => slot.set_buffered(bytes.capacity()),
-        // There is one of each kind at a time.
+        // Listings need no accounting: their permits allow only one of each kind in memory.
         Body::Listing(_) => {}
         Body::File(..) => slot.protect(),
     }
@@ -40,6 +40,7 @@ pub(super) async fn respond(
     Ok(response)
 }
 
+/// Checks the request, and runs its handler. The error is the response that rejects it.
 async fn handle(
     port: &Port,
     slot: &Arc<Slot>,
@@ -72,7 +73,11 @@ async fn handle(
     let slot = Arc::downgrade(slot);
     let target = route.clone();
     let handler = move || {
-        let protect = || slot.upgrade().into_iter().for_each(|slot| slot.protect());
+        let protect = || {
+            if let Some(slot) = slot.upgrade() {
+                slot.protect();
+            }
+        };
         let mut upload = Upload::new(body, context.settings.idle, &protect);
         target.handle(Call { request: &request, caller: &caller, context: &context }, &received, &mut upload)
     };

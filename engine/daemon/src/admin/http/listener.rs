@@ -30,9 +30,9 @@ const MAX_HEADERS: usize = 64;
 /// Time for the head of a request, and again for a short body.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// Time for which the rest of a request is discarded after the response.
-const LINGER: Duration = Duration::from_secs(2);
+const LINGER_TIMEOUT: Duration = Duration::from_secs(2);
 /// Limit of the kernel's unsent bytes per socket, which would otherwise grow to megabytes for a slow reader.
-const MAX_UNSENT: u32 = 128 << 10;
+const MAX_UNSENT_BYTES: u32 = 128 << 10;
 /// Pause after a failure to accept: file descriptors may have run out.
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
@@ -57,13 +57,14 @@ pub(super) struct Port {
     pub(super) context: Arc<AdminContext>,
     pub(super) hosts: HostPolicy,
     pub(super) workers: Workers,
+    /// Letter case of the response headers; see [`http_version::header_names`].
     pub(super) header_spellings: Extensions,
-    secure: Option<PortTls>,
+    tls: Option<PortTls>,
 }
 
 impl Port {
     pub(super) fn requires_tls(&self) -> bool {
-        self.secure.as_ref().is_some_and(|secure| !secure.or_plain)
+        self.tls.as_ref().is_some_and(|tls| !tls.or_plain)
     }
 
     pub(super) fn request_timeout(&self) -> Duration {
@@ -79,17 +80,17 @@ pub(crate) fn serve(
     listener: std::net::TcpListener,
     site: Site,
     context: Arc<AdminContext>,
-    secure: Option<PortTls>,
+    tls: Option<PortTls>,
 ) -> io::Result<()> {
     let hostname = rustix::system::uname().nodename().to_string_lossy().into_owned();
     let bound_name = context.settings.listen.as_ref().and_then(|address| address.host.clone());
-    let own_names = [hostname].into_iter().chain(bound_name);
-    let hosts = HostPolicy::new(&context.settings.allowed_hosts, own_names, listener.local_addr()?.ip());
+    let local_names = [hostname].into_iter().chain(bound_name);
+    let hosts = HostPolicy::new(&context.settings.allowed_hosts, local_names, listener.local_addr()?.ip());
     let runtime = tokio::runtime::Builder::new_current_thread().thread_name("admin-worker").enable_all().build()?;
     listener.set_nonblocking(true)?;
     let listener = runtime.block_on(async { TcpListener::from_std(listener) })?;
     let header_spellings = runtime.block_on(http_version::header_names());
-    let port = Arc::new(Port { site, context, hosts, workers: Workers::new(), header_spellings, secure });
+    let port = Arc::new(Port { site, context, hosts, workers: Workers::new(), header_spellings, tls });
     std::thread::Builder::new().name("admin".into()).spawn(move || runtime.block_on(accept(listener, port)))?;
     Ok(())
 }
@@ -105,7 +106,8 @@ async fn accept(listener: TcpListener, port: Arc<Port>) {
                 continue;
             }
         };
-        let ((slot, evicted), port) = (connections.admit(peer), Arc::clone(&port));
+        let (slot, evicted) = connections.admit(peer);
+        let port = Arc::clone(&port);
         tokio::spawn(async move {
             tokio::select! {
                 biased;
@@ -122,24 +124,28 @@ async fn accept(listener: TcpListener, port: Arc<Port>) {
 
 async fn serve_socket(socket: TcpStream, addr: SocketAddr, port: &Port, slot: Arc<Slot>) -> io::Result<()> {
     socket.set_nodelay(true)?;
-    SockRef::from(&socket).set_tcp_notsent_lowat(MAX_UNSENT)?;
-    let mut first = [0];
-    if port.secure.is_some() && timeout(port.request_timeout(), socket.peek(&mut first)).await?? == 0 {
-        return Ok(());
-    }
+    SockRef::from(&socket).set_tcp_notsent_lowat(MAX_UNSENT_BYTES)?;
+    let tls = match &port.tls {
+        Some(tls) => {
+            let Some(first_byte) = peek_byte(&socket, port.request_timeout()).await? else { return Ok(()) };
+            begins_tls(first_byte).then_some(tls)
+        }
+        None => None,
+    };
     let context = &port.context;
     let socket = PacedSocket::new(socket, port.context.settings.idle);
-    let caller = |certificate: Option<&[u8]>, secure| {
-        let identities = context.status.certificate_names.identities(certificate);
-        Caller { addr, identities, secure }
+    let caller = |certificate: Option<&[u8]>, is_tls| {
+        let identities = context.server.certificate_names.identities(certificate);
+        Caller { addr, identities, secure: is_tls }
     };
-    let Some(secure) = port.secure.as_ref().filter(|_| begins_tls(first[0])) else {
-        if port.secure.as_ref().is_some_and(|secure| secure.or_plain) {
-            context.status.live.count_admin(|measures| measures.without_tls += 1);
+    let Some(tls) = tls else {
+        if port.tls.as_ref().is_some_and(|tls| tls.or_plain) {
+            context.server.live.count_admin(|metrics| metrics.without_tls += 1);
         }
+        // On a port that requires TLS, the response is an error that says so.
         return serve_request(socket, caller(None, false), port, &slot).await;
     };
-    let (config, handshake_timeout) = secure.endpoint.server_config();
+    let (config, handshake_timeout) = tls.endpoint.server_config();
     match timeout(handshake_timeout, TlsAcceptor::from(config).accept(socket).into_fallible()).await {
         Ok(Ok(stream)) => {
             let certificate = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
@@ -150,11 +156,18 @@ async fn serve_socket(socket: TcpStream, addr: SocketAddr, port: &Port, slot: Ar
             info!(%addr, %error, "TLS handshake failed on the admin server");
             close(socket).await
         }
-        Err(_) => {
+        Err(_elapsed) => {
             info!(%addr, error = %"the TLS handshake timed out", "TLS handshake failed on the admin server");
             Ok(())
         }
     }
+}
+
+/// Returns the next byte without consuming it; `None` if the client has closed the connection.
+async fn peek_byte(socket: &TcpStream, time_limit: Duration) -> io::Result<Option<u8>> {
+    let mut byte = [0];
+    let length = timeout(time_limit, socket.peek(&mut byte)).await??;
+    Ok((length > 0).then_some(byte[0]))
 }
 
 /// Serves one request, and closes the connection.
@@ -179,8 +192,9 @@ async fn serve_request(
     let served = served.await;
     slot.set_buffered(0);
     match served {
-        // After a parse error, hyper has sent a response.
+        // hyper's message omits its causes; anyhow's alternate format appends them.
         Err(error) if !error.is_parse() => return Err(io::Error::other(format!("{:#}", anyhow::Error::new(error)))),
+        // After a parse error, hyper has sent a response.
         Err(error) => debug!(%peer, %error, "malformed HTTP request"),
         Ok(()) => {}
     }
@@ -194,7 +208,8 @@ async fn close(mut stream: impl AsyncRead + AsyncWrite + Unpin) -> io::Result<()
         // hyper may have done this already.
         let _ = stream.shutdown().await;
         let mut buffer = vec![0; MAX_HEAD_BYTES];
+        // After a read error the connection is gone, so there is nothing left to discard.
         while stream.read(&mut buffer).await.is_ok_and(|read| read > 0) {}
     };
-    Ok(timeout(LINGER, discard).await?)
+    Ok(timeout(LINGER_TIMEOUT, discard).await?)
 }

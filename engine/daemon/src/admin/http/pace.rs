@@ -36,7 +36,7 @@ impl Pace {
         self.bytes += bytes as u64;
     }
 
-    pub(super) fn exceeded(&self) -> io::Error {
+    pub(super) fn timeout_error(&self) -> io::Error {
         let (seconds, rate) = (self.timeout.as_secs_f64(), MIN_RATE >> 10);
         io::Error::new(io::ErrorKind::TimedOut, format!("it stalled for {seconds} s or was slower than {rate} KiB/s"))
     }
@@ -79,7 +79,7 @@ impl AsyncWrite for PacedSocket {
         }
         let (_, timer) = blocked.get_or_insert_with(|| (Instant::now(), Box::pin(sleep(pace.remaining()))));
         ready!(timer.as_mut().poll(context));
-        Poll::Ready(Err(pace.exceeded()))
+        Poll::Ready(Err(pace.timeout_error()))
     }
 
     fn is_write_vectored(&self) -> bool {

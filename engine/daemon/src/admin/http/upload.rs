@@ -18,17 +18,19 @@ pub(super) struct PendingBody {
 
 impl PendingBody {
     pub(super) fn new(incoming: Incoming, has_length: bool) -> PendingBody {
-        PendingBody { length: incoming.size_hint().exact().filter(|_| has_length), incoming }
+        let length = if has_length { incoming.size_hint().exact() } else { None };
+        PendingBody { incoming, length }
     }
 
     /// Returns the next chunk; `None` at the end.
     async fn next(&mut self, pace: &mut Pace) -> io::Result<Option<Bytes>> {
-        let since = Instant::now();
+        let started_at = Instant::now();
         let frame = poll_fn(|context| Pin::new(&mut self.incoming).poll_frame(context));
-        let frame = tokio::time::timeout(pace.remaining(), frame).await.map_err(|_| pace.exceeded())?;
-        let frame = frame.transpose().map_err(|error| describe(&error))?;
+        let frame = tokio::time::timeout(pace.remaining(), frame).await.map_err(|_| pace.timeout_error())?;
+        let frame = frame.transpose().map_err(|error| to_io_error(&error))?;
+        // A frame without data holds trailers, which are ignored.
         let chunk = frame.map(|frame| frame.into_data().unwrap_or_default());
-        pace.record(since.elapsed(), chunk.as_ref().map_or(0, Bytes::len));
+        pace.record(started_at.elapsed(), chunk.as_ref().map_or(0, Bytes::len));
         Ok(chunk)
     }
 
@@ -57,7 +59,7 @@ impl PendingBody {
     }
 }
 
-fn describe(error: &hyper::Error) -> io::Error {
+fn to_io_error(error: &hyper::Error) -> io::Error {
     match error.source().and_then(|cause| cause.downcast_ref::<io::Error>()) {
         Some(cause) if cause.kind() != io::ErrorKind::UnexpectedEof => io::Error::other(cause.to_string()),
         _ => io::Error::other("the connection was closed before the request body was complete"),
@@ -70,7 +72,7 @@ pub struct Upload<'a> {
     /// Length of the body in bytes, if the client states it.
     pub length: Option<u64>,
     timeout: Duration,
-    /// Exempts the connection from eviction.
+    /// Makes the connection the last to be evicted.
     protect: &'a dyn Fn(),
 }
 

@@ -30,6 +30,7 @@ pub(super) enum WorkerError {
     Panicked,
 }
 
+/// One semaphore per [`Pool`], indexed by its discriminant. `Console` must remain the last variant.
 pub(super) struct Workers([Arc<Semaphore>; Pool::Console as usize + 1]);
 
 impl Workers {
@@ -49,6 +50,7 @@ impl Workers {
             let _permit = permit;
             handler()
         });
+        // The panic hook has already printed the cause.
         handled.await.map_err(|_| WorkerError::Panicked)
     }
 }

@@ -23,7 +23,7 @@ pub(in crate::admin) fn leader(input: &CommandInput<'_>) -> Fields {
     }))
 }
 
-/// Lists the observers that follow this server. Observers follow only the leader, so other servers have none.
+/// Lists the observers that follow this server.
 pub(in crate::admin) fn observers(input: &CommandInput<'_>) -> Fields {
     let server = input.server;
     let observers = server.consensus.learners.iter().map(|learner| &learner.status);
@@ -67,12 +67,14 @@ fn member_fields(server: &ServerStatus, member: &Member) -> Value {
 
 /// Returns a member's client address: for this server the one in use, for others the one in their `server.N` entry.
 fn client_address(server: &ServerStatus, member: &Member) -> String {
-    let named = member.client.as_ref().map(|client| address(client.host.as_deref().unwrap_or("0.0.0.0"), client.port));
-    let own = server.clients.client_port.filter(|_| member.id == server.consensus.server_id).map(|port| {
+    if member.id == server.consensus.server_id
+        && let Some(port) = server.clients.client_port
+    {
         let host = server.settings.text(&ringkeeper_config::keys::CLIENT_PORT_ADDRESS);
-        address(host.unwrap_or("0.0.0.0"), port)
-    });
-    own.or(named).unwrap_or_default()
+        return address(host.unwrap_or("0.0.0.0"), port);
+    }
+    let Some(client) = &member.client else { return String::new() };
+    address(client.host.as_deref().unwrap_or("0.0.0.0"), client.port)
 }
 
 pub(in crate::admin) fn zab_state(input: &CommandInput<'_>) -> Fields {

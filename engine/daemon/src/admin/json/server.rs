@@ -32,10 +32,10 @@ pub(in crate::admin) fn dirs(input: &CommandInput<'_>) -> Fields {
 }
 
 pub(in crate::admin) fn environment(input: &CommandInput<'_>) -> Fields {
-    Ok(input.status.environment.entries().into_iter().collect())
+    Ok(input.context.environment.entries().into_iter().collect())
 }
 
-/// Returns the digest of the present state. ZooKeeper lists digests at some past transactions.
+/// Returns the digests of the tree at recent transactions, oldest first.
 pub(in crate::admin) fn hash(input: &CommandInput<'_>) -> Fields {
     let digests = input.server.tree.digests.iter();
     let digests: Vec<Value> =
@@ -55,12 +55,13 @@ pub(in crate::admin) fn is_read_only(input: &CommandInput<'_>) -> Fields {
     Ok(json!({"read_only": input.server.mode == Mode::ReadOnly}))
 }
 
-/// The timestamp is the time when the file was last modified.
+/// Returns the zxid of the newest snapshot, and its modification time in seconds. An unknown value is -1: there may be
+/// no snapshot, or its file may just have been purged.
 pub(in crate::admin) fn last_snapshot(input: &CommandInput<'_>) -> Fields {
     let Some(zxid) = input.server.storage.newest_snapshot else {
         return Ok(json!({"zxid": format!("{:x}", -1i64), "timestamp": -1}));
     };
-    let metadata = std::fs::metadata(input.status.data.dir.join(snapshot_name(zxid)));
+    let metadata = std::fs::metadata(input.context.data.dir.join(snapshot_name(zxid)));
     let modified = metadata.and_then(|metadata| metadata.modified()).ok();
     let seconds = modified.and_then(|at| at.duration_since(UNIX_EPOCH).ok()).map(|since| since.as_secs());
     Ok(json!({"zxid": format!("{:x}", zxid.0), "timestamp": seconds.map_or(json!(-1), Value::from)}))
@@ -82,26 +83,26 @@ fn number_or_text(text: String) -> Value {
 
 pub(in crate::admin) fn server_stats(input: &CommandInput<'_>) -> Fields {
     let server = input.server;
-    let mut all = json!({
+    let mut fields = json!({
         "version": version::zookeeper(),
         "read_only": server.mode == Mode::ReadOnly,
         "server_stats": statistics(server),
         "client_response": size_fields(server.clients.response_size),
     });
     if server.mode == Mode::Leader {
-        all["proposal_stats"] = size_fields(server.consensus.proposal_size);
+        fields["proposal_stats"] = size_fields(server.consensus.proposal_size);
     }
-    all["node_count"] = server.shown_node_count().into();
-    Ok(all)
+    fields["node_count"] = server.shown_node_count().into();
+    Ok(fields)
 }
 
 pub(in crate::admin) fn stats(input: &CommandInput<'_>) -> Fields {
-    let mut all = server_stats(input)?;
+    let mut fields = server_stats(input)?;
     for (name, secure) in [("connections", false), ("secure_connections", true)] {
         let connections = input.server.listings.connections.iter().filter(|connection| connection.secure == secure);
-        all[name] = connections.map(connection_summary).collect();
+        fields[name] = connections.map(connection_summary).collect();
     }
-    Ok(all)
+    Ok(fields)
 }
 
 fn statistics(server: &ServerStatus) -> Value {
@@ -146,6 +147,6 @@ pub(in crate::admin) fn set_trace_mask(input: &CommandInput<'_>) -> Fields {
 
 /// Returns the settings under the names of ZooKeeper's Java properties. The server itself has no such properties.
 pub(in crate::admin) fn system_properties(input: &CommandInput<'_>) -> Fields {
-    let settings = input.status.live.current().settings.effective().into_iter();
+    let settings = input.context.live.current().settings.effective().into_iter();
     Ok(settings.map(|setting| (format!("zookeeper.{}", setting.name), setting.value)).collect())
 }

@@ -43,18 +43,18 @@ fn restore(call: Call<'_>, upload: &mut Upload<'_>) -> Result<Value, Rejection> 
         let reason = "the Content-Length header is required to upload a snapshot";
         return Err(Rejection::new(Status::LENGTH_REQUIRED, reason));
     };
-    let data = &context.status.data;
+    let data = &context.server.data;
     check_disk_space(length, &Directories::new(&data.dir, Some(&data.log_dir)))?;
     let _guard = lock_or_reject(&context.restoring, "another restore is in progress")?;
     let started = Instant::now();
     if !context.restores.try_acquire(started) {
-        context.status.live.count_admin(|measures| measures.restores_too_soon += 1);
+        context.server.live.count_admin(|metrics| metrics.restores_too_soon += 1);
         return Err(context.rate_limit_exceeded("two restores"));
     }
     let restored = receive_and_replace(upload, context);
-    context.status.live.count_admin(|measures| match restored {
-        Ok(_) => measures.restores.record_time(started.elapsed()),
-        Err(_) => measures.restore_errors += 1,
+    context.server.live.count_admin(|metrics| match restored {
+        Ok(_) => metrics.restores.record_time(started.elapsed()),
+        Err(_) => metrics.restore_errors += 1,
     });
     restored
 }
@@ -73,7 +73,7 @@ fn check_disk_space(length: u64, server: &Directories) -> Result<(), Rejection> 
 }
 
 fn receive_and_replace(upload: &mut Upload<'_>, context: &AdminContext) -> Result<Value, Rejection> {
-    let tree = receive_snapshot(upload, &context.status.data.dir)?;
+    let tree = receive_snapshot(upload, &context.server.data.dir)?;
     let snapshot = tree.last_zxid();
     let current = context.query(Needs::default(), None)?.tree.zxid;
     if snapshot > current {
@@ -93,9 +93,10 @@ fn check_memory(tree: &Tree, context: &AdminContext) -> Result<(), Rejection> {
     /// Approximate size of a znode without its path and data.
     const NODE_OVERHEAD_BYTES: u64 = 200;
     let size = tree.approximate_data_size() + NODE_OVERHEAD_BYTES * tree.node_count() as u64;
+    // With client executors, the server keeps a second copy of the tree.
     let copies = if context.executors.client_count() > 0 { 2 } else { 1 };
-    let percent = context.status.live.current().limits.memory.percent;
-    check_headroom(2 * size * copies, context.status.live.memory(), percent)
+    let percent = context.server.live.current().limits.memory.percent;
+    check_headroom(2 * size * copies, context.server.live.memory(), percent)
 }
 
 /// Checks that this many more bytes may be used. With a percentage of 0, or an unknown memory limit, there is no bound.
@@ -113,31 +114,27 @@ fn check_headroom(needed: u64, memory: MemoryUse, percent: u8) -> Result<(), Rej
 
 fn replace(tree: Tree, context: &AdminContext) -> Result<Value, Rejection> {
     let max_buffer =
-        usize::try_from(context.status.live.current().settings.int(&keys::MAX_BUFFER)).unwrap_or(CHUNK_BYTES);
+        usize::try_from(context.server.live.current().settings.int(&keys::MAX_BUFFER)).unwrap_or(CHUNK_BYTES);
     let nodes = tree.node_count();
     let sessions = tree.session_count();
     let ephemerals = tree.ephemeral_count();
     let snapshot = tree.last_zxid();
     let nodes_digest = format!("{:016x}", tree.nodes_digest());
-    let mut session = InternalSession::open(&context.status.progress).map_err(nothing_replaced)?;
+    let mut session = InternalSession::open(&context.server.progress).map_err(nothing_replaced)?;
     let mut staging = Staging::begin(&mut session).map_err(nothing_replaced)?;
-    let (zxid, summary) = match staging.upload(tree, CHUNK_BYTES.min(max_buffer / 2)).map(|()| staging.commit()) {
-        Ok(Ok(summary)) => summary,
-        Ok(Err(lost @ InternalSessionError::Lost(_))) => {
+    if let Err(error) = staging.upload(tree, CHUNK_BYTES.min(max_buffer / 2)) {
+        return Err(abort(staging, error));
+    }
+    let (zxid, summary) = match staging.commit() {
+        Ok(committed) => committed,
+        Err(lost @ InternalSessionError::Lost(_)) => {
             let reason = format!(
                 "the outcome of the restore is unknown; check `srvr` and the znodes to see whether the state was \
                  replaced: {lost}"
             );
             return Err(Rejection::new(Status::INTERNAL_SERVER_ERROR, reason));
         }
-        Err(error) | Ok(Err(error)) => {
-            // Removes the chunks from the tree. If that fails, the next restore removes them.
-            let path = staging.path.clone();
-            if let Err(error) = staging.abort() {
-                warn!(path, %error, "cannot remove the temporary znodes of a failed restore");
-            }
-            return Err(nothing_replaced(error));
-        }
+        Err(error) => return Err(abort(staging, error)),
     };
     // The summary has the digest, and the numbers of sessions that were closed and that were brought back.
     let mut summary = summary.split(' ');
@@ -154,6 +151,15 @@ fn replace(tree: Tree, context: &AdminContext) -> Result<Value, Rejection> {
         "sessions_ended": number(),
         "sessions_back": number(),
     }))
+}
+
+/// Removes the chunks of a failed restore from the tree. If that fails, too, the next restore removes them.
+fn abort(staging: Staging<'_>, cause: InternalSessionError) -> Rejection {
+    let path = staging.path.clone();
+    if let Err(error) = staging.abort() {
+        warn!(path, %error, "cannot remove the temporary znodes of a failed restore");
+    }
+    nothing_replaced(cause)
 }
 
 fn nothing_replaced(reason: InternalSessionError) -> Rejection {

@@ -20,7 +20,9 @@ pub(super) struct Staging<'a> {
     session: &'a mut InternalSession,
     /// The node whose children are the chunks.
     pub(super) path: String,
+    /// Number of chunks sent so far, and so the index of the next one.
     chunks: usize,
+    /// Number of creates whose replies have not been read yet.
     in_flight: usize,
 }
 
@@ -104,7 +106,9 @@ fn remove(session: &mut InternalSession, path: &str) -> Result<(), InternalSessi
                 deny_clients(session, &path)?;
                 remaining.extend(session.children(&path)?.into_iter().map(|name| format!("{path}/{name}")));
             }
-            Ok(_) | Err(InternalSessionError::Rejected { code: Some(ErrorCode::NoNode), .. }) => drop(remaining.pop()),
+            Ok(_) | Err(InternalSessionError::Rejected { code: Some(ErrorCode::NoNode), .. }) => {
+                remaining.pop();
+            }
             Err(error) => return Err(error),
         }
     }
