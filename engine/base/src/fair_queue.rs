@@ -86,7 +86,7 @@ impl<G: Copy + Eq + Hash, M: Copy + Eq + Hash> FairQueue<G, M> {
         }
     }
 
-    /// Forgets all charges if no member waits: work that delayed nobody is held against nobody.
+    /// Forgets all charges if no member waits, since that work has delayed no other member.
     pub fn reset_if_idle(&mut self) {
         if self.is_empty() && !self.members.is_empty() {
             *self = FairQueue::with_credit(self.groups.credit);
@@ -101,6 +101,7 @@ impl<G: Copy + Eq + Hash, M: Copy + Eq + Hash> FairQueue<G, M> {
 /// Position in a level's queue: virtual time, then order of arrival.
 type Position = (Work, u64);
 
+/// The state of one group or member.
 #[derive(Clone, Copy, Debug, Default)]
 struct Account {
     /// Virtual time up to which work was received.
@@ -110,11 +111,13 @@ struct Account {
     waiting: Option<Position>,
 }
 
+/// One level of the queue: all groups, or the members of one group.
 #[derive(Debug)]
 struct Level<K> {
     /// Virtual time: the latest at which work was begun, plus half a member's share of newcomers' work since.
-    now: Work,
+    virtual_time: Work,
     credit: Work,
+    /// Number of pushes so far, which orders entries with the same virtual time.
     arrivals: u64,
     accounts: HashMap<K, Account>,
     waiting: BTreeMap<Position, K>,
@@ -123,7 +126,7 @@ struct Level<K> {
 impl<K> Level<K> {
     fn new(credit: Work) -> Level<K> {
         // A new account is further behind than its credit, like one that was idle.
-        Level { now: credit + 1, credit, arrivals: 0, accounts: HashMap::new(), waiting: BTreeMap::new() }
+        Level { virtual_time: credit + 1, credit, arrivals: 0, accounts: HashMap::new(), waiting: BTreeMap::new() }
     }
 }
 
@@ -131,8 +134,8 @@ impl<K: Copy + Eq + Hash> Level<K> {
     fn push(&mut self, key: K, credit: Work) {
         let account = self.accounts.entry(key).or_default();
         if account.waiting.is_none() {
-            account.is_newcomer |= account.served < self.now - credit;
-            account.served = account.served.max(self.now - credit);
+            account.is_newcomer |= account.served < self.virtual_time - credit;
+            account.served = account.served.max(self.virtual_time - credit);
             self.arrivals += 1;
             account.waiting = Some((account.served, self.arrivals));
             self.waiting.insert((account.served, self.arrivals), key);
@@ -141,20 +144,20 @@ impl<K: Copy + Eq + Hash> Level<K> {
 
     fn pop(&mut self) -> Option<K> {
         let ((start, _), key) = self.waiting.pop_first()?;
-        self.now = self.now.max(start);
+        self.virtual_time = self.virtual_time.max(start);
         self.accounts.get_mut(&key).expect("whoever waits has an account").waiting = None;
         Some(key)
     }
 
     fn charge(&mut self, key: K, work: Work) {
         let account = self.accounts.entry(key).or_default();
-        let start = account.served.max(self.now - self.credit);
+        let start = account.served.max(self.virtual_time - self.credit);
         if account.is_newcomer && self.waiting.last_key_value().is_some_and(|((last, _), _)| *last > start) {
             // With a whole share, newcomers that stay would never catch up, and light members would wait behind them.
-            self.now += work.div_ceil(2 * (self.waiting.len() as Work + 1));
+            self.virtual_time += work.div_ceil(2 * (self.waiting.len() as Work + 1));
         }
         account.served = start + work;
-        account.is_newcomer &= account.served < self.now;
+        account.is_newcomer &= account.served < self.virtual_time;
         if let Some(position) = &mut account.waiting {
             self.waiting.remove(position);
             position.0 = account.served;

@@ -35,11 +35,12 @@ const fn bucket(value: u64) -> usize {
         return value as usize;
     }
     let power = value.ilog2();
-    let part = (value >> (power - SUB_BUCKET_BITS)) as usize & (SUB_BUCKETS - 1);
-    let at = (power as usize - 1) * SUB_BUCKETS + part;
-    if at < BUCKETS { at } else { BUCKETS - 1 }
+    let sub_bucket = (value >> (power - SUB_BUCKET_BITS)) as usize & (SUB_BUCKETS - 1);
+    let index = (power as usize - 1) * SUB_BUCKETS + sub_bucket;
+    if index < BUCKETS { index } else { BUCKETS - 1 }
 }
 
+/// Returns the largest value of a bucket.
 #[inline]
 const fn upper_bound(bucket: usize) -> u64 {
     if bucket < SUB_BUCKETS {
@@ -55,6 +56,7 @@ impl Histogram {
         self.record_many(value, 1);
     }
 
+    /// Records a duration in nanoseconds.
     #[inline]
     pub fn record_time(&mut self, time: Duration) {
         self.record(nanos(time));
@@ -93,7 +95,7 @@ impl Histogram {
         if before.count > self.count || before.buckets.iter().zip(&self.buckets).any(|(then, now)| then > now) {
             return self.clone();
         }
-        let buckets = core::array::from_fn(|at| self.buckets[at] - before.buckets[at]);
+        let buckets = core::array::from_fn(|index| self.buckets[index] - before.buckets[index]);
         match self.count - before.count {
             0 => Histogram::default(),
             count => Histogram { buckets, count, sum: self.sum.saturating_sub(before.sum), ..*self },
@@ -135,20 +137,21 @@ impl Histogram {
         self.buckets[..bucket(value)].iter().sum()
     }
 
-    /// Returns a value that at least this part of all values (0 to 1) do not exceed; 0 if there is none.
-    pub fn quantile(&self, part: f64) -> u64 {
-        let rank = ((self.count as f64 * part).ceil() as u64).max(1);
-        let mut seen = 0;
-        for (at, times) in self.buckets.iter().enumerate() {
-            seen += times;
-            if seen >= rank {
-                return upper_bound(at).min(self.max);
+    /// Returns a value that at least this fraction of all values (0 to 1) do not exceed; 0 if there is none.
+    pub fn quantile(&self, fraction: f64) -> u64 {
+        let rank = ((self.count as f64 * fraction).ceil() as u64).max(1);
+        let mut cumulative = 0;
+        for (index, times) in self.buckets.iter().enumerate() {
+            cumulative += times;
+            if cumulative >= rank {
+                return upper_bound(index).min(self.max);
             }
         }
         self.max
     }
 }
 
+/// Converts a duration to nanoseconds, saturating.
 #[inline]
 pub fn nanos(time: Duration) -> u64 {
     u64::try_from(time.as_nanos()).unwrap_or(u64::MAX)
@@ -161,40 +164,43 @@ mod tests {
     #[test]
     fn buckets_follow_each_other_without_gap_or_overlap() {
         assert_eq!(bucket(0), 0);
-        for at in 0..BUCKETS - 1 {
-            assert_eq!((bucket(upper_bound(at)), bucket(upper_bound(at) + 1)), (at, at + 1));
+        for index in 0..BUCKETS - 1 {
+            assert_eq!((bucket(upper_bound(index)), bucket(upper_bound(index) + 1)), (index, index + 1));
         }
         assert_eq!(bucket(u64::MAX), BUCKETS - 1);
     }
 
     #[test]
     fn quantiles_are_at_most_a_quarter_too_large() {
-        let mut seen = Histogram::default();
-        (1..=1000).for_each(|value| seen.record(value * 1000));
-        for (part, exact) in [(0.5, 500_000), (0.95, 950_000), (0.99, 990_000), (1.0, 1_000_000)] {
-            let estimate = seen.quantile(part);
-            assert!(estimate >= exact && estimate as f64 <= exact as f64 * 1.25, "{part}: {estimate} for {exact}");
+        let mut histogram = Histogram::default();
+        (1..=1000).for_each(|value| histogram.record(value * 1000));
+        for (fraction, exact) in [(0.5, 500_000), (0.95, 950_000), (0.99, 990_000), (1.0, 1_000_000)] {
+            let estimate = histogram.quantile(fraction);
+            assert!(estimate >= exact && estimate as f64 <= exact as f64 * 1.25, "{fraction}: {estimate} for {exact}");
         }
-        assert_eq!((seen.count(), seen.min(), seen.max(), seen.mean()), (1000, 1000, 1_000_000, 500_500.0));
+        assert_eq!(
+            (histogram.count(), histogram.min(), histogram.max(), histogram.mean()),
+            (1000, 1000, 1_000_000, 500_500.0)
+        );
     }
 
     #[test]
     fn counts_below_powers_of_two_are_exact() {
-        let mut seen = Histogram::default();
-        [0, 1, 2, 3, 4, 7, 8, 1023, 1024, u64::MAX].into_iter().for_each(|value| seen.record(value));
-        let below = [0, 1, 2, 3, 10, 11, 40].map(|power| seen.below(1 << power));
+        let mut histogram = Histogram::default();
+        [0, 1, 2, 3, 4, 7, 8, 1023, 1024, u64::MAX].into_iter().for_each(|value| histogram.record(value));
+        let below = [0, 1, 2, 3, 10, 11, 40].map(|power| histogram.below(1 << power));
         assert_eq!(below, [1, 2, 4, 6, 8, 9, 9]);
     }
 
     #[test]
     fn since_gives_the_values_recorded_after_a_baseline() {
-        let mut seen = Histogram::default();
-        seen.record_many(1_000_000, 99);
-        let before = seen.clone();
-        seen.record_many(3, 7);
-        let latest = seen.since(&before);
+        let mut histogram = Histogram::default();
+        histogram.record_many(1_000_000, 99);
+        let before = histogram.clone();
+        histogram.record_many(3, 7);
+        let latest = histogram.since(&before);
         assert_eq!((latest.count(), latest.sum(), latest.quantile(0.99)), (7, 21, 3));
-        assert_eq!(seen.since(&seen).quantile(0.99), 0);
+        assert_eq!(histogram.since(&histogram).quantile(0.99), 0);
         let mut reset = Histogram::default();
         reset.record(5);
         assert_eq!(reset.since(&before), reset);
@@ -202,10 +208,10 @@ mod tests {
 
     #[test]
     fn the_sum_does_not_saturate() {
-        let mut seen = Histogram::default();
-        seen.record_many(1 << 40, 1 << 30);
-        seen.merge(&seen.clone());
-        assert_eq!((seen.sum(), seen.mean()), (1 << 71, (1_u64 << 40) as f64));
+        let mut histogram = Histogram::default();
+        histogram.record_many(1 << 40, 1 << 30);
+        histogram.merge(&histogram.clone());
+        assert_eq!((histogram.sum(), histogram.mean()), (1 << 71, (1_u64 << 40) as f64));
     }
 
     #[test]

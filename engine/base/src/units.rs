@@ -8,6 +8,7 @@ const TIB: usize = 4;
 /// Formats a size for a sentence, with a decimal only where it matters: `512 B`, `1.5 KiB`, `4 MiB`, `12 TiB`.
 pub fn bytes(count: u64) -> String {
     let (value, power) = scale(count as f64, 1024.0, TIB);
+    // A smaller fraction would be printed as ".0".
     let decimals = usize::from(value < 10.0 && power > 0 && value.fract() > 0.04);
     format!("{value:.decimals$} {}", UNITS[power])
 }

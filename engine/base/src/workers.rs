@@ -10,9 +10,9 @@ pub trait Workers: Sync {
     fn count(&self) -> usize;
     /// Returns when all tasks have run.
     fn run(&self, tasks: Vec<Task<'_>>);
-    /// Runs `own` in the calling thread, and `other` meanwhile or afterwards.
-    fn run_beside(&self, own: &mut dyn FnMut(), other: &mut (dyn FnMut() + Send)) {
-        own();
+    /// Runs `local` in the calling thread, and `other` meanwhile or afterwards.
+    fn run_beside(&self, local: &mut dyn FnMut(), other: &mut (dyn FnMut() + Send)) {
+        local();
         other();
     }
     /// Hints that all memory at these addresses is about to be written.
@@ -24,7 +24,8 @@ pub trait Workers: Sync {
 impl dyn Workers + '_ {
     /// Calls `work` for each item, and returns the results in the order of the items.
     pub fn map<T: Send, R: Send>(&self, items: impl IntoIterator<Item = T>, work: impl Fn(T) -> R + Sync) -> Vec<R> {
-        let (items, work): (Vec<T>, _) = (items.into_iter().collect(), &work);
+        let items: Vec<T> = items.into_iter().collect();
+        let work = &work;
         let mut results: Vec<Option<R>> = items.iter().map(|_| None).collect();
         let pairs = items.into_iter().zip(&mut results);
         self.run(pairs.map(|(item, result)| Box::new(move || *result = Some(work(item))) as Task<'_>).collect());

@@ -20,7 +20,7 @@ pub struct Readings {
     pub now: ids::Instant,
     /// The wall clock, in microseconds.
     pub wall_us: u64,
-    pub started: ids::Instant,
+    pub started_at: ids::Instant,
 }
 
 /// Readings of the monotonic clock, from an origin shortly before the start, and of the wall clock.
@@ -43,9 +43,10 @@ impl Clock {
 
     /// Reads all clocks, for the server's status.
     pub fn readings(&self) -> Readings {
-        Readings { now: ringkeeper_node::Clock::now(self), wall_us: self.wall_micros(), started: self.started() }
+        Readings { now: ringkeeper_node::Clock::now(self), wall_us: self.wall_micros(), started_at: START_INSTANT }
     }
 
+    /// Returns the instant at which this clock was started.
     pub fn started(&self) -> ids::Instant {
         START_INSTANT
     }
@@ -77,6 +78,7 @@ pub fn process_time() -> Duration {
     cpu_time(ClockId::ProcessCPUTime)
 }
 
+/// Returns zero if a sandbox denies the system call: a server can run without CPU times.
 fn cpu_time(clock: ClockId) -> Duration {
     clock_gettime_dynamic(DynamicClockId::Known(clock)).ok().and_then(|time| time.try_into().ok()).unwrap_or_default()
 }

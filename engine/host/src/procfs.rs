@@ -6,7 +6,7 @@ use std::fs;
 pub trait Files {
     /// Returns the text of a file without white space around it; `None` if it is missing, not readable or empty.
     fn text(&self, path: &str) -> Option<String>;
-    /// Returns the names in a directory, sorted.
+    /// Returns the names in a directory, sorted; none if it is missing or not readable.
     fn names(&self, dir: &str) -> Vec<String>;
     /// Resolves symbolic links; `None` if the path does not exist.
     fn resolve(&self, path: &str) -> Option<String>;

@@ -1,6 +1,6 @@
 //! The clients' part of an iteration, on an executor without the replica.
 
-use crate::progress::Progress;
+use crate::progress::StallDetector;
 use crate::published_tree::{HeldTree, PublishedTree, TreeRef};
 use crate::queues::{Queues, ToReplica, VersionedBatch};
 use crate::{Clock, ReplicaLoop};
@@ -17,6 +17,7 @@ use std::time::Duration;
 pub struct ClientLoop {
     /// Connections of this executor.
     pub frontend: Frontend,
+    /// Index among the client loops. That of its executor is one higher, because the replica's comes first.
     index: u8,
     queues: Arc<Queues>,
     published_tree: PublishedTree,
@@ -26,23 +27,26 @@ pub struct ClientLoop {
     batches: Vec<Arc<AppliedBatch>>,
     requests: Inbox,
     stall: ReplicaStall,
-    progress: Progress,
+    stall_detector: StallDetector,
 }
 
 /// Time for which the replica's loop has had no iteration, as far as this loop has been running to see it.
 #[derive(Default)]
 struct ReplicaStall {
+    /// The replica's count of iterations at `checked_at`.
     iterations: u64,
     checked_at: Instant,
-    length: Duration,
-    /// Arrivals that were counted at the last tick, and at the one before it.
-    arrivals: [u64; 2],
+    duration: Duration,
+    /// The latest arrival at the last tick.
+    arrival_at_last_tick: u64,
+    /// The latest arrival at the tick before that. It has had a whole tick to be processed.
+    due_arrival: u64,
 }
 
 impl ReplicaStall {
     /// Returns true if an arrival has waited for a whole tick. Reads must not wait for a stalled executor.
     fn is_overdue(&self, processed: u64) -> bool {
-        processed < self.arrivals[1]
+        processed < self.due_arrival
     }
 }
 
@@ -66,13 +70,13 @@ impl ClientLoop {
             batches: Vec::new(),
             requests: Inbox::new(),
             stall: ReplicaStall::default(),
-            progress: Progress::default(),
+            stall_detector: StallDetector::default(),
         }
     }
 
     /// Shows the replica that this loop is not hung.
-    pub(crate) fn note_progress(&mut self, now: Instant, clock: &dyn Clock) {
-        self.progress.begin_iteration(now, clock, &self.queues.deadlines[usize::from(self.index) + 1]);
+    pub(crate) fn record_progress(&mut self, now: Instant, clock: &dyn Clock) {
+        self.stall_detector.begin_iteration(now, clock, &self.queues.deadlines[usize::from(self.index) + 1]);
     }
 
     /// Runs its part of an iteration: delivers the replica's batches, and submits the requests that only the replica
@@ -80,7 +84,8 @@ impl ClientLoop {
     pub(crate) fn iterate(&mut self, now: Instant) {
         self.frontend.begin_iteration(now);
         // Read before the tree, which then shows their effects.
-        let processed = self.queues.commits.processed();
+        let processed = self.queues.arrivals.processed();
+        // If the replica is overdue, all reads are released.
         let released = if self.stall.is_overdue(processed) { u64::MAX } else { processed };
         let (frontend, tree) = self.catch_up();
         let tree_version = tree.version();
@@ -90,13 +95,14 @@ impl ClientLoop {
         self.queues.set_behind_with_events(self.index, self.frontend.is_behind_with_events());
         self.frontend.take_requests(&mut self.requests);
         if !self.requests.is_empty() {
-            self.queues.to_replica(ToReplica::Requests(self.requests.split_off()));
+            self.queues.send_to_replica(ToReplica::Requests(self.requests.split_off()));
         }
         if self.frontend.has_held_reads() {
-            self.queues.await_processed(self.index, processed);
+            self.queues.wake_when_processed(self.index, processed);
         }
-        let has_batches = self.queues.set_takes_all(self.index, self.frontend.is_woken_by_all_transactions());
-        // The replica decides whom to wake after it has published a batch. Until then, it still sees new interests.
+        let has_batches = self.queues.subscribe_to_all(self.index, self.frontend.is_woken_by_all_transactions());
+        // The replica may have published a batch before it could see the interests of this iteration, and so not have
+        // woken this loop. It will still see them for a batch that is not published yet.
         let is_published = || self.published_tree.read().version() > tree_version;
         if self.frontend.follows_all_transactions()
             && (has_batches || self.unpublished_batch.is_some())
@@ -106,13 +112,13 @@ impl ClientLoop {
         }
         let slow = self.frontend.take_slow();
         if !slow.is_empty() {
-            self.queues.to_replica(ToReplica::Slow(slow));
+            self.queues.send_to_replica(ToReplica::Slow(slow));
         }
     }
 
     /// Makes the next reads wait for the input that is in the sockets of the links now.
     pub fn await_link_input(&self) {
-        self.queues.commits.record_unread_arrival();
+        self.queues.arrivals.record_unread_arrival();
         self.queues.wake_links();
     }
 
@@ -126,29 +132,36 @@ impl ClientLoop {
     pub(crate) fn watch_replica(&mut self, now: Instant) {
         let before = &self.stall;
         let iterations = self.queues.iterations.load(Ordering::Relaxed);
-        let longer = before.length + now.since(before.checked_at).min(MAX_STALL_PER_TICK);
-        let length = if iterations == before.iterations { longer } else { Duration::ZERO };
-        let arrivals = [self.queues.commits.arrived(), before.arrivals[0]];
-        self.stall = ReplicaStall { iterations, checked_at: now, length, arrivals };
-        if length >= STALL_THRESHOLD {
-            self.frontend.replica_stalled(length);
+        let longer = before.duration + now.since(before.checked_at).min(MAX_STALL_PER_TICK);
+        let duration = if iterations == before.iterations { longer } else { Duration::ZERO };
+        self.stall = ReplicaStall {
+            iterations,
+            checked_at: now,
+            duration,
+            arrival_at_last_tick: self.queues.arrivals.latest(),
+            due_arrival: before.arrival_at_last_tick,
+        };
+        if duration >= STALL_THRESHOLD {
+            self.frontend.replica_stalled(duration);
         }
     }
 
     /// Returns the published tree, after everything that it shows was reported to the frontend.
     pub(crate) fn catch_up(&mut self) -> (&mut Frontend, TreeRef<'_>) {
         let ClientLoop { frontend, index, queues, published_tree, unpublished_batch, batches, stall, .. } = self;
-        let arrived = queues.commits.arrived();
-        let processed = queues.commits.processed();
+        let arrived = queues.arrivals.latest();
+        let processed = queues.arrivals.processed();
         let must_hold = arrived > processed && !stall.is_overdue(processed);
         frontend.hold_reads(must_hold.then_some(arrived));
         let copy = published_tree.read();
         let tree_version = copy.version();
         let tree = TreeRef::Published(copy);
-        while let Some((number, batch)) = unpublished_batch.take().or_else(|| queues.next_batch(*index)) {
-            if number > tree_version {
+        while let Some(VersionedBatch { version, batch }) =
+            unpublished_batch.take().or_else(|| queues.next_batch(*index))
+        {
+            if version > tree_version {
                 // The replica is between handing out and publishing; it wakes this executor after that, if need be.
-                *unpublished_batch = Some((number, batch));
+                *unpublished_batch = Some(VersionedBatch { version, batch });
                 break;
             }
             batches.push(batch);
@@ -187,7 +200,7 @@ mod tests {
             batches: Vec::new(),
             requests,
             stall,
-            progress: Progress::default(),
+            stall_detector: StallDetector::default(),
         };
         let conn = clients.frontend.open(Instant(0), "127.0.0.1:1".parse().expect("an address"));
         let (timeout_ms, mut bytes) = (6_000, Vec::new());
@@ -232,13 +245,13 @@ mod tests {
             batches: Vec::new(),
             requests,
             stall: ReplicaStall::default(),
-            progress: Progress::default(),
+            stall_detector: StallDetector::default(),
         };
         let conn = clients.frontend.open(Instant(1), "127.0.0.1:1".parse().expect("an address"));
         let mut batch = Outbox::default();
         batch.answer(&Tree::new(), trees.read().last_zxid(), Answer::Close { conn });
         drop(trees.write().expect("equal copies"));
-        queues.distribute(&(1, Arc::new(batch.take().expect("an answer"))), || {
+        queues.distribute(&VersionedBatch { version: 1, batch: Arc::new(batch.take().expect("an answer")) }, || {
             clients.iterate(Instant(2));
             assert!(clients.frontend.next_output().is_none(), "it is too early");
             trees.publisher().publish(Changes { replacement: Some(Box::new(Tree::new())), transactions: None });

@@ -1,9 +1,9 @@
-//! Monitoring counters of the replica, its log, its role and its learners. They are plain numbers, as
-//! atomic ones would cost every request something: monitoring asks each executor for its own.
+//! Collects the statistics of the replica, its log, its role and its learners. They are plain numbers, because atomics
+//! would slow down every request: monitoring queries the replica's executor for a copy.
 
 use crate::ReplicaIo;
-use crate::role_log::{RoleMeasures, SyncCounts};
-use crate::write_stages::{StageMeasures, Stages};
+use crate::role_log::{RoleStats, SyncCounts};
+use crate::write_stages::{StageStats, Stages};
 use ringkeeper_core::frontend::SlowRequest;
 use ringkeeper_core::histogram::Histogram;
 use ringkeeper_core::ids::{Instant, ServerId, Zxid};
@@ -15,13 +15,15 @@ use std::time::Duration;
 
 /// Counters since start or the last reset.
 #[derive(Clone, Debug, Default)]
-pub struct ReplicaIoMeasures {
+pub struct ReplicaIoStats {
+    /// Counters of requests, transactions and sessions.
     pub replica: ReplicaMeasures,
     /// Durations of the stages of writes.
-    pub stages: StageMeasures,
+    pub stages: StageStats,
+    /// Latencies and sizes of the transaction log's writes.
     pub log: LogMeasures,
     /// Changes of this server's role in the ensemble.
-    pub role: RoleMeasures,
+    pub role: RoleStats,
     /// Durations of the snapshots that were taken, in nanoseconds.
     pub snapshots: Histogram,
     /// Snapshots that could not be taken.
@@ -30,7 +32,7 @@ pub struct ReplicaIoMeasures {
     pub learner_syncs: SyncCounts,
     /// Gaps in the heartbeats of each server that has had one.
     pub heartbeat_gaps: BTreeMap<ServerId, u64>,
-    /// Time that writes wait for the log's disk.
+    /// Time that writes currently wait for the log's disk. A reset does not affect it.
     pub log_lag: Duration,
 }
 
@@ -47,15 +49,15 @@ pub struct Learner {
 
 impl ReplicaIo {
     /// Returns all counters.
-    pub fn measures(&self) -> ReplicaIoMeasures {
-        ReplicaIoMeasures {
+    pub fn stats(&self) -> ReplicaIoStats {
+        ReplicaIoStats {
             replica: self.replica.measures().clone(),
-            stages: self.timeline.measures().clone(),
+            stages: self.timeline.stats().clone(),
             log: self.log.as_ref().map(|log| log.measures().clone()).unwrap_or_default(),
-            role: RoleMeasures { change: self.leader_change(), ..self.role_log.measures.clone() },
+            role: RoleStats { leader_change: self.leader_change(), ..self.role_log.stats.clone() },
             snapshots: self.snapshot_times.clone(),
             snapshot_failures: self.snapshot_failures,
-            learner_syncs: self.role_log.counts,
+            learner_syncs: self.role_log.learner_syncs,
             heartbeat_gaps: self.slowness.gaps.clone(),
             log_lag: self.replica.log_lag(),
         }
@@ -63,7 +65,7 @@ impl ReplicaIo {
 
     /// Returns the last change of leaders; `None` if this server has no links to others.
     fn leader_change(&self) -> Option<LeaderChange> {
-        self.peers.as_ref().and_then(|_| self.replica.leader_change())
+        if self.peers.is_some() { self.replica.leader_change() } else { None }
     }
 
     /// Returns the number of snapshots that could not be taken.
@@ -71,29 +73,21 @@ impl ReplicaIo {
         self.snapshot_failures
     }
 
-    /// Leaves a stall of the event loop out of the measured time of the log's writes in flight. Call it before the
-    /// iteration that follows the stall.
-    pub fn discount_stall(&mut self, stall: Duration) {
-        if let Some(log) = &mut self.log {
-            log.discount_stall(stall);
-        }
-    }
-
     /// Resets the counters.
-    pub fn reset_measures(&mut self) {
+    pub fn reset_stats(&mut self) {
         self.replica.reset_measures();
-        self.timeline.reset_measures();
+        self.timeline.reset_stats();
         if let Some(log) = &mut self.log {
             log.reset_measures();
         }
-        self.role_log.measures = RoleMeasures { since: self.role_log.measures.since, ..RoleMeasures::default() };
-        self.role_log.counts = SyncCounts::default();
+        self.role_log.stats = RoleStats { began_at: self.role_log.stats.began_at, ..RoleStats::default() };
+        self.role_log.learner_syncs = SyncCounts::default();
         self.slowness.gaps.clear();
         self.snapshot_times = Histogram::default();
         self.snapshot_failures = 0;
     }
 
-    /// Returns the servers that follow this one, while it leads.
+    /// Returns the servers that follow this one, while it leads. `proposed` is the last zxid that it has proposed.
     pub fn learners(&self, now: Instant, proposed: Zxid) -> Vec<Learner> {
         let learner = |status: LearnerStatus| {
             let lag_transactions = count_unacknowledged(status.acked, proposed);
@@ -103,7 +97,7 @@ impl ReplicaIo {
         self.replica.learners().into_iter().map(learner).collect()
     }
 
-    /// Returns the stages of a slow request, if it became a transaction that is remembered.
+    /// Returns the stages of a slow request; `None` if it created no transaction, or its times are no longer retained.
     pub fn stages_of(&self, slow: &SlowRequest) -> Option<Stages> {
         self.timeline.stages(slow.zxid?, slow.received, slow.answered)
     }
@@ -112,10 +106,7 @@ impl ReplicaIo {
 /// Returns the number of transactions between the last acknowledged one and the last proposed one. If the former is of
 /// an earlier epoch, the number that followed it there is unknown: only those of the current epoch count.
 fn count_unacknowledged(acked: Zxid, proposed: Zxid) -> u64 {
-    match acked.epoch() == proposed.epoch() {
-        true => proposed.0.saturating_sub(acked.0),
-        false => u64::from(proposed.counter()),
-    }
+    if acked.epoch() == proposed.epoch() { proposed.0.saturating_sub(acked.0) } else { u64::from(proposed.counter()) }
 }
 
 #[cfg(test)]

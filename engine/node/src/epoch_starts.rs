@@ -16,39 +16,42 @@ use std::time::Duration;
 
 const FILE_NAME: &str = "epoch-starts";
 const TEMP_FILE_NAME: &str = "epoch-starts.tmp";
-const FORMAT: u64 = 1;
+const FORMAT_VERSION: u64 = 1;
 const WORD_BYTES: usize = size_of::<u64>();
 /// Interval at which the file is brought up to date without a new snapshot: a learner inherits its leader's
 /// fingerprints.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
+/// Content of the file. It is one block of rows of three little-endian words: a header (version, ensemble ID, count),
+/// and a row for each fingerprint. The block ends with a CRC-32C.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 struct Record {
-    ensemble: u64,
+    ensemble_id: u64,
     starts: Vec<Fingerprint>,
 }
 
 impl Record {
     fn encode(&self) -> Vec<u8> {
         let starts = self.starts.iter().flat_map(|start| [start.prev.0, start.zxid.0, start.origin]);
-        let words = [FORMAT, self.ensemble, self.starts.len() as u64].into_iter().chain(starts);
+        let words = [FORMAT_VERSION, self.ensemble_id, self.starts.len() as u64].into_iter().chain(starts);
         let mut block: Vec<u8> = words.flat_map(u64::to_le_bytes).collect();
         block.resize(BLOCK - size_of::<u32>(), 0);
         block.extend(crc32c(&block).to_le_bytes());
         block
     }
 
+    /// Returns `None` if the block is corrupt or has another version.
     fn decode(block: &[u8; BLOCK]) -> Option<Record> {
         let (content, _) = block.split_last_chunk().filter(|(content, crc)| crc32c(content).to_le_bytes() == **crc)?;
         let mut rows =
             content.chunks_exact(3 * WORD_BYTES).map(|row| [0, WORD_BYTES, 2 * WORD_BYTES].map(|at| u64_at(row, at)));
-        let [FORMAT, ensemble, count] = rows.next()? else { return None };
+        let [FORMAT_VERSION, ensemble_id, count] = rows.next()? else { return None };
         let starts = rows.take(count as usize).map(|[prev, zxid, origin]| Fingerprint {
             prev: Zxid(prev),
             zxid: Zxid(zxid),
             origin,
         });
-        Some(Record { ensemble, starts: starts.collect() })
+        Some(Record { ensemble_id, starts: starts.collect() })
     }
 
     fn write(&self, disk: &dyn Disk) -> io::Result<()> {
@@ -58,11 +61,12 @@ impl Record {
 
 /// Returns the stored fingerprints through the snapshot that a start has loaded. The file may be a leftover of other
 /// data.
-pub(crate) fn load(disk: &dyn Disk, ensemble: u64, snapshot: Zxid) -> impl Iterator<Item = Fingerprint> + use<> {
+pub(crate) fn load(disk: &dyn Disk, ensemble_id: u64, snapshot: Zxid) -> impl Iterator<Item = Fingerprint> + use<> {
     let mut block = [0; BLOCK];
+    // The file is optional, so one that is missing or unreadable counts as empty.
     let record =
         disk.open(FILE_NAME).and_then(|file| file.read_at(0, &mut block)).ok().and_then(|_| Record::decode(&block));
-    let starts = record.filter(|record| record.ensemble == ensemble).unwrap_or_default().starts;
+    let starts = record.filter(|record| record.ensemble_id == ensemble_id).unwrap_or_default().starts;
     starts.into_iter().filter(move |start| start.zxid <= snapshot)
 }
 
@@ -78,9 +82,10 @@ pub(crate) struct EpochStarts {
 }
 
 impl ReplicaIo {
+    /// Rewrites the file in the background if its content is out of date.
     pub(crate) fn store_epoch_starts(&mut self) {
         inject_bug!(self.replica.defects(), EpochStartsNotStored => return);
-        // The log releases nothing for a snapshot before that is complete.
+        // A running snapshot counts already, because the log may be purged as soon as it is complete.
         let Some(snapshot) = self.snapshot.as_ref().map(LocalSnapshot::zxid).or(self.newest_snapshot()) else { return };
         let file = &mut self.epoch_starts;
         if file.checked_snapshot == snapshot && self.now.since(file.checked_at) < CHECK_INTERVAL {
@@ -97,7 +102,7 @@ impl ReplicaIo {
         file.checked_at = self.now;
         file.checked_snapshot = snapshot;
         let record =
-            Record { ensemble: self.replica.ensemble_id(), starts: self.replica.epoch_starts(snapshot).to_vec() };
+            Record { ensemble_id: self.replica.ensemble_id(), starts: self.replica.epoch_starts(snapshot).to_vec() };
         if file.stored.as_ref() != Some(&record) && !self.replica.is_quarantined() {
             file.stored = Some(record.clone());
             let disk = self.log().data_dir();
@@ -114,9 +119,9 @@ mod tests {
     #[test]
     fn only_intact_fingerprints_of_the_loaded_data_are_used() {
         let (disk, start) = (SimDisk::new(1), |n| Fingerprint { prev: Zxid(n - 1), zxid: Zxid(n), origin: !n });
-        let loaded = |ensemble, snapshot| load(&disk, ensemble, Zxid(snapshot)).collect::<Vec<_>>();
+        let loaded = |ensemble_id, snapshot| load(&disk, ensemble_id, Zxid(snapshot)).collect::<Vec<_>>();
         assert_eq!(loaded(7, 9), []);
-        Record { ensemble: 7, starts: vec![start(3), start(9)] }.write(&disk).unwrap();
+        Record { ensemble_id: 7, starts: vec![start(3), start(9)] }.write(&disk).unwrap();
         assert_eq!(loaded(7, 9), [start(3), start(9)]);
         assert_eq!(loaded(7, 8), [start(3)]);
         assert_eq!(loaded(5, 9), []);

@@ -48,7 +48,7 @@ impl EventLoop {
             }
             EventLoop::Replica(replica) => replica.iterate(now, clock, None),
             EventLoop::Clients(clients) => {
-                clients.note_progress(now, clock);
+                clients.record_progress(now, clock);
                 clients.iterate(now);
                 Ok(())
             }

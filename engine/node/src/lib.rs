@@ -5,15 +5,15 @@
 //!
 //! There are two loops. [`ReplicaLoop`] does the ordered work: the replica, its log, the tree that it writes, the links
 //! to other servers. [`ClientLoop`] does the rest: connections, reads, watches, replies. An executor drives an
-//! [`EventLoop`]: both loops, or one of them, with [`Queues`] between the two; a [`LinkLoop`] can take the
-//! links off the replica's executor. The server's executors do that, and so
-//! does the simulator, which drives whole ensembles on simulated networks, disks and clocks. Results of the simulator
-//! hold for the server, since this crate cannot tell which of them drives it.
+//! [`EventLoop`]: both loops, or one of them, with [`Queues`] between the two. A [`LinkLoop`] can take the links off
+//! the replica's executor.
+//!
+//! The simulator drives the same loops on simulated networks, disks and clocks, so its results hold for the server.
 
 #![forbid(unsafe_code)]
 
+mod arrivals;
 mod client_loop;
-mod commits;
 mod counters;
 mod epoch_starts;
 mod event_loop;
@@ -39,7 +39,7 @@ mod watchdog;
 mod write_stages;
 
 pub use client_loop::ClientLoop;
-pub use counters::{Learner, ReplicaIoMeasures};
+pub use counters::{Learner, ReplicaIoStats};
 pub use event_loop::{Clock, EventLoop};
 pub use link_loop::{LinkLoop, LinkQueues, QueuedLinks};
 pub use local_snapshot::verify_state;
@@ -51,6 +51,6 @@ pub use recovery::{OnCorruption, Recovered, recover, recover_for_ensemble, recov
 pub use replica_io::{Halted, ReplicaIo};
 pub use replica_loop::ReplicaLoop;
 pub use ringkeeper_txnlog::space::DiskUse;
-pub use role_log::{RoleMeasures, SyncCounts};
+pub use role_log::{RoleStats, SyncCounts};
 pub use watchdog::{BusyPeriod, HUNG_AFTER, Watchdog, WatchdogAction, restore_time};
-pub use write_stages::{StageMeasures, Stages};
+pub use write_stages::{StageStats, Stages};

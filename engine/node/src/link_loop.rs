@@ -7,7 +7,7 @@
 //! - After the replica has ended a link, it gets no more messages from it.
 
 use crate::PeerLinks;
-use crate::commits::may_commit;
+use crate::arrivals::may_commit;
 use crate::queues::{Queues, REPLICA};
 use crossbeam::queue::SegQueue;
 use ringkeeper_core::ids::ServerId;
@@ -44,10 +44,13 @@ enum LinkCommand {
 /// The queues between the two executors.
 pub struct LinkQueues {
     commands: SegQueue<Vec<Command>>,
-    /// Inputs of the replica, with their bytes.
+    /// Batches of inputs for the replica, each with its size in bytes.
     inputs: SegQueue<(Vec<Input>, usize)>,
+    /// Total size of `inputs`. It only steers backpressure, so relaxed accesses suffice.
     input_bytes: AtomicUsize,
+    /// The last result of [`PeerLinks::contradictions`].
     contradictions: Mutex<Vec<String>>,
+    /// The last result of [`PeerLinks::clock_correction`], in milliseconds.
     clock_correction: AtomicI64,
     executors: Arc<Queues>,
 }
@@ -77,13 +80,13 @@ impl LinkQueues {
 struct LinkNumbers(BTreeMap<ServerId, u64>);
 
 impl LinkNumbers {
-    fn count(&mut self, input: &Input) {
+    fn observe(&mut self, input: &Input) {
         if let Input::LinkUp(peer) = input {
             *self.0.entry(*peer).or_default() += 1;
         }
     }
 
-    fn of(&self, peer: ServerId) -> u64 {
+    fn current(&self, peer: ServerId) -> u64 {
         self.0.get(&peer).copied().unwrap_or(0)
     }
 }
@@ -102,16 +105,16 @@ impl LinkLoop {
 
     /// Passes on what the links have received, and sends the replica's messages. It is due when either has happened.
     pub fn iterate(&mut self) {
-        let unread = self.queues.executors.commits.unread();
-        if unread.is_some() {
+        let pending_read = self.queues.executors.arrivals.pending_link_read();
+        if pending_read.is_some() {
             self.links.receive_now();
         }
         // This comes before the commands: the numbers must include every link that has come up.
         let has_inputs = self.pass_inputs();
-        if let Some(arrivals) = unread {
-            self.queues.executors.commits.set_read(arrivals);
+        if let Some(through) = pending_read {
+            self.queues.executors.arrivals.finish_link_read(through);
         }
-        if has_inputs || unread.is_some() {
+        if has_inputs || pending_read.is_some() {
             self.queues.executors.wake(REPLICA);
         }
         for _ in 0..self.queues.commands.len() {
@@ -134,20 +137,20 @@ impl LinkLoop {
         if inputs.is_empty() {
             return false;
         }
-        inputs.iter().for_each(|input| self.numbers.count(input));
-        let bytes = inputs.iter().map(memory_of).sum();
+        inputs.iter().for_each(|input| self.numbers.observe(input));
+        let bytes = inputs.iter().map(approximate_size).sum();
         let may_commit = inputs.iter().any(may_commit);
         self.queues.input_bytes.fetch_add(bytes, Ordering::Relaxed);
         self.queues.inputs.push((inputs, bytes));
         if may_commit {
-            self.queues.executors.commits.record_arrival();
+            self.queues.executors.arrivals.record_arrival();
         }
         true
     }
 
     fn run(&self, command: Command) {
         match command {
-            Command::Link(peer, number, _) if number != self.numbers.of(peer) => {}
+            Command::Link(peer, number, _) if number != self.numbers.current(peer) => {}
             Command::Link(peer, _, LinkCommand::Send(message)) => self.links.send(peer, &message),
             Command::Link(peer, _, LinkCommand::Unlink) => self.links.unlink(peer),
             Command::Link(peer, _, LinkCommand::Reject) => self.links.reject(peer),
@@ -161,7 +164,7 @@ impl LinkLoop {
     }
 }
 
-fn memory_of(input: &Input) -> usize {
+fn approximate_size(input: &Input) -> usize {
     size_of::<Input>()
         + match input {
             Input::Message(_, Message::Propose { batch, .. }) => batch.as_bytes().len(),
@@ -195,7 +198,7 @@ impl QueuedLinks {
     }
 
     fn push_for_link(&self, peer: ServerId, command: LinkCommand) {
-        self.push(Command::Link(peer, self.numbers.borrow().of(peer), command));
+        self.push(Command::Link(peer, self.numbers.borrow().current(peer), command));
     }
 }
 
@@ -208,7 +211,7 @@ impl PeerLinks for QueuedLinks {
             let Some((arrived, bytes)) = self.queues.inputs.pop() else { break };
             self.queues.input_bytes.fetch_sub(bytes, Ordering::Relaxed);
             for input in arrived {
-                numbers.count(&input);
+                numbers.observe(&input);
                 match &input {
                     Input::Message(peer, _) if ended.contains(peer) => continue,
                     Input::LinkUp(peer) | Input::LinkDown(peer) => _ = ended.remove(peer),

@@ -8,24 +8,25 @@ use ringkeeper_core::replica::Input;
 use ringkeeper_core::tree::{Tree, Verifier};
 use ringkeeper_txnlog::error::OpenError;
 use ringkeeper_txnlog::snapshot::{Chunk, Origin, SnapshotHead, SnapshotReader};
-use ringkeeper_txnlog::space::DiskUse;
 use std::time::Duration;
 
 /// Time limit of a slice, which delays every reply of the next iteration.
 const SLICE_TIME: Duration = Duration::from_micros(200);
 /// Nodes in the first slice, and bounds to which slices shrink or grow.
-const SLICE_NODES: usize = 256;
-const SLICE_NODES_MIN: usize = 32;
-const SLICE_NODES_MAX: usize = 4096;
+const INITIAL_SLICE_NODES: usize = 256;
+const MIN_SLICE_NODES: usize = 32;
+const MAX_SLICE_NODES: usize = 4096;
 
 /// Snapshot that is being taken.
 #[derive(Debug)]
 pub(crate) struct LocalSnapshot {
     began_at: Instant,
+    /// Number of znodes in the next slice.
     slice_nodes: usize,
     longest_slice: Duration,
     bytes: u64,
     head: SnapshotHead,
+    /// True once the last slice was passed to the log.
     is_tree_walked: bool,
     /// Index of the copy of the tree that is walked.
     copy: usize,
@@ -62,17 +63,17 @@ impl ReplicaIo {
         if let Err(error) = self.log().begin_snapshot(head, Origin::Local) {
             tracing::error!(zxid = %head.zxid, %error, "cannot start a snapshot");
             self.snapshot_failures += 1;
-            self.snapshot_failed_for_learners();
+            self.disconnect_waiting_learners();
             tree.snapshot_abort();
             self.inputs.push(Input::SnapshotEnded);
             return;
         }
         // This snapshot also satisfies a pending request.
-        self.snapshot_wanted = false;
+        self.is_snapshot_requested = false;
         tracing::debug!(zxid = %head.zxid, nodes = head.nodes, "snapshot started");
         self.snapshot = Some(LocalSnapshot {
             began_at: clock.now(),
-            slice_nodes: SLICE_NODES,
+            slice_nodes: INITIAL_SLICE_NODES,
             longest_slice: Duration::ZERO,
             bytes: 0,
             head,
@@ -88,7 +89,7 @@ impl ReplicaIo {
 
     /// Requests a snapshot, which begins as soon as none is running.
     pub fn request_snapshot(&mut self) {
-        self.snapshot_wanted = true;
+        self.is_snapshot_requested = true;
     }
 
     /// Returns the zxid of the newest snapshot on disk.
@@ -96,40 +97,32 @@ impl ReplicaIo {
         self.log.as_ref().and_then(ringkeeper_txnlog::Log::newest_snapshot)
     }
 
-    /// Returns the transaction after which the log on disk begins.
-    pub fn log_base(&self) -> Zxid {
-        self.log.as_ref().and_then(ringkeeper_txnlog::Log::reaches_back_to).unwrap_or_default()
-    }
-
-    /// Returns the disks of the log and of the snapshots, as last measured.
-    pub fn disks(&self) -> [Option<DiskUse>; 2] {
-        self.log.as_ref().map(ringkeeper_txnlog::Log::disks).unwrap_or_default()
-    }
-
-    pub(crate) fn begin_wanted_snapshot(&mut self, tree: &mut Tree, copy: usize, clock: &dyn Clock) {
+    /// Begins the requested snapshot unless another is in progress. Drops the request if the newest snapshot is up to
+    /// date, or if this server's data is suspect.
+    pub(crate) fn begin_requested_snapshot(&mut self, tree: &mut Tree, copy: usize, clock: &dyn Clock) {
         if self.newest_snapshot() == Some(tree.last_zxid()) || self.replica.is_suspect() {
-            self.snapshot_wanted = false;
+            self.is_snapshot_requested = false;
         } else if !self.log().snapshot_under_way() && tree.snapshot_running().is_none() && self.install.is_none() {
-            self.snapshot_wanted = false;
+            self.is_snapshot_requested = false;
             self.replica.snapshot_begun();
             self.begin_snapshot(tree, copy, clock);
         }
     }
 
-    /// Takes the next slice if the writing thread has room for it. Otherwise the thread requests another iteration when
-    /// it has.
+    /// Takes the next slice if the writing thread can accept it. Otherwise the thread requests another iteration when
+    /// it can.
     pub(crate) fn continue_snapshot(&mut self, tree: &mut Tree, clock: &dyn Clock) {
-        let Some(progress) = self.snapshot.as_mut().filter(|progress| !progress.is_tree_walked) else { return };
+        let Some(snapshot) = self.snapshot.as_mut().filter(|snapshot| !snapshot.is_tree_walked) else { return };
         let log = self.log.as_mut().expect("iterations end before the log is closed");
         if !log.snapshot_wants_more() {
             return;
         }
-        let began = clock.now();
+        let began_at = clock.now();
         let mut bytes = log.snapshot_buffer();
-        let last = tree.snapshot_slice(progress.slice_nodes, &mut bytes);
-        progress.record_slice(clock.now().since(began), bytes.len());
-        progress.is_tree_walked = last;
-        log.snapshot_chunk(Chunk::State(bytes), last);
+        let is_last = tree.snapshot_slice(snapshot.slice_nodes, &mut bytes);
+        snapshot.record_slice(clock.now().since(began_at), bytes.len());
+        snapshot.is_tree_walked = is_last;
+        log.snapshot_chunk(Chunk::State(bytes), is_last);
     }
 
     /// Aborts the walk of a failed or cancelled snapshot, if it is on this copy of the tree.
@@ -140,27 +133,27 @@ impl ReplicaIo {
     }
 
     /// Finishes the running snapshot, which is durable or has failed (then the log still has everything).
-    pub(crate) fn snapshot_ended(&mut self, now: Instant, failure: Option<&str>) {
-        let Some(progress) = self.snapshot.take() else { return };
-        let took = now.since(progress.began_at);
-        let zxid = progress.head.zxid;
+    pub(crate) fn on_snapshot_ended(&mut self, now: Instant, failure: Option<&str>) {
+        let Some(snapshot) = self.snapshot.take() else { return };
+        let took = now.since(snapshot.began_at);
+        let zxid = snapshot.head.zxid;
         let ms = took.as_millis() as u64;
         match failure {
             None => {
                 self.snapshot_times.record_time(took);
-                let longest_slice_us = progress.longest_slice.as_micros() as u64;
-                let (nodes, bytes) = (progress.head.nodes, progress.bytes);
+                let longest_slice_us = snapshot.longest_slice.as_micros() as u64;
+                let (nodes, bytes) = (snapshot.head.nodes, snapshot.bytes);
                 tracing::info!(%zxid, nodes, bytes, ms, longest_slice_us, "snapshot taken");
             }
             Some(_) if self.install.is_some() => tracing::info!(%zxid, "snapshot cancelled: the leader's replaces it"),
             Some(reason) => {
                 self.snapshot_failures += 1;
-                self.snapshot_failed_for_learners();
+                self.disconnect_waiting_learners();
                 tracing::error!(%zxid, ms, reason, "snapshot failed; its transactions remain in the transaction log")
             }
         }
-        if !progress.is_tree_walked {
-            self.abandoned_walks.insert(progress.copy);
+        if !snapshot.is_tree_walked {
+            self.abandoned_walks.insert(snapshot.copy);
         }
     }
 }
@@ -175,6 +168,6 @@ impl LocalSnapshot {
         self.longest_slice = self.longest_slice.max(took);
         self.bytes += bytes as u64;
         let nodes = if took > SLICE_TIME { self.slice_nodes / 2 } else { self.slice_nodes + self.slice_nodes / 8 };
-        self.slice_nodes = nodes.clamp(SLICE_NODES_MIN, SLICE_NODES_MAX);
+        self.slice_nodes = nodes.clamp(MIN_SLICE_NODES, MAX_SLICE_NODES);
     }
 }

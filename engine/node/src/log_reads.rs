@@ -16,8 +16,8 @@ const ALWAYS_READ_BLOCKS: u64 = 256;
 #[derive(Default)]
 pub(crate) struct LogReads(BTreeMap<ServerId, LearnerReads>);
 
-/// Reads for one learner, one at a time: requests of a learner from an earlier epoch must not pile up before a slow
-/// disk.
+/// Reads for one learner. Only one is in flight, so that a learner that keeps reconnecting cannot queue up work for a
+/// slow disk.
 #[derive(Default)]
 struct LearnerReads {
     /// Position at which the last read ended.
@@ -38,8 +38,8 @@ impl ReplicaIo {
     /// Begins to read the log, unless sending a full snapshot is clearly cheaper. An existing snapshot is always
     /// cheaper for an empty learner, which has nothing to discard.
     pub(crate) fn read_log(&mut self, read: LogRead, tree: &Tree) {
-        let is_empty = read.after == Zxid::ZERO && self.newest_snapshot() > Some(Zxid::ZERO);
-        if read.first && is_empty {
+        let prefers_snapshot = read.after == Zxid::ZERO && self.newest_snapshot() > Some(Zxid::ZERO);
+        if read.first && prefers_snapshot {
             return self.inputs.push(Input::LogRead(read, LogOutcome::TooExpensive(None)));
         }
         let is_too_expensive = read.first && self.is_log_too_long(read.after, tree);
@@ -68,6 +68,7 @@ impl ReplicaIo {
         self.can_take_snapshots() && self.log().bytes_behind(after) > always_read_bytes.max(tree.approximate_memory())
     }
 
+    /// Passes the outcome of a read to the replica, and starts the learner's next read.
     pub(crate) fn on_log_read(&mut self, ticket: ReadTicket, outcome: ReadOutcome) {
         let has_ticket =
             |reads: &&mut LearnerReads| reads.in_flight.as_ref().is_some_and(|(pending, _)| *pending == ticket);

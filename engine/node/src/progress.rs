@@ -13,7 +13,7 @@ use std::time::Duration;
 const WORK_FACTOR: u32 = 5;
 /// Time between two iterations that counts as work even without CPU time: an idle loop waits for a tick, which may be
 /// late. So a series of stalls below 200 ms is tolerated, as failure detection tolerates such pauses.
-const USUAL_GAP: Duration = Duration::from_millis(40);
+const IDLE_ALLOWANCE: Duration = Duration::from_millis(40);
 /// Minimum time between two updates, since reading the CPU time is a system call.
 const UPDATE_INTERVAL: Duration = Duration::from_millis(10);
 
@@ -37,14 +37,14 @@ impl Deadline {
 
 /// The debt of one event loop.
 #[derive(Debug, Default)]
-pub(crate) struct Progress {
+pub(crate) struct StallDetector {
     /// Time of the last update, and the thread's CPU time then.
     last_update: Option<(Instant, Duration)>,
     debt: Duration,
     is_stalling: bool,
 }
 
-impl Progress {
+impl StallDetector {
     /// Notes that an iteration begins, and moves the loop's deadline.
     pub(crate) fn begin_iteration(&mut self, now: Instant, clock: &dyn Clock, deadline: &Deadline) {
         if self.last_update.is_some_and(|(at, _)| now.since(at) < UPDATE_INTERVAL) {
@@ -53,11 +53,12 @@ impl Progress {
         let cpu_time = clock.cpu_time();
         let (before, cpu_before) = self.last_update.replace((now, cpu_time)).unwrap_or((now, cpu_time));
         let elapsed = now.since(before);
-        let work = cpu_time.saturating_sub(cpu_before).max(USUAL_GAP).min(elapsed);
+        let work = cpu_time.saturating_sub(cpu_before).max(IDLE_ALLOWANCE).min(elapsed);
         self.debt = (self.debt + elapsed).saturating_sub(work * WORK_FACTOR);
         self.is_stalling = self.debt >= HUNG_AFTER || self.is_stalling && !self.debt.is_zero();
         self.debt = self.debt.min(HUNG_AFTER);
-        // The work of the current iteration is not known yet, so it has the whole time whatever the debt.
+        // The deadline of a stalling loop has always passed. Any other loop gets the full time, whatever its debt,
+        // because the work of the current iteration is not known yet.
         let at = if self.is_stalling { Instant(0) } else { now.plus(HUNG_AFTER) };
         deadline.0.store(at.0, Ordering::Relaxed);
     }
@@ -72,7 +73,7 @@ mod tests {
     struct Loop {
         now: Instant,
         cpu_time: Duration,
-        progress: Progress,
+        detector: StallDetector,
         deadline: Deadline,
     }
 
@@ -93,10 +94,10 @@ mod tests {
     impl Loop {
         /// Runs an iteration of this length and CPU time, and begins the next. Returns true if the loop is stalling.
         fn run(&mut self, ms: u64, cpu_ms: u64) -> bool {
-            self.progress.begin_iteration(self.now, &(self.now, self.cpu_time), &self.deadline);
+            self.detector.begin_iteration(self.now, &(self.now, self.cpu_time), &self.deadline);
             self.now = self.now.plus(Duration::from_millis(ms));
             self.cpu_time += Duration::from_millis(cpu_ms);
-            self.progress.begin_iteration(self.now, &(self.now, self.cpu_time), &self.deadline);
+            self.detector.begin_iteration(self.now, &(self.now, self.cpu_time), &self.deadline);
             self.deadline.has_passed(self.now)
         }
     }

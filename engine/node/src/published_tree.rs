@@ -47,17 +47,17 @@ impl Deref for TreeRef<'_> {
     fn deref(&self) -> &Tree {
         match self {
             TreeRef::Only(tree) => tree,
-            TreeRef::Published(reading) => &reading.tree,
+            TreeRef::Published(guard) => &guard.tree,
         }
     }
 }
 
 impl TreeRef<'_> {
-    /// Returns the number of times that a changed copy had been published when this one was.
+    /// Returns the version of this copy, which rises with each published change; 0 if there is only one copy.
     pub(crate) fn version(&self) -> u64 {
         match self {
             TreeRef::Only(_) => 0,
-            TreeRef::Published(reading) => reading.version(),
+            TreeRef::Published(guard) => guard.version(),
         }
     }
 }
@@ -92,6 +92,7 @@ pub(crate) struct Changes {
 /// A tree that is ready to replace all copies at once.
 pub(crate) struct NewTree {
     pub(crate) tree: Tree,
+    /// The second copy, if the server has two.
     pub(crate) twin: Option<Box<Tree>>,
 }
 
@@ -169,7 +170,7 @@ impl Trees {
 
 struct TreeCopy {
     tree: RwLock<Tree>,
-    /// Number of times that a copy had been published with changes when this one was.
+    /// Number of changes that were published up to this copy. The release store to `published_index` makes it visible.
     version: AtomicU64,
     /// True if the writer has found readers here.
     is_awaited: AtomicBool,
@@ -221,14 +222,16 @@ impl PublishedGuard<'_> {
     }
 }
 
-/// Keeps the writer from a copy as a reader in the middle of a request does. A driver with one thread has no other way
-/// to interleave the two.
-pub struct HeldTree(Arc<Copies>, usize);
+/// Blocks writes to a copy, as a slow reader does. It lets the single-threaded simulator interleave reads and writes.
+pub struct HeldTree {
+    shared: Arc<Copies>,
+    index: usize,
+}
 
 impl Drop for HeldTree {
     fn drop(&mut self) {
-        self.0.copies[self.1].holds.fetch_sub(1, Ordering::Relaxed);
-        self.0.wake_writer(self.1);
+        self.shared.copies[self.index].holds.fetch_sub(1, Ordering::Relaxed);
+        self.shared.wake_writer(self.index);
     }
 }
 
@@ -243,14 +246,14 @@ impl PublishedTree {
             let index = published_index.load(Ordering::Acquire);
             // Locking fails only if the copy is not published any more. A reader that was held up for an iteration may
             // lock it when it is written but not published yet: that state must not be seen.
-            let reading = copies[index]
+            let guard = copies[index]
                 .tree
                 .try_read()
                 .map(|tree| PublishedGuard { tree, wake_on_drop: WakeOnDrop { copies: &self.0, index } });
-            if let Ok(reading) = reading
+            if let Ok(guard) = guard
                 && published_index.load(Ordering::Acquire) == index
             {
-                return reading;
+                return guard;
             }
             hint::spin_loop();
         }
@@ -259,7 +262,7 @@ impl PublishedTree {
     pub(crate) fn hold(&self) -> HeldTree {
         let index = self.read().wake_on_drop.index;
         self.0.copies[index].holds.fetch_add(1, Ordering::Relaxed);
-        HeldTree(Arc::clone(&self.0), index)
+        HeldTree { shared: Arc::clone(&self.0), index }
     }
 }
 
@@ -300,7 +303,10 @@ impl Publisher {
     /// A transaction that the other copy has taken does not fit this one: the copies have diverged.
     fn write(&mut self) -> Result<Option<RwLockWriteGuard<'_, Tree>>, Halted> {
         let copy = &self.published_tree.0.copies[self.write_index()];
-        let lock = || copy.tree.try_write().ok().filter(|_| copy.holds.load(Ordering::Relaxed) == 0);
+        let lock = || match copy.tree.try_write() {
+            Ok(tree) if copy.holds.load(Ordering::Relaxed) == 0 => Some(tree),
+            _ => None,
+        };
         let locked = lock().or_else(|| {
             copy.is_awaited.store(true, Ordering::Relaxed);
             fence(Ordering::SeqCst);
@@ -411,12 +417,12 @@ mod tests {
         let count = Arc::clone(&woken);
         let mut trees = Trees::new(Tree::new(), &Queues::new(1, move |_| _ = count.fetch_add(1, Ordering::Relaxed)));
         let published = trees.published();
-        let reading = published.read();
+        let guard = published.read();
         iterate(&mut trees, &create(1, "/a"));
         assert!(trees.write().unwrap().is_none());
         drop(published.read());
         assert_eq!(woken.load(Ordering::Relaxed), 0, "readers of the published copy are not awaited");
-        drop(reading);
+        drop(guard);
         assert_eq!(woken.load(Ordering::Relaxed), 1);
         assert!(trees.write().unwrap().is_some_and(|(tree, _)| tree.get("/a").is_some()));
     }

@@ -11,10 +11,12 @@ const FILE_NAME: &str = "diverged";
 
 /// Quarantines a replica whose directory has the file, or removes a file that no longer applies.
 pub(crate) fn resume(disk: &dyn Disk, replica: &mut Replica) {
+    // Recovery has just listed this directory, so an error is not expected. It counts as a missing file.
     if !disk.list().is_ok_and(|entries| entries.iter().any(|entry| entry.name == FILE_NAME)) {
         return;
     }
     let mut block = [0; BLOCK];
+    // The content is only the reason, so an unreadable file still quarantines the server.
     let len = disk.open(FILE_NAME).and_then(|file| file.read_at(0, &mut block)).unwrap_or(0);
     let text = String::from_utf8_lossy(&block[..len]);
     let reason = text.split_once('\n').map_or("this server's data differs from that of a quorum", |(line, _)| line);
@@ -29,7 +31,12 @@ pub(crate) fn resume(disk: &dyn Disk, replica: &mut Replica) {
 /// Writes the file in the background, unless the process `halts` and would not wait for that.
 pub(crate) fn record(log: &Log, reason: String, halts: bool) {
     let disk = log.data_dir();
-    if halts { write(&*disk, &reason) } else { drop(log.run_job("diverged", move || write(&*disk, &reason))) }
+    if halts {
+        write(&*disk, &reason);
+    } else {
+        // The job logs its own errors, so nothing waits for its result.
+        log.run_job("diverged", move || write(&*disk, &reason));
+    }
 }
 
 fn write(disk: &dyn Disk, reason: &str) {

@@ -1,7 +1,7 @@
 //! Queues between the executors of one server: requests go to the replica, and applied transactions come back, one
 //! message per iteration and direction.
 
-use crate::commits::Commits;
+use crate::arrivals::ArrivalTracker;
 use crate::progress::Deadline;
 use crossbeam::queue::SegQueue;
 use ringkeeper_core::applied_batch::AppliedBatch;
@@ -14,6 +14,7 @@ use std::sync::{Arc, OnceLock};
 /// Index of the replica's executor. Those of client loops follow, in order.
 pub const REPLICA: usize = 0;
 
+/// A message from a client loop.
 pub(crate) enum ToReplica {
     /// Requests that only the replica can decide.
     Requests(Inbox),
@@ -22,14 +23,20 @@ pub(crate) enum ToReplica {
 }
 
 /// A batch, and the first version of the published tree that shows it.
-pub(crate) type VersionedBatch = (u64, Arc<AppliedBatch>);
+#[derive(Clone)]
+pub(crate) struct VersionedBatch {
+    pub(crate) version: u64,
+    pub(crate) batch: Arc<AppliedBatch>,
+}
 
 /// What a client loop wants to be woken for, besides the replies to its clients.
 #[derive(Default)]
 struct Interests {
+    /// Every batch with transactions.
     all_transactions: AtomicBool,
+    /// Transactions that may fire one of these watches.
     watches: Arc<WatchFilter>,
-    /// The next change of [`Commits::processed`].
+    /// The next change of [`ArrivalTracker::processed`].
     processed_arrivals: AtomicBool,
     /// The client loop is behind with its watch events, and a leader waits for it.
     slows_replica: AtomicBool,
@@ -40,7 +47,7 @@ pub struct Queues {
     to_replica: SegQueue<ToReplica>,
     to_clients: Box<[SegQueue<VersionedBatch>]>,
     interests: Box<[Interests]>,
-    pub(crate) commits: Commits,
+    pub(crate) arrivals: ArrivalTracker,
     /// Wakes the executor of the links, if they have their own.
     pub(crate) wake_links: OnceLock<Box<dyn Fn() + Send + Sync>>,
     wake: Box<dyn Fn(usize) + Send + Sync>,
@@ -59,7 +66,7 @@ impl Queues {
             to_replica: SegQueue::new(),
             to_clients,
             interests: (0..client_loops).map(|_| Interests::default()).collect(),
-            commits: Commits::default(),
+            arrivals: ArrivalTracker::default(),
             wake_links: OnceLock::new(),
             wake: Box::new(wake),
             iterations: AtomicU64::new(0),
@@ -71,7 +78,7 @@ impl Queues {
         self.to_clients.len()
     }
 
-    pub(crate) fn to_replica(&self, message: ToReplica) {
+    pub(crate) fn send_to_replica(&self, message: ToReplica) {
         self.to_replica.push(message);
         (self.wake)(REPLICA);
     }
@@ -86,7 +93,10 @@ impl Queues {
 
     /// Wakes the executor that has the links.
     pub(crate) fn wake_links(&self) {
-        self.wake_links.get().map_or_else(|| self.wake(REPLICA), |wake| wake());
+        match self.wake_links.get() {
+            Some(wake) => wake(),
+            None => self.wake(REPLICA),
+        }
     }
 
     /// Hands a batch to every client loop, publishes the tree that shows it, and wakes those that have something to do:
@@ -94,11 +104,12 @@ impl Queues {
     pub(crate) fn distribute(&self, versioned: &VersionedBatch, publish: impl FnOnce()) {
         self.to_clients.iter().for_each(|queue| queue.push(versioned.clone()));
         publish();
+        // Pairs with the fence in `subscribe_to_all`.
         fence(Ordering::SeqCst);
-        let batch = &versioned.1;
+        let batch = &versioned.batch;
         for (client_loop, interests) in (0..=u8::MAX).zip(&self.interests) {
-            let takes_all = interests.all_transactions.load(Ordering::Relaxed) && batch.has_transactions();
-            if batch.is_for(client_loop) || takes_all || batch.may_fire(&interests.watches) {
+            let wants_all = interests.all_transactions.load(Ordering::Relaxed) && batch.has_transactions();
+            if batch.is_for(client_loop) || wants_all || batch.may_fire(&interests.watches) {
                 self.wake(usize::from(client_loop) + 1);
             }
         }
@@ -110,19 +121,19 @@ impl Queues {
 
     /// Sets whether a client loop is woken for every transaction. Returns true if batches are waiting for it: those may
     /// have been handed out before it had this interest, or its newest watches.
-    pub(crate) fn set_takes_all(&self, client_loop: u8, takes_all: bool) -> bool {
+    pub(crate) fn subscribe_to_all(&self, client_loop: u8, wants_all: bool) -> bool {
         let flag = &self.interests[usize::from(client_loop)].all_transactions;
-        if flag.load(Ordering::Relaxed) != takes_all {
-            flag.store(takes_all, Ordering::Relaxed);
+        if flag.load(Ordering::Relaxed) != wants_all {
+            flag.store(wants_all, Ordering::Relaxed);
         }
         // Pairs with the fence in `distribute`: either that finds the interests, or this finds the batch.
         fence(Ordering::SeqCst);
         !self.to_clients[usize::from(client_loop)].is_empty()
     }
 
-    /// Notes that the effects of these arrivals are published, and wakes the client loops that wait for that.
-    pub(crate) fn set_processed(&self, arrivals: u64) {
-        if !self.commits.set_processed(arrivals) {
+    /// Records that all arrivals through this one are processed, and wakes the client loops that wait for that.
+    pub(crate) fn set_processed(&self, through: u64) {
+        if !self.arrivals.advance_processed(through) {
             return;
         }
         for (executor, Interests { processed_arrivals, .. }) in (1..).zip(&self.interests) {
@@ -133,9 +144,10 @@ impl Queues {
     }
 
     /// Requests a wake-up for a client loop as soon as more arrivals than `seen` are processed.
-    pub(crate) fn await_processed(&self, client_loop: u8, seen: u64) {
+    pub(crate) fn wake_when_processed(&self, client_loop: u8, seen: u64) {
+        // With `SeqCst` on both sides, either `set_processed` finds the flag, or the check below finds its number.
         self.interests[usize::from(client_loop)].processed_arrivals.store(true, Ordering::SeqCst);
-        if self.commits.processed() != seen {
+        if self.arrivals.processed() != seen {
             self.wake(usize::from(client_loop) + 1);
         }
     }

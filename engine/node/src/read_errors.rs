@@ -5,7 +5,7 @@ use ringkeeper_txnlog::disk::Disk;
 use ringkeeper_txnlog::error::OpenError;
 use std::io;
 
-/// A file of one block, with the number of consecutive starts that have failed.
+/// A file of one block, whose first byte is the number of consecutive starts that have failed.
 const FILE_NAME: &str = "read-errors";
 /// Number of starts that may fail before the data counts as corrupt. A service manager uses them up in about a
 /// minute.
@@ -15,6 +15,7 @@ const BLOCK: usize = 4096;
 /// Counts a failed start. Returns true while the error may still be transient.
 pub(crate) fn record_failure(disk: &dyn Disk) -> bool {
     let mut block = [0; BLOCK];
+    // A missing or unreadable file counts as no failed starts, which errs towards keeping the data.
     let _ = disk.open(FILE_NAME).and_then(|file| file.read_at(0, &mut block));
     block[0] = block[0].saturating_add(1);
     // If the count cannot be written either, the disk is failing, and the count stays as it is.
@@ -24,6 +25,7 @@ pub(crate) fn record_failure(disk: &dyn Disk) -> bool {
 
 /// Resets the count, after the stored data could be read.
 pub(crate) fn reset(disk: &dyn Disk) {
+    // The file usually does not exist. If it stays, the next successful start tries again.
     let _ = disk.remove(FILE_NAME);
 }
 

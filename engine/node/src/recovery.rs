@@ -20,7 +20,7 @@ pub struct Recovered {
     pub tree: Tree,
     /// The accepted and current epochs, and whether this server may vote.
     pub epochs: Epochs,
-    /// Transactions in the log behind the tree, which are not known to be committed.
+    /// Transactions in the log after the tree, which are not known to be committed.
     pub tail: Vec<Arc<FrameBatch>>,
     /// Summary of the recovery.
     pub summary: Summary,
@@ -51,14 +51,16 @@ impl Recovered {
     }
 }
 
-/// Reads the newest snapshot and the log behind it. After that the log can be prepared for new writes.
+/// Reads the newest snapshot and the log after it. After that the log can be prepared for new writes.
 pub fn recover(recovery: &mut Recovery) -> Result<Recovered, OpenError> {
     let mut state = TreeRebuilder::new(recovery.snapshot_config().workers());
     let summary = recovery.replay(&mut state)?;
     let TreeRebuilder { tree, replay, mut fingerprints, .. } = state;
-    let stored =
-        summary.snapshot.map(|snapshot| epoch_starts::load(recovery.data_dir(), recovery.epochs().ensemble, snapshot));
-    stored.into_iter().flatten().for_each(|start| fingerprints.add_if_epoch_start(start));
+    if let Some(snapshot) = summary.snapshot {
+        for start in epoch_starts::load(recovery.data_dir(), recovery.epochs().ensemble, snapshot) {
+            fingerprints.add_if_epoch_start(start);
+        }
+    }
     let replayed_log = LogSinceSnapshot { disk_bytes: summary.disk_bytes, ..replay.log };
     Ok(Recovered { tree, epochs: recovery.epochs(), tail: recovery.take_tail(), summary, replayed_log, fingerprints })
 }
@@ -95,8 +97,9 @@ pub fn recover_or_discard(
 ) -> Result<(Recovery, Recovered), OpenError> {
     finish_discard(dirs)?;
     let open = if on_corruption == OnCorruption::Alone { Recovery::open_alone } else { Recovery::open };
-    let mut suspected = None;
+    let mut previous_finding = None;
     for attempt in 1.. {
+        // An error comes with the recovery if the directories could be opened: it knows where the corruption begins.
         let outcome = match open(dirs.clone(), log.clone(), snapshots.clone()) {
             Ok(mut recovery) => match recover(&mut recovery) {
                 Ok(recovered) => Ok((recovery, recovered)),
@@ -119,7 +122,7 @@ pub fn recover_or_discard(
             Err((error, _)) => error.to_string(),
         };
         // The same finding must occur twice: data that was corrupted in transit from the disk is intact on a reread.
-        let is_confirmed = suspected.as_ref() == Some(&finding);
+        let is_confirmed = previous_finding.as_ref() == Some(&finding);
         match outcome {
             Err((error, _))
                 if !error.is_corruption() || on_corruption != OnCorruption::Discard || attempt > MAX_ATTEMPTS =>
@@ -128,7 +131,7 @@ pub fn recover_or_discard(
             }
             _ if !is_confirmed => {
                 tracing::warn!(damage = finding, "stored data appears to be corrupt: reading it again");
-                suspected = Some(finding);
+                previous_finding = Some(finding);
             }
             Ok((recovery, recovered)) => accept_loss(recovery, &recovered, on_corruption)?,
             Err((error, recovery)) => {
@@ -136,8 +139,11 @@ pub fn recover_or_discard(
                     damage = %error,
                     "stored data is corrupt: discarding it, to fetch it again from the other servers"
                 );
-                let tail_discarded = recovery.filter(|_| attempt < MAX_ATTEMPTS).map(discard_corrupt_tail);
-                if !tail_discarded.transpose()?.unwrap_or(false) {
+                let is_repaired = match recovery {
+                    Some(recovery) if attempt < MAX_ATTEMPTS => discard_corrupt_tail(recovery)?,
+                    _ => false,
+                };
+                if !is_repaired {
                     discard_everything(dirs, error)?;
                 }
                 tracing::error!("this server cannot vote until it has caught up with a leader");
@@ -190,21 +196,21 @@ fn accept_loss(recovery: Recovery, recovered: &Recovered, on_corruption: OnCorru
 }
 
 /// Discards all data. If the server may not do that, returns the corruption itself.
-fn discard_everything(dirs: &Dirs, damage: OpenError) -> Result<(), OpenError> {
+fn discard_everything(dirs: &Dirs, corruption: OpenError) -> Result<(), OpenError> {
     match start_over(dirs) {
         Ok(_) => Ok(()),
-        Err(OpenError::Refused(_)) => Err(damage),
+        Err(OpenError::Refused(_)) => Err(corruption),
         Err(error) => Err(error),
     }
 }
 
-/// Discards the data behind the last good transaction. Returns false if that does not repair the rest.
+/// Discards the data after the last good transaction. Returns false if that does not repair the rest.
 fn discard_corrupt_tail(recovery: Recovery) -> Result<bool, OpenError> {
-    let Some(good_through) = recovery.corrupt_range().map(|damage| damage.good_through) else { return Ok(false) };
+    let Some(good_through) = recovery.corrupt_range().map(|range| range.good_through) else { return Ok(false) };
     match recovery.discard_after(good_through) {
         Ok(_) => Ok(true),
-        Err(OpenError::Refused(why)) => {
-            tracing::warn!(why, "cannot keep the data that precedes the corruption");
+        Err(OpenError::Refused(reason)) => {
+            tracing::warn!(why = reason, "cannot keep the data that precedes the corruption");
             Ok(false)
         }
         Err(error) => Err(error),

@@ -3,7 +3,7 @@
 use crate::epoch_starts::EpochStarts;
 use crate::local_snapshot::LocalSnapshot;
 use crate::log_reads::LogReads;
-use crate::lost_writes::Saving;
+use crate::lost_writes::SaveState;
 use crate::role_log::RoleLog;
 use crate::slowness::Slowness;
 use crate::snapshot_install::Install;
@@ -17,8 +17,10 @@ use ringkeeper_core::progress::{LOG_INTERVAL, Progress};
 use ringkeeper_core::replica::{Effect, Input, LentTree, Replica};
 use ringkeeper_core::voters::ServerSet;
 use ringkeeper_core::zab::{Notice, RoleChange};
+use ringkeeper_txnlog::space::DiskUse;
 use ringkeeper_txnlog::{Log, LogEvent};
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 /// The log has failed, or an invariant is broken: the process must end, at once.
 #[derive(Debug)]
@@ -54,7 +56,7 @@ pub struct ReplicaIo {
     pub(crate) snapshot_times: Histogram,
     pub(crate) snapshot_failures: u64,
     /// A snapshot was requested, and is not begun yet.
-    pub(crate) snapshot_wanted: bool,
+    pub(crate) is_snapshot_requested: bool,
     /// The log has asked for one since the last [`ReplicaIo::act`]. Writes may be waiting for it.
     has_snapshot_request: bool,
     /// Time at which the current iteration began.
@@ -69,20 +71,23 @@ pub struct ReplicaIo {
     has_unrecorded_addresses: bool,
     /// Links to the other servers, if there are any.
     pub(crate) peers: Option<Box<dyn PeerLinks>>,
-    busy: Option<BusyPeriod>,
+    /// The watchdog's heartbeats that the replica does not know of yet.
+    busy_period: Option<BusyPeriod>,
     pub(crate) senders: Senders,
     pub(crate) reads: LogReads,
     pub(crate) epoch_starts: EpochStarts,
-    pub(crate) lost_writes: Option<Saving>,
+    pub(crate) lost_writes: Option<SaveState>,
     /// The leader's snapshot, until it is the tree.
     pub(crate) install: Option<Install>,
-    /// Time at which the last one was rejected as unloadable.
+    /// Time at which a leader's snapshot was last rejected as unloadable.
     pub(crate) unloadable_at: Option<Instant>,
     /// Number of copies of the tree.
     pub(crate) copies: usize,
     /// Time since which transfers have been running without a log line.
     progress_logged_at: Instant,
+    /// Effects of the last step, until [`ReplicaIo::act`] carries them out.
     effects: Vec<Effect>,
+    /// Reused buffer of [`ReplicaIo::poll_log`].
     events: Vec<LogEvent>,
 }
 
@@ -90,16 +95,12 @@ impl ReplicaIo {
     /// Creates the I/O of a replica that has not been started.
     pub(crate) fn new(mut replica: Replica, log: Log, copies: usize) -> ReplicaIo {
         quarantine_file::resume(&*log.data_dir(), &mut replica);
-        let inbox = Inbox::new();
-        let inputs = Vec::new();
-        let effects = Vec::new();
-        let events = Vec::new();
         ReplicaIo {
             peers_not_to_dial: replica.peers_not_to_dial(),
             has_unrecorded_addresses: !replica.is_at_home() || replica.has_edited_addresses(),
             replica,
-            inbox,
-            inputs,
+            inbox: Inbox::new(),
+            inputs: Vec::new(),
             log: Some(log),
             snapshot: None,
             abandoned_walks: BTreeSet::new(),
@@ -109,12 +110,12 @@ impl ReplicaIo {
             timeline: Timeline::default(),
             snapshot_times: Histogram::default(),
             snapshot_failures: 0,
-            snapshot_wanted: false,
+            is_snapshot_requested: false,
             has_snapshot_request: false,
             now: Instant::default(),
             members: None,
             peers: None,
-            busy: None,
+            busy_period: None,
             senders: Senders::default(),
             reads: LogReads::default(),
             epoch_starts: EpochStarts::default(),
@@ -123,8 +124,8 @@ impl ReplicaIo {
             install: None,
             copies,
             progress_logged_at: Instant::default(),
-            effects,
-            events,
+            effects: Vec::new(),
+            events: Vec::new(),
         }
     }
 
@@ -135,6 +136,24 @@ impl ReplicaIo {
     /// Last transaction that this server's own disk has.
     pub fn durable(&self) -> Zxid {
         self.log.as_ref().map_or(Zxid::ZERO, Log::durable)
+    }
+
+    /// Returns the transaction after which the log on disk begins.
+    pub fn log_base(&self) -> Zxid {
+        self.log.as_ref().and_then(Log::reaches_back_to).unwrap_or_default()
+    }
+
+    /// Returns the disks of the log and of the snapshots, as last measured.
+    pub fn disks(&self) -> [Option<DiskUse>; 2] {
+        self.log.as_ref().map(Log::disks).unwrap_or_default()
+    }
+
+    /// Leaves a stall of the event loop out of the measured time of the log's writes in flight. Call it before the
+    /// iteration that follows the stall.
+    pub fn discount_stall(&mut self, stall: Duration) {
+        if let Some(log) = &mut self.log {
+            log.discount_stall(stall);
+        }
     }
 
     /// Completes when the log has events.
@@ -162,23 +181,23 @@ impl ReplicaIo {
             let is_install = self.install.as_ref().is_some_and(Install::is_being_written);
             match &event {
                 LogEvent::SnapshotDone { .. } if is_install => {
-                    self.install_written(Ok(()));
+                    self.on_install_written(Ok(()));
                     continue;
                 }
                 LogEvent::SnapshotFailed { reason, .. } if is_install => {
-                    self.install_written(Err(reason));
+                    self.on_install_written(Err(reason));
                     continue;
                 }
                 LogEvent::SnapshotNeeded => {
-                    self.snapshot_wanted = true;
+                    self.is_snapshot_requested = true;
                     self.has_snapshot_request = true;
                     continue;
                 }
                 LogEvent::Durable { through, .. } => self.timeline.record_durable(now, *through),
-                LogEvent::SnapshotDone { .. } => self.snapshot_ended(now, None),
-                LogEvent::SnapshotFailed { reason, .. } => self.snapshot_ended(now, Some(&reason.to_string())),
+                LogEvent::SnapshotDone { .. } => self.on_snapshot_ended(now, None),
+                LogEvent::SnapshotFailed { reason, .. } => self.on_snapshot_ended(now, Some(&reason.to_string())),
                 LogEvent::Read { ticket, outcome }
-                    if self.lost_writes.as_ref().is_some_and(|saving| saving.awaits(*ticket)) =>
+                    if self.lost_writes.as_ref().is_some_and(|save| save.is_waiting_for(*ticket)) =>
                 {
                     self.on_lost_writes_read(outcome);
                     continue;
@@ -209,7 +228,7 @@ impl ReplicaIo {
         self.replica.step(now, wall, tree.reborrow(), &mut self.inbox, &mut self.inputs, clients, &mut self.effects);
         if has_tick {
             self.slowness.watch_log(self.replica.log_lag());
-            self.protect_transfers();
+            self.update_snapshot_peers();
         }
         if self.peers.is_some() {
             let contradictions = || self.peers.as_ref().map_or_else(Vec::new, |peers| peers.contradictions());
@@ -247,8 +266,8 @@ impl ReplicaIo {
                 Effect::InstallChunk(chunk) => self.install_chunk(chunk),
                 Effect::AbortInstall => self.abort_install(),
                 Effect::TakeSnapshot => self.begin_snapshot(tree.writable().expect(WRITABLE), copy, clock),
-                Effect::Synchronised(how) => self.role_log.synchronised(&how),
-                Effect::RoleEnded(ended) => self.role_log.ended(ended),
+                Effect::Synchronised(sync) => self.role_log.record_learner_sync(&sync),
+                Effect::RoleEnded(ended) => self.role_log.log_role_end(ended),
                 Effect::Notice(notice @ Notice::MissedHeartbeats { peer, silence }) => {
                     if self.slowness.record_gap(self.now, peer, silence) {
                         tracing::warn!("{notice}");
@@ -266,11 +285,11 @@ impl ReplicaIo {
             }
         }
         self.effects = effects;
-        self.note_stages(tree.last_zxid(), clock);
-        if self.snapshot_wanted
+        self.record_stages(tree.last_zxid(), clock);
+        if self.is_snapshot_requested
             && let Some(tree) = tree.writable()
         {
-            self.begin_wanted_snapshot(tree, copy, clock);
+            self.begin_requested_snapshot(tree, copy, clock);
         }
         self.continue_install()?;
         self.store_epoch_starts();
@@ -289,7 +308,8 @@ impl ReplicaIo {
         self.peers = Some(peers);
     }
 
-    fn protect_transfers(&mut self) {
+    /// Exempts the links that carry a snapshot from timeouts.
+    fn update_snapshot_peers(&mut self) {
         let peers = self.replica.snapshot_peers();
         if std::mem::replace(&mut self.snapshot_peers, peers) != peers {
             self.peers().tolerate_silence(peers);
@@ -341,7 +361,7 @@ impl ReplicaIo {
     }
 
     /// Returns the reason that there is no leader, for operators.
-    pub fn why_no_leader(&self) -> String {
+    pub fn explain_no_leader(&self) -> String {
         if let Some(install) = &self.install {
             return install.progress(self.now).to_string();
         }
@@ -362,7 +382,8 @@ impl ReplicaIo {
 
     /// Returns the progress of loading a leader's snapshot, while an empty tree stands in for it.
     pub fn loading(&self) -> Option<Progress> {
-        self.install.as_ref().filter(|_| self.replica.is_loading()).map(|install| install.progress(self.now))
+        let install = self.install.as_ref()?;
+        self.replica.is_loading().then(|| install.progress(self.now))
     }
 
     fn log_progress(&mut self) {
@@ -375,19 +396,19 @@ impl ReplicaIo {
     }
 
     /// Reports what the watchdog has done since the last iteration. The next one must follow at once.
-    pub fn set_busy_period(&mut self, busy: Option<BusyPeriod>) {
-        self.busy = busy;
+    pub fn set_busy_period(&mut self, busy_period: Option<BusyPeriod>) {
+        self.busy_period = busy_period;
     }
 
     /// Takes the messages that the links have received.
     pub(crate) fn take_messages(&mut self) {
         let Some(peers) = &self.peers else { return };
-        if self.busy.is_some() {
+        if self.busy_period.is_some() {
             peers.receive_now();
         }
         peers.deliver(&mut self.inputs);
-        if let Some(busy) = self.busy.take() {
-            busy.report(&mut self.inputs);
+        if let Some(busy_period) = self.busy_period.take() {
+            busy_period.report(&mut self.inputs);
         }
     }
 
@@ -396,7 +417,7 @@ impl ReplicaIo {
     }
 
     /// Notes the times of the step. Only steps that propose or apply transactions read the clock here once more.
-    fn note_stages(&mut self, applied: Zxid, clock: &dyn Clock) {
+    fn record_stages(&mut self, applied: Zxid, clock: &dyn Clock) {
         if self.timeline.is_due(applied) {
             let leads = matches!(self.replica.role(), RoleChange::Leading { .. });
             self.timeline.end_step(self.now, clock.now(), applied, leads);

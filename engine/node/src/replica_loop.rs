@@ -1,9 +1,9 @@
 //! The replica's part of an iteration, whether its clients are on the same executor or on others.
 
-use crate::commits::may_commit;
-use crate::progress::Progress;
+use crate::arrivals::may_commit;
+use crate::progress::StallDetector;
 use crate::published_tree::{Changes, NewTree, PublishedTree, TreeRef, Trees};
-use crate::queues::{Queues, REPLICA, ToReplica};
+use crate::queues::{Queues, REPLICA, ToReplica, VersionedBatch};
 use crate::{Clock, Halted, ReplicaIo, Stages};
 use ringkeeper_core::applied_batch::Outbox;
 use ringkeeper_core::exchange::ClientSink;
@@ -22,14 +22,14 @@ pub struct ReplicaLoop {
     trees: Trees,
     queues: Arc<Queues>,
     /// Slow requests of the client loops.
-    slow: Vec<SlowRequest>,
+    slow_requests: Vec<SlowRequest>,
     outbox: Outbox,
     /// True if readers kept the last step from writing to the tree. The last of them wakes this executor.
     awaits_readers: bool,
     /// True if readers have delayed a snapshot's next slice. It then runs before the next step, or a busy server would
     /// never finish the snapshot.
     is_slice_overdue: bool,
-    progress: Progress,
+    stall_detector: StallDetector,
     /// True if the replica was notified that a loop of this server is stalling.
     is_stalling: bool,
 }
@@ -50,11 +50,11 @@ impl ReplicaLoop {
             io: ReplicaIo::new(replica, log, trees.copies()),
             trees,
             queues,
-            slow: Vec::new(),
+            slow_requests: Vec::new(),
             outbox: Outbox::default(),
             awaits_readers: false,
             is_slice_overdue: false,
-            progress: Progress::default(),
+            stall_detector: StallDetector::default(),
             is_stalling: false,
         }
     }
@@ -84,16 +84,18 @@ impl ReplicaLoop {
         clock: &dyn Clock,
         clients: Option<&mut Frontend>,
     ) -> Result<(), Halted> {
-        let commits = &self.queues.commits;
+        let tracker = &self.queues.arrivals;
         // Links without an executor of their own are read here.
-        if let Some(unread) = commits.unread()
+        if let Some(through) = tracker.pending_link_read()
             && self.queues.wake_links.get().is_none()
         {
-            self.io.peers.iter().for_each(|peers| peers.receive_now());
-            commits.set_read(unread);
+            if let Some(peers) = &self.io.peers {
+                peers.receive_now();
+            }
+            tracker.finish_link_read(through);
         }
         // The count is read first, so that the input taken below includes all counted arrivals.
-        let mut arrivals = commits.available();
+        let mut taken_through = tracker.available();
         self.io.take_messages();
         self.check_progress(now, clock);
         self.io.poll_log(now)?;
@@ -104,7 +106,10 @@ impl ReplicaLoop {
             if self.io.peers.is_some() && self.io.inputs.iter().any(may_commit) {
                 // The log's events were not counted yet, nor were those of links on this executor. If something else
                 // has arrived since, the next iteration is due and includes this arrival.
-                arrivals += u64::from(self.queues.commits.record_arrival() == arrivals + 1);
+                let arrival = self.queues.arrivals.record_arrival();
+                if arrival == taken_through + 1 {
+                    taken_through = arrival;
+                }
             }
             self.take_requests();
             if self.is_slice_overdue {
@@ -120,7 +125,7 @@ impl ReplicaLoop {
                 self.queues.iterations.fetch_add(1, Ordering::Relaxed);
             }
             if !self.awaits_readers {
-                self.queues.set_processed(arrivals);
+                self.queues.set_processed(taken_through);
             }
         }
         Ok(())
@@ -130,7 +135,7 @@ impl ReplicaLoop {
     /// counts too: it may hold the copy of the tree that must be written next, and its queue of batches grows
     /// meanwhile.
     fn check_progress(&mut self, now: Instant, clock: &dyn Clock) {
-        self.progress.begin_iteration(now, clock, &self.queues.deadlines[REPLICA]);
+        self.stall_detector.begin_iteration(now, clock, &self.queues.deadlines[REPLICA]);
         let stalling = self.queues.deadlines.iter().position(|deadline| deadline.has_passed(now));
         if stalling.is_some() == self.is_stalling {
             return;
@@ -150,11 +155,13 @@ impl ReplicaLoop {
         while let Some(message) = self.queues.next_for_replica() {
             match message {
                 ToReplica::Requests(mut requests) => self.io.inbox.append(&mut requests),
-                ToReplica::Slow(mut requests) => self.slow.append(&mut requests),
+                ToReplica::Slow(mut requests) => self.slow_requests.append(&mut requests),
             }
         }
     }
 
+    /// Runs the replica's step and its effects: on the writable tree if that is free, and otherwise on the published
+    /// one. A step that needs to write is then postponed.
     fn step(&mut self, now: Instant, clock: &dyn Clock, clients: &mut impl ClientSink) -> Result<TreeChanges, Halted> {
         let mut written = None;
         // As on one thread, a leader applies one transaction for each iteration of a client loop that is behind with
@@ -163,7 +170,7 @@ impl ReplicaLoop {
             && self.queues.behind_with_events().any(|has_batch| has_batch)
             && !self.io.needs_writable_tree();
         if !awaits_client_loop && let Some((mut tree, copy)) = self.trees.write()? {
-            let twin = self.io.next_tree().and_then(|NewTree { tree: new, twin }| {
+            let twin = self.io.take_next_tree().and_then(|NewTree { tree: new, twin }| {
                 self.io.discard_tree(std::mem::replace(&mut *tree, new));
                 twin
             });
@@ -177,6 +184,7 @@ impl ReplicaLoop {
         if self.awaits_readers && !self.io.needs_writable_tree() {
             let tree = self.trees.read();
             self.io.step(now, clock.wall(), LentTree::ReadOnly(&tree), clients);
+            // The index of the copy is ignored for a read-only tree.
             self.io.act(LentTree::ReadOnly(&tree), 0, clock)?;
         }
         self.io.poll_log(now)?;
@@ -188,12 +196,15 @@ impl ReplicaLoop {
         let batch = outbox.take().map(Arc::new);
         let publisher = self.trees.publisher();
         let transactions = batch.clone().filter(|batch| batch.has_transactions()).map(|batch| (batch, written.journal));
-        let changes = Some(Changes { replacement: written.twin, transactions })
-            .filter(|changes| changes.replacement.is_some() || changes.transactions.is_some());
-        let version = publisher.version() + u64::from(changes.is_some());
-        let publish = || changes.into_iter().for_each(|changes| publisher.publish(changes));
+        let has_changed = written.twin.is_some() || transactions.is_some();
+        let version = publisher.version() + u64::from(has_changed);
+        let publish = || {
+            if has_changed {
+                publisher.publish(Changes { replacement: written.twin, transactions });
+            }
+        };
         match batch {
-            Some(batch) => self.queues.distribute(&(version, batch), publish),
+            Some(batch) => self.queues.distribute(&VersionedBatch { version, batch }, publish),
             None => publish(),
         }
     }
@@ -228,7 +239,7 @@ impl ReplicaLoop {
     }
 
     pub(crate) fn take_slow(&mut self) -> Vec<(SlowRequest, Option<Stages>)> {
-        let requests = std::mem::take(&mut self.slow);
+        let requests = std::mem::take(&mut self.slow_requests);
         self.with_stages(requests)
     }
 }

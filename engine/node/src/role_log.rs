@@ -24,7 +24,7 @@ pub struct SyncCounts {
 
 /// Changes of this server's role in the ensemble. Times are in nanoseconds.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct RoleMeasures {
+pub struct RoleStats {
     /// Number of times that it has begun to look for a leader.
     pub looking_count: u64,
     /// Durations without a leader, each up to being up to date with the next one.
@@ -37,12 +37,12 @@ pub struct RoleMeasures {
     /// one.
     pub syncs: Histogram,
     /// Last change of leaders; `None` for a standalone server.
-    pub change: Option<LeaderChange>,
+    pub leader_change: Option<LeaderChange>,
     /// Time at which its current role began.
-    pub since: Instant,
+    pub began_at: Instant,
 }
 
-impl RoleMeasures {
+impl RoleStats {
     /// Records the durations of a change of leaders that is complete.
     fn record_election(&mut self, change: Option<LeaderChange>, role: RoleChange) {
         let Some(LeaderChange { noticed, elected: Some(elected), established: Some(established), .. }) = change else {
@@ -55,19 +55,20 @@ impl RoleMeasures {
     }
 }
 
+/// The state that was last logged, so that only changes are logged, and the counters.
 pub(crate) struct RoleLog {
     role: RoleChange,
-    /// Time from which the interval until the next log line about a missing leader counts.
+    /// Start of the interval until the next log line about a missing leader; the default before the first step.
     logged_at: Instant,
-    read_only: bool,
+    is_read_only: bool,
     is_lagging: bool,
     /// Time of the last log line about an interruption.
-    interrupted_at: Option<Instant>,
+    interruption_logged_at: Option<Instant>,
     /// Reason that the last attempt to get another role has ended. Many attempts can end in the same way; that is
     /// logged once.
-    attempt_ended: Option<RoleEnded>,
-    pub(crate) counts: SyncCounts,
-    pub(crate) measures: RoleMeasures,
+    last_end_reason: Option<RoleEnded>,
+    pub(crate) learner_syncs: SyncCounts,
+    pub(crate) stats: RoleStats,
 }
 
 impl Default for RoleLog {
@@ -75,12 +76,12 @@ impl Default for RoleLog {
         RoleLog {
             role: RoleChange::Looking,
             logged_at: Instant::default(),
-            read_only: false,
+            is_read_only: false,
             is_lagging: false,
-            interrupted_at: None,
-            attempt_ended: None,
-            counts: SyncCounts::default(),
-            measures: RoleMeasures::default(),
+            interruption_logged_at: None,
+            last_end_reason: None,
+            learner_syncs: SyncCounts::default(),
+            stats: RoleStats::default(),
         }
     }
 }
@@ -100,30 +101,30 @@ impl RoleLog {
             self.record_role_change(now, role, replica.leader_change());
             self.role = role;
             self.logged_at = now;
-            self.attempt_ended = None;
+            self.last_end_reason = None;
             log_role(role, replica.source(), last);
         } else if self.logged_at == Instant::default() || replica.is_copying() || replica.is_installing() {
             // It needs no leader until it has started, its copy is complete, or its snapshot loaded.
             self.logged_at = now;
         } else if role == RoleChange::Looking && now.since(self.logged_at) >= NO_LEADER_LOG_INTERVAL {
             self.logged_at = now;
-            let why = replica.explain_no_leader(&contradictions());
+            let reason = replica.explain_no_leader(&contradictions());
             match replica.is_catching_up() {
-                true => tracing::info!("catching up: {why}"),
-                false if replica.is_stopped_by_divergence() => tracing::warn!("diverged: {why}"),
-                false => tracing::warn!("still no leader; {why}"),
+                true => tracing::info!("catching up: {reason}"),
+                false if replica.is_stopped_by_divergence() => tracing::warn!("diverged: {reason}"),
+                false => tracing::warn!("still no leader; {reason}"),
             }
         } else if replica.is_interrupted()
-            && self.interrupted_at.is_none_or(|at| now.since(at) >= NO_LEADER_LOG_INTERVAL)
+            && self.interruption_logged_at.is_none_or(|at| now.since(at) >= NO_LEADER_LOG_INTERVAL)
         {
-            self.interrupted_at = Some(now);
+            self.interruption_logged_at = Some(now);
             tracing::warn!("contact with the ensemble is interrupted, so writes wait; {}", replica.why_no_leader());
         }
-        let read_only = replica.is_read_only();
-        if read_only && !self.read_only {
+        let is_read_only = replica.is_read_only();
+        if is_read_only && !self.is_read_only {
             tracing::warn!(%last, "entering read-only mode: serving read-only clients without a leader");
         }
-        self.read_only = read_only;
+        self.is_read_only = is_read_only;
         let is_lagging = replica.is_lagging();
         if is_lagging != std::mem::replace(&mut self.is_lagging, is_lagging) {
             match is_lagging {
@@ -135,44 +136,44 @@ impl RoleLog {
     }
 
     fn record_role_change(&mut self, now: Instant, role: RoleChange, change: Option<LeaderChange>) {
-        let measures = &mut self.measures;
+        let stats = &mut self.stats;
         match (self.role, role) {
             (RoleChange::Looking, RoleChange::Looking) => {}
             (RoleChange::Looking, _) => {
-                let without = now.since(measures.since);
-                measures.without_leader.record_time(without);
+                let duration = now.since(stats.began_at);
+                stats.without_leader.record_time(duration);
                 if matches!(role, RoleChange::Leading { .. }) {
-                    measures.until_leading.record_time(without);
+                    stats.until_leading.record_time(duration);
                 }
-                measures.record_election(change, role);
+                stats.record_election(change, role);
             }
-            (_, RoleChange::Looking) => measures.looking_count += 1,
+            (_, RoleChange::Looking) => stats.looking_count += 1,
             _ => {}
         }
-        measures.since = now;
+        stats.began_at = now;
     }
 
     /// Logs the reason that a role has ended.
-    pub(crate) fn ended(&mut self, ended: RoleEnded) {
-        if self.attempt_ended.replace(ended) != Some(ended) {
+    pub(crate) fn log_role_end(&mut self, ended: RoleEnded) {
+        if self.last_end_reason.replace(ended) != Some(ended) {
             tracing::warn!("{ended}");
         }
     }
 
     /// Counts and logs a learner that was brought up to date.
-    pub(crate) fn synchronised(&mut self, how: &Synchronised) {
-        let Synchronised { learner, start, from_log, from, to, took } = *how;
+    pub(crate) fn record_learner_sync(&mut self, sync: &Synchronised) {
+        let Synchronised { learner, start, from_log, from, to, took } = *sync;
         let method = match start {
             SyncStart::Snap(_) => "SNAP",
             SyncStart::Diff => "DIFF",
             SyncStart::Trunc(_) => "TRUNC",
         };
         let is_snapshot = matches!(start, SyncStart::Snap(_));
-        let counts = &mut self.counts;
-        counts.snap += u64::from(is_snapshot);
-        counts.diff += u64::from(!is_snapshot);
-        counts.trunc += u64::from(matches!(start, SyncStart::Trunc(_)));
-        counts.from_log += u64::from(!is_snapshot && from_log);
+        let learner_syncs = &mut self.learner_syncs;
+        learner_syncs.snap += u64::from(is_snapshot);
+        learner_syncs.diff += u64::from(!is_snapshot);
+        learner_syncs.trunc += u64::from(matches!(start, SyncStart::Trunc(_)));
+        learner_syncs.from_log += u64::from(!is_snapshot && from_log);
         let source = match (is_snapshot, from_log) {
             (true, false) => "state",
             (true, true) => "state and log",

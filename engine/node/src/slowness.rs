@@ -14,6 +14,7 @@ const SERIES_TIMEOUT: Duration = Duration::from_secs(30);
 const WARNING_MIN_GAPS: u32 = 3;
 const WARNING_MIN_DURATION: Duration = Duration::from_secs(2);
 
+/// Recent heartbeat gaps, and whether the log is slow.
 #[derive(Default)]
 pub(crate) struct Slowness {
     /// Number of gaps in each peer's heartbeats.
@@ -22,6 +23,7 @@ pub(crate) struct Slowness {
     is_log_slow: bool,
 }
 
+/// Heartbeat gaps of one peer that are less than [`SERIES_TIMEOUT`] apart.
 #[derive(Default)]
 struct GapSeries {
     gaps: u32,

@@ -23,6 +23,7 @@ const REPORT_INTERVAL: Duration = Duration::from_millis(100);
 /// Bytes of a file that even a slow server verifies in a millisecond. One that takes longer has a hung disk.
 const MIN_VERIFIED_BYTES_PER_MS: u64 = 2_000;
 
+/// A leader's snapshot that is being received or loaded.
 pub(crate) struct Install {
     head: SnapshotHead,
     step: Step,
@@ -30,10 +31,12 @@ pub(crate) struct Install {
     may_load_early: bool,
     /// The load that runs before [`Step::Loading`].
     early_load: Option<SnapshotLoad>,
-    /// Start of the present stage, and its completed and total bytes.
+    /// Start of the current stage: receiving, or loading.
     began_at: Instant,
+    /// Bytes that this stage has completed.
     bytes_done: u64,
-    total: Option<u64>,
+    /// Size of the file; `None` before the first chunk, or if the leader is too old to send it.
+    total_bytes: Option<u64>,
     /// Time of the last report to the leader.
     reported_at: Instant,
     /// Time until which the verification of the complete file counts as progress.
@@ -61,7 +64,7 @@ impl Install {
     pub(crate) fn progress(&self, now: Instant) -> Progress {
         let is_receiving = matches!(self.step, Step::Receiving { .. });
         let stage = if is_receiving { Stage::ReceivingSnapshot } else { Stage::LoadingSnapshot };
-        Progress { stage, done: self.bytes_done, total: self.total, elapsed: now.since(self.began_at) }
+        Progress { stage, done: self.bytes_done, total: self.total_bytes, elapsed: now.since(self.began_at) }
     }
 
     /// Returns true if the log's events about a snapshot concern this one.
@@ -77,7 +80,8 @@ impl Install {
 impl ReplicaIo {
     /// Describes the snapshot that is being loaded, while an empty tree stands in for it.
     pub fn loading_head(&self) -> Option<SnapshotHead> {
-        self.install.as_ref().map(|install| install.head).filter(|_| self.replica.is_loading())
+        let install = self.install.as_ref()?;
+        self.replica.is_loading().then_some(install.head)
     }
 
     /// Returns true if the leader's snapshot did not fit on this server's disk at the last attempt.
@@ -88,7 +92,7 @@ impl ReplicaIo {
     /// Returns a warning if this server has rejected a leader's snapshot as unloadable, and has had no leader since.
     pub(crate) fn unloadable_snapshot_warning(&self) -> Option<String> {
         let warning = "the leader's snapshot cannot be loaded, so this server keeps its data: restart the leader, and test its memory";
-        (self.unloadable_at >= Some(self.role_log.measures.since)).then(|| warning.to_owned())
+        (self.unloadable_at >= Some(self.role_log.stats.began_at)).then(|| warning.to_owned())
     }
 
     /// Prepares to receive a full snapshot from the leader.
@@ -116,12 +120,13 @@ impl ReplicaIo {
             early_load: None,
             began_at,
             bytes_done: 0,
-            total: None,
+            total_bytes: None,
             reported_at: began_at,
             verifies_until: began_at,
         });
     }
 
+    /// Queues a received chunk for the log. The first one may start the early load.
     pub(crate) fn install_chunk(&mut self, chunk: SnapshotChunk) {
         let Some(install) = &mut self.install else { return };
         let Step::Receiving { chunks, is_writing } = &mut install.step else { return };
@@ -131,9 +136,9 @@ impl ReplicaIo {
         {
             log.expect_snapshot(chunk.file_bytes);
         }
-        install.total = chunk.file_bytes;
+        install.total_bytes = chunk.file_bytes;
         if std::mem::take(&mut install.may_load_early)
-            && let Some(total) = install.total
+            && let Some(total) = install.total_bytes
             && let Some(log) = &self.log
         {
             install.early_load = Some(SnapshotLoad::of_chunks(log, install.head.zxid, total, self.copies));
@@ -146,14 +151,14 @@ impl ReplicaIo {
         match self.install.as_ref().map(|install| &install.step) {
             Some(Step::Receiving { is_writing: true, .. }) => self.log().abort_snapshot(),
             Some(Step::Receiving { is_writing: false, .. }) => {
-                self.install_written(Err(&SnapshotError::Other("the snapshot was aborted".into())))
+                self.on_install_written(Err(&SnapshotError::Other("the snapshot was aborted".into())))
             }
             _ => {}
         }
     }
 
     /// Notes that the received snapshot is durable, or never will be.
-    pub(crate) fn install_written(&mut self, result: Result<(), &SnapshotError>) {
+    pub(crate) fn on_install_written(&mut self, result: Result<(), &SnapshotError>) {
         let Some(install) = &mut self.install else { return };
         self.unloadable_at = matches!(result, Err(SnapshotError::Unloadable(_))).then_some(self.now);
         if let Err(reason) = result {
@@ -175,7 +180,7 @@ impl ReplicaIo {
 
     /// Returns the tree that must replace the lent one before the next step. Pass the old one to
     /// [`ReplicaIo::discard_tree`].
-    pub(crate) fn next_tree(&mut self) -> Option<NewTree> {
+    pub(crate) fn take_next_tree(&mut self) -> Option<NewTree> {
         let install = self.install.as_mut().filter(|install| install.replaces_tree())?;
         let Step::Loaded(new) = std::mem::replace(&mut install.step, Step::Discarding(Vec::new())) else {
             self.inputs.insert(0, Input::TreeDiscarded);
@@ -213,8 +218,10 @@ impl ReplicaIo {
         let log = self.log.as_mut().expect("iterations end before the log is closed");
         match &mut install.step {
             Step::Receiving { chunks, is_writing } => {
-                *is_writing =
-                    *is_writing || !chunks.is_empty() && log.begin_snapshot(install.head, Origin::Installed).is_ok();
+                if !*is_writing && !chunks.is_empty() {
+                    // This fails while the log is busy with another snapshot or a reset. The next iteration retries.
+                    *is_writing = log.begin_snapshot(install.head, Origin::Installed).is_ok();
+                }
                 while *is_writing
                     && log.snapshot_wants_more()
                     && let Some(SnapshotChunk { bytes, last, file_bytes }) = chunks
@@ -240,7 +247,7 @@ impl ReplicaIo {
                     install.step = Step::Loaded(new);
                 } else if let Some((done, total)) = load.position {
                     install.bytes_done = done;
-                    install.total = Some(total);
+                    install.total_bytes = Some(total);
                 }
             }
             Step::Durable | Step::Discarding(_) | Step::Loaded(_) => {}
@@ -249,6 +256,7 @@ impl ReplicaIo {
         let is_working = matches!(install.step, Step::Loading(_)) || self.now < install.verifies_until;
         if is_working && self.now.since(install.reported_at) >= REPORT_INTERVAL {
             install.reported_at = self.now;
+            // A report of no bytes serves as a keep-alive.
             self.inputs.push(Input::SnapshotChunkStored { bytes: 0 });
         }
         Ok(())

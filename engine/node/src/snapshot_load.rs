@@ -13,20 +13,22 @@ use ringkeeper_txnlog::snapshot::Blocks;
 use std::sync::Arc;
 use std::sync::mpsc::{SyncSender, TrySendError, sync_channel};
 
+/// A background job whose work may fail.
 type Job<T> = Pending<Result<T, String>>;
 
 /// Chunks that may wait for the loader, so that it does not wait for the network.
 const CHUNKS_AHEAD: usize = 4;
 
+/// A load in progress. Its two buffers alternate between the jobs that read and build.
 pub(crate) struct SnapshotLoad {
     /// Takes the file's chunks, if it is loaded while it arrives.
     chunks: Option<SyncSender<Arc<[u8]>>>,
     /// While the next chunk has not arrived: the file, and a spare buffer.
     waiting_read: Option<ReadState>,
     read_job: Option<Job<ReadState>>,
-    build_job: Option<Job<Built>>,
+    build_job: Option<Job<BuildOutput>>,
     /// While nothing is being built: the loader, and a spare buffer.
-    idle: Option<(Box<Loader>, Vec<u8>)>,
+    idle_loader: Option<(Box<Loader>, Vec<u8>)>,
     /// Number of copies of the tree that the server needs.
     copies: usize,
     /// Bytes of the file that were read, and its size.
@@ -40,20 +42,21 @@ struct ReadState {
     buffer: Vec<u8>,
 }
 
-enum Built {
+enum BuildOutput {
+    /// More buffers follow: the loader, and the buffer that it has consumed.
     Partial(Box<Loader>, Vec<u8>),
     Tree(Box<NewTree>),
 }
 
 impl SnapshotLoad {
     fn new(log: &Log, copies: usize) -> SnapshotLoad {
-        let idle = Some((Box::new(Loader::with_workers(log.snapshot_config().workers())), Vec::new()));
+        let idle_loader = Some((Box::new(Loader::with_workers(log.snapshot_config().workers())), Vec::new()));
         SnapshotLoad {
             chunks: None,
             waiting_read: None,
             read_job: None,
             build_job: None,
-            idle,
+            idle_loader,
             copies,
             position: None,
             tree: None,
@@ -61,14 +64,14 @@ impl SnapshotLoad {
     }
 
     /// Frees the copies of the old tree, and then begins to load the stored snapshot of `zxid`.
-    pub(crate) fn of_file(log: &Log, zxid: Zxid, old: Vec<Tree>) -> SnapshotLoad {
+    pub(crate) fn of_file(log: &Log, zxid: Zxid, old_trees: Vec<Tree>) -> SnapshotLoad {
         let file = log.snapshot_file(zxid);
         let config = log.snapshot_config().clone();
-        let copies = old.len();
+        let copies = old_trees.len();
         let reading = log.run_job("load", move || {
-            drop(old);
+            drop(old_trees);
             config.workers().release_free_memory();
-            read(file.open().map_err(|error| error.to_string())?.blocks(), Vec::new(), &config)
+            read_buffer(file.open().map_err(|error| error.to_string())?.blocks(), Vec::new(), &config)
         });
         SnapshotLoad { read_job: Some(reading), ..SnapshotLoad::new(log, copies) }
     }
@@ -80,12 +83,11 @@ impl SnapshotLoad {
         SnapshotLoad { chunks: Some(sender), waiting_read: Some(waiting), ..SnapshotLoad::new(log, copies) }
     }
 
-    /// Returns false if the next chunk must be offered again later.
+    /// Passes the next chunk to the loader. Returns false if the queue is full, and the chunk must be offered again.
     pub(crate) fn offer(&self, chunk: &Arc<[u8]>) -> bool {
-        !matches!(
-            self.chunks.as_ref().map(|chunks| chunks.try_send(Arc::clone(chunk))),
-            Some(Err(TrySendError::Full(_)))
-        )
+        let Some(chunks) = &self.chunks else { return true };
+        // A load that has dropped the receiver has ended, and must not hold up the transfer.
+        !matches!(chunks.try_send(Arc::clone(chunk)), Err(TrySendError::Full(_)))
     }
 
     /// Frees what was built, on a background thread.
@@ -96,25 +98,28 @@ impl SnapshotLoad {
     fn start_next_read(&mut self, log: &Log) {
         if let Some(ReadState { blocks, buffer }) = self.waiting_read.take_if(|waiting| waiting.blocks.has_more()) {
             let config = log.snapshot_config().clone();
-            self.read_job = Some(log.run_job("load", move || read(blocks, buffer, &config)));
+            self.read_job = Some(log.run_job("load", move || read_buffer(blocks, buffer, &config)));
         }
     }
 
     /// Starts the jobs for the next buffer, if those before have ended.
     pub(crate) fn advance(&mut self, log: &Log) -> Result<(), String> {
-        if let Some(built) = self.build_job.as_ref().and_then(Pending::take) {
+        if let Some(built) = self.build_job.as_ref().and_then(take_result) {
             self.build_job = None;
-            match built?? {
-                Built::Partial(loader, spare) => self.idle = Some((loader, spare)),
-                Built::Tree(tree) => self.tree = Some(tree),
+            match built? {
+                BuildOutput::Partial(loader, spare) => self.idle_loader = Some((loader, spare)),
+                BuildOutput::Tree(tree) => self.tree = Some(tree),
             }
         }
         self.start_next_read(log);
-        let Some(result) = self.idle.as_ref().and(self.read_job.as_ref()).and_then(Pending::take) else {
+        if self.idle_loader.is_none() {
+            return Ok(());
+        }
+        let Some(result) = self.read_job.as_ref().and_then(take_result) else {
             return Ok(());
         };
-        let ReadState { blocks, buffer } = result??;
-        let (mut loader, spare) = self.idle.take().expect("checked above");
+        let ReadState { blocks, buffer } = result?;
+        let (mut loader, spare) = self.idle_loader.take().expect("checked above");
         let final_crc = blocks.has_ended().then(|| blocks.state_crc());
         let copies = self.copies;
         self.position = Some(blocks.position());
@@ -124,16 +129,21 @@ impl SnapshotLoad {
         loader.scan(&buffer).map_err(|error| error.to_string())?;
         self.build_job = Some(log.run_job("load", move || {
             loader.fill(&buffer).map_err(|error| error.to_string())?;
-            let Some(crc) = final_crc else { return Ok(Built::Partial(loader, buffer)) };
+            let Some(crc) = final_crc else { return Ok(BuildOutput::Partial(loader, buffer)) };
             drop(buffer);
             let tree = loader.finish_with_crc(crc).map_err(|error| error.to_string())?;
-            Ok(Built::Tree(Box::new(NewTree::of(tree, copies))))
+            Ok(BuildOutput::Tree(Box::new(NewTree::of(tree, copies))))
         }));
         Ok(())
     }
 }
 
-fn read(mut blocks: Blocks, mut buffer: Vec<u8>, config: &SnapshotConfig) -> Result<ReadState, String> {
+fn read_buffer(mut blocks: Blocks, mut buffer: Vec<u8>, config: &SnapshotConfig) -> Result<ReadState, String> {
     blocks.read_state(config.piece_bytes(), config.workers(), &mut buffer).map_err(|error| error.to_string())?;
     Ok(ReadState { blocks, buffer })
+}
+
+/// Takes the result of a finished job. It is an error if the job has failed, or could not be started.
+fn take_result<T>(job: &Job<T>) -> Option<Result<T, String>> {
+    job.take().map(Result::flatten)
 }

@@ -26,17 +26,20 @@ const TRANSFER_RETRY_DELAY: Duration = Duration::from_secs(1);
 const SNAPSHOT_RETRY_DELAY: Duration = Duration::from_secs(10);
 /// The log that is kept for a learner may reach this size, or twice that of the tree. A learner that lags further would
 /// fill the disk, and starts again.
-const KEPT_LOG_BYTES: u64 = 1 << 30;
+const MAX_RETAINED_LOG_BYTES: u64 = 1 << 30;
 
+/// All outgoing snapshot transfers.
 #[derive(Default)]
 pub(crate) struct Senders {
     /// Learners that wait for a snapshot, and the oldest acceptable zxid of it.
     waiting_learners: BTreeMap<ServerId, Zxid>,
     /// Transfers that wait for their next chunk to be read.
     idle: VecDeque<(Transfer, Source)>,
+    /// The transfer whose next chunk is being read, and the job that reads it.
     current_read: Option<(Transfer, Pending<Result<ChunkRead, OpenError>>)>,
     /// Time before which no snapshot is taken for a learner.
-    retry_at: Instant,
+    snapshot_retry_at: Instant,
+    /// Time before which no transfer begins, after a transient error.
     paused_until: Instant,
 }
 
@@ -48,8 +51,9 @@ struct Transfer {
     /// False once the learner has asked for another snapshot.
     is_wanted: bool,
     began_at: Instant,
-    /// Bytes of the file that were read, and its size.
-    position: (u64, u64),
+    file_bytes_read: u64,
+    /// Size of the file; 0 before the first chunk.
+    file_bytes: u64,
     bytes_sent: u64,
 }
 
@@ -89,8 +93,8 @@ impl Senders {
     pub(crate) fn progress(&self, now: Instant) -> impl Iterator<Item = Progress> {
         self.transfers().filter(|transfer| transfer.at_least.is_none()).map(move |transfer| Progress {
             stage: Stage::SendingSnapshot(transfer.to.0),
-            done: transfer.position.0,
-            total: Some(transfer.position.1),
+            done: transfer.file_bytes_read,
+            total: Some(transfer.file_bytes),
             elapsed: now.since(transfer.began_at),
         })
     }
@@ -105,16 +109,21 @@ impl ReplicaIo {
     /// Queues a learner that needs a snapshot of `at_least` or a later transaction.
     pub(crate) fn send_snapshot(&mut self, to: ServerId, mut at_least: Zxid, tree: &Tree) {
         if let Some(newest) = self.newest_snapshot().filter(|newest| self.is_log_too_long(*newest, tree)) {
+            // Too much log follows the newest snapshot, so the learner gets a newer one.
             at_least = at_least.max(tree.last_zxid().min(Zxid(newest.0 + 1)));
         }
         self.senders.idle.retain(|(transfer, _)| transfer.to != to);
-        self.senders.current_read.iter_mut().for_each(|(transfer, _)| transfer.is_wanted &= transfer.to != to);
+        if let Some((transfer, _)) = &mut self.senders.current_read
+            && transfer.to == to
+        {
+            transfer.is_wanted = false;
+        }
         self.senders.waiting_learners.insert(to, at_least);
     }
 
     /// Returns true unless a snapshot has just failed.
     pub(crate) fn can_take_snapshots(&self) -> bool {
-        self.now >= self.senders.retry_at
+        self.now >= self.senders.snapshot_retry_at
     }
 
     /// Returns a warning if a learner cannot catch up because this server's snapshots fail.
@@ -124,9 +133,10 @@ impl ReplicaIo {
             .then(|| "another server cannot catch up, because this one cannot take a snapshot: see its log".to_owned())
     }
 
-    /// Makes the learners that wait for a new snapshot join again: the log may suffice for them.
-    pub(crate) fn snapshot_failed_for_learners(&mut self) {
-        self.senders.retry_at = self.now.plus(SNAPSHOT_RETRY_DELAY);
+    /// After a failed snapshot, delays the next one, and makes the learners that wait for it join again: the log may
+    /// suffice for them.
+    pub(crate) fn disconnect_waiting_learners(&mut self) {
+        self.senders.snapshot_retry_at = self.now.plus(SNAPSHOT_RETRY_DELAY);
         for to in std::mem::take(&mut self.senders.waiting_learners).into_keys() {
             self.disconnect_learner(to);
         }
@@ -143,7 +153,7 @@ impl ReplicaIo {
         self.begin_transfers(tree);
         let has_sent = self.send_read_chunk();
         self.read_next_chunk();
-        let max_kept_bytes = KEPT_LOG_BYTES.max(2 * tree.approximate_memory());
+        let max_kept_bytes = MAX_RETAINED_LOG_BYTES.max(2 * tree.approximate_memory());
         let needed = self.senders.transfers().map(|transfer| transfer.zxid).chain(self.replica.log_needed_after());
         let log = self.log.as_mut().expect("iterations end before the log is closed");
         log.keep_after(needed.filter(|after| log.has_room() && log.bytes_behind(*after) <= max_kept_bytes).min());
@@ -161,20 +171,29 @@ impl ReplicaIo {
             }
             let Some(zxid) = self.newest_snapshot().filter(|newest| *newest >= at_least) else {
                 let is_possible = tree.last_zxid() >= at_least && self.can_take_snapshots();
-                self.snapshot_wanted |= is_possible && self.snapshot.is_none();
+                self.is_snapshot_requested |= is_possible && self.snapshot.is_none();
                 self.senders.waiting_learners.insert(to, at_least);
                 continue;
             };
             let at_least = Some(at_least);
             let source = Source::Unopened(self.log().snapshot_file(zxid));
-            let transfer =
-                Transfer { to, zxid, at_least, is_wanted: true, began_at: self.now, position: (0, 0), bytes_sent: 0 };
+            let transfer = Transfer {
+                to,
+                zxid,
+                at_least,
+                is_wanted: true,
+                began_at: self.now,
+                file_bytes_read: 0,
+                file_bytes: 0,
+                bytes_sent: 0,
+            };
             self.senders.idle.push_back((transfer, source));
         }
     }
 
     fn read_next_chunk(&mut self) {
-        let (Senders { idle, current_read, .. }, replica) = (&mut self.senders, &self.replica);
+        let Senders { idle, current_read, .. } = &mut self.senders;
+        let replica = &self.replica;
         idle.retain(|(transfer, _)| {
             let is_receiving = replica.snapshot_window(transfer.to).is_some();
             if !is_receiving {
@@ -188,15 +207,17 @@ impl ReplicaIo {
         if current_read.is_some() {
             return;
         }
-        let next = idle.iter().position(|(transfer, _)| replica.snapshot_window(transfer.to) > Some(0));
+        let next =
+            idle.iter().position(|(transfer, _)| replica.snapshot_window(transfer.to).is_some_and(|window| window > 0));
         let Some((transfer, source)) = next.and_then(|at| idle.remove(at)) else {
             return;
         };
         let log = self.log.as_ref().expect("iterations end before the log is closed");
         let config = log.snapshot_config();
         let takes_files = replica.takes_files(transfer.to);
-        let paced = if config.rate == 0 { u64::MAX } else { config.rate.div_ceil(CHUNKS_PER_SECOND) };
-        let target_bytes = paced.min(CHUNK_BLOCKS * config.block_bytes as u64) as usize;
+        // A rate of 0 means no limit.
+        let paced_bytes = if config.rate == 0 { u64::MAX } else { config.rate.div_ceil(CHUNKS_PER_SECOND) };
+        let target_bytes = paced_bytes.min(CHUNK_BLOCKS * config.block_bytes as u64) as usize;
         let bytes = |read: &Result<ChunkRead, _>| read.as_ref().map_or(0, |read| read.chunk.bytes.len() as u64);
         *current_read =
             Some((transfer, log.run_paced_job("send", move || source.read(target_bytes, takes_files), bytes)));
@@ -210,6 +231,7 @@ impl ReplicaIo {
             return false;
         };
         let learner = transfer.to.0;
+        // A job that could not be started counts as a transient I/O error.
         let not_run = |what| OpenError::Io { what, source: io::ErrorKind::WouldBlock.into() };
         let ChunkRead { head, blocks, chunk } = match result.map_err(not_run).flatten() {
             Ok(read) => read,
@@ -225,7 +247,7 @@ impl ReplicaIo {
             }
             tracing::info!(learner, %zxid, nodes, "sending a snapshot to the learner");
         }
-        transfer.position = blocks.position();
+        (transfer.file_bytes_read, transfer.file_bytes) = blocks.position();
         transfer.bytes_sent += chunk.bytes.len() as u64;
         let is_last = chunk.last;
         self.replica.send_snapshot_chunk(transfer.to, chunk);
@@ -247,10 +269,12 @@ impl ReplicaIo {
         } else if self.log().snapshots().contains(&zxid) {
             tracing::error!(learner = to.0, %zxid, %error, "cannot read the snapshot for a learner: taking a new one");
             self.log().forget_snapshot(zxid);
-            self.snapshot_wanted = true;
+            self.is_snapshot_requested = true;
         }
         match at_least {
-            Some(at_least) => self.senders.waiting_learners.extend([(to, at_least)]),
+            Some(at_least) => {
+                self.senders.waiting_learners.insert(to, at_least);
+            }
             None => self.disconnect_learner(to),
         }
     }

@@ -11,7 +11,7 @@ const RETAINED_BATCHES: usize = 1024;
 
 /// Durations of the stages of transactions, in nanoseconds. Each transaction counts once.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct StageMeasures {
+pub struct StageStats {
     /// Iteration that validated and encoded the transaction, if it was proposed here.
     pub prepare: Histogram,
     /// From being handed to the log until it is durable on this server's disk.
@@ -47,11 +47,12 @@ struct StageTimes {
     first: Zxid,
     last: Zxid,
     frames: u32,
-    seen: Instant,
-    appended: Instant,
-    durable: Option<Instant>,
-    committed: Option<Instant>,
-    applied: Instant,
+    seen_at: Instant,
+    appended_at: Instant,
+    durable_at: Option<Instant>,
+    committed_at: Option<Instant>,
+    /// Valid only once `committed_at` is set.
+    applied_at: Instant,
 }
 
 /// Measures the stages of writes. The times of each batch of transactions are noted as it passes: seen (proposed, or
@@ -64,14 +65,15 @@ struct StageTimes {
 pub(crate) struct Timeline {
     /// Oldest first.
     batches: VecDeque<StageTimes>,
-    /// Number of leading batches that are durable, and of those that are applied.
+    /// Number of batches at the front that are durable.
     durable_batches: usize,
+    /// Number of batches at the front that are applied.
     applied_batches: usize,
     /// Number of batches appended in the current iteration, whose time of appending is not noted yet.
     new_batches: usize,
     /// Number of transactions whose replies are not passed on yet, and when the last of them were applied.
     unreplied_transactions: Option<(u64, Instant)>,
-    measures: StageMeasures,
+    stats: StageStats,
 }
 
 impl Timeline {
@@ -80,8 +82,16 @@ impl Timeline {
         let first = batch.first();
         let last = batch.last();
         let frames = batch.count();
-        let times =
-            StageTimes { first, last, frames, seen: now, appended: now, durable: None, committed: None, applied: now };
+        let times = StageTimes {
+            first,
+            last,
+            frames,
+            seen_at: now,
+            appended_at: now,
+            durable_at: None,
+            committed_at: None,
+            applied_at: now,
+        };
         self.batches.push_back(times);
         self.new_batches += 1;
     }
@@ -98,14 +108,14 @@ impl Timeline {
 
     /// Forgets all batches, after the history was replaced.
     pub(crate) fn restart(&mut self) {
-        *self = Timeline { measures: std::mem::take(&mut self.measures), ..Timeline::default() };
+        *self = Timeline { stats: std::mem::take(&mut self.stats), ..Timeline::default() };
     }
 
     /// Notes that everything through `through` is durable here, as the iteration that began at `now` learns.
     pub(crate) fn record_durable(&mut self, now: Instant, through: Zxid) {
         while let Some(batch) = self.batches.get_mut(self.durable_batches).filter(|batch| batch.last <= through) {
-            batch.durable = Some(now);
-            self.measures.log.record_many(nanos(now, batch.appended), u64::from(batch.frames));
+            batch.durable_at = Some(now);
+            self.stats.log.record_many(nanos_between(now, batch.appended_at), u64::from(batch.frames));
             self.durable_batches += 1;
         }
     }
@@ -116,22 +126,22 @@ impl Timeline {
     }
 
     /// Notes that the step that began at `now` has ended at `end`; the tree shows everything through `applied`.
-    /// `proposes`: the batches appended in the step were proposed here.
-    pub(crate) fn end_step(&mut self, now: Instant, end: Instant, applied: Zxid, proposes: bool) {
+    /// `is_leader`: the batches appended in the step were proposed here.
+    pub(crate) fn end_step(&mut self, now: Instant, end: Instant, applied: Zxid, is_leader: bool) {
         let at = self.batches.len() - self.new_batches;
         for batch in self.batches.range_mut(at..) {
-            batch.appended = end;
-            if proposes {
-                self.measures.prepare.record_many(nanos(end, batch.seen), u64::from(batch.frames));
+            batch.appended_at = end;
+            if is_leader {
+                self.stats.prepare.record_many(nanos_between(end, batch.seen_at), u64::from(batch.frames));
             }
         }
         self.new_batches = 0;
         while let Some(batch) = self.batches.get_mut(self.applied_batches).filter(|batch| batch.last <= applied) {
             let frames = u64::from(batch.frames);
-            batch.committed = Some(now);
-            batch.applied = end;
-            self.measures.quorum.record_many(nanos(now, batch.appended), frames);
-            self.measures.apply.record_many(nanos(end, now), frames);
+            batch.committed_at = Some(now);
+            batch.applied_at = end;
+            self.stats.quorum.record_many(nanos_between(now, batch.appended_at), frames);
+            self.stats.apply.record_many(nanos_between(end, now), frames);
             self.applied_batches += 1;
             self.unreplied_transactions =
                 Some((frames + self.unreplied_transactions.map_or(0, |(frames, _)| frames), end));
@@ -139,7 +149,7 @@ impl Timeline {
         self.drop_old_batches();
     }
 
-    /// Returns true if [`Timeline::replied`] has times to note.
+    /// Returns true if [`Timeline::record_replies`] has times to note.
     pub(crate) fn has_pending_replies(&self) -> bool {
         self.unreplied_transactions.is_some()
     }
@@ -147,7 +157,7 @@ impl Timeline {
     /// Notes that the iteration's replies were passed on.
     pub(crate) fn record_replies(&mut self, now: Instant) {
         if let Some((frames, applied)) = self.unreplied_transactions.take() {
-            self.measures.reply.record_many(nanos(now, applied), frames);
+            self.stats.reply.record_many(nanos_between(now, applied), frames);
         }
     }
 
@@ -159,19 +169,19 @@ impl Timeline {
         }
     }
 
-    /// Returns the stages of a transaction, whose request arrived at `received` and was answered at `answered`. `None`
-    /// if it is not remembered.
-    pub(crate) fn stages(&self, zxid: Zxid, received: Instant, answered: Instant) -> Option<Stages> {
+    /// Returns the stages of a transaction, given the times of its request and response. Returns `None` if it is not
+    /// committed, or no longer retained.
+    pub(crate) fn stages(&self, zxid: Zxid, received_at: Instant, responded_at: Instant) -> Option<Stages> {
         let at = self.batches.partition_point(|batch| batch.last < zxid);
         let batch = self.batches.get(at).filter(|batch| batch.first <= zxid)?;
-        let committed = batch.committed?;
+        let committed_at = batch.committed_at?;
         Some(Stages {
-            queue: batch.seen.since(received),
-            prepare: batch.appended.since(batch.seen),
-            log: batch.durable.map(|durable| durable.since(batch.appended)),
-            quorum: committed.since(batch.appended),
-            apply: batch.applied.since(committed),
-            reply: answered.since(batch.applied),
+            queue: batch.seen_at.since(received_at),
+            prepare: batch.appended_at.since(batch.seen_at),
+            log: batch.durable_at.map(|durable_at| durable_at.since(batch.appended_at)),
+            quorum: committed_at.since(batch.appended_at),
+            apply: batch.applied_at.since(committed_at),
+            reply: responded_at.since(batch.applied_at),
         })
     }
 
@@ -179,19 +189,19 @@ impl Timeline {
     /// lacks none that is remembered.
     pub(crate) fn unacknowledged_since(&self, acked: Zxid) -> Option<Instant> {
         let at = self.batches.partition_point(|batch| batch.last <= acked);
-        self.batches.get(at).map(|batch| batch.appended)
+        self.batches.get(at).map(|batch| batch.appended_at)
     }
 
-    pub(crate) fn measures(&self) -> &StageMeasures {
-        &self.measures
+    pub(crate) fn stats(&self) -> &StageStats {
+        &self.stats
     }
 
-    pub(crate) fn reset_measures(&mut self) {
-        self.measures = StageMeasures::default();
+    pub(crate) fn reset_stats(&mut self) {
+        self.stats = StageStats::default();
     }
 }
 
-fn nanos(later: Instant, earlier: Instant) -> u64 {
+fn nanos_between(later: Instant, earlier: Instant) -> u64 {
     later.0.saturating_sub(earlier.0)
 }
 
@@ -240,9 +250,9 @@ mod tests {
         assert!(line.has_pending_replies());
         line.record_replies(ms(19));
         assert!(!line.has_pending_replies());
-        let StageMeasures { prepare, log, quorum, apply, reply } = line.measures();
+        let StageStats { prepare, log, quorum, apply, reply } = line.stats();
         assert_eq!([prepare, log, quorum, apply, reply].map(Histogram::count), [3; 5]);
-        assert_eq!([prepare, log, quorum, apply, reply].map(|seen| seen.max() / 1_000_000), [1, 3, 5, 1, 2]);
+        assert_eq!([prepare, log, quorum, apply, reply].map(|stage| stage.max() / 1_000_000), [1, 3, 5, 1, 2]);
     }
 
     #[test]
@@ -255,7 +265,7 @@ mod tests {
         line.end_step(ms(4), ms(5), Zxid(5), true);
         line.record_replies(ms(7));
         line.record_replies(ms(9));
-        assert_eq!((line.measures().reply.count(), line.measures().reply.max() / 1_000_000), (5, 2));
+        assert_eq!((line.stats().reply.count(), line.stats().reply.max() / 1_000_000), (5, 2));
     }
 
     #[test]
@@ -271,7 +281,7 @@ mod tests {
         line.record_durable(ms(4), Zxid(3));
         line.end_step(ms(5), ms(5), Zxid(3), false);
         assert_eq!(line.stages(Zxid(3), ms(3), ms(5)).map(|s| s.log), Some(Some(Duration::from_millis(1))));
-        assert_eq!((line.measures().log.count(), line.measures().prepare.count()), (5, 0));
+        assert_eq!((line.stats().log.count(), line.stats().prepare.count()), (5, 0));
     }
 
     #[test]

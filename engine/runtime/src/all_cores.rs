@@ -13,7 +13,7 @@ static CORES: LazyLock<usize> = LazyLock::new(|| thread::available_parallelism()
 #[derive(Clone, Copy, Debug)]
 pub struct AllCores;
 
-fn worker() -> Builder {
+fn worker_thread() -> Builder {
     Builder::new().name("worker".to_owned())
 }
 
@@ -33,18 +33,25 @@ impl Workers for AllCores {
         thread::scope(|scope| {
             for _ in 0..threads {
                 // A limit on threads must not keep a server from starting.
-                if worker().spawn_scoped(scope, work).is_err() {
+                if worker_thread().spawn_scoped(scope, work).is_err() {
                     return work();
                 }
             }
         });
     }
 
-    fn run_beside(&self, own: &mut dyn FnMut(), other: &mut (dyn FnMut() + Send)) {
-        let has_run =
-            self.count() > 1 && thread::scope(|scope| worker().spawn_scoped(scope, &mut *other).map(|_| own()).is_ok());
+    fn run_beside(&self, local: &mut dyn FnMut(), other: &mut (dyn FnMut() + Send)) {
+        // If no thread can be started, both tasks run on this one.
+        let has_run = self.count() > 1
+            && thread::scope(|scope| {
+                let is_spawned = worker_thread().spawn_scoped(scope, &mut *other).is_ok();
+                if is_spawned {
+                    local();
+                }
+                is_spawned
+            });
         if !has_run {
-            Serial.run_beside(own, other);
+            Serial.run_beside(local, other);
         }
     }
 

@@ -16,10 +16,14 @@ use std::time::Duration;
 const TIMERFD_THRESHOLD: Duration = Duration::from_millis(3);
 /// Events of one wait. Sockets are in sets of their own, so few descriptors are watched here.
 const MAX_EVENTS: usize = 16;
+/// Longest single wait. It keeps the timeout within the range of `epoll_wait`.
+pub(crate) const MAX_WAIT: Duration = Duration::from_secs(60);
 
 pub(crate) struct Epoll {
     fd: OwnedFd,
+    /// A timerfd that ends short waits.
     timer: OwnedFd,
+    /// The signal of each watched descriptor, by token; `None` marks a free token.
     signals: RefCell<Vec<Option<Rc<Signal>>>>,
 }
 
@@ -54,6 +58,7 @@ impl Epoll {
         self.signals.borrow_mut()[token] = None;
     }
 
+    /// Waits for events or the timeout, and raises the signals of the descriptors that have become readable.
     pub(crate) fn wait(&self, timeout: Duration) {
         const ZERO: Timespec = Timespec { tv_sec: 0, tv_nsec: 0 };
         if !timeout.is_zero() && timeout < TIMERFD_THRESHOLD {
@@ -63,7 +68,7 @@ impl Epoll {
             let _ = timerfd_settime(&self.timer, TimerfdTimerFlags::empty(), &once);
         }
         // Whole milliseconds make this `epoll_pwait`, which every kernel has.
-        let millis = Duration::from_millis(timeout.as_micros().div_ceil(1_000).min(60_000) as u64);
+        let millis = Duration::from_millis(timeout.as_micros().div_ceil(1_000).min(MAX_WAIT.as_millis()) as u64);
         let mut events = [MaybeUninit::<Event>::uninit(); MAX_EVENTS];
         match epoll::wait(&self.fd, &mut events, Timespec::try_from(millis).ok().as_ref()) {
             Ok((events, _)) => {

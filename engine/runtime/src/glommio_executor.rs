@@ -35,7 +35,7 @@ pub(crate) const RING_DEPTH: u32 = 256;
 /// Rings that glommio makes for an executor.
 pub(crate) const EXECUTOR_RINGS: usize = 3;
 /// Registered buffer memory of an executor; glommio's default of 10 MiB does not fit usual memlock limits.
-const IO_MEMORY: usize = 512 << 10;
+const IO_MEMORY_BYTES: usize = 512 << 10;
 /// The preempt timer cannot be switched off, so it is set to ten years. Each poll for I/O restarts it.
 const PREEMPT_NEVER: Duration = Duration::from_secs(10 * 365 * 86_400);
 
@@ -46,13 +46,13 @@ struct Waiters {
     timers: Timers,
     timerfd: PollableFd<OwnedFd>,
     /// Deadline that `timerfd` is set to. It is no later than the first timer, and earlier if one was cancelled.
-    armed: Cell<Option<Instant>>,
+    armed_deadline: Cell<Option<Instant>>,
     /// An eventfd that is never written to. Waiting until it is writable takes exactly one poll for I/O.
     always_writable: PollableFd<OwnedFd>,
     after_io: RefCell<Vec<Waker>>,
     /// Raised when a task is added to `after_io`.
     has_yielded: Signal,
-    /// Number of calls of [`yield_now`].
+    /// Number of calls of [`yield_now`], modulo [`MAX_POLLS`].
     yields: Cell<usize>,
 }
 
@@ -67,7 +67,7 @@ pub(crate) fn start<T: Send + 'static, F: Future<Output = T> + 'static>(
     let builder = LocalExecutorBuilder::new(Placement::Unbound)
         .name(name)
         .ring_depth(RING_DEPTH as usize)
-        .io_memory(IO_MEMORY)
+        .io_memory(IO_MEMORY_BYTES)
         .preempt_timer(PREEMPT_NEVER);
     Ok(builder.spawn(move || async move {
         let waiters = Rc::new(Waiters::new()?);
@@ -93,7 +93,7 @@ pub(crate) fn join<T: Send + 'static>(executor: Executor<T>) -> Result<T, Execut
 pub(crate) async fn sleep(time: Duration) {
     let waiters = Waiters::current();
     let deadline = Instant::now() + time;
-    if waiters.armed.get().is_none_or(|armed| deadline < armed) {
+    if waiters.armed_deadline.get().is_none_or(|armed_deadline| deadline < armed_deadline) {
         waiters.arm(Some(deadline));
     }
     waiters.timers.wait_until(deadline).await;
@@ -127,7 +127,7 @@ impl Waiters {
         Ok(Waiters {
             timers: Timers::default(),
             timerfd: PollableFd::new(timerfd)?,
-            armed: Cell::new(None),
+            armed_deadline: Cell::new(None),
             always_writable: PollableFd::new(eventfd(0, EventfdFlags::CLOEXEC | EventfdFlags::NONBLOCK)?)?,
             after_io: RefCell::default(),
             has_yielded: Signal::default(),
@@ -146,7 +146,7 @@ impl Waiters {
         let it_value = Timespec::try_from(wait.unwrap_or_default()).expect("the difference of two instants fits");
         let setting = Itimerspec { it_interval: Timespec::default(), it_value };
         timerfd_settime(self.timerfd.get_ref(), TimerfdTimerFlags::empty(), &setting).expect("the time is valid");
-        self.armed.set(deadline);
+        self.armed_deadline.set(deadline);
     }
 
     async fn run_timers(self: Rc<Self>) {

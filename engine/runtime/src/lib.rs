@@ -221,7 +221,7 @@ pub struct Arrivals(ArrivalsImpl);
 
 enum ArrivalsImpl {
     Glommio(PollableFd<OwnedFd>),
-    /// With its number in the scheduler's epoll set.
+    /// With its token in the scheduler's epoll set.
     Epoll(OwnedFd, Rc<Signal>, usize),
 }
 
@@ -232,8 +232,8 @@ impl Arrivals {
             Runtime::Glommio => ArrivalsImpl::Glommio(PollableFd::new(fd)?),
             Runtime::Epoll => {
                 let signal = Rc::default();
-                let number = Scheduler::expect_current().epoll.watch(fd.as_fd(), &signal)?;
-                ArrivalsImpl::Epoll(fd, signal, number)
+                let token = Scheduler::expect_current().epoll.watch(fd.as_fd(), &signal)?;
+                ArrivalsImpl::Epoll(fd, signal, token)
             }
         }))
     }
@@ -250,6 +250,7 @@ impl Arrivals {
     /// Resets an eventfd, so that its past events are not reported again. Only glommio would report them.
     pub fn reset_eventfd(&self) {
         if let ArrivalsImpl::Glommio(fd) = &self.0 {
+            // The read fails only if the counter is zero already.
             let _ = rustix::io::read(fd.get_ref(), &mut [0; 8]);
         }
     }
@@ -257,8 +258,8 @@ impl Arrivals {
 
 impl Drop for Arrivals {
     fn drop(&mut self) {
-        if let (ArrivalsImpl::Epoll(fd, _, number), Some(scheduler)) = (&self.0, Scheduler::current()) {
-            scheduler.epoll.unwatch(fd.as_fd(), *number);
+        if let (ArrivalsImpl::Epoll(fd, _, token), Some(scheduler)) = (&self.0, Scheduler::current()) {
+            scheduler.epoll.unwatch(fd.as_fd(), *token);
         }
     }
 }

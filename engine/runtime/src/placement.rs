@@ -51,7 +51,9 @@ pub fn spawn_thread<T: Send + 'static>(
     let former = UNPINNED_CPUS.get();
     Builder::new().name(name.to_owned()).spawn(move || {
         // It fails only if none of those CPUs is allowed any more, and then the kernel has moved the thread already.
-        let _ = former.map(|former| sched_setaffinity(None, &former));
+        if let Some(former) = former {
+            let _ = sched_setaffinity(None, &former);
+        }
         work()
     })
 }

@@ -15,7 +15,7 @@ pub const MEMLOCK_BYTES: u64 = 512 << 10;
 /// Reason that io_uring is missing or insufficient.
 #[derive(Debug, Error)]
 pub enum Unavailable {
-    /// The kernel, or the sandbox that the process is in, refuses it.
+    /// The kernel, or the sandbox that the process is in, denies it.
     #[error("the kernel denies access to io_uring ({0})")]
     Refused(io::Error),
     /// The kernel's io_uring lacks operations that are needed; 5.8 has them.
@@ -67,11 +67,11 @@ pub fn probe_ring() -> Result<(), Unavailable> {
 /// Returns an error if this number of executors cannot run on glommio.
 pub fn probe(executors: usize) -> Result<(), Unavailable> {
     check_setup_is_not_fatal()?;
-    // This comes first: if io_uring is refused altogether, raising a limit would not help.
+    // This comes first: if io_uring is denied altogether, raising a limit would not help.
     let mut ring = IoUring::new(RING_DEPTH).map_err(Unavailable::Refused)?;
     check_memlock()?;
     check_operations(&ring, &OPERATIONS)?;
-    // `io_uring_setup` alone proves little: a sandbox may refuse the other calls.
+    // `io_uring_setup` alone proves little: a sandbox may deny the other calls.
     complete_nop(&mut ring).map_err(Unavailable::Refused)?;
     // Before Linux 5.12 rings count as locked memory: all of them have to fit.
     let rings = (1..executors * EXECUTOR_RINGS).map(|_| IoUring::new(RING_DEPTH));
@@ -130,6 +130,7 @@ fn child_survives() -> bool {
     let child = unsafe { libc::fork() };
     match child {
         0 => {
+            // A killed child should leave no core file. The check works without this, too.
             let _ = setrlimit(Resource::Core, Rlimit { current: Some(0), maximum: Some(0) });
             // SAFETY: the kernel rejects an io_uring without parameters, so the call touches no memory.
             unsafe {

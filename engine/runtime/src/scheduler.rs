@@ -3,7 +3,7 @@
 //! Waking a task of the same thread takes no lock. Waking one of another thread takes a system call only if that thread
 //! sleeps.
 
-use crate::epoll::Epoll;
+use crate::epoll::{Epoll, MAX_WAIT};
 use crate::signal::Signal;
 use crate::timers::Timers;
 use rustix::event::{EventfdFlags, eventfd};
@@ -18,7 +18,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Wake, Waker};
 use std::time::{Duration, Instant};
 
-/// Polls of tasks after which I/O and timers are checked although more tasks are ready.
+/// Polls of tasks after which I/O and timers are checked although more tasks are ready. The value is tokio's default.
 pub(crate) const MAX_POLLS: usize = 61;
 
 /// The part of a scheduler that other threads use.
@@ -30,6 +30,7 @@ struct Remote {
 #[derive(Default)]
 struct RemoteState {
     woken: Vec<Arc<TaskWaker>>,
+    /// True if the scheduler blocks in epoll, so that a wake-up must write to the eventfd.
     is_asleep: bool,
 }
 
@@ -77,7 +78,7 @@ struct Slot {
 
 pub(crate) struct Scheduler {
     tasks: RefCell<Vec<Option<Slot>>>,
-    free: RefCell<Vec<usize>>,
+    free_slots: RefCell<Vec<usize>>,
     ready: RefCell<VecDeque<Arc<TaskWaker>>>,
     /// Tasks that continue after the next check for I/O.
     after_io: RefCell<Vec<Waker>>,
@@ -99,7 +100,7 @@ impl Drop for Running {
     fn drop(&mut self) {
         // Dropping a task may spawn another.
         while let tasks @ [_, ..] = &mut self.0.tasks.take()[..] {
-            self.0.free.take();
+            self.0.free_slots.take();
             tasks.iter_mut().for_each(|task| *task = None);
         }
         CURRENT.take();
@@ -108,6 +109,7 @@ impl Drop for Running {
 
 impl Scheduler {
     pub(crate) fn current() -> Option<Rc<Scheduler>> {
+        // A waker may run while its thread exits, when the thread-local is gone.
         CURRENT.try_with(|current| current.borrow().clone()).ok().flatten()
     }
 
@@ -122,7 +124,7 @@ impl Scheduler {
         epoll.watch(eventfd.as_fd(), &Rc::default())?;
         let running = Running(Rc::new(Scheduler {
             tasks: RefCell::default(),
-            free: RefCell::default(),
+            free_slots: RefCell::default(),
             ready: RefCell::default(),
             after_io: RefCell::default(),
             timers: Timers::default(),
@@ -162,7 +164,7 @@ impl Scheduler {
             shared.ended.raise();
         };
         let mut tasks = self.tasks.borrow_mut();
-        let index = self.free.borrow_mut().pop().unwrap_or_else(|| {
+        let index = self.free_slots.borrow_mut().pop().unwrap_or_else(|| {
             tasks.push(None);
             tasks.len() - 1
         });
@@ -182,10 +184,11 @@ impl Scheduler {
             let future =
                 self.tasks.borrow_mut()[index].as_mut().filter(is_same_task).and_then(|slot| slot.future.take());
             let Some(mut future) = future else { continue };
+            // A swap, unlike a store, acquires the writes of threads that woke the task while it was already queued.
             waker.is_queued.swap(false, Ordering::AcqRel);
             if future.as_mut().poll(&mut Context::from_waker(&waker.into())).is_ready() {
                 self.tasks.borrow_mut()[index] = None;
-                self.free.borrow_mut().push(index);
+                self.free_slots.borrow_mut().push(index);
             } else if let Some(slot) = &mut self.tasks.borrow_mut()[index] {
                 slot.future = Some(future);
             }
@@ -203,7 +206,7 @@ impl Scheduler {
             remote.is_asleep
         };
         let next_timer = self.timers.next_deadline();
-        let timeout = next_timer.map_or(Duration::from_secs(60), |at| at.saturating_duration_since(now));
+        let timeout = next_timer.map_or(MAX_WAIT, |at| at.saturating_duration_since(now));
         self.epoll.wait(if sleeps { timeout } else { Duration::ZERO });
         let mut remote = self.remote.state();
         remote.is_asleep = false;

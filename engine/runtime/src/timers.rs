@@ -11,7 +11,7 @@ type Key = (Instant, u64);
 #[derive(Default)]
 pub(crate) struct Timers {
     pending: RefCell<BTreeMap<Key, Waker>>,
-    created: Cell<u64>,
+    next_serial: Cell<u64>,
 }
 
 /// Removes its timer when it is dropped.
@@ -26,11 +26,12 @@ impl Drop for Registration<'_> {
 impl Timers {
     /// Waits for a call of [`Timers::wake_expired`] at or after `deadline`, even if that is in the past.
     pub(crate) async fn wait_until(&self, deadline: Instant) {
-        let key = (deadline, self.created.replace(self.created.get() + 1));
+        let key = (deadline, self.next_serial.replace(self.next_serial.get() + 1));
         let _registration = Registration(self, key);
         let mut is_registered = false;
         std::future::poll_fn(|cx| {
             let mut pending = self.pending.borrow_mut();
+            // `wake_expired` removes the entry, so a registered timer without one has expired.
             if std::mem::replace(&mut is_registered, true) && !pending.contains_key(&key) {
                 return Poll::Ready(());
             }

@@ -16,10 +16,11 @@ pub const NUMBER: &str = env!("CARGO_PKG_VERSION");
 pub const COMMIT: &str = env!("VERSION_COMMIT");
 
 static ZOOKEEPER: LazyLock<String> =
-    LazyLock::new(|| format!("{COMPATIBLE_WITH}-{PRODUCT}-{NUMBER}-{COMMIT}, built on {} UTC", built()));
+    LazyLock::new(|| format!("{COMPATIBLE_WITH}-{PRODUCT}-{NUMBER}-{COMMIT}, built on {} UTC", commit_time()));
 
-static LONG: LazyLock<String> =
-    LazyLock::new(|| format!("{NUMBER} (commit {COMMIT}, {} UTC; clients see ZooKeeper {COMPATIBLE_WITH})", built()));
+static LONG: LazyLock<String> = LazyLock::new(|| {
+    format!("{NUMBER} (commit {COMMIT}, {} UTC; clients see ZooKeeper {COMPATIBLE_WITH})", commit_time())
+});
 
 /// Returns the version as four-letter words show it: `3.9.5-ringkeeper-0.3.0-<commit>, built on 2026-01-01 00:00 UTC`.
 pub fn zookeeper() -> &'static str {
@@ -33,11 +34,11 @@ pub fn long() -> &'static str {
 
 /// Returns the date of the commit: `2026-01-01`.
 pub fn day() -> String {
-    built()[..10].to_owned()
+    commit_time()[.."YYYY-MM-DD".len()].to_owned()
 }
 
 /// Returns date and minute of the commit.
-fn built() -> String {
+fn commit_time() -> String {
     let seconds: i64 = env!("VERSION_SECONDS").parse().expect("the build script writes an integer");
     date::minute(WallMs(seconds.saturating_mul(1000)))
 }
@@ -49,10 +50,10 @@ mod tests {
     /// The Go client accepts letters, digits, dots and dashes up to the comma, and a date behind `built on`.
     #[test]
     fn version_line_is_parsable_by_clients() {
-        let (version, built) = zookeeper().split_once(", built on ").unwrap();
+        let (version, commit_time) = zookeeper().split_once(", built on ").unwrap();
         assert!(version.starts_with("3.9.5-ringkeeper-"));
         assert!(version.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'-')), "{version}");
-        let shape: String = built.chars().map(|c| if c.is_ascii_digit() { '0' } else { c }).collect();
+        let shape: String = commit_time.chars().map(|c| if c.is_ascii_digit() { '0' } else { c }).collect();
         assert_eq!(shape, "0000-00-00 00:00 UTC");
     }
 }

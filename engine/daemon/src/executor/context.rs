@@ -10,6 +10,7 @@ use crate::reload::Live;
 use crate::tls::CertificateNames;
 use parking_lot::Mutex;
 use ringkeeper_config::{Data, Ensemble};
+use ringkeeper_core::ids::WallMs;
 use ringkeeper_core::replica::ReplicaStatus;
 use ringkeeper_core::tree::Tree;
 use ringkeeper_core::zab::RoleChange;
@@ -20,8 +21,8 @@ use ringkeeper_runtime::Runtime;
 use ringkeeper_status::four_letter::Environment;
 use ringkeeper_status::metrics::{QuantileWindow, extra_mntr_lines, resident_bytes};
 use ringkeeper_status::{
-    AdminMeasures, ChangeTimes, ClientsStatus, ConsensusStatus, Deadlines, Descriptors, Directories, Measures, Members,
-    Mode, Needs, ProcessStatus, ServerStatus, StorageStatus, TreeStatus,
+    AdminMeasures, ClientsStatus, ConsensusStatus, Deadlines, Descriptors, Directories, LeaderChangeTimes,
+    Measurements, Members, Mode, Needs, ProcessStatus, ServerStatus, StorageStatus, TreeStatus,
 };
 use std::sync::Arc;
 
@@ -31,8 +32,10 @@ const REPORTED_SEQUENCES: usize = 10;
 /// Settings, services and features that all executors of a server share.
 #[derive(Debug)]
 pub(crate) struct ServerContext {
+    /// Settings and measurements that change while the server runs.
     pub(crate) live: Arc<Live>,
     pub(crate) environment: Environment,
+    /// The data directories.
     pub(crate) data: Data,
     pub(crate) quantile_window: Mutex<QuantileWindow>,
     /// Port for clients without TLS.
@@ -59,10 +62,10 @@ pub(crate) struct ServerContext {
 
 impl ServerContext {
     /// Resets the counters that client executors do not have.
-    pub(crate) fn reset_measures(&self, replica: &mut ReplicaIo) {
-        replica.reset_measures();
+    pub(crate) fn reset_stats(&self, replica: &mut ReplicaIo) {
+        replica.reset_stats();
         *self.quantile_window.lock() = QuantileWindow::default();
-        self.live.count_admin(|measures| *measures = AdminMeasures::default());
+        self.live.count_admin(|stats| *stats = AdminMeasures::default());
     }
 
     fn mode(&self, status: &ReplicaStatus, members: Option<&Members>) -> Mode {
@@ -77,7 +80,7 @@ impl ServerContext {
 
     /// Returns the part of the status that the replica's executor knows.
     pub(crate) fn replica_status(&self, io: &ReplicaIo, tree: &Tree, needs: Needs, readings: Readings) -> ServerStatus {
-        let Readings { now, wall_us, started } = readings;
+        let Readings { now, wall_us, started_at } = readings;
         let status = io.replica.status(tree);
         let members = self.ensemble.as_ref().map(|ensemble| Members::of(ensemble, io.replica.membership()));
         let mut server = ServerStatus {
@@ -85,21 +88,14 @@ impl ServerContext {
             has_ended: status.has_ended,
             serves_reads: status.serving || status.read_only,
             mode: self.mode(&status, members.as_ref()),
-            warnings: io
-                .replica
-                .copy_warning()
-                .into_iter()
-                .chain(io.learner_warning())
-                .chain(io.slowness_warnings())
-                .chain(io.replica.explain_divergence().filter(|_| status.serving))
-                .collect(),
+            warnings: replica_warnings(io, status.serving),
             settings: Arc::clone(&self.live.current().settings),
             consensus: ConsensusStatus {
                 ensemble_id: io.replica.ensemble_id(),
                 role: Some(status.role),
                 source: status.source,
                 epoch: status.epoch,
-                why_no_leader: if status.serving { String::new() } else { io.why_no_leader() },
+                why_no_leader: if status.serving { String::new() } else { io.explain_no_leader() },
                 has_diverged: io.replica.is_stopped_by_divergence(),
                 is_catching_up: io.replica.is_catching_up(),
                 progress: io.progress(),
@@ -120,7 +116,7 @@ impl ServerContext {
                 ..TreeStatus::default()
             },
             process: ProcessStatus {
-                uptime_ms: now.millis() - started.millis(),
+                uptime_ms: now.millis() - started_at.millis(),
                 runtime: Runtime::current().map_or("", Runtime::name),
                 ..ProcessStatus::default()
             },
@@ -155,31 +151,31 @@ impl ServerContext {
         }
         if needs.metrics {
             server.tree.highest_sequences = tree.highest_sequences(REPORTED_SEQUENCES);
-            let measures = io.measures();
-            server.consensus.role_duration_ms = now.since(measures.role.since).as_millis() as u64;
+            let stats = io.stats();
+            server.consensus.role_duration_ms = now.since(stats.role.began_at).as_millis() as u64;
             server.process.clock_us = wall_us;
             server.consensus.leader_change =
-                measures.role.change.and_then(|change| ChangeTimes::of(change, now, wall_us));
-            server.measures = Box::new(Measures { io: measures, ..Measures::default() });
+                stats.role.leader_change.and_then(|change| LeaderChangeTimes::of(change, now, wall_us));
+            server.measures = Box::new(Measurements { io: stats, ..Measurements::default() });
         }
         server
     }
 
     /// Returns warnings about a server that serves: its disk, memory and clock. An executor calls this, so it reads no
     /// files.
-    fn warnings(&self, log_room: bool) -> Vec<String> {
+    fn warnings(&self, has_log_space: bool) -> Vec<String> {
         let mut warnings = Vec::new();
-        if !log_room {
+        if !has_log_space {
             warnings.push("disk full, writes are rejected: free disk space".to_owned());
         }
         if self.live.memory().short {
             warnings
                 .push("memory pressure: delete znodes, or give the server more memory (memory.limit.bytes)".to_owned());
         }
-        let ahead = self.live.clock_difference();
-        if self.ensemble.is_some() && ahead.abs() > TOLERATED_MS {
+        let ahead_ms = self.live.clock_difference();
+        if self.ensemble.is_some() && ahead_ms.abs() > TOLERATED_MS {
             warnings.push(format!(
-                "clock skew: the clock differs by {ahead} ms from the majority of servers; synchronize it (NTP)"
+                "clock skew: the clock differs by {ahead_ms} ms from the majority of servers; synchronize it (NTP)"
             ));
         }
         warnings
@@ -202,10 +198,11 @@ impl ServerContext {
             server.measures.admin = self.live.admin_measures();
             server.measures.loaded = self.live.loaded();
             server.measures.handshakes = self.tls.as_ref().map_or(0, TlsEndpoint::handshakes_in_progress);
-            [server.measures.certificate_seconds, server.measures.crl_seconds] =
-                [expiries.certificate_ends(), expiries.crl_ends()].map(|ends| Some((ends?.0 - now.0).div_euclid(1000)));
+            let seconds_until = |at: WallMs| (at.0 - now.0).div_euclid(1000);
+            server.measures.certificate_expiry_seconds = expiries.certificate_ends().map(seconds_until);
+            server.measures.crl_expiry_seconds = expiries.crl_ends().map(seconds_until);
             server.measures.is_crl_overdue = expiries.is_crl_overdue(now);
-            server.measures.clock_difference_ms = self.ensemble.as_ref().map(|_| self.live.clock_difference());
+            server.measures.clock_difference_ms = self.ensemble.is_some().then(|| self.live.clock_difference());
             server.measures.takeover =
                 self.takeover.as_ref().map(|takeover| takeover.measures(server.consensus.ensemble_id));
             server.process.resident_bytes = resident_bytes();
@@ -214,4 +211,15 @@ impl ServerContext {
         }
         server
     }
+}
+
+/// Returns the warnings of the replica, its disk and its links.
+fn replica_warnings(io: &ReplicaIo, is_serving: bool) -> Vec<String> {
+    let mut warnings = Vec::from_iter(io.replica.copy_warning());
+    warnings.extend(io.learner_warning());
+    warnings.extend(io.slowness_warnings());
+    if is_serving {
+        warnings.extend(io.replica.explain_divergence());
+    }
+    warnings
 }

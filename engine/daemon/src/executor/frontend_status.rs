@@ -13,8 +13,10 @@ pub(crate) struct FrontendStatus {
     stats: FrontendStats,
     features: Features,
     limits: LimitCounts,
-    measures: FrontendMeasures,
-    hot: HotPaths,
+    /// Empty unless [`Needs::metrics`] is set.
+    metrics: FrontendMeasures,
+    /// Empty unless [`Needs::paths`] is set.
+    hot_paths: HotPaths,
     watches: usize,
     pub(crate) executors: Vec<ExecutorLoad>,
     pub(crate) sockets: SocketStats,
@@ -33,17 +35,17 @@ impl FrontendStatus {
             ..FrontendStatus::default()
         };
         if needs.metrics {
-            status.measures = frontend.measures().clone();
+            status.metrics = frontend.measures().clone();
         }
         if needs.paths {
-            status.hot = frontend.hot_paths(now);
+            status.hot_paths = frontend.hot_paths(now);
         }
         status
     }
 
     /// Returns the part of the work of [`FrontendStatus::of`] that depends on the clients.
     pub(crate) fn work(&self) -> Work {
-        self.stats.connections as Work * work::NODE + work::bytes(self.hot.paths().map(str::len).sum())
+        self.stats.connections as Work * work::NODE + work::bytes(self.hot_paths.paths().map(str::len).sum())
     }
 
     /// Merges the counters of another executor into these.
@@ -53,8 +55,8 @@ impl FrontendStatus {
             self.features = other.features;
         }
         self.limits.merge(&other.limits);
-        self.measures.merge(&other.measures);
-        self.hot.merge(other.hot);
+        self.metrics.merge(&other.metrics);
+        self.hot_paths.merge(other.hot_paths);
         self.watches += other.watches;
         self.executors.extend(other.executors);
         self.sockets.merge(&other.sockets);
@@ -75,8 +77,8 @@ impl FrontendStatus {
         status.clients.response_size = self.stats.response_size;
         status.clients.auth_failed = self.stats.auth_failed;
         status.clients.watch_count = self.watches as u64;
-        status.clients.hot = self.hot;
-        status.measures.frontend = self.measures;
+        status.clients.hot = self.hot_paths;
+        status.measures.frontend = self.metrics;
         status.measures.sockets = self.sockets;
         status.measures.limits = self.limits;
         status.measures.executors.extend(self.executors);

@@ -17,7 +17,7 @@ use std::time::{Duration, Instant};
 /// Pause between checks whether the replica has established its epoch.
 const EPOCH_POLL_INTERVAL: Duration = Duration::from_millis(1);
 /// Time that requests in flight have to end once the server is asked to stop.
-const STOP_GRACE: Duration = Duration::from_secs(5);
+const SHUTDOWN_GRACE_PERIOD: Duration = Duration::from_secs(5);
 
 /// Flag that SIGTERM and SIGINT raise. It is read at every tick, so the handlers need not wake an executor.
 #[derive(Clone, Debug)]
@@ -61,13 +61,13 @@ fn notify(state: &[NotifyState<'_>]) {
 /// Clients of a standalone server wait in the listening socket. A server of an ensemble accepts clients at once: it
 /// holds them until there is a leader, and disconnects them after a timeout.
 pub(super) async fn wait_until_established(stop: &StopRequest, in_ensemble: bool, worker: &Worker) -> bool {
-    let mut last_tick = Instant::now();
+    let mut last_tick_at = Instant::now();
     while !in_ensemble && !worker.is_serving() {
         if stop.is_raised() {
             return false;
         }
-        if last_tick.elapsed() >= TICK {
-            last_tick = Instant::now();
+        if last_tick_at.elapsed() >= TICK {
+            last_tick_at = Instant::now();
             worker.tick();
         }
         sleep(EPOCH_POLL_INTERVAL).await;
@@ -75,7 +75,7 @@ pub(super) async fn wait_until_established(stop: &StopRequest, in_ensemble: bool
     true
 }
 
-/// Ticks until the server was asked to stop, and has stopped or used up [`STOP_GRACE`].
+/// Ticks until the server was asked to stop, and has stopped or used up [`SHUTDOWN_GRACE_PERIOD`].
 pub(super) async fn tick_until_stopped(stop: StopRequest, worker: &Worker) {
     let mut deadline = None;
     loop {
@@ -86,7 +86,7 @@ pub(super) async fn tick_until_stopped(stop: StopRequest, worker: &Worker) {
                 info!("stopping");
                 notify(&[NotifyState::Stopping, NotifyState::Status("stopping")]);
                 worker.begin_stop();
-                deadline = Some(Instant::now() + STOP_GRACE);
+                deadline = Some(Instant::now() + SHUTDOWN_GRACE_PERIOD);
             }
             Some(_) if worker.has_stopped() => return,
             Some(deadline) if Instant::now() >= deadline => {

@@ -35,15 +35,17 @@ pub(super) struct ReplicaLinks {
 /// Handle with which the links are stopped.
 pub(super) enum RunningLinks {
     WithReplica(Peers),
-    OwnExecutor(Executor<()>, Arc<LinkExecutor>, Heartbeats),
+    Dedicated(Executor<()>, Arc<LinkExecutor>, Heartbeats),
 }
 
 /// The part of the links' executor that other threads use.
 #[derive(Default)]
 pub(super) struct LinkExecutor {
     wake: Notify,
+    /// Set with release ordering after the replica's last messages were queued.
     is_stopped: AtomicBool,
-    /// End of its last iteration.
+    /// End of its last iteration, as an [`Instant`]. A thread that acquires it also sees the input which that iteration
+    /// has queued.
     last_iteration_at: AtomicU64,
     /// Its counters at the last tick.
     load: Mutex<Option<ExecutorLoad>>,
@@ -53,8 +55,8 @@ pub(super) struct LinkExecutor {
 pub(super) struct LinkPlacement {
     pub(super) runtime: Runtime,
     pub(super) placement: Placement,
-    /// Its number among the executors.
-    pub(super) number: usize,
+    /// Its index among the executors.
+    pub(super) index: usize,
     pub(super) queues: Arc<Queues>,
 }
 
@@ -70,7 +72,7 @@ impl RunningLinks {
     ) -> Result<(RunningLinks, ReplicaLinks), ServerFailed> {
         let id = plan.config.own;
         let failed = || failed("peer connections");
-        let Some(LinkPlacement { runtime, placement, number, queues }) = placement else {
+        let Some(LinkPlacement { runtime, placement, index, queues }) = placement else {
             let peers = Peers::new(plan, Rc::clone(due), None).map_err(failed())?;
             let watchdog = WatchdogThread::start(id, heartbeat, peers.heartbeats(), clock).map_err(failed())?;
             let for_replica = ReplicaLinks { peers: Box::new(peers.clone()), watchdog, link_executor: None };
@@ -84,19 +86,19 @@ impl RunningLinks {
         let this = Arc::clone(&shared);
         let loop_queues = Arc::clone(&queues);
         let executor = spawn(runtime, NAME, move || {
-            this.run(plan, loop_queues, start_sender, clock, move || placement.apply(number))
+            this.run(plan, loop_queues, start_sender, clock, move || placement.apply(index))
         })?;
         let heartbeats = start_result.recv().map_err(io::Error::other).flatten().map_err(failed())?;
         let watchdog = WatchdogThread::start(id, heartbeat, heartbeats.clone(), clock).map_err(failed())?;
         let peers = Box::new(QueuedLinks::new(queues));
         let for_replica = ReplicaLinks { peers, watchdog, link_executor: Some(Arc::clone(&shared)) };
-        Ok((RunningLinks::OwnExecutor(executor, shared, heartbeats), for_replica))
+        Ok((RunningLinks::Dedicated(executor, shared, heartbeats), for_replica))
     }
 
     pub(super) fn heartbeats(&self) -> Heartbeats {
         match self {
             RunningLinks::WithReplica(peers) => peers.heartbeats(),
-            RunningLinks::OwnExecutor(.., heartbeats) => heartbeats.clone(),
+            RunningLinks::Dedicated(.., heartbeats) => heartbeats.clone(),
         }
     }
 
@@ -104,7 +106,7 @@ impl RunningLinks {
     pub(super) fn stop(self) -> Result<(), ServerFailed> {
         match self {
             RunningLinks::WithReplica(peers) => peers.stop(),
-            RunningLinks::OwnExecutor(executor, shared, _) => {
+            RunningLinks::Dedicated(executor, shared, _) => {
                 shared.is_stopped.store(true, Ordering::Release);
                 shared.wake.notify_one();
                 executor.join().map_err(|error| ServerFailed::Executor(error.to_string()))?;
@@ -124,6 +126,7 @@ impl LinkExecutor {
         now.since(Instant(self.last_iteration_at.load(Ordering::Acquire))) > 2 * TICK
     }
 
+    /// Opens the links, reports the result to the starting thread, and runs them until they are stopped.
     async fn run(
         self: Arc<Self>,
         plan: PeerPlan,
@@ -132,13 +135,15 @@ impl LinkExecutor {
         clock: Clock,
         pin: impl FnOnce(),
     ) {
+        // Sending cannot fail: `RunningLinks::start` blocks until it has the result.
+        let report_start = |result| _ = start_result.send(result);
         let due = Rc::new(Signal::default());
         let has_ticked = Rc::new(Cell::new(false));
         let peers = match Peers::new(plan, Rc::clone(&due), Some(Arc::clone(&queues))) {
             Ok(peers) => peers,
-            Err(error) => return drop(start_result.send(Err(error))),
+            Err(error) => return report_start(Err(error)),
         };
-        drop(start_result.send(Ok(peers.heartbeats())));
+        report_start(Ok(peers.heartbeats()));
         pin();
         let sockets = spawn_local(peers.clone().run());
         let this = Arc::clone(&self);
@@ -164,18 +169,19 @@ impl LinkExecutor {
             due.wait().await;
             // Read before the iteration, which then sends the replica's last messages.
             let is_stopped = self.is_stopped.load(Ordering::Acquire);
-            let began = clock.now();
-            iterations.begin(began);
-            if self.is_stalled(began) {
+            let began_at = clock.now();
+            iterations.begin(began_at);
+            if self.is_stalled(began_at) {
                 peers.receive_now();
             }
             link_loop.iterate();
-            let ended = clock.now();
-            self.last_iteration_at.store(ended.0, Ordering::Release);
-            iterations.end_phase(Phase::Processing, began);
-            iterations.end_phase(Phase::Queries, began);
-            iterations.end_phase(Phase::Output, ended);
-            if let Some(long) = iterations.end(ended, Heaviest::default(), thread_time) {
+            let ended_at = clock.now();
+            self.last_iteration_at.store(ended_at.0, Ordering::Release);
+            // This executor neither processes requests nor serves queries, so all of its time counts as output.
+            iterations.end_phase(Phase::Processing, began_at);
+            iterations.end_phase(Phase::Queries, began_at);
+            iterations.end_phase(Phase::Output, ended_at);
+            if let Some(long) = iterations.end(ended_at, Heaviest::default(), thread_time) {
                 long.log(NAME);
             }
             if has_ticked.take() {

@@ -1,5 +1,6 @@
 //! Starts and stops executors. On each, a `Worker` drives the iterations of a [`ringkeeper_node::EventLoop`].
 
+mod client_executors;
 mod context;
 mod frontend_status;
 pub(crate) mod hooks;
@@ -32,6 +33,7 @@ pub(crate) use start_progress::Progress;
 use crate::directory::addresses::Addresses;
 use crate::error::ServerFailed;
 use crate::storage::{self, StorageSettings};
+use client_executors::ClientExecutors;
 use lifecycle::{StopRequest, notify_ready, tick_until_stopped, wait_until_established};
 use link_executor::{LinkPlacement, RunningLinks};
 use peer_links::PeerPlan;
@@ -42,15 +44,14 @@ use ringkeeper_core::ids::Epochs;
 use ringkeeper_core::replica::{Replica, ReplicaConfig};
 use ringkeeper_core::voters::ServerSet;
 use ringkeeper_host::clock::Clock;
-use ringkeeper_net::links::{Admission, Heartbeats, LinkSasl, LinksConfig};
-use ringkeeper_net::{Handover, Listening, SocketsConfig};
+use ringkeeper_net::links::{Admission, LinkSasl, LinksConfig};
+use ringkeeper_net::{Listening, SocketsConfig};
 use ringkeeper_node::{ClientLoop, Clock as _, Halted, Queues, REPLICA, ReplicaLoop};
-use ringkeeper_runtime::{Executor, Runtime, spawn_local};
+use ringkeeper_runtime::{Executor, Runtime, Task, spawn_local};
 use ringkeeper_status::Loaded;
 use start_report::StartReport;
 use std::rc::Rc;
 use std::sync::Arc;
-use std::sync::mpsc::{Sender, channel};
 use std::time::{Duration, Instant};
 use worker::Worker;
 
@@ -70,7 +71,7 @@ pub(crate) struct Plan {
     pub(crate) listeners: Vec<Listening>,
     /// Links to the other servers; `None` for a standalone server.
     pub(crate) links: Option<LinksConfig>,
-    /// SASL login on these links; `None` if they have none.
+    /// SASL authentication on these links; `None` if they have none.
     pub(crate) peer_sasl: Option<LinkSasl>,
     /// Rules that decide which peers may connect as servers.
     pub(crate) admission: Option<Admission>,
@@ -87,6 +88,7 @@ pub(crate) fn run(plan: Plan) -> Result<(), ServerFailed> {
     executor.join().map_err(|error| ServerFailed::Executor(error.to_string()))?
 }
 
+/// Returns a function that converts an I/O error into the failure to start `what`.
 fn failed(what: &'static str) -> impl FnOnce(std::io::Error) -> ServerFailed {
     move |source| ServerFailed::Start { what, source }
 }
@@ -94,33 +96,11 @@ fn failed(what: &'static str) -> impl FnOnce(std::io::Error) -> ServerFailed {
 /// Runs the replica's executor. Without client executors it also has all clients.
 async fn serve(plan: Plan, stop: StopRequest) -> Result<(), ServerFailed> {
     let clock = Clock::start();
-    let advice = plan.storage.advice();
-    let began = Instant::now();
-    let report = StartReport::begin(plan.storage.progress(), Arc::clone(&plan.context), plan.listeners);
-    let report = report.map_err(failed("the thread that reports the start"))?;
-    let recovered = storage::recover(plan.storage, clock).await;
-    let (mut recovered, log) = recovered.map_err(|error| match error.is_corruption() {
-        true => ServerFailed::Damaged { error, advice },
-        false => ServerFailed::Storage(error),
-    })?;
-    plan.context.live.set_loaded(Loaded::of(&recovered, began.elapsed()));
-
     let heartbeat = plan.replica.timing.heartbeat;
-    let (uses_observer_master, copies) = (plan.replica.uses_observer_master, plan.replica.copies);
-    let mut replica = recovered.replica(plan.replica);
-    if let Some(ensemble) = replica.would_leave() {
-        log.close(|| clock.now()).await?;
-        return Err(ServerFailed::WouldLeave { ensemble });
-    }
-    let addresses =
-        plan.context.ensemble.as_ref().and_then(|ensemble| Addresses::new(&plan.context.data.dir, ensemble));
-    let awaited_peers = addresses.as_ref().map(|addresses| check_address(addresses, &mut replica, recovered.epochs));
-    let queues = {
-        let executors = plan.executors.clone();
-        Queues::new(executors.client_count(), move |executor| executors.wake(executor))
-    };
-    let replica = ReplicaLoop::new(replica, recovered.tree, log, Arc::clone(&queues));
-    let listeners = report.end();
+    let uses_observer_master = plan.replica.uses_observer_master;
+    let copies_zookeeper = plan.replica.copies;
+    let RecoveredServer { replica, queues, listeners, addresses, awaited_peers } =
+        recover_server(plan.storage, plan.replica, plan.listeners, &plan.context, &plan.executors, clock).await?;
     let limits = plan.frontend.limits.share(plan.executors.client_count().into());
     let config = FrontendConfig { limits, ..plan.frontend };
     let client_loop = |index| ClientLoop::new(&replica, index, config.clone());
@@ -130,16 +110,17 @@ async fn serve(plan: Plan, stop: StopRequest) -> Result<(), ServerFailed> {
     // The links start before the worker, which takes the replica's end of them.
     let due = Rc::default();
     let links = plan.links.map(|config| {
-        let (context, awaited_peers) = (Arc::clone(&plan.context), awaited_peers.unwrap_or_default());
-        let (sasl, admission) = (plan.peer_sasl, plan.admission);
+        let context = Arc::clone(&plan.context);
+        let sasl = plan.peer_sasl;
+        let admission = plan.admission;
         let peers = PeerPlan { config, sasl, admission, context, uses_observer_master, awaited_peers, addresses };
-        let own_executor = plan.placement.has_link_executor.then(|| LinkPlacement {
+        let placement = plan.placement.has_link_executor.then(|| LinkPlacement {
             runtime: plan.runtime,
             placement: plan.placement.clone(),
-            number: 1 + usize::from(plan.executors.client_count()),
+            index: 1 + usize::from(plan.executors.client_count()),
             queues,
         });
-        RunningLinks::start(peers, own_executor, &due, heartbeat, clock)
+        RunningLinks::start(peers, placement, &due, heartbeat, clock)
     });
     let (links, replica_links) = links.transpose()?.unzip();
     let executors = plan.executors.clone();
@@ -155,11 +136,10 @@ async fn serve(plan: Plan, stop: StopRequest) -> Result<(), ServerFailed> {
 
     // The replica must already run to establish the epoch that clients wait for.
     let iterations = spawn_local(Rc::clone(&worker).run());
-    let log = spawn_local(Rc::clone(&worker).watch_log());
-    let wake_ups = spawn_local(Rc::clone(&worker).watch_wake_ups());
-    let socket_task = sockets.as_ref().map(|sockets| spawn_local(Rc::clone(sockets).run()));
+    let mut tasks = vec![spawn_local(Rc::clone(&worker).watch_log()), spawn_local(Rc::clone(&worker).watch_wake_ups())];
+    tasks.extend(sockets.as_ref().map(|sockets| spawn_local(Rc::clone(sockets).run())));
     let serving = async {
-        if !wait_until_established(&stop, links.is_some() || copies, &worker).await {
+        if !wait_until_established(&stop, links.is_some() || copies_zookeeper, &worker).await {
             return Ok(Vec::new());
         }
         let clients = ClientExecutors {
@@ -172,14 +152,7 @@ async fn serve(plan: Plan, stop: StopRequest) -> Result<(), ServerFailed> {
             stop: stop.clone(),
             clock,
         };
-        let started = match &sockets {
-            Some(sockets) => {
-                sockets.accept_from(listeners, Vec::new()).map_err(failed("the listening sockets"))?;
-                clients.context.progress.mark_started(sockets.handover());
-                Vec::new()
-            }
-            None => clients.start(loops, listeners)?,
-        };
+        let started = clients.accept_clients(sockets.as_ref(), loops, listeners)?;
         // This thread is pinned last, because the threads that it starts would inherit its CPU.
         clients.placement.apply(REPLICA);
         info!(client_executors = started.len(), "serving");
@@ -187,21 +160,76 @@ async fn serve(plan: Plan, stop: StopRequest) -> Result<(), ServerFailed> {
         tick_until_stopped(stop, &worker).await;
         Ok::<_, ServerFailed>(started)
     };
-    let clients = match race(iterations, serving).await {
+    match race(iterations, serving).await {
         Either::Left(Halted(reason)) => halt(&reason),
-        Either::Right(clients) => clients?,
-    };
+        Either::Right(clients) => shut_down(&worker, clients?, links, tasks, clock).await,
+    }
+}
 
-    // The log is closed last, when no task can use it any more.
+/// Result of [`recover_server`].
+struct RecoveredServer {
+    replica: ReplicaLoop,
+    queues: Arc<Queues>,
+    /// The client listeners, with the connections that have arrived meanwhile.
+    listeners: Vec<Listening>,
+    addresses: Option<Addresses>,
+    /// Peers that must not be dialled at first.
+    awaited_peers: ServerSet,
+}
+
+/// Loads the stored state, and creates the replica's loop from it. A thread reports the progress meanwhile.
+async fn recover_server(
+    settings: StorageSettings,
+    config: ReplicaConfig,
+    listeners: Vec<Listening>,
+    context: &Arc<ServerContext>,
+    executors: &Executors,
+    clock: Clock,
+) -> Result<RecoveredServer, ServerFailed> {
+    let advice = settings.advice();
+    let began_at = Instant::now();
+    let report = StartReport::begin(settings.progress(), Arc::clone(context), listeners);
+    let report = report.map_err(failed("the thread that reports the start"))?;
+    let recovered = storage::recover(settings, clock).await;
+    let (mut recovered, log) = recovered.map_err(|error| match error.is_corruption() {
+        true => ServerFailed::Damaged { error, advice },
+        false => ServerFailed::Storage(error),
+    })?;
+    context.live.set_loaded(Loaded::of(&recovered, began_at.elapsed()));
+
+    let mut replica = recovered.replica(config);
+    if let Some(ensemble) = replica.would_leave() {
+        log.close(|| clock.now()).await?;
+        return Err(ServerFailed::WouldLeave { ensemble });
+    }
+    let addresses = context.ensemble.as_ref().and_then(|ensemble| Addresses::new(&context.data.dir, ensemble));
+    let awaited_peers = addresses.as_ref().map(|addresses| check_address(addresses, &mut replica, recovered.epochs));
+    let queues = {
+        let executors = executors.clone();
+        Queues::new(executors.client_count(), move |executor| executors.wake(executor))
+    };
+    let replica = ReplicaLoop::new(replica, recovered.tree, log, Arc::clone(&queues));
+    let listeners = report.end();
+    Ok(RecoveredServer { replica, queues, listeners, addresses, awaited_peers: awaited_peers.unwrap_or_default() })
+}
+
+/// Stops what still runs after the replica's last iteration. The log is closed last, when no task can use it any more.
+async fn shut_down(
+    worker: &Worker,
+    clients: Vec<Executor<()>>,
+    links: Option<RunningLinks>,
+    tasks: Vec<Task<()>>,
+    clock: Clock,
+) -> Result<(), ServerFailed> {
     for executor in clients {
         // These have ended already, or their grace period ends together with the replica's.
         executor.join().map_err(|error| ServerFailed::Executor(error.to_string()))?;
     }
-    links.map(RunningLinks::stop).transpose()?;
-    log.cancel().await;
-    wake_ups.cancel().await;
-    if let Some(socket_task) = socket_task {
-        socket_task.cancel().await;
+    if let Some(links) = links {
+        links.stop()?;
+    }
+    for task in tasks {
+        task.cancel().await;
     }
     let log = worker.take_log().expect("the log is closed once");
     log.close(|| clock.now()).await?;
@@ -225,83 +253,6 @@ fn check_address(addresses: &Addresses, replica: &mut Replica, epochs: Epochs) -
         addresses.record();
     }
     replica.peers_not_to_dial()
-}
-
-/// Common parameters of the client executors.
-#[derive(Clone)]
-struct ClientExecutors {
-    runtime: Runtime,
-    placement: Placement,
-    sockets: SocketsConfig,
-    executors: Executors,
-    context: Arc<ServerContext>,
-    links: Option<Heartbeats>,
-    stop: StopRequest,
-    clock: Clock,
-}
-
-/// Source of a client executor's connections.
-enum ConnectionSource {
-    /// It accepts them, and distributes them among these others and itself.
-    Accepted(Vec<Listening>, Vec<Arc<Handover>>),
-    /// Another executor accepts them, and is sent the [`Handover`] of this one.
-    HandedOver(Sender<Arc<Handover>>),
-}
-
-impl ClientExecutors {
-    /// Starts an executor for each loop. The first accepts connections, and distributes them among all. It also serves
-    /// the requests of the admin server.
-    fn start(&self, loops: Vec<ClientLoop>, listeners: Vec<Listening>) -> Result<Vec<Executor<()>>, ServerFailed> {
-        let (sender, receiver) = channel();
-        let mut loops = loops.into_iter().enumerate();
-        let first = loops.next().expect("there is at least one client executor");
-        let others = loops.map(|other| self.start_one(other, ConnectionSource::HandedOver(sender.clone())));
-        let mut started = others.collect::<Result<Vec<_>, _>>()?;
-        drop(sender);
-        started.push(self.start_one(first, ConnectionSource::Accepted(listeners, receiver.iter().collect()))?);
-        Ok(started)
-    }
-
-    fn start_one(
-        &self,
-        (at, clients): (usize, ClientLoop),
-        source: ConnectionSource,
-    ) -> Result<Executor<()>, ServerFailed> {
-        let this = self.clone();
-        spawn(self.runtime, &format!("client-{at}"), move || async move {
-            if let Err(error) = this.serve(at + 1, clients, source).await {
-                // The other executors must not continue without this one.
-                halt(&error.to_string());
-            }
-        })
-    }
-
-    /// Runs a client executor until the server stops.
-    async fn serve(self, number: usize, clients: ClientLoop, source: ConnectionSource) -> Result<(), ServerFailed> {
-        self.placement.apply(number);
-        let context = Arc::clone(&self.context);
-        let worker = Worker::for_clients(number, clients, self.links, self.executors.clone(), context, self.clock);
-        let sockets = worker.open_sockets(self.sockets).map_err(failed("an epoll set"))?;
-        let iterations = spawn_local(Rc::clone(&worker).run());
-        let wake_ups = spawn_local(Rc::clone(&worker).watch_wake_ups());
-        let socket_task = spawn_local(Rc::clone(&sockets).run());
-        match source {
-            ConnectionSource::Accepted(listeners, others) => {
-                sockets.accept_from(listeners, others).map_err(failed("the listening sockets"))?;
-                self.context.progress.mark_started(sockets.handover());
-            }
-            ConnectionSource::HandedOver(sender) => {
-                let handover = sockets.handover();
-                sender.send(handover).expect("the receiver waits for every executor");
-            }
-        }
-        tick_until_stopped(self.stop, &worker).await;
-        self.executors.note_client_stopped();
-        iterations.cancel().await;
-        wake_ups.cancel().await;
-        socket_task.cancel().await;
-        Ok(())
-    }
 }
 
 /// Starts an executor on a thread of its own.

@@ -23,8 +23,17 @@ pub(super) struct OwnPorts {
     is_member: Cell<bool>,
     /// Ports for the other servers that are being opened.
     requested_ports: RefCell<BTreeSet<u16>>,
-    /// Sockets of these ports, or the port if it could not be opened.
-    new_listeners: Arc<SegQueue<Result<TcpListener, u16>>>,
+    /// Results of the background threads for these ports.
+    new_listeners: Arc<SegQueue<ListenOutcome>>,
+}
+
+/// Result of opening a quorum port.
+enum ListenOutcome {
+    Opened(TcpListener),
+    /// The error is logged already. The next change of the membership may try again.
+    Failed {
+        port: u16,
+    },
 }
 
 impl OwnPorts {
@@ -56,7 +65,7 @@ impl OwnPorts {
             self.context.client_port.change(client);
         }
         let listens_on_all =
-            entry.peers.len() > 1 || self.context.ensemble.as_ref().is_some_and(|own| own.listen_on_all);
+            entry.peers.len() > 1 || self.context.ensemble.as_ref().is_some_and(|ensemble| ensemble.listen_on_all);
         for peer in entry.peers.iter().filter(|peer| !open.contains(&peer.quorum_port)) {
             if !self.requested_ports.borrow_mut().insert(peer.quorum_port) {
                 continue;
@@ -66,7 +75,7 @@ impl OwnPorts {
             listen_in_background(address, ListenOptions::default(), move |address, listener| match listener {
                 Ok(listener) => {
                     info!(%address, "listening for peer connections on an additional port");
-                    opened.push(Ok(listener));
+                    opened.push(ListenOutcome::Opened(listener));
                 }
                 Err(error) => {
                     error!(
@@ -74,7 +83,7 @@ impl OwnPorts {
                         "cannot listen on the quorum port that the membership assigns to this server; other servers \
                          may be unable to connect"
                     );
-                    opened.push(Err(address.port));
+                    opened.push(ListenOutcome::Failed { port: address.port });
                 }
             });
         }
@@ -90,8 +99,10 @@ impl OwnPorts {
     pub(super) fn register_new_listeners(&self, links: &Links) {
         while let Some(opened) = self.new_listeners.pop() {
             let port = match opened {
-                Ok(listener) => listener.local_addr().and_then(|at| links.listen_also(listener).map(|()| at.port())),
-                Err(port) => Ok(port),
+                ListenOutcome::Opened(listener) => {
+                    listener.local_addr().and_then(|at| links.listen_also(listener).map(|()| at.port()))
+                }
+                ListenOutcome::Failed { port } => Ok(port),
             };
             match port {
                 Ok(port) => _ = self.requested_ports.borrow_mut().remove(&port),
@@ -111,6 +122,7 @@ pub(crate) struct ClientPort {
 
 #[derive(Debug, Default)]
 struct State {
+    /// The port on which plaintext clients are accepted; `None` if all clients use TLS.
     open: Option<u16>,
     /// The port that the newest membership assigns; that of the configuration before the first change.
     assigned_port: Option<u16>,
@@ -167,7 +179,11 @@ impl ClientPort {
     /// Queues a listener, which replaces the current one at the next tick.
     pub(crate) fn replace(&self, listener: TcpListener, is_secure: bool) {
         let state = &mut *self.state.lock();
-        *(if is_secure { &mut state.new_secure_listener } else { &mut state.new_listener }) = Some(listener);
+        if is_secure {
+            state.new_secure_listener = Some(listener);
+        } else {
+            state.new_listener = Some(listener);
+        }
     }
 
     /// Switches to the queued listeners; existing connections stay open. Has an effect only on the executor that

@@ -15,9 +15,14 @@ pub(crate) const TOLERATED_MS: i64 = 1_000;
 /// A reading is ignored if its round trip exceeds the previous one by more than this.
 const MAX_EXTRA_DELAY: Duration = Duration::from_millis(TOLERATED_MS as u64);
 
+// Layout of a message: a flag byte, and two little-endian `i64` with the sender's time and its measured offset.
+const HAS_OFFSET_POSITION: usize = 0;
+const TIME_POSITION: usize = 1;
+const OFFSET_POSITION: usize = 9;
+
 /// Measured differences between this server's clock and another one's, in milliseconds.
 #[derive(Clone, Copy, Debug, Default)]
-struct Peer {
+struct PeerOffsets {
     /// This server's time minus the peer's when its message came: the clocks' difference plus the time that the message
     /// took.
     local_offset: Option<i64>,
@@ -25,7 +30,7 @@ struct Peer {
     remote_offset: Option<i64>,
 }
 
-impl Peer {
+impl PeerOffsets {
     /// Returns the peer's time minus this server's. Once both have measured, the times that messages take cancel out.
     fn ahead_ms(self) -> Option<i64> {
         let local_offset = self.local_offset?;
@@ -38,6 +43,7 @@ impl Peer {
     /// Returns the time that a message takes to the peer and back: the clocks' difference cancels out.
     fn round_trip(self) -> Option<Duration> {
         let ms = self.local_offset?.saturating_add(self.remote_offset?);
+        // Rounding or a clock step can make the sum negative.
         Some(Duration::from_millis(u64::try_from(ms).unwrap_or(0)))
     }
 }
@@ -45,19 +51,19 @@ impl Peer {
 /// Clocks of all servers, as this one has measured them. Those of servers that are gone are kept.
 #[derive(Debug, Default)]
 pub(super) struct PeerClocks {
-    peers: BTreeMap<ServerId, Peer>,
+    peers: BTreeMap<ServerId, PeerOffsets>,
     /// Readings of this server's monotonic and wall clocks at the last check for a clock step.
-    last: Option<(Duration, i64)>,
+    last_readings: Option<(Duration, i64)>,
     /// Correction that was last logged, in milliseconds.
-    logged_correction: i64,
+    logged_correction_ms: i64,
 }
 
 impl PeerClocks {
     /// Adjusts the measured differences if this server's wall clock was set since the last call.
-    pub(super) fn adjust_for_clock_step(&mut self, monotonic: Duration, wall: i64) {
-        let (before, wall_before) = self.last.replace((monotonic, wall)).unwrap_or((monotonic, wall));
-        let passed = i64::try_from(monotonic.saturating_sub(before).as_millis()).unwrap_or(i64::MAX);
-        let step_ms = wall - wall_before - passed;
+    pub(super) fn adjust_for_clock_step(&mut self, monotonic: Duration, wall_ms: i64) {
+        let (before, wall_ms_before) = self.last_readings.replace((monotonic, wall_ms)).unwrap_or((monotonic, wall_ms));
+        let elapsed_ms = i64::try_from(monotonic.saturating_sub(before).as_millis()).unwrap_or(i64::MAX);
+        let step_ms = wall_ms - wall_ms_before - elapsed_ms;
         for peer in self.peers.values_mut() {
             peer.local_offset = peer.local_offset.map(|local_offset| local_offset.saturating_add(step_ms));
             peer.remote_offset = peer.remote_offset.map(|remote_offset| remote_offset.saturating_sub(step_ms));
@@ -65,25 +71,28 @@ impl PeerClocks {
     }
 
     /// Returns the message for a server: the time, and the difference measured at that server's last message.
-    pub(super) fn message(&self, to: ServerId, wall: i64) -> [u8; CLOCK_BYTES] {
+    pub(super) fn message(&self, to: ServerId, wall_ms: i64) -> [u8; CLOCK_BYTES] {
         let local_offset = self.peers.get(&to).and_then(|peer| peer.local_offset);
         let mut bytes = [0; CLOCK_BYTES];
-        bytes[0] = local_offset.is_some().into();
-        bytes[1..9].copy_from_slice(&wall.to_le_bytes());
-        bytes[9..].copy_from_slice(&local_offset.unwrap_or_default().to_le_bytes());
+        bytes[HAS_OFFSET_POSITION] = local_offset.is_some().into();
+        bytes[TIME_POSITION..OFFSET_POSITION].copy_from_slice(&wall_ms.to_le_bytes());
+        bytes[OFFSET_POSITION..].copy_from_slice(&local_offset.unwrap_or_default().to_le_bytes());
         bytes
     }
 
     /// Records the clock reading of another server.
-    pub(super) fn record_reading(&mut self, from: ServerId, bytes: &[u8; CLOCK_BYTES], wall: i64) {
-        let number = |at: usize| i64::from_le_bytes(core::array::from_fn(|n| bytes[at + n]));
-        let local_offset = Some(wall.saturating_sub(number(1)));
-        let measured = Peer { local_offset, remote_offset: (bytes[0] != 0).then(|| number(9)) };
+    pub(super) fn record_reading(&mut self, from: ServerId, bytes: &[u8; CLOCK_BYTES], wall_ms: i64) {
+        let i64_at = |at: usize| i64::from_le_bytes(core::array::from_fn(|n| bytes[at + n]));
+        let local_offset = Some(wall_ms.saturating_sub(i64_at(TIME_POSITION)));
+        let measured = PeerOffsets {
+            local_offset,
+            remote_offset: (bytes[HAS_OFFSET_POSITION] != 0).then(|| i64_at(OFFSET_POSITION)),
+        };
         let peer = self.peers.entry(from).or_default();
         // Messages that a partition or a pause has delayed would look like clock skew.
-        let is_old =
+        let is_delayed =
             peer.round_trip().zip(measured.round_trip()).is_some_and(|(usual, now)| now > usual + MAX_EXTRA_DELAY);
-        if !is_old {
+        if !is_delayed {
             *peer = measured;
         }
     }
@@ -115,12 +124,12 @@ impl PeerClocks {
     /// [`TOLERATED_MS`].
     pub(super) fn take_skew_message(&mut self) -> Option<String> {
         let correction = self.correction();
-        if (correction - self.logged_correction).abs() <= TOLERATED_MS
-            && (correction == 0) == (self.logged_correction == 0)
+        if (correction - self.logged_correction_ms).abs() <= TOLERATED_MS
+            && (correction == 0) == (self.logged_correction_ms == 0)
         {
             return None;
         }
-        self.logged_correction = correction;
+        self.logged_correction_ms = correction;
         let seconds = correction.unsigned_abs() as f64 / 1_000.0;
         Some(match correction {
             0 => "clock skew resolved: this server's clock matches the other servers again".to_owned(),
@@ -160,10 +169,10 @@ mod tests {
             for _ in 0..3 {
                 self.now += 1_000;
                 for from in running {
-                    let wall = self.now + self.ahead[*from];
-                    self.clocks[*from].adjust_for_clock_step(Duration::from_millis(self.now as u64), wall);
+                    let wall_ms = self.now + self.ahead[*from];
+                    self.clocks[*from].adjust_for_clock_step(Duration::from_millis(self.now as u64), wall_ms);
                     for to in running.iter().filter(|to| *to != from) {
-                        let message = self.clocks[*from].message(id(*to), wall);
+                        let message = self.clocks[*from].message(id(*to), wall_ms);
                         let arrives = self.now + self.latency_ms + self.ahead[*to];
                         self.clocks[*to].record_reading(id(*from), &message, arrives);
                     }

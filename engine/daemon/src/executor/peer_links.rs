@@ -43,7 +43,7 @@ static CLOCK_ORIGIN: LazyLock<std::time::Instant> = LazyLock::new(std::time::Ins
 pub(crate) struct LinkEvents {
     inputs: RefCell<Vec<Input>>,
     /// Servers that sent an invalid message: their links must end.
-    faulty: RefCell<Vec<ServerId>>,
+    faulty_peers: RefCell<Vec<ServerId>>,
     clocks: RefCell<PeerClocks>,
     reports: Arc<dyn PeerReports>,
     /// Milliseconds to add to this server's time.
@@ -72,12 +72,12 @@ pub(super) struct PeerPlan {
 pub(crate) struct Peers {
     links: Rc<Links>,
     events: Rc<LinkEvents>,
-    own: ServerId,
+    server_id: ServerId,
     ports: Rc<OwnPorts>,
     /// The other servers in the configuration. A server that is no member finds the ensemble through them.
     configured_peers: Rc<Vec<(ServerId, PeerAddress)>>,
-    /// Servers whose clocks are compared with this one's.
-    others: Rc<RefCell<Vec<ServerId>>>,
+    /// Servers that get clock readings and reports.
+    peer_ids: Rc<RefCell<Vec<ServerId>>>,
     /// Time of the last comparison of the clocks.
     clocks_compared_at: Rc<Cell<std::time::Instant>>,
     /// Number of the last report that the other servers were sent.
@@ -98,14 +98,14 @@ impl Peers {
             queues,
             reports: Arc::clone(&context.reports),
             inputs: RefCell::default(),
-            faulty: RefCell::default(),
+            faulty_peers: RefCell::default(),
             clocks: RefCell::default(),
             correction: Cell::default(),
             has_new_link: Cell::default(),
         });
-        let own = config.own;
+        let server_id = config.own;
         let configured_peers = Rc::new(config.peers.clone());
-        let others = Rc::new(RefCell::new(config.peers.iter().map(|(id, _)| *id).collect()));
+        let peer_ids = Rc::new(RefCell::new(config.peers.iter().map(|(id, _)| *id).collect()));
         let links = Links::new(config, sasl, Rc::clone(&events) as Rc<dyn LinkService>)?;
         let clocks_compared_at = Rc::new(Cell::new(std::time::Instant::now()));
         let ports = Rc::new(OwnPorts::new(Arc::clone(&context)));
@@ -118,10 +118,10 @@ impl Peers {
         Ok(Peers {
             links,
             events,
-            own,
+            server_id,
             ports,
             configured_peers,
-            others,
+            peer_ids,
             clocks_compared_at,
             last_report_sent,
             live,
@@ -136,7 +136,7 @@ impl Peers {
     }
 
     fn set_peers(&self, peers: Vec<(ServerId, PeerAddress)>) {
-        *self.others.borrow_mut() = peers.iter().map(|(id, _)| *id).collect();
+        *self.peer_ids.borrow_mut() = peers.iter().map(|(id, _)| *id).collect();
         self.links.set_peers(peers);
     }
 
@@ -154,7 +154,7 @@ impl Peers {
         let mut clocks = self.events.clocks.borrow_mut();
         clocks.adjust_for_clock_step(monotonic, wall);
         let mut links = BTreeMap::new();
-        for peer in &*self.others.borrow() {
+        for peer in &*self.peer_ids.borrow() {
             let version = self.version_of(*peer);
             links.insert(peer.0, version.map_or(LinkState::Down, LinkState::Up));
             if version >= Some(peer_clocks::SINCE_VERSION) {
@@ -181,7 +181,7 @@ impl Peers {
         }
         let Some((number, report)) = self.events.reports.to_send(self.last_report_sent.get()) else { return };
         self.last_report_sent.set(number);
-        for peer in &*self.others.borrow() {
+        for peer in &*self.peer_ids.borrow() {
             if self.version_of(*peer) >= Some(REPORTS_SINCE_VERSION) {
                 self.links.send(*peer, &report, Tail::None);
             }
@@ -201,7 +201,7 @@ impl Peers {
 
 impl PeerLinks for Peers {
     fn deliver(&self, inputs: &mut Vec<Input>) {
-        for peer in self.events.faulty.borrow_mut().drain(..) {
+        for peer in self.events.faulty_peers.borrow_mut().drain(..) {
             self.unlink(peer);
         }
         inputs.append(&mut self.events.inputs.borrow_mut());
@@ -242,15 +242,15 @@ impl PeerLinks for Peers {
             let hosts = member.peers.iter().map(|peer| address(&peer.host, peer.quorum_port));
             hosts.collect::<Vec<_>>().join("|").parse::<PeerAddress>().expect("the leader has checked hosts and ports")
         };
-        let mut others: BTreeMap<ServerId, PeerAddress> =
-            peer_addresses(self.own, members, &self.configured_peers, address);
-        let own = members.get(self.own);
-        self.ports.apply_entry(own, &self.links.listening_ports());
-        if self.uses_observer_master && own.is_some_and(|own| !own.votes) {
+        let mut peers: BTreeMap<ServerId, PeerAddress> =
+            peer_addresses(self.server_id, members, &self.configured_peers, address);
+        let entry = members.get(self.server_id);
+        self.ports.apply_entry(entry, &self.links.listening_ports());
+        if self.uses_observer_master && entry.is_some_and(|entry| !entry.votes) {
             let voters = members.voters();
-            others.retain(|id, _| voters.contains(*id));
+            peers.retain(|id, _| voters.contains(*id));
         }
-        self.set_peers(others.into_iter().collect());
+        self.set_peers(peers.into_iter().collect());
     }
 
     fn use_configured_members(&self) {
@@ -303,7 +303,8 @@ impl LinkService for LinkEvents {
     }
 
     fn handshake(&self, peer: ServerId, version: u16, is_at_listed_address: bool, is_inbound: bool) {
-        let (can_finalize, takes_files) = (version >= FINALIZES_SINCE_VERSION, version >= SNAPSHOT_FILES_SINCE_VERSION);
+        let can_finalize = version >= FINALIZES_SINCE_VERSION;
+        let takes_files = version >= SNAPSHOT_FILES_SINCE_VERSION;
         let compares_data = version >= COMPARES_SINCE_VERSION;
         let traits = LinkTraits { can_finalize, takes_files, compares_data, is_at_listed_address, is_inbound };
         self.inputs.borrow_mut().push(Input::LinkTraits(peer, traits));
@@ -311,7 +312,7 @@ impl LinkService for LinkEvents {
 
     fn message(&self, peer: ServerId, head: &[u8], tail: Option<FrameBuf>) {
         // The replica must not see the messages behind a lost one.
-        if self.faulty.borrow().contains(&peer) {
+        if self.faulty_peers.borrow().contains(&peer) {
             return;
         }
         match Traffic::of(head, tail.is_some()) {
@@ -328,16 +329,17 @@ impl LinkService for LinkEvents {
             Ok(message) => self.inputs.borrow_mut().push(Input::Message(peer, message)),
             Err(error) => {
                 error!(peer = peer.0, %error, "disconnecting a peer after a malformed or corrupted message");
-                self.faulty.borrow_mut().push(peer);
+                self.faulty_peers.borrow_mut().push(peer);
             }
         }
     }
 
     fn partial_message(&self, peer: ServerId) {
+        // A long message delays the heartbeats after it, so its progress counts as one.
         self.inputs.borrow_mut().push(Input::Message(peer, Message::Ping));
     }
 
-    fn down(&self, peer: ServerId, _why: &LinkDown) {
+    fn down(&self, peer: ServerId, _reason: &LinkDown) {
         self.inputs.borrow_mut().push(Input::LinkDown(peer));
     }
 

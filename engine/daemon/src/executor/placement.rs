@@ -8,10 +8,12 @@ use std::time::Duration;
 /// Cores from which `profile=dedicated` is recommended.
 pub const DEDICATED_CORES: usize = 4;
 
+/// CPU pinning and busy polling of all executors.
 #[derive(Clone, Debug)]
 pub(crate) struct Placement {
     /// The CPU of each executor; empty if they are not pinned.
     cpus: Vec<usize>,
+    /// Time for which an idle executor polls before it sleeps.
     busy_poll: Duration,
     pub(super) has_link_executor: bool,
 }
@@ -59,6 +61,7 @@ impl Placement {
 
 /// Reserves a CPU among the servers of this network namespace, until the socket is closed. Nothing is sent or read.
 fn claim(cpu: usize) -> Option<UnixDatagram> {
+    // Binding fails if another server has the CPU. Any other error also leaves the CPU unused, which is safe.
     UnixDatagram::bind_addr(&SocketAddr::from_abstract_name(format!("ringkeeper-cpu-{cpu}")).ok()?).ok()
 }
 

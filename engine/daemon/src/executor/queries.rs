@@ -45,6 +45,7 @@ pub(crate) struct StatusQuery {
     pub(crate) needs: Needs,
     pub(crate) command: Option<AdminCommand>,
     parts: SegQueue<StatusPart>,
+    /// Number of executors that have not responded. Its `AcqRel` updates order all parts before the notification.
     missing_parts: AtomicUsize,
     complete: Notify,
 }
@@ -115,15 +116,16 @@ type Read = Box<dyn FnOnce(&mut View<'_>, &mut Budget) + Send>;
 #[derive(Clone)]
 pub(crate) struct Executors {
     /// The replica's executor, then those of clients.
-    all: Arc<[Executor]>,
+    all: Arc<[Mailbox]>,
     /// Number of client executors that still serve.
     serving_executors: Arc<AtomicUsize>,
     /// One permit for each [`Lane`].
     lanes: Arc<[Arc<Semaphore>; Lane::COUNT]>,
 }
 
+/// The queries that wait for one executor.
 #[derive(Default)]
-struct Executor {
+struct Mailbox {
     queries: SegQueue<Arc<StatusQuery>>,
     /// Reads, each with its name for the log of long iterations.
     reads: SegQueue<(&'static str, Read)>,
@@ -143,14 +145,14 @@ impl Executors {
     /// Creates the handles of the replica's executor and of `client_executors` others.
     pub(crate) fn new(client_executors: u8) -> Executors {
         Executors {
-            all: (0..=client_executors).map(|_| Executor::default()).collect(),
+            all: (0..=client_executors).map(|_| Mailbox::default()).collect(),
             serving_executors: Arc::new(AtomicUsize::new(usize::from(client_executors))),
             lanes: Arc::new(std::array::from_fn(|_| Arc::new(Semaphore::new(1)))),
         }
     }
 
-    /// Requests the counters of all executors. They run the command first. [`super::ServerContext::collect`] adds the
-    /// listings.
+    /// Requests the counters of all executors, which run the command first. [`super::hooks::Monitoring::collect`] adds
+    /// the listings.
     pub(crate) fn query(&self, needs: Needs, command: Option<AdminCommand>) -> Arc<StatusQuery> {
         let parts = SegQueue::new();
         let missing_parts = AtomicUsize::new(self.all.len());
@@ -186,7 +188,7 @@ impl Executors {
         view: &mut View<'_>,
         mut report_status: impl FnMut(&mut View<'_>, &StatusQuery) -> Work,
     ) -> ServedQueries {
-        let Executor { queries, reads, .. } = &self.all[executor];
+        let Mailbox { queries, reads, .. } = &self.all[executor];
         let has_more = || !queries.is_empty() || !reads.is_empty();
         let mut budget = Budget::new(ITERATION_BUDGET);
         let mut heaviest = None;
@@ -282,19 +284,19 @@ impl Reader<'_> {
         self.executors.with_clients().map(read_at).collect()
     }
 
-    /// Runs a listing on an executor, one slice per read, and passes the entries of each slice to `take`.
+    /// Runs a listing on an executor, one slice per read, and passes the entries of each slice to `on_entries`.
     pub(crate) fn list_at<T: Send + 'static, C: Send + 'static>(
         self,
         executor: usize,
         start: C,
         slice: impl FnOnce(&mut View<'_>, C, &mut Budget) -> Slice<T, C> + Clone + Send + 'static,
-        mut take: impl FnMut(Vec<T>),
+        mut on_entries: impl FnMut(Vec<T>),
     ) -> Option<()> {
         let mut next = Some(start);
         while let Some(cursor) = next {
             let slice = slice.clone();
             let slice = self.read_at(executor, move |view, budget| slice(view, cursor, budget))?;
-            take(slice.entries);
+            on_entries(slice.entries);
             next = slice.next;
         }
         Some(())
@@ -305,13 +307,13 @@ impl Reader<'_> {
         self,
         start: C,
         slice: impl FnOnce(&Frontend, &Tree, C, &mut Budget) -> Slice<T, C> + Clone + Send + 'static,
-        take: impl FnMut(Vec<T>),
+        on_entries: impl FnMut(Vec<T>),
     ) -> Option<()> {
         let slice = move |view: &mut View<'_>, cursor, budget: &mut Budget| {
             let (frontend, tree) = view.event_loop.reading();
             slice(frontend, &tree, cursor, budget)
         };
-        self.list_at(self.executors.with_clients().start, start, slice, take)
+        self.list_at(self.executors.with_clients().start, start, slice, on_entries)
     }
 
     /// Looks up each item in the tree, in slices, and returns the results that are not `None`.
@@ -320,16 +322,17 @@ impl Reader<'_> {
         items: Vec<I>,
         look_up: impl Fn(&Frontend, &Tree, I, &mut Budget) -> Option<T> + Clone + Send + 'static,
     ) -> Option<Vec<T>> {
-        let slice = move |frontend: &Frontend, tree: &Tree, mut left: std::vec::IntoIter<I>, budget: &mut Budget| {
-            let mut entries = Vec::new();
-            while !budget.is_exhausted()
-                && let Some(item) = left.next()
-            {
-                budget.charge(work::REQUEST);
-                entries.extend(look_up(frontend, tree, item, budget));
-            }
-            Slice { entries, next: (left.len() > 0).then_some(left) }
-        };
+        let slice =
+            move |frontend: &Frontend, tree: &Tree, mut remaining: std::vec::IntoIter<I>, budget: &mut Budget| {
+                let mut entries = Vec::new();
+                while !budget.is_exhausted()
+                    && let Some(item) = remaining.next()
+                {
+                    budget.charge(work::REQUEST);
+                    entries.extend(look_up(frontend, tree, item, budget));
+                }
+                Slice { entries, next: (remaining.len() > 0).then_some(remaining) }
+            };
         let mut all = Vec::new();
         if !items.is_empty() {
             self.list(items.into_iter(), slice, |entries| all.extend(entries))?;

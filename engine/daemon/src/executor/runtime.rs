@@ -4,7 +4,7 @@ use crate::error::UringUnavailable;
 use ringkeeper_config::{Config, RuntimeChoice, keys, needs_uring};
 use ringkeeper_runtime::{Runtime, Unavailable};
 
-/// Returns the runtime of the server's executors. Fails if the machine lacks what the settings ask for.
+/// Returns the runtime of the server's executors. Fails if the machine lacks what the settings require.
 pub(crate) fn choose(config: &Config) -> Result<Runtime, UringUnavailable> {
     let unavailable = |key, is_runtime| {
         let setting = config.settings.named(key);
@@ -24,7 +24,7 @@ pub(crate) fn choose(config: &Config) -> Result<Runtime, UringUnavailable> {
     }
 }
 
-/// Returns the error number with which io_uring is refused to the log; `None` if the log can use it.
+/// Returns the error number with which io_uring is denied to the log; `None` if the log can use it.
 pub fn uring_refusal() -> Option<i32> {
     ringkeeper_runtime::probe_ring().err().map(|cause| match cause {
         Unavailable::Refused(error) => error.raw_os_error().unwrap_or(libc::EPERM),

@@ -86,7 +86,7 @@ fn format_stages(stages: &Stages) -> String {
 /// Admits at most [`MAX_LOGGED_PER_PERIOD`] requests in a period.
 #[derive(Debug, Default)]
 struct RateLimit {
-    since: Option<Instant>,
+    period_began_at: Option<Instant>,
     admitted_count: u32,
     suppressed: u32,
 }
@@ -95,8 +95,8 @@ impl RateLimit {
     /// Admits one more if the limit allows it. Returns the number of suppressed requests since the last that was
     /// admitted.
     fn try_admit(&mut self, now: Instant) -> Option<u32> {
-        if self.since.is_none_or(|since| now.since(since) >= RATE_LIMIT_PERIOD) {
-            self.since = Some(now);
+        if self.period_began_at.is_none_or(|at| now.since(at) >= RATE_LIMIT_PERIOD) {
+            self.period_began_at = Some(now);
             self.admitted_count = 0;
         }
         if self.admitted_count >= MAX_LOGGED_PER_PERIOD {

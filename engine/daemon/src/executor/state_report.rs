@@ -53,9 +53,11 @@ struct Thread {
 }
 
 impl Thread {
+    /// Reads a directory of `/proc/self/task`; `None` if the thread has exited meanwhile.
     fn read(dir: &Path) -> Option<Thread> {
         let stat = fs::read_to_string(dir.join("stat")).ok()?;
         let waits_in = fs::read_to_string(dir.join("wchan")).unwrap_or_default();
+        // `wchan` is "0" for a thread that does not wait.
         Thread::parse(&stat, waits_in.trim_matches(['0', '\n']))
     }
 
@@ -71,6 +73,7 @@ impl Thread {
             "T" | "t" => "stopped",
             _ => "exiting",
         };
+        // These are `utime` and `stime`, fields 14 and 15 in proc(5). Linux reports them in ticks of 10 ms.
         let cpu_centiseconds = fields.get(11)?.parse::<u64>().ok()? + fields.get(12)?.parse::<u64>().ok()?;
         Some(Thread {
             name: name.to_owned(),
@@ -87,7 +90,7 @@ impl Thread {
     }
 }
 
-/// All threads of a process, the oldest first.
+/// Returns the threads of a process, sorted by ID; none if `/proc` is unreadable.
 fn threads(tasks: &Path) -> Vec<Thread> {
     let entries = fs::read_dir(tasks).into_iter().flatten().flatten();
     let mut threads: Vec<Thread> = entries.filter_map(|entry| Thread::read(&entry.path())).collect();

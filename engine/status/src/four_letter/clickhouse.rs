@@ -1,5 +1,6 @@
 //! Words of ClickHouse Keeper, for its operators and for ClickHouse's table `system.zookeeper_info`.
 
+use super::mntr::MntrLine;
 use crate::model::{Mode, ServerStatus};
 use ringkeeper_config::four_letter::Word;
 use ringkeeper_config::keys;
@@ -41,6 +42,7 @@ pub(super) fn lgif(server: &ServerStatus, out: &mut String) {
     line!(out, "last_snapshot_idx\t{}", server.storage.newest_snapshot.map_or(0, |zxid| zxid.0));
 }
 
+/// dirs: the sizes of the directories, under Keeper's names.
 pub(super) fn dirs(server: &ServerStatus, out: &mut String) {
     line!(out, "snapshot_dir_size: {}", server.storage.directories.data_bytes);
     line!(out, "log_dir_size: {}", server.storage.directories.log_bytes);
@@ -48,11 +50,13 @@ pub(super) fn dirs(server: &ServerStatus, out: &mut String) {
 
 /// Brings the values of mntr into Keeper's form. ClickHouse fails on a fraction, and its operator discards the response
 /// of a leader without `followers`.
-pub(super) fn adapt_mntr(server: &ServerStatus, values: &mut Vec<(String, String)>) {
+pub(super) fn adapt_mntr(server: &ServerStatus, values: &mut Vec<MntrLine>) {
     for (name, value) in values.iter_mut() {
         if name == "server_state" {
             server.clickhouse_role().clone_into(value);
-        } else if let Some(point) = value.find('.').filter(|_| value.parse::<f64>().is_ok()) {
+        } else if let Some(point) = value.find('.')
+            && value.parse::<f64>().is_ok()
+        {
             value.truncate(point);
         }
     }

@@ -23,6 +23,7 @@ pub(super) fn conf(server: &ServerStatus, out: &mut String) {
     let directories = &server.storage.directories;
     let value = |key: &Key| server.settings.text(key).unwrap_or_default().to_owned();
     let setting = |key: &Key, out: &mut String| line!(out, "{}={}", key.name, value(key));
+    // As in ZooKeeper, -1 stands for a port that is not open.
     line!(out, "{}={}", keys::CLIENT_PORT.name, server.clients.client_port.map_or(-1, i32::from));
     line!(out, "{}={}", keys::SECURE_CLIENT_PORT.name, server.clients.secure_client_port.map_or(-1, i32::from));
     line!(out, "{}={}", keys::DATA_DIR.name, directories.data.display());
@@ -39,8 +40,8 @@ pub(super) fn conf(server: &ServerStatus, out: &mut String) {
         setting(key, out);
     }
     line!(out, "serverId={}", server.consensus.server_id);
-    if let Some(all) = &server.consensus.members {
-        write_members(all, server, out);
+    if let Some(members) = &server.consensus.members {
+        write_members(members, server, out);
     }
     RINGKEEPER_KEYS.iter().for_each(|key| setting(key, out));
 }
@@ -51,6 +52,7 @@ fn write_members(members: &Members, server: &ServerStatus, out: &mut String) {
     for key in [&keys::INIT_LIMIT, &keys::SYNC_LIMIT] {
         line!(out, "{}={}", key.name, server.settings.text(key).unwrap_or_default());
     }
+    // Tools expect this line. 3 is ZooKeeper's fast leader election.
     line!(out, "electionAlg=3");
     line!(out, "electionPort={}", me.elections[0]);
     line!(out, "quorumPort={}", me.peer.first().map_or(0, |(_, port)| *port));

@@ -8,8 +8,8 @@ use ringkeeper_host::date;
 pub(super) fn dump(server: &ServerStatus, out: &mut String) {
     line!(out, "SessionTracker dump:");
     let session = |session: &SessionId, out: &mut String| line!(out, "\t{session}");
-    if let Some(own) = &server.listings.local_sessions {
-        write_expiry_sets("Local Session", own, out, session);
+    if let Some(local_sessions) = &server.listings.local_sessions {
+        write_expiry_sets("Local Session", local_sessions, out, session);
     }
     match server.mode {
         Mode::Standalone | Mode::Leader => {

@@ -57,7 +57,7 @@ impl Environment {
 
     /// Returns names and values in ZooKeeper's order.
     pub fn entries(&self) -> Vec<(&'static str, String)> {
-        let mib = |number: u64| format!("{number}MB");
+        let mib = |size: u64| format!("{size}MB");
         let mut all =
             vec![("zookeeper.version", version::zookeeper().to_owned()), ("host.name", self.host_name.clone())];
         let java = ["java.version", "java.vendor", "java.home", "java.class.path", "java.library.path"];
@@ -79,20 +79,20 @@ impl Environment {
     }
 }
 
-/// Returns the name of the user who runs this process, or the user's number if there is no name.
+/// Returns the name of the user who runs this process, or the UID if there is no name.
 fn user_name() -> String {
-    let Ok(own) = std::fs::metadata("/proc/self") else { return String::new() };
-    let number = own.uid().to_string();
+    let Ok(process) = std::fs::metadata("/proc/self") else { return String::new() };
+    let uid = process.uid().to_string();
     let users = std::fs::read_to_string("/etc/passwd").unwrap_or_default();
-    find_user_name(&users, &number).unwrap_or(&number).to_owned()
+    find_user_name(&users, &uid).unwrap_or(&uid).to_owned()
 }
 
-/// Returns the name for a user's number in a text of the format passwd(5).
-fn find_user_name<'a>(users: &'a str, number: &str) -> Option<&'a str> {
+/// Returns the name for a UID in a text of the format passwd(5).
+fn find_user_name<'a>(users: &'a str, uid: &str) -> Option<&'a str> {
     users.lines().find_map(|line| {
         let mut fields = line.split(':');
         let name = fields.next()?;
-        (fields.nth(1)? == number).then_some(name)
+        (fields.nth(1)? == uid).then_some(name)
     })
 }
 

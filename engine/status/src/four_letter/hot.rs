@@ -3,6 +3,7 @@
 use crate::model::{ClientLoad, ServerStatus};
 use ringkeeper_core::frontend::{HotPath, HotPaths, SAMPLE};
 
+/// Maximum number of paths in a response.
 const MAX_PATHS: usize = 50;
 
 /// Path with its request rates. They are estimates: only samples that were certainly of this path count.
@@ -16,13 +17,14 @@ pub(crate) struct HotRate {
 /// Returns the paths with the most requests, the most frequent first.
 pub(crate) fn rates(hot: &HotPaths) -> Vec<HotRate> {
     let seconds = hot.period.as_secs_f64();
+    // One request in `SAMPLE` is sampled. Rates are rounded to one decimal.
     let rate = |samples: u64| match seconds > 0.0 {
         true => (samples as f64 * f64::from(SAMPLE) / seconds * 10.0).round() / 10.0,
         false => 0.0,
     };
-    let rated =
+    let with_rates =
         |path: HotPath| HotRate { reads_per_second: rate(path.reads), writes_per_second: rate(path.writes), path };
-    hot.clone().hottest().into_iter().take(MAX_PATHS).map(rated).collect()
+    hot.clone().hottest().into_iter().take(MAX_PATHS).map(with_rates).collect()
 }
 
 /// hotp: a line of column names, then reads per second, writes per second and path, separated by tabs. The path extends
@@ -37,8 +39,10 @@ pub(super) fn hotp(server: &ServerStatus, out: &mut String) {
 
 /// Escapes control characters, as in `\n`: clients may send any text as a path, and it must stay on one line.
 fn escape_control_chars(path: &str) -> String {
-    let shown = |letter: char| if letter.is_control() { letter.escape_default().to_string() } else { letter.into() };
-    path.chars().map(shown).collect()
+    let escape = |character: char| {
+        if character.is_control() { character.escape_default().to_string() } else { character.into() }
+    };
+    path.chars().map(escape).collect()
 }
 
 /// hotc: a line of column names, then the busiest client addresses with their load and connections, separated by tabs.

@@ -6,6 +6,9 @@ use crate::{metrics, version};
 use ringkeeper_core::histogram::Histogram;
 use ringkeeper_runtime::Runtime;
 
+/// A metric's name without the prefix `zk_`, and its formatted value.
+pub(super) type MntrLine = (String, String);
+
 pub(super) fn mntr(server: &ServerStatus, out: &mut String) {
     let mut values = mntr_values(server);
     if server.has_clickhouse_form() {
@@ -19,21 +22,24 @@ pub(super) fn mntr(server: &ServerStatus, out: &mut String) {
 }
 
 /// Returns names and values as mntr shows them.
-pub fn mntr_values(server: &ServerStatus) -> Vec<(String, String)> {
-    let mut all = vec![
+pub fn mntr_values(server: &ServerStatus) -> Vec<MntrLine> {
+    let mut lines = vec![
         ("version".to_owned(), version::zookeeper().to_owned()),
         ("server_state".to_owned(), server.mode.name().to_owned()),
     ];
-    all.extend(peer_state(server).map(|state| ("peer_state".to_owned(), state.to_owned())));
-    let source = server.consensus.source.filter(|_| server.mode == Mode::Observer);
-    all.extend(source.map(|source| ("observer_master_id".to_owned(), source.0.to_string())));
-    all.extend(metrics::gauges(server).into_iter().map(|(name, _, value)| (name.to_owned(), value)));
-    metrics::zookeeper_families(server).iter().for_each(|family| add_family(family, &mut all));
-    if !server.process.runtime.is_empty() {
-        all.push(("runtime".to_owned(), server.process.runtime.to_owned()));
+    lines.extend(peer_state(server).map(|state| ("peer_state".to_owned(), state.to_owned())));
+    if server.mode == Mode::Observer
+        && let Some(source) = server.consensus.source
+    {
+        lines.push(("observer_master_id".to_owned(), source.0.to_string()));
     }
-    all.extend(server.metrics.iter().map(|(name, count)| (name.clone(), count.to_string())));
-    all
+    lines.extend(metrics::gauges(server).into_iter().map(|gauge| (gauge.name.to_owned(), gauge.value)));
+    metrics::zookeeper_families(server).iter().for_each(|family| add_family(family, &mut lines));
+    if !server.process.runtime.is_empty() {
+        lines.push(("runtime".to_owned(), server.process.runtime.to_owned()));
+    }
+    lines.extend(server.metrics.iter().map(|(name, count)| (name.clone(), count.to_string())));
+    lines
 }
 
 /// Returns ZooKeeper's term for the state of an ensemble's member.
@@ -46,24 +52,24 @@ fn peer_state(server: &ServerStatus) -> Option<&'static str> {
     }
 }
 
-fn add_family(family: &Family, all: &mut Vec<(String, String)>) {
+fn add_family(family: &Family, lines: &mut Vec<MntrLine>) {
     match &family.series {
         Series::Counter(numbers) | Series::Gauge(numbers) => {
             // The label's value stands before the metric's name.
             let name =
-                |labels: &Labels| labels.iter().map(|(_, of)| format!("{of}_")).collect::<String>() + family.name;
-            all.extend(numbers.iter().map(|(labels, number)| (name(labels), format!("{number:.0}"))));
+                |labels: &Labels| labels.iter().map(|(_, value)| format!("{value}_")).collect::<String>() + family.name;
+            lines.extend(numbers.iter().map(|(labels, number)| (name(labels), format!("{number:.0}"))));
         }
-        Series::Summary(histogram, unit, detail) => add_summary(family.name, &histogram.all, *unit, *detail, all),
+        Series::Summary(histogram, unit, detail) => add_summary(family.name, &histogram.all, *unit, *detail, lines),
         Series::Histogram(..) => {}
     }
 }
 
 /// Adds five lines for a distribution, and four quantiles at [`DetailLevel::Advanced`]. ZooKeeper counts whole
 /// milliseconds.
-fn add_summary(name: &str, histogram: &Histogram, unit: Unit, detail: DetailLevel, all: &mut Vec<(String, String)>) {
+fn add_summary(name: &str, histogram: &Histogram, unit: Unit, detail: DetailLevel, lines: &mut Vec<MntrLine>) {
     let integer = |value: u128| format!("{:.0}", unit.convert(value as f64).floor());
-    let mut add = |prefix: &str, value: String| all.push((format!("{prefix}_{name}"), value));
+    let mut add = |prefix: &str, value: String| lines.push((format!("{prefix}_{name}"), value));
     add("avg", decimals(unit.convert(histogram.mean())));
     add("min", integer(histogram.min().into()));
     add("max", integer(histogram.max().into()));

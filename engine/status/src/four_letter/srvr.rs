@@ -16,16 +16,17 @@ pub(super) fn srvr(server: &ServerStatus, out: &mut String) {
     }
 }
 
-/// ZooKeeper has no such line. So it appears only if there is a problem, or if `ringkeeper status` may lack the port or
-/// the credentials to ask each member.
+/// Returns the line with the IDs of the members. ZooKeeper has no such line, so it appears only if there is a problem,
+/// or if `ringkeeper status` may lack the port or the credentials to query each member.
 fn member_ids(server: &ServerStatus) -> Option<MemberIds> {
     let all = &server.consensus.members.as_ref()?.all;
-    let own = server.consensus.server_id;
+    let server_id = server.consensus.server_id;
     let learners = server.consensus.learners.iter().map(|learner| &learner.status);
-    let present: BTreeSet<u8> = learners.filter(|it| it.up_to_date).map(|it| it.id.0).chain([own]).collect();
+    let present: BTreeSet<u8> =
+        learners.filter(|learner| learner.up_to_date).map(|learner| learner.id.0).chain([server_id]).collect();
     let members: Vec<u8> = all.iter().map(|member| member.id).collect();
     let absent = members.iter().copied().filter(|id| server.mode == Mode::Leader && !present.contains(id)).collect();
-    let ids = MemberIds { own, members, absent };
+    let ids = MemberIds { own: server_id, members, absent };
 
     let is_secured = server.clients.secure_client_port.is_some()
         || [&keys::SESSION_REQUIRE_SASL, &keys::ENFORCE_AUTH].iter().any(|key| server.settings.is_on(key));

@@ -20,7 +20,7 @@ fn recorded(word: Word) -> String {
 }
 
 fn ours(word: Word, server: &ServerStatus) -> String {
-    answer(word, 306, Whitelist::parse("*"), &Environment::default(), Some(server))
+    format_response(word, 306, Whitelist::parse("*"), &Environment::default(), Some(server))
 }
 
 const FIRST: SessionId = SessionId(0x0100_0017_1aa2_0000);
@@ -168,7 +168,7 @@ fn mntr_has_the_recorded_gauges() {
 #[test]
 fn non_whitelisted_commands_and_non_serving_servers_get_fixed_responses() {
     let admitted = Whitelist::parse("isro,ruok");
-    let ask = |word, server: Option<&ServerStatus>| answer(word, 0, admitted, &Environment::default(), server);
+    let ask = |word, server: Option<&ServerStatus>| format_response(word, 0, admitted, &Environment::default(), server);
     assert_eq!(ask(Word::Mntr, None), "mntr is not executed because it is not in the whitelist.\n");
     assert_eq!(ask(Word::Srvr, None), "This ZooKeeper instance is not currently serving requests\n");
     assert_eq!(ask(Word::Isro, None), "null");

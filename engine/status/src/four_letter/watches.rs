@@ -10,6 +10,7 @@ pub(super) fn wchs(server: &ServerStatus, out: &mut String) {
     line!(out, "Total watches:{watches}");
 }
 
+/// Returns the collected counts, or else computes them from the listing of the watches.
 pub fn watch_counts(server: &ServerStatus) -> WatchCounts {
     let sessions = &server.listings.watches.by_session;
     server.listings.watch_counts.unwrap_or_else(|| WatchCounts {

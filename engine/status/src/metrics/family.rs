@@ -2,6 +2,9 @@
 
 use ringkeeper_core::histogram::Histogram;
 
+/// Powers of two of nanoseconds that [`Unit::FineSeconds`] splits into four buckets.
+const FINE_POWERS: std::ops::Range<u32> = 15..27;
+
 /// Names and values that distinguish the series of a family.
 pub type Labels = Vec<(&'static str, String)>;
 
@@ -87,7 +90,7 @@ impl Unit {
     /// Returns the exclusive upper ends of the buckets.
     pub(super) fn bucket_ends(self) -> impl Iterator<Item = u64> {
         self.powers().flat_map(move |power| {
-            let parts = if self == Unit::FineSeconds && (15..27).contains(&power) { 4 } else { 1 };
+            let parts = if self == Unit::FineSeconds && FINE_POWERS.contains(&power) { 4 } else { 1 };
             (0..parts).map(move |part| (1 << power) + part * (1 << power) / 4)
         })
     }
@@ -138,10 +141,10 @@ impl Family {
         help: &'static str,
         unit: Unit,
         label: &'static str,
-        histogram: impl IntoIterator<Item = (&'static str, &'a Histogram)>,
+        values: impl IntoIterator<Item = (&'static str, &'a Histogram)>,
     ) -> Family {
-        let histogram = histogram.into_iter().map(|(value, histogram)| (value, histogram.clone()));
-        Family { name, help, series: Series::Histogram(labelled(label, histogram), unit) }
+        let values = values.into_iter().map(|(value, histogram)| (value, histogram.clone()));
+        Family { name, help, series: Series::Histogram(labelled(label, values), unit) }
     }
 
     /// Returns a distribution in ZooKeeper's form.
@@ -160,6 +163,7 @@ impl Family {
     }
 }
 
+/// Makes a series of each pair of a label's value and a sample.
 pub fn labelled<T>(label: &'static str, values: impl IntoIterator<Item = (impl ToString, T)>) -> Vec<(Labels, T)> {
     values.into_iter().map(|(value, number)| (vec![(label, value.to_string())], number)).collect()
 }

@@ -26,9 +26,10 @@ pub(super) const ATTRIBUTES: [(&str, &str); 13] = [
 pub(super) fn families(server: &ServerStatus, gauges: &[Gauge]) -> Vec<Family> {
     let labels = labels(server);
     let family = |(name, source): (&'static str, &str)| {
-        let value = gauges.iter().find(|(gauge, ..)| *gauge == source).and_then(|(.., value)| value.parse().ok());
+        let gauge = gauges.iter().find(|gauge| gauge.name == source);
         // A server without a leader has no such beans.
-        let series = value.filter(|_| server.serves_reads).map(|value| (labels.clone(), value));
+        let value = if server.serves_reads { gauge.and_then(Gauge::number) } else { None };
+        let series = value.map(|value| (labels.clone(), value));
         let help = "ZooKeeper MBean attribute, under the JMX exporter's name.";
         Family { name, help, series: Series::Gauge(series.into_iter().collect()) }
     };

@@ -2,10 +2,10 @@
 //! time at which the former leader failed, an operator can divide the whole outage into phases.
 
 use super::family::{Family, Series};
-use crate::model::{ChangeTimes, micros};
+use crate::model::{LeaderChangeTimes, micros};
 
 /// Returns names and values for mntr, in microseconds.
-pub fn mntr_lines(change: Option<ChangeTimes>) -> Vec<(String, u64)> {
+pub fn mntr_lines(change: Option<LeaderChangeTimes>) -> Vec<(String, u64)> {
     let Some(change) = change else { return Vec::new() };
     let mut lines = vec![("leader_change_noticed_us".to_owned(), change.noticed_us)];
     lines.extend(change.phases().map(|(phase, took)| (format!("leader_change_{phase}_us"), micros(took))));
@@ -13,9 +13,9 @@ pub fn mntr_lines(change: Option<ChangeTimes>) -> Vec<(String, u64)> {
 }
 
 /// Returns the families for Prometheus. For a standalone server they have no series.
-pub(super) fn families(change: Option<ChangeTimes>) -> [Family; 2] {
+pub(super) fn families(change: Option<LeaderChangeTimes>) -> [Family; 2] {
     let noticed = change.map(|change| (Vec::new(), change.noticed_us as f64 / 1e6));
-    let phases = change.iter().flat_map(ChangeTimes::phases);
+    let phases = change.iter().flat_map(LeaderChangeTimes::phases);
     [
         Family {
             name: "ringkeeper_leader_change_noticed_timestamp_seconds",
@@ -48,7 +48,7 @@ mod tests {
 
     #[test]
     fn leader_change_is_exported_as_a_timestamp_and_durations() {
-        let times = ChangeTimes::of(CHANGE, Instant(20_000_000), 1_000_000).unwrap();
+        let times = LeaderChangeTimes::of(CHANGE, Instant(20_000_000), 1_000_000).unwrap();
         let lines: Vec<_> = mntr_lines(Some(times)).into_iter().map(|(_, value)| value).collect();
         assert_eq!(lines, [985_000, 2_000, 1_500, 500]);
         let text = crate::metrics::prometheus::text(&families(Some(times)));
@@ -58,9 +58,9 @@ mod tests {
 
     #[test]
     fn unfinished_leader_change_phases_are_omitted() {
-        let without_commit = ChangeTimes::of(LeaderChange { committed: None, ..CHANGE }, Instant(20_000_000), 1);
+        let without_commit = LeaderChangeTimes::of(LeaderChange { committed: None, ..CHANGE }, Instant(20_000_000), 1);
         assert_eq!(mntr_lines(without_commit).len(), 3);
-        assert_eq!(ChangeTimes::of(LeaderChange { established: None, ..CHANGE }, Instant(20_000_000), 1), None);
+        assert_eq!(LeaderChangeTimes::of(LeaderChange { established: None, ..CHANGE }, Instant(20_000_000), 1), None);
         assert!(mntr_lines(None).is_empty());
     }
 }

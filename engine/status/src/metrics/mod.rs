@@ -25,13 +25,13 @@ pub use window::QuantileWindow;
 pub(crate) use zookeeper::decimals;
 pub use zookeeper::gauges;
 
-use crate::model::{Measures, ServerStatus};
+use crate::model::{Measurements, ServerStatus};
 
 /// Returns all metrics for Prometheus: ZooKeeper's names, those of its beans, this server's own, and the usual ones of
 /// a process.
 pub fn families(server: &ServerStatus) -> Vec<Family> {
     let gauges = gauges(server);
-    let numbers = gauges.iter().map(|(name, help, value)| Family::gauge(name, help, value.parse().unwrap_or(0.0_f64)));
+    let numbers = gauges.iter().map(|gauge| Family::gauge(gauge.name, gauge.help, gauge.number().unwrap_or(0.0)));
     let mut all: Vec<Family> = numbers.collect();
     all.extend(zookeeper_families(server));
     all.extend(jmx::families(server, &gauges));
@@ -51,7 +51,7 @@ pub fn zookeeper_families(server: &ServerStatus) -> Vec<Family> {
 
 /// Returns the lines of mntr that ZooKeeper lacks.
 pub fn extra_mntr_lines(server: &ServerStatus) -> Vec<(String, i64)> {
-    let Measures { limits, memory, sockets, executors, .. } = &*server.measures;
+    let Measurements { limits, memory, sockets, executors, .. } = &*server.measures;
     let counts = [
         ("connections_rejected_by_rate", limits.connects_throttled),
         ("sessions_rejected", limits.sessions_refused),
@@ -70,10 +70,12 @@ pub fn extra_mntr_lines(server: &ServerStatus) -> Vec<(String, i64)> {
     let counts = counts.map(|(name, count)| (name.to_owned(), count));
     let lines = counts.into_iter().chain(leader_change::mntr_lines(server.consensus.leader_change));
     let lines = lines.map(|(name, count)| (name, count.cast_signed()));
-    let certificate = server.measures.certificate_seconds.map(|seconds| ("tls_certificate_expiry_seconds", seconds));
-    let crl = server.measures.crl_seconds.map(|seconds| ("tls_crl_expiry_seconds", seconds));
+    let certificate =
+        server.measures.certificate_expiry_seconds.map(|seconds| ("tls_certificate_expiry_seconds", seconds));
+    let crl = server.measures.crl_expiry_seconds.map(|seconds| ("tls_crl_expiry_seconds", seconds));
     let clock = server.measures.clock_difference_ms.map(|ms| ("clock_difference_ms", ms));
-    let long: u64 = executors.iter().map(|executor| executor.long_iterations).sum();
-    let last = certificate.into_iter().chain(crl).chain(clock).chain([("long_iterations", long.cast_signed())]);
-    lines.chain(last.map(|(name, value)| (name.to_owned(), value))).collect()
+    let long_iterations: u64 = executors.iter().map(|executor| executor.long_iterations).sum();
+    let signed =
+        certificate.into_iter().chain(crl).chain(clock).chain([("long_iterations", long_iterations.cast_signed())]);
+    lines.chain(signed.map(|(name, value)| (name.to_owned(), value))).collect()
 }

@@ -99,34 +99,36 @@ const MISSING_SECTION: &str = "
 /// groups of ZooKeeper's metrics that this server lacks, each with what to use instead.
 pub(super) fn page(families: &[Family], missing: &[(&str, Vec<&str>)]) -> String {
     let mut page = INTRODUCTION.to_owned();
-    let is_own = |name: &str| name.starts_with("ringkeeper_");
+    let is_ringkeeper = |name: &str| name.starts_with("ringkeeper_");
     let is_jmx = |name: &str| name.starts_with("zookeeper_");
     let is_process = |name: &str| name.starts_with("process_");
-    table(&mut page, RINGKEEPER_SECTION, families, is_own);
-    table(&mut page, ZOOKEEPER_SECTION, families, |name| !is_own(name) && !is_jmx(name) && !is_process(name));
+    write_table(&mut page, RINGKEEPER_SECTION, families, is_ringkeeper);
+    write_table(&mut page, ZOOKEEPER_SECTION, families, |name| {
+        !is_ringkeeper(name) && !is_jmx(name) && !is_process(name)
+    });
     page.push_str(MNTR_SECTION);
-    EXTRA_MNTR_LINES.iter().for_each(|(name, meaning)| row(&mut page, &[&format!("`{name}`"), meaning]));
+    EXTRA_MNTR_LINES.iter().for_each(|(name, meaning)| write_row(&mut page, &[&format!("`{name}`"), meaning]));
     page.push_str(JMX_SECTION);
-    ATTRIBUTES.iter().for_each(|(name, gauge)| row(&mut page, &[&format!("`{name}`"), &format!("`{gauge}`")]));
-    table(&mut page, PROCESS_SECTION, families, is_process);
+    ATTRIBUTES.iter().for_each(|(name, gauge)| write_row(&mut page, &[&format!("`{name}`"), &format!("`{gauge}`")]));
+    write_table(&mut page, PROCESS_SECTION, families, is_process);
     page.push_str(MISSING_SECTION);
-    for (instead, names) in missing {
+    for (replacement, names) in missing {
         let names: Vec<String> = names.iter().map(|name| format!("`{name}`")).collect();
-        row(&mut page, &[&names.join(", "), instead]);
+        write_row(&mut page, &[&names.join(", "), replacement]);
     }
     page
 }
 
 /// Adds a section with the chosen families, by name.
-fn table(page: &mut String, head: &str, families: &[Family], is_chosen: impl Fn(&str) -> bool) {
+fn write_table(page: &mut String, head: &str, families: &[Family], is_chosen: impl Fn(&str) -> bool) {
     page.push_str(head);
     page.push_str("| Name | Kind | Meaning |\n|---|---|---|\n");
     let mut chosen: Vec<&Family> = families.iter().filter(|family| is_chosen(family.name)).collect();
     chosen.sort_unstable_by_key(|family| family.name);
-    chosen.iter().for_each(|family| row(page, &[&format!("`{}`", family.name), &kind(family), family.help]));
+    chosen.iter().for_each(|family| write_row(page, &[&format!("`{}`", family.name), &kind(family), family.help]));
 }
 
-fn row(page: &mut String, cells: &[&str]) {
+fn write_row(page: &mut String, cells: &[&str]) {
     let _ = writeln!(page, "| {} |", cells.join(" | "));
 }
 

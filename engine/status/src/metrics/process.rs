@@ -43,17 +43,18 @@ struct Process {
 
 impl Process {
     /// Parses the texts of /proc/self/stat and /proc/stat.
-    fn parse(process_stat: &str, system_stat: &str, ticks: f64, page: f64) -> Process {
+    fn parse(process_stat: &str, system_stat: &str, ticks_per_second: f64, page_bytes: f64) -> Process {
         // The second field is a name in brackets, which may contain anything. Field numbers are those of proc(5).
         let rest: Vec<&str> = process_stat.rsplit_once(')').map_or("", |(_, rest)| rest).split_whitespace().collect();
         let field = |number: usize| rest.get(number - 3).and_then(|text| text.parse::<f64>().ok()).unwrap_or(0.0);
         let boot = system_stat.lines().find_map(|line| line.strip_prefix("btime ")?.trim().parse::<f64>().ok());
+        // The fields are utime and stime, num_threads, starttime, vsize and rss.
         Process {
-            cpu_seconds: (field(14) + field(15)) / ticks,
+            cpu_seconds: (field(14) + field(15)) / ticks_per_second,
             threads: field(20),
-            start_seconds: boot.unwrap_or(0.0) + field(22) / ticks,
+            start_seconds: boot.unwrap_or(0.0) + field(22) / ticks_per_second,
             virtual_bytes: field(23),
-            resident_bytes: field(24) * page,
+            resident_bytes: field(24) * page_bytes,
         }
     }
 }

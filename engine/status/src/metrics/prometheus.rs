@@ -8,6 +8,7 @@ use std::fmt::Write;
 /// Content-Type of the response.
 pub const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 
+/// Returns the body of a scrape. The results of `write!` are ignored here: writing to a string cannot fail.
 pub fn text(families: &[Family]) -> String {
     let mut out = String::with_capacity(64 << 10);
     for family in families {
@@ -41,14 +42,14 @@ fn write_summary(
     detail: DetailLevel,
     out: &mut String,
 ) {
-    let parts: &[(f64, &str)] = match detail {
+    let quantiles: &[(f64, &str)] = match detail {
         DetailLevel::Basic => &[(0.5, "0.5")],
         DetailLevel::Advanced => &[(0.5, "0.5"), (0.9, "0.9"), (0.99, "0.99")],
     };
     let histogram = recent.as_ref().unwrap_or(all);
-    for (part, text) in parts {
+    for (quantile, text) in quantiles {
         // An empty distribution has no quantiles.
-        let value = if histogram.count() == 0 { f64::NAN } else { unit.convert(histogram.quantile(*part) as f64) };
+        let value = if histogram.count() == 0 { f64::NAN } else { unit.convert(histogram.quantile(*quantile) as f64) };
         write_sample(name, "", &[], Some(("quantile", text)), value, out);
     }
     write_sample(name, "_sum", &[], None, unit.convert(all.sum() as f64), out);
@@ -77,8 +78,8 @@ fn write_sample(
     out.push_str(name);
     out.push_str(suffix);
     let all = labels.iter().map(|(label, value)| (*label, value.as_str())).chain(extra_label);
-    for (at, (label, value)) in all.enumerate() {
-        out.push(if at == 0 { '{' } else { ',' });
+    for (index, (label, value)) in all.enumerate() {
+        out.push(if index == 0 { '{' } else { ',' });
         let _ = write!(out, "{label}=\"{}\"", escape_label(value));
     }
     if !labels.is_empty() || extra_label.is_some() {

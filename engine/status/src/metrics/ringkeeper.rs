@@ -1,7 +1,7 @@
 //! Metrics that ZooKeeper lacks, or has with another meaning: families that begin with `ringkeeper_`.
 
 use super::family::{Family, Series, Unit, labelled};
-use crate::model::{ExecutorLoad, Measures, Mode, ServerStatus};
+use crate::model::{ExecutorLoad, Measurements, Mode, ServerStatus};
 use crate::version;
 use ringkeeper_core::histogram::Histogram;
 use ringkeeper_core::jute::OpCode;
@@ -10,32 +10,33 @@ use ringkeeper_node::{DiskUse, Learner};
 use ringkeeper_runtime::Runtime;
 
 pub fn families(server: &ServerStatus) -> Vec<Family> {
-    let measures = &*server.measures;
+    let stats = &*server.measures;
     let mut all = state(server);
     all.extend(disks(server));
     all.extend(ensemble(server));
     all.extend(super::leader_change::families(server.consensus.leader_change));
-    all.extend(clients(measures));
+    all.extend(clients(stats));
     all.push(client_load(server));
-    all.extend(limits(measures));
-    all.extend(writes(measures));
-    all.extend(log(measures));
-    all.extend(executors(measures));
-    all.extend(measures.takeover.into_iter().flat_map(super::takeover::families));
+    all.extend(limits(stats));
+    all.extend(writes(stats));
+    all.extend(log(stats));
+    all.extend(executors(stats));
+    all.extend(stats.takeover.into_iter().flat_map(super::takeover::families));
     all
 }
 
 const MODES: [Mode; 5] = [Mode::Standalone, Mode::Leader, Mode::Follower, Mode::Observer, Mode::ReadOnly];
 
 fn state(server: &ServerStatus) -> Vec<Family> {
+    // No runtime is named "ring". Its series stays, because it is part of the released interface.
     let runtimes = [Runtime::Glommio.name(), Runtime::Epoll.name(), "ring"];
-    let certificate = server.measures.certificate_seconds.map(|seconds| {
+    let certificate = server.measures.certificate_expiry_seconds.map(|seconds| {
         let help =
             "Seconds until the earliest expiry of a TLS certificate that clients or peers need from this server, \
              including intermediate CAs; negative once it has expired. Exported only if TLS is enabled.";
         Family::gauge("ringkeeper_tls_certificate_expiry_seconds", help, seconds as f64)
     });
-    let crl = server.measures.crl_seconds.into_iter().flat_map(|seconds| {
+    let crl = server.measures.crl_expiry_seconds.into_iter().flat_map(|seconds| {
         let expiry = "Seconds until the earliest expiry of a certificate revocation list (CRL); negative once it has \
                       expired. Exported only if a CRL is in use.";
         let overdue = "1 if a CRL has expired, or has less than 5% of its validity and less than 14 days left. \
@@ -102,22 +103,27 @@ fn state(server: &ServerStatus) -> Vec<Family> {
 }
 
 fn disks(server: &ServerStatus) -> [Family; 3] {
-    let each = |name, help, bytes: fn(DiskUse) -> u64| {
+    let per_disk = |name, help, bytes: fn(DiskUse) -> u64| {
         let disks = ["log", "data"].into_iter().zip(server.storage.disks);
-        Family::gauges(name, help, "directory", disks.filter_map(|(which, disk)| Some((which, bytes(disk?) as f64))))
+        Family::gauges(
+            name,
+            help,
+            "directory",
+            disks.filter_map(|(directory, disk)| Some((directory, bytes(disk?) as f64))),
+        )
     };
     [
-        each(
+        per_disk(
             "ringkeeper_disk_size_bytes",
             "Size of the file system of dataLogDir (log) and of dataDir (data).",
             |disk| disk.space.total,
         ),
-        each(
+        per_disk(
             "ringkeeper_disk_free_bytes",
             "Free space on the file system, measured at least every ten seconds.",
             |disk| disk.space.free,
         ),
-        each(
+        per_disk(
             "ringkeeper_disk_reserve_bytes",
             "Space that the server keeps free on the file system, if necessary by deleting old snapshots and \
              transaction logs early.",
@@ -181,9 +187,11 @@ fn ensemble(server: &ServerStatus) -> Vec<Family> {
     ]
 }
 
-fn clients(measures: &Measures) -> Vec<Family> {
-    let (frontend, sockets, replica) = (&measures.frontend, &measures.sockets, &measures.io.replica);
-    let limits = &measures.limits;
+fn clients(stats: &Measurements) -> Vec<Family> {
+    let frontend = &stats.frontend;
+    let sockets = &stats.sockets;
+    let replica = &stats.io.replica;
+    let limits = &stats.limits;
     let requests = OpCode::ALL.into_iter().filter(|op| is_client_request(*op));
     let events = ["created", "deleted", "changed", "children"].into_iter().zip(&frontend.notified);
     vec![
@@ -280,8 +288,8 @@ fn client_load(server: &ServerStatus) -> Family {
 
 /// Metrics of limits. Connections and sessions that a limit has ended are counted in
 /// `ringkeeper_connections_closed_total`.
-fn limits(measures: &Measures) -> [Family; 4] {
-    let Measures { limits, memory, .. } = measures;
+fn limits(stats: &Measurements) -> [Family; 4] {
+    let Measurements { limits, memory, .. } = stats;
     [
         Family::counters(
             "ringkeeper_requests_rejected_total",
@@ -301,8 +309,9 @@ fn limits(measures: &Measures) -> [Family; 4] {
     ]
 }
 
-fn writes(measures: &Measures) -> Vec<Family> {
-    let (replica, stages) = (&measures.io.replica, &measures.io.stages);
+fn writes(stats: &Measurements) -> Vec<Family> {
+    let replica = &stats.io.replica;
+    let stages = &stats.io.stages;
     let by_stage: [(&str, &Histogram); 6] = [
         ("queue", &replica.queue),
         ("prepare", &stages.prepare),
@@ -326,9 +335,9 @@ fn writes(measures: &Measures) -> Vec<Family> {
     ]
 }
 
-fn log(measures: &Measures) -> Vec<Family> {
-    let backend = &measures.io;
-    let log = &backend.log;
+fn log(stats: &Measurements) -> Vec<Family> {
+    let io = &stats.io;
+    let log = &io.log;
     vec![
         Family::histogram(
             "ringkeeper_log_sync_seconds",
@@ -361,14 +370,14 @@ fn log(measures: &Measures) -> Vec<Family> {
              stalls.",
             log.slow,
         ),
-        Family::histogram("ringkeeper_snapshot_seconds", "Time to take a snapshot.", Unit::Seconds, &backend.snapshots),
-        Family::counter("ringkeeper_snapshot_failures_total", "Failed snapshots.", backend.snapshot_failures),
+        Family::histogram("ringkeeper_snapshot_seconds", "Time to take a snapshot.", Unit::Seconds, &io.snapshots),
+        Family::counter("ringkeeper_snapshot_failures_total", "Failed snapshots.", io.snapshot_failures),
     ]
 }
 
-fn executors(measures: &Measures) -> Vec<Family> {
+fn executors(stats: &Measurements) -> Vec<Family> {
     let per_executor = |name, help, value: fn(&ExecutorLoad) -> f64| {
-        let values = measures.executors.iter().map(|executor| (&executor.name, value(executor)));
+        let values = stats.executors.iter().map(|executor| (&executor.name, value(executor)));
         Family { name, help, series: Series::Counter(labelled("executor", values)) }
     };
     vec![

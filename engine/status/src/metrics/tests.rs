@@ -3,7 +3,8 @@
 use super::page::{EXTRA_MNTR_LINES, page};
 use super::{Series, extra_mntr_lines, families, prometheus};
 use crate::model::{
-    AdminMeasures, ChangeTimes, ClientLoad, ExecutorLoad, Loaded, Measures, Members, MemoryUse, Mode, ServerStatus,
+    AdminMeasures, ClientLoad, ExecutorLoad, LeaderChangeTimes, Loaded, Measurements, Members, MemoryUse, Mode,
+    ServerStatus,
 };
 use crate::model::{ClientsStatus, ConsensusStatus, TreeStatus};
 use ringkeeper_config::{Config, Inputs};
@@ -14,7 +15,7 @@ use ringkeeper_core::replica::ReplicaMeasures;
 use ringkeeper_core::tree::NamespaceQuota;
 use ringkeeper_core::zab::{LearnerStatus, RoleChange};
 use ringkeeper_net::SocketStats;
-use ringkeeper_node::{Learner, ReplicaIoMeasures, RoleMeasures, StageMeasures};
+use ringkeeper_node::{Learner, ReplicaIoStats, RoleStats, StageStats};
 use ringkeeper_txnlog::writer::LogMeasures;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -33,9 +34,9 @@ fn seen(times: u64) -> Histogram {
 }
 
 /// All values differ, so that each metric shows its source.
-fn measures() -> Measures {
+fn measures() -> Measurements {
     let stages =
-        StageMeasures { prepare: seen(101), log: seen(102), quorum: seen(103), apply: seen(104), reply: seen(105) };
+        StageStats { prepare: seen(101), log: seen(102), quorum: seen(103), apply: seen(104), reply: seen(105) };
     let replica = ReplicaMeasures {
         queue: seen(106),
         applied: 107,
@@ -81,10 +82,9 @@ fn measures() -> Measures {
         left: 134,
         ..SocketStats::default()
     };
-    let role = RoleMeasures { until_leading: seen(137), ..RoleMeasures::default() };
+    let role = RoleStats { until_leading: seen(137), ..RoleStats::default() };
     let log = LogMeasures { synced: seen(138), ..LogMeasures::default() };
-    let backend =
-        ReplicaIoMeasures { replica, stages, role, log, snapshot_failures: 126, ..ReplicaIoMeasures::default() };
+    let backend = ReplicaIoStats { replica, stages, role, log, snapshot_failures: 126, ..ReplicaIoStats::default() };
     let memory = MemoryUse { used: 127, limit: 128, short: true };
     let admin = AdminMeasures {
         snapshot_errors: 129,
@@ -96,7 +96,7 @@ fn measures() -> Measures {
     };
     let loaded = Loaded { took: Duration::from_secs(4), transactions: 136 };
     let loaded = Some(loaded);
-    Measures { io: backend, frontend, sockets, limits, memory, admin, loaded, ..Measures::default() }
+    Measurements { io: backend, frontend, sockets, limits, memory, admin, loaded, ..Measurements::default() }
 }
 
 fn learner(id: u8, votes: bool, up_to_date: bool) -> Learner {
@@ -278,9 +278,9 @@ fn leader_with_all_metrics() -> ServerStatus {
     let file = "dataDir=/nowhere\nserver.id=1\nserver.1=a:2888:3888\nserver.2=b:2888:3888\nserver.3=c:2888:3888\n";
     let inputs = Inputs { file: Some(("zoo.cfg".into(), file.into())), ..Inputs::default() };
     let (config, _) = Config::load(&inputs, 2).unwrap();
-    let mut measures = Measures {
-        certificate_seconds: Some(1),
-        crl_seconds: Some(1),
+    let mut measures = Measurements {
+        certificate_expiry_seconds: Some(1),
+        crl_expiry_seconds: Some(1),
         clock_difference_ms: Some(1),
         ..self::measures()
     };
@@ -292,7 +292,7 @@ fn leader_with_all_metrics() -> ServerStatus {
     measures.executors.push(ExecutorLoad { name, iterations: 1, busy, long_iterations: 0, long_time: Duration::ZERO });
     measures.io.heartbeat_gaps.insert(ServerId(2), 1);
     let phase = Duration::from_millis(1);
-    let change = ChangeTimes { noticed_us: 1, elect: phase, synchronise: phase, first_commit: Some(phase) };
+    let change = LeaderChangeTimes { noticed_us: 1, elect: phase, synchronise: phase, first_commit: Some(phase) };
     let space = ringkeeper_txnlog::disk::Space { free: 2, total: 3, device: 1 };
     let disks = [Some(ringkeeper_node::DiskUse { space, reserve: 1 }); 2];
     ServerStatus {

@@ -4,19 +4,33 @@
 
 use super::Family;
 use super::family::{DetailLevel, Unit};
-use crate::model::{Measures, Mode, ServerStatus};
+use crate::model::{Measurements, Mode, ServerStatus};
 use ringkeeper_core::histogram::Histogram;
 use ringkeeper_core::tree::NamespaceQuota;
 use ringkeeper_core::zab::LearnerStatus;
 use std::fmt::Display;
 
-/// A gauge: name, meaning, and value as mntr shows it.
-pub type Gauge = (&'static str, &'static str, String);
+/// One of ZooKeeper's gauges.
+pub struct Gauge {
+    pub name: &'static str,
+    pub help: &'static str,
+    /// The value, formatted as mntr shows it.
+    pub value: String,
+}
+
+impl Gauge {
+    /// Returns the value as a number. All gauges of this module have one.
+    pub(super) fn number(&self) -> Option<f64> {
+        self.value.parse().ok()
+    }
+}
 
 /// Returns the gauges in the order of ZooKeeper's mntr, those of a leader last.
 pub fn gauges(server: &ServerStatus) -> Vec<Gauge> {
-    let (clients, descriptors) = (&server.clients, &server.process.descriptors);
-    let (latency, responses) = (&clients.latency, &clients.response_size);
+    let clients = &server.clients;
+    let descriptors = &server.process.descriptors;
+    let latency = &clients.latency;
+    let responses = &clients.response_size;
     let rows: &[(_, _, &dyn Display)] = &[
         ("ephemerals_count", "Number of ephemeral znodes.", &server.tree.ephemeral_count),
         ("num_alive_connections", "Open client connections.", &clients.alive_connections),
@@ -55,19 +69,24 @@ pub fn gauges(server: &ServerStatus) -> Vec<Gauge> {
             &server.measures.sockets.plain_local,
         ),
     ];
-    let mut all: Vec<Gauge> = rows.iter().map(|&(name, help, value)| (name, help, value.to_string())).collect();
+    let mut all: Vec<Gauge> =
+        rows.iter().map(|&(name, help, value)| Gauge { name, help, value: value.to_string() }).collect();
     if server.mode == Mode::Leader {
         all.extend(leader_gauges(server));
     }
     if let Some(members) = &server.consensus.members {
-        all.push(("quorum_size", "Number of voters. Only in an ensemble.", members.voters().count().to_string()));
+        all.push(Gauge {
+            name: "quorum_size",
+            help: "Number of voters. Only in an ensemble.",
+            value: members.voters().count().to_string(),
+        });
     }
     all
 }
 
 fn leader_gauges(server: &ServerStatus) -> [Gauge; 9] {
-    let count = |wanted: &dyn Fn(&LearnerStatus) -> bool| {
-        server.consensus.learners.iter().filter(|learner| wanted(&learner.status)).count().to_string()
+    let count = |predicate: &dyn Fn(&LearnerStatus) -> bool| {
+        server.consensus.learners.iter().filter(|learner| predicate(&learner.status)).count().to_string()
     };
     let observes = |learner: &LearnerStatus| !learner.votes && server.is_member(learner.id);
     let sizes = server.consensus.proposal_size;
@@ -76,15 +95,19 @@ fn leader_gauges(server: &ServerStatus) -> [Gauge; 9] {
         (
             "synced_followers",
             "On the leader: voting followers that have caught up.",
-            count(&|l| l.votes && l.up_to_date),
+            count(&|learner| learner.votes && learner.up_to_date),
         ),
         (
             "synced_non_voting_followers",
             "On the leader: learners that have caught up but are not members of the ensemble.",
-            count(&|l| !server.is_member(l.id) && l.up_to_date),
+            count(&|learner| !server.is_member(learner.id) && learner.up_to_date),
         ),
-        ("synced_observers", "On the leader: observers that have caught up.", count(&|l| observes(l) && l.up_to_date)),
-        ("pending_syncs", "On the leader: learners that are still catching up.", count(&|l| !l.up_to_date)),
+        (
+            "synced_observers",
+            "On the leader: observers that have caught up.",
+            count(&|learner| observes(learner) && learner.up_to_date),
+        ),
+        ("pending_syncs", "On the leader: learners that are still catching up.", count(&|learner| !learner.up_to_date)),
         (
             "leader_uptime",
             "On the leader: milliseconds since it became leader.",
@@ -94,23 +117,25 @@ fn leader_gauges(server: &ServerStatus) -> [Gauge; 9] {
         ("max_proposal_size", "On the leader: size of the largest transaction, in bytes.", sizes.max.to_string()),
         ("min_proposal_size", "On the leader: size of the smallest transaction, in bytes.", sizes.min.to_string()),
     ]
+    .map(|(name, help, value)| Gauge { name, help, value })
 }
 
 pub(super) fn counters(server: &ServerStatus) -> Vec<Family> {
-    let (backend, frontend, sockets) = (&server.measures.io, &server.measures.frontend, &server.measures.sockets);
-    let (limits, admin) = (&server.measures.limits, &server.measures.admin);
-    let logged = backend.log.batch_frames.sum() as u64;
-    let (replica, stages, synced) = (&backend.replica, &backend.stages, backend.learner_syncs);
+    let io = &server.measures.io;
+    let frontend = &server.measures.frontend;
+    let sockets = &server.measures.sockets;
+    let limits = &server.measures.limits;
+    let admin = &server.measures.admin;
+    let logged = io.log.batch_frames.sum() as u64;
+    let replica = &io.replica;
+    let stages = &io.stages;
+    let synced = io.learner_syncs;
     let if_leader = |count: u64| if matches!(server.mode, Mode::Leader | Mode::Standalone) { count } else { 0 };
     let if_learner = |count: u64| if matches!(server.mode, Mode::Follower | Mode::Observer) { count } else { 0 };
     [
         ("diff_count", "Learner catch-ups in which this leader sent the missing transactions (DIFF).", synced.diff),
         ("snap_count", "Learner catch-ups in which this leader sent a snapshot (SNAP).", synced.snap),
-        (
-            "looking_count",
-            "Times that this server entered leader election (the LOOKING state).",
-            backend.role.looking_count,
-        ),
+        ("looking_count", "Times that this server entered leader election (the LOOKING state).", io.role.looking_count),
         ("commit_count", "Transactions committed while this server is the leader.", if_leader(stages.quorum.count())),
         ("proposal_count", "Transactions proposed by this server.", stages.prepare.count()),
         ("learner_proposal_received_count", "Transactions received from the leader.", if_learner(logged)),
@@ -190,8 +215,8 @@ pub(super) fn counters(server: &ServerStatus) -> Vec<Family> {
 
 /// Returns ZooKeeper's metrics of quotas, grouped by child of the root.
 pub(super) fn quotas(server: &ServerStatus) -> [Family; 5] {
-    let gauges = |name, help, of: fn(&NamespaceQuota) -> i64| {
-        Family::gauges(name, help, "key", server.tree.quotas.iter().map(|(key, quota)| (key, of(quota) as f64)))
+    let gauges = |name, help, value: fn(&NamespaceQuota) -> i64| {
+        Family::gauges(name, help, "key", server.tree.quotas.iter().map(|(key, quota)| (key, value(quota) as f64)))
     };
     let exceeded = server.measures.frontend.quota_exceeded.iter().map(|(key, times)| (key, *times));
     [
@@ -238,9 +263,11 @@ pub(super) const RARE_EVENTS: [&str; 9] = [
     "startup_txns_loaded",
 ];
 
-pub(super) fn summaries(mode: Mode, measures: &Measures) -> Vec<Family> {
-    let (backend, frontend) = (&measures.io, &measures.frontend);
-    let (log, stages) = (&backend.log, &backend.stages);
+pub(super) fn summaries(mode: Mode, stats: &Measurements) -> Vec<Family> {
+    let io = &stats.io;
+    let frontend = &stats.frontend;
+    let log = &io.log;
+    let stages = &io.stages;
     let [created, deleted, changed, children] = &frontend.notified;
     let leads = mode == Mode::Leader || mode == Mode::Standalone;
     let observes = mode == Mode::Observer;
@@ -260,33 +287,33 @@ pub(super) fn summaries(mode: Mode, measures: &Measures) -> Vec<Family> {
             "Time until a transaction log write is durable (fsync latency), in milliseconds.",
             &log.synced,
         ),
-        basic("snapshottime", "Time to take a snapshot, in milliseconds.", &backend.snapshots),
-        basic("restore_time", "Duration of restores over HTTP, in milliseconds.", &measures.admin.restores),
+        basic("snapshottime", "Time to take a snapshot, in milliseconds.", &io.snapshots),
+        basic("restore_time", "Duration of restores over HTTP, in milliseconds.", &stats.admin.restores),
         basic(
             "unavailable_time",
             "Duration of periods without a leader, until this server had caught up with the new one, in milliseconds.",
-            &backend.role.without_leader,
+            &io.role.without_leader,
         ),
         basic(
             "leader_unavailable_time",
             "Duration of periods without a leader after which this server became leader, in milliseconds.",
-            &backend.role.until_leading,
+            &io.role.until_leading,
         ),
-        basic("election_time", "Duration of leader elections, in milliseconds.", &backend.role.elections),
+        basic("election_time", "Duration of leader elections, in milliseconds.", &io.role.elections),
         basic(
             "follower_sync_time",
             "Time that this server took to catch up as a follower after an election, in milliseconds.",
-            if observes { &empty } else { &backend.role.syncs },
+            if observes { &empty } else { &io.role.syncs },
         ),
         basic(
             "observer_sync_time",
             "Time that this server took to catch up as an observer after an election, in milliseconds.",
-            if observes { &backend.role.syncs } else { &empty },
+            if observes { &io.role.syncs } else { &empty },
         ),
         advanced(
             "prep_processor_queue_time_ms",
             "Time from the arrival of a request until it is validated, in milliseconds.",
-            &backend.replica.queue,
+            &io.replica.queue,
         ),
         basic(
             "prep_process_time",
@@ -319,7 +346,7 @@ pub(super) fn summaries(mode: Mode, measures: &Measures) -> Vec<Family> {
         plain("node_changed_watch_count", "Watchers notified of changed data.", changed),
         plain("node_children_watch_count", "Watchers notified of changed children.", children),
     ];
-    if let Some(loaded) = measures.loaded {
+    if let Some(loaded) = stats.loaded {
         // A server loads its state once, but ZooKeeper's metrics are distributions.
         let mut took = Histogram::default();
         let mut transactions = Histogram::default();

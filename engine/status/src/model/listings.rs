@@ -18,18 +18,21 @@ pub struct Latency {
     pub max_us: u64,
 }
 
+/// A client connection.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Connection {
     pub peer: SocketAddr,
     /// True if the connection uses TLS.
     pub secure: bool,
-    /// Events that the server waits for on the socket: 0 none, 1 readable, 4 writable, 5 both.
+    /// Java's `interestOps` of the socket: 1 (`OP_READ`) while the server reads requests from it, otherwise 0.
     pub interest: u8,
     /// Requests of this connection in progress.
     pub queued: u64,
+    /// Packets from the client.
     pub received: u64,
+    /// Packets to the client.
     pub sent: u64,
-    /// Milliseconds since the last reply.
+    /// Idle time: milliseconds since the last reply, or since the connection was made.
     pub silent_ms: u64,
     /// Session of the connection, once there is one.
     pub session: Option<ConnectionSession>,
@@ -44,7 +47,7 @@ pub struct ConnectionSession {
     /// Time at which the connection was made.
     pub established: WallMs,
     pub timeout_ms: u32,
-    /// Client's number of the last request; `None` before the first.
+    /// Client's number of the last request. Only one that is not negative is listed.
     pub last_cxid: Option<i32>,
     /// Zxid of the last reply.
     pub last_zxid: Zxid,

@@ -15,13 +15,13 @@ pub struct Members {
     /// Transaction that set the members; 0 if the configuration names them.
     version: Zxid,
     /// Lines of the groups and weights of voters.
-    rule: String,
+    group_lines: String,
 }
 
 impl Members {
     /// Returns the members that the ensemble has agreed on or, before it has, those of this server's configuration.
     pub fn of(ensemble: &Ensemble, replicated: Option<&CurrentMembership>) -> Members {
-        let (all, version, rule): (Vec<Member>, _, _) = match replicated {
+        let (all, version, group_lines): (Vec<Member>, _, _) = match replicated {
             Some(CurrentMembership { members, version }) => (
                 members.members().map(|(id, member)| to_config_member(id.0, member)).collect(),
                 *version,
@@ -30,7 +30,7 @@ impl Members {
             None => (ensemble.members.clone(), Zxid::ZERO, ensemble.groups.clone()),
         };
         let me = all.iter().find(|member| member.id == ensemble.id).unwrap_or_else(|| ensemble.me()).clone();
-        Members { me, all, version, rule }
+        Members { me, all, version, group_lines }
     }
 
     /// Returns the member with this id; `None` if the server is no member.
@@ -45,7 +45,7 @@ impl Members {
     /// Returns the text of `/zookeeper/config`.
     pub fn text(&self) -> String {
         let lines: String = self.all.iter().map(|member| member.zookeeper_line() + "\n").collect();
-        format!("{lines}{}version={:x}", self.rule, self.version.0)
+        format!("{lines}{}version={:x}", self.group_lines, self.version.0)
     }
 }
 

@@ -1,23 +1,26 @@
 //! The status of a server, as plain data. The daemon fills in the parts that [`Needs`] names.
 
 mod clocks;
+mod leader_change;
 mod listings;
-mod measures;
+mod measurements;
 mod members;
 mod needs;
 mod resources;
 mod server;
+mod slow_request;
+mod takeover;
 
 pub use clocks::Clocks;
+pub use leader_change::LeaderChangeTimes;
+pub(crate) use leader_change::micros;
 pub use listings::{Connection, ConnectionSession, Deadlines, Latency, WatchCounts, Watches};
-pub(crate) use measures::micros;
-pub use measures::{
-    AdminMeasures, ChangeTimes, ClientLoad, ExecutorLoad, Loaded, Measures, MemoryUse, SlowEntry, TakeoverMeasures,
-    TakeoverStage, named_stages,
-};
+pub use measurements::{AdminMeasures, ClientLoad, ExecutorLoad, Loaded, Measurements, MemoryUse};
 pub use members::Members;
 pub use needs::{Needs, Reset};
 pub use resources::{Descriptors, Directories};
 pub use server::{
     ClientsStatus, ConsensusStatus, Listings, Mode, ProcessStatus, ServerStatus, StorageStatus, TreeStatus,
 };
+pub use slow_request::{SlowEntry, named_stages};
+pub use takeover::{TakeoverMeasures, TakeoverStage};

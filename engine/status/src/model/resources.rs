@@ -3,6 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
+/// The number of open file descriptors, and its soft limit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Descriptors {
     pub open: u64,
@@ -20,6 +21,7 @@ impl Descriptors {
     }
 }
 
+/// The data directories and their sizes.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Directories {
     /// Directory of the snapshots.

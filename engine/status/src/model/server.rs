@@ -1,8 +1,8 @@
 //! A server's status, grouped by subject.
 
 use super::{
-    ChangeTimes, ClientLoad, Connection, Deadlines, Descriptors, Directories, Latency, Measures, Members, SlowEntry,
-    WatchCounts, Watches,
+    ClientLoad, Connection, Deadlines, Descriptors, Directories, Latency, LeaderChangeTimes, Measurements, Members,
+    SlowEntry, WatchCounts, Watches,
 };
 use ringkeeper_config::Settings;
 use ringkeeper_core::acl::AclRef;
@@ -43,7 +43,7 @@ pub struct ServerStatus {
     /// ZooKeeper's name.
     pub metrics: Vec<(String, i64)>,
     /// Measurements for monitoring.
-    pub measures: Box<Measures>,
+    pub measures: Box<Measurements>,
     /// The effective configuration.
     pub settings: Arc<Settings>,
 }
@@ -52,11 +52,13 @@ impl ServerStatus {
     /// Returns the reason why the server does not serve, if it is known, as the text of a [`NotServing`].
     pub fn why_not_serving(&self) -> Option<String> {
         match (self.storage.log_room, &*self.consensus.why_no_leader) {
-            (_, how) if self.consensus.has_diverged && !how.is_empty() => Some(NotServing::Diverged(how).to_string()),
+            (_, reason) if self.consensus.has_diverged && !reason.is_empty() => {
+                Some(NotServing::Diverged(reason).to_string())
+            }
             (false, _) => Some(NotServing::DiskFull.to_string()),
             (true, "") => None,
-            (true, why) if self.consensus.is_catching_up => Some(NotServing::CatchingUp(why).to_string()),
-            (true, why) => Some(NotServing::NoLeader(Cause::Other(&why.replace('\n', " "))).to_string()),
+            (true, reason) if self.consensus.is_catching_up => Some(NotServing::CatchingUp(reason).to_string()),
+            (true, reason) => Some(NotServing::NoLeader(Cause::Other(&reason.replace('\n', " "))).to_string()),
         }
     }
 
@@ -97,7 +99,7 @@ pub struct ConsensusStatus {
     /// Milliseconds since the server took on its role.
     pub role_duration_ms: u64,
     /// Last change of leaders; `None` for a standalone server.
-    pub leader_change: Option<ChangeTimes>,
+    pub leader_change: Option<LeaderChangeTimes>,
     /// Servers that follow this one.
     pub learners: Vec<Learner>,
     /// Sizes of the transactions that this server has proposed.
@@ -139,7 +141,7 @@ pub struct TreeStatus {
     pub quotas: BTreeMap<String, NamespaceQuota>,
     /// Paths and counters of the parents that have used the most sequence numbers, the highest first.
     pub highest_sequences: Vec<(String, u32)>,
-    /// Digests of the tree at past transactions, oldest first.
+    /// Digests of the tree with their zxids, for the word hash. The daemon reports only the current one.
     pub digests: Vec<(Zxid, u64)>,
     /// ACL of the root; `None` for the open one.
     pub root_acl: AclRef,
@@ -165,11 +167,14 @@ pub struct ClientsStatus {
     pub received: u64,
     /// Packets to clients since start or the last reset.
     pub sent: u64,
+    /// Requests that await a response.
     pub outstanding: u64,
     /// Latency of all requests since the start or the last reset.
     pub latency: Latency,
     pub response_size: ResponseSize,
+    /// Number of failed authentications.
     pub auth_failed: u64,
+    /// Samples of the most requested paths.
     pub hot: HotPaths,
     /// The last slow requests, oldest first.
     pub slow: Vec<SlowEntry>,

@@ -11,7 +11,7 @@ use ringkeeper_core::ids::ConnId;
 use ringkeeper_core::text::Notice;
 use ringkeeper_node::Clock as _;
 use ringkeeper_runtime::{sleep, yield_to_io};
-use ringkeeper_status::four_letter::answer;
+use ringkeeper_status::four_letter::format_response;
 use ringkeeper_status::{Needs, Reset, ServerStatus};
 use std::pin::pin;
 use std::rc::Rc;
@@ -46,7 +46,7 @@ impl Request {
     fn response(self, context: &ServerContext, server: Option<ServerStatus>) -> Vec<u8> {
         let reason = server.as_ref().filter(|server| !server.serves_reads).and_then(ServerStatus::why_not_serving);
         let server = server.filter(|server| server.serves_reads);
-        let mut text = answer(self.word, self.mask, self.whitelist, &context.environment, server.as_ref());
+        let mut text = format_response(self.word, self.mask, self.whitelist, &context.environment, server.as_ref());
         // ZooKeeper's tools read only the first line, so an additional one is safe.
         if self.word == Word::Srvr
             && let Some(reason) = reason
@@ -70,6 +70,7 @@ impl Worker {
         let mut last_chunk = if !request.whitelist.admits(word) || self.is_stopping.get() {
             request.response(context, None)
         } else if let Some(lane) = Lane::of(Needs::of(word), command) {
+            // Without a last chunk, the connection is only closed.
             self.stream(conn, request, lane).await.unwrap_or_default()
         } else {
             let server = self.executors.query(Needs::of(word), command).response().await;
@@ -116,16 +117,16 @@ impl Worker {
                 return Some(chunk);
             }
             let mut unsent = sockets.send(conn, &mut chunk, false);
-            let mut progress = Instant::now();
+            let mut last_progress_at = Instant::now();
             yield_to_io().await;
             while unsent > 0 {
                 sleep(READ_POLL_INTERVAL).await;
-                let left = sockets.send(conn, &mut chunk, false);
-                if left < unsent {
-                    unsent = left;
-                    progress = Instant::now();
+                let remaining = sockets.send(conn, &mut chunk, false);
+                if remaining < unsent {
+                    unsent = remaining;
+                    last_progress_at = Instant::now();
                 }
-                if !self.keep_open(conn) || progress.elapsed() >= READ_TIMEOUT {
+                if !self.keep_open(conn) || last_progress_at.elapsed() >= READ_TIMEOUT {
                     return None;
                 }
             }
@@ -145,6 +146,7 @@ impl Worker {
         }
     }
 
+    /// Restarts the connection's timeout. Returns false if it is closed.
     fn keep_open(&self, conn: ConnId) -> bool {
         self.with_frontend(|frontend| frontend.keep_open(self.clock.now(), conn))
     }

@@ -17,6 +17,8 @@ const LONG_THRESHOLD: Duration = Duration::from_millis(100);
 const LOG_INTERVAL: Duration = Duration::from_secs(1);
 /// Busy time from which the loop counts as stalled. Iterations within their work budget stay below it.
 const STALL_THRESHOLD: Duration = Duration::from_millis(10);
+/// A thread counts as blocked if an iteration takes more than this multiple of its CPU time.
+const BLOCKED_RATIO: u32 = 4;
 
 /// Parts of an iteration, in order.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -92,11 +94,11 @@ impl LongIteration {
 #[derive(Debug, Default)]
 pub(in crate::executor) struct Iterations {
     pub(in crate::executor) count: u64,
-    pub(in crate::executor) long: u64,
+    pub(in crate::executor) long_count: u64,
     /// Total duration of the long ones.
     pub(in crate::executor) long_time: Duration,
     /// Ends of the phases of the current iteration, or of the last one.
-    ends: [Instant; Phase::ALL.len()],
+    phase_ends: [Instant; Phase::ALL.len()],
     /// End of the last iteration; `None` before the first.
     last_ended_at: Option<Instant>,
     /// Time of the first request that was read since then.
@@ -111,7 +113,7 @@ pub(in crate::executor) struct Iterations {
 impl Iterations {
     /// Returns the counters of the calling executor, which has this name.
     pub(in crate::executor) fn load(&self, name: String) -> ExecutorLoad {
-        let Iterations { count: iterations, long: long_iterations, long_time, .. } = *self;
+        let Iterations { count: iterations, long_count: long_iterations, long_time, .. } = *self;
         ExecutorLoad { name, iterations, busy: thread_time(), long_iterations, long_time }
     }
 
@@ -124,17 +126,17 @@ impl Iterations {
     /// last call, and so could not see whether a write to the transaction log had completed.
     pub(in crate::executor) fn begin(&mut self, now: Instant) -> Option<Duration> {
         self.count += 1;
-        let began = std::mem::replace(&mut self.ends[Phase::Input as usize], now);
+        let began_at = std::mem::replace(&mut self.phase_ends[Phase::Input as usize], now);
         let reading_since = self.reading_since.take();
-        let ended = self.last_ended_at?;
+        let ended_at = self.last_ended_at?;
         // A tick would have ended an idle wait of this length.
-        let busy_since = if now.since(ended) > 2 * TICK { ended } else { reading_since.unwrap_or(now) };
-        Some(ended.since(began) + now.since(busy_since)).filter(|busy| *busy >= STALL_THRESHOLD)
+        let busy_since = if now.since(ended_at) > 2 * TICK { ended_at } else { reading_since.unwrap_or(now) };
+        Some(ended_at.since(began_at) + now.since(busy_since)).filter(|busy| *busy >= STALL_THRESHOLD)
     }
 
     /// Ends a phase. A later one that is left out takes no time.
     pub(in crate::executor) fn end_phase(&mut self, phase: Phase, now: Instant) {
-        self.ends[phase as usize..].fill(now);
+        self.phase_ends[phase as usize..].fill(now);
     }
 
     /// Ends the last phase. Returns the iteration if it is to be logged. `cpu_time` reads the thread's CPU clock, which
@@ -157,7 +159,7 @@ impl Iterations {
         if wall < LONG_THRESHOLD {
             return None;
         }
-        self.long += 1;
+        self.long_count += 1;
         self.long_time += wall;
         if self.last_logged_at.is_some_and(|logged| now.since(logged) < LOG_INTERVAL) {
             self.suppressed_count += 1;
@@ -165,12 +167,14 @@ impl Iterations {
         }
         self.last_logged_at = Some(now);
         let cpu = self.cpu_sample.saturating_sub(cpu_before).min(wall);
-        let starts = std::iter::once(start).chain(self.ends);
-        let phases =
-            Phase::ALL.into_iter().zip(starts).map(|(phase, start)| (phase, self.ends[phase as usize].since(start)));
+        let starts = std::iter::once(start).chain(self.phase_ends);
+        let phases = Phase::ALL
+            .into_iter()
+            .zip(starts)
+            .map(|(phase, start)| (phase, self.phase_ends[phase as usize].since(start)));
         let (phase, _) = phases.max_by_key(|(_, took)| *took)?;
         let (cause, request) = match phase {
-            _ if cpu < wall / 4 => ("the thread was blocked or not scheduled", None),
+            _ if cpu < wall / BLOCKED_RATIO => ("the thread was blocked or not scheduled", None),
             Phase::Snapshot => ("snapshot", None),
             Phase::Queries => (heaviest.query.unwrap_or("unknown"), None),
             _ => (heaviest.request.map_or("unknown", |cause| cause.what), heaviest.request),
@@ -246,7 +250,7 @@ mod tests {
     fn short_iterations_read_the_cpu_clock_once_per_tick() {
         let mut bench = Bench::started();
         assert!((0..1_000).all(|_| bench.run([0, 1, 0, 0, 0], 1).is_none()));
-        assert_eq!((bench.cpu_readings, bench.iterations.long), (1 + 50, 0));
+        assert_eq!((bench.cpu_readings, bench.iterations.long_count), (1 + 50, 0));
     }
 
     #[test]
@@ -254,7 +258,7 @@ mod tests {
         let mut bench = Bench::started();
         let logged = (0..11).filter_map(|_| bench.run([0, 200, 0, 0, 0], 200)).map(|long| long.suppressed_count);
         assert_eq!(logged.collect::<Vec<_>>(), [0, 4, 4]);
-        assert_eq!((bench.iterations.long, bench.iterations.long_time), (11, 2_200 * MS));
+        assert_eq!((bench.iterations.long_count, bench.iterations.long_time), (11, 2_200 * MS));
     }
 
     #[test]

@@ -21,6 +21,7 @@ use ringkeeper_core::frontend::Frontend;
 use ringkeeper_core::ids::{ConnId, Instant};
 use ringkeeper_core::replica::Input;
 use ringkeeper_core::tree::Tree;
+use ringkeeper_core::work::Cause;
 use ringkeeper_host::clock::{Clock, thread_time};
 use ringkeeper_net::links::Heartbeats;
 use ringkeeper_net::{Service, Signal, Sockets, SocketsConfig};
@@ -36,10 +37,15 @@ use std::rc::{Rc, Weak};
 use std::sync::Arc;
 use std::time::Duration;
 
+/// Time between checks whether the links' executor has recovered from a stall.
+const STALLED_LINKS_POLL_INTERVAL: Duration = Duration::from_millis(1);
+/// A timer may fire a little early, and an iteration before the log's deadline would only wait again.
+const TIMER_MARGIN: Duration = Duration::from_micros(1);
+
 /// An event loop, with the I/O and the bookkeeping around its iterations.
 pub(super) struct Worker {
     /// Index of the executor: [`REPLICA`], or that of a client loop.
-    number: usize,
+    index: usize,
     event_loop: RefCell<EventLoop>,
     role: Role,
     executors: Executors,
@@ -47,6 +53,7 @@ pub(super) struct Worker {
     /// Raised when input has arrived: an iteration is due.
     due: Rc<Signal>,
     context: Arc<ServerContext>,
+    /// This executor's view of the settings and measurements that change at run time.
     live: LiveView,
     iterations: RefCell<Iterations>,
     /// True if another executor or a status query has woken this one.
@@ -54,7 +61,7 @@ pub(super) struct Worker {
     /// True once the server is about to stop: no more requests are taken.
     is_stopping: Cell<bool>,
     /// Reference for tasks that outlive a call.
-    this: Weak<Worker>,
+    weak_self: Weak<Worker>,
 }
 
 impl Worker {
@@ -84,7 +91,7 @@ impl Worker {
 
     /// Creates the worker of a client executor. `links` is `None` for a standalone server.
     pub(super) fn for_clients(
-        number: usize,
+        index: usize,
         clients: ClientLoop,
         links: Option<Heartbeats>,
         executors: Executors,
@@ -92,11 +99,11 @@ impl Worker {
         clock: Clock,
     ) -> Rc<Worker> {
         let role = Role::Clients(ClientState::new(), links.map(LinkProbe::new));
-        Worker::new(number, EventLoop::Clients(clients), role, Rc::default(), executors, context, clock)
+        Worker::new(index, EventLoop::Clients(clients), role, Rc::default(), executors, context, clock)
     }
 
     fn new(
-        number: usize,
+        index: usize,
         event_loop: EventLoop,
         role: Role,
         due: Rc<Signal>,
@@ -104,8 +111,8 @@ impl Worker {
         context: Arc<ServerContext>,
         clock: Clock,
     ) -> Rc<Worker> {
-        Rc::new_cyclic(|this| Worker {
-            number,
+        Rc::new_cyclic(|weak_self| Worker {
+            index,
             event_loop: RefCell::new(event_loop),
             role,
             executors,
@@ -116,7 +123,7 @@ impl Worker {
             iterations: RefCell::default(),
             is_woken: Cell::new(false),
             is_stopping: Cell::new(false),
-            this: this.clone(),
+            weak_self: weak_self.clone(),
         })
     }
 
@@ -131,10 +138,10 @@ impl Worker {
     /// Runs iterations for ever; returns only when the process must end.
     pub(super) async fn run(self: Rc<Self>) -> Halted {
         loop {
-            // The replica stalls with its links, as on one thread. So the watchdog sends heartbeats, and no peer is
-            // declared failed for messages that nobody has read.
+            // While the links' executor is stalled, the replica pauses too. Otherwise it would declare peers failed
+            // whose messages are merely unread. The watchdog sends the heartbeats meanwhile.
             while self.role.link_executor().is_some_and(|links| links.is_stalled(self.clock.now())) {
-                sleep(Duration::from_millis(1)).await;
+                sleep(STALLED_LINKS_POLL_INTERVAL).await;
             }
             let ended_at = match self.iterate() {
                 Ok(at) => at,
@@ -145,7 +152,7 @@ impl Worker {
                 yield_to_io().await;
             }
             let deadline = self.event_loop.borrow_mut().replica().and_then(|replica| replica.io.log_deadline());
-            until_due(&self.due, deadline, ended_at).await;
+            wait_until_due(&self.due, deadline, ended_at).await;
         }
     }
 
@@ -162,7 +169,7 @@ impl Worker {
     /// Makes an iteration due whenever another executor or a status query wakes this one.
     pub(super) async fn watch_wake_ups(self: Rc<Self>) {
         loop {
-            self.executors.woken(self.number).await;
+            self.executors.woken(self.index).await;
             self.is_woken.set(true);
             self.due.raise();
         }
@@ -185,33 +192,16 @@ impl Worker {
         if let Some((takeover, replica)) = self.context.takeover.as_ref().zip(event_loop.replica()) {
             takeover.report(replica.io.replica.copy_report(&replica.tree()), replica.io.replica.copy_digest());
         }
-        let slow = event_loop.take_slow();
-        if !slow.is_empty()
-            && let Some(state) = self.role.replica()
-        {
-            state.slow_log.borrow_mut().add(self.clocks(), slow);
-        }
-        // Queries are answered after the iteration: by now it has counted all that other executors reported before they
-        // replied to clients.
+        self.log_slow_requests(event_loop);
         self.end_phase(Phase::Processing);
+        // Queries run after the processing, so that their counters include every request that has had its reply.
         let query = if self.is_woken.take() { self.serve_queries(event_loop) } else { None };
         if let (Some(clients), Some(frontend)) = (self.role.clients(), event_loop.frontend()) {
-            let sockets = clients.sockets();
-            if let Some(audit) = &self.context.audit {
-                let records = frontend.take_audit();
-                if !records.is_empty() {
-                    audit.write(self.clock.wall(), records);
-                }
-            }
-            self.run_sasl_steps(clients, frontend);
-            write_replies(frontend, sockets);
-            sockets.resume(|conn| self.accepts(frontend, conn));
+            self.flush_frontend(clients, frontend);
         }
         self.end_phase(Phase::Output);
-        // The end of the iteration renews the frontend's budget.
-        let of_frontend = event_loop.frontend().and_then(|frontend| frontend.budget().heaviest());
-        let of_replica = event_loop.replica().and_then(|replica| replica.io.replica.budget().heaviest());
-        let request = of_frontend.into_iter().chain(of_replica).max_by_key(|cause| cause.work);
+        // This must precede `end_iteration`, which resets the frontend's budget.
+        let request = heaviest_request(event_loop);
         if event_loop.end_iteration(&self.clock)? {
             self.due.raise();
         }
@@ -240,15 +230,39 @@ impl Worker {
         }
     }
 
+    fn log_slow_requests(&self, event_loop: &mut EventLoop) {
+        let slow = event_loop.take_slow();
+        if !slow.is_empty()
+            && let Some(state) = self.role.replica()
+        {
+            state.slow_log.borrow_mut().add(self.clocks(), slow);
+        }
+    }
+
+    /// Passes on the frontend's audit records, SASL steps and replies, and resumes reading from paused connections.
+    fn flush_frontend(&self, clients: &ClientState, frontend: &mut Frontend) {
+        let sockets = clients.sockets();
+        if let Some(audit) = &self.context.audit {
+            let records = frontend.take_audit();
+            if !records.is_empty() {
+                audit.write(self.clock.wall(), records);
+            }
+        }
+        self.run_sasl_steps(clients, frontend);
+        write_replies(frontend, sockets);
+        sockets.resume(|conn| self.can_read_from(frontend, conn));
+    }
+
+    /// Starts the SASL steps that may block on another thread. Each wakes this executor when it is done.
     fn run_sasl_steps(&self, clients: &ClientState, frontend: &mut Frontend) {
         for step in frontend.take_sasl_steps() {
-            let finished = clients.sasl_sender.clone();
+            let sender = clients.sasl_sender.clone();
             let executors = self.executors.clone();
-            let number = self.number;
+            let index = self.index;
             blocking::run(move || {
                 // The executor may have stopped.
-                let _ = finished.send(step.run());
-                executors.wake(number);
+                let _ = sender.send(step.run());
+                executors.wake(index);
             });
         }
     }
@@ -283,13 +297,13 @@ impl Worker {
     /// Returns true if everything in flight has ended: no request undecided, no reply unsent. The replica also waits
     /// for the client executors.
     pub(super) fn has_stopped(&self) -> bool {
-        let idle = match &*self.event_loop.borrow() {
+        let is_idle = match &*self.event_loop.borrow() {
             EventLoop::Clients(clients) => clients.frontend.stats().outstanding == 0,
             EventLoop::Whole(replica, _) | EventLoop::Replica(replica) => {
                 self.executors.clients_have_stopped() && replica.io.replica.is_idle()
             }
         };
-        self.is_stopping.get() && idle && self.role.sockets().is_none_or(|sockets| sockets.is_drained())
+        self.is_stopping.get() && is_idle && self.role.sockets().is_none_or(|sockets| sockets.is_drained())
     }
 
     /// Takes the log, to be closed after the last iteration.
@@ -297,7 +311,7 @@ impl Worker {
         self.with_replica(|replica| replica.io.take_log())
     }
 
-    fn accepts(&self, frontend: &Frontend, conn: ConnId) -> bool {
+    fn can_read_from(&self, frontend: &Frontend, conn: ConnId) -> bool {
         !self.is_stopping.get() && frontend.accepts_input(conn)
     }
 
@@ -307,7 +321,7 @@ impl Worker {
 
     /// Returns the name of this executor in logs and metrics.
     fn name(&self) -> String {
-        if self.number == REPLICA { "replica".to_owned() } else { format!("client-{}", self.number - 1) }
+        if self.index == REPLICA { "replica".to_owned() } else { format!("client-{}", self.index - 1) }
     }
 
     fn end_phase(&self, phase: Phase) {
@@ -319,6 +333,14 @@ impl Worker {
     }
 }
 
+/// Returns the most expensive work of the frontend and the replica in the current iteration.
+fn heaviest_request(event_loop: &mut EventLoop) -> Option<Cause> {
+    let of_frontend = event_loop.frontend().and_then(|frontend| frontend.budget().heaviest());
+    let of_replica = event_loop.replica().and_then(|replica| replica.io.replica.budget().heaviest());
+    of_frontend.into_iter().chain(of_replica).max_by_key(|cause| cause.work)
+}
+
+/// Starts the thread that writes membership changes to the configuration files. The server can run without it.
 fn start_membership_files(context: &ServerContext) -> Option<MembershipFiles> {
     let ensemble = context.ensemble.as_ref()?;
     MembershipFiles::start(&context.live.current().settings, ensemble)
@@ -340,10 +362,9 @@ fn write_replies(frontend: &mut Frontend, sockets: &Sockets) {
 
 /// Waits until an iteration is due: `due` is raised, or the log's `deadline` has come. A deadline later than a tick is
 /// left to the tick: a timer of the runtime costs more than a check.
-async fn until_due(due: &Signal, deadline: Option<Instant>, now: Instant) {
+async fn wait_until_due(due: &Signal, deadline: Option<Instant>, now: Instant) {
     match deadline.map(|at| at.since(now)).filter(|wait| *wait < TICK) {
-        // The timer may end a little early; an iteration before the deadline would do nothing and wait again.
-        Some(wait) => _ = race(due.wait(), sleep(wait + Duration::from_micros(1))).await,
+        Some(wait) => _ = race(due.wait(), sleep(wait + TIMER_MARGIN)).await,
         None => due.wait().await,
     }
 }
@@ -365,10 +386,10 @@ mod tests {
         }
     }
 
-    /// Returns true if `until_due` ends by itself.
+    /// Returns true if `wait_until_due` ends by itself.
     async fn ends(deadline: Option<Duration>, timeout: Duration) -> bool {
         let due = Signal::default();
-        let wait = until_due(&due, deadline.map(|d| NOW.plus(d)), NOW);
+        let wait = wait_until_due(&due, deadline.map(|d| NOW.plus(d)), NOW);
         matches!(race(wait, sleep(timeout)).await, Either::Left(()))
     }
 
@@ -394,8 +415,8 @@ mod tests {
             let due = Rc::new(Signal::default());
             let raised = Rc::clone(&due);
             ringkeeper_runtime::spawn_local(async move { raised.raise() }).detach();
-            until_due(&due, Some(NOW.plus(TICK - Duration::from_nanos(1))), NOW).await;
-            until_due(&due, Some(NOW.plus(Duration::from_micros(10))), NOW).await;
+            wait_until_due(&due, Some(NOW.plus(TICK - Duration::from_nanos(1))), NOW).await;
+            wait_until_due(&due, Some(NOW.plus(Duration::from_micros(10))), NOW).await;
         });
     }
 }

@@ -74,7 +74,7 @@ pub(super) struct ClientState {
     /// The sockets call back into the worker, so they can only be created after it.
     sockets: OnceCell<Rc<Sockets>>,
     pub(super) warnings: LimitWarnings,
-    pub(super) login_failures: RefCell<LoginFailures>,
+    pub(super) auth_failures: RefCell<LoginFailures>,
     /// SASL steps that may block run on another thread, and return through this channel.
     pub(super) sasl_sender: Sender<FinishedSaslStep>,
     pub(super) sasl_receiver: Receiver<FinishedSaslStep>,
@@ -86,7 +86,7 @@ impl ClientState {
         ClientState {
             sockets: OnceCell::new(),
             warnings: LimitWarnings::default(),
-            login_failures: RefCell::default(),
+            auth_failures: RefCell::default(),
             sasl_sender,
             sasl_receiver,
         }

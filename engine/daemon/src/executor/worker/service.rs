@@ -25,6 +25,8 @@ impl Service for Worker {
 
     /// Returns true if an iteration is due, which may bring commits: clients are read after it. So a client that has
     /// heard of a write at another server can read it here, if the commit arrived before the request.
+    ///
+    /// A client executor cannot know that. It arms its probe instead, so that the next read checks the links.
     fn has_pending_updates(&self) -> bool {
         if let Role::Clients(_, Some(probe)) = &self.role {
             probe.arm();
@@ -47,7 +49,7 @@ impl Service for Worker {
         let (frontend, tree) = event_loop.reading();
         while let Some(frame) = next {
             frontend.receive_shareable(now, conn, frame, &tree);
-            if !self.accepts(frontend, conn) {
+            if !self.can_read_from(frontend, conn) {
                 break;
             }
             next = frames.next();
@@ -56,12 +58,13 @@ impl Service for Worker {
     }
 
     fn accepts_input(&self, conn: ConnId) -> bool {
-        self.with_frontend(|frontend| self.accepts(frontend, conn))
+        self.with_frontend(|frontend| self.can_read_from(frontend, conn))
     }
 
     fn word(&self, conn: ConnId, word: [u8; 4], rest: &[u8]) {
+        // Only stmk has an argument: a trace mask.
         let mask = rest.first_chunk::<8>().map_or(0, |mask| u64::from_be_bytes(*mask));
-        let this = self.this.upgrade().expect("the executor holds it while sockets are read");
+        let this = self.weak_self.upgrade().expect("the executor holds it while sockets are read");
         spawn_local(this.serve_word(conn, word, mask)).detach();
     }
 

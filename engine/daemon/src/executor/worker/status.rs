@@ -15,7 +15,7 @@ impl Worker {
     /// Runs waiting queries within their budget, and returns the name of the most expensive one.
     pub(super) fn serve_queries(&self, event_loop: &mut EventLoop) -> Option<&'static str> {
         let view = &mut View { event_loop, clocks: self.clocks(), is_stopping: self.is_stopping.get() };
-        let served = self.executors.serve(self.number, view, |view, query| self.report_status(view.event_loop, query));
+        let served = self.executors.serve(self.index, view, |view, query| self.report_status(view.event_loop, query));
         if served.has_more {
             self.is_woken.set(true);
             self.due.raise();
@@ -38,7 +38,7 @@ impl Worker {
             let mut clients = FrontendStatus::of(event_loop.reading().0, query.needs, self.clock.now());
             clients.is_stopping = self.is_stopping.get();
             clients.sockets = self.role.sockets().map(|sockets| sockets.stats()).unwrap_or_default();
-            if self.number != REPLICA && query.needs.metrics {
+            if self.index != REPLICA && query.needs.metrics {
                 clients.executors.push(self.load());
             }
             work += clients.work();
@@ -46,7 +46,7 @@ impl Worker {
         }
         if let (Some(state), Some(replica)) = (self.role.replica(), event_loop.replica()) {
             match query.command {
-                Some(AdminCommand::Reset(Reset::Server)) => self.context.reset_measures(&mut replica.io),
+                Some(AdminCommand::Reset(Reset::Server)) => self.context.reset_stats(&mut replica.io),
                 Some(AdminCommand::TakeSnapshot) => replica.io.request_snapshot(),
                 Some(AdminCommand::Reset(Reset::Connections)) | None => {}
             }

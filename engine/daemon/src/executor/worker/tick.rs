@@ -1,6 +1,7 @@
 //! Periodic work of an executor: timeouts, changed settings and memory pressure.
 
 use super::Worker;
+use super::role::ClientState;
 use crate::reload::Measurement;
 use ringkeeper_core::frontend::Frontend;
 use ringkeeper_core::memory::Budgets;
@@ -22,7 +23,7 @@ impl Worker {
             self.context.progress.set_loading(replica.io.loading());
         }
         let memory = self.live.measure_memory();
-        let memory_short = self.live.memory_changed(&memory);
+        let pressure_change = self.live.memory_changed(&memory);
         if let Some(audit) = &self.context.audit {
             audit.set_headroom(memory.bound.headroom(memory.used));
         }
@@ -32,31 +33,11 @@ impl Worker {
             let replica = &replica.io.replica;
             self.context.shared_ports.set_should_listen(!(replica.is_copying() || replica.has_ended() || is_unused));
         }
-        let now = std::time::Instant::now();
         if let (Some(clients), Some(frontend)) = (self.role.clients(), event_loop.frontend()) {
-            let sockets = clients.sockets();
-            self.live.apply_changes(|current| frontend.set_sasl(current.sasl.clone()));
-            self.apply_limits(frontend, sockets, &memory);
-            if let Some(short) = memory_short {
-                frontend.set_memory_short(short);
-            }
-            if let Some(knows) = self.live.leader_knows_clickhouse_changed() {
-                frontend.set_leader_knows_clickhouse(knows);
-            }
-            clients.warnings.log(now, frontend.limit_counts());
-            clients.login_failures.borrow_mut().log(now, frontend.take_auth_failures());
-            for client in frontend.take_mismatched() {
-                error!(%client, "internal error: a response did not match the client's request; closed the \
-                                          connection. Please report this bug");
-            }
-            sockets.tick(now);
-            sockets.close_stalled(now, frontend.is_congested(), |conn| frontend.is_closing(conn));
-            sockets.keep_waiting_alive(now, |conn| frontend.heard(conn));
-
-            self.context.client_port.switch_listeners(sockets);
+            self.tick_clients(clients, frontend, &memory, pressure_change);
         }
-        if let (Some(replica), Some(short)) = (event_loop.replica(), memory_short) {
-            replica.io.inputs.push(Input::MemoryShort(short));
+        if let (Some(replica), Some(is_under_pressure)) = (event_loop.replica(), pressure_change) {
+            replica.io.inputs.push(Input::MemoryShort(is_under_pressure));
         }
         if let (Some(replica), Some(permits)) = (event_loop.replica(), self.live.oracle_changed()) {
             replica.io.inputs.push(Input::Oracle { permits });
@@ -69,6 +50,37 @@ impl Worker {
             files.update(current, || replica.io.replica.status(&replica.tree()).serving);
         }
         self.due.raise();
+    }
+
+    /// Runs the periodic work of connections. `pressure_change` is set if memory pressure has begun or ended.
+    fn tick_clients(
+        &self,
+        clients: &ClientState,
+        frontend: &mut Frontend,
+        memory: &Measurement,
+        pressure_change: Option<bool>,
+    ) {
+        let now = std::time::Instant::now();
+        let sockets = clients.sockets();
+        self.live.apply_changes(|current| frontend.set_sasl(current.sasl.clone()));
+        self.apply_limits(frontend, sockets, memory);
+        if let Some(is_under_pressure) = pressure_change {
+            frontend.set_memory_short(is_under_pressure);
+        }
+        if let Some(knows) = self.live.leader_knows_clickhouse_changed() {
+            frontend.set_leader_knows_clickhouse(knows);
+        }
+        clients.warnings.log(now, frontend.limit_counts());
+        clients.auth_failures.borrow_mut().log(now, frontend.take_auth_failures());
+        for client in frontend.take_mismatched() {
+            error!(%client, "internal error: a response did not match the client's request; closed the \
+                             connection. Please report this bug");
+        }
+        sockets.tick(now);
+        sockets.close_stalled(now, frontend.is_congested(), |conn| frontend.is_closing(conn));
+        sockets.keep_waiting_alive(now, |conn| frontend.heard(conn));
+
+        self.context.client_port.switch_listeners(sockets);
     }
 
     /// Applies the configured limits, and this executor's share of the memory that is left.
