@@ -127,7 +127,7 @@ fn connections_lost_while_sessions_are_held_are_a_failure_unless_there_is_a_thre
     for (_, server, _) in &cases {
         // After a session's ping, loadgen knows that the session is open.
         wait_until("pings", || server.counts.pings.load(Ordering::Relaxed) >= 2);
-        server.hang_up();
+        server.close_connections();
     }
     for (running, _server, status) in cases {
         let ran = finish(running).expect(status);

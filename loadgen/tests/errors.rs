@@ -19,7 +19,7 @@ fn run_with_fault(fault: Fault) -> Ran {
 fn disconnect_or_protocol_violation_fails_the_run_and_keeps_its_results() {
     for (fault, message) in [
         (Fault::Close, "lost the connection"),
-        (Fault::Silence, "has not responded for"),
+        (Fault::Unresponsive, "has not responded for"),
         (Fault::WrongXid, "violated the protocol: received a reply to xid"),
         (Fault::Notification, "violated the protocol: event of 0 bytes"),
         (Fault::ShortBody, "violated the protocol: reply to a set with a body of"),
@@ -42,7 +42,7 @@ fn disconnect_or_protocol_violation_fails_the_run_and_keeps_its_results() {
 fn handshake_failures_get_distinct_errors() {
     for (handshake, timeout, message) in [
         (Handshake::Close, 60, "maxClientCnxns"),
-        (Handshake::Silence, 1, "did not establish a session within 1 s"),
+        (Handshake::Unresponsive, 1, "did not establish a session within 1 s"),
         (Handshake::Expired, 60, "has expired"),
     ] {
         let server = NullServer::start(Behaviour { handshake, ..Behaviour::default() });

@@ -7,8 +7,8 @@
 //! PREFIX/own-5f3a9c01-00007-000000003
 //!                                  ephemeral: run, connection
 //! ```
-//! Parents are sharded, because the list of a parent's children must be small enough to send. loadgen removes only nodes with
-//! these names.
+//! Parents are sharded, because the list of a parent's children must be small enough to send. loadgen removes only
+//! nodes with these names.
 
 use anyhow::{Result, bail};
 
@@ -41,10 +41,12 @@ impl KeySpace {
         &self.prefix
     }
 
+    /// Returns the number of keys.
     pub fn keys(&self) -> u64 {
         self.keys
     }
 
+    /// Returns the number of parents over which the keys are spread.
     pub fn parents(&self) -> u64 {
         self.keys.div_ceil(self.per_parent)
     }
@@ -80,7 +82,7 @@ impl KeySpace {
     }
 
     /// Returns true if loadgen made this child of the prefix.
-    pub fn is_ours(name: &str) -> bool {
+    pub fn is_loadgen_node(name: &str) -> bool {
         let digits = |text: &str| !text.is_empty() && text.bytes().all(|b| b.is_ascii_hexdigit() || b == b'-');
         [KEYS_PREFIX, CREATED_PREFIX, EPHEMERAL_PREFIX]
             .iter()
@@ -174,6 +176,7 @@ impl EphemeralNodes {
     }
 }
 
+/// Checks that `prefix` is a znode path under which loadgen may create its nodes.
 pub fn check_prefix(prefix: &str) -> Result<(), String> {
     if !prefix.starts_with('/') || prefix.len() < 2 {
         return Err("it must be an absolute path below the root, like /loadgen".into());
@@ -212,8 +215,12 @@ mod tests {
         assert_eq!(path, "/a/b/keys-00003/k00000342");
         assert_eq!(space.parents(), 11);
         assert_eq!(space.ancestry(), ["/a", "/a/b"]);
-        assert!(KeySpace::is_ours("keys-00003") && KeySpace::is_ours("new-5f3a9c01-00007-000"));
-        assert!(!KeySpace::is_ours("keys-") && !KeySpace::is_ours("keys-of-mine!") && !KeySpace::is_ours("old-1"));
+        assert!(KeySpace::is_loadgen_node("keys-00003") && KeySpace::is_loadgen_node("new-5f3a9c01-00007-000"));
+        assert!(
+            !KeySpace::is_loadgen_node("keys-")
+                && !KeySpace::is_loadgen_node("keys-of-mine!")
+                && !KeySpace::is_loadgen_node("old-1")
+        );
     }
 
     #[test]
@@ -248,7 +255,7 @@ mod tests {
         let steps: Vec<(bool, String)> = (0..3).map(|_| (nodes.toggle(&mut path), path.clone())).collect();
         let (first, second) = ("/p/own-00000001-00002-000000001", "/p/own-00000001-00002-000000002");
         assert_eq!(steps, [(false, first.into()), (true, first.into()), (false, second.into())]);
-        assert!(KeySpace::is_ours(&first[3..]));
+        assert!(KeySpace::is_loadgen_node(&first[3..]));
     }
 
     #[test]

@@ -13,10 +13,12 @@ impl Random {
 
     /// Returns one of several independent generators with a common seed, for example one per thread.
     pub fn stream(seed: u64, stream: u64) -> Random {
+        // The odd multiplier spreads consecutive stream numbers over all 64 bits.
         let mut mixer = Random::new(seed ^ stream.wrapping_mul(0xD134_2543_DE82_EF95));
         Random::new(mixer.bits())
     }
 
+    /// Returns 64 random bits.
     pub fn bits(&mut self) -> u64 {
         self.0.next_u64()
     }

@@ -107,7 +107,7 @@ impl Counts {
         self.errors.clear();
     }
 
-    /// Returns the number of answered operations, including errors.
+    /// Returns the number of operations with a reply, including errors.
     pub fn operations(&self) -> u64 {
         self.latency.0.len() + self.errors.values().sum::<u64>()
     }
@@ -153,13 +153,16 @@ impl Interval {
     }
 }
 
-/// Message from an event loop to the thread that reports: more sessions are open, all are open, an interval was
-/// counted, or the loop has ended.
+/// Message from an event loop to the thread that reports.
 #[derive(Debug)]
 pub enum Message {
+    /// This many more sessions are open.
     Opened(usize),
+    /// All sessions of the thread are open.
     Ready,
+    /// An interval is complete.
     Interval { thread: usize, interval: Box<Interval> },
+    /// The loop has ended. `last_reply` is the time of its last reply.
     Done { thread: usize, ended: Result<LoadEnd, Failure>, last_reply: Nanos },
 }
 
@@ -170,7 +173,7 @@ pub struct LoadEnd {
     pub held_back: u64,
     /// Scheduled operations that were never sent, because the server did not keep up.
     pub unsent: u64,
-    /// Operations that were sent but not answered: the run was interrupted, or their connection was lost.
+    /// Operations that were sent but got no reply: the run was interrupted, or their connection was lost.
     pub unanswered: u64,
     /// Sessions that continued over another connection.
     pub reconnected: u64,
@@ -187,7 +190,8 @@ pub struct Recorder {
     /// Index of each kind in the intervals; `NOT_RECORDED` if the kind is not recorded.
     slot_of: [u8; OpKind::COUNT],
     interval_end: Nanos,
-    /// Start of the recorded time: operations meant to start earlier belong to the warm-up.
+    /// Latencies of operations that were scheduled earlier are not recorded. It is 0 during the warm-up, whose
+    /// latencies appear in the timeline, and then the start of the measured window.
     measured_from: Nanos,
     last_reply: Nanos,
     out: Sender<Message>,
@@ -313,6 +317,7 @@ impl Recorder {
 
     fn send(&mut self, to: Nanos) {
         self.current.to = to;
+        // If no emptied interval has come back yet, allocate one instead of blocking the load.
         let fresh = self.recycled.try_recv().unwrap_or_else(|_| {
             let mut fresh = self.current.clone();
             fresh.clear();

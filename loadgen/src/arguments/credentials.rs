@@ -1,11 +1,11 @@
-//! The connection options that loadgen shares with `ringkeeper`. `--servers` is loadgen's own: it may be repeated, and
+//! The connection options that loadgen shares with `ringkeeper`. Only `--servers` differs: it may be repeated, and
 //! takes IDs and bare IPv6 addresses.
 //!
 //! Parsing a command line reads neither variables nor files. `load` does, once, before the command begins.
 
 use super::addresses::host_and_port;
 use clap::{Arg, Args};
-use loadgen_driver::security::Security;
+use loadgen_driver::security::{AuthInfo, Security};
 use ringkeeper_connect::{Connection, ConnectionArgs, CredentialArgs, FLAGS, Servers, Sources, VARIABLES};
 use rustls::client::Resumption;
 use serde::ser::SerializeMap;
@@ -18,6 +18,7 @@ use std::process::Command;
 use std::sync::Arc;
 
 pub const DEFAULT_SERVER: &str = "127.0.0.1:2181";
+/// Heading of these options in the help.
 pub const HEADING: &str = "Connection";
 
 /// Whether the environment variables complete the flags.
@@ -63,13 +64,14 @@ impl Credentials {
             servers.push(default.ok_or("name the servers with --servers HOST:PORT,... (RINGKEEPER_SERVERS)")?.into());
         }
         self.security = load_security(&connection, servers)?;
-        self.config_file =
-            connection.config_file().filter(|_| self.security.tls.is_some()).map(|(path, _)| path.into());
+        let uses_tls = self.security.tls.is_some();
+        self.config_file = if uses_tls { connection.config_file().map(|(path, _)| path.into()) } else { None };
         self.flags = connection.effective_credentials()?;
         Ok(())
     }
 
-    /// Returns the values in the order of [`FLAGS`], after the servers.
+    /// Returns the values of the credential flags, in the order of [`FLAGS`] and [`VARIABLES`]. The first entry of
+    /// those lists is for the servers, and is left out.
     fn values(&self) -> [Option<&OsStr>; 5] {
         let CredentialArgs { tls_ca, tls_cert, tls_key, login, auth } = &self.flags;
         let [ca, cert, key, login] =
@@ -108,7 +110,7 @@ impl Serialize for Credentials {
                 map.serialize_entry(name, &file.to_string_lossy())?;
             }
         }
-        if let Some((scheme, _)) = self.security.auth.as_deref() {
+        if let Some(AuthInfo { scheme, .. }) = self.security.auth.as_deref() {
             map.serialize_entry("auth", scheme)?;
         }
         map.end()
@@ -144,12 +146,15 @@ fn load_security(connection: &Connection, servers: &[String]) -> Result<Security
     Ok(Security {
         tls,
         login: login.map(|login| Arc::new(move |host: &str| login.begin(host)) as _),
-        auth: connection.session_auth()?.map(|(scheme, secret)| Arc::new((scheme, secret.expose().to_owned()))),
+        auth: connection
+            .session_auth()?
+            .map(|(scheme, secret)| Arc::new(AuthInfo { scheme, credential: secret.expose().to_owned() })),
         hosts: Arc::new(hosts),
     })
 }
 
-/// Returns the host name of each address. The command reports the names that do not resolve.
+/// Returns the host name of each address. Invalid and unresolvable names are skipped, because the command reports them
+/// when it resolves its servers.
 pub fn hosts(servers: &[String]) -> HashMap<SocketAddr, String> {
     let mut hosts = HashMap::new();
     let names = servers.iter().map(|server| server.split_once('=').map_or(server.as_str(), |(_, name)| name));

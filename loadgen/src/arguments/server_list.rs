@@ -59,6 +59,7 @@ pub fn with_default_server(option: Arg) -> Arg {
     option.help(help)
 }
 
+/// One server of an ensemble, with the settings for connecting to it.
 #[derive(Clone, Debug)]
 pub struct Server {
     /// Name that the user gave the server, for use in commands.
@@ -67,6 +68,19 @@ pub struct Server {
     pub host: String,
     pub address: SocketAddr,
     pub security: Security,
+}
+
+impl Server {
+    /// Replaces the placeholders of a command by the server's values.
+    pub fn expand_placeholders(&self, template: &str, pid: Option<u32>) -> String {
+        let pid = pid.map_or_else(String::new, |pid| pid.to_string());
+        template
+            .replace("{id}", &self.id)
+            .replace("{host}", &self.host)
+            .replace("{port}", &self.address.port().to_string())
+            .replace("{server}", &self.address.to_string())
+            .replace("{pid}", &pid)
+    }
 }
 
 impl FromStr for Server {
@@ -96,8 +110,8 @@ impl Serialize for Server {
 
 /// Names servers without an id by their position in the list, from 1 on.
 pub fn with_default_ids(servers: &[Server]) -> Vec<Server> {
-    let id = |at: usize, id: &str| if id.is_empty() { (at + 1).to_string() } else { id.to_owned() };
-    servers.iter().enumerate().map(|(at, server)| Server { id: id(at, &server.id), ..server.clone() }).collect()
+    let id = |index: usize, id: &str| if id.is_empty() { (index + 1).to_string() } else { id.to_owned() };
+    servers.iter().enumerate().map(|(index, server)| Server { id: id(index, &server.id), ..server.clone() }).collect()
 }
 
 pub fn addresses(servers: &[Server]) -> Vec<SocketAddr> {
@@ -107,19 +121,6 @@ pub fn addresses(servers: &[Server]) -> Vec<SocketAddr> {
 /// Formats the servers' addresses as a comma-separated list.
 pub fn names(servers: &[Server]) -> String {
     servers.iter().map(ToString::to_string).collect::<Vec<_>>().join(",")
-}
-
-impl Server {
-    /// Replaces the placeholders of a command by the server's values.
-    pub fn expand_placeholders(&self, template: &str, pid: Option<u32>) -> String {
-        let pid = pid.map_or_else(String::new, |pid| pid.to_string());
-        template
-            .replace("{id}", &self.id)
-            .replace("{host}", &self.host)
-            .replace("{port}", &self.address.port().to_string())
-            .replace("{server}", &self.address.to_string())
-            .replace("{pid}", &pid)
-    }
 }
 
 #[cfg(test)]

@@ -46,6 +46,7 @@ impl TargetArgs {
         self.credentials.load(&mut self.servers, Some(DEFAULT_SERVER), variables)
     }
 
+    /// Returns the settings for an engine with `depth` operations in flight per connection, which does not reconnect.
     pub fn options(&self, depth: usize) -> Options {
         Options { depth, connect_options: self.connect_options(Vec::new()) }
     }

@@ -11,14 +11,22 @@ pub fn seconds<S: Serializer>(d: &Duration, s: S) -> Result<S::Ok, S::Error> {
     s.serialize_f64(d.as_secs_f64())
 }
 
+/// As [`seconds`], for an optional duration.
+pub fn optional_seconds<S: Serializer>(time: &Option<Duration>, serializer: S) -> Result<S::Ok, S::Error> {
+    time.map(|time| time.as_secs_f64()).serialize(serializer)
+}
+
+/// Parses a number of connections.
 pub fn connections(text: &str) -> Result<usize, String> {
     count_in_range(text, 1, 1_000_000)
 }
 
+/// Parses a pipeline depth: the operations in flight per connection.
 pub fn depth(text: &str) -> Result<usize, String> {
     count_in_range(text, 1, 100_000)
 }
 
+/// Parses a number of load threads.
 pub fn threads(text: &str) -> Result<usize, String> {
     count_in_range(text, 1, 1_024)
 }
@@ -36,11 +44,13 @@ pub fn positive_count(text: &str) -> Result<u64, String> {
     }
 }
 
+/// Parses a fraction from 0 to 1.
 pub fn ratio(text: &str) -> Result<f64, String> {
     let ratio: f64 = text.parse().map_err(|_| format!("{text:?} is not a number"))?;
     if (0.0..=1.0).contains(&ratio) { Ok(ratio) } else { Err("it must be between 0 and 1".into()) }
 }
 
+/// Parses the path under which loadgen creates its znodes.
 pub fn prefix(text: &str) -> Result<String, String> {
     check_prefix(text).map(|()| text.to_owned())
 }
@@ -60,8 +70,4 @@ pub fn error_message(error: &clap::Error) -> String {
     let text = text.strip_prefix("error: ").unwrap_or(&text);
     let end = text.find("\n\nUsage").or_else(|| text.find("\n\nFor more")).unwrap_or(text.len());
     text[..end].trim_end().to_owned()
-}
-
-pub fn optional_seconds<S: Serializer>(time: &Option<Duration>, serializer: S) -> Result<S::Ok, S::Error> {
-    time.map(|time| time.as_secs_f64()).serialize(serializer)
 }

@@ -76,8 +76,8 @@ impl FaultArgs {
                 "--servers lists {n}: an ensemble needs at least three servers to survive a fault; list all of them"
             ));
         }
-        for (at, server) in servers.iter().enumerate() {
-            if servers[..at].iter().any(|other| other.address == server.address) {
+        for (index, server) in servers.iter().enumerate() {
+            if servers[..index].iter().any(|other| other.address == server.address) {
                 return Err(format!("--servers lists {server} twice"));
             }
         }
@@ -110,6 +110,7 @@ pub enum Kind {
 }
 
 impl Kind {
+    /// Returns the name of the fault for messages.
     pub const fn noun(self) -> &'static str {
         match self {
             Kind::Kill => "SIGKILL",

@@ -11,7 +11,9 @@ use std::time::Duration;
 
 /// Time between two checks of the server. One that lags by more than this counts as affected.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
-const ADVICE: &str = "check the fault command; if it takes effect late, raise --downtime; if it is not meant to \
+/// Queries of each server in the search for a new leader. A busy server may miss the timeout of one.
+const QUERY_ATTEMPTS: usize = 3;
+const HINT: &str = "check the fault command; if it takes effect late, raise --downtime; if it is not meant to \
                       interrupt the server, add --allow-no-effect";
 
 /// A server's state, as `srvr` reports it.
@@ -24,7 +26,8 @@ struct ServerState {
 }
 
 impl ServerState {
-    fn of(server: &Server) -> ServerState {
+    /// Sends `srvr`. A failed query counts as an empty response, which means that the server is not serving.
+    fn query(server: &Server) -> ServerState {
         ServerState::parse(&send_command(server.address, &server.security, "srvr").unwrap_or_default())
     }
 
@@ -48,24 +51,21 @@ pub struct StateBeforeFault {
 }
 
 impl StateBeforeFault {
+    /// Queries all servers. `leader` and `target` are indices into `servers`.
     pub fn take(servers: &[Server], leader: usize, target: usize) -> StateBeforeFault {
         let servers = servers.to_vec();
-        let states = servers.iter().map(ServerState::of).collect();
+        let states = servers.iter().map(ServerState::query).collect();
         StateBeforeFault { servers, leader, target, states }
     }
 
     /// Fails unless another server leads now, or the epoch has risen. The former leader is not asked: it may be paused.
     pub fn require_new_leader(&self) -> Result<()> {
-        let others = self.servers.iter().enumerate().filter(|(at, _)| *at != self.leader);
-        // A busy server may miss the timeout of one query.
-        if others
-            .cycle()
-            .take(3 * (self.servers.len() - 1))
-            .any(|(_, server)| self.shows_election(&ServerState::of(server)))
-        {
+        let others = self.servers.iter().enumerate().filter(|(index, _)| *index != self.leader);
+        let mut queries = others.cycle().take(QUERY_ATTEMPTS * (self.servers.len() - 1));
+        if queries.any(|(_, server)| self.shows_election(&ServerState::query(server))) {
             return Ok(());
         }
-        bail!("no failover happened: {} is still the leader, in the same epoch; {ADVICE}", self.servers[self.leader])
+        bail!("no failover happened: {} is still the leader, in the same epoch; {HINT}", self.servers[self.leader])
     }
 
     fn shows_election(&self, other: &ServerState) -> bool {
@@ -76,34 +76,36 @@ impl StateBeforeFault {
     /// Returns true if the target is down, has restarted, has a new leader, or lacks what the leader had one poll ago.
     fn shows_effect(&self, target: &ServerState, leader_zxid: Option<u64>) -> bool {
         let before = &self.states[self.target];
-        let has_decreased = |now: Option<u64>, then: Option<u64>| now.zip(then).is_some_and(|(now, then)| now < then);
-        let elected = has_decreased(self.states.iter().filter_map(ServerState::epoch).max(), target.epoch());
-        let stalled = has_decreased(target.zxid, leader_zxid);
+        let is_less = |a: Option<u64>, b: Option<u64>| a.zip(b).is_some_and(|(a, b)| a < b);
+        let has_new_epoch = is_less(self.states.iter().filter_map(ServerState::epoch).max(), target.epoch());
+        let is_lagging = is_less(target.zxid, leader_zxid);
         !target.role.serves()
             || target.role != before.role
-            || has_decreased(target.received, before.received)
-            || elected
-            || stalled
+            || is_less(target.received, before.received)
+            || has_new_epoch
+            || is_lagging
     }
 
     /// Starts to watch the target for any effect.
     pub fn watch(self) -> EffectWatch {
-        let (running, finished) = channel::<()>();
+        let (stop_sender, stop_receiver) = channel::<()>();
         let target = self.servers[self.target].address;
         let thread = std::thread::spawn(move || {
             let mut leader_zxid = None;
             loop {
-                let is_last_poll = finished.recv_timeout(POLL_INTERVAL) != Err(RecvTimeoutError::Timeout);
-                // A last poll may come early: then some lag is normal.
-                let affected = self
-                    .shows_effect(&ServerState::of(&self.servers[self.target]), leader_zxid.filter(|_| !is_last_poll));
+                let is_last_poll = stop_receiver.recv_timeout(POLL_INTERVAL) != Err(RecvTimeoutError::Timeout);
+                if is_last_poll {
+                    // The last poll may follow the previous one at once, so lag is no sign of an effect.
+                    leader_zxid = None;
+                }
+                let affected = self.shows_effect(&ServerState::query(&self.servers[self.target]), leader_zxid);
                 if affected || is_last_poll {
                     return affected || self.require_new_leader().is_ok();
                 }
-                leader_zxid = ServerState::of(&self.servers[self.leader]).zxid;
+                leader_zxid = ServerState::query(&self.servers[self.leader]).zxid;
             }
         });
-        EffectWatch { target, running, thread }
+        EffectWatch { target, stop_sender, thread }
     }
 }
 
@@ -111,19 +113,22 @@ impl StateBeforeFault {
 #[derive(Debug)]
 pub struct EffectWatch {
     target: SocketAddr,
-    running: Sender<()>,
+    /// Dropping this makes the thread poll once more and exit.
+    stop_sender: Sender<()>,
+    /// Returns true if it saw an effect.
     thread: JoinHandle<bool>,
 }
 
 impl EffectWatch {
     /// Fails unless an effect was seen.
     pub fn finish(self) -> Result<()> {
-        drop(self.running);
+        drop(self.stop_sender);
+        // A thread that panicked has printed its message, and has confirmed no effect.
         if self.thread.join().unwrap_or(false) {
             return Ok(());
         }
         bail!(
-            "the fault had no effect: {} kept serving and stayed in sync with the ensemble throughout; {ADVICE}",
+            "the fault had no effect: {} kept serving and stayed in sync with the ensemble throughout; {HINT}",
             self.target
         )
     }

@@ -13,12 +13,21 @@ use std::process::{Child, Command, Stdio};
 use std::thread::spawn;
 use std::time::{Duration, Instant};
 
+/// Time between two checks of a process.
+pub const POLL_INTERVAL: Duration = Duration::from_millis(5);
+/// Time for which an interrupted run waits for a server to come back.
+const INTERRUPTED_TIMEOUT: Duration = Duration::from_secs(10);
+/// Time for a parent that restarts its servers to do so. (`ringkeeper dev` waits a second.)
+const SUPERVISOR_TIMEOUT: Duration = Duration::from_secs(15);
+
 /// A prepared fault: all slow steps are done, so that it can be injected at once.
 #[derive(Debug)]
 pub struct Fault {
     args: FaultArgs,
     server: Server,
+    /// The server's process; `None` if the user's commands do not need it.
     pid: Option<u32>,
+    /// Set if loadgen must restart the server with its original command line.
     launch: Option<LaunchCommand>,
     /// The fault was injected, and not undone since.
     is_injected: bool,
@@ -28,7 +37,8 @@ impl Fault {
     /// Prepares the fault for a server. Returns an error if the server's process cannot be found, or could not be
     /// started again.
     pub fn prepare(args: &FaultArgs, server: &Server) -> Result<Fault> {
-        let (mut pid, mut launch) = (None, None);
+        let mut pid = None;
+        let mut launch = None;
         // Signals reach only processes on this machine.
         if args.fault_command.is_none() {
             let hint = "for servers on other machines, use --fault-command and --start-command (see --help)";
@@ -67,9 +77,10 @@ impl Fault {
         Ok(spawn(move || self.restore(&stop)))
     }
 
-    /// Waits until the server is serving. Returns its process if loadgen started it.
+    /// Starts the server unless another program does, and waits until it is serving. Returns its process if loadgen
+    /// started it.
     fn restore(&self, stop: &Stop) -> Result<Option<Child>> {
-        let began = Instant::now();
+        let started_at = Instant::now();
         let address = self.server.address;
         let is_port_in_use = || process::listening_on(address).is_ok();
         let command =
@@ -79,6 +90,7 @@ impl Fault {
         let mut child = command.as_ref().map(|command| spawn_shell(command, Stdio::null())).transpose()?;
         let mut log_offset = 0;
         while !role(address, &self.server.security).serves() {
+            // A child whose status cannot be read counts as running; the timeout below still applies.
             if let Some(status) = child.as_mut().and_then(|child| child.try_wait().ok().flatten())
                 && !status.success()
             {
@@ -93,14 +105,14 @@ impl Fault {
             }
             if child.is_none()
                 && let Some(launch) = &self.launch
-                && !(launch.is_supervised() && began.elapsed() < SUPERVISOR_TIMEOUT)
+                && !(launch.is_supervised() && started_at.elapsed() < SUPERVISOR_TIMEOUT)
                 && !is_port_in_use()
             {
                 log_offset = launch.log_len();
                 child = Some(launch.spawn()?);
             }
             let limit = if stop.is_set() { self.args.timeout.min(INTERRUPTED_TIMEOUT) } else { self.args.timeout };
-            if began.elapsed() > limit {
+            if started_at.elapsed() > limit {
                 bail!("{address} did not resume serving within {} s", limit.as_secs());
             }
             std::thread::sleep(POLL_INTERVAL);
@@ -112,18 +124,15 @@ impl Fault {
 impl Drop for Fault {
     /// Resumes the server: loadgen never leaves one paused.
     fn drop(&mut self) {
-        if let (true, Kind::Pause, Some(pid)) = (self.is_injected, self.args.kind(), self.pid) {
+        if self.is_injected
+            && self.args.kind() == Kind::Pause
+            && let Some(pid) = self.pid
+        {
+            // If the process is gone, there is nothing to resume.
             let _ = process::signal(pid, Signal::CONT);
         }
     }
 }
-
-/// Time between two checks of a process.
-pub const POLL_INTERVAL: Duration = Duration::from_millis(5);
-/// Time for which an interrupted run waits for a server to come back.
-const INTERRUPTED_TIMEOUT: Duration = Duration::from_secs(10);
-/// Time for a parent that restarts its servers to do so. (`ringkeeper dev` waits a second.)
-const SUPERVISOR_TIMEOUT: Duration = Duration::from_secs(15);
 
 fn await_exit(pid: u32, timeout: Duration) -> Result<()> {
     let deadline = Instant::now() + timeout;

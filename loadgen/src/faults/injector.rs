@@ -1,4 +1,5 @@
-//! Injects and undoes a fault in the background of a load, with the checks before it and the notice after it.
+//! Injects and undoes faults while a load runs. Also checks beforehand that this is possible, and lists the restarted
+//! servers afterwards.
 
 use super::args::FaultArgs;
 use super::effect::{EffectWatch, StateBeforeFault};
@@ -16,6 +17,7 @@ use loadgen_driver::random::Random;
 pub fn report_restarted_servers(servers: &[Server]) {
     let is_child = |pid: &u32| process::parent(*pid) == Some(std::process::id());
     for server in servers {
+        // A server whose process cannot be found is not a running child of loadgen.
         if let Some(pid) = process::listening_on(server.address).ok().filter(is_child) {
             eprintln!("loadgen: restarted {server}; it keeps running as process {pid}");
         }
@@ -32,6 +34,7 @@ pub fn check_injectable(servers: &[Server], args: &FaultArgs, stop: &Stop) -> Re
 /// A fault that was injected and undone.
 #[derive(Debug)]
 pub struct InjectedFault {
+    /// Index of the server that got the fault.
     pub target: usize,
     /// Whether the target was the leader.
     pub led: bool,
@@ -60,6 +63,7 @@ impl FaultInjector {
         Ok(Some(FaultInjector { servers: servers.to_vec(), args: args.clone(), clock, stop: stop.clone() }))
     }
 
+    /// Starts a task that injects one fault, waits for the downtime, and undoes the fault.
     pub fn spawn(&self, random: Random) -> Task<InjectedFault> {
         let injector = self.clone();
         std::thread::spawn(move || injector.inject(random))

@@ -35,6 +35,7 @@ impl CpuTime {
     }
 }
 
+/// Resource usage of one or more processes.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct Usage {
     pub cpu: CpuTime,
@@ -66,11 +67,12 @@ fn of_process(pid: u32) -> Result<Usage> {
     Ok(Usage { cpu: exact_total_us(pid).map_or(cpu, |total| cpu.scaled_to(total)), rss_bytes: rss, threads })
 }
 
-/// Reads the CPU clock of a process: `/proc` counts in ticks of 10 ms, too coarse for a short window.
+/// Reads the CPU clock of a process, because `/proc` counts in ticks of 10 ms, too coarse for a short window. Returns
+/// `None` if the clock cannot be read; the ticks are used then.
 fn exact_total_us(pid: u32) -> Option<f64> {
     let mut clock = 0;
     let mut time = libc::timespec { tv_sec: 0, tv_nsec: 0 };
-    // SAFETY: both pointers are to live values of our own.
+    // SAFETY: both pointers are to live local variables.
     let read = unsafe {
         libc::clock_getcpuclockid(pid.try_into().ok()?, &raw mut clock) == 0
             && libc::clock_gettime(clock, &raw mut time) == 0
@@ -78,7 +80,8 @@ fn exact_total_us(pid: u32) -> Option<f64> {
     read.then(|| time.tv_sec as f64 * 1e6 + time.tv_nsec as f64 / 1e3)
 }
 
-/// Reads `/proc/PID/stat`. The second field, the name, may contain any character, so fields are counted from its end.
+/// Returns the CPU time and the number of threads from `/proc/PID/stat`. The second field, the name, may contain any
+/// character, so fields are counted from its end.
 fn parse_stat(stat: &str) -> Result<(CpuTime, u64)> {
     let Some((_, rest)) = stat.rsplit_once(')') else { bail!("no process name") };
     let fields: Vec<&str> = rest.split_ascii_whitespace().collect();
@@ -92,6 +95,7 @@ fn parse_stat(stat: &str) -> Result<(CpuTime, u64)> {
     Ok((cpu, field(20)?))
 }
 
+/// Converts a size such as `12 kB` to bytes.
 fn parse_kib(text: &str) -> Result<u64> {
     let number = text.trim().trim_end_matches("kB").trim();
     Ok(number.parse::<u64>().with_context(|| format!("invalid memory size {text:?}"))? * 1024)
@@ -110,7 +114,7 @@ pub fn of_children() -> CpuTime {
 fn resource_usage(who: i32) -> CpuTime {
     // SAFETY: `rusage` consists of integers, for which zero is a value.
     let mut usage: libc::rusage = unsafe { std::mem::zeroed() };
-    // SAFETY: the pointer is to a live `rusage` of our own. The call cannot fail with these arguments.
+    // SAFETY: the pointer is to a live local `rusage`. The call cannot fail with these arguments.
     unsafe { libc::getrusage(who, &raw mut usage) };
     let us = |t: libc::timeval| t.tv_sec as f64 * 1e6 + t.tv_usec as f64;
     CpuTime { user_us: us(usage.ru_utime), system_us: us(usage.ru_stime) }

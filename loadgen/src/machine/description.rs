@@ -9,6 +9,7 @@ use std::{fmt, fs};
 /// The machine, and the file system of a directory.
 #[derive(Clone, Debug, Serialize)]
 pub struct Machine {
+    /// Cores that this process may use; 0 if unknown.
     pub cores: usize,
     pub clock_source: Option<String>,
     /// Time for one reading of the clock, in nanoseconds.

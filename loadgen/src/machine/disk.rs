@@ -64,10 +64,13 @@ pub const WRITE_METHODS: [WriteMethod; 5] = [
     WriteMethod { name: "buffered", flags: 0, uses_uring: false, syncs: true },
 ];
 
+/// Writes to the test file by one method, and records the latencies.
 struct Writer {
     method: WriteMethod,
     file: File,
     ring: Option<Ring>,
+    /// The data of the next write.
+    block: Box<Block>,
     times: Times,
 }
 
@@ -75,28 +78,29 @@ impl Writer {
     fn new(method: WriteMethod, path: &Path) -> io::Result<Writer> {
         let file = OpenOptions::new().read(true).write(true).custom_flags(method.flags).open(path)?;
         let ring = if method.uses_uring { Some(Ring(IoUring::new(2)?)) } else { None };
-        let mut writer = Writer { method, file, ring, times: Times::default() };
+        let mut writer =
+            Writer { method, file, ring, block: Box::new(Block([1; BLOCK_BYTES])), times: Times::default() };
         // The first write shows whether the file system supports this method.
-        writer.write(&Block([1; BLOCK_BYTES]), 0)?;
+        writer.write(0)?;
+        writer.block.0.fill(0);
         Ok(writer)
     }
 
-    fn write(&mut self, block: &Block, block_index: u64) -> io::Result<()> {
+    fn write(&mut self, block_index: u64) -> io::Result<()> {
         let offset = block_index % FILE_BLOCKS * BLOCK_BYTES as u64;
         if let Some(ring) = &mut self.ring {
-            ring.write(&self.file, &block.0, offset)?;
+            ring.write(&self.file, &mut self.block, offset)?;
             return if self.method.syncs { ring.sync(&self.file) } else { Ok(()) };
         }
-        self.file.write_all_at(&block.0, offset)?;
+        self.file.write_all_at(&self.block.0, offset)?;
         if self.method.syncs { self.file.sync_data() } else { Ok(()) }
     }
 
-    fn measure_round(&mut self, writes: u32, from: u64, stop: &Stop, deadline: Instant) -> io::Result<()> {
-        let mut block = Box::new(Block([0; BLOCK_BYTES]));
+    fn measure_round(&mut self, writes: u32, first_block: u64, stop: &Stop, deadline: Instant) -> io::Result<()> {
         for n in (0..u64::from(writes)).take_while(|_| !stop.is_set() && Instant::now() <= deadline) {
-            block.0[..8].copy_from_slice(&n.to_le_bytes());
+            self.block.0[..8].copy_from_slice(&n.to_le_bytes());
             let start = Instant::now();
-            self.write(&block, from + n)?;
+            self.write(first_block + n)?;
             self.times.record(nanos(start.elapsed()));
         }
         Ok(())
@@ -124,6 +128,7 @@ pub fn measure(dir: &Path, writes: u32, stop: &Stop) -> Result<DiskResults> {
         // The rounds add up to exactly `writes`, even if it is not divisible by their number.
         let writes_before = |round: u32| u64::from(writes) * u64::from(round) / u64::from(ROUNDS);
         let (from, to) = (writes_before(round), writes_before(round + 1));
+        // Unavailable methods are skipped here; the results include their errors.
         for writer in writers.iter_mut().filter_map(|(_, writer)| writer.as_mut().ok()) {
             writer.measure_round((to - from) as u32, from, stop, deadline).with_context(error_context)?;
         }
@@ -138,31 +143,43 @@ pub fn measure(dir: &Path, writes: u32, stop: &Stop) -> Result<DiskResults> {
     Ok(DiskResults { block_bytes: BLOCK_BYTES, methods: methods.collect() })
 }
 
-/// An io_uring for one operation at a time.
+/// An io_uring with one operation in flight. It must not be used again after an error.
 struct Ring(IoUring);
 
 impl Ring {
-    /// Writes all of `bytes` and waits for the completion.
-    fn write(&mut self, file: &File, bytes: &[u8], offset: u64) -> io::Result<()> {
-        let len = u32::try_from(bytes.len()).map_err(io::Error::other)?;
-        let write = opcode::Write::new(types::Fd(file.as_raw_fd()), bytes.as_ptr(), len).offset(offset).build();
-        match self.submit_and_wait(&write)? {
-            written if written == bytes.len() => Ok(()),
-            written => Err(io::Error::new(io::ErrorKind::WriteZero, format!("{written} of {len} bytes were written"))),
+    /// Writes a block and waits for the completion. After an error, the contents of `block` are unspecified.
+    fn write(&mut self, file: &File, block: &mut Box<Block>, offset: u64) -> io::Result<()> {
+        let fd = types::Fd(file.as_raw_fd());
+        let write = opcode::Write::new(fd, block.0.as_ptr(), BLOCK_BYTES as u32).offset(offset).build();
+        // SAFETY: the block is borrowed until the write has completed, or else leaked below.
+        match unsafe { self.submit_and_wait(&write) } {
+            Ok(BLOCK_BYTES) => Ok(()),
+            Ok(written) => {
+                Err(io::Error::new(io::ErrorKind::WriteZero, format!("{written} of {BLOCK_BYTES} bytes were written")))
+            }
+            Err(error) => {
+                // The kernel may still read the block, and closing the ring does not wait for it.
+                std::mem::forget(std::mem::replace(block, Box::new(Block([0; BLOCK_BYTES]))));
+                Err(error)
+            }
         }
     }
 
     /// Waits until the written data is on the disk.
     fn sync(&mut self, file: &File) -> io::Result<()> {
         let sync = opcode::Fsync::new(types::Fd(file.as_raw_fd())).flags(types::FsyncFlags::DATASYNC).build();
-        self.submit_and_wait(&sync).map(drop)
+        // SAFETY: an fsync has no buffer.
+        unsafe { self.submit_and_wait(&sync) }.map(drop)
     }
 
-    /// Submits an operation, and returns its result. If the wait fails, the operation is cancelled when the ring is
-    /// dropped with its writer.
-    fn submit_and_wait(&mut self, entry: &Entry) -> io::Result<usize> {
-        // SAFETY: the file and the buffer that the entry points to are borrowed by our callers until the operation
-        // ended.
+    /// Submits an operation, and returns its result.
+    ///
+    /// # Safety
+    ///
+    /// The entry's buffer must stay valid until this returns `Ok`. After an error the operation may still be in flight,
+    /// so the buffer must never be freed.
+    unsafe fn submit_and_wait(&mut self, entry: &Entry) -> io::Result<usize> {
+        // SAFETY: the caller keeps the buffer valid.
         unsafe { self.0.submission().push(entry) }.map_err(io::Error::other)?;
         loop {
             match self.0.submit_and_wait(1) {

@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 /// The machine that loadgen runs on.
 #[derive(Clone, Debug, Serialize)]
 pub struct Environment {
+    /// Version of loadgen.
     pub loadgen: &'static str,
     pub kernel: String,
     pub cpu: String,
@@ -26,6 +27,8 @@ pub struct Environment {
 }
 
 impl Environment {
+    /// Describes this machine. The description is only informative, so what cannot be read is empty, 0 or `unknown`
+    /// instead of failing the measurement.
     pub fn probe(data_directory: Option<&Path>) -> Environment {
         let cpuinfo = fs::read_to_string("/proc/cpuinfo").unwrap_or_default();
         let meminfo = fs::read_to_string("/proc/meminfo").unwrap_or_default();

@@ -43,7 +43,8 @@ pub fn over_loopback(trips: u32, stop: &Stop) -> Result<RoundTripLatency> {
             server.write_all(&message)?;
         }
     });
-    let (mut message, mut times) = ([0; MESSAGE_BYTES], Times::default());
+    let mut message = [0; MESSAGE_BYTES];
+    let mut times = Times::default();
     for _ in (0..trips).take_while(|_| !stop.is_set()) {
         let start = Instant::now();
         client.write_all(&message).and_then(|()| client.read_exact(&mut message)).context("loopback")?;
@@ -70,6 +71,7 @@ pub fn to_server(address: SocketAddr, security: &Security, trips: u32, stop: &St
     Ok(RoundTripLatency { trips: pool.observations.0.len(), latency_us: pool.observations })
 }
 
+/// Keeps one ping in flight, and records its round-trip time.
 struct Pinger;
 
 impl SessionHandler for Pinger {

@@ -9,7 +9,8 @@ use std::io;
 /// Measures `count` wake-ups at random times, at this rate per second. The thread sleeps in epoll and is woken by a
 /// kernel timer, like the event loop of a load, and has no other work.
 pub fn lateness(count: u64, rate: f64, stop: &Stop) -> io::Result<Times> {
-    let (mut poll, mut events) = (Poll::new()?, Events::with_capacity(1));
+    let mut poll = Poll::new()?;
+    let mut events = Events::with_capacity(1);
     let mut timer = Timer::new(poll.registry(), Token(0))?;
     let clock = Clock::start();
     let mut pacer = Pacer::new(Arrival::Poisson, rate, 0, 1, clock.now(), Random::new(1));

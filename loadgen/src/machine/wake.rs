@@ -20,10 +20,11 @@ pub struct WakeResults {
     pub other_core_us: Option<Times>,
     /// Half of the round trip of two threads on one core.
     pub same_core_us: Option<Times>,
-    /// Lateness of a thread that sleeps until a set time.
+    /// Lateness of a thread that sleeps until a set time; `None` if kernel timers are unavailable.
     pub timer_us: Option<Times>,
 }
 
+/// Measures each kind of wake-up `trips` times. A kind that cannot be measured does not fail the others.
 pub fn measure(trips: u32, stop: &Stop) -> WakeResults {
     let cores = allowed_cores();
     let first = cores.first().copied();
@@ -37,6 +38,7 @@ pub fn measure(trips: u32, stop: &Stop) -> WakeResults {
 /// Measures half the round trip of two threads that wake each other. The caller makes `sequence` odd, and the responder
 /// makes it even.
 fn ping_pong((caller_core, responder_core): (usize, usize), trips: u32, stop: &Stop) -> Option<Times> {
+    // Release and acquire are what a real handover of work between two threads would use.
     let sequence = AtomicU32::new(0);
     // Both sides run on new threads, so that the current thread does not stay pinned.
     thread::scope(|scope| {
@@ -61,6 +63,7 @@ fn ping_pong((caller_core, responder_core): (usize, usize), trips: u32, stop: &S
             responder.thread().unpark();
             times
         });
+        // A thread that panicked has printed its message, and has no result.
         caller.join().ok()
     })
 }
@@ -78,6 +81,7 @@ fn respond(sequence: &AtomicU32, caller: &Thread) {
     }
 }
 
+/// Returns the cores on which this thread may run; none if its affinity cannot be read.
 pub fn allowed_cores() -> Vec<usize> {
     let Ok(set) = sched_getaffinity(None) else { return Vec::new() };
     (0..CpuSet::MAX_CPU).filter(|&core| set.is_set(core)).collect()

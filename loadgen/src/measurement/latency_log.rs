@@ -20,6 +20,7 @@ pub struct LatencyLog {
 
 #[derive(Clone, Debug)]
 struct Entry {
+    /// Name of the series; `None` for the total.
     tag: Option<String>,
     /// Start, counted from the start of the log.
     start: Duration,
@@ -39,6 +40,7 @@ impl LatencyLog {
         log
     }
 
+    /// Appends the total and each named series for the interval that begins `start` after the start of the log.
     pub fn add_interval(&mut self, start: Duration, length: Duration, total: &Times, series: &[(String, &Times)]) {
         let tagged = series.iter().map(|(name, times)| (Some(name.clone()), *times));
         for (tag, times) in [(None, total)].into_iter().chain(tagged) {

@@ -8,7 +8,7 @@ use super::totals::Totals;
 use crate::machine::cpu::{self, CpuTime, Usage};
 use crate::servers::metrics::{Scrape, Scrapes, Source, scrape_all};
 use loadgen_driver::engine::{
-    Arrival, Clock, Drive, Engine, Failure, Job, Length, Nanos, OpKind, Options, Pacer, SECOND, Stop, nanos,
+    Arrival, Clock, Drive, EndCondition, Engine, Failure, Job, Nanos, OpKind, Options, Pacer, SECOND, Stop, nanos,
 };
 use loadgen_driver::random::Random;
 use loadgen_driver::recorder::{Interval, LoadEnd, Message, Recorder, Window};
@@ -39,6 +39,7 @@ pub struct LoadSpec {
     /// Threads that share the connections.
     pub threads: usize,
     pub options: Options,
+    /// The kinds of operation that are recorded.
     pub kinds: Vec<OpKind>,
     /// Operations per second of an open loop, over all threads.
     pub rate: Option<(f64, Arrival)>,
@@ -48,7 +49,9 @@ pub struct LoadSpec {
     pub catch_up: Option<String>,
     /// Seed of all random choices.
     pub seed: u64,
+    /// Server processes whose CPU time and memory are sampled.
     pub pids: Vec<u32>,
+    /// Sources of the servers' metrics.
     pub metrics: Vec<Source>,
     /// Keep the latencies of every second.
     pub keeps_log: bool,
@@ -57,6 +60,7 @@ pub struct LoadSpec {
     pub stop: Stop,
 }
 
+/// The raw results of a measurement.
 #[derive(Debug)]
 pub struct Outcome {
     pub totals: Totals,
@@ -76,7 +80,7 @@ pub struct Outcome {
 pub struct ThreadChannels {
     pub start_signal: Sender<Window>,
     /// Returns emptied intervals to the thread, which reuses their histograms.
-    refill: Sender<Box<Interval>>,
+    recycle: Sender<Box<Interval>>,
 }
 
 /// Resources used up to one end of the measured window.
@@ -108,15 +112,19 @@ impl LoadSpec {
         let (out, messages) = channel();
         scope(|scope| {
             let start = |number: usize| {
-                let ((start_signal, window), out, relay) = (channel(), out.clone(), &relay);
+                let (start_signal, window) = channel();
+                let out = out.clone();
+                let relay = &relay;
                 let task =
                     scope.spawn(move || relay(number, &out, &window).map_err(|e| self.send_failure(number, &out, e)));
-                (ThreadChannels { start_signal, refill: channel().0 }, task)
+                // A relay reuses no intervals, so this channel has no receiver.
+                (ThreadChannels { start_signal, recycle: channel().0 }, task)
             };
             let (threads, tasks): (Vec<_>, Vec<_>) = (0..self.threads).map(start).unzip();
             drop(out);
             let mut outcome = self.coordinate(&threads, &messages, live);
             drop(threads);
+            // A relay that failed has sent its failure, and one that panicked has printed its message.
             for loadgen_cpu in tasks.into_iter().filter_map(|task| task.join().ok()?.ok()) {
                 outcome.loadgen_cpu.add(&loadgen_cpu);
             }
@@ -143,17 +151,17 @@ impl LoadSpec {
         job: &'s (impl Fn(usize, Range<usize>) -> J + Sync),
     ) -> ThreadChannels {
         let (start_signal, window) = channel();
-        let (refill, emptied) = channel();
+        let (recycle, emptied) = channel();
         for _ in 0..SPARE_INTERVALS {
             // The receiving end still exists here.
-            let _ = refill.send(Box::new(Interval::new(self.kinds.len(), self.rate.is_some())));
+            let _ = recycle.send(Box::new(Interval::new(self.kinds.len(), self.rate.is_some())));
         }
         scope.spawn(move || {
             if let Err(failure) = self.run_thread(number, &out, &window, emptied, job) {
                 self.send_failure(number, &out, failure);
             }
         });
-        ThreadChannels { start_signal, refill }
+        ThreadChannels { start_signal, recycle }
     }
 
     fn run_thread<J: Job>(
@@ -165,23 +173,28 @@ impl LoadSpec {
         job: &impl Fn(usize, Range<usize>) -> J,
     ) -> Result<(), Failure> {
         let connections = self.connections_of(number);
-        let opened = |n| drop(out.send(Message::Opened(n)));
+        let report = |message| {
+            // Without a receiver the measurement has failed already.
+            let _ = out.send(message);
+        };
+        let opened = |count| report(Message::Opened(count));
         let servers = &self.servers[connections.clone()];
         let mut engine = Engine::open(servers, self.options.clone(), self.clock, self.stop.clone(), opened)?;
         if let Some(path) = &self.catch_up {
             engine.drive(Drive::all(&mut CatchUp::new(servers.len(), path)), None)?;
         }
         let mut job = job(number, connections);
-        let _ = out.send(Message::Ready);
+        report(Message::Ready);
+        // The channel is closed without a window if the measurement is cancelled before it starts.
         if let Ok(window) = window.recv() {
             let open_loop = self.rate.is_some();
             let mut recorder = Recorder::new(number, &self.kinds, open_loop, window, out.clone(), emptied);
             std::thread::sleep(self.clock.until(window.start));
             let pacer = self.pacer(number, window.start);
-            let drive = Drive { job: &mut job, pacer, length: self.length(number, window) };
+            let drive = Drive { job: &mut job, pacer, end_condition: self.end_condition(number, window) };
             let ended = engine.drive(drive, Some(&mut recorder));
             recorder.finish(self.clock.now());
-            let _ = out.send(Message::Done { thread: number, ended, last_reply: recorder.last_reply() });
+            report(Message::Done { thread: number, ended, last_reply: recorder.last_reply() });
         }
         engine.close();
         Ok(())
@@ -189,17 +202,17 @@ impl LoadSpec {
 
     fn pacer(&self, thread: usize, start: Nanos) -> Option<Pacer> {
         let (rate, arrival) = self.rate?;
-        // The workload has a generator of its own: its requests must not depend on the schedule.
+        // The inverted seed makes the schedule independent of the workload, which uses the seed itself.
         let random = Random::stream(!self.seed, thread as u64);
         Some(Pacer::new(arrival, rate, thread, self.threads, start, random))
     }
 
-    fn length(&self, thread: usize, window: Window) -> Length {
+    fn end_condition(&self, thread: usize, window: Window) -> EndCondition {
         match self.span {
-            Span::Time(_) => Length::Until(window.until),
+            Span::Time(_) => EndCondition::Deadline(window.until),
             Span::Operations(total) => {
                 let share = |n: usize| total * n as u64 / self.threads as u64;
-                Length::Operations { count: share(thread + 1) - share(thread), from: window.from }
+                EndCondition::Operations { count: share(thread + 1) - share(thread), measured_from: window.from }
             }
         }
     }
@@ -278,19 +291,21 @@ impl LoadSpec {
         let mut done = 0;
         while done < threads.len() {
             let now = self.clock.now();
-            let edges = [window.from, window.until, Nanos::MAX];
-            if now >= edges[samples.len()] {
+            let sample_times = [window.from, window.until, Nanos::MAX];
+            if now >= sample_times[samples.len()] {
                 samples.push(self.sample());
             }
-            let timeout = self.clock.until(edges[samples.len()].min(now + SECOND));
+            let timeout = self.clock.until(sample_times[samples.len()].min(now + SECOND));
             match messages.recv_timeout(timeout) {
                 Ok(Message::Interval { thread, mut interval }) => {
-                    let shown = outcome.totals.timeline.len();
+                    let known_seconds = outcome.totals.timeline.len();
                     outcome.totals.add(thread, &interval);
-                    outcome.totals.timeline[shown..].iter().for_each(|second| live.show(second, &outcome.totals));
+                    outcome.totals.timeline[known_seconds..]
+                        .iter()
+                        .for_each(|second| live.show(second, &outcome.totals));
                     interval.clear();
                     // A thread that has ended needs no empty intervals.
-                    let _ = threads[thread].refill.send(interval);
+                    let _ = threads[thread].recycle.send(interval);
                 }
                 Ok(Message::Done { thread, ended, last_reply }) => {
                     done += 1;
@@ -304,6 +319,7 @@ impl LoadSpec {
         if samples.len() < 2 {
             samples.push(self.sample());
         }
+        // A load that ended during the warm-up has only one sample, and no costs.
         if let Ok([before, after]) = <[ResourceSample; 2]>::try_from(samples) {
             outcome.servers = before.servers.zip(after.servers);
             outcome.loadgen_cpu = after.loadgen_cpu.since(&before.loadgen_cpu);
@@ -330,6 +346,7 @@ impl LoadSpec {
     }
 
     fn sample(&self) -> ResourceSample {
+        // The processes were checked at the start, so an error means that one has exited; see `Outcome::servers`.
         let servers = if self.pids.is_empty() { None } else { cpu::of_processes(&self.pids).ok() };
         let security = &self.options.connect_options.security;
         ResourceSample {

@@ -12,9 +12,12 @@ use ringkeeper_protocol::jute::{OpCode, Request, Response, SetData, append_reque
 use std::borrow::Cow;
 use std::net::SocketAddr;
 
-/// Minimum number of sessions that work on the tree, and operations in flight on each.
+/// Minimum number of sessions that work on the tree.
 const MIN_SESSIONS: usize = 4;
+/// Operations in flight per session.
 const DEPTH: usize = 64;
+/// Parents that are emptied together. The names of all their children are held in memory.
+const PARENTS_PER_BATCH: usize = 16;
 
 /// Requests of one kind, numbered `0..total`, pipelined over all connections, with a check of each reply.
 struct Batch<'v, Path, Check> {
@@ -98,6 +101,7 @@ pub struct Preparation<'e> {
 }
 
 impl Preparation<'_> {
+    /// Runs a [`Batch`]. With an empty `title`, no progress is printed.
     fn run_batch(
         &mut self,
         kind: OpKind,
@@ -114,14 +118,17 @@ impl Preparation<'_> {
         batch.progress.finish();
         match batch.rejected {
             _ if ended.interrupted => Err(Failure::Interrupted),
-            Some((what, code)) => {
-                Err(Failure::ErrorReply { server: self.setup.target.servers.join(","), what, code: error_name(code) })
-            }
+            Some((request, code)) => Err(Failure::ErrorReply {
+                server: self.setup.target.servers.join(","),
+                request,
+                code,
+                code_name: error_name(code),
+            }),
             None => Ok(()),
         }
     }
 
-    /// Creates or deletes `total` znodes; `path` writes the path of each.
+    /// Creates or deletes `total` znodes; `path` writes the path of each. The error codes in `accepted` are ignored.
     fn create_or_delete(
         &mut self,
         kind: OpKind,
@@ -150,10 +157,12 @@ impl Preparation<'_> {
         self.create_or_delete(OpKind::Delete, paths.len() as u64, title, paths_from(paths), &[NO_NODE, NOT_EMPTY])
     }
 
+    /// Creates the prefix and its ancestors.
     pub fn create_prefix(&mut self) -> Result<()> {
         self.setup.keys.ancestry().into_iter().try_for_each(|ancestor| self.create(&[ancestor]))
     }
 
+    /// Creates the prefix and the parents of all keys.
     pub fn create_parents(&mut self) -> Result<()> {
         self.create_prefix()?;
         let keys = self.setup.keys;
@@ -208,7 +217,7 @@ impl Preparation<'_> {
     /// Removes all znodes that loadgen made under the prefix, and the prefix if it is empty then. Returns the number of
     /// removed znodes.
     pub fn remove_all(&mut self) -> Result<u64> {
-        let removed = self.remove_children(KeySpace::is_ours)?;
+        let removed = self.remove_children(KeySpace::is_loadgen_node)?;
         self.remove(&[self.setup.keys.prefix().to_owned()], "")?;
         Ok(removed)
     }
@@ -220,8 +229,7 @@ impl Preparation<'_> {
         let parents: Vec<String> = self.list(std::slice::from_ref(&prefix))?.into_iter().filter(is_selected).collect();
         let mut progress = Progress::new("deleting znodes", 0, self.setup.quiet);
         let mut removed = 0;
-        // A few parents at a time, because the names of their children are held in memory.
-        for chunk in parents.chunks(16) {
+        for chunk in parents.chunks(PARENTS_PER_BATCH) {
             let children = self.list(chunk)?;
             self.remove(&children, "")?;
             self.remove(chunk, "")?;

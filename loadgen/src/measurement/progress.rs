@@ -12,26 +12,37 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
+/// Work that ends sooner prints no [`Progress`].
+const INITIAL_DELAY: Duration = Duration::from_millis(700);
+/// Time between two updates of a [`Progress`] on a terminal.
+const TERMINAL_INTERVAL: Duration = Duration::from_millis(175);
+/// Time between two updates elsewhere, where each one adds a line.
+const PLAIN_INTERVAL: Duration = Duration::from_millis(2800);
+/// Reading the clock at every step would cost too much.
+const STEPS_PER_CLOCK_READ: u64 = 64;
+
 /// Current leader, if it is known.
 type Leader = Arc<Mutex<Option<SocketAddr>>>;
 
 /// The line that shows a running load's throughput, latency and errors.
 #[derive(Debug)]
 pub struct LiveLine {
-    terminal: bool,
+    is_terminal: bool,
     pub quiet: bool,
+    /// Seconds between two updates.
     interval: u64,
     seconds_seen: u64,
-    shown: bool,
+    /// The line is on the terminal, and must be erased before other output.
+    is_visible: bool,
     leader: Leader,
 }
 
 impl LiveLine {
     /// Shows a line every `interval` seconds; by default every second on a terminal, and every five seconds elsewhere.
     pub fn new(quiet: bool, interval: Option<u64>) -> LiveLine {
-        let terminal = std::io::stderr().is_terminal();
-        let interval = interval.unwrap_or(if terminal { 1 } else { 5 }).max(1);
-        LiveLine { terminal, quiet, interval, seconds_seen: 0, shown: false, leader: Leader::default() }
+        let is_terminal = std::io::stderr().is_terminal();
+        let interval = interval.unwrap_or(if is_terminal { 1 } else { 5 }).max(1);
+        LiveLine { is_terminal, quiet, interval, seconds_seen: 0, is_visible: false, leader: Leader::default() }
     }
 
     /// Adds the leader among these servers to the line, if they report it.
@@ -52,20 +63,21 @@ impl LiveLine {
         if let Some(leader) = *self.leader.lock().unwrap_or_else(PoisonError::into_inner) {
             text.push_str(&format!("  leader {leader}"));
         }
-        show_line(&text, self.terminal);
-        self.shown = self.terminal;
+        show_line(&text, self.is_terminal);
+        self.is_visible = self.is_terminal;
     }
 
     pub fn clear(&mut self) {
-        if self.shown {
+        if self.is_visible {
             write_all("\r\x1b[K");
-            self.shown = false;
+            self.is_visible = false;
         }
     }
 }
 
 fn describe(second: &Point, totals: &Totals) -> String {
-    let planned_suffix = totals.planned().map_or_else(String::new, |planned| format!("/{planned:.0}"));
+    let planned_suffix =
+        totals.planned_seconds().map_or_else(String::new, |planned_seconds| format!("/{planned_seconds:.0}"));
     let phase = match second.phase {
         Phase::Warmup => "  warming up",
         Phase::Measure => "",
@@ -87,65 +99,64 @@ fn describe(second: &Point, totals: &Totals) -> String {
 /// Progress of work of a known length, shown only if the work takes long enough.
 #[derive(Debug)]
 pub struct Progress {
+    /// Empty if nothing is to be printed.
     title: String,
+    /// Number of steps; 0 if unknown.
     total: u64,
     done: u64,
     steps_since_clock_read: u64,
-    began: Instant,
-    last_shown: Instant,
-    terminal: bool,
-    shown: bool,
+    started_at: Instant,
+    last_printed_at: Instant,
+    is_terminal: bool,
+    is_visible: bool,
 }
-
-const INITIAL_DELAY: Duration = Duration::from_millis(700);
 
 impl Progress {
     /// Shows progress over `total` steps; 0 if the number is not known. Without a title, nothing is shown.
     pub fn new(title: &str, total: u64, quiet: bool) -> Progress {
         let now = Instant::now();
         let title = if quiet { String::new() } else { title.to_owned() };
-        let terminal = std::io::stderr().is_terminal();
+        let is_terminal = std::io::stderr().is_terminal();
         Progress {
             title,
             total,
             done: 0,
             steps_since_clock_read: 0,
-            began: now,
-            last_shown: now,
-            terminal,
-            shown: false,
+            started_at: now,
+            last_printed_at: now,
+            is_terminal,
+            is_visible: false,
         }
     }
 
     pub fn advance(&mut self, steps: u64) {
         self.done += steps;
         self.steps_since_clock_read += steps;
-        // Reading the clock at every step would cost too much.
-        if self.title.is_empty() || self.steps_since_clock_read < 64 {
+        if self.title.is_empty() || self.steps_since_clock_read < STEPS_PER_CLOCK_READ {
             return;
         }
         self.steps_since_clock_read = 0;
         let now = Instant::now();
-        let interval = if self.terminal { INITIAL_DELAY / 4 } else { INITIAL_DELAY * 4 };
-        if now - self.began > INITIAL_DELAY && now - self.last_shown > interval {
-            self.last_shown = now;
+        let interval = if self.is_terminal { TERMINAL_INTERVAL } else { PLAIN_INTERVAL };
+        if now - self.started_at > INITIAL_DELAY && now - self.last_printed_at > interval {
+            self.last_printed_at = now;
             self.show();
         }
     }
 
     /// Ends the progress line. If one was shown, it stays with the final numbers.
     pub fn finish(mut self) {
-        if self.shown {
+        if self.is_visible {
             self.show();
-            if self.terminal {
+            if self.is_terminal {
                 write_all("\n");
             }
         }
     }
 
     fn show(&mut self) {
-        self.shown = true;
-        let rate = count(self.done as f64 / self.began.elapsed().as_secs_f64());
+        self.is_visible = true;
+        let rate = count(self.done as f64 / self.started_at.elapsed().as_secs_f64());
         let done = count(self.done as f64);
         let share = if self.total == 0 {
             String::new()
@@ -153,7 +164,7 @@ impl Progress {
             let percent = 100.0 * self.done as f64 / self.total as f64;
             format!(" of {} ({percent:.0} %)", count(self.total as f64))
         };
-        show_line(&format!("{}: {done}{share}, {rate}/s", self.title), self.terminal);
+        show_line(&format!("{}: {done}{share}, {rate}/s", self.title), self.is_terminal);
     }
 }
 
@@ -214,16 +225,16 @@ mod tests {
     #[test]
     fn leader_is_tracked_and_polling_stops_if_srvr_is_not_whitelisted() {
         let (follower, leader) = (server_replying("Mode: follower\n"), server_replying("Mode: leader\n"));
-        let (found, began) = (Leader::default(), Instant::now());
+        let (found, started_at) = (Leader::default(), Instant::now());
         track_leader(&[follower, leader, leader], &Security::default(), &found);
         while found.lock().unwrap().is_none() {
-            assert!(began.elapsed() < Duration::from_secs(60), "in vain");
+            assert!(started_at.elapsed() < Duration::from_secs(60), "in vain");
             std::thread::sleep(Duration::from_millis(5));
         }
         assert_eq!(*found.lock().unwrap(), Some(leader));
         let forbidden = server_replying("srvr is not executed because it is not in the whitelist.\n");
         while roles_if_discoverable(&[forbidden].into(), &Security::default()).is_some() {
-            assert!(began.elapsed() < Duration::from_secs(60), "in vain");
+            assert!(started_at.elapsed() < Duration::from_secs(60), "in vain");
         }
         assert!(roles_if_discoverable(&[forbidden, follower].into(), &Security::default()).is_some());
     }

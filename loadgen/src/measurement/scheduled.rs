@@ -11,11 +11,15 @@ use ringkeeper_protocol::jute::{Request, SetData};
 use std::borrow::Cow;
 use std::collections::{BTreeMap, VecDeque};
 
+/// One successful operation.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Sample {
+    /// See [`ScheduledClient::group`].
     pub group: usize,
     pub kind: OpKind,
+    /// Time for which it was scheduled.
     pub intended: Nanos,
+    /// Time at which its reply arrived.
     pub answered: Nanos,
 }
 
@@ -24,6 +28,7 @@ pub struct Sample {
 pub struct Observations {
     /// Operations that succeeded, in the order of their replies.
     pub samples: Vec<Sample>,
+    /// Number of error replies by name.
     pub errors: BTreeMap<String, u64>,
     /// Group and time of each lost connection.
     pub losses: Vec<(usize, Nanos)>,
@@ -43,6 +48,7 @@ impl Observations {
     }
 }
 
+/// Sends the requests that [`enqueue_due`] has queued: sets of `value` if `kind` is [`OpKind::Set`], else gets.
 #[derive(Debug)]
 pub struct ScheduledClient {
     /// Number under which its observations are recorded.

@@ -6,7 +6,10 @@ use anyhow::{Result, bail};
 use loadgen_driver::engine::{Failure, Stop};
 use std::time::SystemTime;
 
-/// Checks the limit of open files, and that the given processes exist, before anything is sent.
+/// File descriptors for everything but connections: standard streams, epoll, timers and result files.
+const RESERVED_FDS: usize = 32;
+
+/// Raises the limit of open files, and checks that it is enough and that the server processes exist.
 pub fn check_resources(connections: usize, output: &OutputArgs) -> Result<()> {
     allow_open_files(connections)?;
     cpu::of_processes(&output.server_pid)?;
@@ -27,7 +30,7 @@ pub fn seed_from(time: SystemTime) -> u64 {
 pub fn allow_open_files(needed: usize) -> Result<()> {
     // If the limit cannot be raised, the old one stays, and connecting reports whether it is too low.
     if let Ok(limit) = ringkeeper_net::raise_fd_limit()
-        && (limit as usize) < needed + 32
+        && (limit as usize) < needed + RESERVED_FDS
     {
         bail!("{needed} connections need more file descriptors than the limit of {limit}: raise `ulimit -n`");
     }

@@ -9,6 +9,10 @@ use serde::Serialize;
 use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
 
+/// The last interval of a phase can be too short for a reliable rate. Up to this length, the timeline omits it.
+const MIN_POINT_LENGTH: Nanos = SECOND / 20;
+
+/// The sum of one interval over the threads that have reported it.
 #[derive(Clone, Debug, Default)]
 struct Second {
     from: Nanos,
@@ -36,10 +40,11 @@ pub struct Totals {
     /// The latencies second by second, without the warm-up, if the caller has put an empty log here.
     pub log: Option<LatencyLog>,
     /// Start of the measured window by the wall clock.
-    pub began: SystemTime,
+    pub started_at: SystemTime,
     window: Window,
+    /// End of the latest interval of the measured window.
     measured_to: Nanos,
-    last_reply: Nanos,
+    last_reply_at: Nanos,
     /// Seconds that not all threads have reported yet, by phase and index.
     pending: BTreeMap<(Phase, u32), Second>,
     /// For each thread, the first second that it has not reported.
@@ -55,10 +60,10 @@ impl Totals {
             timeline: Vec::new(),
             errors: BTreeMap::new(),
             log: None,
-            began: SystemTime::now() + Duration::from_nanos(window.from - window.start),
+            started_at: SystemTime::now() + Duration::from_nanos(window.from - window.start),
             window,
             measured_to: window.from,
-            last_reply: window.from,
+            last_reply_at: window.from,
             pending: BTreeMap::new(),
             watermarks: vec![(Phase::Warmup, 0); threads],
         }
@@ -94,12 +99,14 @@ impl Totals {
         self.complete_seconds();
     }
 
+    /// Records that a thread has ended, so that no second waits for it any longer.
     pub fn finish_thread(&mut self, thread: usize, last_reply: Nanos) {
         self.watermarks[thread] = (Phase::Drain, u32::MAX);
-        self.last_reply = self.last_reply.max(last_reply);
+        self.last_reply_at = self.last_reply_at.max(last_reply);
         self.complete_seconds();
     }
 
+    /// Moves the seconds that all threads have reported to the timeline and the log.
     fn complete_seconds(&mut self) {
         let watermark = self.watermarks.iter().min().copied().unwrap_or_default();
         while let Some(entry) = self.pending.first_entry().filter(|entry| *entry.key() < watermark) {
@@ -113,8 +120,7 @@ impl Totals {
                 let [start, length] = [second.from.saturating_sub(self.window.from), length].map(Duration::from_nanos);
                 log.add_interval(start, length, &second.latency, &named(&second.kinds));
             }
-            // The last interval of a phase can be too short for a reliable rate.
-            if length > SECOND / 20 {
+            if length > MIN_POINT_LENGTH {
                 let at_s = seconds(second.to.saturating_sub(self.window.start));
                 let rate = second.completed as f64 * SECOND as f64 / length as f64;
                 self.timeline.push(Point::new(phase, at_s, rate, &second.latency, second.errors));
@@ -123,14 +129,14 @@ impl Totals {
     }
 
     /// Returns the planned seconds from the start to the end of the load; `None` if a number of operations ends it.
-    pub fn planned(&self) -> Option<f64> {
+    pub fn planned_seconds(&self) -> Option<f64> {
         (self.window.until != Nanos::MAX).then(|| seconds(self.window.until - self.window.start))
     }
 
     /// Returns the length of the measured window in seconds: to its planned end, to the last reply if a number of
     /// operations ends it, or to the interruption.
     pub fn seconds(&self) -> f64 {
-        let end = if self.window.until == Nanos::MAX { self.last_reply } else { self.measured_to };
+        let end = if self.window.until == Nanos::MAX { self.last_reply_at } else { self.measured_to };
         seconds(end.saturating_sub(self.window.from))
     }
 
@@ -140,6 +146,7 @@ impl Totals {
         named(&self.kinds)
     }
 
+    /// Returns the sum over all kinds of operation.
     pub fn all(&self) -> Counts {
         let mut all = Counts::default();
         self.kinds.iter().for_each(|(_, counts)| all.add(counts));

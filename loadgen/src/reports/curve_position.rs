@@ -10,11 +10,12 @@ pub struct CurvePosition {
     /// The workload without its level. Equal for all runs of a curve.
     pub family: String,
     pub title: String,
-    /// The offered rate of an open loop, the connections of a closed loop.
+    /// The offered rate of an open loop, or the connections of a closed loop; 0 if the settings lack it.
     pub level: f64,
 }
 
 impl CurvePosition {
+    /// Derives the position from the settings of a `run`.
     pub fn of(settings: &Map<String, Value>) -> CurvePosition {
         let mut family = settings::workload(settings);
         let is_open_loop =

@@ -1,12 +1,13 @@
 //! Reads a JSON document that a command wrote with `--json`, and checks its schema version.
 
+use crate::results::document::SCHEMA_VERSION;
 use anyhow::{Context, Result, ensure};
 use serde::Deserialize;
 use serde_json::{Map, Value};
 use std::path::Path;
 
-/// Supported schema; see [`crate::results::document`].
-const SCHEMA: u64 = 1;
+/// Fields of the environment that describe a directory and its disk.
+const DISK_FIELDS: [&str; 3] = ["data_directory", "file_system", "disk"];
 /// A larger file cannot be a result of loadgen, and is not read into memory.
 const MAX_FILE_BYTES: u64 = 256 << 20;
 
@@ -14,13 +15,14 @@ const MAX_FILE_BYTES: u64 = 256 << 20;
 #[derive(Clone, Debug, Deserialize)]
 pub struct Document {
     pub command: String,
+    /// Start of the command, in milliseconds since 1970.
     pub started_ms: u64,
     pub settings: Map<String, Value>,
     pub environment: Map<String, Value>,
     pub result: Value,
 }
 
-/// Reads a document. An error says why the file cannot be shown.
+/// Reads a document for a report. Its environment keeps the description of the disk only if that disk was measured.
 pub fn read(path: &Path) -> Result<Document> {
     let file = path.display();
     let error_context = || format!("cannot read {file}");
@@ -32,18 +34,23 @@ pub fn read(path: &Path) -> Result<Document> {
     let schema = value
         .get("schema")
         .with_context(|| format!("{file} was not written by loadgen's --json: it has no top-level \"schema\""))?;
-    let hint = format!("this loadgen reads schema {SCHEMA}: use the version that wrote it");
-    ensure!(schema.as_u64() == Some(SCHEMA), "{file} has schema {schema}; {hint}");
+    let hint = format!("this loadgen reads schema {SCHEMA_VERSION}: use the version that wrote it");
+    ensure!(schema.as_u64() == Some(SCHEMA_VERSION), "{file} has schema {schema}; {hint}");
     let command = value.get("command").and_then(Value::as_str).unwrap_or("?").to_owned();
-    let mut document: Document = serde_json::from_value(value).with_context(|| malformed(path, &command))?;
-    // The disk of loadgen's working directory says nothing about the servers.
-    if document.environment.get("data_directory").is_none_or(Value::is_null) {
-        document.environment.retain(|name, _| !["data_directory", "file_system", "disk"].contains(&name.as_str()));
-    }
+    let mut document: Document = serde_json::from_value(value).with_context(|| malformed_message(path, &command))?;
+    remove_unrelated_disk(&mut document.environment);
     Ok(document)
 }
 
+/// Removes the [`DISK_FIELDS`] if there is no data directory. They then describe loadgen's working directory, which a
+/// reader would mistake for the servers' disk.
+fn remove_unrelated_disk(environment: &mut Map<String, Value>) {
+    if environment.get("data_directory").is_none_or(Value::is_null) {
+        environment.retain(|name, _| !DISK_FIELDS.contains(&name.as_str()));
+    }
+}
+
 /// Returns the error for a document with missing or malformed fields.
-pub fn malformed(path: &Path, command: &str) -> String {
+pub fn malformed_message(path: &Path, command: &str) -> String {
     format!("{}: not in the format that `loadgen {command}` writes", path.display())
 }

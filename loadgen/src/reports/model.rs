@@ -64,6 +64,7 @@ pub fn series(metrics: &[Metric], result: &Value) -> Vec<Series> {
 /// A point of a throughput/latency curve. Rates are in operations per second, latencies in nanoseconds.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub struct LoadPoint {
+    /// `None` in a closed loop.
     pub offered: Option<f64>,
     pub achieved: f64,
     pub p50: f64,
@@ -71,6 +72,7 @@ pub struct LoadPoint {
 }
 
 impl LoadPoint {
+    /// Returns `None` without latencies, that is, if no operation succeeded.
     pub fn new(offered: Option<f64>, achieved: f64, latency_us: Option<Percentiles>) -> Option<LoadPoint> {
         latency_us.map(|us| LoadPoint {
             offered,
@@ -80,7 +82,8 @@ impl LoadPoint {
         })
     }
 
-    /// Returns true if the achieved rate fell short of the offered one by more than random arrivals can explain.
+    /// Returns true if the achieved rate is more than 5 % below the offered one, after allowing for two standard
+    /// deviations of Poisson arrivals in a second.
     pub fn is_overloaded(&self) -> bool {
         self.offered.is_some_and(|offered| self.achieved < 0.95 * offered - 2.0 * offered.sqrt())
     }
@@ -125,14 +128,15 @@ impl Point {
     }
 }
 
+/// The write rate during one round of a failover.
 #[derive(Clone, PartialEq, Debug)]
 pub struct RoundTimeline {
     /// Write downtime in nanoseconds, by which rounds are sorted.
-    pub gap: f64,
+    pub downtime_ns: f64,
     /// Time from the fault until the server was started again, in nanoseconds.
-    pub undone: f64,
+    pub undone_at_ns: f64,
     /// Time from the fault until the server had recovered, in nanoseconds.
-    pub returned: Option<f64>,
+    pub recovered_at_ns: Option<f64>,
     /// Pairs of nanoseconds from the fault, and acknowledged writes per second from there on.
     pub writes: Vec<(f64, f64)>,
 }

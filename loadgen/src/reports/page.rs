@@ -48,11 +48,13 @@ impl Page<'_> {
         html_head(self.title) + &self.body(Format::Html) + &setup + "</body>\n</html>\n"
     }
 
-    /// A comparison has its own conclusions, and they are all that most readers need: the rest is folded.
+    /// Returns true if the report contains the verdicts of a comparison. Most readers need no more, so the other
+    /// sections are then folded.
     fn has_verdicts(&self) -> bool {
         !self.conclusions.verdicts.is_empty()
     }
 
+    /// Returns the results without the HTML head and the description of the setup.
     pub fn body(&self, format: Format) -> String {
         let Conclusions { verdicts, advice, findings, .. } = self.conclusions;
         let is_folded = self.has_verdicts();
@@ -127,7 +129,7 @@ fn embed_charts<'c>(format: Format, charts: impl Iterator<Item = &'c Chart>) -> 
     charts.map(|chart| format!("<figure{}>\n{}</figure>\n", class(chart), chart.inline())).join("")
 }
 
-/// When a run loaded which servers.
+/// The period during which a run put load on its servers.
 struct RunSpan {
     start_ms: f64,
     end_ms: f64,
@@ -178,7 +180,8 @@ const MAX_LISTED_SERVERS: usize = 9;
 /// Returns when the measurements were made, and on which servers.
 fn subtitle(sources: &[Source]) -> String {
     let times = || sources.iter().map(|source| source.document.started_ms);
-    let (first, last) = (format_timestamp(times().min().unwrap_or(0)), format_timestamp(times().max().unwrap_or(0)));
+    let first = format_timestamp(times().min().unwrap_or(0));
+    let last = format_timestamp(times().max().unwrap_or(0));
     let when = if first == last { first } else { format!("{first} to {last}") };
     let servers = sources.iter().flat_map(|source| settings::servers(&source.document.settings)).unique().collect_vec();
     match servers.len() {

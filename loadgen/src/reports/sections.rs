@@ -63,9 +63,10 @@ pub fn primary_series(measurement: &Measurement) -> Option<&Series> {
     named.or_else(|| all().find(|series| series.metric.is_headline))
 }
 
+/// Groups the measurements of all files. Sections and systems are in the order of their first appearance.
 pub fn sections(sources: &[Source]) -> Vec<Section> {
     let labels = labels(sources);
-    let mut order: Vec<String> = Vec::new();
+    let mut known_labels: Vec<String> = Vec::new();
     let mut sections: Vec<Section> = Vec::new();
     for (source, file_label) in sources.iter().zip(labels) {
         for measurement in &source.measurements {
@@ -74,7 +75,7 @@ pub fn sections(sources: &[Source]) -> Vec<Section> {
                 (Some(recorded), None) => recorded.clone(),
                 (None, _) => file_label.clone(),
             };
-            let style = find_or_push(&mut order, label.clone(), |label| label);
+            let style = find_or_push(&mut known_labels, label.clone(), |label| label);
             let systems = &mut find_or_add_section(&mut sections, source, measurement).systems;
             let index =
                 find_or_push(systems, System { label, style, measurements: Vec::new() }, |system| &system.label);
@@ -85,6 +86,7 @@ pub fn sections(sources: &[Source]) -> Vec<Section> {
     sections
 }
 
+/// Returns the label of each file: the user's, or else one derived from its name.
 fn labels(sources: &[Source]) -> Vec<String> {
     let keyed = sources.iter().map(|Source { file, document, .. }| {
         let workload = Value::Object(settings::workload(&document.settings)).to_string();

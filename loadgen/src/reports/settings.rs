@@ -34,7 +34,7 @@ const NON_WORKLOAD_SETTINGS: &[&str] = &[
     "allow_no_effect",
 ];
 
-/// Settings that differ in every measurement and have no influence.
+/// Settings that reports omit, because they differ in every measurement.
 pub const HIDDEN_SETTINGS: [&str; 2] = ["server_pid", "seed"];
 
 /// Returns the addresses that were measured. Those of servers that loadgen configured itself are not recorded.

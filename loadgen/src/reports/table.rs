@@ -18,7 +18,9 @@ const MAX_COLUMNS: usize = 7;
 /// Returns the metrics of a section, with a row for each system, in as many tables as their width needs.
 pub fn summary(format: Format, section: &Section) -> String {
     let metrics = section.metrics();
-    let columns = metrics.len().div_ceil(metrics.len().div_ceil(MAX_COLUMNS).max(1)).max(1);
+    // Spread the metrics evenly over as few tables as possible.
+    let tables = metrics.len().div_ceil(MAX_COLUMNS).max(1);
+    let columns = metrics.len().div_ceil(tables).max(1);
     metrics
         .chunks(columns)
         .enumerate()
@@ -42,6 +44,8 @@ fn summary_table(format: Format, section: &Section, metrics: &[&Metric], is_firs
     format.table(if is_first { caption } else { "" }, &head, &section.systems.iter().map(row).collect_vec())
 }
 
+/// Formats the median, with the range on a second line if the values differ; or only the maximum, if the metric is
+/// summarized by it.
 fn cell(metric: &Metric, spread: Option<Spread>) -> String {
     let display = |value: f64| metric.unit.show(value);
     match spread {

@@ -9,12 +9,14 @@ pub struct Advice {
     pub disks: Vec<DiskAdvice>,
 }
 
+/// The advice for one of the measured disks.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct DiskAdvice {
     pub disk: String,
     pub items: Vec<Item>,
 }
 
+/// One point of the advice.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Item {
     pub heading: String,

@@ -1,10 +1,10 @@
-//! The JSON document of a measurement.
+//! The JSON document of a measurement, and how results are printed and written to files.
 //!
 //! ```text
-//! schema        1; rises when a field changes its meaning or goes
+//! schema        see `SCHEMA_VERSION`
 //! command       run, fill, sessions, failover, ...
 //! started_ms    wall clock, milliseconds since 1970
-//! settings      the command line as understood
+//! settings      the effective options, including defaults
 //! environment   of the machine that loadgen ran on
 //! result        see `Measured`, and the results of the other commands; latencies in microseconds
 //! ```
@@ -21,9 +21,12 @@ use std::io::Write;
 use std::path::Path;
 use std::time::{SystemTime, UNIX_EPOCH};
 
+/// Version of the format. It rises when a field is removed or changes its meaning.
+pub const SCHEMA_VERSION: u64 = 1;
+
 #[derive(Debug, Serialize)]
 pub struct Document<Settings, Results> {
-    schema: u32,
+    schema: u64,
     command: &'static str,
     started_ms: u64,
     settings: Settings,
@@ -34,7 +37,14 @@ pub struct Document<Settings, Results> {
 impl<Settings: Serialize, Results: Serialize> Document<Settings, Results> {
     pub fn new(command: &'static str, started: SystemTime, settings: Settings, result: Results) -> Self {
         let started_ms = started.duration_since(UNIX_EPOCH).map_or(0, |d| d.as_millis() as u64);
-        Document { schema: 1, command, started_ms, settings, environment: Environment::probe(None), result }
+        Document {
+            schema: SCHEMA_VERSION,
+            command,
+            started_ms,
+            settings,
+            environment: Environment::probe(None),
+            result,
+        }
     }
 
     /// Describes the disk of this directory, which is the one that was measured.

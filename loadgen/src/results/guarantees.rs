@@ -26,5 +26,5 @@ const DISPLAY_NAMES: &[(&str, &str)] = &[
 
 /// Replaces the JSON names of rules in a text by their display names.
 pub fn with_display_names(text: &str) -> String {
-    DISPLAY_NAMES.iter().fold(text.to_owned(), |text, &(name, shown)| text.replace(name, shown))
+    DISPLAY_NAMES.iter().fold(text.to_owned(), |text, &(name, display_name)| text.replace(name, display_name))
 }

@@ -19,14 +19,16 @@ use loadgen_driver::times::{Percentiles, Times};
 use serde::Serialize;
 use std::collections::BTreeMap;
 
+/// The `result` in the JSON document of `run` and `fill`. "The window" is the measured time, after the warm-up.
 #[derive(Clone, Debug, Serialize)]
 pub struct Measured {
     pub status: Status,
     pub failures: Vec<String>,
     /// Reasons why the results may not mean what they seem to.
     pub warnings: Vec<String>,
+    /// Length of the window.
     pub seconds: f64,
-    /// Operations of the window that were answered, including errors.
+    /// Operations of the window that got a reply, including errors.
     pub operations: u64,
     /// Replies that arrived within the window.
     pub completed: u64,
@@ -80,6 +82,7 @@ impl Measured {
             rss_bytes_after: after.rss_bytes,
             threads: after.threads,
         });
+        // A failed scrape becomes a warning below.
         let scrapes = outcome.scrapes.as_ref().and_then(|scrapes| scrapes.as_ref().ok());
         let kind = |counts: &Counts| KindResult::new(counts, totals.seconds());
         let mut measured = Measured {
@@ -107,8 +110,9 @@ impl Measured {
             fill: None,
             timeline: totals.timeline.clone(),
         };
-        measured.kept_up = measured.offered_rate.map(|_| measured.keeps_up());
-        let (sources, servers) = (load_spec.metrics.len(), load_spec.options.connect_options.servers.len());
+        measured.kept_up = measured.offered_rate.is_some().then(|| measured.keeps_up());
+        let sources = load_spec.metrics.len();
+        let servers = load_spec.options.connect_options.servers.len();
         if sources > 0 && sources < servers {
             measured.warnings.push(format!("--server-metrics covers only {sources} of the {servers} servers"));
         }
@@ -130,7 +134,10 @@ impl Measured {
     fn schedule_warnings(&self, connections: usize, depth: usize) -> Vec<String> {
         /// Above this share of delayed operations, the in-flight limit can determine the p99.
         const MAX_DELAYED_SHARE: f64 = 0.01;
-        let Some(offered) = self.offered_rate.filter(|_| self.status == Status::Complete) else { return Vec::new() };
+        let Some(offered) = self.offered_rate else { return Vec::new() };
+        if self.status != Status::Complete {
+            return Vec::new();
+        }
         let mut warnings = Vec::new();
         if !self.keeps_up() {
             let achieved = count(self.rate);
@@ -170,6 +177,7 @@ impl Metrics for Measured {
     }
 }
 
+/// Results of one kind of operation, or of all together.
 #[derive(Clone, Debug, Serialize)]
 pub struct KindResult {
     pub operations: u64,
@@ -205,12 +213,14 @@ pub struct Cost {
     pub cpu_us_per_op: Option<f64>,
     pub user_us_per_op: Option<f64>,
     pub system_us_per_op: Option<f64>,
+    /// Average number of busy cores.
     pub cores: f64,
 }
 
 impl Cost {
     fn new(cpu: CpuTime, totals: &Totals) -> Cost {
-        let (operations, seconds) = (totals.completed as f64, totals.seconds());
+        let operations = totals.completed as f64;
+        let seconds = totals.seconds();
         let per_op = |us: f64| (operations > 0.0).then_some(us / operations);
         Cost {
             cpu_us_per_op: per_op(cpu.total_us()),
@@ -223,6 +233,7 @@ impl Cost {
 
 #[derive(Clone, Debug, Serialize)]
 pub struct ServerCost {
+    /// Empty if the cost comes from the servers' metrics.
     pub pids: Vec<u32>,
     #[serde(flatten)]
     pub cost: Cost,
@@ -232,11 +243,11 @@ pub struct ServerCost {
 }
 
 impl ServerCost {
-    /// Metrics do not separate user from system time.
+    /// Derives the cost from the servers' metrics, which do not separate user from system time.
     fn of_metrics(scrapes: &Scrapes, totals: &Totals) -> Option<ServerCost> {
         let (rss_bytes_before, rss_bytes_after) = scrapes.rss_bytes()?;
         let per_op = |cores: f64| cores * 1e6 * totals.seconds() / totals.completed as f64;
-        let cpu_us_per_op = scrapes.cores().filter(|_| totals.completed > 0).map(per_op);
+        let cpu_us_per_op = if totals.completed > 0 { scrapes.cores().map(per_op) } else { None };
         let cost = Cost { cpu_us_per_op, cores: scrapes.cores().unwrap_or_default(), ..Cost::default() };
         Some(ServerCost { pids: Vec::new(), cost, rss_bytes_before, rss_bytes_after, threads: scrapes.threads() })
     }

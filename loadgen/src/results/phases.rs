@@ -17,9 +17,9 @@ pub const PHASE_NAMES: [(&str, &str); 8] = [
     ("unexplained", "unexplained"),
 ];
 
-/// Lengths of the [`PHASE_NAMES`]; `None` for those that are not known.
+/// Durations of the phases in milliseconds, in the order of [`PHASE_NAMES`]; `None` for those that are not known.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub struct Phases<T>(pub [Option<T>; 8]);
+pub struct Phases<T>(pub [Option<T>; PHASE_NAMES.len()]);
 
 impl<T: Serialize> Serialize for Phases<T> {
     fn serialize<S: Serializer>(&self, s: S) -> Result<S::Ok, S::Error> {
@@ -36,8 +36,9 @@ impl<T> Phases<T> {
 impl Phases<Quantiles> {
     /// Returns the quantiles of each phase over many rounds; `None` for a phase that no server reports.
     pub fn of_rounds(rounds: &[Phases<f64>]) -> Phases<Quantiles> {
-        Phases(std::array::from_fn(|at| {
-            Some(Quantiles::of(rounds.iter().filter_map(|round| round.0[at]))).filter(|quantiles| quantiles.count > 0)
+        Phases(std::array::from_fn(|index| {
+            Some(Quantiles::of(rounds.iter().filter_map(|round| round.0[index])))
+                .filter(|quantiles| quantiles.count > 0)
         }))
     }
 }

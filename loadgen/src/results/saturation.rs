@@ -35,14 +35,18 @@ impl Saturation {
 #[derive(Clone, Debug, Serialize)]
 pub struct Step {
     pub offered_rate: f64,
+    /// Achieved operations per second.
     pub rate: f64,
+    /// Whether the servers sustained the offered rate within the bound.
     pub held: bool,
+    /// The reason for `held`, as text.
     pub verdict: String,
     /// Latency from the intended time.
     pub latency_us: Option<Percentiles>,
     /// Latency from sending.
     pub service_us: Option<Percentiles>,
     pub errors: u64,
+    /// Scheduled operations that were never sent.
     pub unsent: u64,
     pub server_cpu_us_per_op: Option<f64>,
 }

@@ -22,7 +22,7 @@ pub fn summary(title: &str, measured: &Measured) -> String {
         return format!("{title}\n\n{}", footer(measured.status, &measured.failures));
     }
     let mut text = format!("{title}\n\n{:<17}{:>11}{:>11}", "", "operations", "achieved/s");
-    text += &cells(PERCENTILES.map(str::to_owned));
+    text += &format_columns(PERCENTILES.map(str::to_owned));
     for (name, kind) in &measured.kinds {
         push_rows(&mut text, name, kind, measured);
     }
@@ -41,10 +41,11 @@ pub fn summary(title: &str, measured: &Measured) -> String {
     text
 }
 
-fn cells(cells: [String; 6]) -> String {
+fn format_columns(cells: [String; 6]) -> String {
     cells.map(|cell| format!("{cell:>11}")).concat() + "\n"
 }
 
+/// Appends the row of one kind of operation, and in an open loop a second row with the latencies from the send time.
 fn push_rows(text: &mut String, name: &str, kind: &KindResult, measured: &Measured) {
     if kind.operations == 0 && kind.rate == 0.0 {
         return;
@@ -53,10 +54,10 @@ fn push_rows(text: &mut String, name: &str, kind: &KindResult, measured: &Measur
     let rate = if measured.seconds > 0.0 { count(kind.rate) } else { "-".into() };
     let dashes = || [const { "-" }; 6].map(str::to_owned);
     let _ = write!(text, "{name:<17}{:>11}{rate:>11}", count(operations));
-    *text += &cells(kind.latency_us.map_or_else(dashes, |times| times.cells(PERCENTILES)));
+    *text += &format_columns(kind.latency_us.map_or_else(dashes, |times| times.cells(PERCENTILES)));
     if measured.offered_rate.is_some() {
         let _ = write!(text, "{:<39}", "  from send time");
-        *text += &cells(kind.service_us.map_or_else(dashes, |times| times.cells(PERCENTILES)));
+        *text += &format_columns(kind.service_us.map_or_else(dashes, |times| times.cells(PERCENTILES)));
     }
 }
 
@@ -96,7 +97,8 @@ fn fill_line(fill: FillResult) -> String {
 fn memory_line(server: &ServerCost) -> String {
     let growth = server.rss_bytes_after as f64 - server.rss_bytes_before as f64;
     let sign = if growth < 0.0 { "-" } else { "+" };
-    let (resident, growth) = (bytes(server.rss_bytes_after as f64), bytes(growth.abs()));
+    let resident = bytes(server.rss_bytes_after as f64);
+    let growth = bytes(growth.abs());
     let threads = if server.threads > 0 { format!(", {} threads", server.threads) } else { String::new() };
     format!("server memory: {resident} resident ({sign}{growth} in the window){threads}")
 }
@@ -120,12 +122,12 @@ pub fn footer(status: Status, failures: &[String]) -> String {
     [interrupted.to_owned()].into_iter().chain(failures).collect()
 }
 
-/// Prints the summary, writes the files, and returns the exit status. A threshold for errors permits the errors below
-/// it.
+/// Prints the summary, writes the files, and returns the exit status. Any error reply fails the run, unless the user
+/// has set a threshold for `errors`.
 pub fn publish_load<S: Serialize>(
     title: &str,
     output: &OutputArgs,
-    limits: &Thresholds<Measured>,
+    thresholds: &Thresholds<Measured>,
     document: &Document<S, Measured>,
     totals: &Totals,
 ) -> Result<Exit> {
@@ -134,11 +136,11 @@ pub fn publish_load<S: Serialize>(
     document.publish_log(
         &output.files,
         &summary(title, measured),
-        totals.began,
+        totals.started_at,
         totals.log.as_ref().unwrap_or(&empty),
     )?;
-    Ok(match limits.check(measured.status, measured) {
-        Exit::Success if measured.error_replies() > 0 && !limits.has("errors") => Exit::ErrorReplies,
+    Ok(match thresholds.check(measured.status, measured) {
+        Exit::Success if measured.error_replies() > 0 && !thresholds.has("errors") => Exit::ErrorReplies,
         exit => exit,
     })
 }

@@ -38,9 +38,10 @@ impl Threshold {
     /// Reads a condition on a metric of `F`.
     pub fn parse<F: Metrics>(text: &str) -> Result<Threshold, String> {
         let text = text.trim();
-        let at = text.find(['<', '>']).ok_or("expected METRIC > BOUND or METRIC < BOUND, such as 'p99 > 5ms'")?;
-        let name = text[..at].trim();
-        let rest = &text[at..];
+        let operator_start =
+            text.find(['<', '>']).ok_or("expected METRIC > BOUND or METRIC < BOUND, such as 'p99 > 5ms'")?;
+        let name = text[..operator_start].trim();
+        let rest = &text[operator_start..];
         let metric = F::metrics().into_iter().find(|metric| metric.key == name.trim_start_matches('.'));
         let metric =
             metric.ok_or_else(|| format!("unknown metric {name:?}; the metrics are {}", names(&F::metrics())))?;
@@ -51,6 +52,8 @@ impl Threshold {
         Ok(Threshold { text: text.to_owned(), metric, comparison, bound })
     }
 
+    /// Returns the value of the metric; `None` if it was not measured. Results that cannot be serialized count as not
+    /// measured, which fails the check.
     fn value(&self, results: &impl Metrics) -> Option<f64> {
         // This reuses the serializer of the documents. `to_value` would compile a second one for every result type.
         self.metric.of(&serde_json::from_str(&serde_json::to_string_pretty(results).ok()?).ok()?)
@@ -78,6 +81,7 @@ fn parse_bound(text: &str, unit: Unit) -> Result<f64, String> {
     match (unit, parse_count(text)) {
         (Unit::Time(_), _) => Ok(parse_duration(text)?.as_secs_f64() * 1e9),
         (_, Ok(n)) => Ok(n as f64),
+        // What is not a count such as `10k` may still be a decimal number.
         (_, Err(_)) => text.parse().map_err(|_| format!("expected a number, not {text:?}")),
     }
 }
@@ -85,10 +89,11 @@ fn parse_bound(text: &str, unit: Unit) -> Result<f64, String> {
 /// Lists the names of the metrics for an error message. The percentile suffixes are listed only once.
 fn names(metrics: &[Metric]) -> String {
     let keys = || metrics.iter().map(|metric| metric.key.as_str());
-    let timed = keys().filter_map(|key| key.strip_suffix(".max")).collect_vec();
+    let histograms = keys().filter_map(|key| key.strip_suffix(".max")).collect_vec();
     let percentile =
-        |key: &'_ str| key.split_once('.').filter(|(name, _)| timed.contains(name)).map(|(_, p)| p.to_owned());
-    let with_percentiles = format!("{} with .{}", timed.join(", "), keys().filter_map(percentile).unique().join(", ."));
+        |key: &'_ str| key.split_once('.').filter(|(name, _)| histograms.contains(name)).map(|(_, p)| p.to_owned());
+    let with_percentiles =
+        format!("{} with .{}", histograms.join(", "), keys().filter_map(percentile).unique().join(", ."));
     let others = keys().filter(|key| percentile(key).is_none()).join(", ");
     if others.is_empty() { with_percentiles } else { format!("{others}; {with_percentiles}") }
 }
@@ -125,7 +130,7 @@ impl<F: Metrics> Thresholds<F> {
         Exit::of(status, any_violated)
     }
 
-    /// Returns true if there is a threshold for the metric. Values below it are then accepted.
+    /// Returns true if there is a threshold for the metric.
     pub fn has(&self, metric: &str) -> bool {
         self.fail_if.iter().any(|threshold| threshold.metric.key == metric)
     }

@@ -1,6 +1,6 @@
 //! Starts the servers of a variant, queries them while they run, and stops them.
 
-use super::launch::Plan;
+use super::launch::{Plan, StartCommand};
 use super::metrics::{Source, scrape_all};
 use super::process::{has_exited, listening_on, signal};
 use super::role::{Role, check_tls_accepted, role, send_command};
@@ -22,8 +22,10 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 const START_TIMEOUT: Duration = Duration::from_secs(90);
-/// Time for servers to end before they are killed, and for each server to answer before a load.
+/// Time for servers to exit before they are killed.
 const STOP_TIMEOUT: Duration = Duration::from_secs(10);
+/// Time for all servers to be serving in [`Ensemble::check`].
+const CHECK_TIMEOUT: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Lines of a failed server's log that an error message shows.
 const LOG_TAIL_LINES: usize = 12;
@@ -43,8 +45,8 @@ impl<'a> Ensemble<'a> {
     pub fn start(variant: &'a Variant, plan: Plan, credentials: Credentials, stop: &Stop) -> Result<Ensemble<'a>> {
         let servers = resolve(&plan.addresses)?;
         let mut ensemble = Ensemble { variant, plan, servers, credentials, children: Vec::new() };
-        for (line, log) in &ensemble.plan.commands {
-            let child = spawn(&variant.system, line, log).with_context(|| format!("cannot start {}", variant.name))?;
+        for StartCommand { argv, log } in &ensemble.plan.start_commands {
+            let child = spawn(&variant.system, argv, log).with_context(|| format!("cannot start {}", variant.name))?;
             ensemble.children.push(child);
         }
         ensemble.await_serving(stop)?;
@@ -52,18 +54,19 @@ impl<'a> Ensemble<'a> {
     }
 
     fn await_serving(&mut self, stop: &Stop) -> Result<()> {
-        let began = Instant::now();
+        let started_at = Instant::now();
         let name = &self.variant.name;
         loop {
             let roles: Vec<Role> =
                 self.servers.iter().map(|server| role(*server, &self.credentials.security)).collect();
+            // A server that does not allow `srvr` cannot be checked further, and counts as serving.
             if roles.iter().all(|role| role.serves() || *role == Role::Forbidden) {
                 return Ok(());
             }
             check_tls_accepted(self.servers.iter().copied(), &roles).with_context(|| name.clone())?;
             ensure!(!stop.is_set(), Failure::Interrupted);
             ensure!(!self.poll_for_failure(), "{name} did not start: a server exited\n{}", self.log_tail());
-            if began.elapsed() > START_TIMEOUT {
+            if started_at.elapsed() > START_TIMEOUT {
                 let states =
                     self.servers.iter().zip(&roles).map(|(server, role)| format!("{server} {role}")).join("; ");
                 bail!("{name} did not start within {} s: {states}\n{}", START_TIMEOUT.as_secs(), self.log_tail());
@@ -72,16 +75,18 @@ impl<'a> Ensemble<'a> {
         }
     }
 
-    /// Returns true if one of our processes ended with an error. A command may end successfully after it has started
-    /// others.
+    /// Returns true if a child exited with an error. A start command may exit successfully after it has started the
+    /// servers. A child whose status cannot be read is left to the start timeout.
     fn poll_for_failure(&mut self) -> bool {
         let failed =
             |child: &mut Child| child.try_wait().is_ok_and(|result| result.is_some_and(|status| !status.success()));
         self.children.iter_mut().any(failed)
     }
 
+    /// Returns the last lines of each log, for an error message. Unreadable logs are skipped, so that they do not hide
+    /// that error.
     fn log_tail(&self) -> String {
-        let mut tails = self.plan.commands.iter().filter_map(|(_, log)| {
+        let mut tails = self.plan.start_commands.iter().filter_map(|StartCommand { log, .. }| {
             let text = String::from_utf8_lossy(&fs::read(log).unwrap_or_default()).into_owned();
             let lines: Vec<&str> = text.lines().collect();
             let last = &lines[lines.len().saturating_sub(LOG_TAIL_LINES)..];
@@ -96,14 +101,14 @@ impl<'a> Ensemble<'a> {
 
     /// Checks that all servers still serve. It allows time for an election or a busy server.
     pub fn check(&self) -> Result<()> {
-        let began = Instant::now();
+        let started_at = Instant::now();
         for server in &self.servers {
             loop {
                 let role = role(*server, &self.credentials.security);
                 if role.serves() || role == Role::Forbidden {
                     break;
                 }
-                if began.elapsed() > STOP_TIMEOUT {
+                if started_at.elapsed() > CHECK_TIMEOUT {
                     bail!("{}: {server} {role}\n{}", self.variant.name, self.log_tail());
                 }
                 std::thread::sleep(POLL_INTERVAL);
@@ -112,7 +117,8 @@ impl<'a> Ensemble<'a> {
         Ok(())
     }
 
-    /// Returns the current process IDs of the servers: `failover` restarts servers. Empty if they cannot be determined.
+    /// Returns the current process IDs of the servers, which `failover` restarts. They are only needed for CPU and
+    /// memory statistics, so the list is empty if they cannot be determined.
     pub fn pids(&self) -> Vec<u32> {
         if let System::Command(Commands { pids: Some(command), .. }) = &self.variant.system {
             let command = self.plan.expand_placeholders(command);
@@ -138,13 +144,13 @@ impl<'a> Ensemble<'a> {
         if scrape_all(&mntr, &self.credentials.security).is_ok() { mntr } else { Vec::new() }
     }
 
-    /// Returns the version that the first server reports.
+    /// Returns the version that the first server reports; `None` if it does not respond to `srvr` with one.
     pub fn version(&self) -> Option<String> {
         let srvr = send_command(*self.servers.first()?, &self.credentials.security, "srvr").ok()?;
         Fields::from_srvr(&srvr).version().map(str::to_owned)
     }
 
-    /// Describes the servers' machines, as far as `envi` does.
+    /// Describes the servers' machines. Servers that do not respond to `envi` are left out.
     pub fn hosts(&self) -> Vec<String> {
         let describe = |server: &SocketAddr| {
             let envi = send_command(*server, &self.credentials.security, "envi").ok()?;
@@ -156,20 +162,20 @@ impl<'a> Ensemble<'a> {
     }
 
     /// Returns all processes that have a file in our directory on their command line, whichever process started them.
-    fn owned_pids(&self) -> Vec<u32> {
+    fn pids_using_directory(&self) -> Vec<u32> {
         let dir_prefix = [self.plan.dir.as_os_str().as_bytes(), b"/"].concat();
         let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
         let pids = entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
         pids.filter(|pid: &u32| *pid != std::process::id() && !has_exited(*pid))
             .filter(|pid| {
-                let line = fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
-                line.windows(dir_prefix.len()).any(|part| part == dir_prefix)
+                let argv = fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
+                argv.windows(dir_prefix.len()).any(|part| part == dir_prefix)
             })
             .collect()
     }
 
     fn signal_all(&mut self, kind: Signal) {
-        for pid in self.owned_pids() {
+        for pid in self.pids_using_directory() {
             // A process that ended meanwhile needs no signal.
             let _ = signal(pid, kind);
         }
@@ -181,9 +187,10 @@ impl<'a> Ensemble<'a> {
         }
     }
 
+    /// Returns true if a child or a server is still running.
     fn poll_running(&mut self) -> bool {
         let alive = self.children.iter_mut().any(|child| matches!(child.try_wait(), Ok(None)));
-        alive || !self.owned_pids().is_empty()
+        alive || !self.pids_using_directory().is_empty()
     }
 }
 
@@ -195,15 +202,15 @@ impl Drop for Ensemble<'_> {
                 eprintln!("loadgen: {}: the stop command failed: {command}", self.variant.name);
             }
         }
-        let began = Instant::now();
+        let started_at = Instant::now();
         // A stopped process handles no other signal before SIGCONT.
         self.signal_all(Signal::CONT);
         self.signal_all(Signal::TERM);
-        wait_while(began + STOP_TIMEOUT, || self.poll_running());
+        wait_while(started_at + STOP_TIMEOUT, || self.poll_running());
         self.signal_all(Signal::KILL);
-        wait_while(began + 2 * STOP_TIMEOUT, || self.poll_running());
+        wait_while(started_at + 2 * STOP_TIMEOUT, || self.poll_running());
         // A stop command may return before its server has exited.
-        wait_while(began + STOP_TIMEOUT, || {
+        wait_while(started_at + STOP_TIMEOUT, || {
             !self.plan.stop_commands.is_empty() && check_addresses_free(self.variant).is_err()
         });
     }
@@ -225,8 +232,8 @@ pub fn check_addresses_free(variant: &Variant) -> Result<()> {
     }
 }
 
-fn spawn(system: &System, line: &[String], log: &Path) -> Result<Child> {
-    let mut command = logged_command(&line[0], &line[1..], log)?;
+fn spawn(system: &System, argv: &[String], log: &Path) -> Result<Child> {
+    let mut command = logged_command(&argv[0], &argv[1..], log)?;
     // The user's own commands keep the user's environment.
     if !matches!(system, System::Command(_)) {
         remove_variables(&mut command);
@@ -239,15 +246,15 @@ fn spawn(system: &System, line: &[String], log: &Path) -> Result<Child> {
             Ok(())
         });
     }
-    command.spawn().with_context(|| line.join(" "))
+    command.spawn().with_context(|| argv.join(" "))
 }
 
 /// Returns a command that appends its output to `log`. It runs in a separate process group, so that Ctrl-C reaches only
-/// loadgen, which then stops its children in order.
+/// loadgen, which then stops its children gracefully.
 pub fn logged_command(program: impl AsRef<OsStr>, arguments: &[String], log: &Path) -> Result<Command> {
-    let cannot = || format!("cannot write {}", log.display());
-    let out = File::options().create(true).append(true).open(log).with_context(cannot)?;
-    let err = out.try_clone().with_context(cannot)?;
+    let error_context = || format!("cannot write {}", log.display());
+    let out = File::options().create(true).append(true).open(log).with_context(error_context)?;
+    let err = out.try_clone().with_context(error_context)?;
     let mut command = Command::new(program);
     command.args(arguments).stdin(Stdio::null()).stdout(out).stderr(err).process_group(0);
     Ok(command)

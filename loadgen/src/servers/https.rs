@@ -1,4 +1,4 @@
-//! TLS for the HTTP client. Its own TLS support cannot take the configuration that the connection options produce.
+//! TLS for the HTTP client. ureq's built-in TLS cannot take the rustls configuration of the connection options.
 
 use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, ClientConnection, StreamOwned};
@@ -10,7 +10,7 @@ use ureq::unversioned::transport::{
     Buffers, ConnectionDetails, Connector, Either, LazyBuffers, NextTimeout, Transport, TransportAdapter,
 };
 
-/// Adds TLS to the connections for `https://` URLs.
+/// Adds TLS to the connections for `https://` URLs. Without a configuration, such a URL is an error.
 #[derive(Debug)]
 pub struct TlsConnector(pub Option<Arc<ClientConfig>>);
 

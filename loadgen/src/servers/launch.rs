@@ -2,7 +2,7 @@
 
 use super::metrics::Source;
 use super::settings::Settings;
-use super::variant::{CONFIG, Commands, SETTINGS, System, Variant, split_at_placeholder};
+use super::variant::{CONFIG_PLACEHOLDER, Commands, SETTINGS_PLACEHOLDER, System, Variant, split_at_placeholder};
 use anyhow::{Context, Result, bail};
 use std::fs;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
@@ -18,7 +18,7 @@ const DEFAULT_SETTINGS: [(&str, &str); 5] = [
     ("maxClientCnxns", "0"),
     ("4lw.commands.whitelist", "*"),
 ];
-/// ZooKeeper's own HTTP server has a fixed port, which several on one machine cannot share.
+/// ZooKeeper's admin server has a fixed port, which several servers on one machine cannot share.
 const ZOOKEEPER_SETTINGS: [(&str, &str); 1] = [("admin.enableServer", "false")];
 const PROMETHEUS: &str = "org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider";
 const MAIN_CLASS: &str = "org.apache.zookeeper.server.quorum.QuorumPeerMain";
@@ -36,15 +36,25 @@ pub fn create_empty_dir(parent: &Path, name: &str) -> Result<PathBuf> {
 /// The prepared start of an ensemble. Dropping it removes the servers' directories.
 #[derive(Debug, Default)]
 pub struct Plan {
+    /// Directory of the servers' configuration and data.
     pub dir: PathBuf,
     /// The servers' directories below the variant's `dataLogDir`.
     log_dirs: Vec<PathBuf>,
     /// Metrics that the servers are configured to serve.
     pub metrics: Vec<Source>,
     pub stop_commands: Vec<String>,
+    /// Client addresses, as `HOST:PORT`.
     pub addresses: Vec<String>,
-    /// The start commands: a program with its arguments, and the log file for its output.
-    pub commands: Vec<(Vec<String>, PathBuf)>,
+    pub start_commands: Vec<StartCommand>,
+}
+
+/// A command that starts one server, or all of them.
+#[derive(Debug)]
+pub struct StartCommand {
+    /// The program, followed by its arguments.
+    pub argv: Vec<String>,
+    /// The file that receives its output.
+    pub log: PathBuf,
 }
 
 impl Plan {
@@ -69,21 +79,22 @@ impl Plan {
             plan.add_commands(variant, commands, log)?;
             return Ok(plan);
         }
+        // Each server has four ports: for clients, metrics, the quorum and elections.
         let ports = free_ports(4 * servers)?;
         let (clients, others) = ports.split_at(servers);
         let (metrics, peers) = others.split_at(servers);
-        for (at, (client, metrics)) in clients.iter().zip(metrics).enumerate() {
-            let mut settings = plan.add_server(variant, at + 1, *client, *metrics)?;
+        for (index, (client, metrics)) in clients.iter().zip(metrics).enumerate() {
+            let mut settings = plan.add_server(variant, index + 1, *client, *metrics)?;
             // A standalone server has no `server.N` entries.
             let peers = if servers > 1 { peers } else { &[] };
             for (peer, pair) in peers.chunks(2).enumerate() {
-                let [quorum, election] = [route(at, peer, pair[0])?, route(at, peer, pair[1])?];
+                let [quorum, election] = [route(index, peer, pair[0])?, route(index, peer, pair[1])?];
                 settings.0.insert(format!("server.{}", peer + 1), format!("{quorum}:{}", election.port()));
             }
-            let config = dir.join(format!("{}.cfg", at + 1));
-            fs::write(&config, settings.file())?;
-            let line = command_line(&variant.system, config.display().to_string());
-            plan.commands.push((line, log_path(log, &(at + 1).to_string())));
+            let config = dir.join(format!("{}.cfg", index + 1));
+            fs::write(&config, settings.to_zoo_cfg())?;
+            let argv = command_line(&variant.system, config.display().to_string());
+            plan.start_commands.push(StartCommand { argv, log: log_path(log, &(index + 1).to_string()) });
         }
         Ok(plan)
     }
@@ -106,8 +117,8 @@ impl Plan {
         set("clientPort", client.to_string());
         set("clientPortAddress", "127.0.0.1".into());
         self.addresses.push(format!("127.0.0.1:{client}"));
-        let has_own_provider = variant.settings.0.contains_key("metricsProvider.className");
-        if matches!(variant.system, System::Ringkeeper { .. }) && !has_own_provider {
+        let has_custom_provider = variant.settings.0.contains_key("metricsProvider.className");
+        if matches!(variant.system, System::Ringkeeper { .. }) && !has_custom_provider {
             set("metricsProvider.className", PROMETHEUS.into());
             set("metricsProvider.httpHost", "127.0.0.1".into());
             set("metricsProvider.httpPort", metrics.to_string());
@@ -121,24 +132,27 @@ impl Plan {
         self.metrics = commands.metrics_sources()?;
         let config = self.dir.join("zoo.cfg");
         if variant.system.takes_settings() {
-            fs::write(&config, configuration(variant).file())?;
+            fs::write(&config, configuration(variant).to_zoo_cfg())?;
         }
         let config = shlex::try_quote(&config.display().to_string())?.into_owned();
         let pairs: Vec<String> = variant.settings.0.iter().map(|(key, value)| format!("{key}={value}")).collect();
         let flags = shlex::try_join(pairs.iter().flat_map(|pair| ["--set", pair]))?;
-        let each =
-            |template: &Option<String>| template.as_ref().map_or(Ok(Vec::new()), |t| commands.for_each_server(t));
-        let (start_each, stop_each) = (each(&commands.start_each)?, each(&commands.stop_each)?);
-        // The settings come last, so that nothing in their values is taken for a placeholder.
-        let filled = |command: &String| {
-            let with_config = split_at_placeholder(&self.expand_placeholders(command), CONFIG).join(&config);
-            split_at_placeholder(&with_config, SETTINGS).join(&flags)
+        let per_server = |template: &Option<String>| {
+            template.as_ref().map_or(Ok(Vec::new()), |t| commands.expand_for_each_server(t))
         };
-        let starts: Vec<String> = commands.start.iter().chain(&start_each).map(filled).collect();
-        self.stop_commands = stop_each.iter().chain(&commands.stop).map(filled).collect();
-        for (at, start) in starts.into_iter().enumerate() {
-            let name = if commands.start.is_some() { "command".into() } else { (at + 1).to_string() };
-            self.commands.push((vec!["sh".into(), "-c".into(), start], log_path(log, &name)));
+        let (start_each, stop_each) = (per_server(&commands.start_each)?, per_server(&commands.stop_each)?);
+        // The settings come last, so that nothing in their values is taken for a placeholder.
+        let expand = |command: &String| {
+            let with_config =
+                split_at_placeholder(&self.expand_placeholders(command), CONFIG_PLACEHOLDER).join(&config);
+            split_at_placeholder(&with_config, SETTINGS_PLACEHOLDER).join(&flags)
+        };
+        let starts: Vec<String> = commands.start.iter().chain(&start_each).map(expand).collect();
+        self.stop_commands = stop_each.iter().chain(&commands.stop).map(expand).collect();
+        for (index, start) in starts.into_iter().enumerate() {
+            let name = if commands.start.is_some() { "command".into() } else { (index + 1).to_string() };
+            let argv = vec!["sh".into(), "-c".into(), start];
+            self.start_commands.push(StartCommand { argv, log: log_path(log, &name) });
         }
         Ok(())
     }
@@ -170,6 +184,7 @@ fn configuration(variant: &Variant) -> Settings {
     Settings(defaults.map(|(key, value)| ((*key).into(), (*value).into())).collect()).with(&variant.settings)
 }
 
+/// Returns the command line of one server; empty for a system that the user's commands start.
 fn command_line(system: &System, config: String) -> Vec<String> {
     match system {
         System::Ringkeeper { binary } => vec![binary.display().to_string(), "serve".into(), config],
@@ -192,6 +207,8 @@ fn free_ports(count: usize) -> Result<Vec<u16>> {
     const PORT_COUNT: u32 = 22_000;
     let mut listeners = Vec::new();
     for _ in 0..PORT_COUNT {
+        // The prime factor makes processes with close IDs search far apart. The counter only has to yield distinct
+        // values, so relaxed ordering is enough.
         let n = std::process::id().wrapping_mul(7919).wrapping_add(ATTEMPTS.fetch_add(1, Ordering::Relaxed));
         // All listeners are held until the last port is found, so the ports differ.
         if let Ok(port) = u16::try_from(FIRST_PORT + n % PORT_COUNT)

@@ -1,4 +1,4 @@
-//! Reads CPU time, memory and fsync statistics from the servers' own metrics, on any host.
+//! Reads CPU time, memory and fsync statistics from the servers' metrics, on any host.
 //!
 //! Ringkeeper and ZooKeeper use the same names. Only Ringkeeper exports a histogram of fsync times, and only over HTTP.
 
@@ -22,7 +22,7 @@ use ureq::http::{StatusCode, Version};
 use ureq::unversioned::resolver::DefaultResolver;
 use ureq::unversioned::transport::{Connector, TcpConnector};
 
-const TIMEOUT: Duration = Duration::from_secs(5);
+const HTTP_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum length of a response.
 const MAX_RESPONSE_BYTES: u64 = 8 << 20;
 const FSYNC_BUCKET: &str = "ringkeeper_log_sync_seconds_bucket";
@@ -99,7 +99,7 @@ impl Source {
 
     fn read(&self, security: &Security) -> Result<Scrape> {
         let text = match self {
-            Source::Http(url) => get(url, security)?,
+            Source::Http(url) => http_get(url, security)?,
             Source::Mntr(server) => mntr(server, security)?,
         };
         let scrape = Scrape::parse(&text, Instant::now());
@@ -120,6 +120,7 @@ fn mntr(server: &str, security: &Security) -> Result<String> {
     }
     let plaintext = send_command(address, &Security::default(), "mntr");
     let is_alert = plaintext.as_ref().is_ok_and(|text| ProbeError::from_srvr(text) == Some(ProbeError::Tls));
+    // A TLS port responds to plaintext with an alert, or closes the connection.
     if security.tls.is_some() && (is_alert || plaintext.as_ref().map_or(true, String::is_empty)) {
         let security = Security { hosts: hosts(&[server.to_owned()]).into(), ..security.clone() };
         return Ok(send_command(address, &security, "mntr")?);
@@ -129,9 +130,9 @@ fn mntr(server: &str, security: &Security) -> Result<String> {
 }
 
 /// Returns the body of a page. HTTP/1.0 rules out chunked encoding.
-fn get(url: &str, security: &Security) -> Result<String> {
+fn http_get(url: &str, security: &Security) -> Result<String> {
     let config = Agent::config_builder().proxy(None).max_redirects(0).http_status_as_error(false);
-    let config = config.timeout_connect(Some(TIMEOUT)).timeout_per_read(Some(TIMEOUT)).build();
+    let config = config.timeout_connect(Some(HTTP_TIMEOUT)).timeout_per_read(Some(HTTP_TIMEOUT)).build();
     let connector = ().chain(TcpConnector::default()).chain(TlsConnector(security.tls.clone()));
     let agent = Agent::with_parts(config, connector, DefaultResolver::default());
     let response = agent.get(url).version(Version::HTTP_10).call().map_err(|error| match error {
@@ -156,12 +157,14 @@ pub fn scrape_all(sources: &[Source], security: &Security) -> Result<Vec<Scrape>
 /// One server's metrics at one time; `None` for those that it does not export.
 #[derive(Clone, Debug)]
 pub struct Scrape {
-    at: Instant,
+    taken_at: Instant,
     cpu_seconds: Option<f64>,
     rss_bytes: Option<f64>,
     threads: Option<f64>,
     fsyncs: Option<f64>,
+    /// Sum of the sizes of all batches that were logged.
     transactions: Option<f64>,
+    /// Whether `transactions` excludes reads.
     counts_only_writes: bool,
     /// Cumulative histogram of fsync times: upper bounds in seconds, ascending, with their counts.
     fsync_buckets: Vec<(f64, f64)>,
@@ -169,7 +172,7 @@ pub struct Scrape {
 
 impl Scrape {
     /// Reads Prometheus' text format, or the output of `mntr`.
-    fn parse(text: &str, at: Instant) -> Scrape {
+    fn parse(text: &str, taken_at: Instant) -> Scrape {
         let mut values = HashMap::new();
         let mut fsync_buckets = Vec::new();
         for line in text.lines().filter(|line| !line.starts_with('#')) {
@@ -187,7 +190,7 @@ impl Scrape {
         let replicated = ["proposal_count", "learner_proposal_received_count"];
         let is_positive = |name: &str| first(&[name, &format!("zk_{name}")]).is_some_and(|count| count > 0.0);
         Scrape {
-            at,
+            taken_at,
             counts_only_writes: text.contains(PRODUCT) || replicated.into_iter().any(is_positive),
             cpu_seconds: first(&["process_cpu_seconds_total"]),
             rss_bytes: first(&["process_resident_memory_bytes", "zk_process_resident_memory_bytes"]),
@@ -223,7 +226,7 @@ impl Scrapes {
     fn increase(&self, counter: fn(&Scrape) -> Option<f64>) -> Option<(f64, f64)> {
         self.before.iter().zip(&self.after).try_fold((0.0, 0.0), |(sum, rate), (before, after)| {
             let increase = counter(after)? - counter(before)?;
-            let seconds = after.at.duration_since(before.at).as_secs_f64();
+            let seconds = after.taken_at.duration_since(before.taken_at).as_secs_f64();
             (increase >= 0.0 && seconds > 0.0).then(|| (sum + increase, rate + increase / seconds))
         })
     }
@@ -255,17 +258,18 @@ impl Scrapes {
         })
     }
 
+    /// Returns a quantile of the fsync times in seconds, interpolated as Prometheus' `histogram_quantile` does.
     fn fsync_quantile(&self, quantile: f64) -> Option<f64> {
-        let all = || self.before.iter().chain(&self.after);
         // Releases differ in their buckets: only bounds that every server has can be summed.
-        let count = |scrape: &Scrape, bound: f64| Some(scrape.fsync_buckets.iter().find(|at| at.0 == bound)?.1);
+        let count = |scrape: &Scrape, bound: f64| Some(scrape.fsync_buckets.iter().find(|bucket| bucket.0 == bound)?.1);
         let sum = |scrapes: &[Scrape], bound| scrapes.iter().map(|scrape| count(scrape, bound)).sum::<Option<f64>>();
-        let bounds = all().next()?.fsync_buckets.iter().map(|(bound, _)| *bound);
+        let bounds = self.before.first().or(self.after.first())?.fsync_buckets.iter().map(|(bound, _)| *bound);
         let buckets: Vec<(f64, f64)> =
             bounds.filter_map(|bound| Some((bound, sum(&self.after, bound)? - sum(&self.before, bound)?))).collect();
         let rank = quantile * buckets.last().filter(|(_, total)| *total > 0.0)?.1;
-        let at = buckets.iter().position(|(_, count)| *count >= rank)?;
-        let ((low, below), (high, through)) = (at.checked_sub(1).map_or((0.0, 0.0), |at| buckets[at]), buckets[at]);
+        let index = buckets.iter().position(|(_, count)| *count >= rank)?;
+        let (low, below) = if index == 0 { (0.0, 0.0) } else { buckets[index - 1] };
+        let (high, through) = buckets[index];
         Some(if high.is_finite() { low + (high - low) * (rank - below) / (through - below) } else { low })
     }
 }
@@ -286,7 +290,7 @@ mod tests {
                 io::copy(&mut stream, &mut io::sink())
             });
             assert_eq!(
-                get(&url, &Security::default()).expect_err("no page").to_string(),
+                http_get(&url, &Security::default()).expect_err("no page").to_string(),
                 "the response is not HTTP",
                 "{reply:?}"
             );

@@ -21,6 +21,7 @@ pub fn listening_on(server: SocketAddr) -> Result<u32> {
     }
     let mut inodes = BTreeSet::new();
     for table in ["tcp", "tcp6"] {
+        // A kernel without IPv6 has no `tcp6` table.
         let text = fs::read_to_string(format!("/proc/net/{table}")).unwrap_or_default();
         inodes.extend(text.lines().filter_map(|line| listening_inode(line, server)));
     }
@@ -85,6 +86,7 @@ pub fn signal(pid: u32, signal: Signal) -> Result<()> {
     kill_process(process, signal).map_err(|cause| anyhow!("cannot signal process {pid}: {cause}"))
 }
 
+/// Returns the ID of the parent process; `None` if the process is gone.
 pub fn parent(pid: u32) -> Option<u32> {
     let stat = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
     stat.rsplit_once(')')?.1.split_ascii_whitespace().nth(1)?.parse().ok()
@@ -107,27 +109,32 @@ pub struct LaunchCommand {
     arguments: Vec<OsString>,
     environment: Vec<(OsString, OsString)>,
     directory: PathBuf,
-    /// The files that receive standard output and standard error.
-    output: [Option<File>; 2],
+    /// `None` unless standard output goes to a regular file; see [`log_file`].
+    stdout: Option<File>,
+    /// The same for standard error, which has the server log.
+    stderr: Option<File>,
+    /// ID of the parent process, if it restarts the server.
     supervisor: Option<u32>,
 }
 
 impl LaunchCommand {
+    /// Reads from `/proc` how a running process was started.
     pub fn of(pid: u32) -> Result<LaunchCommand> {
-        let at = |what: &str| format!("/proc/{pid}/{what}");
+        let proc_path = |what: &str| format!("/proc/{pid}/{what}");
         let unreadable = || format!("cannot read how process {pid} was started");
-        let program = fs::read_link(at("exe")).with_context(unreadable)?;
+        let program = fs::read_link(proc_path("exe")).with_context(unreadable)?;
         if program.to_string_lossy().ends_with(" (deleted)") {
             bail!("the executable of process {pid} was replaced after it started: {}", program.display());
         }
-        let arguments = fs::read(at("cmdline")).with_context(unreadable)?;
-        let environment = fs::read(at("environ")).with_context(unreadable)?;
+        let arguments = fs::read(proc_path("cmdline")).with_context(unreadable)?;
+        let environment = fs::read(proc_path("environ")).with_context(unreadable)?;
         Ok(LaunchCommand {
             program,
             arguments: split_at_nul(&arguments),
             environment: split_at_nul(&environment).into_iter().filter_map(parse_variable).collect(),
-            directory: fs::read_link(at("cwd")).with_context(unreadable)?,
-            output: [1, 2].map(|fd| log_file(pid, fd)),
+            directory: fs::read_link(proc_path("cwd")).with_context(unreadable)?,
+            stdout: log_file(pid, libc::STDOUT_FILENO),
+            stderr: log_file(pid, libc::STDERR_FILENO),
             supervisor: supervisor(pid),
         })
     }
@@ -139,12 +146,13 @@ impl LaunchCommand {
 
     /// Returns the length of the file that receives the server's standard error; 0 if there is none.
     pub fn log_len(&self) -> u64 {
-        self.output[1].as_ref().and_then(|log| log.metadata().ok()).map_or(0, |found| found.len())
+        self.stderr.as_ref().and_then(|log| log.metadata().ok()).map_or(0, |metadata| metadata.len())
     }
 
-    /// Returns the last line that the server logged after `offset`, if its standard error is a file.
+    /// Returns the last line within [`MAX_LOG_BYTES`] after `offset` in the server log. It only adds detail to an error
+    /// message, so a missing or unreadable log gives `None`.
     pub fn last_log_line_since(&self, offset: u64) -> Option<String> {
-        let mut log = self.output[1].as_ref()?.try_clone().ok()?;
+        let mut log = self.stderr.as_ref()?.try_clone().ok()?;
         log.seek(SeekFrom::Start(offset)).ok()?;
         let mut text = Vec::new();
         log.take(MAX_LOG_BYTES).read_to_end(&mut text).ok()?;
@@ -158,11 +166,12 @@ impl LaunchCommand {
         if let Some((name, arguments)) = self.arguments.split_first() {
             command.arg0(name).args(arguments);
         }
+        // Restarting the server matters more than its log, so the output is discarded if the file cannot be shared.
         let output =
             |file: &Option<File>| file.as_ref().and_then(|f| f.try_clone().ok()).map_or(Stdio::null(), Stdio::from);
         command.env_clear().envs(self.environment.iter().map(|(name, value)| (name, value)));
         command.current_dir(&self.directory).process_group(0);
-        command.stdin(Stdio::null()).stdout(output(&self.output[0])).stderr(output(&self.output[1]));
+        command.stdin(Stdio::null()).stdout(output(&self.stdout)).stderr(output(&self.stderr));
         command.spawn().with_context(|| format!("cannot start {}", self.program.display()))
     }
 }
@@ -181,7 +190,7 @@ fn parse_variable(text: OsString) -> Option<(OsString, OsString)> {
 
 /// Opens the file to which a process writes its output, so that its successor can continue it. Pipes and terminals are
 /// left out: they belong to their readers.
-fn log_file(pid: u32, fd: u32) -> Option<File> {
+fn log_file(pid: u32, fd: i32) -> Option<File> {
     let path = format!("/proc/{pid}/fd/{fd}");
     let regular = fs::metadata(&path).ok()?.is_file();
     if regular { File::options().read(true).append(true).open(path).ok() } else { None }

@@ -12,6 +12,8 @@ use std::io::{self, ErrorKind};
 use std::net::{SocketAddr, TcpStream};
 use std::time::{Duration, Instant};
 
+/// Time for an ensemble to show that it is healthy, before a command begins.
+pub const HEALTH_CHECK_TIMEOUT: Duration = Duration::from_secs(5);
 /// Time for a server to respond. A paused one accepts connections and does not respond.
 const COMMAND_TIMEOUT: Duration = Duration::from_millis(1000);
 /// Time before all servers are asked again.
@@ -19,6 +21,7 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(20);
 /// Maximum length of a response.
 const MAX_RESPONSE_BYTES: u64 = 64 << 10;
 
+/// A server's role, or the reason why it has none or it is unknown.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Role {
     Leader,
@@ -31,7 +34,9 @@ pub enum Role {
     Forbidden,
     /// The server runs, but TLS is missing or has failed; with the reason and the fix.
     Rejected(String),
+    /// The query failed, with this cause.
     Unresponsive(String),
+    /// The response was not understood; with an excerpt.
     Unrecognized(String),
 }
 
@@ -71,6 +76,7 @@ impl fmt::Display for Role {
     }
 }
 
+/// Queries the role of a server. A failed query is returned as a role, with its cause.
 pub fn role(server: SocketAddr, security: &Security) -> Role {
     let is_closed =
         |kind| matches!(kind, ErrorKind::ConnectionReset | ErrorKind::BrokenPipe | ErrorKind::UnexpectedEof);
@@ -98,13 +104,13 @@ pub fn send_command(server: SocketAddr, security: &Security, command: &str) -> i
 
 /// Waits until one server leads and all others follow. Returns the index of the leader.
 pub fn await_leader(servers: &[Server], timeout: Duration, stop: &Stop) -> Result<usize> {
-    let began = Instant::now();
+    let started_at = Instant::now();
     loop {
         let roles: Vec<Role> = servers.iter().map(|server| role(server.address, &server.security)).collect();
         check_tls_accepted(servers.iter().map(|server| server.address), &roles)?;
         match leader_of(servers, &roles) {
             Ok(leader) => return Ok(leader),
-            Err(states) if began.elapsed() > timeout || stop.is_set() => bail!("no healthy ensemble: {states}"),
+            Err(states) if started_at.elapsed() > timeout || stop.is_set() => bail!("no healthy ensemble: {states}"),
             Err(_) => std::thread::sleep(RETRY_INTERVAL),
         }
     }
@@ -118,18 +124,15 @@ pub fn check_tls_accepted(servers: impl Iterator<Item = SocketAddr>, roles: &[Ro
     }
 }
 
-/// Returns the index of the leader, if one of the servers leads and all others follow.
+/// Returns the index of the leader, if there is exactly one and all servers are serving. The error lists all roles.
 fn leader_of(servers: &[Server], roles: &[Role]) -> Result<usize, String> {
-    let leaders: Vec<usize> = (0..roles.len()).filter(|&at| roles[at] == Role::Leader).collect();
+    let leaders: Vec<usize> = (0..roles.len()).filter(|&index| roles[index] == Role::Leader).collect();
     if leaders.len() == 1 && roles.iter().all(Role::serves) {
         return Ok(leaders[0]);
     }
     let states: Vec<String> = servers.iter().zip(roles).map(|(server, role)| format!("{server} {role}")).collect();
     Err(states.join("; "))
 }
-
-/// Time for an ensemble to show that it is healthy, before a command begins.
-pub const HEALTH_CHECK_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[cfg(test)]
 mod tests {

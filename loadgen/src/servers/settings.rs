@@ -17,7 +17,7 @@ impl Settings {
         let mut settings = Settings::default();
         for (key, value) in leaves(table) {
             check_key(&key)?;
-            settings.0.insert(key.clone(), scalar(value).with_context(|| key)?);
+            settings.0.insert(key.clone(), scalar_to_string(value).with_context(|| key)?);
         }
         Ok(settings)
     }
@@ -28,7 +28,7 @@ impl Settings {
     }
 
     /// Returns the settings as the text of a `zoo.cfg`, one on each line.
-    pub fn file(&self) -> String {
+    pub fn to_zoo_cfg(&self) -> String {
         self.0.iter().map(|(key, value)| format!("{key}={value}\n")).collect()
     }
 
@@ -37,6 +37,7 @@ impl Settings {
         self.redacted().map(|(key, value)| format!("{key}={value}")).join(" ")
     }
 
+    /// Returns the settings with passwords masked. `redact` takes a whole `KEY=VALUE` pair, and keeps its key.
     fn redacted(&self) -> impl Iterator<Item = (&String, String)> {
         self.0.iter().map(|(key, value)| (key, redact(&format!("{key}={value}"))[key.len() + 1..].to_owned()))
     }
@@ -48,15 +49,17 @@ impl Serialize for Settings {
     }
 }
 
+/// Masks the passwords in space-separated `KEY=VALUE` pairs.
 pub fn redact_words(text: &str) -> String {
     text.split(' ').map(redact).join(" ")
 }
 
-/// Serializes the values of `--variant`.
+/// Serializes the values of `--variant`, with their passwords masked.
 pub fn flags_without_passwords<S: Serializer>(flags: &[String], serializer: S) -> Result<S::Ok, S::Error> {
     serializer.collect_seq(flags.iter().map(|flag| redact_words(flag)))
 }
 
+/// Serializes JVM flags, with their passwords masked.
 pub fn jvm_without_passwords<S: Serializer>(flags: &[String], serializer: S) -> Result<S::Ok, S::Error> {
     serializer.collect_seq(flags.iter().map(|flag| redact(flag)))
 }
@@ -83,7 +86,7 @@ pub fn leaves(table: &Table) -> Vec<(String, &Value)> {
 }
 
 /// Converts a TOML value to the text of a setting.
-pub fn scalar(value: &Value) -> Result<String> {
+pub fn scalar_to_string(value: &Value) -> Result<String> {
     match value {
         Value::String(text) if text.contains('\n') => bail!("the value must be a single line"),
         Value::String(text) => Ok(text.clone()),

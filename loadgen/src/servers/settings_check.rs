@@ -36,13 +36,14 @@ pub struct IgnoredSetting {
 /// Checks the settings of all variants. A setting in `common` must affect at least one variant; the result lists those
 /// that ignore it.
 pub fn check_settings(variants: &[Variant], common: &Settings, servers: usize) -> Result<Vec<IgnoredSetting>> {
-    let (mut messages, mut ignored) = (Vec::new(), Vec::new());
-    for (at, variant) in variants.iter().enumerate() {
+    let mut messages = Vec::new();
+    let mut ignored = Vec::new();
+    for (index, variant) in variants.iter().enumerate() {
         for (key, problem) in problems(variant, servers).with_context(|| format!("variant {:?}", variant.name))? {
             let is_common = common.0.contains_key(&key) && common.0.get(&key) == variant.settings.0.get(&key);
             match problem {
                 Problem::NoEffect(reason) if is_common && !variant.axes.0.contains_key(&key) => {
-                    ignored.push(IgnoredSetting { variant: at, key, reason })
+                    ignored.push(IgnoredSetting { variant: index, key, reason })
                 }
                 Problem::NoEffect(reason) | Problem::Invalid(reason) => {
                     messages.push(format!("variant {:?}: {reason}", variant.name));
@@ -64,6 +65,7 @@ pub fn check_settings(variants: &[Variant], common: &Settings, servers: usize) -
     Ok(ignored)
 }
 
+/// Returns the problems of a variant, each with the key of its setting.
 fn problems(variant: &Variant, servers: usize) -> Result<Vec<(String, Problem)>> {
     let mut problems = match variant.system.software() {
         Software::Ringkeeper if variant.settings.0.is_empty() => Vec::new(),
@@ -91,7 +93,7 @@ fn problems(variant: &Variant, servers: usize) -> Result<Vec<(String, Problem)>>
     Ok(problems)
 }
 
-/// Has `ringkeeper config` read the settings, so that the variant's own build decides what it knows.
+/// Validates the settings with `ringkeeper config` of the variant's binary, because builds differ in their settings.
 fn query_ringkeeper(variant: &Variant, servers: usize) -> Result<Vec<(String, Problem)>> {
     const FILE: &str = "/dev/stdin";
     let (binary, servers) = match &variant.system {
@@ -102,7 +104,7 @@ fn query_ringkeeper(variant: &Variant, servers: usize) -> Result<Vec<(String, Pr
     check_program_exists(&binary)
         .context("it is needed to check the settings, unless the variant has software = \"other\"")?;
     let settings = &variant.settings.0;
-    let mut text = variant.settings.file();
+    let mut text = variant.settings.to_zoo_cfg();
     if !settings.contains_key("dataDir") {
         text += "dataDir=data\n";
     }
@@ -121,6 +123,8 @@ fn query_ringkeeper(variant: &Variant, servers: usize) -> Result<Vec<(String, Pr
     let output = process.wait_with_output()?;
     let messages = String::from_utf8_lossy(&output.stderr);
     let keys: Vec<&String> = settings.keys().collect();
+    // A diagnostic has the form `LEVEL: FILE:LINE: REASON`, and line N of the file has the Nth key. Other output is
+    // skipped.
     let problem = |line: &str| {
         let (level, rest) = line.split_once(&format!(": {FILE}:"))?;
         let (number, reason) = rest.split_once(": ")?;
@@ -153,6 +157,7 @@ fn zookeeper_problems(variant: &Variant) -> Vec<(String, Problem)> {
     in_file.chain(properties).map(|(key, reason)| (key, Problem::NoEffect(reason))).collect()
 }
 
+/// Looks up a setting. Numbered keys such as `server.1` are listed as `server.N`.
 fn zookeeper_setting(name: &str) -> Option<(SettingLocation, ValueSyntax)> {
     let of_family = || zookeeper_settings::find(&format!("{}.N", name.split_once('.')?.0));
     zookeeper_settings::find(name).or_else(of_family)

@@ -1,7 +1,7 @@
 //! Variants, the systems and settings that a command compares: how they are defined, checked, named and ordered.
 
 use super::metrics::Source;
-use super::settings::{Settings, check_key, jvm_without_passwords, leaves, redact_words, scalar};
+use super::settings::{Settings, check_key, jvm_without_passwords, leaves, redact_words, scalar_to_string};
 use crate::arguments::addresses::resolve;
 use anyhow::{Context, Result, bail, ensure};
 use itertools::Itertools;
@@ -15,6 +15,7 @@ use toml::{Table, Value};
 const CLASS_PATH: &str = "/usr/share/java/slf4j-simple.jar:/usr/share/java/zookeeper.jar:/usr/share/java/*";
 const CLASS_PATH_VARIABLE: &str = "ZOOKEEPER_CLASS_PATH";
 
+/// The software of a variant, and how it is started.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "kind", rename_all = "lowercase", deny_unknown_fields)]
 pub enum System {
@@ -23,9 +24,9 @@ pub enum System {
         binary: PathBuf,
     },
     ZooKeeper {
-        #[serde(default = "java")]
+        #[serde(default = "default_java")]
         java: PathBuf,
-        #[serde(default = "class_path")]
+        #[serde(default = "default_class_path")]
         class_path: String,
         #[serde(default, serialize_with = "jvm_without_passwords")]
         jvm: Vec<String>,
@@ -43,6 +44,7 @@ pub struct Commands {
     pub start_each: Option<String>,
     /// Command that undoes the start. Not needed if ending the started processes is enough.
     pub stop: Option<String>,
+    /// Command that stops one server. It runs once for each address.
     pub stop_each: Option<String>,
     pub addresses: Vec<String>,
     /// Command that prints the process IDs of the servers.
@@ -63,25 +65,31 @@ pub enum Software {
     Other,
 }
 
-/// Placeholders by which a command gets the variant's settings: as flags, and as the path of a file.
-pub const SETTINGS: &str = "{settings}";
-pub const CONFIG: &str = "{config}";
+/// Placeholder in a command for the variant's settings, as `--set` flags.
+pub const SETTINGS_PLACEHOLDER: &str = "{settings}";
+/// Placeholder for the path of a `zoo.cfg` with those settings.
+pub const CONFIG_PLACEHOLDER: &str = "{config}";
 
 /// Splits a command at a placeholder. `${name}` belongs to the shell.
 pub fn split_at_placeholder<'c>(command: &'c str, placeholder: &str) -> Vec<&'c str> {
-    let found = command.match_indices(placeholder).map(|(at, _)| at).filter(|at| !command[..*at].ends_with('$'));
+    let mut parts = Vec::new();
     let mut from = 0;
-    let mut parts: Vec<&str> =
-        found.map(|at| &command[std::mem::replace(&mut from, at + placeholder.len())..at]).collect();
+    for (start, _) in command.match_indices(placeholder) {
+        if !command[..start].ends_with('$') {
+            parts.push(&command[from..start]);
+            from = start + placeholder.len();
+        }
+    }
     parts.push(&command[from..]);
     parts
 }
 
 impl Commands {
     fn takes_settings(&self) -> bool {
-        let has =
-            |command: &String| [SETTINGS, CONFIG].iter().any(|name| split_at_placeholder(command, name).len() > 1);
-        self.start.iter().chain(&self.start_each).any(has)
+        let has_placeholder = |command: &String| {
+            [SETTINGS_PLACEHOLDER, CONFIG_PLACEHOLDER].iter().any(|name| split_at_placeholder(command, name).len() > 1)
+        };
+        self.start.iter().chain(&self.start_each).any(has_placeholder)
     }
 
     fn check(&self) -> Result<()> {
@@ -92,7 +100,7 @@ impl Commands {
     }
 
     /// Returns a text for each server, with `{id}`, `{host}`, `{port}` and `{server}` replaced.
-    pub fn for_each_server(&self, template: &str) -> Result<Vec<String>> {
+    pub fn expand_for_each_server(&self, template: &str) -> Result<Vec<String>> {
         let servers: Result<Vec<_>, String> = self.addresses.iter().map(|address| address.parse()).collect();
         let servers = crate::arguments::server_list::with_default_ids(&servers.map_err(anyhow::Error::msg)?);
         Ok(servers.iter().map(|server| server.expand_placeholders(template, None)).collect())
@@ -101,12 +109,13 @@ impl Commands {
     /// Returns the sources that `metrics` names.
     pub fn metrics_sources(&self) -> Result<Vec<Source>> {
         let Some(template) = &self.metrics else { return Ok(Vec::new()) };
-        let urls = self.for_each_server(template)?;
+        let urls = self.expand_for_each_server(template)?;
         ensure!(urls.iter().all_unique(), "metrics is the same for several servers: use {{host}} or {{id}} in it");
         urls.iter().map(|url| url.parse().map_err(anyhow::Error::msg).context("metrics")).collect()
     }
 }
 
+/// A system with one combination of settings.
 #[derive(Clone, Debug, Serialize)]
 pub struct Variant {
     pub name: String,
@@ -150,7 +159,7 @@ fn expand_named(file: VariantFile, common: &Settings) -> Result<Vec<Variant>> {
         if values.is_empty() || specific.0.contains_key(&key) {
             bail!("matrix: {key}: it needs at least one value, and must not be in settings too");
         }
-        let values: Result<Vec<String>> = values.iter().map(scalar).collect();
+        let values: Result<Vec<String>> = values.iter().map(scalar_to_string).collect();
         let values = values.with_context(|| format!("matrix: {key}"))?;
         let one = |value: &String| Settings(BTreeMap::from([(key.clone(), value.clone())]));
         combinations =
@@ -161,7 +170,10 @@ fn expand_named(file: VariantFile, common: &Settings) -> Result<Vec<Variant>> {
     let system: System = system.try_into()?;
     let has_settings = !matrix.is_empty() || !specific.0.is_empty();
     if has_settings && !system.takes_settings() {
-        bail!("its settings would have no effect: put {SETTINGS} or {CONFIG} into the start command");
+        bail!(
+            "its settings would have no effect: put {SETTINGS_PLACEHOLDER} or {CONFIG_PLACEHOLDER} into the start \
+             command"
+        );
     }
     let is_command = matches!(system, System::Command(_));
     let axes = combinations.first().map(|one| one.0.keys()).into_iter().flatten();
@@ -186,8 +198,8 @@ fn is_reserved(key: &str) -> bool {
 }
 
 impl VariantFile {
-    /// Reads a flag, `[NAME=]KIND[:PROGRAM] [KEY=VALUE ...]`. Settings alone are those of a Ringkeeper that is named
-    /// after them.
+    /// Parses a value of `--variant`: `[NAME=]KIND[:PROGRAM] [KEY=VALUE ...]`. A value that begins with a setting
+    /// defines a Ringkeeper variant, with the settings as its name.
     pub fn from_flag(text: &str) -> Result<VariantFile> {
         let mut words = text.split_ascii_whitespace();
         let head = words.next().unwrap_or_default();
@@ -220,11 +232,11 @@ impl VariantFile {
     }
 }
 
-fn java() -> PathBuf {
+fn default_java() -> PathBuf {
     "java".into()
 }
 
-fn class_path() -> String {
+fn default_class_path() -> String {
     std::env::var(CLASS_PATH_VARIABLE).unwrap_or_else(|_| CLASS_PATH.into())
 }
 

@@ -2,13 +2,13 @@
 //! the session, so this follows every connect response.
 
 use super::{Failure, Result};
-use crate::security::Security;
+use crate::security::{AuthInfo, Security};
 use ringkeeper_protocol::error_code::ErrorCode;
 use ringkeeper_protocol::jute::{AuthPacket, Reader, ReplyHeader, Request, append_request};
 use ringkeeper_protocol::sasl::Initiator;
 use std::net::SocketAddr;
 
-/// Xids of operations begin at 1.
+/// Xid of SASL requests. It cannot collide with those of operations, which begin at 1.
 const SASL_XID: i32 = 0;
 /// The errors that are about the credentials. After any other, the next attempt may succeed.
 const CREDENTIAL_ERRORS: [i32; 3] =
@@ -23,6 +23,7 @@ pub struct Authentication {
     awaited: Awaited,
 }
 
+/// The frame that the server must send next.
 #[derive(Debug)]
 enum Awaited {
     ConnectResponse,
@@ -44,11 +45,11 @@ impl Authentication {
 
     /// Appends the first request for the next credential to `out`. Returns true if none is left.
     pub fn send_next(&mut self, out: &mut Vec<u8>) -> Result<bool> {
-        if let Some(login) = self.remaining.login.take() {
-            let mut initiator = login(&self.remaining.host(self.server));
-            send_token(&mut *initiator, &[], out).map_err(|why| self.login_failure(why))?;
+        if let Some(start_sasl) = self.remaining.login.take() {
+            let mut initiator = start_sasl(&self.remaining.host(self.server));
+            send_token(&mut *initiator, &[], out).map_err(|cause| self.sasl_failure(cause))?;
             self.awaited = Awaited::Token(initiator);
-        } else if let Some((scheme, credential)) = self.remaining.auth.take().as_deref() {
+        } else if let Some(AuthInfo { scheme, credential }) = self.remaining.auth.take().as_deref() {
             let packet = AuthPacket { kind: 0, scheme: Some(scheme.into()), auth: Some(credential.as_bytes()) };
             append_request(out, ReplyHeader::AUTH, &Request::Auth(packet));
             self.awaited = Awaited::AuthReply;
@@ -68,7 +69,7 @@ impl Authentication {
         match (&mut self.awaited, header.xid) {
             (Awaited::Token(initiator), SASL_XID) => {
                 let is_done =
-                    on_token(&mut **initiator, header.err, body, out).map_err(|why| self.login_failure(why))?;
+                    on_token(&mut **initiator, header.err, body, out).map_err(|cause| self.sasl_failure(cause))?;
                 if is_done { self.send_next(out) } else { Ok(false) }
             }
             (Awaited::AuthReply, ReplyHeader::AUTH) if header.err == 0 => self.send_next(out),
@@ -77,8 +78,8 @@ impl Authentication {
         }
     }
 
-    fn login_failure(&self, why: String) -> Failure {
-        Failure::Login { server: self.server.to_string(), why }
+    fn sasl_failure(&self, cause: String) -> Failure {
+        Failure::SaslFailed { server: self.server.to_string(), cause }
     }
 }
 

@@ -28,6 +28,7 @@ pub enum State {
     /// The connect request, or the authentication that follows it, awaits its response.
     Handshaking,
     Ready,
+    /// The request to close the session awaits its response.
     Closing,
     Closed,
 }
@@ -37,6 +38,7 @@ pub enum State {
 pub struct InFlight {
     /// Time for which the operation was scheduled. Latency counts from it, to avoid coordinated omission.
     pub intended: Nanos,
+    /// Time at which the request was appended to the output.
     pub sent: Nanos,
     /// Number by which the job recognises the operation.
     pub tag: u32,
@@ -72,6 +74,7 @@ pub enum ConnectionEvent<'a> {
 /// session.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Identity {
+    /// Session ID; 0 requests a new session.
     pub(super) session: i64,
     pub(super) passwd: Vec<u8>,
     /// Newest zxid that the client has seen: a server that is behind it must not serve the client.
@@ -101,6 +104,7 @@ impl ConnectOptions {
     }
 }
 
+/// A non-blocking connection to one server, with pipelined requests.
 #[derive(Debug)]
 pub struct Connection {
     pub stream: Stream,
@@ -114,6 +118,7 @@ pub struct Connection {
     authentication: Option<Box<Authentication>>,
     /// Session timeout: the requested one, then the granted one.
     timeout: Nanos,
+    /// Encoded requests that have not been written completely.
     out: Vec<u8>,
     /// Bytes of `out` that have been written to the stream.
     written: usize,
@@ -124,10 +129,12 @@ pub struct Connection {
     /// Bytes of a truncated reply that have yet to arrive.
     to_discard: usize,
     next_xid: i32,
+    /// Xid that the next reply must have.
     awaited_xid: i32,
-    last_sent: Nanos,
-    last_received: Nanos,
-    ping_sent: Option<Nanos>,
+    last_sent_at: Nanos,
+    last_received_at: Nanos,
+    /// `None` unless a ping awaits its reply.
+    ping_sent_at: Option<Nanos>,
 }
 
 impl Connection {
@@ -161,9 +168,9 @@ impl Connection {
             to_discard: 0,
             next_xid: 1,
             awaited_xid: 1,
-            last_sent: now,
-            last_received: now,
-            ping_sent: None,
+            last_sent_at: now,
+            last_received_at: now,
+            ping_sent_at: None,
         })
     }
 
@@ -188,8 +195,8 @@ impl Connection {
         };
         append_connect_request(&mut self.out, &request);
         self.state = State::Handshaking;
-        self.last_sent = now;
-        self.last_received = now;
+        self.last_sent_at = now;
+        self.last_received_at = now;
         self.flush()
     }
 
@@ -219,7 +226,7 @@ impl Connection {
     /// Records a request that was appended to the output.
     pub fn mark_sent(&mut self, op: InFlight) {
         self.next_xid = xid_after(self.next_xid);
-        self.last_sent = op.sent;
+        self.last_sent_at = op.sent;
         self.in_flight.push_back(op);
     }
 
@@ -287,7 +294,7 @@ impl Connection {
         now: Nanos,
         mut handle: impl FnMut(&mut Connection, ConnectionEvent<'_>) -> Result<()>,
     ) -> Result<()> {
-        self.last_received = now;
+        self.last_received_at = now;
         let (discarded, bytes) = bytes.split_at(self.to_discard.min(bytes.len()));
         self.to_discard -= discarded.len();
         if self.to_discard > 0 {
@@ -350,7 +357,7 @@ impl Connection {
             .map_err(|_| self.protocol_violation(format!("reply of {} bytes", payload.len())))?;
         if header.xid == ReplyHeader::PING && header.err != AUTHENTICATION_REQUIRED {
             let sent = self
-                .ping_sent
+                .ping_sent_at
                 .take()
                 .ok_or_else(|| self.protocol_violation("reply to a ping that was not sent".into()))?;
             return Ok(ConnectionEvent::Pong { sent });
@@ -365,7 +372,7 @@ impl Connection {
         }
         if header.xid != self.awaited_xid {
             let server = self.server.to_string();
-            return Err(Failure::Skipped { server, got: header.xid, due: self.awaited_xid });
+            return Err(Failure::SkippedReply { server, received: header.xid, expected: self.awaited_xid });
         }
         self.identity.last_zxid = self.identity.last_zxid.max(header.zxid);
         if let Some(op) = self.in_flight.pop_front() {
@@ -440,7 +447,7 @@ impl Connection {
 
     /// Sends a ping if nothing was sent for a third of the session timeout, as client libraries do.
     fn keep_alive(&mut self, now: Nanos) -> io::Result<()> {
-        if self.ping_sent.is_some() || now.saturating_sub(self.last_sent) < self.timeout / 3 {
+        if self.ping_sent_at.is_some() || now.saturating_sub(self.last_sent_at) < self.timeout / 3 {
             return Ok(());
         }
         self.ping(now);
@@ -449,16 +456,16 @@ impl Connection {
 
     /// Appends a ping to the output, unless one is in flight.
     pub fn ping(&mut self, now: Nanos) {
-        if self.ping_sent.is_none() {
+        if self.ping_sent_at.is_none() {
             append_request(&mut self.out, ReplyHeader::PING, &Request::Ping);
-            self.ping_sent = Some(now);
-            self.last_sent = now;
+            self.ping_sent_at = Some(now);
+            self.last_sent_at = now;
         }
     }
 
     /// Returns a failure if nothing was received for two thirds of the session timeout.
     fn read_timeout(&self, now: Nanos) -> Option<Failure> {
-        let idle = now.saturating_sub(self.last_received);
+        let idle = now.saturating_sub(self.last_received_at);
         (idle > self.timeout / 3 * 2).then(|| Failure::Unresponsive {
             server: self.server.to_string(),
             in_flight: self.in_flight.len(),
@@ -470,6 +477,7 @@ impl Connection {
         self.identity.session
     }
 
+    /// Returns the session timeout; after the handshake, the negotiated one.
     pub fn timeout(&self) -> Nanos {
         self.timeout
     }
@@ -514,7 +522,7 @@ fn is_reset(cause: &io::Error) -> bool {
     matches!(cause.kind(), io::ErrorKind::BrokenPipe | io::ErrorKind::ConnectionReset)
 }
 
-/// Xids of operations are positive.
+/// Returns the next xid. It wraps around to 1, because the others are reserved for pings, events and authentication.
 fn xid_after(xid: i32) -> i32 {
     xid.checked_add(1).unwrap_or(1)
 }

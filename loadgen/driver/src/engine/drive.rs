@@ -8,7 +8,7 @@ use crate::recorder::{LoadEnd, Recorder};
 
 /// Overdue operations are still sent for this long after the end of the schedule, but for no longer than the load
 /// itself lasted.
-const MAX_OVERTIME: Nanos = 10 * SECOND;
+const MAX_CATCH_UP_TIME: Nanos = 10 * SECOND;
 /// Number of connections over which an open loop spreads a burst of due operations. Each one costs a system call, which
 /// delays the next operations and replies; a single one would take the whole burst.
 const CONNECTIONS_PER_BURST: u64 = 2;
@@ -17,51 +17,51 @@ const DRAIN_TIMEOUT: Nanos = SECOND;
 
 /// When a load ends.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Length {
+pub enum EndCondition {
     /// When the job has no more requests.
-    Job,
-    Until(Nanos),
-    /// After `count` operations that were scheduled for `from` or later. Earlier ones belong to the warm-up.
-    Operations {
-        count: u64,
-        from: Nanos,
-    },
+    JobDone,
+    /// At this time. Operations that were scheduled earlier may still be sent; see `MAX_CATCH_UP_TIME`.
+    Deadline(Nanos),
+    /// After `count` operations that were scheduled for `measured_from` or later. Earlier ones belong to the warm-up.
+    Operations { count: u64, measured_from: Nanos },
 }
 
-/// A load on the sessions of an engine.
+/// The parameters of [`Engine::drive`]: which requests to send, at what pace, and for how long.
 pub struct Drive<'j> {
     pub job: &'j mut dyn Job,
     /// Schedule of an open loop; `None` is a closed loop, where a reply starts the next operation.
     pub pacer: Option<Pacer>,
-    pub length: Length,
+    pub end_condition: EndCondition,
 }
 
 impl<'j> Drive<'j> {
     /// Sends all requests of a job, as fast as replies come.
     pub fn all(job: &'j mut dyn Job) -> Drive<'j> {
-        Drive { job, pacer: None, length: Length::Job }
+        Drive { job, pacer: None, end_condition: EndCondition::JobDone }
     }
 }
 
-/// Decides whether another operation may be sent.
-struct Gate {
+/// Appends the job's requests to connections until the end condition is met.
+struct RequestIssuer {
+    /// Maximum number of operations in flight per connection.
     depth: usize,
-    length: Length,
-    /// Operations that count towards [`Length::Operations`].
-    counted: u64,
+    end_condition: EndCondition,
+    /// Operations that count towards [`EndCondition::Operations`].
+    measured: u64,
     /// The job has no more requests, or the load was interrupted.
-    is_exhausted: bool,
+    is_stopped: bool,
+    /// All operations issued so far, including those of the warm-up.
     issued: u64,
 }
 
-impl Gate {
+impl RequestIssuer {
     /// Returns true if an operation meant for `intended` may be sent.
-    fn admits(&self, intended: Nanos) -> bool {
-        !self.is_exhausted
-            && match self.length {
-                Length::Job => true,
-                Length::Until(end) => intended < end,
-                Length::Operations { count, .. } => self.counted < count,
+    fn may_issue(&self, intended: Nanos) -> bool {
+        !self.is_stopped
+            && match self.end_condition {
+                EndCondition::JobDone => true,
+                EndCondition::Deadline(end) => intended < end,
+                EndCondition::Operations { count, .. } => self.measured < count,
             }
     }
 
@@ -79,23 +79,23 @@ impl Gate {
             Next::Request(kind, tag) => (kind, tag),
             Next::NotNow => return false,
             Next::NoMore => {
-                self.is_exhausted = true;
+                self.is_stopped = true;
                 return false;
             }
         };
         connection.mark_sent(InFlight { intended, sent, tag, kind });
         self.issued += 1;
-        if let Length::Operations { from, .. } = self.length
-            && intended >= from
+        if let EndCondition::Operations { measured_from, .. } = self.end_condition
+            && intended >= measured_from
         {
-            self.counted += 1;
+            self.measured += 1;
         }
         true
     }
 
     /// Closed loop: fills the pipeline of a connection.
-    fn fill(&mut self, connection: &mut Connection, index: usize, now: Nanos, job: &mut dyn Job) {
-        while connection.in_flight.len() < self.depth && self.admits(now) {
+    fn fill_pipeline(&mut self, connection: &mut Connection, index: usize, now: Nanos, job: &mut dyn Job) {
+        while connection.in_flight.len() < self.depth && self.may_issue(now) {
             if !self.issue(connection, index, now, now, job) {
                 break;
             }
@@ -107,20 +107,28 @@ impl Engine {
     /// Puts a load on the sessions. Returns when it is over and all replies have arrived. Recorded intervals are
     /// complete only after [`Recorder::finish`], whatever the outcome.
     pub fn drive(&mut self, drive: Drive<'_>, mut recorder: Option<&mut Recorder>) -> Result<LoadEnd> {
-        let Drive { job, pacer, length } = drive;
-        let gate = Gate { depth: self.depth, length, counted: 0, is_exhausted: false, issued: 0 };
-        let before = self.pool.observations;
+        let Drive { job, pacer, end_condition } = drive;
+        let issuer = RequestIssuer { depth: self.depth, end_condition, measured: 0, is_stopped: false, issued: 0 };
+        let initial = self.pool.observations;
         // The load begins at its scheduled time: a thread that starts late still gets the full length.
         let started_at = pacer.as_ref().map_or_else(|| self.pool.now(), Pacer::next);
-        let limit = InFlightLimit { from: recorder.as_deref().map_or(0, Recorder::window_start), ..Default::default() };
+        let backpressure =
+            Backpressure { measured_from: recorder.as_deref().map_or(0, Recorder::window_start), ..Default::default() };
         let is_closed_loop = pacer.is_none();
-        let mut load =
-            Load { gate, pacer, next_connection: 0, interrupted_at: None, dirty: Vec::new(), started_at, limit };
+        let mut load = RunningLoad {
+            issuer,
+            pacer,
+            next_connection: 0,
+            interrupted_at: None,
+            unflushed: Vec::new(),
+            started_at,
+            backpressure,
+        };
         if is_closed_loop {
             for index in 0..self.pool.clients.len() {
                 let now = self.pool.now();
-                if let Some(connection) = self.pool.clients[index].ready() {
-                    load.gate.fill(connection, index, now, job);
+                if let Some(connection) = self.pool.clients[index].ready_connection() {
+                    load.issuer.fill_pipeline(connection, index, now, job);
                 }
                 self.pool.flush(index)?;
             }
@@ -132,19 +140,21 @@ impl Engine {
             }
             load.check_interrupt(&self.stop, now);
             load.issue_due(self, job)?;
-            let Counters { settled, lost, reconnected, .. } = self.pool.observations;
-            let in_flight = load.gate.issued - (settled - before.settled);
-            load.limit.is_reached = in_flight >= (self.depth * self.pool.clients.len()) as u64;
+            let Counters { finished, lost, reconnected, .. } = self.pool.observations;
+            let in_flight = load.issuer.issued - (finished - initial.finished);
+            load.backpressure.is_saturated = in_flight >= (self.depth * self.pool.clients.len()) as u64;
             if let Some(ended) = load.outcome(now, in_flight) {
-                let (lost, reconnected) = (lost - before.lost, reconnected - before.reconnected);
+                let lost = lost - initial.lost;
+                let reconnected = reconnected - initial.reconnected;
                 return Ok(LoadEnd { unanswered: ended.unanswered + lost, reconnected, ..ended });
             }
-            self.pool.wait(now, load.next_wakeup(self.next_check, now, recorder.as_deref()))?;
+            self.pool.wait(now, load.next_wakeup(self.next_check_at, now, recorder.as_deref()))?;
             self.pool.process_events(|index, _, connection, event, now, counters| match event {
                 Some(event) => handle_event(event, now, counters, job, recorder.as_deref_mut()),
+                // All replies of one read have been handled, so a closed loop can send their successors.
                 None => {
                     if is_closed_loop && connection.state == State::Ready {
-                        load.gate.fill(connection, index, now, job);
+                        load.issuer.fill_pipeline(connection, index, now, job);
                     }
                     Ok(())
                 }
@@ -164,7 +174,7 @@ fn handle_event(
 ) -> CheckResult {
     match &event {
         ConnectionEvent::Reply { op, err, body, .. } => {
-            counters.settled += 1;
+            counters.finished += 1;
             job.check_reply(op.kind, op.tag, *err, body)?;
         }
         ConnectionEvent::Event { .. } => job.check_event()?,
@@ -182,34 +192,36 @@ fn handle_event(
 }
 
 /// State of a running load.
-struct Load {
-    gate: Gate,
+struct RunningLoad {
+    issuer: RequestIssuer,
     pacer: Option<Pacer>,
     /// Connection that takes the next arrival.
     next_connection: usize,
     interrupted_at: Option<Nanos>,
     /// Connections with output to write, possibly with duplicates.
-    dirty: Vec<usize>,
+    unflushed: Vec<usize>,
     started_at: Nanos,
-    limit: InFlightLimit,
+    backpressure: Backpressure,
 }
 
 /// Counts the operations of an open loop that had to wait because every pipeline was full.
 #[derive(Default)]
-struct InFlightLimit {
+struct Backpressure {
     /// Operations that were due earlier belong to the warm-up.
-    from: Nanos,
-    is_reached: bool,
-    /// Last time at which the limit was reached.
-    reached_until: Nanos,
+    measured_from: Nanos,
+    /// Every connection's pipeline is full.
+    is_saturated: bool,
+    /// Last time at which every pipeline was full. An operation that was due earlier has been held back.
+    last_saturated_at: Nanos,
+    /// See [`LoadEnd::held_back`].
     held_back: u64,
 }
 
-impl Load {
+impl RunningLoad {
     fn check_interrupt(&mut self, stop: &Stop, now: Nanos) {
         if stop.is_set() && self.interrupted_at.is_none() {
             self.interrupted_at = Some(now);
-            self.gate.is_exhausted = true;
+            self.issuer.is_stopped = true;
         }
     }
 
@@ -217,62 +229,79 @@ impl Load {
     /// split into equal groups for [`CONNECTIONS_PER_BURST`] connections.
     fn issue_due(&mut self, engine: &mut Engine, job: &mut dyn Job) -> Result<()> {
         let now = engine.pool.now();
-        let is_too_late = self.is_past_overtime(now);
+        let is_catch_up_over = self.is_catch_up_over(now);
         let Some(pacer) = &mut self.pacer else { return Ok(()) };
-        if self.limit.is_reached {
-            self.limit.reached_until = now;
+        if self.backpressure.is_saturated {
+            self.backpressure.last_saturated_at = now;
         }
-        let count = engine.pool.clients.len();
+        let connections = engine.pool.clients.len();
         let group_size = 1 + pacer.overdue_count(now) / CONNECTIONS_PER_BURST;
-        let (mut full, mut in_group) = (0, 0);
-        while full < count && !is_too_late && pacer.next() <= now && self.gate.admits(pacer.next()) {
+        // The loop ends when a whole round finds every connection full or disconnected.
+        let mut skipped_in_a_row = 0;
+        let mut in_group = 0;
+        while skipped_in_a_row < connections
+            && !is_catch_up_over
+            && pacer.next() <= now
+            && self.issuer.may_issue(pacer.next())
+        {
             let index = self.next_connection;
-            let available = engine.pool.clients[index].ready().filter(|ready| ready.in_flight.len() < self.gate.depth);
+            let available =
+                engine.pool.clients[index].ready_connection().filter(|ready| ready.in_flight.len() < self.issuer.depth);
             in_group += 1;
             if available.is_none() || in_group == group_size {
-                self.next_connection = (index + 1) % count;
+                self.next_connection = (index + 1) % connections;
                 in_group = 0;
             }
             let Some(connection) = available else {
-                full += 1;
+                skipped_in_a_row += 1;
                 continue;
             };
-            full = 0;
-            self.limit.held_back += u64::from((self.limit.from..self.limit.reached_until).contains(&pacer.next()));
-            self.gate.issue(connection, index, pacer.take(), now, job);
-            if self.dirty.last() != Some(&index) {
-                self.dirty.push(index);
+            skipped_in_a_row = 0;
+            self.backpressure.held_back += u64::from(
+                (self.backpressure.measured_from..self.backpressure.last_saturated_at).contains(&pacer.next()),
+            );
+            self.issuer.issue(connection, index, pacer.take(), now, job);
+            if self.unflushed.last() != Some(&index) {
+                self.unflushed.push(index);
             }
         }
-        self.dirty.drain(..).try_for_each(|index| engine.pool.flush(index))
+        self.unflushed.drain(..).try_for_each(|index| engine.pool.flush(index))
     }
 
     /// Returns how the load ended; `None` while it is running or draining.
     fn outcome(&self, now: Nanos, in_flight: u64) -> Option<LoadEnd> {
         let interrupted = self.interrupted_at.is_some();
         let drain_timed_out = self.interrupted_at.is_some_and(|at| now > at + DRAIN_TIMEOUT);
-        let reached = match self.gate.length {
-            Length::Job => false,
-            Length::Until(end) => now >= end,
-            Length::Operations { count, .. } => self.gate.counted >= count,
+        let is_end_reached = match self.issuer.end_condition {
+            EndCondition::JobDone => false,
+            EndCondition::Deadline(end) => now >= end,
+            EndCondition::Operations { count, .. } => self.issuer.measured >= count,
         };
-        if !(interrupted || reached || self.gate.is_exhausted) || (in_flight > 0 && !drain_timed_out) {
+        if !(interrupted || is_end_reached || self.issuer.is_stopped) || (in_flight > 0 && !drain_timed_out) {
             return None;
         }
-        let unsent = self.unsent(now);
-        if unsent > 0 && !interrupted && !self.is_past_overtime(now) {
+        let unsent = self.count_unsent(now);
+        if unsent > 0 && !interrupted && !self.is_catch_up_over(now) {
             return None;
         }
-        Some(LoadEnd { held_back: self.limit.held_back, unsent, unanswered: in_flight, interrupted, reconnected: 0 })
+        Some(LoadEnd {
+            held_back: self.backpressure.held_back,
+            unsent,
+            unanswered: in_flight,
+            interrupted,
+            reconnected: 0,
+        })
     }
 
-    fn is_past_overtime(&self, now: Nanos) -> bool {
-        matches!(self.gate.length, Length::Until(end) if now > end + MAX_OVERTIME.min(end.saturating_sub(self.started_at)))
+    /// Returns true if overdue operations are no longer sent; see [`MAX_CATCH_UP_TIME`].
+    fn is_catch_up_over(&self, now: Nanos) -> bool {
+        let EndCondition::Deadline(end) = self.issuer.end_condition else { return false };
+        now > end + MAX_CATCH_UP_TIME.min(end.saturating_sub(self.started_at))
     }
 
     /// Returns the number of operations that are due and were not sent.
-    fn unsent(&self, now: Nanos) -> u64 {
-        let (Some(pacer), Length::Until(end)) = (&self.pacer, self.gate.length) else { return 0 };
+    fn count_unsent(&self, now: Nanos) -> u64 {
+        let (Some(pacer), EndCondition::Deadline(end)) = (&self.pacer, self.issuer.end_condition) else { return 0 };
         let mut pacer = pacer.clone();
         let mut overdue = 0;
         while pacer.next() < end.min(now) {
@@ -282,17 +311,18 @@ impl Load {
         overdue
     }
 
-    /// Returns the time at which something is due.
-    fn next_wakeup(&self, next_check: Nanos, now: Nanos, recorder: Option<&Recorder>) -> Nanos {
-        let mut wakeup = recorder.map_or(Nanos::MAX, Recorder::interval_end).min(next_check.max(now + 1));
-        if let Length::Until(end) = self.gate.length
+    /// Returns the earliest of: the end of the recorded interval, the next liveness check, the end of the load, and the
+    /// next operation that can be sent.
+    fn next_wakeup(&self, next_check_at: Nanos, now: Nanos, recorder: Option<&Recorder>) -> Nanos {
+        let mut wakeup = recorder.map_or(Nanos::MAX, Recorder::interval_end).min(next_check_at.max(now + 1));
+        if let EndCondition::Deadline(end) = self.issuer.end_condition
             && end > now
         {
             wakeup = wakeup.min(end);
         }
         if let Some(pacer) = &self.pacer
-            && !self.limit.is_reached
-            && self.gate.admits(pacer.next())
+            && !self.backpressure.is_saturated
+            && self.issuer.may_issue(pacer.next())
         {
             wakeup = wakeup.min(pacer.next());
         }

@@ -1,6 +1,7 @@
 //! Reasons why a measurement cannot begin or continue, with hints for the user.
 
 use ringkeeper_net::HandshakeFailure;
+use ringkeeper_protocol::error_code::ErrorCode;
 use std::io;
 use thiserror::Error;
 
@@ -24,8 +25,8 @@ pub enum Failure {
          another scheme that it enforces (--auth, --tls-cert)"
     )]
     Unauthenticated { server: String },
-    #[error("SASL authentication at {server} failed: {why}; check --login FILE (RINGKEEPER_LOGIN)")]
-    Login { server: String, why: String },
+    #[error("SASL authentication at {server} failed: {cause}; check --login FILE (RINGKEEPER_LOGIN)")]
+    SaslFailed { server: String, cause: String },
     #[error(
         "{server} rejected --auth (RINGKEEPER_AUTH): it must be digest:user:password, or of another enabled scheme"
     )]
@@ -45,10 +46,12 @@ pub enum Failure {
     #[error("{server} violated the protocol: {what}")]
     Protocol { server: String, what: String },
     /// The server skipped a reply. Fault-tolerant sessions then reconnect, as client libraries do.
-    #[error("{server} violated the protocol: received a reply to xid {got}, expected xid {due}")]
-    Skipped { server: String, got: i32, due: i32 },
-    #[error("{what}: {server} returned {code}{}", reply_hint(.code))]
-    ErrorReply { server: String, what: String, code: String },
+    #[error("{server} violated the protocol: received a reply to xid {received}, expected xid {expected}")]
+    SkippedReply { server: String, received: i32, expected: i32 },
+    /// A request of the setup or the cleanup failed. `code_name` is `code` as it is displayed.
+    #[error("{request}: {server} returned {code_name}{}", reply_hint(*.code))]
+    ErrorReply { server: String, request: String, code: i32, code_name: String },
+    /// A remote load generator (`run --generator`) failed.
     #[error("load generator {command:?}: {error}")]
     Generator { command: String, error: String, in_flight: usize },
     /// loadgen stopped waiting for the replies.
@@ -68,12 +71,14 @@ impl Failure {
             Failure::Connect { .. } | Failure::NotAllConnected { .. } => "connect",
             Failure::ConnectTimeout { .. } => "connect timeout",
             Failure::Rejected { .. } => "turned away",
-            Failure::Unauthenticated { .. } | Failure::Login { .. } | Failure::AuthRejected { .. } => "authentication",
+            Failure::Unauthenticated { .. } | Failure::SaslFailed { .. } | Failure::AuthRejected { .. } => {
+                "authentication"
+            }
             Failure::SessionExpired { .. } => "session expired",
             Failure::Lost { .. } => "connection lost",
             Failure::Unresponsive { .. } => "silent",
             Failure::Protocol { .. } => "protocol",
-            Failure::Skipped { .. } => "answer left out",
+            Failure::SkippedReply { .. } => "answer left out",
             Failure::ErrorReply { .. } => "refused",
             Failure::Generator { .. } => "load generator",
             Failure::Abandoned => "given up",
@@ -93,8 +98,8 @@ impl Failure {
     }
 }
 
-fn reply_hint(code: &str) -> &'static str {
-    if code.starts_with("NoAuth") {
+fn reply_hint(code: i32) -> &'static str {
+    if code == ErrorCode::NoAuth as i32 {
         "; pass --login or --auth for a user whom the ACL allows, or another --prefix"
     } else {
         ""

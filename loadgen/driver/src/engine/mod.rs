@@ -19,7 +19,7 @@ mod timer;
 pub use crate::op_kind::OpKind;
 pub use clock::{Clock, Nanos, SECOND, millis, nanos};
 pub use connection::{ConnectOptions, Connection, ConnectionEvent, Identity, InFlight, State};
-pub use drive::{Drive, Length};
+pub use drive::{Drive, EndCondition};
 pub use failure::Failure;
 pub use pacer::{Arrival, Pacer};
 pub use timer::Timer;
@@ -72,6 +72,7 @@ pub trait Job {
     }
 }
 
+/// Settings of an [`Engine`].
 #[derive(Clone, Debug)]
 pub struct Options {
     /// Operations in flight per connection, at most.
@@ -80,7 +81,7 @@ pub struct Options {
     pub connect_options: ConnectOptions,
 }
 
-/// Flag that ends a load early.
+/// Flag that ends a load early. It publishes no other data, so relaxed ordering is enough.
 #[derive(Clone, Debug, Default)]
 pub struct Stop(pub Arc<AtomicBool>);
 
@@ -100,17 +101,18 @@ pub struct Engine {
     /// Operations in flight per connection, at most.
     depth: usize,
     stop: Stop,
-    next_check: Nanos,
+    /// Time of the next batch of liveness checks.
+    next_check_at: Nanos,
     /// Session at which the next check begins.
-    check_from: usize,
+    next_check_index: usize,
 }
 
 /// Counts of an engine's sessions and operations since it was made.
 #[derive(Clone, Copy, Debug, Default)]
 struct Counters {
-    /// Operations that are no longer in flight: answered, or lost with their connection.
-    settled: u64,
-    /// Settled operations that were lost with their connection.
+    /// Operations that are no longer in flight: their reply arrived, or their connection was lost.
+    finished: u64,
+    /// Finished operations that were lost with their connection.
     lost: u64,
     /// Connections that sessions lost.
     disconnected: u64,
@@ -139,7 +141,7 @@ impl SessionHandler for SessionTracker {
     fn on_lost(&mut self, connection: &Connection, _: &Failure, _: Nanos, counters: &mut Counters) {
         self.is_disconnected = true;
         counters.disconnected += 1;
-        counters.settled += connection.in_flight.len() as u64;
+        counters.finished += connection.in_flight.len() as u64;
         counters.lost += connection.in_flight.len() as u64;
     }
 }
@@ -158,7 +160,7 @@ impl Engine {
         let mut pool = SessionPool::new(options.connect_options, [], Counters::default(), clock)?;
         pool.max_handshakes = MAX_HANDSHAKES;
         pool.reconnects = false;
-        let mut engine = Engine { pool, depth: options.depth, stop, next_check: 0, check_from: 0 };
+        let mut engine = Engine { pool, depth: options.depth, stop, next_check_at: 0, next_check_index: 0 };
         while engine.pool.established < servers.len() && !engine.stop.is_set() {
             let before = engine.pool.established;
             for server in servers.iter().take(before + MAX_HANDSHAKES).skip(engine.pool.clients.len()) {
@@ -193,16 +195,17 @@ impl Engine {
         if self.pool.observations.disconnected > self.pool.observations.reconnected {
             self.pool.connect_due(now)?;
         }
-        if now < self.next_check {
+        if now < self.next_check_at {
             return Ok(());
         }
         let count = self.pool.clients.len();
         let batches = (count / MIN_CHECK_BATCH).clamp(1, MAX_CHECK_BATCHES);
-        self.next_check = now + CHECK_INTERVAL.min(self.pool.connect_options.session_timeout / 8) / batches as Nanos;
+        // With a short session timeout, checks must be more frequent: a ping is due after a third of it.
+        self.next_check_at = now + CHECK_INTERVAL.min(self.pool.connect_options.session_timeout / 8) / batches as Nanos;
         let all_read = self.pool.has_all_events();
-        let from = if self.check_from < count { self.check_from } else { 0 };
-        self.check_from = (from + count.div_ceil(batches)).min(count);
-        (from..self.check_from).try_for_each(|index| self.pool.check_liveness(index, now, all_read))
+        let from = if self.next_check_index < count { self.next_check_index } else { 0 };
+        self.next_check_index = (from + count.div_ceil(batches)).min(count);
+        (from..self.next_check_index).try_for_each(|index| self.pool.check_liveness(index, now, all_read))
     }
 
     /// Closes all sessions. It waits up to two seconds for the responses.

@@ -19,13 +19,13 @@ pub enum Arrival {
 pub struct Pacer {
     arrival: Arrival,
     /// Mean time between this thread's arrivals, in nanoseconds.
-    gap: f64,
+    mean_gap_ns: f64,
     origin: Nanos,
     /// Time from the origin to the next arrival.
-    offset: f64,
+    offset_ns: f64,
     issued: u64,
     /// Offset of this thread's first arrival in a fixed schedule.
-    phase: f64,
+    phase_ns: f64,
     random: Random,
 }
 
@@ -33,39 +33,39 @@ impl Pacer {
     /// Makes the schedule of thread `thread` of `threads`, which together make `rate` operations per second from
     /// `origin` on. Fixed schedules of several threads interleave.
     pub fn new(arrival: Arrival, rate: f64, thread: usize, threads: usize, origin: Nanos, random: Random) -> Pacer {
-        let gap = SECOND as f64 * threads as f64 / rate;
-        let phase = gap * thread as f64 / threads as f64;
-        let mut pacer = Pacer { arrival, gap, origin, offset: phase, issued: 0, phase, random };
+        let mean_gap_ns = SECOND as f64 * threads as f64 / rate;
+        let phase_ns = mean_gap_ns * thread as f64 / threads as f64;
+        let mut pacer = Pacer { arrival, mean_gap_ns, origin, offset_ns: phase_ns, issued: 0, phase_ns, random };
         if arrival == Arrival::Poisson {
-            pacer.offset = pacer.exponential();
+            pacer.offset_ns = pacer.draw_exponential_gap();
         }
         pacer
     }
 
     /// Returns the intended time of the next operation, without removing it from the schedule.
     pub fn next(&self) -> Nanos {
-        self.origin + self.offset as Nanos
+        self.origin + self.offset_ns as Nanos
     }
 
     /// Estimates the number of operations that are due at `now`.
     pub fn overdue_count(&self, now: Nanos) -> u64 {
-        (now.saturating_sub(self.next()) as f64 / self.gap) as u64
+        (now.saturating_sub(self.next()) as f64 / self.mean_gap_ns) as u64
     }
 
     /// Removes the next operation from the schedule and returns its intended time.
     pub fn take(&mut self) -> Nanos {
         let intended = self.next();
         self.issued += 1;
-        self.offset = match self.arrival {
+        self.offset_ns = match self.arrival {
             // Multiplied, not summed: the rate must not drift.
-            Arrival::Fixed => self.phase + self.gap * self.issued as f64,
-            Arrival::Poisson => self.offset + self.exponential(),
+            Arrival::Fixed => self.phase_ns + self.mean_gap_ns * self.issued as f64,
+            Arrival::Poisson => self.offset_ns + self.draw_exponential_gap(),
         };
         intended
     }
 
-    fn exponential(&mut self) -> f64 {
-        -(1.0 - self.random.unit()).ln() * self.gap
+    fn draw_exponential_gap(&mut self) -> f64 {
+        -(1.0 - self.random.unit()).ln() * self.mean_gap_ns
     }
 }
 

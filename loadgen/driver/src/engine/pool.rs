@@ -15,6 +15,9 @@ use std::time::Duration;
 
 /// Longest sleep, and so the longest delay of an interrupt.
 const MAX_SLEEP: Duration = Duration::from_millis(50);
+/// Longest time between two checks of a condition that a caller waits for.
+const CONDITION_POLL_INTERVAL: Nanos = SECOND / 100;
+/// All other tokens are indices of sessions.
 const TIMER: Token = Token(usize::MAX);
 const MAX_EVENTS: usize = 1024;
 const READ_BUFFER_BYTES: usize = 256 << 10;
@@ -27,12 +30,13 @@ pub struct SessionPool<T: SessionHandler> {
     poll: Poll,
     events: Events,
     timer: Timer,
-    scratch: Vec<u8>,
+    read_buffer: Vec<u8>,
     clock: Clock,
     /// Sessions that have been established at least once.
     pub(super) established: usize,
     pub connect_options: ConnectOptions,
     pub clients: Vec<ReconnectingSession<T>>,
+    /// What the handlers of all sessions have recorded.
     pub observations: T::Observations,
     /// Maximum number of concurrent handshakes.
     pub max_handshakes: usize,
@@ -51,13 +55,14 @@ impl<T: SessionHandler> SessionPool<T> {
         let local = |what| move |cause| Failure::Local { what, cause };
         let poll = Poll::new().map_err(local("epoll"))?;
         let timer = Timer::new(poll.registry(), TIMER).map_err(local("timer"))?;
-        let (events, scratch) = (Events::with_capacity(MAX_EVENTS), vec![0; READ_BUFFER_BYTES]);
+        let events = Events::with_capacity(MAX_EVENTS);
+        let read_buffer = vec![0; READ_BUFFER_BYTES];
         let clients = clients.into_iter().collect();
         Ok(SessionPool {
             poll,
             events,
             timer,
-            scratch,
+            read_buffer,
             clock,
             established: 0,
             connect_options,
@@ -88,8 +93,8 @@ impl<T: SessionHandler> SessionPool<T> {
             }
             self.check_liveness(index, now, true)?;
         }
-        let next_attempt = self.connect_due(now)?;
-        self.wait(self.now(), until.min(next_attempt))?;
+        let next_attempt_at = self.connect_due(now)?;
+        self.wait(self.now(), until.min(next_attempt_at))?;
         self.process_events(|_, handler, _, incoming, now, observations| {
             incoming.map_or(Ok(()), |incoming| handler.on_received(incoming, now, observations))
         })
@@ -105,12 +110,12 @@ impl<T: SessionHandler> SessionPool<T> {
             if client.connection.is_some() || connecting >= self.max_handshakes {
                 continue;
             }
-            if client.reconnector.next_attempt() <= now {
+            if client.reconnector.next_attempt_at() <= now {
                 connecting += 1;
                 self.connect(index, now)?;
             }
             if let ReconnectingSession { connection: None, reconnector, .. } = &self.clients[index] {
-                next = next.min(reconnector.next_attempt());
+                next = next.min(reconnector.next_attempt_at());
             }
         }
         Ok(next)
@@ -127,7 +132,7 @@ impl<T: SessionHandler> SessionPool<T> {
 
     /// Writes the requests of a session.
     pub(super) fn flush(&mut self, index: usize) -> Result<()> {
-        let Some(connection) = self.clients[index].ready() else { return Ok(()) };
+        let Some(connection) = self.clients[index].ready_connection() else { return Ok(()) };
         let sent = connection.flush().map_err(|cause| connection.disconnect_failure(Some(cause)));
         sent.or_else(|failure| self.drop_connection(index, failure))
     }
@@ -166,11 +171,12 @@ impl<T: SessionHandler> SessionPool<T> {
         // Events are taken out of `self` meanwhile, because a failure changes the pool.
         let events = std::mem::replace(&mut self.events, Events::with_capacity(0));
         let result = events.iter().filter(|event| event.token() != TIMER).try_for_each(|event| {
-            let (index, is_read_closed) = (event.token().0, event.is_read_closed());
+            let Token(index) = event.token();
+            let is_read_closed = event.is_read_closed();
             let ReconnectingSession { handler, connection, reconnector, .. } = &mut self.clients[index];
             let Some(connection) = connection else { return Ok(()) };
             let handled =
-                connection.handle_io(&mut self.scratch, self.clock, is_read_closed, |connection, incoming, now| {
+                connection.handle_io(&mut self.read_buffer, self.clock, is_read_closed, |connection, incoming, now| {
                     match incoming {
                         Some(ConnectionEvent::Session) => {
                             self.established += usize::from(reconnector.on_connected());
@@ -222,6 +228,7 @@ impl<T: SessionHandler> SessionPool<T> {
         let client = &mut self.clients[index];
         client.reconnector.on_failure(failure, &self.connect_options, &mut client.random, now)?;
         client.last_error = message;
+        // The first failure of an outage is the loss of the connection, not a failed attempt.
         client.failed_attempts += u64::from(client.reconnector.failures() > 1);
         Ok(())
     }
@@ -239,7 +246,7 @@ impl<T: SessionHandler> SessionPool<T> {
             if now > deadline || stop.is_set() {
                 return Ok(false);
             }
-            self.run_once(now + SECOND / 100)?;
+            self.run_once(now + CONDITION_POLL_INTERVAL)?;
         }
         Ok(true)
     }
@@ -256,17 +263,21 @@ impl<T: SessionHandler> SessionPool<T> {
         let deadline = self.now() + timeout;
         let all = self.clients.len();
         let mut reported = 0;
-        while let Some(worst) = self.clients.iter().filter(|c| !c.is_connected()).max_by_key(|c| c.attempts()) {
+        while let Some(most_failed) = self.clients.iter().filter(|c| !c.is_connected()).max_by_key(|c| c.attempts()) {
             let open = self.clients.iter().filter(|client| client.is_connected()).count();
             if stop.is_set() {
                 return Err(Failure::Interrupted);
-            } else if worst.attempts() >= attempts || self.now() > deadline {
-                let cause = if worst.last_error.is_empty() { "no reply within the timeout" } else { &worst.last_error };
+            } else if most_failed.attempts() >= attempts || self.now() > deadline {
+                let cause = if most_failed.last_error.is_empty() {
+                    "no reply within the timeout"
+                } else {
+                    &most_failed.last_error
+                };
                 return Err(Failure::NotAllConnected { open, all, cause: cause.into() });
             }
             progress(open.saturating_sub(reported));
             reported = reported.max(open);
-            self.run_once(self.now() + SECOND / 100)?;
+            self.run_once(self.now() + CONDITION_POLL_INTERVAL)?;
         }
         Ok(())
     }
@@ -280,7 +291,7 @@ impl<T: SessionHandler> SessionPool<T> {
         }
         let deadline = self.now() + timeout;
         let mut closed = Ok(());
-        while !self.all(|client| !client.is_closing()) && self.now() < deadline {
+        while self.clients.iter().any(ReconnectingSession::is_closing) && self.now() < deadline {
             closed = closed.and(self.run_once(deadline));
         }
         closed

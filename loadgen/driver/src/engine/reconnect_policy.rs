@@ -49,10 +49,10 @@ impl ReconnectPolicy {
             | Failure::SessionExpired { .. }
             | Failure::Lost { .. }
             | Failure::Unresponsive { .. } => true,
-            Failure::Skipped { .. } => self.retries_skipped_reply,
+            Failure::SkippedReply { .. } => self.retries_skipped_reply,
             Failure::Protocol { .. }
             | Failure::Unauthenticated { .. }
-            | Failure::Login { .. }
+            | Failure::SaslFailed { .. }
             | Failure::AuthRejected { .. }
             | Failure::NotAllConnected { .. }
             | Failure::ErrorReply { .. }
@@ -75,10 +75,13 @@ pub struct Reconnector {
     pinned_to: Option<usize>,
     /// Order in which the servers are tried during this outage.
     rotation: Vec<usize>,
+    /// The session has been established at least once.
     was_connected: bool,
+    /// Failures during this outage; 0 while connected.
     failures: usize,
-    first_failure: Nanos,
-    next_attempt: Nanos,
+    first_failure_at: Nanos,
+    /// 0 means at once, and `Nanos::MAX` never.
+    next_attempt_at: Nanos,
 }
 
 impl Reconnector {
@@ -92,8 +95,8 @@ impl Reconnector {
             rotation: Vec::new(),
             was_connected: false,
             failures: 0,
-            first_failure: 0,
-            next_attempt: 0,
+            first_failure_at: 0,
+            next_attempt_at: 0,
         }
     }
 
@@ -108,8 +111,8 @@ impl Reconnector {
     }
 
     /// Returns the time from which the next attempt is due; `Nanos::MAX` after [`Reconnector::stop`].
-    pub fn next_attempt(&self) -> Nanos {
-        self.next_attempt
+    pub fn next_attempt_at(&self) -> Nanos {
+        self.next_attempt_at
     }
 
     /// Sets the session that the next connection resumes.
@@ -126,12 +129,12 @@ impl Reconnector {
     pub fn restart_at(&mut self, server: usize) {
         self.server = server;
         self.failures = 0;
-        self.next_attempt = 0;
+        self.next_attempt_at = 0;
     }
 
     /// Cancels all further attempts.
     pub fn stop(&mut self) {
-        self.next_attempt = Nanos::MAX;
+        self.next_attempt_at = Nanos::MAX;
     }
 
     /// Starts the next attempt. The connection's events come with `token`.
@@ -163,10 +166,10 @@ impl Reconnector {
             return Err(failure);
         }
         if self.failures == 0 {
-            self.first_failure = now;
+            self.first_failure_at = now;
             self.rotation = rotation(self.server, options.servers.len(), random);
         }
-        if self.policy.has_deadline && now - self.first_failure > options.session_timeout + options.connect_timeout {
+        if self.policy.has_deadline && now - self.first_failure_at > options.session_timeout + options.connect_timeout {
             self.stop();
             return Err(failure);
         }
@@ -176,7 +179,7 @@ impl Reconnector {
         }
         let has_untried_server = self.pinned_to.is_none() && self.failures < self.rotation.len();
         self.server = self.pinned_to.unwrap_or(self.rotation[self.failures % self.rotation.len()]);
-        self.next_attempt = if has_untried_server { now } else { now + BACKOFF };
+        self.next_attempt_at = if has_untried_server { now } else { now + BACKOFF };
         self.failures += 1;
         Ok(())
     }
@@ -221,7 +224,7 @@ mod tests {
 
     fn fail(session: &mut Reconnector, failure: Failure, now: Nanos) -> Result<(usize, Nanos)> {
         session.on_failure(failure, &options(2), &mut Random::new(1), now)?;
-        Ok((session.server(), session.next_attempt()))
+        Ok((session.server(), session.next_attempt_at()))
     }
 
     /// Returns the server and the time of the attempts after `count` failures at `now`, with two servers.
@@ -275,7 +278,7 @@ mod tests {
             fail(&mut session, lost(), 1_000).unwrap();
             fail(&mut session, lost(), 1_110).unwrap();
             assert_eq!(fail(&mut session, lost(), 1_111).is_err(), stops, "{policy:?}");
-            assert_eq!(session.next_attempt() == Nanos::MAX, stops, "{policy:?}");
+            assert_eq!(session.next_attempt_at() == Nanos::MAX, stops, "{policy:?}");
         }
     }
 
@@ -303,7 +306,10 @@ mod tests {
         for (policy, survives_skipped_reply) in [(BENCHMARK, false), (FAULT_TOLERANT, true)] {
             let retries = |failure| fail(&mut connected(policy), failure, 0).is_ok();
             assert!(!retries(Failure::Protocol { server: String::new(), what: String::new() }), "{policy:?}");
-            assert_eq!(retries(Failure::Skipped { server: String::new(), got: 2, due: 1 }), survives_skipped_reply);
+            assert_eq!(
+                retries(Failure::SkippedReply { server: String::new(), received: 2, expected: 1 }),
+                survives_skipped_reply
+            );
         }
     }
 }

@@ -9,19 +9,20 @@ pub trait SessionHandler {
     /// Record that all sessions of a pool share.
     type Observations;
 
-    fn send_requests(&mut self, _: &mut Connection, _: Nanos, _: &mut Self::Observations) {}
+    /// Appends the requests that are due. The pool calls this in every pass while the session is connected.
+    fn send_requests(&mut self, _: &mut Connection, _now: Nanos, _: &mut Self::Observations) {}
 
     /// Handles the beginning of a session, or its continuation on a new connection.
-    fn on_established(&mut self, _: &Connection, _: Nanos, _: &mut Self::Observations) {}
+    fn on_established(&mut self, _: &Connection, _now: Nanos, _: &mut Self::Observations) {}
 
     /// Handles a reply, an event, or the end of a session.
-    fn on_received(&mut self, _: ConnectionEvent<'_>, _: Nanos, _: &mut Self::Observations) -> CheckResult;
+    fn on_received(&mut self, _: ConnectionEvent<'_>, _now: Nanos, _: &mut Self::Observations) -> CheckResult;
 
     /// Handles the loss of a connection with a session. Operations in flight have an unknown outcome.
-    fn on_lost(&mut self, _: &Connection, _: &Failure, _: Nanos, _: &mut Self::Observations) {}
+    fn on_lost(&mut self, _: &Connection, _: &Failure, _now: Nanos, _: &mut Self::Observations) {}
 
     /// Handles the expiry of the session. The next one is new.
-    fn on_expired(&mut self, _: Nanos, _: &mut Self::Observations) {}
+    fn on_expired(&mut self, _now: Nanos, _: &mut Self::Observations) {}
 }
 
 /// A session with its current connection, if any. Servers are indices into
@@ -37,6 +38,7 @@ pub struct ReconnectingSession<T> {
     /// session.
     pub failed_attempts: u64,
     pub(super) random: Random,
+    /// Message of the latest failure; empty if there was none.
     pub(super) last_error: String,
 }
 
@@ -49,7 +51,8 @@ impl<T: SessionHandler> ReconnectingSession<T> {
     }
 
     pub(super) fn with_policy(policy: ReconnectPolicy, handler: T, home: usize, random: Random) -> Self {
-        let (reconnector, last_error) = (Reconnector::new(policy, home), String::new());
+        let reconnector = Reconnector::new(policy, home);
+        let last_error = String::new();
         ReconnectingSession { handler, home, connection: None, reconnector, failed_attempts: 0, random, last_error }
     }
 
@@ -82,7 +85,8 @@ impl<T: SessionHandler> ReconnectingSession<T> {
 
     /// Returns true if the session was closed, or lost its connection while it was being closed.
     pub fn is_closed(&self) -> bool {
-        self.is_in_state(&[State::Closed]) || self.connection.is_none() && self.reconnector.next_attempt() == Nanos::MAX
+        self.is_in_state(&[State::Closed])
+            || self.connection.is_none() && self.reconnector.next_attempt_at() == Nanos::MAX
     }
 
     /// Returns the number of operations that await a response.
@@ -110,7 +114,7 @@ impl<T: SessionHandler> ReconnectingSession<T> {
     }
 
     /// Returns the connection, if it can take requests.
-    pub(super) fn ready(&mut self) -> Option<&mut Connection> {
+    pub(super) fn ready_connection(&mut self) -> Option<&mut Connection> {
         self.connection.as_mut().filter(|connection| connection.state == State::Ready)
     }
 
@@ -124,8 +128,8 @@ impl<T: SessionHandler> ReconnectingSession<T> {
 
     /// Asks the server to close the session. Returns false if the request could not be sent.
     pub fn close_session(&mut self) -> bool {
-        // Without a connection the session ends when it expires.
-        self.ready().is_some_and(|connection| connection.close_session().is_ok())
+        // The cause does not matter: a session that cannot be closed expires.
+        self.ready_connection().is_some_and(|connection| connection.close_session().is_ok())
     }
 
     /// Starts a new session, after the former one was closed.

@@ -14,7 +14,7 @@ pub struct Stream {
 impl Stream {
     pub fn new(socket: TcpStream, tls: Option<ClientConnection>) -> Stream {
         let tls = tls.map(|mut tls| {
-            // Output waits in the connection's own buffer anyway.
+            // With a limit, a short write would look like a full socket, and no writable event would follow it.
             tls.set_buffer_limit(None);
             Box::new(tls)
         });
@@ -36,7 +36,8 @@ impl Stream {
             match tls.write_tls(&mut self.socket) {
                 Err(e) if e.kind() == io::ErrorKind::Interrupted => {}
                 Err(e) if e.kind() == io::ErrorKind::WouldBlock => return Ok(()),
-                sent => drop(sent?),
+                Err(e) => return Err(e),
+                Ok(_) => {}
             }
         }
         Ok(())
@@ -61,6 +62,7 @@ impl Stream {
             match tls.read_tls(&mut self.socket) {
                 Ok(_) => {}
                 Err(e) if e.kind() == io::ErrorKind::Interrupted => continue,
+                // This is usually `WouldBlock`. In any case the caller must get the data that was already decrypted.
                 Err(_) if filled > 0 => return Ok(filled),
                 Err(e) => return Err(e),
             }

@@ -11,8 +11,8 @@ use std::os::fd::{AsRawFd, OwnedFd};
 #[derive(Debug)]
 pub struct Timer {
     fd: OwnedFd,
-    /// Time for which it is set, to avoid setting it again.
-    armed: Nanos,
+    /// Time for which it was last set, to save a system call; 0 if it never was.
+    deadline: Nanos,
 }
 
 impl Timer {
@@ -20,12 +20,12 @@ impl Timer {
     pub fn new(registry: &Registry, token: Token) -> io::Result<Timer> {
         let fd = time::timerfd_create(TimerfdClockId::Monotonic, TimerfdFlags::CLOEXEC | TimerfdFlags::NONBLOCK)?;
         registry.register(&mut SourceFd(&fd.as_raw_fd()), token, Interest::READABLE)?;
-        Ok(Timer { fd, armed: 0 })
+        Ok(Timer { fd, deadline: 0 })
     }
 
     /// Sets the timer to fire once at `when`. Replaces an earlier setting.
     pub fn set(&mut self, now: Nanos, when: Nanos) -> io::Result<()> {
-        if self.armed == when && when > now {
+        if self.deadline == when && when > now {
             return Ok(());
         }
         // A zero would disarm the timer.
@@ -33,7 +33,7 @@ impl Timer {
         let it_value = Timespec { tv_sec: (delay / SECOND) as i64, tv_nsec: (delay % SECOND) as i64 };
         let once = Itimerspec { it_interval: Timespec { tv_sec: 0, tv_nsec: 0 }, it_value };
         time::timerfd_settime(&self.fd, TimerfdTimerFlags::empty(), &once)?;
-        self.armed = when;
+        self.deadline = when;
         Ok(())
     }
 }

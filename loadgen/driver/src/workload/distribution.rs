@@ -4,6 +4,9 @@ use crate::random::Random;
 use std::fmt;
 use std::str::FromStr;
 
+/// The exponent that the YCSB benchmark uses.
+const DEFAULT_ZIPF_EXPONENT: f64 = 0.99;
+
 /// Distribution of operations over the keys: uniform; Zipfian, where the key of rank r has the weight 1 / r^exponent;
 /// or a hot set, where a share of the keys gets a share of the operations (both 0 to 1).
 #[derive(Clone, Copy, PartialEq, Debug, Default)]
@@ -34,7 +37,9 @@ impl FromStr for Distribution {
         let mut parts = text.split(':').map(str::trim);
         let distribution = match (parts.next(), parts.next(), parts.next(), parts.next()) {
             (Some("uniform"), None, ..) => Distribution::Uniform,
-            (Some("zipfian"), exponent, None, _) => Distribution::Zipfian(exponent.map_or(Ok(0.99), parse_exponent)?),
+            (Some("zipfian"), exponent, None, _) => {
+                Distribution::Zipfian(exponent.map_or(Ok(DEFAULT_ZIPF_EXPONENT), parse_exponent)?)
+            }
             (Some("hot"), Some(keys), Some(operations), None) => {
                 Distribution::Hot { keys: parse_percentage(keys)?, operations: parse_percentage(operations)? }
             }

@@ -14,7 +14,7 @@ const MAX_MULTI_SETS: usize = 1_000;
 pub struct Mix {
     /// Kinds with their weights, which may have any sum.
     weights: Vec<(OpKind, f64)>,
-    /// Number of sets in a multi.
+    /// Number of sets in a multi; 0 if the mix has none.
     multi_len: usize,
 }
 
@@ -49,18 +49,18 @@ impl Mix {
 
     /// Returns the cumulative weights, scaled to `u32::MAX`. A random `u32` selects the first kind whose bound it does
     /// not exceed.
-    pub fn thresholds(&self) -> Vec<(u32, OpKind)> {
+    pub fn cumulative_weights(&self) -> Vec<(u32, OpKind)> {
         let total: f64 = self.weights.iter().map(|(_, weight)| weight).sum();
         let mut sum = 0.0;
-        let mut thresholds: Vec<(u32, OpKind)> = Vec::new();
+        let mut cumulative_weights: Vec<(u32, OpKind)> = Vec::new();
         for (kind, weight) in &self.weights {
             sum += weight;
-            thresholds.push(((sum / total * f64::from(u32::MAX)) as u32, *kind));
+            cumulative_weights.push(((sum / total * f64::from(u32::MAX)) as u32, *kind));
         }
-        if let Some((last, _)) = thresholds.last_mut() {
+        if let Some((last, _)) = cumulative_weights.last_mut() {
             *last = u32::MAX;
         }
-        thresholds
+        cumulative_weights
     }
 
     fn from_weights<'t>(parts: impl Iterator<Item = (&'t str, f64)>) -> Result<Mix, String> {

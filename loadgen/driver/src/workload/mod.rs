@@ -21,12 +21,15 @@ const EPHEMERAL: i32 = 1;
 /// Draws operations for one thread's connections.
 #[derive(Debug)]
 pub struct Workload {
-    thresholds: Vec<(u32, OpKind)>,
+    /// See [`Mix::cumulative_weights`].
+    cumulative_weights: Vec<(u32, OpKind)>,
     keys: KeySpace,
     key_chooser: KeyChooser,
     values: Values,
     random: Random,
+    /// Indexed by connection.
     connections: Vec<Nodes>,
+    /// Path of the current request. It is reused to avoid allocations.
     path: String,
     /// Paths of a multi.
     paths: Vec<String>,
@@ -59,7 +62,7 @@ impl Workload {
         connections: Vec<Nodes>,
     ) -> Workload {
         Workload {
-            thresholds: mix.thresholds(),
+            cumulative_weights: mix.cumulative_weights(),
             key_chooser: KeyChooser::new(distribution, keys.keys()),
             keys,
             values: Values::new(sizes, &mut random),
@@ -74,7 +77,7 @@ impl Workload {
     /// delete becomes a create if there is nothing to delete.
     fn draw(&mut self, conn: usize) -> OpKind {
         let drawn = (self.random.bits() >> 32) as u32;
-        let found = self.thresholds.iter().find(|(bound, _)| drawn <= *bound);
+        let found = self.cumulative_weights.iter().find(|(bound, _)| drawn <= *bound);
         let kind = found.expect("the last bound is the highest number").1;
         let nodes = &mut self.connections[conn];
         match kind {
@@ -104,6 +107,7 @@ impl Job for Workload {
     fn next(&mut self, conn: usize, out: &mut Vec<u8>, xid: i32) -> Next {
         let kind = self.draw(conn);
         let path = Cow::Borrowed(self.path.as_str());
+        // These are declared here because the request borrows them.
         let (sets, check_and_set): (Vec<MultiOp<'_>>, [MultiOp<'_>; 2]);
         let request = match kind {
             OpKind::Set => Request::SetData(set(&self.path, self.values.draw(&mut self.random))),

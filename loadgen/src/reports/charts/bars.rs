@@ -8,9 +8,11 @@ use itertools::Itertools;
 
 const ROW_HEIGHT: f64 = 19.0;
 const MARGIN: f64 = 8.0;
+/// A range extends the axis to at most this multiple of its median: one stalled run would otherwise shrink all bars.
+const MAX_RANGE_TO_MEDIAN: f64 = 1.25;
 /// Width of the ratio to the baseline and its verdict.
 const VERDICT_WIDTH: f64 = 118.0;
-/// Maximum number of loads in the overview; each has its own bars further down.
+/// Maximum number of loads in the overview; the sections below it have bars for all.
 const MAX_OVERVIEW_LOADS: usize = 6;
 
 /// Draws each headline metric of a section, in two columns; `None` if there is nothing to compare.
@@ -25,7 +27,7 @@ pub fn headlines(section: &Section, name: String) -> Option<Chart> {
         for (metric, left) in row.iter().zip([MARGIN, NARROW_WIDTH + MARGIN]) {
             svg.bottom = top;
             let bars = Bars::new(metric, &[section], left, false);
-            bars.caption(&mut svg, "", &label_with_direction(metric));
+            bars.draw_caption(&mut svg, "", &label_with_direction(metric));
             bars.draw(&mut svg, section);
         }
     }
@@ -58,14 +60,14 @@ pub fn overview(sections: &[Section], with_verdicts: bool) -> Option<Chart> {
         let bars = Bars::new(metric, &disks, MARGIN, with_verdicts);
         let heading = format!("{load}: {}", label_with_direction(metric));
         if text_width(&heading) > NARROW_WIDTH {
-            bars.caption(&mut svg, "strong", load);
-            bars.caption(&mut svg, "strong", &label_with_direction(metric));
+            bars.draw_caption(&mut svg, "strong", load);
+            bars.draw_caption(&mut svg, "strong", &label_with_direction(metric));
         } else {
-            bars.caption(&mut svg, "strong", &heading);
+            bars.draw_caption(&mut svg, "strong", &heading);
         }
         for section in disks {
             if let Some(disk) = section.measurements().find_map(|measurement| measurement.disk.as_ref()) {
-                bars.caption(&mut svg, "soft", disk);
+                bars.draw_caption(&mut svg, "soft", disk);
             }
             bars.draw(&mut svg, section);
             descriptions.push(format!("{}, {}", section.title, describe(metric, section)));
@@ -82,7 +84,9 @@ fn label_with_direction(metric: &Metric) -> String {
 struct Bars<'m> {
     metric: &'m Metric,
     axis: Axis,
+    /// X coordinate at which the bars begin.
     left: f64,
+    /// Length of the axis in pixels.
     length: f64,
     with_verdicts: bool,
 }
@@ -90,13 +94,12 @@ struct Bars<'m> {
 impl<'m> Bars<'m> {
     fn new(metric: &'m Metric, sections: &[&Section], left: f64, with_verdicts: bool) -> Bars<'m> {
         let spreads = sections.iter().flat_map(|section| &section.systems).filter_map(|system| system.spread(metric));
-        // Clip the range of a run that stalled: it would shrink all bars.
-        let values = spreads.map(|spread| spread.max.min(1.25 * spread.median));
+        let values = spreads.map(|spread| spread.max.min(MAX_RANGE_TO_MEDIAN * spread.median));
         let length = NARROW_WIDTH - 2.0 * MARGIN - if with_verdicts { VERDICT_WIDTH } else { 0.0 };
         Bars { metric, axis: Axis::spanning("", metric.unit, values.chain([0.0])), left, length, with_verdicts }
     }
 
-    fn caption(&self, svg: &mut ChartBuilder, class: &str, text: &str) {
+    fn draw_caption(&self, svg: &mut ChartBuilder, class: &str, text: &str) {
         svg.canvas.text(class, (self.left, svg.bottom + 12.0), Anchor::Start, &ellipsize(text, NARROW_WIDTH));
         svg.bottom += 17.0;
     }
@@ -130,6 +133,7 @@ impl<'m> Bars<'m> {
             if self.with_verdicts
                 && let Some(ratio) = ratio
             {
+                // The outcome depends only on the metric and the ratio, not on the values.
                 let outcome = Finding { metric: self.metric, values: [0.0; 2], ratio: Some(ratio) }.outcome();
                 let class = if matches!(outcome, Outcome::Better | Outcome::Worse) { "strong" } else { "soft" };
                 let text = format!("{}×, {}", format_ratio(ratio.estimate), outcome.name());

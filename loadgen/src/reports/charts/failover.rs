@@ -23,7 +23,9 @@ fn sorted_gaps(system: &System, clients: &str) -> Vec<f64> {
 fn gaps_chart(section: &Section, clients: &str, name: String) -> Option<Chart> {
     let lines = section.items_by_system(1, |system| sorted_gaps(system, clients));
     let all = || lines.iter().flat_map(|(_, lengths)| lengths.iter().copied());
-    all().next()?;
+    if lines.is_empty() {
+        return None;
+    }
     let mut svg = ChartBuilder::new(&format!("Write downtime seen by {clients}"), &section.title);
     svg.legend(lines.iter().map(|(system, gaps)| (system.style, format!("{} ({} samples)", system.label, gaps.len()))));
     let x = Axis::log("write downtime around the fault", Unit::NANOS, all());
@@ -61,9 +63,10 @@ const MAX_FAINT_ROUNDS: usize = 30;
 pub fn draw_rounds(section: &Section, name: String) -> Option<Chart> {
     let lines = section.items_by_system(1, |system| {
         let rounds = system.measurements.iter().flat_map(|measurement| &measurement.rounds);
-        rounds.sorted_by(|a, b| a.gap.total_cmp(&b.gap)).collect()
+        rounds.sorted_by(|a, b| a.downtime_ns.total_cmp(&b.downtime_ns)).collect()
     });
     let points = || lines.iter().flat_map(|(_, rounds)| rounds).flat_map(|round| round.writes.iter().copied());
+    // Without a single point there is nothing to draw.
     points().next()?;
     let mut svg = ChartBuilder::new("Acknowledged writes around the fault", &section.title);
     svg.legend(lines.iter().map(|(system, _)| (system.style, &system.label)));
@@ -85,7 +88,7 @@ pub fn draw_rounds(section: &Section, name: String) -> Option<Chart> {
         format!(
             "{}: write downtime of {} in the median round.",
             system.label,
-            Unit::NANOS.show(lower_median(rounds).gap)
+            Unit::NANOS.show(lower_median(rounds).downtime_ns)
         )
     });
     Some(svg.finish(name, sentences.join(" ")))
@@ -96,8 +99,8 @@ fn mark_events(canvas: &mut Canvas, panel: &Panel, lines: &[(&System, Vec<&Round
     let mut events = vec![(0.0, "fault")];
     if let [(_, rounds)] = lines {
         let median = *lower_median(rounds);
-        events.push((median.undone, "fault undone"));
-        events.extend(median.returned.map(|returned| (returned, "recovered")));
+        events.push((median.undone_at_ns, "fault undone"));
+        events.extend(median.recovered_at_ns.map(|recovered_at_ns| (recovered_at_ns, "recovered")));
     }
     panel.mark_events(canvas, &events);
 }

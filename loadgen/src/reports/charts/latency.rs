@@ -13,6 +13,7 @@ const MARKED_QUANTILES: [f64; 6] = [0.5, 0.9, 0.99, 0.999, 0.9999, 0.99999];
 
 /// A line of a chart: the curve of one repetition.
 struct Line<'s> {
+    /// Index of the colour and dash pattern.
     series: usize,
     label: String,
     is_highlighted: bool,
@@ -64,6 +65,7 @@ fn lines_by_system<'s>(section: &'s Section, kind: &str) -> Vec<Line<'s>> {
             }));
         }
     }
+    // Highlighted lines are drawn last, on top of the others.
     lines.sort_by_key(|line| line.is_highlighted);
     lines
 }
@@ -94,7 +96,8 @@ fn curves_chart(lines: &[Line<'_>], title: &str, section: &Section, name: String
     Some(svg.finish(name, lines.iter().filter(|line| line.is_highlighted).map(describe_curve).join(" ")))
 }
 
-/// Returns the number of values of a curve. If it is not known, it is estimated from the last quantile.
+/// Returns the number of values of a curve. If it is not known, ten values are assumed above the highest quantile below
+/// 1, which places the maximum one step further on the axis.
 fn sample_count(curve: &Curve) -> u64 {
     let tail = curve.points.iter().rev().map(|(q, _)| 1.0 - q).find(|tail| *tail > 0.0).unwrap_or(0.1);
     curve.count.unwrap_or((1.0 / tail).round() as u64 * 10)

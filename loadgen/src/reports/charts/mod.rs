@@ -9,6 +9,11 @@ mod timeline;
 use crate::reports::draw::Chart;
 use crate::reports::sections::Section;
 
+// Titles and commands come from documents. These limits keep the file names of charts short.
+const MAX_TITLE_WORDS: usize = 6;
+const MAX_WORD_CHARS: usize = 16;
+const MAX_COMMAND_CHARS: usize = 20;
+
 /// Returns all charts for which a section has the data.
 pub fn of_section(section: &Section, number: usize) -> Vec<Chart> {
     let named = |suffix: &str| name(number, section, suffix);
@@ -25,10 +30,10 @@ pub fn of_section(section: &Section, number: usize) -> Vec<Chart> {
 fn name(number: usize, section: &Section, suffix: &str) -> String {
     let plain: String =
         section.title.chars().map(|c| if c.is_ascii_alphanumeric() { c.to_ascii_lowercase() } else { '-' }).collect();
-    let words: Vec<&str> = plain.split('-').filter(|word| !word.is_empty()).take(6).collect();
-    let command: String = section.command.chars().filter(char::is_ascii_alphanumeric).take(20).collect();
+    let words: Vec<&str> = plain.split('-').filter(|word| !word.is_empty()).take(MAX_TITLE_WORDS).collect();
+    let command: String = section.command.chars().filter(char::is_ascii_alphanumeric).take(MAX_COMMAND_CHARS).collect();
     let mut parts = vec![format!("{number:02}"), command];
-    parts.extend(words.iter().map(|word| word.chars().take(16).collect()));
+    parts.extend(words.iter().map(|word| word.chars().take(MAX_WORD_CHARS).collect()));
     parts.push(suffix.to_owned());
     parts.join("-")
 }

@@ -20,9 +20,10 @@ const LOG_AXIS_RATIO: f64 = 20.0;
 /// positive numbers.
 type Levels = BTreeMap<u64, Vec<LoadPoint>>;
 
-type Latency = fn(&LoadPoint) -> f64;
+type LatencyGetter = fn(&LoadPoint) -> f64;
 
-struct Curves<'s> {
+/// The curves of all systems under one workload: the contents of one chart.
+struct CurveFamily<'s> {
     position: &'s CurvePosition,
     lines: Vec<Line<'s>>,
 }
@@ -36,12 +37,13 @@ struct Line<'s> {
 
 /// Returns a chart for each family of measurements with enough levels of load.
 pub fn charts(sections: &[Section]) -> Vec<Chart> {
-    let mut families: Vec<Curves<'_>> = Vec::new();
+    let mut families: Vec<CurveFamily<'_>> = Vec::new();
     for system in sections.iter().flat_map(|section| &section.systems) {
         for measurement in &system.measurements {
             let Some(position) = &measurement.position else { continue };
-            let index =
-                find_or_push(&mut families, Curves { position, lines: Vec::new() }, |known| &known.position.family);
+            let index = find_or_push(&mut families, CurveFamily { position, lines: Vec::new() }, |known| {
+                &known.position.family
+            });
             let lines = &mut families[index].lines;
             let line = Line { style: system.style, label: &system.label, levels: Levels::new() };
             let index = find_or_push(lines, line, |line| &line.style);
@@ -55,7 +57,7 @@ pub fn charts(sections: &[Section]) -> Vec<Chart> {
     drawn.enumerate().map(|(index, curves)| curves.draw(format!("00-throughput-latency-{}", index + 1))).collect()
 }
 
-impl Curves<'_> {
+impl CurveFamily<'_> {
     fn has_enough_levels(&self) -> bool {
         let is_open_loop = |levels: &Levels| levels.values().flatten().any(|point| point.offered.is_some());
         let min_levels = |levels: &Levels| if is_open_loop(levels) { MIN_RATE_LEVELS } else { MIN_CONCURRENCY_LEVELS };
@@ -75,7 +77,7 @@ impl Curves<'_> {
         let x_title = format!("achieved operations per second{overload}");
         let axis = if is_wide { Axis::log } else { Axis::from_zero };
         let x = axis(&x_title, Unit::Rate, rates());
-        let percentiles: [(&str, Latency); 2] = [("p50", |point| point.p50), ("p99", |point| point.p99)];
+        let percentiles: [(&str, LatencyGetter); 2] = [("p50", |point| point.p50), ("p99", |point| point.p99)];
         for (percentile, latency) in percentiles {
             let y = Axis::log(&format!("{percentile} latency"), Unit::NANOS, points().map(latency));
             let panel = svg.panel(170.0, x.clone(), y);

@@ -16,7 +16,9 @@ pub fn draw_timeline(section: &Section, name: String) -> Option<Chart> {
         system.median_repetition().map_or(Vec::new(), |median| median.timeline.clone())
     });
     let intervals = || timelines.iter().flat_map(|(_, timeline)| timeline);
-    intervals().next()?;
+    if timelines.is_empty() {
+        return None;
+    }
     let mut svg = ChartBuilder::new("Throughput and latency over time", &section.title);
     svg.legend(timelines.iter().map(|(system, _)| (system.style, &system.label)));
     let time = Axis::spanning("time since the load began", Unit::NANOS, intervals().map(Point::end_ns).chain([0.0]));
@@ -62,6 +64,7 @@ fn describe_timeline(system: &System, timeline: &[Point]) -> String {
     let rates = timeline.iter().filter(|interval| !interval.is_warmup()).map(|interval| interval.rate);
     let (low, high) = rates.fold((f64::MAX, 0.0_f64), |(low, high), rate| (low.min(rate), high.max(rate)));
     let errors: u64 = timeline.iter().map(|interval| interval.errors).fold(0, u64::saturating_add);
+    // If the timeline has only the warm-up, `low` is still `f64::MAX`.
     let (low, high) = (Unit::Rate.show(if low <= high { low } else { high }), Unit::Rate.show(high));
     format!("{}: between {low} and {high}, {errors} errors.", system.label)
 }

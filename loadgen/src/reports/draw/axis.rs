@@ -28,8 +28,19 @@ pub struct Tick {
 
 /// Largest ratio between the ends of a logarithmic axis.
 const MAX_LOG_RANGE: f64 = 1e12;
+/// The range of a linear axis is divided into at most this many steps.
+const MAX_LINEAR_STEPS: f64 = 6.0;
+/// Bounds the ticks even if a step is too small to change a huge value.
+const MAX_LINEAR_TICKS: i32 = 20;
+/// A shorter logarithmic axis has seven ticks per decade.
+const MAX_DECADES_FOR_FINE_TICKS: f64 = 1.3;
+/// A longer logarithmic axis has labels only at powers of ten.
+const MAX_DECADES_FOR_MINOR_LABELS: f64 = 3.5;
+/// A longer logarithmic axis has ticks only at powers of ten.
+const MAX_DECADES_FOR_MINOR_TICKS: f64 = 5.0;
 
 impl Axis {
+    /// Makes a linear axis from zero to a round number that covers the values.
     pub fn from_zero(title: &str, unit: Unit, values: impl IntoIterator<Item = f64>) -> Axis {
         let high = values.into_iter().filter(|v| v.is_finite()).fold(0.0, f64::max);
         Axis::linear(title, unit, 0.0, if high > 0.0 { high } else { 1.0 }, true)
@@ -47,7 +58,7 @@ impl Axis {
     fn linear(title: &str, unit: Unit, low: f64, high: f64, round: bool) -> Axis {
         // Bounded, so that the difference of two values is finite.
         let (low, high) = (low.clamp(-1e300, 1e300), high.clamp(-1e300, 1e300));
-        let step = round_above((high - low) / 6.0);
+        let step = round_above((high - low) / MAX_LINEAR_STEPS);
         let high = if round { (high / step).ceil() * step } else { high };
         Axis { title: title.to_owned(), unit, scale: Scale::Linear { low, high, step } }
     }
@@ -84,7 +95,7 @@ impl Axis {
         match self.scale {
             Scale::Linear { low, high, step } => self.linear_ticks(low, high, step),
             Scale::Log { low, high } => self.log_ticks(low, high),
-            Scale::Nines { nines } => self.nine_ticks(nines),
+            Scale::Nines { nines } => self.quantile_ticks(nines),
         }
     }
 
@@ -94,7 +105,9 @@ impl Axis {
 
     fn linear_ticks(&self, low: f64, high: f64, step: f64) -> Vec<Tick> {
         let first = (low / step).ceil();
-        let ticks = (0..20).map(|n| (first + f64::from(n)) * step).take_while(|value| *value <= high + step * 1e-9);
+        let ticks = (0..MAX_LINEAR_TICKS)
+            .map(|n| (first + f64::from(n)) * step)
+            .take_while(|value| *value <= high + step * 1e-9);
         ticks.map(|value| self.tick(value, true)).collect()
     }
 
@@ -103,21 +116,22 @@ impl Axis {
         let (first, last) = (low.log10().floor() as i32, high.log10().ceil() as i32);
         let decades = (high / low).log10();
         let decade_step = ((last - first) / 8).max(1);
-        let digits: &[f64] = if decades < 1.3 { &[1.0, 1.5, 2.0, 3.0, 4.0, 5.0, 7.0] } else { &[1.0, 2.0, 5.0] };
+        let digits: &[f64] =
+            if decades < MAX_DECADES_FOR_FINE_TICKS { &[1.0, 1.5, 2.0, 3.0, 4.0, 5.0, 7.0] } else { &[1.0, 2.0, 5.0] };
         let mut ticks = Vec::new();
         for exponent in (first..=last).filter(|exponent| (exponent - first) % decade_step == 0) {
             for &digit in digits {
                 let value = digit * 10_f64.powi(exponent);
                 let is_in_range = (low * 0.999..=high * 1.001).contains(&value);
-                if is_in_range && (digit == 1.0 || decades <= 5.0) {
-                    ticks.push(self.tick(value, digit == 1.0 || decades <= 3.5));
+                if is_in_range && (digit == 1.0 || decades <= MAX_DECADES_FOR_MINOR_TICKS) {
+                    ticks.push(self.tick(value, digit == 1.0 || decades <= MAX_DECADES_FOR_MINOR_LABELS));
                 }
             }
         }
         ticks
     }
 
-    fn nine_ticks(&self, nines: f64) -> Vec<Tick> {
+    fn quantile_ticks(&self, nines: f64) -> Vec<Tick> {
         let percent = |n: i32| match n {
             0 => "0 %".to_owned(),
             1 => "90 %".to_owned(),

@@ -25,7 +25,8 @@ pub fn escape(text: &str) -> String {
     escaped
 }
 
-/// An SVG drawing. Coordinates are in pixels, y downwards.
+/// An SVG drawing. Coordinates are in pixels, y downwards. A `tip` is the text of a tooltip, or empty for none. The
+/// results of `writeln!` are ignored, because writing to a string cannot fail.
 #[derive(Clone, Debug, Default)]
 pub struct Canvas(String);
 
@@ -103,7 +104,8 @@ pub fn ellipsize(text: &str, width: f64) -> String {
     if text.chars().count() <= max_chars {
         return text.to_owned();
     }
-    let (front, back) = ((max_chars - 1) - (max_chars - 1) / 2, (max_chars - 1) / 2);
+    let back = (max_chars - 1) / 2;
+    let front = max_chars - 1 - back;
     let end = text.chars().count() - back;
     text.chars().take(front).chain(['…']).chain(text.chars().skip(end)).collect()
 }

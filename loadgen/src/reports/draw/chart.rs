@@ -1,4 +1,4 @@
-//! Lays out a chart: its title, its legend, and panels with axes.
+//! Lays out a chart: its title, its legend, and panels with axes. All lengths are in pixels.
 
 use super::axis::Axis;
 use super::canvas::{Anchor, Canvas, ellipsize, escape, text_width};
@@ -9,6 +9,19 @@ pub const WIDTH: f64 = 760.0;
 pub const NARROW_WIDTH: f64 = WIDTH / 2.0;
 const HEADER_HEIGHT: f64 = 48.0;
 const LEGEND_ROW_HEIGHT: f64 = 18.0;
+const LEGEND_LINE_WIDTH: f64 = 30.0;
+const MARGIN: f64 = 8.0;
+/// Space to the left of a panel, for the labels of the y axis.
+const PANEL_LEFT: f64 = 66.0;
+const PANEL_RIGHT_MARGIN: f64 = 24.0;
+/// Space above a panel, for the title of the y axis.
+const Y_TITLE_HEIGHT: f64 = 20.0;
+/// Space below a panel, for the labels and the title of the x axis.
+const X_AXIS_HEIGHT: f64 = 42.0;
+/// Compensates for the title's font of 14 pixels: text widths are estimated for 12.
+const TITLE_WIDTH_SHARE: f64 = 0.86;
+/// Magnification of a chart in a separate file.
+const STANDALONE_SCALE: f64 = 1.2;
 
 #[derive(Clone, Debug)]
 pub struct Chart {
@@ -31,11 +44,15 @@ impl Chart {
         self.svg("", "")
     }
 
+    /// Returns the contents of an SVG file, with the CSS rules embedded.
     pub fn standalone(&self) -> String {
         let dark = format!("@media(prefers-color-scheme:dark){{svg{DARK_THEME}}}");
         let style = format!("<style>svg{LIGHT_THEME}{dark}{CHART_CSS}{}</style>\n", series_css());
-        // Without a width, a page would stretch a narrow chart to its own.
-        self.svg(&format!(" xmlns=\"http://www.w3.org/2000/svg\" width=\"{:.0}\"", self.width * 1.2), &style)
+        // Without a width, a page would stretch a narrow chart to the full width.
+        self.svg(
+            &format!(" xmlns=\"http://www.w3.org/2000/svg\" width=\"{:.0}\"", self.width * STANDALONE_SCALE),
+            &style,
+        )
     }
 
     fn svg(&self, attributes: &str, style: &str) -> String {
@@ -71,7 +88,7 @@ impl ChartBuilder {
 
     pub fn with_width(width: f64, title: &str, subtitle: &str) -> ChartBuilder {
         let mut canvas = Canvas::default();
-        canvas.text("head", (8.0, 20.0), Anchor::Start, &ellipsize(title, width * 0.86));
+        canvas.text("head", (MARGIN, 20.0), Anchor::Start, &ellipsize(title, width * TITLE_WIDTH_SHARE));
         if subtitle.is_empty() {
             return ChartBuilder {
                 canvas,
@@ -81,7 +98,7 @@ impl ChartBuilder {
                 has_single_series: false,
             };
         }
-        canvas.text("soft", (8.0, 37.0), Anchor::Start, &ellipsize(subtitle, width - 16.0));
+        canvas.text("soft", (MARGIN, 37.0), Anchor::Start, &ellipsize(subtitle, width - 2.0 * MARGIN));
         ChartBuilder {
             canvas,
             title: format!("{title}: {subtitle}"),
@@ -91,20 +108,20 @@ impl ChartBuilder {
         }
     }
 
-    /// Draws the legend of colours, dashes and marks.
+    /// Draws the legend of colours, dashes and marks. An entry is the index of a series and its label.
     pub fn legend(&mut self, entries: impl ExactSizeIterator<Item = (usize, impl AsRef<str>)>) {
         self.has_single_series = entries.len() == 1;
-        let mut x = 8.0;
+        let mut x = MARGIN;
         for (series, text) in entries {
             let text = ellipsize(text.as_ref(), WIDTH - 60.0);
             let width = 38.0 + text_width(&text) + 14.0;
-            if x > 8.0 && x + width > WIDTH {
-                x = 8.0;
+            if x > MARGIN && x + width > WIDTH {
+                x = MARGIN;
                 self.bottom += LEGEND_ROW_HEIGHT;
             }
             let y = self.bottom + 8.0;
-            self.canvas.polyline(series, "main", &[(x, y), (x + 30.0, y)]);
-            self.canvas.marker(series, (x + 15.0, y), "");
+            self.canvas.polyline(series, "main", &[(x, y), (x + LEGEND_LINE_WIDTH, y)]);
+            self.canvas.marker(series, (x + LEGEND_LINE_WIDTH / 2.0, y), "");
             self.canvas.text("", (x + 36.0, y + 4.0), Anchor::Start, &text);
             x += width;
         }
@@ -113,15 +130,23 @@ impl ChartBuilder {
 
     /// Adds a panel of this height below the others, with its axes.
     pub fn panel(&mut self, height: f64, x: Axis, y: Axis) -> Panel {
-        let panel = Panel { left: 66.0, top: self.bottom + 20.0, width: WIDTH - 66.0 - 24.0, height, x, y };
+        let panel = Panel {
+            left: PANEL_LEFT,
+            top: self.bottom + Y_TITLE_HEIGHT,
+            width: WIDTH - PANEL_LEFT - PANEL_RIGHT_MARGIN,
+            height,
+            x,
+            y,
+        };
         panel.draw_axes(&mut self.canvas);
-        self.bottom = panel.top + height + 42.0;
+        self.bottom = panel.top + height + X_AXIS_HEIGHT;
         panel
     }
 
     /// Returns the chart. The description is for readers who cannot see it.
     pub fn finish(self, name: String, description: String) -> Chart {
         let drawn = self.canvas.into_svg();
+        // The CSS class `lone` turns the dashes off.
         let body = if self.has_single_series { drawn.replace(" main\"", " main lone\"") } else { drawn };
         Chart { name, title: self.title, description, width: self.width, height: self.bottom + 6.0, body }
     }
@@ -193,6 +218,6 @@ impl Panel {
         canvas.line("axis", (self.left, bottom), (right, bottom));
         canvas.line("axis", (self.left, self.top), (self.left, bottom));
         canvas.text("soft", (self.left + self.width / 2.0, bottom + 34.0), Anchor::Middle, &self.x.title);
-        canvas.text("soft", (8.0, self.top - 11.0), Anchor::Start, &self.y.title);
+        canvas.text("soft", (MARGIN, self.top - 11.0), Anchor::Start, &self.y.title);
     }
 }

@@ -15,17 +15,19 @@ pub fn caveats(results: &[Value]) -> Vec<String> {
         ("/rows/*/setup_connections_lost", "connections lost during setup and warm-up"),
         ("/verification/lost", "ACKNOWLEDGED WRITES LOST"),
     ];
-    let counted = counters.into_iter().filter_map(|(paths, what)| {
+    let counter_remarks = counters.into_iter().filter_map(|(paths, what)| {
         let sum: f64 = results.iter().filter_map(|result| Metric::sum("", paths).of(result)).sum();
         (sum > 0.0).then(|| format!("{} {what}", Unit::Count.show(sum)))
     });
-    let warned = results.iter().filter_map(|result| result["warnings"].as_array()).filter(|all| !all.is_empty());
-    let with_warnings = warned.clone().count();
+    let warning_lists = results.iter().filter_map(|result| result["warnings"].as_array()).filter(|all| !all.is_empty());
+    let with_warnings = warning_lists.clone().count();
     let all = results.len();
     let how_often =
         if all > 1 { format!(" ({with_warnings} of {all} repetitions had warnings)") } else { String::new() };
-    let warnings = warned.take(1).flatten().filter_map(Value::as_str).map(|warning| format!("{warning}{how_often}"));
-    results.iter().flat_map(status_remarks).chain(counted).chain(warnings).collect()
+    // Repetitions tend to repeat their warnings, so only the first list is included.
+    let warnings =
+        warning_lists.take(1).flatten().filter_map(Value::as_str).map(|warning| format!("{warning}{how_often}"));
+    results.iter().flat_map(status_remarks).chain(counter_remarks).chain(warnings).collect()
 }
 
 /// Returns the status of a measurement that did not complete, and its failures.

@@ -51,8 +51,12 @@ pub fn from_comparison(result: &Value, conclusions: &mut Conclusions) -> Result<
     for cell in comparison.cells {
         let failures = cell.failures.iter().map(|failure| format!("failed: {failure}"));
         let mut remarks = caveats(&cell.repetitions).into_iter().chain(cell.warnings).chain(failures).collect();
-        // A cell without any result still has its failures to show.
-        for repetition in cell.repetitions.iter().map(Some).chain(cell.repetitions.is_empty().then_some(None)) {
+        let mut repetitions: Vec<Option<&Value>> = cell.repetitions.iter().map(Some).collect();
+        if repetitions.is_empty() {
+            // A cell without any result gets an empty measurement, which carries its failures.
+            repetitions.push(None);
+        }
+        for repetition in repetitions {
             let measured = match (repetition, cell.command.as_str()) {
                 (None, _) => Measurement::default(),
                 (Some(result), "failover") => from_failover(result)?,
@@ -65,6 +69,7 @@ pub fn from_comparison(result: &Value, conclusions: &mut Conclusions) -> Result<
             measurements.push(Measurement {
                 label: Some(cell.label.clone()),
                 workload: Some(cell.workload.clone()),
+                // The remarks cover the whole cell, so only its first measurement gets them.
                 remarks: std::mem::take(&mut remarks),
                 position: cell.curve.clone(),
                 primary_metric: cell.primary_metric.clone().or(measured.primary_metric),

@@ -56,9 +56,9 @@ impl Round {
             ((timeline.from_ms + index as f64 * timeline.step_ms) * NANOS_PER_MILLI, *n as f64 * 1e3 / timeline.step_ms)
         };
         Some(RoundTimeline {
-            gap: self.write_gap_ms * NANOS_PER_MILLI,
-            undone: timeline.undone_ms * NANOS_PER_MILLI,
-            returned: timeline.returned_ms.map(|ms| ms * NANOS_PER_MILLI),
+            downtime_ns: self.write_gap_ms * NANOS_PER_MILLI,
+            undone_at_ns: timeline.undone_ms * NANOS_PER_MILLI,
+            recovered_at_ns: timeline.returned_ms.map(|ms| ms * NANOS_PER_MILLI),
             writes: timeline.writes.iter().enumerate().map(point).collect(),
         })
     }

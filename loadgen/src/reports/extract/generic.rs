@@ -3,7 +3,7 @@
 //! A metric's name is its path in the document. Its unit follows from a suffix such as `_ms`.
 
 use super::load::points_of;
-use crate::reports::model::{Curve, Measurement, Series, series};
+use crate::reports::model::{Curve, Measurement, NANOS_PER_MICRO, Series, series};
 use crate::results::guarantees::with_display_names;
 use crate::results::metric::{Metric, Unit, of_command};
 use loadgen_driver::times::Percentiles;
@@ -23,6 +23,8 @@ pub fn from_any_result(result: &Value) -> Measurement {
     measurement
 }
 
+/// Adds all numbers and latency histograms in `value`, recursively. `path` has the keys that lead to it, separated by
+/// spaces.
 fn collect_metrics(measurement: &mut Measurement, path: &str, value: &Value) {
     if let Value::Array(items) = value {
         // Only lists of uniquely named items hold metrics. If names repeat, the list is a timeline or a log.
@@ -46,8 +48,9 @@ fn collect_metrics(measurement: &mut Measurement, path: &str, value: &Value) {
     };
     if let Ok(times) = Percentiles::deserialize(value) {
         let (name, _) = split_unit(path);
-        let points = points_of(times).into_iter().map(|(q, us)| (q, us * 1e3)).collect();
+        let points = points_of(times).into_iter().map(|(q, us)| (q, us * NANOS_PER_MICRO)).collect();
         measurement.curves.push(Curve { name: name.clone(), count: None, points });
+        // Wrapping the percentiles as a result of `run` reuses its latency metrics.
         for mut series in series(of_command("run"), &json!({"all": {"latency_us": times}})) {
             series.metric.label = format!("{name} {}", series.metric.label.trim_end_matches(" latency"));
             series.metric.key = series.metric.label.clone();

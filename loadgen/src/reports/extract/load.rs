@@ -8,13 +8,14 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
+/// The fields of [`Measured`](crate::results::measured::Measured) that a report needs.
 #[derive(Deserialize)]
-struct Load {
+struct LoadResult {
     rate: f64,
     offered_rate: Option<f64>,
-    all: Kind,
+    all: KindResult,
     #[serde(default)]
-    kinds: BTreeMap<String, Kind>,
+    kinds: BTreeMap<String, KindResult>,
     saturation: Option<Search>,
     #[serde(rename = "course", default)]
     timeline: Vec<Point>,
@@ -34,19 +35,20 @@ struct Step {
 
 /// Results of one kind of operation, or of all.
 #[derive(Deserialize)]
-struct Kind {
+struct KindResult {
     operations: u64,
     /// Missing in older documents.
     rate: Option<f64>,
     latency_us: Option<Percentiles>,
-    /// Missing in older documents.
+    /// Pairs of a quantile and its latency in microseconds. Missing in older documents.
     #[serde(default)]
     distribution: Vec<(f64, f64)>,
 }
 
 pub fn from_load(result: &Value) -> Result<Measurement, serde_json::Error> {
-    let load = Load::deserialize(result)?;
+    let load = LoadResult::deserialize(result)?;
     let mut curves: Vec<Curve> = load.kinds.iter().filter_map(|(name, kind)| kind.curve(name)).collect();
+    // With a single kind, the curve of all operations would be a duplicate.
     if curves.len() != 1 {
         curves.extend(load.all.curve("all"));
     }
@@ -67,7 +69,7 @@ pub fn from_load(result: &Value) -> Result<Measurement, serde_json::Error> {
     })
 }
 
-impl Load {
+impl LoadResult {
     fn points(&self) -> Vec<LoadPoint> {
         let of_step = |step: &Step| LoadPoint::new(Some(step.offered_rate), step.rate, step.latency_us);
         match &self.saturation {
@@ -77,7 +79,9 @@ impl Load {
     }
 }
 
-impl Kind {
+impl KindResult {
+    /// Returns the metrics of `run` for this kind alone. Without a recorded rate, it gets its share of the total
+    /// `rate`.
     fn metrics(&self, rate: f64, total_operations: u64) -> Vec<Series> {
         let share = if total_operations > 0 { self.operations as f64 / total_operations as f64 } else { 0.0 };
         let as_run = json!({"rate": self.rate.unwrap_or(rate * share), "all": {"latency_us": self.latency_us}});

@@ -7,7 +7,7 @@ mod generic;
 mod load;
 
 use crate::reports::curve_position::CurvePosition;
-use crate::reports::document::{Document, malformed};
+use crate::reports::document::{Document, malformed_message};
 use crate::reports::model::{Conclusions, Measurement};
 use anyhow::{Context, Result, ensure};
 use caveats::caveats;
@@ -29,6 +29,7 @@ pub fn measurements(file: &Path, document: &Document, conclusions: &mut Conclusi
         }
         "failover" => from_failover(&document.result).map(|failover| vec![failover]),
         "compare" => {
+            // These warnings are optional: a document without a valid list of them can still be reported.
             conclusions.omissions.extend(
                 Vec::deserialize(document.settings.get("warnings").unwrap_or(&Value::Null)).unwrap_or_default(),
             );
@@ -36,10 +37,11 @@ pub fn measurements(file: &Path, document: &Document, conclusions: &mut Conclusi
         }
         _ => Ok(vec![from_any_result(&document.result)]),
     };
-    let mut measurements = extracted.with_context(|| malformed(file, command))?;
+    let mut measurements = extracted.with_context(|| malformed_message(file, command))?;
     if command == "compare" {
         return Ok(measurements);
     }
+    // Every other command yields exactly one measurement.
     measurements[0].remarks = caveats(std::slice::from_ref(&document.result));
     let has_results = !measurements[0].metrics.is_empty();
     ensure!(has_results, "{}: the output of `loadgen {command}` has no results to show", file.display());

@@ -31,7 +31,8 @@ static RUN: LazyLock<Vec<Metric>> = LazyLock::new(|| {
 });
 
 static FAILOVER: LazyLock<Vec<Metric>> = LazyLock::new(|| {
-    let (survivors, displaced) = ("/rounds/*/survivor_gap_ms/*", "/rounds/*/displaced_gap_ms/*");
+    let survivors = "/rounds/*/survivor_gap_ms/*";
+    let displaced = "/rounds/*/displaced_gap_ms/*";
     let losses = "max connections lost at";
     let unknown = "/survivors/unknown_writes /displaced/unknown_writes";
     vec![

@@ -52,8 +52,16 @@ impl Metric {
     /// Makes a metric of which less is better, unless it is a rate.
     pub fn new(key: &str, paths: &str, unit: Unit) -> Metric {
         let better = if unit == Unit::Rate { Better::More } else { Better::Less };
-        let (key, label, paths) = (key.into(), key.into(), paths.into());
-        Metric { key, label, paths, is_sum: false, unit, better, summary: Summary::Median, is_headline: false }
+        Metric {
+            key: key.into(),
+            label: key.into(),
+            paths: paths.into(),
+            is_sum: false,
+            unit,
+            better,
+            summary: Summary::Median,
+            is_headline: false,
+        }
     }
 
     /// Makes a metric `NAME.PERCENTILE` for each percentile of the distribution at `path`.
@@ -119,12 +127,12 @@ impl Metric {
 pub fn select(result: &Value, path: &str) -> Vec<f64> {
     let mut matches = vec![result];
     for step in path.split('/').skip(1) {
-        matches = matches.into_iter().flat_map(|value| follow(value, step)).collect();
+        matches = matches.into_iter().flat_map(|value| apply_path_step(value, step)).collect();
     }
     matches.into_iter().filter_map(Value::as_f64).collect()
 }
 
-fn follow<'v>(value: &'v Value, step: &str) -> Vec<&'v Value> {
+fn apply_path_step<'v>(value: &'v Value, step: &str) -> Vec<&'v Value> {
     match (value, step.split_once('=')) {
         (_, Some((field, wanted))) => {
             let is_equal = value[field.trim_end_matches('!')].to_string().trim_matches('"') == wanted;

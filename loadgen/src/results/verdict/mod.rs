@@ -22,7 +22,7 @@ const MAX_EQUIVALENT_RATIO: f64 = 1.10;
 /// Fewest repetitions after which a comparison may stop because it is decided. Each look at the data is another chance
 /// of a false alarm, and most of those come while the noise is still unknown.
 pub const MIN_REPETITIONS_TO_STOP: u32 = 10;
-/// Up to this many variants or metrics are named in one list; more are counted.
+/// Number of names that remain when a list is abbreviated.
 const MAX_LISTED: usize = 6;
 
 /// Two-sided 95 % quantiles of Student's t, by degrees of freedom.
@@ -88,6 +88,7 @@ impl TrimmedMean {
         })
     }
 
+    /// Converts this difference of logarithms to a ratio with its confidence interval.
     fn ratio(&self) -> Option<Ratio> {
         let (_, quantile) = T_QUANTILES.into_iter().rfind(|row| row.0 <= self.degrees_of_freedom)?;
         let margin = quantile * self.variance.sqrt();
@@ -95,13 +96,14 @@ impl TrimmedMean {
         // Two values estimate the noise so poorly that a busy machine gives more than 5 % false alarms. Doubling the
         // margin gives a 97.5 % interval.
         let margin = if self.degrees_of_freedom == 1 { 2.0 * margin } else { margin };
-        // JSON has no infinity.
+        // The exponent is clamped to keep the result finite, because JSON has no infinity.
         let [estimate, low, high] = [0.0, -margin, margin].map(|offset| (self.value + offset).clamp(-30.0, 30.0).exp());
         Some(Ratio { estimate, low, high, is_likely_different })
     }
 }
 
-/// Zero counts as one half: a count of 0 is then less than one of 1, and their ratio is finite.
+/// Returns the natural logarithm. Zero counts as one half, so that a ratio of counts stays finite and 0 is still less
+/// than 1.
 fn logarithm(value: f64) -> f64 {
     if value > 0.0 { value.ln() } else { 0.5_f64.ln() }
 }

@@ -19,31 +19,41 @@ impl Default for Behaviour {
     }
 }
 
+/// How the server reacts to a connect request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Handshake {
+    /// Establishes a session.
     Session,
+    /// Closes the connection.
     Close,
-    Silence,
-    /// Answers that the session has expired.
+    /// Keeps the connection open, but never responds.
+    Unresponsive,
+    /// Responds that the session has expired.
     Expired,
 }
 
+/// What the server does instead of replying normally.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Fault {
-    /// Answers no client for this time, then continues.
+    /// Responds to no client for this time, then continues.
     Stall(Duration),
-    /// Answers with an error code, once.
+    /// Replies with an error code, once.
     Error(i32),
+    /// Replies with the xid of the next request.
     WrongXid,
+    /// Replies with a truncated stat.
     ShortBody,
+    /// Sends a watch event without a body.
     Notification,
     /// Sends a frame of an impossible length.
     Garbage,
+    /// Closes the connection.
     Close,
-    /// Stops answering, pings included.
-    Silence,
+    /// Stops replying, even to pings.
+    Unresponsive,
 }
 
+/// Numbers of requests by kind. They publish no other data, so relaxed ordering is enough.
 #[derive(Debug, Default)]
 pub struct Counts {
     pub sessions: AtomicU64,

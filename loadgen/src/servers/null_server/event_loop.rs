@@ -2,8 +2,8 @@
 
 use super::behaviour::{Behaviour, Counts, Fault, Handshake};
 use super::wire::{
-    CLOSE, CREATE, DATA_CHANGED, DELETE, EXISTS, GET_CHILDREN, GET_DATA, MULTI, PING, Replies, SET_DATA, SYNC,
-    split_buffer, split_int,
+    CLOSE, CONNECT_REQUEST_BYTES, CONNECT_TIMEOUT_FIELD, CREATE, DATA_CHANGED, DELETE, EXISTS, GET_CHILDREN, GET_DATA,
+    MULTI, NOTIFICATION_XID, OK_HEADER, PING, PING_XID, Replies, SET_DATA, SYNC, split_buffer, split_int,
 };
 use mio::net::{TcpListener, TcpStream};
 use mio::{Events, Interest, Poll, Token};
@@ -12,7 +12,11 @@ use std::io::{self, Read, Write};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
+const MAX_EVENTS: usize = 1024;
+const READ_BUFFER_BYTES: usize = 256 << 10;
+
 pub const LISTENER: Token = Token(usize::MAX);
+/// A wake-up closes all connections.
 pub const WAKER: Token = Token(usize::MAX - 1);
 
 struct Client {
@@ -26,7 +30,8 @@ pub struct EventLoop {
     behaviour: Behaviour,
     replies: Replies,
     counts: Arc<Counts>,
-    is_muted: bool,
+    is_unresponsive: bool,
+    /// Clients by token.
     connections: HashMap<usize, Client>,
     next_token: usize,
 }
@@ -37,15 +42,17 @@ impl EventLoop {
             behaviour,
             replies: Replies::new(),
             counts,
-            is_muted: false,
+            is_unresponsive: false,
             connections: HashMap::new(),
             next_token: 0,
         }
     }
 
+    /// Serves clients until `stop` is set. An I/O error closes the affected connections without a message: the client
+    /// is loadgen, which reports the loss.
     pub fn serve(mut self, mut poll: Poll, listener: &TcpListener, stop: &AtomicBool) {
-        let mut events = Events::with_capacity(1024);
-        let mut scratch = vec![0; 256 << 10];
+        let mut events = Events::with_capacity(MAX_EVENTS);
+        let mut scratch = vec![0; READ_BUFFER_BYTES];
         while !stop.load(Ordering::Relaxed) {
             match poll.poll(&mut events, None) {
                 Err(e) if e.kind() == io::ErrorKind::Interrupted => continue,
@@ -81,16 +88,16 @@ impl EventLoop {
         }
     }
 
-    /// Reads, answers, and writes once. Returns false if the connection is to be closed.
-    fn serve_client(&mut self, client: &mut Client, scratch: &mut [u8], closed: bool) -> bool {
-        // Requests before the end of the stream are still answered and counted.
+    /// Reads the requests, and writes their replies. Returns false if the connection is to be closed.
+    fn serve_client(&mut self, client: &mut Client, scratch: &mut [u8], is_read_closed: bool) -> bool {
+        // Requests before the end of the stream are still handled and counted.
         let mut at_eof = false;
         while !at_eof {
             match client.stream.read(scratch) {
                 Ok(0) => at_eof = true,
                 Ok(n) => {
                     client.input.extend_from_slice(&scratch[..n]);
-                    if n < scratch.len() && !closed {
+                    if n < scratch.len() && !is_read_closed {
                         break;
                     }
                 }
@@ -111,7 +118,9 @@ impl EventLoop {
         client.input = rest.to_vec();
         while !client.output.is_empty() {
             match client.stream.write(&client.output) {
-                Ok(n) => drop(client.output.drain(..n)),
+                Ok(n) => {
+                    client.output.drain(..n);
+                }
                 Err(e) if e.kind() == io::ErrorKind::WouldBlock => break,
                 Err(_) => return false,
             }
@@ -125,15 +134,12 @@ impl EventLoop {
             client.has_handshake = true;
             return self.handshake(client, payload);
         }
-        if self.is_muted {
+        if self.is_unresponsive {
             return true;
         }
         // A malformed request ends the connection: loadgen must not send one.
-        let Some((xid, op, body)) =
-            split_int(payload).and_then(|(xid, rest)| split_int(rest).map(|(op, body)| (xid, op, body)))
-        else {
-            return false;
-        };
+        let Some((xid, rest)) = split_int(payload) else { return false };
+        let Some((op, body)) = split_int(rest) else { return false };
         let counts = &self.counts;
         let count = |counter: &AtomicU64| counter.fetch_add(1, Ordering::Relaxed) + 1;
         match op {
@@ -150,9 +156,10 @@ impl EventLoop {
             GET_DATA => {
                 count(&counts.gets);
                 reply(client, xid, &self.replies.data);
+                // The last byte is the watch flag.
                 if let Some((&1, path)) = body.split_last() {
                     count(&counts.watches);
-                    reply(client, -1, &[&DATA_CHANGED[..], path].concat());
+                    reply(client, NOTIFICATION_XID, &[&DATA_CHANGED[..], path].concat());
                 }
             }
             CREATE | SYNC => {
@@ -160,7 +167,7 @@ impl EventLoop {
                     count(&counts.creates);
                 }
                 let Some((path, _)) = split_buffer(body) else { return false };
-                reply(client, xid, &[&[0; 12], path].concat());
+                reply(client, xid, &[&OK_HEADER, path].concat());
             }
             DELETE => {
                 count(&counts.deletes);
@@ -174,7 +181,7 @@ impl EventLoop {
             GET_CHILDREN => reply(client, xid, &self.replies.children),
             PING => {
                 count(&counts.pings);
-                reply(client, -2, &self.replies.empty);
+                reply(client, PING_XID, &self.replies.empty);
             }
             CLOSE => {
                 count(&counts.closes);
@@ -185,25 +192,27 @@ impl EventLoop {
         true
     }
 
+    /// Handles a connect request. Returns false if the connection is to be closed.
     fn handshake(&mut self, client: &mut Client, payload: &[u8]) -> bool {
-        // A connect request with the read-only byte and a password of 16 bytes.
-        if payload.len() != 45 {
+        if payload.len() != CONNECT_REQUEST_BYTES {
             return false;
         }
-        let timeout = &payload[12..16];
+        let timeout = &payload[CONNECT_TIMEOUT_FIELD];
         let number = self.counts.sessions.fetch_add(1, Ordering::Relaxed) + 1;
         let (timeout, session) = match self.behaviour.handshake {
             Handshake::Session => (timeout.to_vec(), number),
             Handshake::Expired => (vec![0; 4], 0),
             Handshake::Close => return false,
-            Handshake::Silence => return true,
+            Handshake::Unresponsive => return true,
         };
+        // Protocol version, session timeout, session ID, an arbitrary password with its length, and the read-only flag.
         let response = [&[0; 4], &timeout[..], &session.to_be_bytes(), &16i32.to_be_bytes(), &[9; 16], &[0]].concat();
         client.output.extend_from_slice(&(response.len() as i32).to_be_bytes());
         client.output.extend_from_slice(&response);
         true
     }
 
+    /// Returns false if the connection is to be closed.
     fn inject_fault(&mut self, client: &mut Client, xid: i32, fault: Fault) -> bool {
         match fault {
             Fault::Stall(time) => {
@@ -213,10 +222,10 @@ impl EventLoop {
             Fault::Error(code) => reply(client, xid, &[&[0; 8], &code.to_be_bytes()[..]].concat()),
             Fault::WrongXid => reply(client, xid + 1, &self.replies.stat),
             Fault::ShortBody => reply(client, xid, &self.replies.stat[..40]),
-            Fault::Notification => reply(client, -1, &self.replies.empty),
+            Fault::Notification => reply(client, NOTIFICATION_XID, &self.replies.empty),
             Fault::Garbage => client.output.extend_from_slice(b"HTTP/1.1 400 Bad Request\r\n\r\n"),
             Fault::Close => return false,
-            Fault::Silence => self.is_muted = true,
+            Fault::Unresponsive => self.is_unresponsive = true,
         }
         true
     }

@@ -48,16 +48,19 @@ impl NullServer {
     }
 
     /// Closes all present connections.
-    pub fn hang_up(&self) {
+    pub fn close_connections(&self) {
+        // Writing to an open eventfd does not fail.
         let _ = self.waker.wake();
     }
 }
 
 impl Drop for NullServer {
     fn drop(&mut self) {
+        // The flag publishes no other data. The wake-up below makes the thread read it.
         self.stop.store(true, Ordering::Relaxed);
-        self.hang_up();
+        self.close_connections();
         if let Some(thread) = self.thread.take() {
+            // A thread that panicked has printed its message.
             let _ = thread.join();
         }
     }
