@@ -28,7 +28,7 @@ pub struct Cli {
 /// Suggests `-s` for an unexpected positional argument, which is how `ringkeeper status` takes its servers.
 fn with_server_tip(mut error: clap::Error) -> clap::Error {
     let is_positional =
-        matches!(error.get(ContextKind::InvalidArg), Some(ContextValue::String(word)) if !word.starts_with('-'));
+        matches!(error.get(ContextKind::InvalidArg), Some(ContextValue::String(arg)) if !arg.starts_with('-'));
     let command = std::env::args_os().nth(1).and_then(|name| Cli::command().find_subcommand(name).cloned());
     let has_option = command.is_some_and(|command| {
         command.get_arguments().any(|option| option.get_id() == "servers" && option.get_short() == Some('s'))
@@ -48,6 +48,7 @@ impl Cli {
         let parsed = without_examples.try_get_matches().and_then(|matches| Cli::from_arg_matches(&matches));
         let cli = parsed.unwrap_or_else(|error| match examples(&std::env::args_os().collect::<Vec<_>>()) {
             Some(examples) if error.kind() == ErrorKind::DisplayHelp => {
+                // The reader may have closed the pipe, as `head` does.
                 let _ = error.print();
                 print_unless_closed(&format!("\n{examples}"));
                 std::process::exit(0)

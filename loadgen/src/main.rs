@@ -47,7 +47,10 @@ use signal_hook::flag;
 use std::process::ExitCode;
 use std::sync::Arc;
 
-const INTERRUPTED: u8 = 130;
+const EXIT_ERROR_REPLIES: u8 = 3;
+const EXIT_THRESHOLD_VIOLATED: u8 = 4;
+/// 128 + SIGINT, as shells report it.
+const EXIT_INTERRUPTED: u8 = 130;
 
 fn main() -> ExitCode {
     let command = Cli::read();
@@ -55,7 +58,7 @@ fn main() -> ExitCode {
     for signal in [SIGINT, SIGTERM] {
         // The first signal makes the command stop and report; the second one exits the process. The shutdown handler is
         // registered first, so that it reads the flag before the same signal sets it.
-        let registered = flag::register_conditional_shutdown(signal, i32::from(INTERRUPTED), Arc::clone(&stop.0))
+        let registered = flag::register_conditional_shutdown(signal, i32::from(EXIT_INTERRUPTED), Arc::clone(&stop.0))
             .and_then(|_| flag::register(signal, Arc::clone(&stop.0)));
         if let Err(error) = registered {
             eprintln!("loadgen: cannot install signal handlers: {error}");
@@ -65,15 +68,15 @@ fn main() -> ExitCode {
     match command.run(&stop) {
         Ok(Exit::Success) => ExitCode::SUCCESS,
         Ok(Exit::Failed) => ExitCode::FAILURE,
-        Ok(Exit::ErrorReplies) => ExitCode::from(3),
-        Ok(Exit::ThresholdViolated) => ExitCode::from(4),
+        Ok(Exit::ErrorReplies) => ExitCode::from(EXIT_ERROR_REPLIES),
+        Ok(Exit::ThresholdViolated) => ExitCode::from(EXIT_THRESHOLD_VIOLATED),
         Ok(Exit::Interrupted) => {
             eprintln!("loadgen: interrupted");
-            ExitCode::from(INTERRUPTED)
+            ExitCode::from(EXIT_INTERRUPTED)
         }
         Err(error) if matches!(error.downcast_ref(), Some(Failure::Interrupted)) => {
             eprintln!("loadgen: interrupted before anything was measured");
-            ExitCode::from(INTERRUPTED)
+            ExitCode::from(EXIT_INTERRUPTED)
         }
         Err(error) => {
             eprintln!("loadgen: {error:#}");

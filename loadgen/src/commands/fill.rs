@@ -86,7 +86,8 @@ fn fill_result(measured: &Measured) -> FillResult {
     let existed = measured.all.errors.get(&error_name(NODE_EXISTS)).copied().unwrap_or(0);
     let created = measured.operations - measured.error_replies();
     let growth = measured.server.as_ref().map(|s| s.rss_bytes_after as f64 - s.rss_bytes_before as f64);
-    FillResult { created, existed, rss_bytes_per_node: growth.filter(|_| created > 0).map(|b| b / created as f64) }
+    let rss_bytes_per_node = if created > 0 { growth.map(|bytes| bytes / created as f64) } else { None };
+    FillResult { created, existed, rss_bytes_per_node }
 }
 
 /// Creates every key of the key space once, in order.

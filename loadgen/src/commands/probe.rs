@@ -181,7 +181,7 @@ fn summary(dir: &Path, results: &ProbeResults) -> String {
     let header = ["p50", "p90", "p99", "p99.9", "max"].map(|name| format!("{name:>11}")).concat();
     let _ = writeln!(text, "{:<28}{header}", format!("durable write of {} bytes", results.disk.block_bytes));
     for method in &results.disk.methods {
-        let missing = method.unavailable.as_deref().map(|why| format!("  not available: {why}"));
+        let missing = method.unavailable.as_deref().map(|reason| format!("  not available: {reason}"));
         append_row(&mut text, &format!("  {}", method.method), Some(&method.latency_us), missing.as_deref());
     }
     text.push_str("round trips\n");

@@ -60,7 +60,13 @@ Metrics for --fail-if: rate (the maximum); cpu (microseconds per operation at th
 p99.9 and max (at half that rate, from the scheduled time); service.p50, service.p99, service.p99.9
 and service.max (from the send time).";
 
+// The defaults of `loadgen run`.
 const KEYS: u64 = 10_000;
+const KEYS_PER_PARENT: u64 = 100;
+const VALUE_BYTES: usize = 100;
+const SESSION_TIMEOUT: Duration = Duration::from_secs(30);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+
 /// Maximum number of timer wake-ups that are measured. At lower rates, the measurement takes one second.
 const MAX_TIMER_SAMPLES: u64 = 20_000;
 const LOOPBACK_ROUND_TRIPS: u32 = 5_000;
@@ -104,14 +110,14 @@ pub struct SelfTestResults {
     pub maximum: Measured,
     /// Measurement at half of the maximum or at the given rate; `None` if the first one did not complete.
     pub half: Option<Measured>,
-    /// Share of the machine in these latencies; `None` without the second measurement.
+    /// Baseline latencies of the machine; `None` without the second measurement.
     pub floor: Option<BaselineLatency>,
 }
 
 /// Latencies of the machine, measured without loadgen's event loop and without load.
 #[derive(Clone, Debug, Serialize)]
 pub struct BaselineLatency {
-    /// Lateness of a thread that only sleeps until the times of such a schedule.
+    /// Wake-up delay of an otherwise idle thread, at the rate of the second measurement.
     pub timer_us: Times,
     /// Round trip between two threads over loopback.
     pub loopback_us: Times,
@@ -177,6 +183,7 @@ impl NullServerProcess {
         if let Some(stdout) = process.stdout.take() {
             BufReader::new(stdout).read_line(&mut line)?;
         }
+        // A server that failed has printed the cause to the inherited standard error.
         let Ok(address) = line.trim().parse() else { bail!("the null server did not start") };
         Ok(NullServerProcess { process, address })
     }
@@ -184,10 +191,9 @@ impl NullServerProcess {
     fn measure(&self, args: &SelfTestArgs, rate: Option<f64>, stop: &Stop) -> Result<(Measured, Totals)> {
         let (connections, depth) = (usize::from(args.connections), usize::from(args.depth));
         let mix = Mix::reads(0.5);
-        let keys = KeySpace::new("/loadgen", KEYS, 100)?;
-        let sizes = Sizes::fixed(100);
-        let target =
-            TargetArgs::new(&[self.address], Credentials::default(), Duration::from_secs(30), Duration::from_secs(10));
+        let keys = KeySpace::new("/loadgen", KEYS, KEYS_PER_PARENT)?;
+        let sizes = Sizes::fixed(VALUE_BYTES);
+        let target = TargetArgs::new(&[self.address], Credentials::default(), SESSION_TIMEOUT, CONNECT_TIMEOUT);
         let load_spec = LoadSpec {
             servers: vec![self.address; connections],
             threads: 1,
@@ -216,6 +222,7 @@ impl NullServerProcess {
 impl Drop for NullServerProcess {
     fn drop(&mut self) {
         drop(self.process.stdin.take());
+        // This only reaps the process: its exit status no longer matters.
         let _ = self.process.wait();
     }
 }

@@ -2,7 +2,7 @@
 //! be lost without it, and what to put into `zoo.cfg`.
 
 use super::cells::Cell;
-use super::definition::Definition;
+use super::definition::{Definition, Disk};
 use super::workload::disk_name;
 use crate::results::advice::{Advice, DiskAdvice, Item};
 use crate::results::verdict::{Finding, Outcome, Ratio};
@@ -50,13 +50,14 @@ fn describe_effects(effects: &Effects<'_>) -> String {
     sentences.join(" ")
 }
 
-/// The variants that run the baseline's program, by their index.
+/// Compares the baseline with the other variants of the same program. Variants are given by their index.
 struct Adviser<'c> {
     cells: &'c [Cell],
     definition: &'c Definition,
     baseline: usize,
+    /// The other durable variants.
     durable: Vec<usize>,
-    /// Those that differ from the baseline in their durability alone.
+    /// Variants that differ from the baseline only in not being durable. Never empty.
     not_durable: Vec<usize>,
 }
 
@@ -85,9 +86,9 @@ pub fn advise(cells: &[Cell], definition: &Definition, is_reliable: bool) -> Opt
 }
 
 impl<'c> Adviser<'c> {
-    /// Compares one variant on a disk with another.
-    fn effects(&self, first: (usize, Option<u64>), second: (usize, Option<u64>)) -> Effects<'c> {
-        let cells = |(variant, disk): (usize, Option<u64>)| {
+    /// Compares two pairs of a variant and a disk, under each load.
+    fn effects(&self, first: (usize, Disk), second: (usize, Disk)) -> Effects<'c> {
+        let cells = |(variant, disk): (usize, Disk)| {
             let workloads = &self.definition.workloads;
             let cells = self.cells;
             let of_variant = cells[variant * workloads.len()..].iter().zip(workloads);
@@ -99,13 +100,13 @@ impl<'c> Adviser<'c> {
         cells(first).zip(cells(second)).filter_map(compare).collect()
     }
 
-    fn against_baseline(&self, variant: usize, disk: Option<u64>) -> Effects<'c> {
+    fn against_baseline(&self, variant: usize, disk: Disk) -> Effects<'c> {
         self.effects((variant, disk), (self.baseline, disk))
     }
 
     /// Returns the best of the durable variants that are better under one load, and better or equivalent under all
     /// others.
-    fn winner(&self, disk: Option<u64>) -> Option<usize> {
+    fn winner(&self, disk: Disk) -> Option<usize> {
         // The product of the factors by which a variant is better.
         let gain = |variant: usize| {
             self.against_baseline(variant, disk).iter().try_fold(1.0, |gain, (_, finding)| match finding.outcome() {
@@ -143,16 +144,17 @@ impl<'c> Adviser<'c> {
         let disks = self.definition.disks().into_iter();
         let mut winners =
             disks.filter_map(|disk| Some(format!("{}: use {}.", disk_name(disk), self.name(self.winner(disk)?))));
-        match winners.join(" ") {
-            _ if self.durable.is_empty() => format!("{} unless you can rebuild the data.", self.keep_baseline_text()),
-            winners if winners.is_empty() => {
-                format!("{}: no durable alternative was shown to be better.", self.keep_baseline_text())
-            }
-            winners => winners,
+        let winners = winners.join(" ");
+        if self.durable.is_empty() {
+            format!("{} unless you can rebuild the data.", self.keep_baseline_text())
+        } else if winners.is_empty() {
+            format!("{}: no durable alternative was shown to be better.", self.keep_baseline_text())
+        } else {
+            winners
         }
     }
 
-    fn items(&self, disk: Option<u64>) -> Vec<Item> {
+    fn items(&self, disk: Disk) -> Vec<Item> {
         let subject = (self.baseline, disk);
         let reference = self.not_durable[0];
         let heading = format!("Cost of durability, compared with {}", self.name(reference));
@@ -183,7 +185,7 @@ impl<'c> Adviser<'c> {
         )
     }
 
-    fn configuration(&self, disk: Option<u64>) -> Item {
+    fn configuration(&self, disk: Disk) -> Item {
         let (text, variant) = match self.winner(disk) {
             Some(winner) => (format!("Use {}:", self.name(winner)), winner),
             None => (self.keep_baseline_text() + ":", self.baseline),

@@ -11,12 +11,15 @@ use serde::Serialize;
 use serde_json::Value;
 use std::collections::BTreeMap;
 
+/// All repetitions of one workload on one variant.
 #[derive(Debug, Default, Serialize)]
 pub struct Cell {
+    /// Name of the variant.
     pub label: String,
     pub workload: String,
-    /// The workload without its emulated disk, and the name of that disk.
+    /// Name of the workload without the suffix for its emulated disk.
     pub load: String,
+    /// Name of the emulated disk, if there is one.
     pub disk: Option<String>,
     pub command: &'static str,
     /// Key of the metric by which the verdict is made.
@@ -25,7 +28,7 @@ pub struct Cell {
     pub baseline_ratio: Option<Ratio>,
     /// Results of the command, one for each completed repetition.
     pub repetitions: Vec<Value>,
-    /// Number of each of those repetitions.
+    /// The repetition, counted from 1, that produced each entry of `repetitions`.
     pub repetition_numbers: Vec<u32>,
     pub failures: Vec<String>,
     /// Problems of the warm-up that came before the workload.
@@ -37,6 +40,7 @@ pub struct Cell {
     /// The value that tables show: the maximum of a maximum, the median of all rounds of a failover, otherwise the
     /// median.
     pub overall: BTreeMap<&'static str, f64>,
+    /// Position on a throughput/latency curve; only for `run`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub curve: Option<CurvePosition>,
 }
@@ -46,6 +50,7 @@ impl Cell {
         Cell { label: label.into(), workload: workload.into(), command, ..Cell::default() }
     }
 
+    /// Adds the result of a repetition, and recomputes the summaries.
     pub fn add(&mut self, repetition: u32, result: Value) {
         self.repetitions.push(result);
         self.repetition_numbers.push(repetition);
@@ -65,6 +70,7 @@ impl Cell {
         }
     }
 
+    /// Returns the primary metric, or the command's first metric while none has been chosen.
     pub fn primary(&self) -> &'static Metric {
         let metrics = of_command(self.command);
         metrics.iter().find(|metric| metric.key == self.primary_metric).unwrap_or(&metrics[0])
@@ -95,7 +101,7 @@ impl Cell {
     }
 }
 
-/// Returns an empty cell for each variant and workload.
+/// Returns an empty cell for each variant and workload, at the index `variant * workloads + workload`.
 pub fn cells(definition: &Definition) -> Vec<Cell> {
     let of_variant = |variant: &Variant| {
         let cell = |load: &Workload| Cell {

@@ -35,6 +35,7 @@ pub fn run(
     let arguments = workload.arguments(context);
     let program = std::env::current_exe().context("cannot find the loadgen executable")?;
     let log_path = path.with_extension("txt");
+    // Quoting fails only for a NUL byte, which `spawn` reports below.
     let line = shlex::try_join(arguments.iter().map(String::as_str)).unwrap_or_else(|_| arguments.join(" "));
     write_output(&log_path, &format!("$ loadgen {line}\n"))?;
     let mut command = logged_command(program, &arguments, &log_path)?;
@@ -42,9 +43,10 @@ pub fn run(
     let child = command.spawn().context("cannot start a loadgen child process")?;
     let status = wait(child, stop)?;
     Ok(match status.code() {
-        // Error replies and thresholds are findings, not failures of the measurement.
+        // Error replies (3) and violated thresholds (4) are findings, not failures of the measurement.
         Some(0 | 3 | 4) => Outcome::Measured(read_result(Path::new(context.json))?),
         _ if stop.is_set() => Outcome::Interrupted,
+        // An unreadable log must not abort the comparison: the run is recorded as failed without a message.
         _ => Outcome::Failed(error_line(&fs::read_to_string(&log_path).unwrap_or_default())),
     })
 }

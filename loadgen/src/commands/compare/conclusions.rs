@@ -7,6 +7,7 @@ use crate::results::verdict::{Finding, Outcome, Ratio, Verdict, describe, listed
 use itertools::Itertools;
 use serde::Serialize;
 
+/// One metric of two variants under one workload.
 #[derive(Clone, PartialEq, Debug, Serialize)]
 pub struct Comparison {
     pub workload: String,
@@ -18,7 +19,9 @@ pub struct Comparison {
     pub ratio: Option<f64>,
     /// Trimmed geometric mean of the ratios within the repetitions, on which the verdict rests.
     pub paired_ratio: Option<Ratio>,
+    /// Whether the variants are different, equivalent or undecided.
     pub conclusion: Verdict,
+    /// The conclusion with its direction: whether the first variant is better or worse than the second.
     #[serde(rename = "verdict")]
     pub outcome: Outcome,
     /// Better or worse, if a difference is at least likely.
@@ -41,7 +44,7 @@ pub struct Conclusions {
 
 /// Draws the conclusions, and notes the primary metric in the cells.
 pub fn conclude(cells: &mut [Cell], definition: &Definition) -> Conclusions {
-    let mut found = Conclusions::default();
+    let mut conclusions = Conclusions::default();
     let pairs = pairs(definition);
     for workload in &definition.workloads {
         let mut cells: Vec<&mut Cell> = cells.iter_mut().filter(|cell| cell.workload == workload.name).collect();
@@ -58,22 +61,27 @@ pub fn conclude(cells: &mut [Cell], definition: &Definition) -> Conclusions {
         let main = baseline.or_else(|| best(&cells)).and_then(|reference| short_verdict(&cells, reference));
         let overload = (!behind.is_empty()).then(|| format!("Below the offered rate: {}.", listed(&behind)));
         let verdict = main.into_iter().chain(overload).join(" ");
-        found.verdicts.extend((!verdict.is_empty()).then(|| named(verdict)));
-        let of_best = best(&cells).filter(|_| cells.len() > 2).and_then(|best| short_verdict(&cells, best));
-        found.best.extend(of_best.map(|text| named(format!("best {text}"))));
+        if !verdict.is_empty() {
+            conclusions.verdicts.push(named(verdict));
+        }
+        if cells.len() > 2
+            && let Some(text) = best(&cells).and_then(|best| short_verdict(&cells, best))
+        {
+            conclusions.best.push(named(format!("best {text}")));
+        }
         for (first, second) in pairs.iter().map(|&(first, second)| (cells[first], cells[second])) {
             let comparable_metrics =
                 of_command(workload.command).iter().filter(|metric| metric.better != Better::Neither);
             let findings = comparable_metrics.filter_map(|metric| first.compare_with(second, metric)).collect_vec();
             for comparison in findings.iter().map(|finding| comparison(first, second, finding)) {
                 let is_primary = comparison.metric == first.primary_metric;
-                found.undecided += usize::from(is_primary && comparison.conclusion == Verdict::Undecided);
-                found.comparisons.push(comparison);
+                conclusions.undecided += usize::from(is_primary && comparison.conclusion == Verdict::Undecided);
+                conclusions.comparisons.push(comparison);
             }
-            found.findings.extend(describe([&first.label, &second.label], findings.into_iter()).map(named));
+            conclusions.findings.extend(describe([&first.label, &second.label], findings.into_iter()).map(named));
         }
     }
-    found
+    conclusions
 }
 
 /// Returns the pairs of variants to compare: each with the baseline if there is one, and otherwise all pairs. Without a
@@ -122,7 +130,7 @@ fn short_verdict(cells: &[&Cell], reference: &Cell) -> Option<String> {
     let others = cells.iter().filter(|cell| cell.label != reference.label);
     let findings = others.filter_map(|cell| Some((cell, cell.compare_with(reference, metric)?)));
     let others =
-        Outcome::group(findings.map(|(cell, found)| (found.outcome(), cell.label.clone() + &found.interval())));
+        Outcome::group(findings.map(|(cell, finding)| (finding.outcome(), cell.label.clone() + &finding.interval())));
     let value = metric.unit.show(reference.overall(metric)?);
     (!others.is_empty()).then(|| format!("{} is {value} with {}. {others}", metric.label, reference.label))
 }
@@ -178,17 +186,21 @@ pub mod tests {
             let rate = [1_000.0, 3_000.0, 1_010.0, 100.0, erratic][variant] * f64::from(repetition);
             json!({"rate": rate, "all": {"latency_us": {"p50": 50}}, "server": {"rss_bytes_after": 1024 << variant}})
         };
-        let found = concluded(5, Some(0), result);
+        let conclusions = concluded(5, Some(0), result);
         let verdict = "w: throughput is 2,000/s with a. Better: b (3.00×, 3.00 to 3.00). Worse: d (0.10×, 0.10 to 0.10). \
                        Equivalent: c (1.01×, 1.01 to 1.01). Cannot tell: e (1.00×, 0.003 to 304).";
-        assert_eq!((found.verdicts, found.undecided), (vec![verdict.to_owned()], 1));
+        assert_eq!((conclusions.verdicts, conclusions.undecided), (vec![verdict.to_owned()], 1));
         assert_eq!(
-            found.findings[0],
+            conclusions.findings[0],
             "w: b vs. a. Better: throughput 6,000/s vs. 2,000/s (3.00×, 3.00 to 3.00). Worse: server memory 2 KiB vs. 1 KiB \
              (2.00×, 2.00 to 2.00). Equivalent: p50 latency 50.0 µs vs. 50.0 µs (1.00×, 1.00 to 1.00)."
         );
-        assert!(found.best[0].starts_with("w: best throughput is 6,000/s with b. Worse: a (0.33×"), "{:?}", found.best);
-        let of_rate = found.comparisons.iter().filter(|comparison| comparison.metric == "rate");
+        assert!(
+            conclusions.best[0].starts_with("w: best throughput is 6,000/s with b. Worse: a (0.33×"),
+            "{:?}",
+            conclusions.best
+        );
+        let of_rate = conclusions.comparisons.iter().filter(|comparison| comparison.metric == "rate");
         let in_json = of_rate.map(|one| json!([one.outcome, one.conclusion])).collect_vec();
         let expected =
             [["better", "different"], ["noise", "equivalent"], ["worse", "different"], ["noise", "undecided"]];
@@ -198,20 +210,25 @@ pub mod tests {
     #[test]
     fn a_moderate_loss_in_few_repetitions_is_undecided_but_likely() {
         let rates = [[100.0, 100.0, 100.0], [88.0, 90.0, 93.0]];
-        let found =
+        let conclusions =
             concluded(2, Some(0), |variant, repetition| json!({"rate": rates[variant][repetition as usize - 1]}));
-        assert!(found.verdicts[0].ends_with("Cannot tell: b (0.90×, 0.84 to 0.97)."), "{:?}", found.verdicts);
-        let comparison = serde_json::to_value(&found.comparisons[0]).unwrap();
+        assert!(
+            conclusions.verdicts[0].ends_with("Cannot tell: b (0.90×, 0.84 to 0.97)."),
+            "{:?}",
+            conclusions.verdicts
+        );
+        let comparison = serde_json::to_value(&conclusions.comparisons[0]).unwrap();
         assert_eq!((&comparison["verdict"], &comparison["likely"]), (&json!("noise"), &json!("worse")));
     }
 
     #[test]
     fn the_verdict_names_variants_that_did_not_reach_the_offered_rate() {
-        let found = concluded(2, None, |variant, _| json!({"rate": 500 - 400 * variant, "kept_up": variant == 0}));
+        let conclusions =
+            concluded(2, None, |variant, _| json!({"rate": 500 - 400 * variant, "kept_up": variant == 0}));
         assert!(
-            found.verdicts[0].ends_with("Worse: b (0.20×, 0.20 to 0.20). Below the offered rate: b."),
+            conclusions.verdicts[0].ends_with("Worse: b (0.20×, 0.20 to 0.20). Below the offered rate: b."),
             "{:?}",
-            found.verdicts
+            conclusions.verdicts
         );
     }
 }

@@ -26,7 +26,9 @@ const MIN_SAMPLE_US: f64 = 2e6;
 #[derive(Clone, Copy, PartialEq, Debug, Default)]
 pub struct CpuUse {
     cores: usize,
+    /// Time of all these cores together, including idle time.
     total: f64,
+    /// Steal time: the hypervisor ran other virtual machines.
     stolen: f64,
     /// Time of all processes but the servers and loadgen; `None` if that of the servers is not known.
     others: Option<f64>,
@@ -35,8 +37,10 @@ pub struct CpuUse {
 impl CpuUse {
     /// Reads the use since the machine started. `servers` are their process IDs.
     pub fn read(servers: &[u32]) -> CpuUse {
-        let servers = cpu::of_processes(servers).ok().filter(|_| !servers.is_empty());
+        // A workload with faults kills servers, whose CPU time is unknown from then on.
+        let servers = if servers.is_empty() { None } else { cpu::of_processes(servers).ok() };
         let benchmark_us = servers.map(|servers| servers.cpu.total_us() + cpu::of_children().total_us());
+        // Without `/proc/stat` all times are zero, which yields no warning.
         CpuUse::parse(&std::fs::read_to_string("/proc/stat").unwrap_or_default(), &allowed_cores(), benchmark_us)
     }
 
@@ -64,7 +68,11 @@ impl CpuUse {
     }
 
     fn warnings(&self) -> Vec<String> {
-        let (cores, stolen) = (self.cores as f64, self.stolen / self.total);
+        let cores = self.cores as f64;
+        if self.total < MIN_SAMPLE_US * cores {
+            return Vec::new();
+        }
+        let stolen = self.stolen / self.total;
         let others = self.others.unwrap_or(0.0) / self.total * cores;
         let mut warnings = Vec::new();
         if others > (MAX_OTHER_SHARE * cores).min(MAX_OTHER_CORES) {
@@ -78,7 +86,7 @@ impl CpuUse {
                 "The host was busy: CPU steal time was {percent:.0} %. Use a machine with dedicated cores."
             ));
         }
-        if self.total < MIN_SAMPLE_US * cores { Vec::new() } else { warnings }
+        warnings
     }
 }
 

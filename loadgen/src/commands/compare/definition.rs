@@ -17,11 +17,15 @@ const DEFAULT_REPETITIONS: u32 = 3;
 pub const SYNC_DELAY: &str = "log.sync.delay.us";
 const MAX_SYNC_DELAY: Duration = Duration::from_millis(100);
 
+/// An emulated disk: the microseconds that are added to every fsync. `None` is the real disk.
+pub type Disk = Option<u64>;
+
 /// A checked definition.
 #[derive(Debug, Default, Serialize)]
 pub struct Definition {
     /// Title of the tables.
     pub title: String,
+    /// Number of servers in each ensemble.
     pub servers: u8,
     pub repetitions: u32,
     /// Index of the variant that the others are compared with; `None` compares each pair.
@@ -30,7 +34,7 @@ pub struct Definition {
     pub workloads: Vec<Workload>,
     /// Every system is warmed up until its CPU per operation is steady.
     pub steady_warmup: bool,
-    /// Settings that some variants did not get.
+    /// A message for each common setting that was omitted for a variant.
     pub warnings: Vec<String>,
     /// Settings that the file gives to all variants.
     #[serde(skip)]
@@ -39,6 +43,7 @@ pub struct Definition {
     pub credentials: Credentials,
 }
 
+/// The TOML file as written. `loadgen compare --help` describes its keys.
 #[derive(Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct File {
@@ -89,7 +94,7 @@ impl Definition {
             bail!("generators has no effect: only run workloads use it");
         }
         let delays = if args.sync_delay.is_empty() { &file.sync_delays } else { &args.sync_delay };
-        let delays: Vec<Duration> = delays.iter().map(|text| sync_delay(text)).collect::<Result<_>>()?;
+        let delays: Vec<Duration> = delays.iter().map(|text| parse_sync_delay(text)).collect::<Result<_>>()?;
         if !delays.is_empty() {
             workloads = delays.iter().flat_map(|delay| workloads.iter().map(|w| w.with_sync_delay(*delay))).collect();
         }
@@ -132,13 +137,13 @@ impl Definition {
         if matches!(variant.system, System::Command(_)) { self.credentials.clone() } else { Credentials::default() }
     }
 
-    /// Returns the emulated disks, each of which needs a start of every variant. `None` is the real disk.
-    pub fn disks(&self) -> Vec<Option<u64>> {
+    /// Returns the disks to measure. Every variant is started once for each.
+    pub fn disks(&self) -> Vec<Disk> {
         self.workloads.iter().map(|workload| workload.sync_delay_us).dedup().collect()
     }
 
     /// Returns a variant as it is started on one of the [`Definition::disks`].
-    pub fn on_disk(&self, variant: usize, disk: Option<u64>) -> Variant {
+    pub fn on_disk(&self, variant: usize, disk: Disk) -> Variant {
         let mut variant = self.variants[variant].clone();
         variant.settings.0.extend(disk.map(|us| (SYNC_DELAY.into(), us.to_string())));
         variant
@@ -178,7 +183,7 @@ impl Definition {
     }
 }
 
-fn sync_delay(text: &str) -> Result<Duration> {
+fn parse_sync_delay(text: &str) -> Result<Duration> {
     let delay = parse_duration(text.trim()).map_err(anyhow::Error::msg).context("sync delay")?;
     if delay > MAX_SYNC_DELAY {
         bail!("a sync delay of {text:?} is above 100ms; a number without a unit is seconds");

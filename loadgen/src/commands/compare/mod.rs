@@ -51,10 +51,10 @@ fn compare(args: &CompareArgs, stop: &Stop) -> Result<Exit> {
     let started = SystemTime::now();
     let mut definition = Definition::read(args)?;
     let longest_delay = definition.disks().into_iter().max().flatten();
-    let started_as: Vec<Variant> =
+    let effective_variants: Vec<Variant> =
         (0..definition.variants.len()).map(|at| definition.on_disk(at, longest_delay)).collect();
     for IgnoredSetting { variant, key, reason } in
-        check_settings(&started_as, &definition.common, definition.servers.into())?
+        check_settings(&effective_variants, &definition.common, definition.servers.into())?
     {
         let variant = &mut definition.variants[variant];
         variant.settings.0.remove(&key);
@@ -85,9 +85,9 @@ fn compare(args: &CompareArgs, stop: &Stop) -> Result<Exit> {
         cpu_use: CpuUse::default(),
     };
     let is_local = definition.variants.iter().any(Variant::uses_local_disk);
-    let floor = is_local.then(|| probe::measure(&args.dir, PROBE_WRITES, stop)).transpose();
-    let outcome = comparison.repetitions();
-    let results = comparison.conclude(outcome, floor)?;
+    let baseline_latencies = is_local.then(|| probe::measure(&args.dir, PROBE_WRITES, stop)).transpose();
+    let outcome = comparison.run_repetitions();
+    let results = comparison.conclude(outcome, baseline_latencies)?;
     publish(args, &definition, started, results)
 }
 

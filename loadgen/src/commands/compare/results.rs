@@ -36,6 +36,7 @@ pub struct CompareResults {
 pub struct InitialWarmUp {
     pub variant: String,
     pub repetition: u32,
+    /// The `warm_up` object in the result of `loadgen run`.
     #[serde(flatten)]
     pub result: Value,
 }

@@ -3,9 +3,9 @@
 use super::args::CompareArgs;
 use super::child::{self, Outcome};
 use super::contention::{self, CpuUse};
-use super::definition::Definition;
+use super::definition::{Definition, Disk};
 use super::results::{CompareResults, InitialWarmUp};
-use super::schedule::{Progress, WarmUpTimes};
+use super::schedule::{Part, Progress, WarmUpTimes};
 use super::workload::{RunContext, Workload, WorkloadFile};
 use super::{advice, conclusions};
 use crate::commands::probe;
@@ -29,6 +29,7 @@ use std::time::{Duration, Instant};
 const WARM_UP_OPTIONS: &str =
     "-c 48 -d 16 --mix set=50,get=40,create=4,delete=6 --prefix /loadgen-warm-up --keys 1000 -w 0s -t 100ms --cleanup";
 
+/// A comparison in progress.
 pub struct ComparisonRun<'a> {
     pub args: &'a CompareArgs,
     pub definition: &'a Definition,
@@ -40,9 +41,10 @@ pub struct ComparisonRun<'a> {
 }
 
 impl ComparisonRun<'_> {
-    pub fn repetitions(&mut self) -> Result<()> {
-        let (Definition { repetitions, variants, .. }, began) = (self.definition, Instant::now());
-        while self.results.repetitions < *repetitions || self.try_add_repetition(began.elapsed()) {
+    pub fn run_repetitions(&mut self) -> Result<()> {
+        let Definition { repetitions, variants, .. } = self.definition;
+        let started_at = Instant::now();
+        while self.results.repetitions < *repetitions || self.try_add_repetition(started_at.elapsed()) {
             self.results.repetitions += 1;
             for disk in self.definition.disks() {
                 for variant in rotation(variants.len(), self.results.repetitions, *repetitions) {
@@ -70,10 +72,10 @@ impl ComparisonRun<'_> {
     }
 
     /// Starts one variant, and measures it under all workloads of one disk.
-    fn measure(&mut self, repetition: u32, at: usize, disk: Option<u64>) -> Result<()> {
+    fn measure(&mut self, repetition: u32, variant_index: usize, disk: Disk) -> Result<()> {
         let definition = self.definition;
-        let variant = &definition.on_disk(at, disk);
-        self.progress.begin();
+        let variant = &definition.on_disk(variant_index, disk);
+        self.progress.start_part();
         let on_disk = disk.map_or_else(String::new, |us| format!("-fsync-{us}us"));
         let name = format!("{}{on_disk}-{repetition}", file_name(&variant.name));
         ensemble::check_addresses_free(variant)?;
@@ -84,17 +86,17 @@ impl ComparisonRun<'_> {
         let times = self.record_server_info(variant, &ensemble);
         let mut is_cold = true;
         let workloads = definition.workloads.iter().enumerate().filter(|(_, workload)| workload.sync_delay_us == disk);
-        for (number, (load, workload)) in workloads.enumerate() {
-            let cell = at * definition.workloads.len() + load;
+        for (number, (workload_index, workload)) in workloads.enumerate() {
+            let cell = variant_index * definition.workloads.len() + workload_index;
             // A fault restarts servers in every round, so only the first round can find them all warm. Ringkeeper needs
             // no more than the warm-up that `run` does itself.
-            let is_needed =
+            let needs_warm_up =
                 (number == 0 || !workload.injects_faults) && (times == WarmUpTimes::OTHER || workload.command != "run");
-            if definition.steady_warmup && is_cold && is_needed {
+            if definition.steady_warmup && is_cold && needs_warm_up {
                 is_cold = !self.warm_up(&ensemble, cell, repetition, times.initial)?;
             }
             if number == 0 {
-                self.progress.done((at, None));
+                self.progress.finish_part(Part::Startup { variant: variant_index });
             }
             let minimum = definition.steady_warmup.then_some(if is_cold { times.initial } else { times.each });
             self.print_progress(&format!(
@@ -103,11 +105,12 @@ impl ComparisonRun<'_> {
                 variant.name,
                 workload.name
             ));
-            self.progress.begin();
+            self.progress.start_part();
             let name = format!("{}-{}-{repetition}", file_name(&variant.name), file_name(&workload.name));
             let outcome = self.run(&ensemble, workload, ("runs", &name), repetition, minimum)?;
-            self.progress.done((at, Some(load)));
+            self.progress.finish_part(Part::Workload { variant: variant_index, workload: workload_index });
             self.record_outcome(cell, repetition, outcome)?;
+            // A fault leaves a restarted, cold server. `run` warms the servers up; other commands change nothing.
             is_cold = workload.injects_faults || is_cold && workload.command != "run";
         }
         Ok(())
@@ -129,10 +132,10 @@ impl ComparisonRun<'_> {
     /// failed.
     fn warm_up(&mut self, ensemble: &Ensemble<'_>, cell: usize, repetition: u32, minimum: Duration) -> Result<bool> {
         let variant = self.results.cells[cell].label.clone();
-        let before = &self.results.cells[cell].workload;
+        let next_workload = &self.results.cells[cell].workload;
         let at_least = duration(minimum.as_nanos() as f64);
         self.print_progress(&format!("{} warming up {variant}, for at least {at_least}", self.progress.prefix()));
-        let name = format!("{}-warm-up-for-{}-{repetition}", file_name(&variant), file_name(before));
+        let name = format!("{}-warm-up-for-{}-{repetition}", file_name(&variant), file_name(next_workload));
         let workload = WorkloadFile::from_flag("run", WARM_UP_OPTIONS).expand(&[])?.remove(0);
         match self.run(ensemble, &workload, ("logs", &name), repetition, Some(minimum))? {
             Outcome::Measured(mut result) => {
@@ -176,9 +179,9 @@ impl ComparisonRun<'_> {
             hdr_log: path_as_str(&hdr_log)?,
             seed: repetition,
         };
-        let before = CpuUse::read(context.pids);
+        let next_workload = CpuUse::read(context.pids);
         let outcome = child::run(workload, &context, &ensemble.credentials, &path, self.stop);
-        self.cpu_use.add(before, CpuUse::read(context.pids));
+        self.cpu_use.add(next_workload, CpuUse::read(context.pids));
         outcome
     }
 
@@ -186,15 +189,15 @@ impl ComparisonRun<'_> {
         let cell = &mut self.results.cells[cell];
         match outcome {
             Outcome::Measured(result) => {
-                let show =
+                let format_metric =
                     |metric: &Metric| Some(format!("{} {}", metric.label, metric.unit.show(metric.of(&result)?)));
-                let shown = metric::of_command(cell.command)
+                let headline = metric::of_command(cell.command)
                     .iter()
                     .filter(|metric| metric.is_headline)
-                    .filter_map(show)
+                    .filter_map(format_metric)
                     .join(", ");
                 cell.add(repetition, result);
-                self.print_progress(&format!("    {shown}"));
+                self.print_progress(&format!("    {headline}"));
             }
             Outcome::Failed(reason) => {
                 cell.failures.push(reason.clone());

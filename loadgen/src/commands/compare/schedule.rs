@@ -26,15 +26,32 @@ impl WarmUpTimes {
 /// Estimated time to start and end an ensemble.
 const START_STOP_TIME: Duration = Duration::from_millis(300);
 
-/// A part of the work: a workload of a variant, or (without one) its start and end.
-type Part = (usize, Option<usize>);
+/// A part of the work that is timed separately. Variants and workloads are given by their index.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum Part {
+    /// The start of the servers, and their initial warm-up.
+    Startup {
+        variant: usize,
+    },
+    Workload {
+        variant: usize,
+        workload: usize,
+    },
+}
 
-/// Duration of each part, and its remaining repetitions.
+#[derive(Debug)]
+struct Estimate {
+    /// Duration of the part's last run, or the planned one before its first.
+    duration: Duration,
+    runs_left: u32,
+}
+
+/// Tracks the remaining work of a comparison.
 #[derive(Debug)]
 pub struct Progress {
-    parts: BTreeMap<Part, (Duration, u32)>,
+    parts: BTreeMap<Part, Estimate>,
     repetitions: u32,
-    part_started: Instant,
+    part_started_at: Instant,
 }
 
 impl Progress {
@@ -44,47 +61,52 @@ impl Progress {
         for (variant, system) in definition.variants.iter().map(|variant| &variant.system).enumerate() {
             let is_jvm = matches!(system, System::ZooKeeper { .. });
             let times = if is_jvm { WarmUpTimes::OTHER } else { WarmUpTimes::RINGKEEPER };
-            let warm_up = |time: Duration, applies: bool| time * u32::from(applies && definition.steady_warmup);
+            let warm_up =
+                |time: Duration, applies: bool| if applies && definition.steady_warmup { time } else { Duration::ZERO };
             let starts = repetitions * definition.disks().len() as u32;
-            parts.insert((variant, None), (START_STOP_TIME + warm_up(times.initial, is_jvm), starts));
-            for (at, workload) in definition.workloads.iter().enumerate() {
-                parts.insert(
-                    (variant, Some(at)),
-                    (workload.planned + warm_up(times.each, workload.command == "run"), repetitions),
-                );
+            let duration = START_STOP_TIME + warm_up(times.initial, is_jvm);
+            parts.insert(Part::Startup { variant }, Estimate { duration, runs_left: starts });
+            for (index, workload) in definition.workloads.iter().enumerate() {
+                let duration = workload.estimated_duration + warm_up(times.each, workload.command == "run");
+                parts
+                    .insert(Part::Workload { variant, workload: index }, Estimate { duration, runs_left: repetitions });
             }
         }
-        Progress { parts, repetitions, part_started: Instant::now() }
+        Progress { parts, repetitions, part_started_at: Instant::now() }
     }
 
-    pub fn begin(&mut self) {
-        self.part_started = Instant::now();
+    pub fn start_part(&mut self) {
+        self.part_started_at = Instant::now();
     }
 
-    pub fn done(&mut self, part: Part) {
-        if let Some((time, left)) = self.parts.get_mut(&part) {
-            (*time, *left) = (self.part_started.elapsed(), left.saturating_sub(1));
+    pub fn finish_part(&mut self, part: Part) {
+        if let Some(estimate) = self.parts.get_mut(&part) {
+            estimate.duration = self.part_started_at.elapsed();
+            estimate.runs_left = estimate.runs_left.saturating_sub(1);
         }
     }
 
     /// Plans one more repetition, after all others are done.
-    pub fn add_repetition(&mut self, starts_each: usize) {
+    pub fn add_repetition(&mut self, starts_per_variant: usize) {
         self.repetitions += 1;
-        for ((_, workload), (_, left)) in &mut self.parts {
-            *left = if workload.is_some() { 1 } else { starts_each as u32 };
+        for (part, estimate) in &mut self.parts {
+            estimate.runs_left = match part {
+                Part::Startup { .. } => starts_per_variant as u32,
+                Part::Workload { .. } => 1,
+            };
         }
     }
 
     /// Estimates the remaining time.
     pub fn remaining(&self) -> Duration {
-        self.parts.values().map(|(time, left)| *time * *left).sum()
+        self.parts.values().map(|estimate| estimate.duration * estimate.runs_left).sum()
     }
 
     /// Returns the progress in brackets: the current measurement, the number of all, the remaining time.
     pub fn prefix(&self) -> String {
-        let workloads = || self.parts.iter().filter(|((_, workload), _)| workload.is_some());
+        let workloads = || self.parts.iter().filter(|(part, _)| matches!(part, Part::Workload { .. }));
         let all = workloads().count() as u32 * self.repetitions;
-        let left: u32 = workloads().map(|(_, (_, left))| left).sum();
+        let left: u32 = workloads().map(|(_, estimate)| estimate.runs_left).sum();
         format!("[{}/{all}, {} left]", all - left + 1, format_estimate(self.remaining()))
     }
 }
@@ -97,6 +119,7 @@ pub fn format_estimate(time: Duration) -> String {
     }
 }
 
+/// Returns the output of `--plan`.
 pub fn plan(definition: &Definition) -> String {
     let Definition { title, repetitions, variants, servers, .. } = definition;
     let variants = variants.len();
@@ -130,12 +153,17 @@ mod tests {
 
     #[test]
     fn time_estimate_prefers_measured_durations_to_planned_ones() {
-        let parts = BTreeMap::from([((0, None), (START_STOP_TIME, 2)), ((0, Some(0)), (Duration::from_secs(100), 2))]);
-        let mut progress = Progress { parts, repetitions: 2, part_started: Instant::now() };
+        let workload = Part::Workload { variant: 0, workload: 0 };
+        let twice = |duration| Estimate { duration, runs_left: 2 };
+        let parts = BTreeMap::from([
+            (Part::Startup { variant: 0 }, twice(START_STOP_TIME)),
+            (workload, twice(Duration::from_secs(100))),
+        ]);
+        let mut progress = Progress { parts, repetitions: 2, part_started_at: Instant::now() };
         assert_eq!(progress.remaining(), 2 * START_STOP_TIME + Duration::from_secs(200));
         assert_eq!(progress.prefix(), "[1/2, 3 min left]");
-        progress.begin();
-        progress.done((0, Some(0)));
+        progress.start_part();
+        progress.finish_part(workload);
         assert!(progress.remaining() < Duration::from_secs(100), "it took no time at all");
         assert!(progress.prefix().starts_with("[2/2, "), "{}", progress.prefix());
     }

@@ -22,6 +22,8 @@ use std::time::Duration;
 
 /// Estimated time to prepare a run.
 const SETUP_TIME: Duration = Duration::from_millis(100);
+/// Estimated time for the election and the restart in a round of `failover`.
+const ROUND_OVERHEAD: Duration = Duration::from_millis(500);
 
 #[derive(Clone, Debug, Default, Serialize)]
 pub struct Workload {
@@ -41,12 +43,13 @@ pub struct Workload {
     /// One client waits for each reply.
     #[serde(skip)]
     pub is_single_client: bool,
+    /// Position on a throughput/latency curve; only for `run`.
     #[serde(skip)]
     pub curve: Option<CurvePosition>,
     #[serde(skip)]
     pub is_open_loop: bool,
     #[serde(skip)]
-    pub planned: Duration,
+    pub estimated_duration: Duration,
     /// Injects faults, and so needs an ensemble that survives them.
     #[serde(skip)]
     pub injects_faults: bool,
@@ -58,6 +61,7 @@ pub struct WorkloadFile {
     name: String,
     /// Offered rates: a workload for each.
     rates: Option<Vec<f64>>,
+    /// Options by command name. Exactly one entry is valid.
     #[serde(flatten)]
     commands: BTreeMap<String, String>,
 }
@@ -70,7 +74,9 @@ pub struct RunContext<'a> {
     pub metrics: &'a [Source],
     /// Minimum of `--steady-warmup`.
     pub steady_warmup: Option<Duration>,
+    /// Path of the result file.
     pub json: &'a str,
+    /// Path of the HdrHistogram log.
     pub hdr_log: &'a str,
     /// Seed, the same for all variants of a repetition.
     pub seed: u32,
@@ -98,11 +104,11 @@ impl WorkloadFile {
         if rates.is_empty() || !self.commands.contains_key("run") {
             bail!("{}: rates needs `run`, and at least one rate", named());
         }
-        let at = |rate: &f64| {
+        let at_rate = |rate: &f64| {
             let file = WorkloadFile { name: format!("{}, {}/s offered", self.name, exact(*rate)), ..self.clone() };
             Workload::new(file, &[&generators[..], &[format!("--rate={rate}")]].concat()).with_context(named)
         };
-        rates.iter().map(at).collect()
+        rates.iter().map(at_rate).collect()
     }
 }
 
@@ -120,6 +126,7 @@ impl Workload {
         }
         let mut workload =
             Workload { load: file.name.clone(), name: file.name, command, options, ..Workload::default() };
+        // The options are only parsed here, so placeholders stand in for the servers and files.
         let addresses = ["127.0.0.1:1", "127.0.0.1:2", "127.0.0.1:3"].map(str::to_owned);
         let context =
             RunContext { addresses: &addresses, pids: &[1], json: "-", hdr_log: "-", seed: 1, ..RunContext::default() };
@@ -127,9 +134,9 @@ impl Workload {
         let mut parsed =
             WorkloadCommand::try_parse_from(line).map_err(|error| anyhow::anyhow!("{}", error_message(&error)))?;
         parsed.load().map_err(anyhow::Error::msg)?;
-        let Scope { servers, planned, injects_faults } = scope(&parsed)?;
+        let Requirements { servers, estimated_duration, injects_faults } = requirements(&parsed)?;
         ensure!(servers == addresses.len(), "remove -s: the variants determine the servers");
-        workload.planned = planned + SETUP_TIME;
+        workload.estimated_duration = estimated_duration + SETUP_TIME;
         workload.injects_faults = injects_faults;
         if let WorkloadCommand::Run(args) = &parsed {
             let plan = args.plan().map_err(anyhow::Error::msg)?;
@@ -231,47 +238,54 @@ const EXPECTED_ONE_COMMAND: &str =
     "either `run`, `failover`, `watch`, `sessions`, `verify` or `neighbours` is needed, with options";
 
 /// What a comparison must know about a command before it runs.
-struct Scope {
+struct Requirements {
     /// Number of servers on the command line.
     servers: usize,
     /// Estimated duration.
-    planned: Duration,
+    estimated_duration: Duration,
     injects_faults: bool,
 }
 
-fn scope(command: &WorkloadCommand) -> Result<Scope> {
+fn requirements(command: &WorkloadCommand) -> Result<Requirements> {
     Ok(match command {
         WorkloadCommand::Run(args) => {
             let plan = args.plan().map_err(anyhow::Error::msg)?;
-            Scope { servers: plan.target.servers.len(), planned: plan.warmup + plan.duration, injects_faults: false }
+            Requirements {
+                servers: plan.target.servers.len(),
+                estimated_duration: plan.warmup + plan.duration,
+                injects_faults: false,
+            }
         }
         WorkloadCommand::Failover(args) => {
             args.faults.check(&args.servers).map_err(anyhow::Error::msg)?;
-            let round = args.lead.mul_f64(1.5) + args.faults.downtime + args.settle + 5 * SETUP_TIME;
-            Scope { servers: args.servers.len(), planned: round * args.rounds, injects_faults: true }
+            // The load before a fault lasts 1.5 times `--lead` on average.
+            let round = args.lead.mul_f64(1.5) + args.faults.downtime + args.settle + ROUND_OVERHEAD;
+            Requirements { servers: args.servers.len(), estimated_duration: round * args.rounds, injects_faults: true }
         }
         WorkloadCommand::Watch(args) => {
-            Scope { servers: args.target.servers.len(), planned: SETUP_TIME, injects_faults: false }
+            Requirements { servers: args.target.servers.len(), estimated_duration: SETUP_TIME, injects_faults: false }
         }
         WorkloadCommand::Sessions(args) => {
             args.faults.check_if_chosen(&args.servers).map_err(anyhow::Error::msg)?;
-            Scope {
+            Requirements {
                 servers: args.servers.len(),
-                planned: args.duration + args.faults.downtime,
+                estimated_duration: args.duration + args.faults.downtime,
                 injects_faults: args.faults.chosen().is_some(),
             }
         }
         WorkloadCommand::Verify(args) => {
             args.faults.check_if_chosen(&args.servers).map_err(anyhow::Error::msg)?;
-            Scope {
+            Requirements {
                 servers: args.servers.len(),
-                planned: args.duration,
+                estimated_duration: args.duration,
                 injects_faults: args.faults.chosen().is_some(),
             }
         }
-        WorkloadCommand::Neighbours(args) if args.loads().len() == 1 => {
-            Scope { servers: args.servers.len(), planned: args.planned(), injects_faults: false }
-        }
+        WorkloadCommand::Neighbours(args) if args.loads().len() == 1 => Requirements {
+            servers: args.servers.len(),
+            estimated_duration: args.estimated_duration(),
+            injects_faults: false,
+        },
         WorkloadCommand::Neighbours(_) => {
             bail!("each load of neighbours is a workload of its own: select one with --load")
         }

@@ -1,4 +1,4 @@
-//! Clients at each region: one that writes and one that reads, both connected to their own server and to no other.
+//! Clients at each region: one that writes and one that reads, both connected to the local server only.
 
 use crate::measurement::scheduled::{Observations, ScheduledClient, enqueue_due};
 use loadgen_driver::engine::pool::{ReconnectingSession, SessionPool};
@@ -10,10 +10,12 @@ use std::time::Duration;
 
 /// Generous for a local server, because opening a session is a write that crosses the emulated WAN.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+/// Longest time between two checks of a condition.
+pub const POLL_INTERVAL: Nanos = SECOND / 100;
 const VALUE: [u8; 100] = [b'x'; 100];
 
 /// The znode that the clients of a region write and read.
-pub fn node(region: usize) -> String {
+pub fn znode_path(region: usize) -> String {
     format!("{PREFIX}/{region}")
 }
 
@@ -34,7 +36,7 @@ impl Clients {
             let client = ScheduledClient {
                 group: region,
                 kind,
-                path: node(region),
+                path: znode_path(region),
                 value: &VALUE,
                 resends: false,
                 due: [].into(),
@@ -70,7 +72,7 @@ impl Clients {
                 return Ok(false);
             }
             let next = enqueue_due(&mut self.pool, &mut self.pacers);
-            self.pool.run_once(next.min(deadline).min(now + SECOND / 100))?;
+            self.pool.run_once(next.min(deadline).min(now + POLL_INTERVAL))?;
         }
     }
 }

@@ -1,13 +1,14 @@
 //! `loadgen distance`: measures client latency with servers in several regions, and the effect of partitioning a
 //! region.
 //!
-//! [`topology`] has the round-trip times. [`network`] emulates them with TCP proxies, and [`packets`] by delaying IP
-//! packets. [`run`] measures one system once with the [`clients`], and [`results`] combines the runs.
+//! [`topology`] has the round-trip times. The [`network`] emulates them with a TCP [`proxy`], or by delaying IP
+//! [`packets`]. [`run`] measures one system once with the [`clients`], and [`results`] combines the runs.
 
 pub mod args;
 mod clients;
 mod network;
 mod packets;
+mod proxy;
 pub mod results;
 mod run;
 mod summary;
@@ -65,6 +66,7 @@ fn distance(args: &DistanceArgs, stop: &Stop) -> Result<Exit> {
                     failures.extend(result.failure.iter().map(|reason| format!("{}: {reason}", variant.name)));
                     system.add(result, version);
                 }
+                // The interrupt is the cause of this error.
                 Err(_) if stop.is_set() => break 'all,
                 Err(error) => failures.push(format!("{}: {error:#}", variant.name)),
             }

@@ -3,7 +3,7 @@
 //!
 //! All servers are in a network namespace of this process and share one address there. Each of them reaches each other
 //! one at an address that leads to a TUN device. The network's thread reads the packets from this device, and returns
-//! them in time, with addresses at which the receiver can answer.
+//! them after their delay, with a source address to which the receiver can reply.
 
 use super::network::{EventLoop, LinkProperties, Network};
 use anyhow::{Context, Result, bail};
@@ -14,6 +14,7 @@ use std::collections::VecDeque;
 use std::fs::{File, OpenOptions};
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::Ipv4Addr;
+use std::ops::Range;
 use std::os::fd::AsRawFd;
 use std::os::unix::fs::OpenOptionsExt;
 use std::process::{Command, Stdio};
@@ -26,8 +27,16 @@ const OUTBOUND_OCTET: u8 = 18;
 const RETURN_OCTET: u8 = 19;
 /// Length of the device's queue in packets. A longer burst would lose packets.
 const DEVICE_QUEUE_LEN: &str = "10000";
+/// IP protocol number of TCP.
 const TCP: u8 = 6;
-const TCP_HEADER: usize = 20;
+/// Length of a TCP header without options.
+const TCP_HEADER_BYTES: usize = 20;
+// Positions of fields in the IPv4 header (RFC 791) and in the TCP header (RFC 9293).
+const IP_PROTOCOL: usize = 9;
+const IP_CHECKSUM: Range<usize> = 10..12;
+const IP_SOURCE: Range<usize> = 12..16;
+const IP_DESTINATION: Range<usize> = 16..20;
+const TCP_CHECKSUM: Range<usize> = 16..18;
 const MAX_PACKET_BYTES: usize = 1 << 16;
 
 /// Returns the address at which a server reaches another one.
@@ -103,6 +112,7 @@ fn ip(arguments: &[&str]) -> Result<()> {
 /// Packets in transit between each two regions, with their arrival times.
 struct DelayQueues {
     regions: usize,
+    /// A queue for each direction, at the index `from * regions + to`.
     queues: Vec<VecDeque<(Nanos, Vec<u8>)>>,
 }
 
@@ -121,7 +131,7 @@ impl DelayQueues {
     }
 
     /// Returns the time of the next arrival; `Nanos::MAX` if there is none.
-    fn next(&self) -> Nanos {
+    fn next_arrival(&self) -> Nanos {
         self.queues.iter().filter_map(|queue| queue.front()).map(|(arrival, _)| *arrival).min().unwrap_or(Nanos::MAX)
     }
 }
@@ -141,7 +151,7 @@ impl Forwarder {
             while let Some(packet) = self.in_transit.pop_arrived(self.event_loop.clock.now()) {
                 self.device.write_all(&packet).context("write to the TUN device")?;
             }
-            self.event_loop.wait(&mut events, self.in_transit.next())?;
+            self.event_loop.wait(&mut events, self.in_transit.next_arrival())?;
         }
         Ok(())
     }
@@ -172,25 +182,30 @@ impl Forwarder {
 /// Addresses a packet to the server that it is meant for, and gives it a sender's address that leads back. Returns the
 /// two regions; `None` if the packet is not TCP between servers.
 fn redirect(packet: &mut [u8]) -> Option<(usize, usize)> {
-    let header = usize::from(packet.first()? & 15) * 4;
-    if packet[0] >> 4 != 4 || packet.len() < header + TCP_HEADER || packet[9] != TCP {
+    // The first byte has the IP version, and the length of the header in units of four bytes.
+    let ip_header_len = usize::from(packet.first()? & 15) * 4;
+    if packet[0] >> 4 != 4 || packet.len() < ip_header_len + TCP_HEADER_BYTES || packet[IP_PROTOCOL] != TCP {
         return None;
     }
-    let [198, kind @ (OUTBOUND_OCTET | RETURN_OCTET), caller @ 1..=9, called @ 1..=9] = packet[16..20] else {
+    let [198, direction @ (OUTBOUND_OCTET | RETURN_OCTET), initiator @ 1..=9, acceptor @ 1..=9] =
+        packet[IP_DESTINATION]
+    else {
         return None;
     };
-    packet[12..16].copy_from_slice(&[198, OUTBOUND_OCTET + RETURN_OCTET - kind, caller, called]);
-    packet[16..20].copy_from_slice(&SERVER_ADDRESS.octets());
-    let (caller, called) = (usize::from(caller) - 1, usize::from(called) - 1);
-    let (from, to) = if kind == OUTBOUND_OCTET { (caller, called) } else { (called, caller) };
-    rewrite_announced_address(&mut packet[header..], from, to);
-    packet[10..12].fill(0);
-    let sum = checksum(&[&packet[..header]]);
-    packet[10..12].copy_from_slice(&sum.to_be_bytes());
-    packet[header + 16..header + 18].fill(0);
-    let length = u16::try_from(packet.len() - header).ok()?.to_be_bytes();
-    let sum = checksum(&[&packet[12..20], &[0, TCP], &length, &packet[header..]]);
-    packet[header + 16..header + 18].copy_from_slice(&sum.to_be_bytes());
+    let reverse = if direction == OUTBOUND_OCTET { RETURN_OCTET } else { OUTBOUND_OCTET };
+    packet[IP_SOURCE].copy_from_slice(&[198, reverse, initiator, acceptor]);
+    packet[IP_DESTINATION].copy_from_slice(&SERVER_ADDRESS.octets());
+    let (initiator, acceptor) = (usize::from(initiator) - 1, usize::from(acceptor) - 1);
+    let (from, to) = if direction == OUTBOUND_OCTET { (initiator, acceptor) } else { (acceptor, initiator) };
+    rewrite_announced_address(&mut packet[ip_header_len..], from, to);
+    packet[IP_CHECKSUM].fill(0);
+    let sum = checksum(&[&packet[..ip_header_len]]);
+    packet[IP_CHECKSUM].copy_from_slice(&sum.to_be_bytes());
+    packet[ip_header_len..][TCP_CHECKSUM].fill(0);
+    // The TCP checksum also covers a pseudo-header. The length of an IPv4 packet always fits into 16 bits.
+    let length = u16::try_from(packet.len() - ip_header_len).ok()?.to_be_bytes();
+    let sum = checksum(&[&packet[IP_SOURCE], &packet[IP_DESTINATION], &[0, TCP], &length, &packet[ip_header_len..]]);
+    packet[ip_header_len..][TCP_CHECKSUM].copy_from_slice(&sum.to_be_bytes());
     Some((from, to))
 }
 
@@ -217,7 +232,7 @@ mod tests {
 
     /// A segment of a connection between the first and the third server, as the kernel makes it.
     fn packet(to: Ipv4Addr, text: &[u8]) -> Vec<u8> {
-        let length = u16::try_from(20 + TCP_HEADER + text.len()).unwrap().to_be_bytes();
+        let length = u16::try_from(20 + TCP_HEADER_BYTES + text.len()).unwrap().to_be_bytes();
         let mut packet = vec![0x45, 0, length[0], length[1], 0, 0, 0x40, 0, 64, TCP, 0, 0];
         packet.extend(SERVER_ADDRESS.octets());
         packet.extend(to.octets());
@@ -234,9 +249,9 @@ mod tests {
     fn redirected_packet_has_a_source_address_that_routes_back() {
         let mut there = packet(address(0, 2), b"odd");
         assert_eq!(redirect(&mut there), Some((0, 2)));
-        let [caller, called] = addresses(&there);
-        assert_eq!((caller.to_string().as_str(), called), ("198.19.1.3", SERVER_ADDRESS));
-        let mut back = packet(caller, b"");
+        let [initiator, acceptor] = addresses(&there);
+        assert_eq!((initiator.to_string().as_str(), acceptor), ("198.19.1.3", SERVER_ADDRESS));
+        let mut back = packet(initiator, b"");
         assert_eq!(redirect(&mut back), Some((2, 0)));
         assert_eq!(addresses(&back), [address(0, 2), SERVER_ADDRESS]);
         for packet in [there, back] {
@@ -259,9 +274,9 @@ mod tests {
 
     #[test]
     fn callback_address_in_a_packet_is_rewritten() {
-        let mut greeting = packet(address(0, 2), b"\x00\x10198.18.0.1:20000 and so on");
-        redirect(&mut greeting);
-        assert_eq!(&greeting[40..], b"\x00\x10198.18.3.1:20000 and so on");
+        let mut handshake = packet(address(0, 2), b"\x00\x10198.18.0.1:20000 and so on");
+        redirect(&mut handshake);
+        assert_eq!(&handshake[40..], b"\x00\x10198.18.3.1:20000 and so on");
         assert_eq!(address(2, 0).to_string(), "198.18.3.1");
     }
 
@@ -271,13 +286,13 @@ mod tests {
         in_transit.send((0, 1), 100, b"first");
         in_transit.send((0, 1), 50, b"second");
         in_transit.send((1, 0), 80, b"other way");
-        assert_eq!((in_transit.next(), in_transit.pop_arrived(79)), (80, None));
+        assert_eq!((in_transit.next_arrival(), in_transit.pop_arrived(79)), (80, None));
         assert_eq!(in_transit.pop_arrived(80).unwrap(), b"other way");
-        assert_eq!(in_transit.next(), 100);
+        assert_eq!(in_transit.next_arrival(), 100);
         assert_eq!(
             [in_transit.pop_arrived(100).unwrap(), in_transit.pop_arrived(100).unwrap()],
             [b"first".to_vec(), b"second".to_vec()]
         );
-        assert_eq!(in_transit.next(), Nanos::MAX);
+        assert_eq!(in_transit.next_arrival(), Nanos::MAX);
     }
 }

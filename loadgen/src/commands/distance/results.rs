@@ -8,6 +8,7 @@ use loadgen_driver::times::Times;
 use serde::Serialize;
 use std::collections::BTreeMap;
 
+/// All runs of one `--variant`.
 #[derive(Clone, Debug, Default, Serialize)]
 pub struct System {
     pub name: String,
@@ -68,6 +69,7 @@ impl System {
 #[derive(Clone, Debug, Serialize)]
 pub struct Ratio {
     pub system: String,
+    /// The system in the denominator.
     pub to: String,
     #[serde(rename = "place")]
     pub region: String,
@@ -162,8 +164,9 @@ pub struct RunResult {
     pub leader_changes: i64,
     #[serde(rename = "places")]
     pub regions: Vec<RegionResult>,
+    /// The network partitions: first of the leader's region, then of a follower's.
     pub cuts: Vec<Partition>,
-    /// Operations that were answered with an error, from the beginning to the end.
+    /// Error replies during the whole run, by name.
     pub errors: BTreeMap<String, u64>,
     /// Why the partitions were not completed.
     pub failure: Option<String>,
@@ -176,7 +179,7 @@ pub struct RegionResult {
     /// Round trip to the leader; at the leader's region, to the nearest quorum.
     pub round_trip_ms: f64,
     pub writes_us: Times,
-    /// Median write latency as a multiple of the round trip; `None` if there is no distance.
+    /// Median write latency as a multiple of the round trip; `None` if that is 0, or no write succeeded.
     pub write_round_trips: Option<f64>,
     pub reads_us: Times,
 }
@@ -193,7 +196,7 @@ pub struct Partition {
     pub others_without_write_ms: f64,
     /// Time in which clients at that region could read their server's state.
     pub reads_for_ms: f64,
-    /// Connections that clients at that region lost, and sessions that they found expired.
+    /// Connections that the clients in that region lost.
     pub connections_lost: usize,
     pub sessions_expired: usize,
     /// Time from the end of the partition until a client at that region had a write acknowledged: its server is up to

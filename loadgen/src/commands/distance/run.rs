@@ -2,9 +2,10 @@
 //! partitions.
 
 use super::args::DistanceArgs;
-use super::clients::{Clients, PREFIX, node};
-use super::network::{LinkProperties, Network, Routes};
+use super::clients::{Clients, POLL_INTERVAL, PREFIX, znode_path};
+use super::network::{LinkProperties, Network};
 use super::packets::{self, Device};
+use super::proxy::{self, Routes};
 use super::results::{Partition, RegionResult, RunResult};
 use super::topology::Topology;
 use crate::arguments::credentials::Credentials;
@@ -26,7 +27,7 @@ use std::net::Ipv4Addr;
 use std::ops::Range;
 use std::time::Duration;
 
-/// Load between two disturbances.
+/// Duration of the undisturbed load between two phases of a run.
 const SETTLE_TIME: Duration = Duration::from_millis(500);
 
 /// Runs a system once. Returns the results and the system's version.
@@ -55,7 +56,7 @@ pub fn run(
             let proxy_port = if from == to { port } else { routes.add(from, to, port)? };
             Ok((Ipv4Addr::LOCALHOST, proxy_port).into())
         })?;
-        (plan, Network::open(routes, properties, clock, u64::from(repetition))?)
+        (plan, proxy::start(routes, properties, clock, u64::from(repetition))?)
     };
     let ensemble = Ensemble::start(variant, plan, Credentials::default(), stop)?;
     let servers: Result<Vec<Server>, String> = ensemble.addresses().iter().map(|address| address.parse()).collect();
@@ -79,7 +80,7 @@ fn create_znodes(args: &DistanceArgs, servers: &[Server], clock: Clock, stop: &S
     let setup = TreeSetup { target: &target, servers: &addresses, keys: &keys, clock, quiet: true };
     setup.prepare(stop, |tree| {
         tree.create_prefix()?;
-        tree.create(&(0..servers.len()).map(node).collect::<Vec<_>>())?;
+        tree.create(&(0..servers.len()).map(znode_path).collect::<Vec<_>>())?;
         tree.sync(PREFIX)
     })?;
     Ok(())
@@ -103,9 +104,10 @@ impl Experiment<'_> {
         // Without a warm-up there may be no reply yet, and so no epoch.
         let deadline = self.clock.now() + nanos(self.args.timeout);
         self.clients.run_until(deadline, self.stop, |observations, _| observations.epoch > 0)?;
-        let (from, epoch) = (self.clock.now(), self.clients.pool.observations.epoch);
+        let started_at = self.clock.now();
+        let epoch = self.clients.pool.observations.epoch;
         self.run_for(self.args.duration)?;
-        let measured = from..self.clock.now();
+        let measured = started_at..self.clock.now();
         self.settle()?;
         let regions = (0..self.topology.regions.len()).map(|region| self.region_result(region, leader, &measured));
         let regions = regions.collect();
@@ -113,14 +115,15 @@ impl Experiment<'_> {
         let leader = self.name(leader);
         let mut result =
             RunResult { leader, leader_changes, regions, cuts: Vec::new(), errors: BTreeMap::new(), failure: None };
-        let cuts = [true, false].into_iter().filter(|_| !self.args.cut.is_zero());
-        for cut in cuts.map(|of_leader| self.partition(of_leader)) {
-            match cut {
-                Ok(cut) => result.cuts.push(cut),
-                Err(error) => {
-                    // Earlier measurements stay valid.
-                    result.failure = (!self.stop.is_set()).then(|| format!("{error:#}"));
-                    break;
+        if !self.args.cut.is_zero() {
+            for of_leader in [true, false] {
+                match self.partition(of_leader) {
+                    Ok(partition) => result.cuts.push(partition),
+                    Err(error) => {
+                        // Earlier measurements stay valid.
+                        result.failure = (!self.stop.is_set()).then(|| format!("{error:#}"));
+                        break;
+                    }
                 }
             }
         }
@@ -143,13 +146,13 @@ impl Experiment<'_> {
         let now = self.clock.now();
         let regions = 0..self.topology.regions.len();
         let timeout = self.args.timeout;
-        let answered = self.clients.run_until(now + nanos(timeout), self.stop, |observations, _| {
+        let all_replied = self.clients.run_until(now + nanos(timeout), self.stop, |observations, _| {
             regions.clone().all(|region| {
                 [OpKind::Set, OpKind::Get].iter().all(|kind| observations.has_reply_since(region, *kind, now))
             })
         })?;
         check_interrupt(self.stop)?;
-        if !answered {
+        if !all_replied {
             bail!(
                 "not all clients received a response within {} s, although there was no network partition",
                 timeout.as_secs()
@@ -164,11 +167,16 @@ impl Experiment<'_> {
             observations
                 .latencies(|sample| (sample.group, sample.kind) == (region, kind) && period.contains(&sample.intended))
         };
-        let round_trip =
-            if region == leader { self.topology.to_quorum(leader) } else { self.topology.round_trip(region, leader) };
+        let round_trip = if region == leader {
+            self.topology.quorum_round_trip(leader)
+        } else {
+            self.topology.round_trip(region, leader)
+        };
         let (writes_us, reads_us) = (times(OpKind::Set), times(OpKind::Get));
-        let write_round_trips =
-            writes_us.percentiles().filter(|_| round_trip > 0).map(|latency| latency.p50 * 1e3 / round_trip as f64);
+        let write_round_trips = match writes_us.percentiles() {
+            Some(latency) if round_trip > 0 => Some(latency.p50 * 1e3 / round_trip as f64),
+            _ => None,
+        };
         RegionResult {
             region: self.name(region),
             round_trip_ms: millis(round_trip),
@@ -178,12 +186,12 @@ impl Experiment<'_> {
         }
     }
 
-    /// Returns the leader. The clients continue meanwhile.
-    fn leader(&mut self) -> Result<usize> {
+    /// Waits for a leader, and returns its region. The clients continue meanwhile.
+    fn await_leader(&mut self) -> Result<usize> {
         let (servers, timeout, stop) = (self.servers.clone(), self.args.timeout, self.stop.clone());
         let query = std::thread::spawn(move || await_leader(&servers, timeout, &stop));
         while !query.is_finished() {
-            let soon = self.clock.now() + SECOND / 100;
+            let soon = self.clock.now() + POLL_INTERVAL;
             self.clients.run_until(soon, &Stop::default(), |_, _| false)?;
         }
         check_interrupt(self.stop)?;
@@ -193,47 +201,52 @@ impl Experiment<'_> {
     /// Partitions the leader's region, or the region nearest to it, so that the quorum must include a more distant
     /// server.
     fn partition(&mut self, of_leader: bool) -> Result<Partition> {
-        let leader = self.leader()?;
+        let leader = self.await_leader()?;
         let region = if of_leader { leader } else { self.topology.nearest(leader) };
-        let at = self.clock.now();
+        let partitioned_at = self.clock.now();
         let timeout = nanos(self.args.timeout);
         self.network.partition(region)?;
         let others: Vec<usize> = (0..self.topology.regions.len()).filter(|other| *other != region).collect();
-        let long_enough = at + nanos(self.args.cut);
-        let others_write = self.clients.run_until(at + timeout, self.stop, |observations, now| {
-            now >= long_enough && others.iter().all(|other| observations.has_reply_since(*other, OpKind::Set, at))
+        let earliest_heal_at = partitioned_at + nanos(self.args.cut);
+        let others_write = self.clients.run_until(partitioned_at + timeout, self.stop, |observations, now| {
+            now >= earliest_heal_at
+                && others.iter().all(|other| observations.has_reply_since(*other, OpKind::Set, partitioned_at))
         })?;
-        let healed = self.clock.now();
+        let healed_at = self.clock.now();
         self.network.heal()?;
         check_interrupt(self.stop)?;
         let (name, seconds) = (self.name(region), self.args.timeout.as_secs());
         if !others_write {
             bail!("{name} was partitioned, and not all other regions could write within {seconds} s");
         }
-        let is_back = |observations: &Observations, _| observations.written_at(region, healed).is_some();
-        self.clients.run_until(healed + timeout, self.stop, is_back)?;
+        let has_recovered = |observations: &Observations, _| observations.written_at(region, healed_at).is_some();
+        self.clients.run_until(healed_at + timeout, self.stop, has_recovered)?;
         check_interrupt(self.stop)?;
-        let Some(back) = self.clients.pool.observations.written_at(region, healed) else {
+        let Some(recovered_at) = self.clients.pool.observations.written_at(region, healed_at) else {
             bail!("{name} could not write within {seconds} s after its network partition was healed");
         };
         self.settle()?;
-        let leader_afterwards = self.leader()?;
+        let leader_afterwards = self.await_leader()?;
         let observations = &self.clients.pool.observations;
         let last_read = observations.samples.iter().rev().find(|sample| {
-            (sample.group, sample.kind) == (region, OpKind::Get) && (at..healed).contains(&sample.answered)
+            (sample.group, sample.kind) == (region, OpKind::Get)
+                && (partitioned_at..healed_at).contains(&sample.answered)
         });
         let count_in_region = |events: &[(usize, Nanos)]| {
-            events.iter().filter(|(group, when)| *group == region && (at..back).contains(when)).count()
+            events
+                .iter()
+                .filter(|(group, when)| *group == region && (partitioned_at..recovered_at).contains(when))
+                .count()
         };
         Ok(Partition {
             region: name,
             led: of_leader,
-            lasted_ms: millis(healed - at),
-            others_without_write_ms: millis(longest_gap(&observations.samples, region, at, healed)),
-            reads_for_ms: millis(last_read.map_or(0, |sample| sample.answered - at)),
+            lasted_ms: millis(healed_at - partitioned_at),
+            others_without_write_ms: millis(longest_gap(&observations.samples, region, partitioned_at, healed_at)),
+            reads_for_ms: millis(last_read.map_or(0, |sample| sample.answered - partitioned_at)),
             connections_lost: count_in_region(&observations.losses),
             sessions_expired: count_in_region(&observations.expired),
-            back_ms: millis(back - healed),
+            back_ms: millis(recovered_at - healed_at),
             leader_afterwards: self.name(leader_afterwards),
         })
     }
@@ -256,11 +269,11 @@ impl Observations {
 
 /// Returns the longest time between two answered writes of the other regions, where the second came during the
 /// partition.
-fn longest_gap(samples: &[Sample], partitioned: usize, at: Nanos, healed: Nanos) -> Nanos {
+fn longest_gap(samples: &[Sample], partitioned: usize, partitioned_at: Nanos, healed_at: Nanos) -> Nanos {
     let writes = samples.iter().filter(|sample| sample.group != partitioned && sample.kind == OpKind::Set);
-    let answers: Vec<Nanos> = writes.map(|sample| sample.answered).collect();
-    let gaps = answers.windows(2).filter(|pair| (at..=healed).contains(&pair[1]));
-    gaps.map(|pair| pair[1] - pair[0]).max().unwrap_or(healed - at)
+    let reply_times: Vec<Nanos> = writes.map(|sample| sample.answered).collect();
+    let gaps = reply_times.windows(2).filter(|pair| (partitioned_at..=healed_at).contains(&pair[1]));
+    gaps.map(|pair| pair[1] - pair[0]).max().unwrap_or(healed_at - partitioned_at)
 }
 
 #[cfg(test)]

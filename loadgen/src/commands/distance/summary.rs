@@ -35,7 +35,7 @@ pub fn summary(args: &DistanceArgs, results: &DistanceResults) -> String {
         // The date of the build follows the version.
         let version = system.version.split(',').next().unwrap_or_default();
         let _ = writeln!(text, "\n{} ({version})", system.name);
-        table(&mut text, system);
+        push_table(&mut text, system);
         for of_leader in [true, false] {
             push_partitions(&mut text, system, of_leader);
         }
@@ -50,7 +50,7 @@ pub fn summary(args: &DistanceArgs, results: &DistanceResults) -> String {
     text + &footer(results.status, &results.failures)
 }
 
-fn table(text: &mut String, system: &System) {
+fn push_table(text: &mut String, system: &System) {
     let heading = ["", "RTT to leader", "writes p50", "p99", "round trips", "reads p50", "p99"].map(str::to_owned);
     let mut rows = vec![heading];
     for region in &system.regions {
@@ -84,23 +84,25 @@ fn table(text: &mut String, system: &System) {
 }
 
 fn push_partitions(text: &mut String, system: &System, of_leader: bool) {
-    let cuts = system.partitions(of_leader);
-    if cuts.is_empty() {
+    let partitions = system.partitions(of_leader);
+    if partitions.is_empty() {
         return;
     }
-    let of = |metric: fn(&Partition) -> f64| Spread::of(cuts.iter().map(|cut| metric(cut)));
-    let sum = |metric: fn(&Partition) -> usize| count(cuts.iter().map(|cut| metric(cut)).sum::<usize>() as f64);
+    let of = |metric: fn(&Partition) -> f64| Spread::of(partitions.iter().map(|partition| metric(partition)));
+    let sum = |metric: fn(&Partition) -> usize| {
+        count(partitions.iter().map(|partition| metric(partition)).sum::<usize>() as f64)
+    };
     let _ = writeln!(
         text,
         "  {} partitioned for {}: write downtime in other regions {}; its own clients could read for {}, lost {} \
          connections, {} sessions expired; recovery time {}",
         if of_leader { "the leader's region" } else { "a follower's region" },
-        format_median(of(|cut| cut.lasted_ms), duration_ms),
-        format_median(of(|cut| cut.others_without_write_ms), duration_ms),
-        format_median(of(|cut| cut.reads_for_ms), duration_ms),
-        sum(|cut| cut.connections_lost),
-        sum(|cut| cut.sessions_expired),
-        format_median(of(|cut| cut.back_ms), duration_ms),
+        format_median(of(|partition| partition.lasted_ms), duration_ms),
+        format_median(of(|partition| partition.others_without_write_ms), duration_ms),
+        format_median(of(|partition| partition.reads_for_ms), duration_ms),
+        sum(|partition| partition.connections_lost),
+        sum(|partition| partition.sessions_expired),
+        format_median(of(|partition| partition.back_ms), duration_ms),
     );
 }
 

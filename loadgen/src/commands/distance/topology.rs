@@ -7,6 +7,7 @@ use std::time::Duration;
 
 /// Number of regions: enough to lose one, up to the largest ensemble of voters in practice.
 const REGION_COUNTS: std::ops::RangeInclusive<usize> = 3..=9;
+const MAX_JITTER_PERCENT: f64 = 1_000.0;
 const MAX_ROUND_TRIP: Duration = Duration::from_secs(10);
 
 /// Round trips from the command line: one for all pairs, or one for each pair.
@@ -177,7 +178,7 @@ pub fn loss(text: &str) -> Result<f64, String> {
 impl Jitter {
     /// Reads `25%` or `20ms`.
     pub fn parse(text: &str) -> Result<Jitter, String> {
-        let amount = match parse_percentage(text, 1_000.0) {
+        let amount = match parse_percentage(text, MAX_JITTER_PERCENT) {
             Some(share) => Amount::Share(share?),
             None if text.trim().parse::<f64>().is_ok_and(|number| number != 0.0) => {
                 return Err(format!("{text:?} has no unit: expected a value such as 25% or 20ms"));
@@ -206,26 +207,30 @@ pub struct Topology {
 impl Topology {
     /// Combines the flags. Names come from --rtt, unless --places gives them and their order.
     pub fn new(round_trips: &RoundTrips, regions: Option<&Regions>) -> Result<Topology, String> {
-        let (pairs, same) = match &round_trips.table {
+        let (pairs, uniform_rtt) = match &round_trips.table {
             Table::Pairs(pairs) => (pairs.as_slice(), None),
             Table::Same(time) => (&[][..], Some(*time)),
         };
-        let mut named: Vec<String> = Vec::new();
+        let mut rtt_regions: Vec<String> = Vec::new();
         for name in pairs.iter().flat_map(|pair| [&pair.one, &pair.other]) {
-            if !named.contains(name) {
-                named.push(name.clone());
+            if !rtt_regions.contains(name) {
+                rtt_regions.push(name.clone());
             }
         }
         let regions = match regions {
             Some(Regions::Names(names)) => names.clone(),
-            Some(Regions::Count(count)) if same.is_none() && *count != named.len() => {
-                return Err(format!("--places is {count}, but --rtt names {}: {}", named.len(), named.join(", ")));
+            Some(Regions::Count(count)) if uniform_rtt.is_none() && *count != rtt_regions.len() => {
+                return Err(format!(
+                    "--places is {count}, but --rtt names {}: {}",
+                    rtt_regions.len(),
+                    rtt_regions.join(", ")
+                ));
             }
-            _ if same.is_none() => named.clone(),
+            _ if uniform_rtt.is_none() => rtt_regions.clone(),
             Some(Regions::Count(count)) => (1..=*count).map(|number| number.to_string()).collect(),
             None => (1..=*REGION_COUNTS.start()).map(|number| number.to_string()).collect(),
         };
-        if let Some(missing) = named.iter().find(|name| !regions.contains(name)) {
+        if let Some(missing) = rtt_regions.iter().find(|name| !regions.contains(name)) {
             return Err(format!("--rtt names {missing:?}, but --places does not"));
         }
         check_count(regions.len())?;
@@ -235,7 +240,7 @@ impl Topology {
             let mut found = pairs.iter().filter(matches).map(|pair| pair.time);
             match (found.next(), found.next()) {
                 _ if one == other => Ok(0),
-                (None, _) => same.ok_or_else(|| format!("--rtt is missing a pair: add {one}/{other}=TIME")),
+                (None, _) => uniform_rtt.ok_or_else(|| format!("--rtt is missing a pair: add {one}/{other}=TIME")),
                 (Some(_), Some(_)) => Err(format!("--rtt has {one}/{other} twice")),
                 (Some(time), None) => Ok(time),
             }
@@ -249,8 +254,8 @@ impl Topology {
         self.round_trips[from][to]
     }
 
-    /// Returns the time until the nearest quorum has answered a leader.
-    pub fn to_quorum(&self, leader: usize) -> Nanos {
+    /// Returns the time that a leader needs for the acknowledgements of its nearest quorum.
+    pub fn quorum_round_trip(&self, leader: usize) -> Nanos {
         let mut others = self.round_trips[leader].clone();
         others.sort_unstable();
         // The first one is the leader itself.
@@ -279,7 +284,7 @@ mod tests {
     fn one_distance_holds_for_all_pairs() {
         let three = topology("80ms", None).unwrap();
         assert_eq!(three.regions, ["1", "2", "3"]);
-        assert_eq!((three.round_trip(0, 2), three.round_trip(1, 1), three.to_quorum(0)), (80 * MS, 0, 80 * MS));
+        assert_eq!((three.round_trip(0, 2), three.round_trip(1, 1), three.quorum_round_trip(0)), (80 * MS, 0, 80 * MS));
         assert_eq!(topology(" 0.2s ", Some("5")).unwrap().round_trip(4, 0), 200 * MS);
         assert_eq!(topology("0", Some("a, b,c")).unwrap().regions, ["a", "b", "c"]);
     }
@@ -290,7 +295,7 @@ mod tests {
         let three = topology(regions, None).unwrap();
         assert_eq!(three.regions, ["eu", "us", "asia"]);
         assert_eq!((three.round_trip(1, 2), three.round_trip(2, 1)), (150 * MS, 150 * MS));
-        assert_eq!([0, 1, 2].map(|leader| three.to_quorum(leader) / MS), [80, 80, 150]);
+        assert_eq!([0, 1, 2].map(|leader| three.quorum_round_trip(leader) / MS), [80, 80, 150]);
         assert_eq!((three.nearest(0), three.nearest(2)), (1, 1));
         assert_eq!(topology(regions, Some("asia,us,eu")).unwrap().regions, ["asia", "us", "eu"]);
         let dashes = "us-east/eu-west=80ms,us-east/ap=9ms,ap/eu-west=9ms";
@@ -300,7 +305,7 @@ mod tests {
     #[test]
     fn quorum_latency_of_five_is_that_of_the_second_nearest_peer() {
         let near = "a-b=1ms,a-c=2ms,a-d=3ms,a-e=4ms,b-c=9ms,b-d=9ms,b-e=9ms,c-d=9ms,c-e=9ms,d-e=9ms";
-        assert_eq!(topology(near, None).unwrap().to_quorum(0), 2 * MS);
+        assert_eq!(topology(near, None).unwrap().quorum_round_trip(0), 2 * MS);
     }
 
     #[test]

@@ -13,7 +13,7 @@ use ringkeeper_protocol::jute::{Request, append_request};
 use std::borrow::Cow;
 use std::collections::VecDeque;
 
-/// Tag of a read whose znode was not made by a write.
+/// A request's tag is the number of the write that it sends or reads. This one marks a read of the parent znode.
 const NO_WRITE: u32 = u32::MAX;
 
 /// Record of the clients' writes and observations.
@@ -27,19 +27,24 @@ pub struct Observations {
 pub struct FailoverClient {
     number: usize,
     /// Operations that are due but cannot be sent without a connection, with their intended times.
-    waiting: VecDeque<(OpKind, Nanos)>,
-    /// Newest acknowledged write, and the time at which it was sent.
-    newest: Option<(u32, Nanos)>,
+    unsent: VecDeque<(OpKind, Nanos)>,
+    last_acknowledged: Option<AcknowledgedWrite>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct AcknowledgedWrite {
+    number: u32,
+    sent_at: Nanos,
 }
 
 impl FailoverClient {
     pub fn new(number: usize) -> FailoverClient {
-        FailoverClient { number, waiting: VecDeque::new(), newest: None }
+        FailoverClient { number, unsent: VecDeque::new(), last_acknowledged: None }
     }
 
     /// Returns true if a write that was sent after `when` was acknowledged.
     pub fn has_written_since(&self, when: Nanos) -> bool {
-        self.newest.is_some_and(|(_, sent)| sent > when)
+        self.last_acknowledged.is_some_and(|write| write.sent_at > when)
     }
 
     fn handle_reply(&mut self, op: InFlight, err: i32, body: &[u8], now: Nanos, observations: &mut Observations) {
@@ -51,10 +56,10 @@ impl FailoverClient {
                 let outcome = if err == 0 { WriteOutcome::Acknowledged } else { WriteOutcome::Rejected(err) };
                 observations.history.set_outcome(id, outcome);
                 if err == 0 {
-                    self.newest = Some((op.tag, op.sent));
+                    self.last_acknowledged = Some(AcknowledgedWrite { number: op.tag, sent_at: op.sent });
                 }
             }
-            _ if op.tag != NO_WRITE && !observations.history.is_found(id, err, body) => {
+            _ if op.tag != NO_WRITE && !observations.history.has_written_value(id, err, body) => {
                 let number = id.number;
                 let code = error_name(err);
                 recording.stale_reads.push(format!("client {client} could not read its own write {number}: {code}"));
@@ -62,7 +67,7 @@ impl FailoverClient {
             _ => {}
         }
         if err == 0 {
-            recording.samples.push(Sample { client, kind: op.kind, intended: op.intended, replied_at: now });
+            recording.samples.push(Sample { client, kind: op.kind, scheduled_at: op.intended, replied_at: now });
         } else {
             recording.error_replies.push(ErrorReply { client, kind: op.kind, code: err });
         }
@@ -77,14 +82,14 @@ impl SessionHandler for FailoverClient {
     fn send_requests(&mut self, connection: &mut Connection, now: Nanos, observations: &mut Observations) {
         let client = self.number;
         let history = &mut observations.history;
-        while let Some((kind, intended)) = self.waiting.pop_front() {
+        while let Some((kind, intended)) = self.unsent.pop_front() {
             let (out, xid) = connection.request_buffer();
             let tag = if kind == OpKind::Create {
                 let id = history.begin(client);
                 append_request(out, xid, &create(Cow::Owned(history.path(id)), &history.value(id)));
                 id.number
             } else {
-                let newest = self.newest.map(|(number, _)| number);
+                let newest = self.last_acknowledged.map(|write| write.number);
                 let path = newest.map(|number| history.path(WriteId { client, number }));
                 let path = Cow::Owned(path.unwrap_or_else(|| history.parent(client)));
                 append_request(out, xid, &Request::GetData { path, watch: false });
@@ -125,17 +130,20 @@ impl SessionHandler for FailoverClient {
     }
 }
 
+/// An operation that succeeded.
 #[derive(Clone, Copy, Debug)]
 pub struct Sample {
     pub client: usize,
     pub kind: OpKind,
-    pub intended: Nanos,
+    pub scheduled_at: Nanos,
     pub replied_at: Nanos,
 }
 
+/// A lost connection.
 #[derive(Clone, Copy, Debug)]
 pub struct Loss {
     pub client: usize,
+    /// How the client noticed the loss: see [`Failure::kind`].
     pub kind: &'static str,
     /// Writes in flight: their outcome is unknown.
     pub unknown_writes: u64,
@@ -160,7 +168,7 @@ pub struct Recording {
     /// Reads that did not find a value that was acknowledged to the same client before.
     pub stale_reads: Vec<String>,
     /// Longest delay from the intended time of an operation until it was handed to its client: loadgen's own lateness.
-    pub late: Nanos,
+    pub max_lateness: Nanos,
 }
 
 /// Schedule of one kind of operation: equal intervals, the clients round-robin. (Random arrivals would cause gaps of
@@ -196,14 +204,14 @@ impl Fleet {
     /// Ends the load, and waits until `deadline` for the last replies. Writes without a reply are of unknown outcome.
     pub fn end_load(&mut self, deadline: Nanos) -> Result<()> {
         self.schedules.clear();
-        while !self.pool.all(|client| client.handler.waiting.is_empty() && client.in_flight() == 0)
+        while !self.pool.all(|client| client.handler.unsent.is_empty() && client.in_flight() == 0)
             && self.pool.now() < deadline
         {
-            self.pass(deadline)?;
+            self.run_once(deadline)?;
         }
         let now = self.pool.now();
         for client in &mut self.pool.clients {
-            client.handler.waiting.clear();
+            client.handler.unsent.clear();
             client.abandon_in_flight(now, &mut self.pool.observations);
         }
         Ok(())
@@ -215,19 +223,19 @@ impl Fleet {
     }
 
     /// Hands operations that are due to their clients, connected or not, and runs the clients, at most until `until`.
-    pub fn pass(&mut self, until: Nanos) -> Result<()> {
+    pub fn run_once(&mut self, until: Nanos) -> Result<()> {
         let now = self.pool.now();
-        let mut wake = until;
+        let mut wake_at = until;
         for schedule in &mut self.schedules {
             while schedule.pacer.next() <= now {
                 let intended = schedule.pacer.take();
-                let late = &mut self.pool.observations.recording.late;
-                *late = now.saturating_sub(intended).max(*late);
-                self.pool.clients[schedule.next_client].handler.waiting.push_back((schedule.kind, intended));
+                let max_lateness = &mut self.pool.observations.recording.max_lateness;
+                *max_lateness = now.saturating_sub(intended).max(*max_lateness);
+                self.pool.clients[schedule.next_client].handler.unsent.push_back((schedule.kind, intended));
                 schedule.next_client = (schedule.next_client + 1) % self.pool.clients.len();
             }
-            wake = wake.min(schedule.pacer.next());
+            wake_at = wake_at.min(schedule.pacer.next());
         }
-        self.pool.run_once(wake)
+        self.pool.run_once(wake_at)
     }
 }

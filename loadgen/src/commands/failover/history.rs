@@ -28,16 +28,17 @@ pub struct WriteId {
 #[derive(Debug)]
 pub struct WriteHistory {
     root: String,
-    run: u32,
+    run_id: u32,
     value_size: usize,
+    /// Outcomes by client and write number.
     outcomes: Vec<Vec<WriteOutcome>>,
 }
 
 impl WriteHistory {
-    /// Creates the history of `clients` clients, which make znodes under `prefix`; `run` distinguishes runs.
-    pub fn new(prefix: &str, run: u32, clients: usize, value_size: usize) -> WriteHistory {
-        let root = format!("{prefix}/failover-{run:08x}");
-        WriteHistory { root, run, value_size, outcomes: vec![Vec::new(); clients] }
+    /// Creates the history of `clients` clients, which make znodes under `prefix`; `run_id` distinguishes runs.
+    pub fn new(prefix: &str, run_id: u32, clients: usize, value_size: usize) -> WriteHistory {
+        let root = format!("{prefix}/failover-{run_id:08x}");
+        WriteHistory { root, run_id, value_size, outcomes: vec![Vec::new(); clients] }
     }
 
     /// Returns the root of all znodes.
@@ -59,12 +60,12 @@ impl WriteHistory {
 
     /// Returns the value of a write: its name, repeated up to the configured size.
     pub fn value(&self, id: WriteId) -> Vec<u8> {
-        let stamp = format!("{:08x}/{:02}/{:08} ", self.run, id.client, id.number);
+        let stamp = format!("{:08x}/{:02}/{:08} ", self.run_id, id.client, id.number);
         stamp.bytes().cycle().take(self.value_size.max(stamp.len())).collect()
     }
 
     /// Returns true if the reply to a read of a write's znode has the value that was written.
-    pub fn is_found(&self, id: WriteId, err: i32, body: &[u8]) -> bool {
+    pub fn has_written_value(&self, id: WriteId, err: i32, body: &[u8]) -> bool {
         match Response::decode(OpCode::GetData, body) {
             Ok(Response::Data { data, .. }) => err == 0 && data == Some(self.value(id).as_slice()),
             _ => false,

@@ -48,12 +48,12 @@ fn failover(args: &FailoverArgs, stop: &Stop) -> Result<Exit> {
     let seed = args.seed.unwrap_or_else(|| seed_from(started));
     let run_id = (seed_from(started) >> 8) as u32;
     let mut run = FailoverRun::new(args, run_id, seed, stop)?;
-    let began = SystemTime::now() - Duration::from_nanos(run.clock.now());
+    let clock_origin = SystemTime::now() - Duration::from_nanos(run.clock.now());
     let failures: Vec<String> = run.run_rounds().err().iter().map(|error| format!("{error:#}")).collect();
     let results = run.finish(failures);
     let document =
         Document::new("failover", started, Settings { args, fault: Some(args.faults.kind()), seed }, results);
     let results = &document.result;
-    document.publish_log(&args.output.files, &summary::summary(args, results), began, &results.log)?;
+    document.publish_log(&args.output.files, &summary::summary(args, results), clock_origin, &results.log)?;
     Ok(args.limits.check(results.status, results))
 }

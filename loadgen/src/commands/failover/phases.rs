@@ -16,32 +16,42 @@ use crate::results::phases::Phases;
 use loadgen_driver::engine::Nanos;
 
 impl Phases<f64> {
-    /// Divides the gap around the leader change into phases, in milliseconds. `fault` and the ends of the gap are by
+    /// Divides the gap around the leader change into phases, in milliseconds. `fault_at` and the ends of the gap are by
     /// loadgen's clock.
-    pub fn of(gap: &Gap, fault: Nanos, change: &LeaderChange) -> Phases<f64> {
+    pub fn of(gap: &Gap, fault_at: Nanos, change: &LeaderChange) -> Phases<f64> {
         // Milliseconds from the fault.
-        let from_fault = |at: Nanos| (at as f64 - fault as f64) / 1e6;
+        let from_fault = |at: Nanos| (at as f64 - fault_at as f64) / 1e6;
         let (from, to) = (from_fault(gap.from), from_fault(gap.to));
-        let (mut detect, mut synchronise, mut first_commit, mut answer) = (None, None, None, None);
+        let (mut detect_ms, mut synchronise_ms, mut first_commit_ms, mut reply_ms) = (None, None, None, None);
         if let Some(times) = &change.phase_times {
             // Replies that were in transit at the fault may come a little later.
-            detect = Some((times.noticed - from.max(0.0)).max(0.0));
-            synchronise = Some(times.synchronise);
-            let established = times.noticed + change.elect + times.synchronise;
+            detect_ms = Some((times.detect_ms - from.max(0.0)).max(0.0));
+            synchronise_ms = Some(times.synchronise_ms);
+            let established = times.detect_ms + change.elect_ms + times.synchronise_ms;
             let end = to.max(established);
-            let committed = times.first_commit.map(|took| (established + took).min(end));
-            first_commit = committed.map(|committed| committed - established);
-            answer = committed.map(|committed| end - committed);
+            let committed = times.first_commit_ms.map(|took| (established + took).min(end));
+            first_commit_ms = committed.map(|committed| committed - established);
+            reply_ms = committed.map(|committed| end - committed);
         }
         // The length of the gap itself: the difference of its rounded ends can exceed the gap that is reported
         // elsewhere.
-        let whole = gap.length() as f64 / 1e6;
-        let parts = [Some((-from).max(0.0)), detect, Some(change.elect), synchronise, first_commit, answer];
+        let total_ms = gap.length() as f64 / 1e6;
+        let parts =
+            [Some((-from).max(0.0)), detect_ms, Some(change.elect_ms), synchronise_ms, first_commit_ms, reply_ms];
         let explained: f64 = parts.iter().flatten().sum();
         // Rounded to whole nanoseconds; adding 0 turns -0 into 0.
-        let unexplained = ((whole - explained) * 1e6).round() / 1e6 + 0.0;
-        let [before, detect, elect, synchronise, first_commit, answer] = parts;
-        Phases([Some(whole), before, detect, elect, synchronise, first_commit, answer, Some(unexplained)])
+        let unexplained = ((total_ms - explained) * 1e6).round() / 1e6 + 0.0;
+        let [before, detect_ms, elect_ms, synchronise_ms, first_commit_ms, reply_ms] = parts;
+        Phases([
+            Some(total_ms),
+            before,
+            detect_ms,
+            elect_ms,
+            synchronise_ms,
+            first_commit_ms,
+            reply_ms,
+            Some(unexplained),
+        ])
     }
 }
 
@@ -56,8 +66,11 @@ mod tests {
         Gap { from: from * MS, to: to * MS, open: false }
     }
 
-    fn leader_change(noticed: f64, first_commit: Option<f64>) -> LeaderChange {
-        LeaderChange { elect: 3.0, phase_times: Some(PhaseTimes { noticed, synchronise: 4.0, first_commit }) }
+    fn leader_change(detect_ms: f64, first_commit_ms: Option<f64>) -> LeaderChange {
+        LeaderChange {
+            elect_ms: 3.0,
+            phase_times: Some(PhaseTimes { detect_ms, synchronise_ms: 4.0, first_commit_ms }),
+        }
     }
 
     fn parts(phases: &Phases<f64>) -> &[Option<f64>] {
@@ -99,7 +112,7 @@ mod tests {
 
     #[test]
     fn remainder_is_unexplained_if_only_the_election_time_is_known() {
-        let phases = Phases::of(&gap(990, 1_200), 1_000 * MS, &LeaderChange { elect: 30.0, phase_times: None });
+        let phases = Phases::of(&gap(990, 1_200), 1_000 * MS, &LeaderChange { elect_ms: 30.0, phase_times: None });
         let expected = [Some(10.0), None, Some(30.0), None, None, None, Some(170.0)];
         assert_eq!(parts(&phases), expected);
     }

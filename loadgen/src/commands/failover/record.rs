@@ -4,6 +4,7 @@ use super::client::Recording;
 use super::election::LeaderChange;
 use loadgen_driver::engine::{Nanos, OpKind};
 
+/// One round. Times are by loadgen's monotonic clock, except for `fault_unix_us`.
 #[derive(Clone, Debug, Default)]
 pub struct Record {
     /// Index of the server that got the fault.
@@ -11,31 +12,31 @@ pub struct Record {
     /// Index of the leader before the fault.
     pub leader: usize,
     /// Intended time of the first operation.
-    pub began: Nanos,
+    pub started_at: Nanos,
     /// Time at which the fault was injected.
-    pub fault: Nanos,
+    pub fault_at: Nanos,
     /// Time of the fault by the wall clock, in microseconds since 1970.
-    pub fault_us: f64,
-    /// Time at which the process had exited or paused, or the fault command had returned.
-    pub effective: Nanos,
+    pub fault_unix_us: f64,
+    /// Time at which the process had exited or paused, or the fault command had returned; 0 if the injection failed.
+    pub fault_effective_at: Nanos,
     /// Time at which loadgen began to undo the fault.
-    pub undone: Nanos,
-    /// Time at which the ensemble was healthy again.
-    pub returned: Option<Nanos>,
-    /// Intended time of the last operation.
-    pub ended: Nanos,
+    pub undo_started_at: Nanos,
+    /// Time at which the ensemble was healthy again; `None` if the round ended before that.
+    pub recovered_at: Option<Nanos>,
+    /// Time at which the load stopped.
+    pub ended_at: Nanos,
     /// The server of each client at the fault.
     pub client_servers: Vec<usize>,
     /// Connections lost since the last round, without load.
-    pub lost_between: u64,
+    pub losses_before_round: u64,
     /// Leader change after the fault, if servers report it.
-    pub change: Option<LeaderChange>,
+    pub leader_change: Option<LeaderChange>,
     pub recording: Recording,
 }
 
 impl Record {
     /// Returns the times at which writes were acknowledged, of one client or of all.
-    pub fn acknowledged(&self, client: Option<usize>) -> impl Iterator<Item = Nanos> {
+    pub fn write_ack_times(&self, client: Option<usize>) -> impl Iterator<Item = Nanos> {
         let writes = self.recording.samples.iter().filter(|sample| sample.kind == OpKind::Create);
         writes.filter(move |sample| client.is_none_or(|client| sample.client == client)).map(|sample| sample.replied_at)
     }

@@ -6,7 +6,7 @@
 mod tests;
 
 use super::client::Sample;
-use super::gap::{Gap, longest};
+use super::gap::longest;
 use super::record::Record;
 use super::timeline::Timeline;
 use super::verify::Verification;
@@ -62,15 +62,20 @@ pub struct FailoverResults {
     pub log: LatencyLog,
 }
 
+/// One round. Fields without a comment are described in [`FailoverResults`].
 #[derive(Clone, Debug, Serialize)]
 pub struct RoundResults {
+    /// The server that got the fault.
     pub server: String,
+    /// That server was the leader.
     pub led: bool,
+    /// Duration of the load before the fault.
     pub lead_ms: f64,
     /// Time from the injection of the fault until it had taken effect (the process had ended, the command had
     /// returned).
     pub effect_ms: f64,
     pub write_gap_ms: f64,
+    /// Writes had not resumed when the round ended, so `write_gap_ms` is a lower bound.
     pub write_gap_open: bool,
     /// Phases of the time without any acknowledged write around the leader change; `None` if the leader stayed, or
     /// servers do not report them.
@@ -109,7 +114,7 @@ pub struct ClientErrors {
 }
 
 impl ClientErrors {
-    pub fn with(&self, other: &ClientErrors) -> ClientErrors {
+    pub fn plus(&self, other: &ClientErrors) -> ClientErrors {
         let mut sum = self.clone();
         sum.connections_lost += other.connections_lost;
         sum.sessions_expired += other.sessions_expired;
@@ -131,13 +136,14 @@ const SERIES: [&str; 6] =
 
 impl RoundResults {
     pub fn of(record: &Record, servers: &[Server]) -> RoundResults {
-        let acks = |client| record.acknowledged(client);
-        let (span, window) = (record.began..record.ended, record.fault..record.undone);
+        let acks = |client| record.write_ack_times(client);
+        let (span, window) = (record.started_at..record.ended_at, record.fault_at..record.undo_started_at);
         let gap = longest(acks(None), &span, &window);
-        let before = record.began..record.fault;
-        let after = record.undone..record.ended;
+        let before = record.started_at..record.fault_at;
+        let after = record.undo_started_at..record.ended_at;
         let steady = longest(acks(None), &before, &before);
-        let back = record.returned.map(|at| millis(at - record.undone));
+        let recovery_ms = record.recovered_at.map(|at| millis(at - record.undo_started_at));
+        let rejoin_gap = if recovery_ms.is_some() { longest(acks(None), &after, &after) } else { None };
         let gaps_of = |survivors: bool| -> Vec<f64> {
             let clients = (0..record.client_servers.len()).filter(|&client| record.is_survivor(client) == survivors);
             clients.filter_map(|client| Some(millis(longest(acks(Some(client)), &span, &window)?.length()))).collect()
@@ -145,21 +151,21 @@ impl RoundResults {
         RoundResults {
             server: servers[record.target].to_string(),
             led: record.target == record.leader,
-            lead_ms: millis(record.fault - record.began),
-            effect_ms: millis(record.effective.saturating_sub(record.fault)),
+            lead_ms: millis(record.fault_at - record.started_at),
+            effect_ms: millis(record.fault_effective_at.saturating_sub(record.fault_at)),
             write_gap_ms: gap.map_or(0.0, |gap| millis(gap.length())),
             write_gap_open: gap.is_some_and(|gap| gap.open),
             phases_ms: record.phases(),
-            first_write_after_ms: gap.map_or(0.0, |gap| millis(gap.to.saturating_sub(record.fault))),
+            first_write_after_ms: gap.map_or(0.0, |gap| millis(gap.to.saturating_sub(record.fault_at))),
             steady_gap_ms: steady.as_ref().map_or(0.0, |gap| millis(gap.length())),
-            return_gap_ms: back.and_then(|_| longest(acks(None), &after, &after)).map(|gap: Gap| millis(gap.length())),
-            back_ms: back,
+            return_gap_ms: rejoin_gap.map(|gap| millis(gap.length())),
+            back_ms: recovery_ms,
             survivor_gap_ms: gaps_of(true),
             displaced_gap_ms: gaps_of(false),
             survivors: record.client_errors(true),
             displaced: record.client_errors(false),
-            lost_between: record.lost_between,
-            late_ms: millis(record.recording.late),
+            lost_between: record.losses_before_round,
+            late_ms: millis(record.recording.max_lateness),
             timeline: Timeline::of(record),
         }
     }
@@ -169,10 +175,12 @@ impl Record {
     /// Returns the phases of the gap around the leader change. Only the new leader knows the time of the change;
     /// without it, the longest gap is taken.
     fn phases(&self) -> Option<Phases<f64>> {
-        let change = self.change.as_ref()?;
-        let end = change.established(self.fault).map_or(self.undone, |established| established.max(self.fault + 1));
-        let gap = longest(self.acknowledged(None), &(self.began..self.ended), &(self.fault..end))?;
-        Some(Phases::of(&gap, self.fault, change))
+        let change = self.leader_change.as_ref()?;
+        let end = change
+            .established_at(self.fault_at)
+            .map_or(self.undo_started_at, |established| established.max(self.fault_at + 1));
+        let gap = longest(self.write_ack_times(None), &(self.started_at..self.ended_at), &(self.fault_at..end))?;
+        Some(Phases::of(&gap, self.fault_at, change))
     }
 
     /// Returns true if the client was connected to another server than the faulty one.
@@ -202,16 +210,20 @@ impl Record {
 
     /// Returns the series of a reply: before the fault, or around it, until the server was started.
     fn series(&self, sample: &Sample) -> Option<&'static str> {
-        let first = match self.is_survivor(sample.client) {
-            _ if sample.replied_at <= self.fault => 0,
-            _ if sample.intended >= self.undone => return None,
-            true => 2,
-            false => 4,
+        let [writes, reads] = if sample.replied_at <= self.fault_at {
+            ["steady_writes", "steady_reads"]
+        } else if sample.scheduled_at >= self.undo_started_at {
+            return None;
+        } else if self.is_survivor(sample.client) {
+            ["survivor_writes", "survivor_reads"]
+        } else {
+            ["displaced_writes", "displaced_reads"]
         };
-        Some(SERIES[first + usize::from(sample.kind != OpKind::Create)])
+        Some(if sample.kind == OpKind::Create { writes } else { reads })
     }
 }
 
+/// Collects the results round by round, so that the samples need not be kept.
 #[derive(Debug)]
 pub struct Accumulator {
     rounds: Vec<RoundResults>,
@@ -243,13 +255,12 @@ impl Accumulator {
         let mut total = Times::default();
         let mut series = SERIES.map(|name| (name, Times::default()));
         for sample in samples {
-            let latency = sample.replied_at.saturating_sub(sample.intended);
+            let latency = sample.replied_at.saturating_sub(sample.scheduled_at);
             total.record(latency);
             let sample_series = record.series(sample);
-            series
-                .iter_mut()
-                .filter(|(name, _)| Some(*name) == sample_series)
-                .for_each(|(_, times)| times.record(latency));
+            if let Some((_, times)) = series.iter_mut().find(|(name, _)| Some(*name) == sample_series) {
+                times.record(latency);
+            }
         }
         for (name, times) in &series {
             self.latencies.entry(name).or_default().add(times);
@@ -276,7 +287,7 @@ impl Accumulator {
         let optional = |metric: fn(&RoundResults) -> Option<f64>| Quantiles::of(rounds.iter().filter_map(metric));
         let all = |metrics: fn(&RoundResults) -> &Vec<f64>| Quantiles::of(rounds.iter().flat_map(metrics).copied());
         let sum = |group: fn(&RoundResults) -> &ClientErrors| {
-            rounds.iter().map(group).fold(ClientErrors::default(), |sum, client_errors| sum.with(client_errors))
+            rounds.iter().map(group).fold(ClientErrors::default(), |sum, client_errors| sum.plus(client_errors))
         };
         FailoverResults {
             status: Status::of(&failures, interrupted),

@@ -1,7 +1,7 @@
 //! One round: load, a fault at a random moment, recovery, the server's return.
 
 use super::client::FailoverClient;
-use super::election::{self, ElectionMetrics, wall_us};
+use super::election::{self, ElectionMetrics, now_unix_us};
 use super::record::Record;
 use super::runner::FailoverRun;
 use crate::faults::effect::{EffectWatch, StateBeforeFault};
@@ -13,7 +13,7 @@ use loadgen_driver::engine::pool::ReconnectingSession;
 use loadgen_driver::engine::{Nanos, SECOND, nanos};
 use std::thread::spawn;
 
-/// Time from the call to the first operation.
+/// Time from scheduling the load until its first operation is due.
 const START_DELAY: Nanos = SECOND / 50;
 /// Time to wait for the last replies after the load.
 const DRAIN_TIMEOUT: Nanos = 5 * SECOND;
@@ -28,30 +28,30 @@ pub struct FinishedRound {
 
 impl FailoverRun<'_> {
     /// Runs a round. Returns `None` if it was interrupted, because its gaps would be too short.
-    pub fn round(&mut self) -> Result<Option<FinishedRound>> {
-        // Servers that were killed again must be waited for, or they stay as zombies.
+    pub fn run_round(&mut self) -> Result<Option<FinishedRound>> {
+        // Reap the servers that loadgen restarted and then killed again, or they stay as zombies.
         self.processes.retain_mut(|process| matches!(process.try_wait(), Ok(None)));
         let leader = self.await_leader()?;
-        let before = self.election_metrics()?;
+        let metrics_before = self.election_metrics()?;
         let target = self.args.faults.target.choose(leader, self.servers.len(), &mut self.random);
         let mut fault = Fault::prepare(&self.args.faults, &self.servers[target])?;
         let servers = self.servers.clone();
         let ensemble = self.poll_until_done(spawn(move || Ok(StateBeforeFault::take(&servers, leader, target))))?;
         self.connect_to_home_servers()?;
-        let lost_between = self.fleet.take_recording().losses.len() as u64;
-        let began = self.clock.now() + START_DELAY;
-        self.fleet.start_load(self.args.write_rate, self.args.read_rate, began);
+        let losses_before_round = self.fleet.take_recording().losses.len() as u64;
+        let started_at = self.clock.now() + START_DELAY;
+        self.fleet.start_load(self.args.write_rate, self.args.read_rate, started_at);
         let lead = nanos(self.args.lead);
         let lead = lead + self.random.below(lead.max(1));
-        self.poll_until(began + lead)?;
+        self.poll_until(started_at + lead)?;
         if self.stop.is_set() {
             self.fleet.end_load(self.clock.now() + DRAIN_TIMEOUT)?;
             return Ok(None);
         }
-        let mut record = Record { target, leader, began, lost_between, ..Record::default() };
+        let mut record = Record { target, leader, started_at, losses_before_round, ..Record::default() };
         record.client_servers = self.fleet.pool.clients.iter().map(ReconnectingSession::server).collect();
-        record.fault = self.clock.now();
-        record.fault_us = wall_us();
+        record.fault_at = self.clock.now();
+        record.fault_unix_us = now_unix_us();
         let watch = (target != leader && self.args.faults.needs_effect_watch()).then(|| ensemble.clone().watch());
         let injection = fault.inject()?;
         let mut failure = self.await_recovery(injection, &mut record).err();
@@ -64,13 +64,14 @@ impl FailoverRun<'_> {
             None if !interrupted => self.poll_until_done(spawn(move || watch.map_or(Ok(()), EffectWatch::finish))),
             _ => Ok(()),
         };
-        record.undone = self.clock.now();
+        record.undo_started_at = self.clock.now();
         match fault.undo(self.stop.clone()).and_then(|returning| self.poll_until_done(returning)) {
             Ok(process) => {
                 self.processes.extend(process);
                 // A leader that was paused or partitioned claims to serve until it learns of its successor.
                 match self.await_leader() {
-                    Ok(_) => record.returned = Some(self.clock.now()),
+                    Ok(_) => record.recovered_at = Some(self.clock.now()),
+                    // The interrupt is the cause of this error.
                     Err(_) if self.stop.is_set() => {}
                     Err(error) => failure = failure.or(Some(error)),
                 }
@@ -80,15 +81,16 @@ impl FailoverRun<'_> {
         if failure.is_none() {
             self.poll_until(self.clock.now() + nanos(self.args.settle))?;
         }
-        record.ended = self.clock.now();
-        self.fleet.end_load(record.ended + DRAIN_TIMEOUT)?;
+        record.ended_at = self.clock.now();
+        self.fleet.end_load(record.ended_at + DRAIN_TIMEOUT)?;
         record.recording = self.fleet.take_recording();
         if interrupted && failure.is_none() {
             return Ok(None);
         }
         // A fault without an effect would look like a fast failover, so its round is not recorded.
         effect?;
-        record.change = election::change(&before, &self.election_metrics()?, record.fault_us);
+        record.leader_change =
+            election::leader_change(&metrics_before, &self.election_metrics()?, record.fault_unix_us);
         Ok(Some(FinishedRound { record, failure }))
     }
 
@@ -110,7 +112,7 @@ impl FailoverRun<'_> {
 
     fn poll_until(&mut self, when: Nanos) -> Result<()> {
         while self.clock.now() < when && !self.stop.is_set() {
-            self.fleet.pass(when)?;
+            self.fleet.run_once(when)?;
         }
         Ok(())
     }
@@ -118,7 +120,7 @@ impl FailoverRun<'_> {
     /// Keeps the sessions alive until a task is done.
     fn poll_until_done<T>(&mut self, task: Task<T>) -> Result<T> {
         while !task.is_finished() {
-            self.fleet.pass(self.clock.now() + POLL_INTERVAL)?;
+            self.fleet.run_once(self.clock.now() + POLL_INTERVAL)?;
         }
         task::join(task)
     }
@@ -134,23 +136,23 @@ impl FailoverRun<'_> {
             if self.stop.is_set() {
                 return Ok(());
             }
-            self.fleet.pass(self.clock.now() + POLL_INTERVAL)?;
+            self.fleet.run_once(self.clock.now() + POLL_INTERVAL)?;
         }
         task::join(injection).context("injecting the fault")?;
-        record.effective = self.clock.now();
-        let since = record.effective;
+        record.fault_effective_at = self.clock.now();
+        let since = record.fault_effective_at;
         let recovered = |client: &ReconnectingSession<FailoverClient>| client.handler.has_written_since(since);
-        let back_at = record.fault + nanos(self.args.faults.downtime);
-        while !self.fleet.pool.all(recovered) || self.clock.now() < back_at {
+        let earliest_undo_at = record.fault_at + nanos(self.args.faults.downtime);
+        while !self.fleet.pool.all(recovered) || self.clock.now() < earliest_undo_at {
             if self.stop.is_set() {
                 return Ok(());
             }
-            if self.clock.now() > record.fault + nanos(self.args.faults.timeout) {
+            if self.clock.now() > record.fault_at + nanos(self.args.faults.timeout) {
                 let clients = &self.fleet.pool.clients;
-                let lost: Vec<_> = clients.iter().filter(|client| !recovered(client)).collect();
-                let disconnected = lost.first().filter(|client| !client.is_connected());
+                let stalled: Vec<_> = clients.iter().filter(|client| !recovered(client)).collect();
+                let disconnected = stalled.first().filter(|client| !client.is_connected());
                 let reason = disconnected.map_or("connected, but no response", |client| client.last_error());
-                let n = lost.len();
+                let n = stalled.len();
                 let all = clients.len();
                 let seconds = self.args.faults.timeout.as_secs();
                 bail!(
@@ -158,7 +160,7 @@ impl FailoverRun<'_> {
                      {reason}"
                 );
             }
-            self.fleet.pass(self.clock.now() + POLL_INTERVAL)?;
+            self.fleet.run_once(self.clock.now() + POLL_INTERVAL)?;
         }
         Ok(())
     }

@@ -13,7 +13,7 @@ use crate::machine::cpu;
 use crate::measurement::prepare::TreeSetup;
 use anyhow::Result;
 use loadgen_driver::engine::pool::{ReconnectingSession, SessionPool};
-use loadgen_driver::engine::{Clock, ConnectOptions, Failure, Stop};
+use loadgen_driver::engine::{Clock, ConnectOptions, Failure, Nanos, SECOND, Stop};
 use loadgen_driver::keyspace::KeySpace;
 use loadgen_driver::random::Random;
 use std::process::Child;
@@ -21,11 +21,13 @@ use std::time::Duration;
 
 /// Operations in flight while writes are read back.
 const READ_BACK_DEPTH: usize = 64;
+/// Connect timeout, and minimum session timeout, for setup, verification and cleanup.
+const SETUP_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub struct FailoverRun<'a> {
     pub args: &'a FailoverArgs,
     pub servers: Vec<Server>,
-    /// Settings for sessions that need not survive a server.
+    /// Connection settings for setup, verification and cleanup.
     pub target: TargetArgs,
     pub keys: KeySpace,
     pub clock: Clock,
@@ -35,9 +37,9 @@ pub struct FailoverRun<'a> {
     pub accumulator: Accumulator,
     /// Servers that loadgen started. They continue after loadgen has ended.
     pub processes: Vec<Child>,
-    /// CPU time and clock when the load began.
+    /// loadgen's CPU time at `started_at`.
     cpu_us_at_start: f64,
-    started_at: u64,
+    started_at: Nanos,
 }
 
 impl<'a> FailoverRun<'a> {
@@ -51,9 +53,8 @@ impl<'a> FailoverRun<'a> {
         let clients = args.clients * servers.len();
         let history = WriteHistory::new(&args.prefix, run_id, clients, args.value_size);
         let addresses = server_list::addresses(&servers);
-        let timeout = Duration::from_secs(10);
         let credentials = args.servers.credentials().clone();
-        let target = TargetArgs::new(&addresses, credentials, args.session_timeout.max(timeout), timeout);
+        let target = TargetArgs::new(&addresses, credentials, args.session_timeout.max(SETUP_TIMEOUT), SETUP_TIMEOUT);
         let leader = &[servers[leader].address];
         let setup = TreeSetup { target: &target, servers: leader, keys: &keys, clock, quiet: args.output.quiet };
         setup.prepare(&Stop::default(), |tree| {
@@ -98,14 +99,15 @@ impl<'a> FailoverRun<'a> {
             if self.stop.is_set() {
                 break;
             }
-            let round = match self.round() {
+            let round = match self.run_round() {
                 Ok(Some(finished)) => finished,
                 Ok(None) => break,
                 // An interrupted round is no failure of the servers.
                 Err(_) if self.stop.is_set() => break,
                 Err(error) => return Err(error.context(format!("round {number}"))),
             };
-            let line = summary::line(number, self.args.rounds, self.accumulator.add(&round.record, &self.servers));
+            let line =
+                summary::round_line(number, self.args.rounds, self.accumulator.add(&round.record, &self.servers));
             if !self.args.output.quiet {
                 eprintln!("{line}");
             }
@@ -123,7 +125,7 @@ impl<'a> FailoverRun<'a> {
         let loadgen_cores = (cpu::of_self().total_us() - self.cpu_us_at_start) * 1e3
             / (self.clock.now() - self.started_at).max(1) as f64;
         // Errors of a session that is being closed do not matter.
-        let _ = self.fleet.pool.close(loadgen_driver::engine::SECOND);
+        let _ = self.fleet.pool.close(SECOND);
         let history = &self.fleet.pool.observations.history;
         let verification = self.verify(history, &mut failures);
         report_restarted_servers(&self.servers);

@@ -9,8 +9,8 @@ use crate::results::summary::footer;
 use crate::units::{count, duration, duration_ms};
 use std::fmt::Write as _;
 
-pub fn line(number: u32, rounds: u32, round: &RoundResults) -> String {
-    let led = if round.led { "leader" } else { "follower" };
+pub fn round_line(number: u32, rounds: u32, round: &RoundResults) -> String {
+    let role = if round.led { "leader" } else { "follower" };
     let worst = |gaps: &[f64]| duration_ms(gaps.iter().copied().fold(0.0, f64::max));
     let until = if round.write_gap_open { ", until the round ended" } else { "" };
     let gap = format!("write downtime {}{until}", duration_ms(round.write_gap_ms));
@@ -18,7 +18,7 @@ pub fn line(number: u32, rounds: u32, round: &RoundResults) -> String {
         .back_ms
         .map_or("server not recovered".into(), |back| format!("server recovered after {}", duration_ms(back)));
     format!(
-        "round {number:>3}/{rounds}  {} ({led}): {gap}; clients of surviving servers: max {}, {}; clients of the \
+        "round {number:>3}/{rounds}  {} ({role}): {gap}; clients of surviving servers: max {}, {}; clients of the \
          failed server: max {}; {back}",
         round.server,
         worst(&round.survivor_gap_ms),
@@ -120,7 +120,7 @@ fn push_latencies(text: &mut String, results: &FailoverResults) {
             push_row(text, name, [String::new(), p50, p90, p99, max]);
         }
     }
-    if results.survivors.with(&results.displaced).unknown_writes > 0 {
+    if results.survivors.plus(&results.displaced).unknown_writes > 0 {
         text.push_str("(operations with a response only; those in flight on a lost connection have no latency)\n");
     }
 }

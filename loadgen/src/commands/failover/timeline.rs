@@ -17,6 +17,7 @@ pub struct Timeline {
     pub step_ms: f64,
     /// Time at which loadgen began to undo the fault.
     pub undone_ms: f64,
+    /// Time at which the ensemble was healthy again; `None` if the round ended before that.
     pub returned_ms: Option<f64>,
     /// Writes of all clients that were acknowledged in each step.
     #[serde(serialize_with = "crate::results::document::on_one_line")]
@@ -26,21 +27,22 @@ pub struct Timeline {
 impl Timeline {
     /// Creates the timeline of a round. Incomplete steps at both ends are left out.
     pub fn of(record: &Record) -> Timeline {
-        let (before, after) = (record.fault.saturating_sub(record.began), record.ended.saturating_sub(record.fault));
+        let (before, after) =
+            (record.fault_at.saturating_sub(record.started_at), record.ended_at.saturating_sub(record.fault_at));
         let step = ((before + after) / MAX_STEPS).next_multiple_of(MIN_STEP).max(MIN_STEP);
-        let from = record.fault.saturating_sub(before / step * step);
+        let from = record.fault_at.saturating_sub(before / step * step);
         let mut writes = vec![0; (before / step + after / step) as usize];
-        for at in record.acknowledged(None).filter(|at| *at >= from) {
+        for at in record.write_ack_times(None).filter(|at| *at >= from) {
             if let Some(n) = writes.get_mut(((at - from) / step) as usize) {
                 *n += 1;
             }
         }
-        let ms = |at: Nanos| (at as f64 - record.fault as f64) / 1e6;
+        let ms = |at: Nanos| (at as f64 - record.fault_at as f64) / 1e6;
         Timeline {
             from_ms: ms(from),
             step_ms: step as f64 / 1e6,
-            undone_ms: ms(record.undone),
-            returned_ms: record.returned.map(ms),
+            undone_ms: ms(record.undo_started_at),
+            returned_ms: record.recovered_at.map(ms),
             writes,
         }
     }

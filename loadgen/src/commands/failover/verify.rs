@@ -14,9 +14,12 @@ const MAX_EXAMPLES: usize = 5;
 /// Tag of the `sync`.
 const SYNC_TAG: u32 = u32::MAX;
 
+/// The writes as one server stores them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct StoredWrites {
+    /// Number of acknowledged writes that exist with their value.
     pub kept: u64,
+    /// Acknowledged writes that are missing or have another value.
     pub lost: Vec<WriteId>,
     /// Writes that exist although the server rejected them.
     pub rejected_but_applied: Vec<WriteId>,
@@ -36,15 +39,19 @@ impl StoredWrites {
     }
 }
 
+/// The result of reading back, over all servers.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Verification {
     pub acknowledged: u64,
+    /// Number of servers that could be read.
     pub servers: usize,
     /// Acknowledged writes that a server lacks, summed over the servers.
     pub lost: u64,
+    /// Writes with unknown outcome.
     pub unknown: u64,
     /// Writes with unknown outcome that were applied.
     pub unknown_done: u64,
+    /// A message for each consistency violation.
     pub breaches: Vec<String>,
 }
 
@@ -120,7 +127,7 @@ impl Job for ReadBack<'_> {
             (OpKind::Sync, 0) => {}
             (OpKind::Get, 0 | NO_NODE) => {
                 let (id, outcome) = self.writes[tag as usize];
-                self.stored.record(id, outcome, self.history.is_found(id, err, body));
+                self.stored.record(id, outcome, self.history.has_written_value(id, err, body));
             }
             _ => return Err(format!("{} returned {}", kind.name(), error_name(err))),
         }
@@ -217,9 +224,9 @@ mod tests {
             Response::Data { data: Some(&value), stat }.encode(&mut Writer::new(&mut body));
             body
         };
-        assert!(history.is_found(ids[0], 0, &body(ids[0])));
-        assert!(!history.is_found(ids[0], 0, &body(ids[3])));
-        assert!(!history.is_found(ids[0], -101, &[]));
+        assert!(history.has_written_value(ids[0], 0, &body(ids[0])));
+        assert!(!history.has_written_value(ids[0], 0, &body(ids[3])));
+        assert!(!history.has_written_value(ids[0], -101, &[]));
     }
 
     #[test]

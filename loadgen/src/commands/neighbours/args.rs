@@ -103,7 +103,7 @@ impl NeighboursArgs {
     }
 
     /// Estimates the duration of the run.
-    pub fn planned(&self) -> Duration {
+    pub fn estimated_duration(&self) -> Duration {
         let measured = |load| match load {
             Load::Close => Duration::ZERO,
             Load::Expire => self.expire_timeout,

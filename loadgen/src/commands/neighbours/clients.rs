@@ -158,6 +158,7 @@ fn multi_error(body: &[u8]) -> Result<i32, String> {
 
 #[derive(Default)]
 struct Client {
+    /// Maximum number of requests in flight.
     depth: usize,
     queue: VecDeque<Step>,
     in_flight: VecDeque<Step>,
@@ -166,7 +167,7 @@ struct Client {
     /// Repeated requests that succeeded.
     completed: u64,
     /// Earliest time at which the server may expire the session.
-    expiry: Nanos,
+    expires_at: Nanos,
 }
 
 /// What the sessions of a pool have received.
@@ -182,7 +183,7 @@ pub struct Replies {
     /// Zxid of the last reply.
     pub zxid: i64,
     last_reply_at: Nanos,
-    /// First request that failed and is not a repeated one.
+    /// Message for the first failed request, not counting repeated ones.
     rejected: Option<String>,
 }
 
@@ -201,7 +202,7 @@ impl SessionHandler for Client {
             // The kind is not used: `in_flight` identifies the request.
             connection.mark_sent(InFlight { intended: now, sent: now, tag: 0, kind: OpKind::Multi });
             self.in_flight.push_back(step);
-            self.expiry = now + connection.timeout();
+            self.expires_at = now + connection.timeout();
         }
     }
 
@@ -246,6 +247,7 @@ impl SessionHandler for Client {
     fn on_lost(&mut self, _: &Connection, _: &Failure, _: Nanos, replies: &mut Replies) {
         replies.connections_lost += 1;
         if self.repeat.is_none() {
+            // The requests that were in flight are sent again, ahead of the queued ones.
             self.in_flight.append(&mut self.queue);
             std::mem::swap(&mut self.in_flight, &mut self.queue);
         }
@@ -293,13 +295,13 @@ impl<'a> Clients<'a> {
     }
 
     fn drain(&mut self) -> Result<()> {
-        let (began, timeout) = (self.pool.now(), self.target.args.timeout);
+        let (started_at, timeout) = (self.pool.now(), self.target.args.timeout);
         while !self.pool.all(|client| client.handler.queue.is_empty() && client.handler.in_flight.is_empty()) {
             self.poll(POLL_INTERVAL)?;
             if let Some(rejected) = self.pool.observations.rejected.take() {
                 bail!(rejected);
             }
-            if self.pool.now() > self.replies().last_reply_at.max(began) + nanos(timeout) {
+            if self.pool.now() > self.replies().last_reply_at.max(started_at) + nanos(timeout) {
                 bail!("no reply for {} (--timeout)", humantime::format_duration(timeout));
             }
         }
@@ -324,7 +326,7 @@ impl<'a> Clients<'a> {
     /// Closes the sockets but not the sessions, as a crash of the clients does. Returns the time at which the timeout
     /// of the last session ends.
     pub fn disconnect(&mut self) -> Nanos {
-        self.pool.clients.drain(..).map(|client| client.handler.expiry).max().unwrap_or(0)
+        self.pool.clients.drain(..).map(|client| client.handler.expires_at).max().unwrap_or(0)
     }
 }
 

@@ -54,6 +54,7 @@ impl Drop for LightClient {
     fn drop(&mut self) {
         self.finish.set();
         if let Some(thread) = self.thread.take() {
+            // Only a scenario that has already failed gets here, and its error is the one to report.
             let _ = thread.join();
         }
     }

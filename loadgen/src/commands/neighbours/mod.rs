@@ -59,6 +59,7 @@ fn neighbours(args: &NeighboursArgs, stop: &Stop) -> Result<Exit> {
         }
         match row {
             Ok(row) => results.add(row),
+            // The interrupt is the cause of this error.
             Err(_) if stop.is_set() => {}
             Err(error) => {
                 results.failures.push(format!("{}: {error:#}", load.name()));

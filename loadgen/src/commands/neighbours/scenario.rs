@@ -41,6 +41,7 @@ pub struct Scenario<'a> {
 struct Outcome {
     period: Range<Nanos>,
     heavy: Option<HeavyResults>,
+    /// See [`Row::gone_ms`].
     gone_ms: Option<f64>,
     failure: Option<String>,
 }
@@ -66,15 +67,15 @@ impl<'a> Scenario<'a> {
 
     /// Creates the persistent znodes. Returns the epoch before most of them were created.
     fn set_up(&self) -> Result<i64> {
-        let mut client = self.client(self.target)?;
+        let mut client = self.connect(self.target)?;
         let ancestors = self.parent.match_indices('/').skip(1).map(|(end, _)| self.parent[..end].into());
         let paths: Vec<Rc<str>> = ancestors.chain([self.parent.clone(), self.light.clone()]).collect();
         client.run(1, |_| paths.iter().cloned().map(Step::Create).collect())?;
         let epoch = self.epoch()?;
         if !self.load.has_ephemerals() {
-            client.run(BATCH_DEPTH, |_| self.creates(0))?;
+            client.run(BATCH_DEPTH, |_| self.create_steps(0))?;
         }
-        self.count_lost(client.replies().connections_lost);
+        self.add_lost_connections(client.replies().connections_lost);
         Ok(epoch)
     }
 
@@ -95,7 +96,8 @@ impl<'a> Scenario<'a> {
         Ok(())
     }
 
-    /// Runs a load and the light client, with new sessions at the current leader.
+    /// Runs a load and the light client, with new sessions at the current leader. The caller fills in the elections and
+    /// the counts of the setup.
     fn measure(&self, load: Load, length: Duration) -> Result<Row> {
         let Target { args, clock, stop } = self.target;
         let leader = await_leader(&args.servers, args.timeout, stop)?;
@@ -105,7 +107,7 @@ impl<'a> Scenario<'a> {
         if load.has_ephemerals() {
             self.create_ephemerals(&mut heavy)?;
         }
-        let began = clock.now();
+        let started_at = clock.now();
         let cpu_before = cpu::of_self();
         let parent = self.parent.clone();
         let znodes = load.znodes(args.scale);
@@ -117,17 +119,17 @@ impl<'a> Scenario<'a> {
             Load::Close | Load::Expire => self.end_sessions(&mut heavy, load, leader),
         };
         let Outcome { period, heavy: achieved, gone_ms, failure } = outcome?;
-        let loadgen_cores = cpu::of_self().since(&cpu_before).total_us() * 1e3 / (clock.now() - began) as f64;
+        let loadgen_cores = cpu::of_self().since(&cpu_before).total_us() * 1e3 / (clock.now() - started_at) as f64;
         let samples = light.finish()?;
         check_interrupt(stop)?;
 
-        let (mut errors, light_connections_lost) =
-            (samples.observations.errors.clone(), samples.observations.losses.len() as u64);
+        let mut errors = samples.observations.errors.clone();
+        let light_connections_lost = samples.observations.losses.len() as u64;
         for (code, n) in &heavy.replies().errors {
             *errors.entry(error_name(*code)).or_default() += n;
         }
         let connections_lost = heavy.replies().connections_lost + light_connections_lost;
-        self.count_lost(connections_lost);
+        self.add_lost_connections(connections_lost);
         let [read_us, write_us] =
             [OpKind::Get, OpKind::Set].map(|kind| samples.between(kind, period.start, period.end));
         let mut failures = Vec::from_iter(failure);
@@ -157,9 +159,9 @@ impl<'a> Scenario<'a> {
 
     fn repeat(&self, heavy: &mut Clients<'_>, step: &Step, length: Duration) -> Result<Outcome> {
         let Target { args, clock, .. } = self.target;
-        let began = clock.now();
-        let completed = heavy.repeat(step, self.load.depth(args.scale), began.saturating_add(nanos(length)))?;
-        let period = began..clock.now();
+        let started_at = clock.now();
+        let completed = heavy.repeat(step, self.load.depth(args.scale), started_at.saturating_add(nanos(length)))?;
+        let period = started_at..clock.now();
         let per_second = |n: u64| n as f64 * 1e9 / (period.end - period.start) as f64;
         let operations = completed.iter().sum();
         let heavy = completed.iter().min().map(|slowest| HeavyResults {
@@ -173,9 +175,9 @@ impl<'a> Scenario<'a> {
     }
 
     fn create_ephemerals(&self, heavy: &mut Clients<'_>) -> Result<()> {
-        heavy.run(1, |session| self.creates(session as u32))?;
+        heavy.run(1, |session| self.create_steps(session as u32))?;
         // Every session reads the number, so all session timeouts start together.
-        let (found, created) = (self.children(heavy)?, self.load.znodes(self.target.args.scale));
+        let (found, created) = (self.count_children(heavy)?, self.load.znodes(self.target.args.scale));
         if found != created {
             bail!("only {found} of {created} ephemeral znodes exist: sessions expired while they were created");
         }
@@ -192,7 +194,7 @@ impl<'a> Scenario<'a> {
             heavy.close_sessions()?;
         }
         let (remaining, now) = loop {
-            let remaining = self.children(&mut observer)?;
+            let remaining = self.count_children(&mut observer)?;
             let now = clock.now();
             if remaining == 0 || now > from + nanos(args.timeout) {
                 break (remaining, now);
@@ -219,14 +221,14 @@ impl<'a> Scenario<'a> {
     /// Removes the znodes of the load, and the prefix if it is empty then. An interrupt does not stop this.
     pub fn clean_up(&self) -> Result<()> {
         let target = Target { stop: &Stop::default(), ..self.target };
-        let mut client = self.client(target)?;
+        let mut client = self.connect(target)?;
         let deletes = || {
             let batches = (0..self.owners()).flat_map(|owner| self.batches(owner));
             batches.map(|numbers| Step::DeleteChildren { parent: self.parent.clone(), numbers }).collect()
         };
         // One round is not enough if the server is removing ephemerals of a batch at the same time.
         let deadline = target.clock.now() + nanos(target.args.timeout);
-        while self.children(&mut client)? > 0 {
+        while self.count_children(&mut client)? > 0 {
             if target.clock.now() > deadline {
                 bail!("it still has children");
             }
@@ -238,24 +240,24 @@ impl<'a> Scenario<'a> {
     }
 
     /// Opens one session at the leader.
-    fn client<'t>(&self, target: Target<'t>) -> Result<Clients<'t>> {
+    fn connect<'t>(&self, target: Target<'t>) -> Result<Clients<'t>> {
         let leader = await_leader(&target.args.servers, target.args.timeout, target.stop)?;
         Clients::open(target, leader, 1, target.args.session_timeout)
     }
 
     /// Returns the current epoch, from the zxid of a write: a leader that was just deposed could still answer `srvr`.
     fn epoch(&self) -> Result<i64> {
-        let mut client = self.client(self.target)?;
+        let mut client = self.connect(self.target)?;
         client.run(1, |_| vec![Step::Write(self.light.clone(), &[])])?;
         Ok(client.replies().zxid >> 32)
     }
 
-    fn children(&self, client: &mut Clients<'_>) -> Result<u32> {
+    fn count_children(&self, client: &mut Clients<'_>) -> Result<u32> {
         client.run(1, |_| vec![Step::Stat(self.parent.clone())])?;
         Ok(client.replies().children)
     }
 
-    fn count_lost(&self, connections: u64) {
+    fn add_lost_connections(&self, connections: u64) {
         self.connections_lost.set(self.connections_lost.get() + connections);
     }
 
@@ -271,7 +273,7 @@ impl<'a> Scenario<'a> {
         (owner * each..end).step_by(BATCH_SIZE as usize).map(move |first| first..end.min(first + BATCH_SIZE))
     }
 
-    fn creates(&self, owner: u32) -> Vec<Step> {
+    fn create_steps(&self, owner: u32) -> Vec<Step> {
         let ephemeral = self.load.has_ephemerals();
         let create = |numbers| Step::CreateChildren { parent: self.parent.clone(), numbers, ephemeral };
         self.batches(owner).map(create).collect()

@@ -4,7 +4,7 @@
 //! standard input and output. A worker takes the place of one load thread: it starts on the coordinator's signal and
 //! reports every second's histograms, so nothing depends on synchronised clocks.
 
-use super::worker_protocol::{Assignment, Report, Start, lines, send};
+use super::worker_protocol::{Assignment, Report, Start, send, spawn_line_reader};
 use crate::machine::cpu::CpuTime;
 use crate::measurement::load::LoadSpec;
 use anyhow::{Context, Result, bail, ensure};
@@ -29,6 +29,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(10);
 struct Worker {
     process: Child,
     reports: Receiver<String>,
+    /// A report has arrived, so the command does start a worker.
     has_reported: bool,
 }
 
@@ -49,11 +50,14 @@ pub fn relay(
     let mut cpu_time = CpuTime::default();
     loop {
         // Without a receiver the measurement has failed already.
-        let forward = |message| drop(out.send(message));
+        let forward = |message| {
+            let _ = out.send(message);
+        };
         match worker.receive(&load_spec.stop).map_err(local_failure)? {
             Report::Opened { sessions } => forward(Message::Opened(sessions)),
             Report::Ready {} => {
                 forward(Message::Ready);
+                // The channel closes if the measurement is abandoned before it starts.
                 let Ok(window) = window.recv() else { return Ok(cpu_time) };
                 start = window.start;
                 let now = load_spec.clock.now().min(start);
@@ -84,7 +88,7 @@ impl Worker {
         // A separate process group shields the worker from Ctrl-C, so that it can still report its results.
         shell.args(["-c", &format!("{command} worker")]).stdin(Stdio::piped()).stdout(Stdio::piped()).process_group(0);
         let mut process = shell.spawn().context("cannot start sh")?;
-        let reports = lines(process.stdout.take().context("no output")?, || ());
+        let reports = spawn_line_reader(process.stdout.take().context("no output")?, || ());
         Ok(Worker { process, reports, has_reported: false })
     }
 
@@ -96,13 +100,17 @@ impl Worker {
     }
 
     fn receive(&mut self, stop: &Stop) -> Result<Report> {
-        let began = Instant::now();
+        let started_at = Instant::now();
         loop {
             if stop.is_set() {
                 drop(self.process.stdin.take());
             }
             let limit = if stop.is_set() { REPORT_TIMEOUT_AFTER_STOP } else { REPORT_TIMEOUT };
-            ensure!(began.elapsed() < limit, "no response for {} s; it must not ask for a password", limit.as_secs());
+            ensure!(
+                started_at.elapsed() < limit,
+                "no response for {} s; it must not ask for a password",
+                limit.as_secs()
+            );
             match self.reports.recv_timeout(POLL_INTERVAL) {
                 // Other lines are from the remote shell's startup files.
                 Ok(line) if line.starts_with("{\"") => {
@@ -120,11 +128,11 @@ impl Worker {
         }
     }
 
-    /// Waits for the exit, and kills the process if it takes too long.
+    /// Waits for the exit. Returns `None` if that took too long, and the process was killed.
     fn finish(&mut self) -> Option<std::process::ExitStatus> {
         drop(self.process.stdin.take());
-        let began = Instant::now();
-        while began.elapsed() < EXIT_TIMEOUT {
+        let started_at = Instant::now();
+        while started_at.elapsed() < EXIT_TIMEOUT {
             if let Ok(Some(status)) = self.process.try_wait() {
                 return Some(status);
             }

@@ -59,11 +59,13 @@ impl Command for RunArgs {
 fn run(args: &RunArgs, stop: &Stop) -> Result<Exit> {
     let started = SystemTime::now();
     let plan = args.plan().map_err(anyhow::Error::msg)?;
-    let (quiet, seed) = (plan.output.quiet, plan.seed.unwrap_or_else(|| seed_from(started)));
+    let quiet = plan.output.quiet;
+    let seed = plan.seed.unwrap_or_else(|| seed_from(started));
     let keys = KeySpace::new(&plan.prefix, plan.keys, plan.keys_per_parent)?;
     let servers = resolve(&plan.target.servers)?;
     check_resources(if plan.run_options.generator.is_empty() { plan.connections } else { 0 }, &plan.output)?;
     let security = &plan.target.credentials.security;
+    // A wrong `--server-metrics` is reported before any znode is created.
     scrape_all(&plan.run_options.server_metrics, security)?;
     let setup = TreeSetup { target: &plan.target, servers: &servers, keys: &keys, clock: Clock::start(), quiet };
     let create_znodes = |tree: &mut Preparation<'_>| {
@@ -74,15 +76,14 @@ fn run(args: &RunArgs, stop: &Stop) -> Result<Exit> {
     let id = (seed_from(started) >> 8) as u32;
     let mut run = Run { plan: &plan, setup: &setup, seed, id, stop, live };
     // A search starts at a rate that is too low to warm anything up.
-    let warm_up_rate = plan.rate.filter(|_| plan.run_options.until_saturated.is_none());
+    let warm_up_rate = if plan.run_options.until_saturated.is_some() { None } else { plan.rate };
     let warm_up =
         plan.run_options.steady_warmup.map(|minimum| steady::warm_up(&mut run, warm_up_rate, minimum)).transpose();
-    let mut output = match &plan.run_options.until_saturated {
-        _ if warm_up.is_err() => run.aborted_output(warm_up.as_ref().err()),
-        Some(bound) => search::saturate(&mut run, bound),
-        None => run.measure(plan.rate, 0),
+    let (mut output, warm_up) = match (warm_up, &plan.run_options.until_saturated) {
+        (Err(error), _) => (run.aborted_output(&error), None),
+        (Ok(warm_up), Some(bound)) => (search::saturate(&mut run, bound), warm_up),
+        (Ok(warm_up), None) => (run.measure(plan.rate, 0), warm_up),
     };
-    let warm_up = warm_up.ok().flatten();
     if let Some(WarmUp { steady: false, seconds, basis, .. }) = &warm_up {
         let warning = format!("{} was still falling after a warm-up of {seconds:.0} s", basis.name());
         output.measured.warnings.push(warning);

@@ -18,6 +18,7 @@ use std::time::Duration;
 /// Default depth of an open loop, which must not wait for replies: deep enough that the limit is rarely reached.
 const OPEN_LOOP_DEPTH: usize = 256;
 
+/// The effective settings. [`WorkloadSettings`] documents the fields and their defaults.
 #[derive(Clone, Debug, Serialize)]
 pub struct Plan {
     #[serde(flatten)]
@@ -92,7 +93,7 @@ impl Plan {
                     .into(),
             );
         }
-        let (duration, warmup) = if searching { (5, 2) } else { (10, 3) };
+        let (duration_secs, warmup_secs) = if searching { (5, 2) } else { (10, 3) };
         Ok(Plan {
             target: TargetArgs {
                 servers: settings.servers.unwrap_or_else(|| vec![DEFAULT_SERVER.into()]),
@@ -110,9 +111,9 @@ impl Plan {
             prefix: settings.prefix.unwrap_or_else(|| "/loadgen".into()),
             rate: settings.rate,
             arrival: settings.arrival.unwrap_or(Arrival::Poisson),
-            duration: settings.duration.unwrap_or(Duration::from_secs(duration)),
+            duration: settings.duration.unwrap_or(Duration::from_secs(duration_secs)),
             ops: settings.ops,
-            warmup: settings.warmup.unwrap_or(Duration::from_secs(warmup)),
+            warmup: settings.warmup.unwrap_or(Duration::from_secs(warmup_secs)),
             threads: settings.threads.unwrap_or(1),
             seed: settings.seed,
             run_options,

@@ -38,12 +38,13 @@ impl Run<'_> {
     }
 
     /// Returns the result of a run that an error or an interrupt ended before its measurement.
-    pub fn aborted_output(&mut self, error: Option<&anyhow::Error>) -> RunOutput {
+    pub fn aborted_output(&self, error: &anyhow::Error) -> RunOutput {
         let load_spec = self.load_spec(self.plan.rate, self.plan.warmup, self.plan.span());
         let outcome = load_spec.interrupted_outcome();
         let mut measured = Measured::new(&outcome, &load_spec);
-        let failure = error.filter(|error| !matches!(error.downcast_ref(), Some(Failure::Interrupted)));
-        measured.failures.extend(failure.map(|error| format!("{error:#}")));
+        if !matches!(error.downcast_ref(), Some(Failure::Interrupted)) {
+            measured.failures.push(format!("{error:#}"));
+        }
         measured.status = Status::of(&measured.failures, true);
         RunOutput { measured, totals: outcome.totals }
     }
@@ -51,6 +52,7 @@ impl Run<'_> {
     /// Runs a measurement without warm-up and without progress.
     pub fn sample(&self, rate: Option<f64>, span: Span, step: u32) -> Measured {
         let mut load_spec = self.load_spec(rate, Duration::ZERO, span);
+        // A sample needs only the CPU time, which the process IDs provide without a scrape.
         if !load_spec.pids.is_empty() {
             load_spec.metrics.clear();
         }

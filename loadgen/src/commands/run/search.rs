@@ -168,8 +168,8 @@ mod tests {
 
     #[test]
     fn search_terminates_for_any_saturation_rate() {
-        let (aborted_output, tried) = search(1_000.0, 0.0);
-        assert_eq!((aborted_output.held, tried.len()), (None, 5), "{tried:?}");
+        let (nothing, tried) = search(1_000.0, 0.0);
+        assert_eq!((nothing.held, tried.len()), (None, 5), "{tried:?}");
         let (everything, tried) = search(1_000.0, f64::INFINITY);
         assert_eq!((everything.failed, tried.len()), (None, MAX_STEPS as usize));
         for exponent in 0..60 {

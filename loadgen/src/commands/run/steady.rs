@@ -24,6 +24,7 @@ const MAX_SAMPLE: Duration = Duration::from_secs(1);
 /// Step number of the first sample. Created znodes are named after their step, so it is above those of the
 /// measurements.
 const FIRST_STEP: u32 = 1_000;
+const SAMPLES_PER_PROGRESS_LINE: u32 = 5;
 
 /// Warms the servers up for `minimum` or longer, at `rate` or in a closed loop.
 pub fn warm_up(run: &mut Run<'_>, rate: Option<f64>, minimum: Duration) -> Result<WarmUp> {
@@ -55,7 +56,7 @@ pub fn warm_up(run: &mut Run<'_>, rate: Option<f64>, minimum: Duration) -> Resul
         warm_up.steady = elapsed >= minimum && is_steady(&warm_up.cost_us);
         if let Some(cost) = warm_up.cost_us.last()
             && !run.plan.output.quiet
-            && step.is_multiple_of(5)
+            && step.is_multiple_of(SAMPLES_PER_PROGRESS_LINE)
         {
             eprintln!("warming up for {:.0} s: {} {cost:.1} µs", warm_up.seconds, warm_up.basis.name());
         }

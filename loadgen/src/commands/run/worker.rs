@@ -2,7 +2,7 @@
 
 use super::args::RunArgs;
 use super::runner::Run;
-use super::worker_protocol::{Assignment, PROTOCOL_VERSION, Report, Start, lines, send};
+use super::worker_protocol::{Assignment, PROTOCOL_VERSION, Report, Start, send, spawn_line_reader};
 use crate::arguments::addresses::resolve;
 use crate::arguments::credentials::Variables;
 use crate::commands::command::Command;
@@ -48,6 +48,7 @@ fn worker(stop: &Stop) -> Result<Exit> {
 fn run_assignment(stop: &Stop) -> Result<()> {
     let line =
         std::io::stdin().lines().next().context("`loadgen worker` is started by `loadgen run --generator`")??;
+    // Only another version sends a line that does not parse. The parse error is omitted: it could quote a password.
     let assignment =
         serde_json::from_str(&line).ok().filter(|assignment: &Assignment| assignment.protocol == PROTOCOL_VERSION);
     let Assignment { options, id, worker, workers, .. } = assignment.context("its version of loadgen differs")?;
@@ -56,7 +57,7 @@ fn run_assignment(stop: &Stop) -> Result<()> {
     // Kerberos is configured while there is only one thread.
     options.run.load_credentials(Variables::Ignore).map_err(anyhow::Error::msg)?;
     let closed = stop.clone();
-    let input = &lines(std::io::stdin(), move || closed.set());
+    let input = &spawn_line_reader(std::io::stdin(), move || closed.set());
     let mut plan = options.run.plan().map_err(anyhow::Error::msg)?;
     plan.threads = workers;
     allow_open_files(plan.connections.div_ceil(workers))?;

@@ -19,6 +19,7 @@ pub struct Assignment {
     pub options: Vec<String>,
     /// Distinguishes the znodes of this measurement from those of others.
     pub id: u32,
+    /// Index of this worker among all `workers`.
     pub worker: usize,
     pub workers: usize,
 }
@@ -37,10 +38,15 @@ pub struct Start(pub Window);
 /// A line from a worker. Times count from the start of the load.
 #[derive(Debug, Serialize, Deserialize)]
 pub enum Report {
+    /// This many more sessions are open.
     Opened { sessions: usize },
+    /// All sessions are open, and the worker waits for [`Start`]. The braces make it a JSON object, like every report.
     Ready {},
+    /// The recordings of one interval, and the worker's CPU time in it.
     Interval { interval: Box<Interval>, cpu: CpuTime },
+    /// The load has ended.
     Done { ended: LoadEnd, last_reply: Nanos },
+    /// The worker has failed, with this many operations in flight.
     Failed { error: String, in_flight: usize },
 }
 
@@ -50,11 +56,18 @@ pub fn send(out: &mut impl Write, message: &impl Serialize) -> Result<()> {
 }
 
 /// Forwards the lines of a stream to a channel, which is closed at its end.
-pub fn lines(stream: impl Read + Send + 'static, at_end: impl FnOnce() + Send + 'static) -> Receiver<String> {
+pub fn spawn_line_reader(
+    stream: impl Read + Send + 'static,
+    at_end: impl FnOnce() + Send + 'static,
+) -> Receiver<String> {
     let (out, lines) = channel();
     std::thread::spawn(move || {
-        let all = BufReader::new(stream).split(b'\n').map_while(Result::ok);
-        let _ = all.map(|line| String::from_utf8_lossy(&line).into_owned()).try_for_each(|line| out.send(line));
+        // A read error means that the other process is gone, like the end of the stream.
+        for line in BufReader::new(stream).split(b'\n').map_while(Result::ok) {
+            if out.send(String::from_utf8_lossy(&line).into_owned()).is_err() {
+                break;
+            }
+        }
         at_end();
     });
     lines

@@ -2,6 +2,7 @@
 
 pub mod args;
 pub mod results;
+mod summary;
 
 use crate::arguments::credentials::{DEFAULT_SERVER, Variables};
 use crate::arguments::server_list;
@@ -13,8 +14,7 @@ use crate::measurement::progress::Progress;
 use crate::measurement::setup::check_resources;
 use crate::results::document::Document;
 use crate::results::status::{Exit, Status};
-use crate::results::summary::footer;
-use crate::units::{bytes, count, duration};
+use crate::units::count;
 use anyhow::{Result, bail};
 use args::SessionsArgs;
 use loadgen_driver::engine::pool::{ReconnectingSession, SessionHandler, SessionPool};
@@ -27,8 +27,9 @@ use loadgen_driver::times::Times;
 use results::SessionsResults;
 use std::time::SystemTime;
 
-/// Successive failed attempts after which a session is given up.
+/// Consecutive failed attempts after which a server counts as unreachable.
 const MAX_CONNECT_ATTEMPTS: usize = 5;
+const POLL_INTERVAL: Nanos = SECOND / 100;
 
 impl Command for SessionsArgs {
     fn load(&mut self, variables: Variables) -> Result<(), String> {
@@ -67,6 +68,7 @@ fn sessions(args: &SessionsArgs, stop: &Stop) -> Result<Exit> {
     {
         match measure_reconnect(&mut pool, &injector, nanos(args.faults.timeout), stop) {
             Ok(ms) => results.all_back_ms = Some(ms),
+            // The interrupt is the cause of this error.
             Err(_) if stop.is_set() => {}
             Err(error) => results.failures.push(format!("{error:#}")),
         }
@@ -78,7 +80,7 @@ fn sessions(args: &SessionsArgs, stop: &Stop) -> Result<Exit> {
     let document = Document::new("sessions", started, args, results);
     let results = &document.result;
     let latencies = [("ping".to_owned(), &results.ping_us), ("back".to_owned(), &results.back_us)];
-    document.publish(&args.output.files, &summary(args, results), started, &latencies)?;
+    document.publish(&args.output.files, &summary::summary(args, results), started, &latencies)?;
     Ok(args.limits.check(results.status, results))
 }
 
@@ -104,39 +106,42 @@ fn finish_results(args: &SessionsArgs, results: &mut SessionsResults, pool: &Ses
 
 fn open_and_hold(args: &SessionsArgs, pool: &mut SessionPool<IdleSession>, stop: &Stop) -> Result<SessionsResults> {
     let pids = &args.output.server_pid;
-    let usage = || (!pids.is_empty()).then(|| cpu::of_processes(pids).ok()).flatten();
+    // The process IDs were valid at the start. If a server has exited since, CPU and memory are left out.
+    let usage = || if pids.is_empty() { None } else { cpu::of_processes(pids).ok() };
     let without_sessions = usage();
-    let began = pool.now();
+    let started_at = pool.now();
     let mut progress = Progress::new("opening sessions", args.sessions, args.output.quiet);
     pool.max_handshakes = MAX_HANDSHAKES;
     pool.connect_all(nanos(args.faults.timeout), MAX_CONNECT_ATTEMPTS, stop, |opened| progress.advance(opened as u64))?;
     pool.max_handshakes = usize::MAX;
     progress.finish();
-    let opening = (pool.now() - began).max(1);
+    let opening_ns = (pool.now() - started_at).max(1);
     let before = usage();
-    let held_from = pool.now();
+    let opened_at = pool.now();
     let failure = hold(pool, nanos(args.duration), stop).err();
     let after = usage();
-    let held = (pool.now() - held_from).max(1);
+    let held_ns = (pool.now() - opened_at).max(1);
     pool.clients.iter_mut().for_each(|client| client.failed_attempts = 0);
     let growth = |before: Usage, after: Usage| after.rss_bytes as f64 - before.rss_bytes as f64;
+    // The factor converts microseconds to nanoseconds, and the ratio to a percentage.
+    let core_percent = |before: Usage, after: Usage| after.cpu.since(&before.cpu).total_us() * 1e5 / held_ns as f64;
     Ok(SessionsResults {
         failures: failure.iter().map(|error| format!("{error:#}")).collect(),
         opened: args.sessions,
-        opened_per_second: args.sessions as f64 * 1e9 / opening as f64,
+        opened_per_second: args.sessions as f64 * 1e9 / opening_ns as f64,
         rss_bytes_before: without_sessions.map(|usage| usage.rss_bytes),
         rss_bytes_per_session: without_sessions.zip(after).map(|(b, a)| growth(b, a) / args.sessions as f64),
-        server_core_percent: before.zip(after).map(|(b, a)| a.cpu.since(&b.cpu).total_us() * 1e5 / held as f64),
+        server_core_percent: before.zip(after).map(|(before, after)| core_percent(before, after)),
         lost_while_held: pool.observations.lost,
         ..SessionsResults::default()
     })
 }
 
-/// Holds all sessions for `time`. Returns an error if no server is connected to any of them.
+/// Holds all sessions for `time`. Fails if all of them are disconnected and cannot reconnect.
 fn hold(pool: &mut SessionPool<IdleSession>, time: Nanos, stop: &Stop) -> Result<()> {
     let until = pool.now() + time;
     while pool.now() < until && !stop.is_set() {
-        pool.run_once(pool.now() + SECOND / 100)?;
+        pool.run_once(pool.now() + POLL_INTERVAL)?;
         if pool.all(|client| !client.is_connected() && client.attempts() >= MAX_CONNECT_ATTEMPTS) {
             bail!("all sessions are disconnected: {}", pool.clients[0].last_error());
         }
@@ -156,7 +161,7 @@ fn measure_reconnect(
     let injection = injector.spawn(Random::new(1));
     while !injection.is_finished() {
         let were_all_connected = pool.all(ReconnectingSession::is_connected);
-        pool.run_once(pool.now() + SECOND / 100)?;
+        pool.run_once(pool.now() + POLL_INTERVAL)?;
         if !were_all_connected && pool.all(ReconnectingSession::is_connected) {
             all_connected_at = pool.now();
         }
@@ -213,37 +218,4 @@ impl SessionHandler for IdleSession {
     fn on_expired(&mut self, _: Nanos, observations: &mut Observations) {
         observations.expired += 1;
     }
-}
-
-fn summary(args: &SessionsArgs, results: &SessionsResults) -> String {
-    let mut text = format!("{} sessions at {}\n\n", count(args.sessions as f64), server_list::names(&args.servers));
-    text += &format!("{} sessions opened, {}/s", count(results.opened as f64), count(results.opened_per_second));
-    if let Some(each) = results.rss_bytes_per_session {
-        text += &format!("; {} of server memory each", bytes(each));
-    }
-    if let Some(percent) = results.server_core_percent {
-        text += &format!("; holding them used {percent:.2} % of a core");
-    }
-    text += &format!("\n{} ping responses{}\n", count(results.pings as f64), percentiles_suffix(&results.ping_us));
-    if results.lost_while_held > 0 {
-        text += &format!("{} connections lost while the sessions were held\n", count(results.lost_while_held as f64));
-    }
-    if let Some(ms) = results.all_back_ms {
-        text += &format!(
-            "{} for {}: {} connections lost, all reconnected {} after the fault; {} attempts failed; reconnect \
-             time{}\n",
-            args.faults.kind().noun(),
-            args.faults.target.noun(),
-            count((results.connections_lost - results.lost_while_held) as f64),
-            duration(ms * 1e6),
-            count(results.failed_attempts as f64),
-            percentiles_suffix(&results.back_us)
-        );
-    }
-    text += &format!("{} sessions expired\n", count(results.sessions_expired as f64));
-    text + &footer(results.status, &results.failures)
-}
-
-fn percentiles_suffix(times: &Times) -> String {
-    times.percentiles().map_or_else(String::new, |times| format!(": {}", times.describe(["p50", "p99", "max"])))
 }

@@ -20,12 +20,13 @@ pub enum Entry {
     Op(Op),
     /// A watch fired. `kind` and `zxid` are as on the wire.
     Event { client: u32, session: i64, at: u64, zxid: i64, kind: i32, path: String },
-    /// A connection was lost.
+    /// A connection was lost. `why` is the kind of failure.
     Lost { client: u32, session: i64, at: u64, why: String },
     /// A server reported that the session had expired.
     Expired { client: u32, session: i64, at: u64 },
 }
 
+/// A request and its outcome. Times are nanoseconds from the start of the run.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct Op {
     pub client: u32,
@@ -34,9 +35,9 @@ pub struct Op {
     pub called: u64,
     /// Time of the response; `None` if there was none, so that the outcome is unknown.
     pub returned: Option<u64>,
-    /// The zxid of the response.
+    /// The zxid of the response; 0 without one.
     pub zxid: i64,
-    /// The error code of the response.
+    /// The error code of the response; 0 for success, or without a response.
     pub err: i32,
     #[serde(rename = "ask")]
     pub request: OpRequest,
@@ -118,6 +119,7 @@ impl OpRequest {
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum OpResponse {
+    /// There was no response, or it has no body that the checks use.
     Nothing,
     /// Path, and the stat if the response has one.
     Created(String, Option<Stat>),
@@ -130,6 +132,7 @@ pub enum OpResponse {
     Error(i32),
 }
 
+/// The fields of ZooKeeper's `Stat` that a history records.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Stat {
     pub czxid: i64,
@@ -137,7 +140,9 @@ pub struct Stat {
     pub pzxid: i64,
     pub version: i32,
     pub cversion: i32,
+    /// `ephemeralOwner`: a session ID, or 0 for a persistent node.
     pub owner: i64,
+    /// `numChildren`.
     pub children: i32,
 }
 

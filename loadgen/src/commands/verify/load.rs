@@ -14,6 +14,7 @@ use std::collections::BTreeSet;
 
 /// Time to wait for the last responses after the load.
 const DRAIN_TIMEOUT: Nanos = 10 * SECOND;
+const POLL_INTERVAL: Nanos = SECOND / 100;
 const CLOSE_TIMEOUT: Nanos = 2 * SECOND;
 /// One in this many steps closes the client's session.
 const MEAN_STEPS_PER_SESSION: u64 = 400;
@@ -30,8 +31,7 @@ pub fn run_clients(
     work: impl FnOnce(&mut SessionPool<Client>) -> Result<()>,
 ) -> Result<()> {
     let mut pool = SessionPool::new(connect_options.clone(), clients, std::mem::take(history), clock)?;
-    let result = work(&mut pool);
-    let finished = if result.is_ok() { finish(&mut pool).map_err(Into::into) } else { result };
+    let finished = work(&mut pool).and_then(|()| finish(&mut pool).map_err(Into::into));
     *history = pool.observations;
     finished
 }
@@ -82,29 +82,29 @@ pub fn run_load(
     injected: &mut Vec<Result<InjectedFault>>,
     stop: &Stop,
 ) -> Result<()> {
-    let origin = pool.now();
+    let started_at = pool.now();
     let fault_every = nanos(args.fault_every);
-    let mut pacer = Pacer::new(Arrival::Poisson, args.rate, 0, 1, origin, Random::stream(seed, 1));
+    let mut pacer = Pacer::new(Arrival::Poisson, args.rate, 0, 1, started_at, Random::stream(seed, 1));
     let mut random = Random::stream(seed, 2);
     let mut fault_delay = move || fault_every / 2 + random.below(fault_every.max(1));
     let mut step_random = Random::stream(seed, 3);
     let mut active_fault: Option<Task<InjectedFault>> = None;
-    let mut next_fault = injector.map_or(Nanos::MAX, |_| origin + fault_delay());
+    let mut next_fault_at = injector.is_some().then(|| started_at + fault_delay());
     loop {
         let now = pool.now();
-        let is_over = now >= origin + nanos(args.duration) || stop.is_set();
+        let is_over = now >= started_at + nanos(args.duration) || stop.is_set();
         if is_over && active_fault.is_none() {
             return Ok(());
         }
         if let Some(task) = active_fault.take_if(|task| task.is_finished()) {
             let fault = task::join(task);
             // After a failed fault there are no others: the ensemble may be unhealthy.
-            next_fault = if fault.is_ok() { pool.now() + fault_delay() } else { Nanos::MAX };
+            next_fault_at = fault.is_ok().then(|| pool.now() + fault_delay());
             injected.push(fault);
         }
         if let Some(injector) = injector
             && !is_over
-            && now >= next_fault
+            && next_fault_at.is_some_and(|at| now >= at)
             && active_fault.is_none()
         {
             active_fault = Some(injector.spawn(Random::stream(seed, now)));
@@ -121,7 +121,7 @@ pub fn run_load(
                 }
             }
         }
-        pool.run_once(pacer.next().min(now + SECOND / 100))?;
+        pool.run_once(pacer.next().min(now + POLL_INTERVAL))?;
     }
 }
 

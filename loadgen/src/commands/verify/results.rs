@@ -57,14 +57,15 @@ pub fn summary(args: &VerifyArgs, results: &VerifyResults) -> String {
     let report = &results.report;
     let number = |n: u64| count(n as f64);
     let mut text = format!("{}\n\n", title(args));
-    let [done, refused, unknown] = [report.done, report.refused, report.unknown].map(number);
+    let [succeeded, failed, unknown] = [report.done, report.refused, report.unknown].map(number);
     let [seen, events, sessions] = [report.unknown_done, report.events, report.sessions].map(number);
-    let _ = write!(text, "{done} operations succeeded, {refused} returned an error, {unknown} with unknown outcome ");
+    let _ =
+        write!(text, "{succeeded} operations succeeded, {failed} returned an error, {unknown} with unknown outcome ");
     let _ = writeln!(text, "({seen} of these were seen to be applied); {events} watch events; {sessions} sessions");
     for FaultRecord { server, led, at_s, back_s } in &results.faults {
-        let led = if *led { "leader" } else { "follower" };
+        let role = if *led { "leader" } else { "follower" };
         let (at, downtime) = (duration(at_s * 1e9), duration((back_s - at_s) * 1e9));
-        let _ = writeln!(text, "fault at {at}: {server} ({led}), recovered {downtime} later");
+        let _ = writeln!(text, "fault at {at}: {server} ({role}), recovered {downtime} later");
     }
     let (lost, expired) = (number(results.connections_lost), number(results.sessions_expired));
     let time = duration(results.check_seconds * 1e9);

@@ -21,6 +21,11 @@ use std::collections::HashMap;
 
 /// A client with more sequential nodes than this deletes its oldest one instead of creating another.
 const MAX_QUEUED: usize = 5;
+/// Number of ephemeral nodes that the clients compete for.
+const LOCKS: u64 = 3;
+const BRANCHES: u64 = 2;
+const LEAVES_PER_BRANCH: u64 = 2;
+const ANY_VERSION: i32 = -1;
 
 /// Time for which a register is in use. A checker that searches for an order needs few operations on each node, but a
 /// fault should begin and end while a node is in use.
@@ -76,11 +81,11 @@ impl Script {
         format!("c{}-{}", self.client, self.values_written)
     }
 
-    /// Returns the last version that the client saw, most of the time; otherwise -1, which fits any version.
+    /// Returns the last version that the client saw, most of the time; otherwise [`ANY_VERSION`].
     fn expected_version(&mut self, path: &str) -> i32 {
         match self.versions.get(path) {
             Some(version) if self.random.below(3) > 0 => *version,
-            _ => -1,
+            _ => ANY_VERSION,
         }
     }
 
@@ -95,18 +100,19 @@ impl Script {
     /// Returns the next operations, which are sent together.
     pub fn next(&mut self, now: Nanos) -> Vec<OpRequest> {
         match self.load {
-            Load::Mixed => vec![self.mixed()],
-            Load::Registers => self.register(now),
+            Load::Mixed => vec![self.mixed_request()],
+            Load::Registers => self.register_requests(now),
         }
     }
 
-    fn register(&mut self, now: Nanos) -> Vec<OpRequest> {
+    /// Draws a step of [`Load::Registers`]. The ranges are percentages.
+    fn register_requests(&mut self, now: Nanos) -> Vec<OpRequest> {
         let slot = self.random.below(self.keys);
         // Slots replace their nodes at staggered times.
         let generation = (now + slot * REGISTER_LIFETIME / self.keys) / REGISTER_LIFETIME;
         let path = format!("{}/r{slot}-{generation}", self.root);
         match self.random.below(100) {
-            0..20 => vec![OpRequest::Set { data: self.unique_value(), path, version: -1 }],
+            0..20 => vec![OpRequest::Set { data: self.unique_value(), path, version: ANY_VERSION }],
             20..50 => {
                 let version = self.versions.get(&path).copied().unwrap_or(0);
                 vec![OpRequest::Set { data: self.unique_value(), path, version }]
@@ -118,16 +124,17 @@ impl Script {
         }
     }
 
-    fn mixed(&mut self) -> OpRequest {
+    /// Draws a step of [`Load::Mixed`]. The ranges are percentages.
+    fn mixed_request(&mut self) -> OpRequest {
         let watch = self.random.below(3) == 0;
         match self.random.below(100) {
             0..18 => self.set(),
             18..26 => self.create('k', self.keys, false),
-            26..32 => self.create('e', 3, true),
+            26..32 => self.create('e', LOCKS, true),
             32..40 => self.delete(),
             40..58 => OpRequest::Get { path: self.random_key_or_lock(), watch },
             58..66 => OpRequest::Exists { path: self.random_key_or_lock(), watch },
-            66..74 => self.queue(),
+            66..74 => self.queue_request(),
             74..80 => OpRequest::Children { path: format!("{}/q", self.root), watch },
             80..88 => self.branch(watch),
             88..95 => self.multi(),
@@ -136,7 +143,7 @@ impl Script {
     }
 
     fn random_key_or_lock(&mut self) -> String {
-        if self.random.below(4) == 0 { self.random_path('e', 3) } else { self.random_path('k', self.keys) }
+        if self.random.below(4) == 0 { self.random_path('e', LOCKS) } else { self.random_path('k', self.keys) }
     }
 
     fn set(&mut self) -> OpRequest {
@@ -156,9 +163,9 @@ impl Script {
         OpRequest::Delete { path, version }
     }
 
-    fn queue(&mut self) -> OpRequest {
+    fn queue_request(&mut self) -> OpRequest {
         if self.queued.len() > MAX_QUEUED {
-            return OpRequest::Delete { path: self.queued.remove(0), version: -1 };
+            return OpRequest::Delete { path: self.queued.remove(0), version: ANY_VERSION };
         }
         let data = self.unique_value();
         let path = format!("{}/q/{data}-", self.root);
@@ -167,13 +174,13 @@ impl Script {
 
     /// Returns an operation on a parent or its child, to provoke `NotEmpty` and `NoNode`.
     fn branch(&mut self, watch: bool) -> OpRequest {
-        let branch = self.random_path('b', 2);
-        let leaf = format!("{branch}/x{}", self.random.below(2));
+        let branch = self.random_path('b', BRANCHES);
+        let leaf = format!("{branch}/x{}", self.random.below(LEAVES_PER_BRANCH));
         match self.random.below(8) {
             0..2 => OpRequest::create(branch, self.unique_value()),
-            2 => OpRequest::Delete { path: branch, version: -1 },
+            2 => OpRequest::Delete { path: branch, version: ANY_VERSION },
             3..5 => OpRequest::create(leaf, self.unique_value()),
-            5..7 => OpRequest::Delete { path: leaf, version: -1 },
+            5..7 => OpRequest::Delete { path: leaf, version: ANY_VERSION },
             _ => OpRequest::Children { path: branch, watch },
         }
     }
@@ -186,8 +193,8 @@ impl Script {
         let version = self.expected_version(&first);
         let other = match self.random.below(3) {
             0 => OpRequest::create(second, self.unique_value()),
-            1 => OpRequest::Delete { path: second, version: -1 },
-            _ => OpRequest::Set { path: second, data: self.unique_value(), version: -1 },
+            1 => OpRequest::Delete { path: second, version: ANY_VERSION },
+            _ => OpRequest::Set { path: second, data: self.unique_value(), version: ANY_VERSION },
         };
         OpRequest::Multi(vec![OpRequest::Check { path: first, version }, other])
     }

@@ -9,6 +9,7 @@ use ringkeeper_protocol::jute::{
 use std::borrow::Cow;
 
 fn create<'a>(op: OpCode, path: &'a str, data: &'a str, ephemeral: bool, sequential: bool) -> Create<'a> {
+    // In ZooKeeper's `CreateMode`, 1 is ephemeral and 2 is sequential.
     let flags = i32::from(ephemeral) + 2 * i32::from(sequential);
     let (path, data) = (Some(Cow::Borrowed(path)), Some(data.as_bytes()));
     Create { op, path, data, acl: Some(OPEN_ACL), flags, ttl: None }
@@ -49,6 +50,7 @@ pub fn encode_request(out: &mut Vec<u8>, xid: i32, request: &OpRequest) {
             parts = requests.iter().filter_map(multi_op).collect();
             Request::Multi(List::new(&parts))
         }
+        // No script sends a check outside a multi. A sync stands in for it, because it changes nothing.
         OpRequest::Check { path, .. } | OpRequest::Sync { path } => Request::Sync { path: Some(Cow::Borrowed(path)) },
         OpRequest::Get { path, watch } => Request::GetData { path: Cow::Borrowed(path), watch: *watch },
         OpRequest::Exists { path, watch } => Request::Exists { path: Cow::Borrowed(path), watch: *watch },

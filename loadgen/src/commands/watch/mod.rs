@@ -22,7 +22,7 @@ use loadgen_driver::engine::{Clock, MAX_HANDSHAKES, SECOND, Stop};
 use loadgen_driver::keyspace::KeySpace;
 use loadgen_driver::random::Random;
 use results::WatchResults;
-use round::{Watcher, round};
+use round::{Watcher, run_round};
 use std::time::SystemTime;
 
 impl Command for WatchArgs {
@@ -81,16 +81,19 @@ fn watch(args: &WatchArgs, stop: &Stop) -> Result<Exit> {
 
 fn measure(args: &WatchArgs, pool: &mut SessionPool<Watcher>, stop: &Stop) -> WatchResults {
     let mut results = WatchResults::default();
+    // The process IDs were valid at the start. If a server has exited since, the CPU time is left out.
+    let server_usage = || cpu::of_processes(&args.output.server_pid).ok();
     let mut before = None;
     let mut delivery_time = 0;
     let mut progress = Progress::new("changes", args.warmup + args.rounds, args.output.quiet);
     for number in 0..args.warmup + args.rounds {
         if number == args.warmup {
-            before = cpu::of_processes(&args.output.server_pid).ok();
+            before = server_usage();
         }
-        match round(pool, stop) {
+        match run_round(pool, stop) {
             Ok(()) if number >= args.warmup => delivery_time += results.add(pool),
             Ok(()) => {}
+            // The interrupt is the cause of this error.
             Err(_) if stop.is_set() => break,
             Err(error) => {
                 results.failures.push(format!("{error:#}"));
@@ -100,12 +103,15 @@ fn measure(args: &WatchArgs, pool: &mut SessionPool<Watcher>, stop: &Stop) -> Wa
         progress.advance(1);
     }
     progress.finish();
-    let after = cpu::of_processes(&args.output.server_pid).ok();
-    let used = before.zip(after).filter(|_| !args.output.server_pid.is_empty() && results.events > 0);
     let events = results.events as f64;
     results.status = Status::of(&results.failures, stop.is_set());
     results.events_per_second = if delivery_time > 0 { events * 1e9 / delivery_time as f64 } else { 0.0 };
-    results.server_cpu_us_per_event = used.map(|(before, after)| after.cpu.since(&before.cpu).total_us() / events);
+    if !args.output.server_pid.is_empty()
+        && results.events > 0
+        && let Some((before, after)) = before.zip(server_usage())
+    {
+        results.server_cpu_us_per_event = Some(after.cpu.since(&before.cpu).total_us() / events);
+    }
     results
 }
 

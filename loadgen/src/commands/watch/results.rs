@@ -9,7 +9,7 @@ use loadgen_driver::engine::pool::SessionPool;
 use loadgen_driver::times::Times;
 use serde::Serialize;
 
-/// Latencies in microseconds.
+/// Results of all rounds after the warm-up.
 #[derive(Clone, Debug, Default, Serialize)]
 pub struct WatchResults {
     pub status: Status,
@@ -18,10 +18,11 @@ pub struct WatchResults {
     pub events: u64,
     /// Time from the sending of a change to an event.
     pub from_sending_us: Times,
+    /// Time from the change's response to an event; 0 if the event came first.
     pub from_answer_us: Times,
     /// Time from the sending of a change to the last event of the round.
     pub last_event_us: Times,
-    /// Rate of the events between the first change and the last event of each round.
+    /// Rate of the events, over the time from each round's change to its last event.
     pub events_per_second: f64,
     pub server_cpu_us_per_event: Option<f64>,
 }
@@ -30,16 +31,19 @@ impl WatchResults {
     /// Adds a round. Returns the time from the change to the last event.
     pub fn add(&mut self, pool: &SessionPool<Watcher>) -> Nanos {
         let writer = &pool.clients[0].handler;
-        let (sent, answered, mut last) = (writer.sent, writer.ready_at.unwrap_or_default(), writer.sent);
+        let sent_at = writer.sent_at;
+        // A round completes only after the writer has its reply.
+        let replied_at = writer.ready_at.unwrap_or_default();
+        let mut last_event_at = sent_at;
         for at in pool.clients.iter().filter_map(|client| client.handler.notified_at) {
             self.events += 1;
-            self.from_sending_us.record(at.saturating_sub(sent));
-            self.from_answer_us.record(at.saturating_sub(answered));
-            last = last.max(at);
+            self.from_sending_us.record(at.saturating_sub(sent_at));
+            self.from_answer_us.record(at.saturating_sub(replied_at));
+            last_event_at = last_event_at.max(at);
         }
         self.rounds += 1;
-        self.last_event_us.record(last - sent);
-        last - sent
+        self.last_event_us.record(last_event_at - sent_at);
+        last_event_at - sent_at
     }
 }
 

@@ -8,11 +8,13 @@ use loadgen_driver::engine::{CheckResult, Connection, ConnectionEvent, InFlight,
 use ringkeeper_protocol::jute::{Request, SetData};
 use std::borrow::Cow;
 
-/// Time limit for a round.
-const ROUND_TIMEOUT: Nanos = 30 * SECOND;
+/// Time limit for setting the watches of a round, and again for its events.
+const PHASE_TIMEOUT: Nanos = 30 * SECOND;
+/// ZooKeeper's `AddWatchMode.PERSISTENT`.
+const PERSISTENT_MODE: i32 = 0;
 
 /// Runs one round: all sessions but the first set a watch, the first changes the znode, and the others get an event.
-pub fn round(pool: &mut SessionPool<Watcher>, stop: &Stop) -> Result<()> {
+pub fn run_round(pool: &mut SessionPool<Watcher>, stop: &Stop) -> Result<()> {
     let is_ready = |watcher: &Watcher| watcher.is_writer || watcher.ready_at.is_some();
     await_all(pool, "watches", stop, |client| client.is_connected() && is_ready(&client.handler))?;
     pool.clients.iter_mut().for_each(|client| client.handler.notified_at = None);
@@ -31,11 +33,11 @@ fn await_all(
     stop: &Stop,
     condition: impl Fn(&ReconnectingSession<Watcher>) -> bool,
 ) -> Result<()> {
-    if !pool.await_all(pool.now() + ROUND_TIMEOUT, stop, &condition)? {
+    if !pool.await_all(pool.now() + PHASE_TIMEOUT, stop, &condition)? {
         check_interrupt(stop)?;
         let n = pool.clients.iter().filter(|client| !condition(client)).count();
         let reason = pool.clients.iter().map(ReconnectingSession::last_error).find(|reason| !reason.is_empty());
-        bail!("{what}: {n} sessions are still waiting after {} s {}", ROUND_TIMEOUT / SECOND, reason.unwrap_or(""));
+        bail!("{what}: {n} sessions are still waiting after {} s {}", PHASE_TIMEOUT / SECOND, reason.unwrap_or(""));
     }
     Ok(())
 }
@@ -47,9 +49,11 @@ pub struct Watcher {
     pub persistent: bool,
     /// A request is waiting to be sent.
     pub has_request: bool,
-    /// Time at which the watch was set, or the change was answered.
+    /// Time at which the watch was set, or the change was acknowledged.
     pub ready_at: Option<Nanos>,
-    pub sent: Nanos,
+    /// Time at which the last request was sent.
+    pub sent_at: Nanos,
+    /// Time at which this round's event arrived.
     pub notified_at: Option<Nanos>,
 }
 
@@ -62,11 +66,11 @@ impl SessionHandler for Watcher {
             let path = Cow::Borrowed(node.as_str());
             let request = match (self.is_writer, self.persistent) {
                 (true, _) => Request::SetData(SetData { path, data: Some(b"changed"), version: -1 }),
-                (false, true) => Request::AddWatch { path, mode: 0 },
+                (false, true) => Request::AddWatch { path, mode: PERSISTENT_MODE },
                 (false, false) => Request::GetData { path, watch: true },
             };
             connection.send(&request, InFlight { intended: now, sent: now, tag: 0, kind: OpKind::Get });
-            self.sent = now;
+            self.sent_at = now;
         }
     }
 

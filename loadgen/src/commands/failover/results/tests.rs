@@ -10,7 +10,7 @@ fn servers() -> Vec<Server> {
 }
 
 fn sample(client: usize, kind: OpKind, intended_ms: u64, answered_ms: u64) -> Sample {
-    Sample { client, kind, intended: intended_ms * MS, replied_at: answered_ms * MS }
+    Sample { client, kind, scheduled_at: intended_ms * MS, replied_at: answered_ms * MS }
 }
 
 /// Three clients, one for each server. Server 0 leads, fails at 1,000 ms and is started at 2,000 ms. After the fault,
@@ -32,22 +32,22 @@ fn record() -> Record {
     Record {
         target: 0,
         leader: 0,
-        began: 0,
-        fault: 1_000 * MS,
-        fault_us: 0.0,
-        effective: 1_002 * MS,
-        undone: 2_000 * MS,
-        returned: Some(2_150 * MS),
-        ended: 2_990 * MS,
+        started_at: 0,
+        fault_at: 1_000 * MS,
+        fault_unix_us: 0.0,
+        fault_effective_at: 1_002 * MS,
+        undo_started_at: 2_000 * MS,
+        recovered_at: Some(2_150 * MS),
+        ended_at: 2_990 * MS,
         client_servers: vec![0, 1, 2],
-        lost_between: 1,
-        change: None,
+        losses_before_round: 1,
+        leader_change: None,
         recording: Recording {
             samples,
             losses: vec![loss],
             error_replies: vec![reply],
             expired: vec![0],
-            late: 400_000,
+            max_lateness: 400_000,
             ..Recording::default()
         },
     }
@@ -68,8 +68,9 @@ fn round_reports_the_overall_and_the_per_client_write_gap() {
 
 #[test]
 fn phases_describe_the_gap_around_the_leader_change_not_a_longer_one() {
-    let phase_times = PhaseTimes { noticed: 4.0, synchronise: 10.0, first_commit: Some(3.0) };
-    let mut record = Record { change: Some(LeaderChange { elect: 2.0, phase_times: Some(phase_times) }), ..record() };
+    let phase_times = PhaseTimes { detect_ms: 4.0, synchronise_ms: 10.0, first_commit_ms: Some(3.0) };
+    let mut record =
+        Record { leader_change: Some(LeaderChange { elect_ms: 2.0, phase_times: Some(phase_times) }), ..record() };
     let divided = |record: &Record| {
         let phases = RoundResults::of(record, &servers()).phases_ms.unwrap();
         phases.0.map(Option::unwrap)
@@ -101,7 +102,7 @@ fn errors_are_counted_for_survivors_and_displaced_clients_separately() {
 fn gap_is_open_if_the_service_does_not_recover() {
     let mut record = record();
     record.recording.samples.retain(|sample| sample.replied_at < 1_000 * MS);
-    record.returned = None;
+    record.recovered_at = None;
     let found = RoundResults::of(&record, &servers());
     assert_eq!((found.write_gap_ms, found.write_gap_open), (1_999.0, true), "to the end of the round");
     assert_eq!((found.back_ms, found.return_gap_ms), (None, None));
@@ -128,7 +129,7 @@ fn quantiles_are_actual_samples() {
 fn rounds_are_accumulated() {
     let mut accumulator = Accumulator::default();
     let mut late = record();
-    late.recording.late = 3 * MS;
+    late.recording.max_lateness = 3 * MS;
     accumulator.add(&record(), &servers());
     accumulator.add(&late, &servers());
     let found = accumulator.conclude(Vec::new(), false, Some(Verification::default()), 0.1);
@@ -161,6 +162,6 @@ fn timeline_buckets_are_aligned_to_the_fault() {
     assert_eq!(timeline.writes[48..52], [6, 6, 0, 3 + 1]);
     // The last step is incomplete.
     assert_eq!(timeline.writes.len(), 50 + 99);
-    let long = Record { ended: 60_000 * MS, ..record() };
+    let long = Record { ended_at: 60_000 * MS, ..record() };
     assert!((100..=210).contains(&RoundResults::of(&long, &servers()).timeline.writes.len()));
 }

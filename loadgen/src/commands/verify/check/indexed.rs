@@ -8,7 +8,7 @@ use std::collections::HashMap;
 pub struct IndexedHistory<'h> {
     pub entries: &'h [Entry],
     pub ops: Vec<&'h Op>,
-    /// Index into `ops` for each entry.
+    /// For each entry, the number of operations before it. For an operation, that is its index into `ops`.
     pub op_index: Vec<usize>,
     /// For each operation, the newest zxid that its session had seen before its response.
     pub last_seen_zxid: Vec<i64>,

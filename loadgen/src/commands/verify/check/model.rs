@@ -37,7 +37,7 @@ impl Change {
     }
 }
 
-/// A change that may have happened, at a zxid strictly between `low` and `high`.
+/// A change that may have happened, at a zxid strictly between `low` and `high`. `i64::MAX` is no upper bound.
 #[derive(Clone, Copy, Debug)]
 pub struct UncertainChange {
     pub low: i64,
@@ -79,14 +79,14 @@ impl NodeHistory {
         self.changes[..self.count_through(zxid)].last()
     }
 
-    /// Returns true if an unknown operation may have changed the node between the last known change before
-    /// `lower_bound`, and `high`.
+    /// Returns true if an operation with unknown outcome may have changed the node before `high`, and after the last
+    /// known change up to `low`.
     pub fn is_uncertain(&self, low: i64, high: i64) -> bool {
         let last_known = self.last_through(low).map_or(0, |change| change.zxid);
         self.uncertain.iter().any(|candidate| candidate.low < high && candidate.high > last_known)
     }
 
-    /// Returns true if the condition may have held for the node at some point from `lower_bound` through `high`.
+    /// Returns true if the condition may have held for the node at some point from `low` through `high`.
     pub fn may_satisfy(&self, low: i64, high: i64, predicate: impl Fn(Option<Node>) -> bool) -> bool {
         let first = self.count_through(low);
         let before = first.checked_sub(1).and_then(|index| self.changes[index].after);
@@ -104,26 +104,26 @@ pub struct Model<'h> {
     /// requested path.
     pub unresolved_sequentials: HashMap<&'h str, usize>,
     /// Zxid at which each operation took effect; `None` for reads, errors and unknown outcomes.
-    applied_at: Vec<Option<i64>>,
+    applied_zxid: Vec<Option<i64>>,
 }
 
 impl<'h> Model<'h> {
     /// Builds the model of a history. Values that no client can have written are violations.
     pub fn new(history: &IndexedHistory<'h>, report: &mut CheckReport) -> Model<'h> {
-        let applied_at =
+        let applied_zxid =
             history.ops.iter().map(|op| (op.is_ok() && op.request.is_write()).then_some(op.zxid)).collect();
         let mut model = Model {
             paths: HashMap::new(),
             children: HashMap::new(),
             unresolved_sequentials: HashMap::new(),
-            applied_at,
+            applied_zxid,
         };
         let observed_paths = model.match_reads_to_writes(history, report);
         report.unknown_done = history
             .ops
             .iter()
-            .zip(&model.applied_at)
-            .filter(|(op, index)| op.returned.is_none() && index.is_some())
+            .zip(&model.applied_zxid)
+            .filter(|(op, zxid)| op.returned.is_none() && zxid.is_some())
             .count() as u64;
         model.add_known_changes(history, &observed_paths);
         model.add_uncertain_changes(history, &observed_paths);
@@ -187,7 +187,7 @@ impl<'h> Model<'h> {
                 Some("which was written to another znode")
             } else if writer.is_error() {
                 Some("whose write was rejected")
-            } else if self.applied_at[*index].is_some_and(|zxid| zxid != stat.mzxid) {
+            } else if self.applied_zxid[*index].is_some_and(|zxid| zxid != stat.mzxid) {
                 Some("which took effect at another zxid")
             } else {
                 None
@@ -198,7 +198,7 @@ impl<'h> Model<'h> {
                 });
                 continue;
             }
-            self.applied_at[*index] = Some(stat.mzxid);
+            self.applied_zxid[*index] = Some(stat.mzxid);
             if writer.returned.is_none() {
                 observed_paths.insert(*index, path.as_str());
                 if stat.mzxid <= history.lower_bound(*index) {
@@ -214,7 +214,7 @@ impl<'h> Model<'h> {
     /// Adds the changes that are known to have happened.
     fn add_known_changes(&mut self, history: &IndexedHistory<'h>, observed_paths: &HashMap<usize, &'h str>) {
         for (index, op) in history.ops.iter().enumerate() {
-            let Some(zxid) = self.applied_at[index] else { continue };
+            let Some(zxid) = self.applied_zxid[index] else { continue };
             let responses = responses(op);
             for (part, request) in op.request.parts().iter().enumerate() {
                 let (path, after) = match request {
@@ -251,7 +251,7 @@ impl<'h> Model<'h> {
             if op.is_ok() && op.request.is_write() {
                 next.insert(op.session, op.zxid);
             }
-            if op.returned.is_some() || !op.request.is_write() || self.applied_at[index].is_some() {
+            if op.returned.is_some() || !op.request.is_write() || self.applied_zxid[index].is_some() {
                 continue;
             }
             let high = next.get(&op.session).copied().unwrap_or(i64::MAX);
@@ -310,6 +310,7 @@ impl<'h> Model<'h> {
     }
 }
 
+/// Returns the parent of a path; `None` if that is the root, which the model does not track.
 pub fn parent(path: &str) -> Option<&str> {
     path.rsplit_once('/').map(|(parent, _)| parent).filter(|parent| !parent.is_empty())
 }

@@ -72,6 +72,7 @@ fn check_real_time_order(history: &IndexedHistory<'_>, strict_sync: bool, report
 
 /// Checks that the numbers of sequential nodes rise under each parent.
 fn check_sequence_numbers(history: &IndexedHistory<'_>, report: &mut CheckReport) {
+    // The zxid, sequence number and operation of each create.
     let mut by_parent: HashMap<&str, Vec<(i64, i64, &Op)>> = HashMap::new();
     for op in history.ops.iter().filter(|op| op.is_ok()) {
         for (request, path) in created_nodes(op) {
@@ -104,25 +105,25 @@ fn check_sequence_numbers(history: &IndexedHistory<'_>, report: &mut CheckReport
 
 /// Checks that no session expires before its timeout.
 fn check_expiry(history: &IndexedHistory<'_>, report: &mut CheckReport) {
-    let mut timeout: HashMap<i64, u64> = HashMap::new();
+    let mut timeouts_ms: HashMap<i64, u64> = HashMap::new();
     let mut last_op: HashMap<i64, &Op> = HashMap::new();
     for entry in history.entries {
         match entry {
             Entry::Session { session, timeout_ms, .. } => {
-                timeout.insert(*session, *timeout_ms);
+                timeouts_ms.insert(*session, *timeout_ms);
             }
             Entry::Op(op) if op.returned.is_some() => {
                 last_op.insert(op.session, op);
             }
             Entry::Expired { session, at, client } => {
                 // The server renewed the session when it received this operation, so no earlier than it was sent.
-                if let (Some(op), Some(limit)) = (last_op.get(session), timeout.get(session))
-                    && at.saturating_sub(op.called) < limit * 1_000_000
+                if let (Some(op), Some(timeout_ms)) = (last_op.get(session), timeouts_ms.get(session))
+                    && at.saturating_sub(op.called) < timeout_ms * 1_000_000
                 {
                     report.add_violation("a session lives as long as it is heard", || {
                         format!(
                             "session 0x{session:x} of client {client} had expired at {:.6} s, less than its \
-                             timeout of {limit} ms after {op}",
+                             timeout of {timeout_ms} ms after {op}",
                             *at as f64 / 1e9
                         )
                     });

@@ -258,16 +258,16 @@ fn check_child_lists(
         let op = history.ops[index];
         while let Some((change, child)) = changes.get(next).filter(|(change, _)| change.zxid <= stat.pzxid) {
             if change.after.is_some() {
-                existing.insert(*child)
+                existing.insert(*child);
             } else {
-                existing.remove(child)
-            };
+                existing.remove(child);
+            }
             next += 1;
         }
         let listed: BTreeSet<String> = names.iter().map(|name| format!("{path}/{name}")).collect();
         for child in &listed {
-            let unresolved = child.len() > SEQUENCE_DIGITS
-                && model.unresolved_sequentials.contains_key(&child[..child.len() - SEQUENCE_DIGITS]);
+            let unresolved =
+                sequential_prefix(child).is_some_and(|prefix| model.unresolved_sequentials.contains_key(prefix));
             if !existing.contains(child.as_str())
                 && !unresolved
                 && !model.path(child).is_uncertain(stat.pzxid, stat.pzxid)
@@ -297,6 +297,12 @@ fn check_child_lists(
             });
         }
     }
+}
+
+/// Returns the path that a sequential create of this node would have requested. `None` if the path is too short, or
+/// the sequence number would begin inside a multi-byte character.
+fn sequential_prefix(path: &str) -> Option<&str> {
+    path.get(..path.len().checked_sub(SEQUENCE_DIGITS)?).filter(|prefix| !prefix.is_empty())
 }
 
 /// Returns the changes that created or deleted a node.

@@ -532,3 +532,9 @@ fn restored_exists_watch_may_miss_a_znode_created_and_deleted_meanwhile() {
     let builder = read(builder, 3).assert_valid().done(1, node("/b", "b2"), 4, made("/b", 4));
     read(builder, 4).breaks(BEFORE, "change of /b at 0x4");
 }
+
+#[test]
+fn unexpected_child_with_a_non_ascii_name_is_reported() {
+    // Each character has three bytes, so the last ten bytes begin inside the first one.
+    HistoryBuilder::new().done(2, children(false), 1, listed(&["€€€€"], 1)).breaks(LISTS, "should not be listed");
+}

@@ -44,20 +44,20 @@ struct SessionWatches<'h> {
 
 pub fn check<'h>(history: &IndexedHistory<'h>, model: &'h Model<'h>, report: &mut CheckReport) {
     let mut sessions: HashMap<i64, SessionWatches<'h>> = HashMap::new();
-    let changes = Triggers::new(model);
+    let triggers = Triggers::new(model);
     for (entry, &index) in history.entries.iter().zip(&history.op_index) {
         match entry {
             Entry::Op(op) if op.returned.is_some() => {
                 let watches = sessions.entry(op.session).or_default();
                 watches.on_response(history, index, report);
-                watches.register_watch(op, index, &changes);
+                watches.register_watch(op, index, &triggers);
             }
             Entry::Event { session, zxid, kind, path, client, at } => {
                 let watches = sessions.entry(*session).or_default();
-                if let Err(why) = watches.on_event(path, *kind, *zxid, &changes) {
+                if let Err(reason) = watches.on_event(path, *kind, *zxid, &triggers) {
                     report.add_violation(ONCE_GUARANTEE, || {
                         format!(
-                            "client {client} (session 0x{session:x}) was notified at {:.6} s that {path} {}: {why}",
+                            "client {client} (session 0x{session:x}) was notified at {:.6} s that {path} {}: {reason}",
                             *at as f64 / 1e9,
                             describe_event(*kind)
                         )
@@ -132,6 +132,7 @@ impl<'h> SessionWatches<'h> {
         // A session gets no events of the changes that its own end causes.
         let through = if op.request == OpRequest::Close { op.zxid.saturating_sub(1) } else { op.zxid };
         if let OpRequest::SetWatches { .. } = op.request {
+            // A restored watch on a missing node may have missed changes: see `Watch::existed`.
             for watch in self.watches.values_mut().filter(|watch| !watch.existed) {
                 watch.since = watch.since.max(op.zxid);
             }
@@ -153,7 +154,7 @@ impl<'h> SessionWatches<'h> {
     }
 
     /// Registers the watch that a read set, or those that `setWatches` restored.
-    fn register_watch(&mut self, op: &'h Op, index: usize, changes: &Triggers<'h>) {
+    fn register_watch(&mut self, op: &'h Op, index: usize, triggers: &Triggers<'h>) {
         let (path, kind) = match &op.request {
             OpRequest::Get { path, watch: true } if op.err == 0 => (path, WatchKind::Data),
             OpRequest::Exists { path, watch: true } => (path, WatchKind::Data),
@@ -162,7 +163,7 @@ impl<'h> SessionWatches<'h> {
                 let restored: Vec<(&str, WatchKind, i64)> =
                     self.watches.iter().filter(|(_, w)| !w.existed).map(|((p, k), w)| (*p, *k, w.since)).collect();
                 for (path, kind, since) in restored {
-                    self.expect_event(path, kind, since, changes);
+                    self.expect_event(path, kind, since, triggers);
                 }
                 return;
             }
@@ -172,17 +173,17 @@ impl<'h> SessionWatches<'h> {
         let watch = self.watches.entry(key).or_insert(Watch { since: op.zxid, op: index, existed: op.err == 0 });
         watch.existed = op.err == 0;
         let since = watch.since;
-        self.expect_event(path, kind, since, changes);
+        self.expect_event(path, kind, since, triggers);
     }
 
-    fn expect_event(&mut self, path: &'h str, kind: WatchKind, since: i64, changes: &Triggers<'h>) {
-        if let Some(zxid) = changes.next_trigger(path, kind, since) {
+    fn expect_event(&mut self, path: &'h str, kind: WatchKind, since: i64, triggers: &Triggers<'h>) {
+        if let Some(zxid) = triggers.next_trigger(path, kind, since) {
             self.due.push(Reverse(DueEvent { zxid, path, kind, since }));
         }
     }
 
     /// Handles an event. Returns an error if no change explains it.
-    fn on_event(&mut self, path: &'h str, kind: i32, zxid: i64, changes: &Triggers<'h>) -> Result<(), String> {
+    fn on_event(&mut self, path: &'h str, kind: i32, zxid: i64, triggers: &Triggers<'h>) -> Result<(), String> {
         let kinds: &[WatchKind] = match kind {
             WatcherEvent::CREATED | WatcherEvent::DATA_CHANGED => &[WatchKind::Data],
             WatcherEvent::DELETED => &[WatchKind::Data, WatchKind::Child],
@@ -195,10 +196,10 @@ impl<'h> SessionWatches<'h> {
             return Err("it had set no watch on that path, or the watch had already fired".into());
         }
         for (kind, watch) in triggered {
-            let next = changes.next_trigger(path, kind, watch.since);
+            let next = triggers.next_trigger(path, kind, watch.since);
             // Some servers send the zxid of the change, others -1.
             let is_explained = next.is_some_and(|next| zxid <= 0 || next == zxid);
-            if is_explained || changes.is_uncertain(path, kind, watch.since) {
+            if is_explained || triggers.is_uncertain(path, kind, watch.since) {
                 return Ok(());
             }
         }
